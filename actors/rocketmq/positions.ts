@@ -1,10 +1,12 @@
 /** Where a group is in its queues, and where it starts. It commits like a Kafka consumer that assigns its own partitions. */
+
 import { id, type Offset } from '../../src/model/ids.ts';
 import { succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import type { OffsetsRequest } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { Task } from '../messaging/task.ts';
 import type { Caller } from './caller.ts';
+import { acrossLeaders } from './retries.ts';
 
 export type At = OffsetsRequest['parts'][number]['at'];
 export type Position = TopicIdPartition & { readonly offset: number };
@@ -13,9 +15,11 @@ type Found = { readonly offset: number; readonly timestamp: number };
 /** RocketMQ's default retention. It starts a new group at 0 while the queue's first message is in the page cache. */
 const RECENT_MS = 72 * 3_600_000;
 
-function* findAll({ session }: Caller, places: readonly TopicIdPartition[], at: At): Task<Found[]> {
-  const { parts } = yield* session.call({ call: 'offsets', parts: places.map((place) => ({ ...place, at })) });
-  return places.map((_, index) => succeeded(parts[index]));
+function findAll({ session }: Caller, places: readonly TopicIdPartition[], at: At): Task<Found[]> {
+  return acrossLeaders(session, function* () {
+    const { parts } = yield* session.call({ call: 'offsets', parts: places.map((place) => ({ ...place, at })) });
+    return places.map((_, index) => succeeded(parts[index]));
+  });
 }
 
 export function* find(caller: Caller, place: TopicIdPartition, at: At): Task<Found> {
@@ -47,6 +51,7 @@ export function* startPositions(
 
 /** The caller has checked the rights on the topics. */
 export function* commit(caller: Caller, group: string, positions: readonly Position[]): Task {
+  const { session } = caller;
   caller.require('read', 'group', group);
   const offsets = positions.map(({ topic, partition, offset }) => ({
     topic,
@@ -55,15 +60,26 @@ export function* commit(caller: Caller, group: string, positions: readonly Posit
     leaderEpoch: -1,
     metadata: '',
   }));
-  const { parts } = yield* caller.session.call({
-    call: 'commitOffsets',
-    group,
-    generation: -1,
-    member: '',
-    offsets,
-    isRocketmq: true,
-  });
-  for (const part of parts) succeeded(part);
+  const slotOf = (position: Position): string => `${group} ${keyOf(position)}`;
+  // A retry must not undo a later commit.
+  const current = () => offsets.filter((one) => session.committing.get(slotOf(one)) === one);
+  for (const one of offsets) session.committing.set(slotOf(one), one);
+  try {
+    yield* acrossLeaders(session, function* () {
+      caller.require('read', 'group', group);
+      const { parts } = yield* session.call({
+        call: 'commitOffsets',
+        group,
+        generation: -1,
+        member: '',
+        offsets: current(),
+        isRocketmq: true,
+      });
+      for (const part of parts) succeeded(part);
+    });
+  } finally {
+    for (const one of current()) session.committing.delete(slotOf(one));
+  }
 }
 
 export const keyOf = ({ topic, partition }: TopicIdPartition): string => `${topic} ${partition}`;

@@ -1,4 +1,5 @@
 /** What a remoting and a gRPC connection have in common: logins, limits on requests in flight, and batched I/O. */
+
 import type { Message } from '../../runtime/actor.ts';
 import { type Credentials, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import type { Result } from '../../src/model/faults.ts';
@@ -17,6 +18,7 @@ import type { Done } from '../requests/request-context.ts';
 import type { StatisticsKey } from './contract.ts';
 import { Memberships } from './memberships.ts';
 import { run } from './outcomes.ts';
+import { acrossLeaders } from './retries.ts';
 import type { Tally } from './tally.ts';
 import { Throttle } from './throttle.ts';
 
@@ -66,6 +68,8 @@ export class Session {
   readonly memberships = new Memberships(this);
   /** The topics to which the connection has sent lately, with their keys in the statistics. */
   readonly sentTo = new Map<TopicId, StatisticsKey>();
+  /** By group and queue, the latest offset whose commit is under way. */
+  readonly committing = new Map<string, object>();
   /** The user of the latest login. */
   user: string | undefined;
   /** One client process shares a connection among producers and consumers with different access keys. */
@@ -191,7 +195,8 @@ export class Session {
 
   /** Checks no rights. */
   call<R extends ControlRequest>(request: R): Task<ReplyOf<R['call']>> {
-    return replyOf<R>((done) => this.connection.request(request, done));
+    const ask = () => replyOf<R>((done) => this.connection.request(request, done));
+    return request.call === 'committed' ? acrossLeaders(this, ask) : ask();
   }
 
   /** Checks no rights. The messages of one turn share a request to the batcher. */

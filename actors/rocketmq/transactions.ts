@@ -7,8 +7,10 @@ import { INT32_MAX, parseInteger } from '../../src/protocols/rocketmq/fields.ts'
 import { fromRecord, type RocketMessage } from '../../src/protocols/rocketmq/records.ts';
 import type { HalfMessageId } from '../../src/requests/half-messages.ts';
 import type { Task } from '../messaging/task.ts';
+import { freshUuid } from '../uuid.ts';
 import { type Caller, rightsOf } from './caller.ts';
 import { attempt, run } from './outcomes.ts';
+import { acrossLeaders } from './retries.ts';
 import type { AddressedMessage } from './sending.ts';
 
 const POLL_MS = 1_000;
@@ -42,15 +44,19 @@ export function* prepare(
     onTopic('write', caller.session.security.topic(topic)?.name),
     ...rightsOf('write', 'transaction', group),
   ];
-  const { id } = yield* caller.call({
-    call: 'prepareMessage',
-    topic,
-    partition,
-    group,
-    batch,
-    delegation: caller.delegation(rights),
-    ...(immunitySeconds > 0 && { checkAfterMs: 1_000 * immunitySeconds }),
-  });
+  const token = freshUuid(caller.session.connection.context.random);
+  const { id } = yield* acrossLeaders(caller.session, () =>
+    caller.call({
+      call: 'prepareMessage',
+      topic,
+      partition,
+      group,
+      batch,
+      token,
+      delegation: caller.delegation(rights),
+      ...(immunitySeconds > 0 && { checkAfterMs: 1_000 * immunitySeconds }),
+    }),
+  );
   caller.session.received(topic, 1, batch.length);
   const half = { topic, partition, id };
   return { half, transactionId: transactionIdOf(half) };
@@ -60,12 +66,14 @@ export function* decide(caller: Caller, group: string, transactionId: string, co
   if (!/^\d{1,9}-\d{1,9}-\d{1,15}$/.test(transactionId))
     throw new RocketmqError('illegalTransaction', 'the transaction id must be one that a send returned');
   const [topic, partition, id] = transactionId.split('-').map(Number);
-  const { committed } = yield* caller.call({
-    call: 'resolveMessage',
-    ...({ topic, partition, id } as HalfMessageId),
-    group,
-    commit,
-  });
+  const { committed } = yield* acrossLeaders(caller.session, () =>
+    caller.call({
+      call: 'resolveMessage',
+      ...({ topic, partition, id } as HalfMessageId),
+      group,
+      commit,
+    }),
+  );
   if (committed !== commit)
     throw new RocketmqError('illegalTransaction', `the message was already ${committed ? 'committed' : 'rolled back'}`);
 }

@@ -450,3 +450,39 @@ test("gRPC check-backs move to the producer's next stream, and end with its term
   advance(CHECK_MS);
   t.false(next.isChecked());
 });
+
+// ---- restarts
+
+test.serial('pulls, offsets and transactional messages succeed while the other nodes restart', (t) => {
+  const scenes = Array.from({ length: 3 }, scene);
+  const failures: unknown[] = [];
+  let rounds = 0;
+  for (const { client, name } of scenes) client.send(name, 'first')();
+  for (const node of cluster.nodes.slice(1)) {
+    const pending: Pending[] = [];
+    node.stop(() => {});
+    for (let step = 0; step < 40; step++, advance(3)) {
+      rounds++;
+      for (const { client, name } of scenes) {
+        const place = { consumerGroup: name, topic: name, queueId: 0 };
+        pending.push(
+          client.pull(name),
+          client.request(30, place),
+          client.request(15, { ...place, commitOffset: rounds }),
+          client.request(14, place),
+          client.send(name, 'half', HALF),
+        );
+      }
+    }
+    for (const { code, remark } of pending.map((response) => response())) if (code !== 0) failures.push(remark);
+    advanceUntil(() => !node.up);
+    cluster.start(node);
+    advance(1_000);
+    advanceUntil(() => cluster.problems.length === 0);
+  }
+  t.deepEqual([...new Set(failures)], []);
+  for (const { name, topic } of scenes)
+    t.like(call({ call: 'committed', group: name, places: [{ topic: topic.id, partition: id(0) }] }).parts, [
+      { offset: rounds },
+    ]);
+});

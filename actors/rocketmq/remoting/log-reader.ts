@@ -1,4 +1,5 @@
 /** Reads committed records for pulls. A client has one long poll per queue, far more than fetch sessions allow. */
+
 import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/delivery/record-decoding.ts';
 import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
@@ -13,6 +14,7 @@ import type { PartitionRequest, PartitionResponse } from '../../partition/contra
 import { RESPONSE_MS_MAX } from '../../requests/request-context.ts';
 import { type Caller, queueOf } from '../caller.ts';
 import { run } from '../outcomes.ts';
+import { acrossLeaders } from '../retries.ts';
 import { remember, type Session } from '../session.ts';
 
 const READ_BYTES = 128 * KIB;
@@ -49,19 +51,8 @@ export class LogReader {
     const kept = this.#take(`${log} ${offset}`);
     if (kept !== undefined) return kept;
     remember(this.#topicOfLog, log, topic.id);
-    const { tracker, topics, monotonic } = this.#session.connection.requestContext;
-    const response = yield* wait<Records>((then) =>
-      tracker.ask<PartitionRequest, Records>(
-        topics.addressOf(log),
-        (request) => ({ type: 'read', request, offset: id(offset), bytesMax }),
-        then,
-        monotonic() + RESPONSE_MS_MAX,
-      ),
-    );
-    if (response.type === 'refused') {
-      if (response.fault.code === 'OFFSET_OUT_OF_RANGE') return null;
-      throw errorOf(response.fault);
-    }
+    const response = yield* acrossLeaders(this.#session, () => this.#askLeader(log, offset, bytesMax));
+    if (response === null) return null;
     const { begin, stable: end, aborted = [] } = response;
     const bytes = new Uint8Array(response.bytes);
     response.lease?.release();
@@ -142,6 +133,23 @@ export class LogReader {
       if (waiting !== undefined) return { topic, record: waiting };
     }
     throw new RocketmqError('notFound', `there is no message at offset ${physical}`);
+  }
+
+  *#askLeader(log: PartitionId, offset: number, bytesMax: number): Task<(Records & { type: 'records' }) | null> {
+    const { tracker, topics, monotonic } = this.#session.connection.requestContext;
+    const response = yield* wait<Records>((then) =>
+      tracker.ask<PartitionRequest, Records>(
+        topics.addressOf(log),
+        (request) => ({ type: 'read', request, offset: id(offset), bytesMax }),
+        then,
+        monotonic() + RESPONSE_MS_MAX,
+      ),
+    );
+    if (response.type === 'refused') {
+      if (response.fault.code === 'OFFSET_OUT_OF_RANGE') return null;
+      throw errorOf(response.fault);
+    }
+    return response;
   }
 
   *#readWaiting(topic: Topic, queueId: number, wanted: number): Task<StoredMessage | undefined> {
