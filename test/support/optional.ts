@@ -44,6 +44,7 @@ const PROBES = {
   chromium: program('chromium', 'REQUIRE_CHROMIUM'),
   duckdb: python('duckdb', 'REQUIRE_DUCKDB'),
   librdkafka: python('confluent_kafka', 'REQUIRE_LIBRDKAFKA'),
+  paho: python('paho.mqtt', 'REQUIRE_PAHO'),
   mosquitto: program('mosquitto', 'REQUIRE_MOSQUITTO'),
   nats: program('nats-server', 'REQUIRE_NATS'),
   openssl: program('openssl', 'REQUIRE_OPENSSL'),
