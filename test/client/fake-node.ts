@@ -22,9 +22,9 @@ import { FakeGroups } from './fake-groups.ts';
 
 /**
  * A request's scripted outcome. `drop` disconnects before executing it, `forget` disconnects after, and `hold` never
- * responds.
+ * responds. `stop` sends the notice of a stopping node instead.
  */
-export type Fate = 'drop' | 'forget' | 'hold' | Reply | undefined;
+export type Fate = 'drop' | 'forget' | 'hold' | 'stop' | Reply | undefined;
 
 export class FakePartition {
   readonly batches: Uint8Array[] = [];
@@ -299,7 +299,8 @@ class FakeConnection implements Socket {
     if (this.#closed) return;
     this.#node.requests.push(request);
     const fate = this.#node.fate(request);
-    if (fate === 'hold') return;
+    if (fate === 'stop') this.#answer(0, { call: 'refused', fault: fault('SHUTTING_DOWN', 'stopping') }, request);
+    if (fate === 'hold' || fate === 'stop') return;
     if (fate === 'drop') {
       this.close();
       return;

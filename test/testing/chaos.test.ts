@@ -87,6 +87,26 @@ needs('long')('an AMQP consumer gets its address and the messages of the topic',
   t.is(code, 0, stdout + stderr);
 });
 
+needs('long')('a worker processes each message once through a rolling restart', async (t) => {
+  const { code, stdout, stderr } = await chaos('--scenario=rolling-restart', '--', process.execPath, 'worker.mjs');
+  t.is(code, 0, stdout + stderr);
+  t.like(JSON.parse(stdout), { faults: [{ node: 1 }, { node: 2 }, { node: 3 }], consumer: { duplicated: 0 } });
+});
+
+needs('long')('a rolling restart leaves the kept node and its AMQP consumer alone', async (t) => {
+  const program = fileURLToPath(new URL('fixtures/amqp-consumer.ts', import.meta.url));
+  const flags = ['--scenario=rolling-restart', '--keep-node=1', '--wait-ready', '--ordered'];
+  const { code, stdout, stderr } = await chaos(...flags, '--', process.execPath, program);
+  t.is(code, 0, stdout + stderr);
+  t.like(JSON.parse(stdout).faults, [{ node: 2 }, { node: 3 }]);
+});
+
+test('rolling-restart runs alone, and only it can keep a node', async (t) => {
+  await t.throwsAsync(runChaos({ scenarios: ['rolling-restart', 'pause'] }), { message: /rolling-restart alone/ });
+  await t.throwsAsync(runChaos({ keptNode: 1 }), { message: /only rolling-restart/ });
+  await t.throwsAsync(runChaos({ scenarios: ['rolling-restart'], keptNode: 4 }), { message: /expected 1 to 3/ });
+});
+
 needs('long')('a run fails if its plugin keeps failing', async (t) => {
   const handle = "handle() { throw new Error('broken'); }";
   writeFileSync(

@@ -114,6 +114,15 @@ test('an in-flight mutation is not retried after a disconnect, and fails as retr
   t.is(creations().length, 1);
 });
 
+test('a mutation that a stopping node has not started is sent again', async (t) => {
+  const { node, clock, client } = await connected();
+  let attempts = 0;
+  node.fate = ({ call }) =>
+    call !== 'createTopic' ? undefined : attempts++ === 0 ? 'stop' : { call, topic: node.createTopic('t') };
+  await clock.until(client.admin().createTopic('t'));
+  t.is(attempts, 2);
+});
+
 test('transient faults are retried until the deadline, and permanent ones fail immediately', async (t) => {
   const { node, clock, client } = await connected();
   let refusals = 3;

@@ -3,6 +3,7 @@ import json
 import os
 import sys
 import threading
+import time
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
@@ -54,14 +55,27 @@ def send(number, key, payload, headers):
     producer.produce(topic, bytes.fromhex(payload), key, headers=headers, on_delivery=sent)
 
 
-for loop in (consume, report_sends):
+def obey():
+    for command in map(json.loads, sys.stdin):
+        try:
+            if "position" in command:
+                consumer.store_offsets(offsets=[TopicPartition(topic, *command["position"])])
+            else:
+                send(**command)
+        except KafkaException as error:
+            emit(error=str(error))
+
+
+def fail(failure):
+    print(repr(failure.exc_value), file=sys.stderr)
+    os._exit(1)
+
+
+threading.excepthook = fail
+parent = os.getppid()
+for loop in (consume, report_sends, obey):
     threading.Thread(target=loop, daemon=True).start()
-for command in map(json.loads, sys.stdin):
-    try:
-        if "position" in command:
-            consumer.store_offsets(offsets=[TopicPartition(topic, *command["position"])])
-        else:
-            send(**command)
-    except KafkaException as error:
-        emit(error=str(error))
+# The library's calls, and an orderly exit, can wait for ever once the nodes are gone.
+while os.getppid() == parent:
+    time.sleep(0.5)
 os._exit(0)

@@ -27,7 +27,7 @@ export async function librdkafka(options: ClientOptions): Promise<ProtocolClient
   const child = spawn('python3', [SCRIPT, JSON.stringify([topic, common, group])], {
     stdio: ['pipe', 'pipe', 'inherit'],
   });
-  child.on('error', onError).on('exit', (code) => code === 0 || onError(new Error(`python3 exited with ${code}`)));
+  child.on('error', onError).on('exit', (code) => child.killed || onError(new Error(`python3 exited with ${code}`)));
   const write = (command: object): void => void child.stdin.write(`${JSON.stringify(command)}\n`);
   const sends = new Map<number, (error: string | null) => void>();
   let sent = 0;
@@ -48,6 +48,6 @@ export async function librdkafka(options: ClientOptions): Promise<ProtocolClient
         sends.set(++sent, (error) => (error === null ? resolve() : reject(new Error(error))));
         write({ number: sent, key, payload: payload.toString('hex'), headers });
       }),
-    close: async () => child.stdin.end(),
+    close: async () => child.kill(),
   };
 }
