@@ -229,7 +229,7 @@ async function rocketmq(given: ClientOptions): Promise<ProtocolClient> {
   async function receive(): Promise<void> {
     while (isOpen)
       try {
-        const messages = await consumer.receive(32, given.isWorker ? JOB_MS_MAX : timeoutMs);
+        const messages = await consumer.receive(256, given.isWorker ? JOB_MS_MAX : timeoutMs);
         for (const { messageGroup, body, properties } of messages)
           await onMessage({ key: String(messageGroup), payload: body, headers: Object.fromEntries(properties) });
         await Promise.all(messages.map((message) => consumer.ack(message)));

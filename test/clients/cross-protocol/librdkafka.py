@@ -5,10 +5,12 @@ import sys
 import threading
 import time
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 topic, common, group = json.loads(sys.argv[1])
 output = threading.Lock()
+# Only the polling thread uses the consumer, because a call from another would wait for the poll.
+finished = []
 
 
 def emit(**event):
@@ -31,7 +33,11 @@ consumer = Consumer(
 def consume():
     consumer.subscribe([topic], on_revoke=lambda *_: emit(error="the group revoked the partitions"))
     while True:
-        message = consumer.poll()
+        while finished:
+            consumer.store_offsets(offsets=[finished.pop(0)])
+        message = consumer.poll(1)
+        if message is None:
+            continue
         if message.error():
             emit(error=str(message.error()))
             continue
@@ -57,13 +63,10 @@ def send(number, key, payload, headers):
 
 def obey():
     for command in map(json.loads, sys.stdin):
-        try:
-            if "position" in command:
-                consumer.store_offsets(offsets=[TopicPartition(topic, *command["position"])])
-            else:
-                send(**command)
-        except KafkaException as error:
-            emit(error=str(error))
+        if "position" in command:
+            finished.append(TopicPartition(topic, *command["position"]))
+        else:
+            send(**command)
 
 
 def fail(failure):
