@@ -77,6 +77,10 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'node',
 ]);
 
+/** Whether a retry cannot make up for a lost response. Producers and fetchers have their own retries. */
+export const needsItsResponse = ({ call }: Request): boolean =>
+  call === 'receive' || call === 'settle' || !(IDEMPOTENT_CALLS.has(call) || call === 'produce' || call === 'fetch');
+
 /** The request fields that can hold the ids of topics, producers or leases. */
 const ID_FIELDS = ['topic', 'topics', 'ids', 'parts', 'places', 'offsets', 'queue', 'epoch', 'before'];
 

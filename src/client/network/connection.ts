@@ -53,6 +53,8 @@ interface Entry {
 
 /** Interval between checks for overdue responses. */
 const SWEEP_MS = 1_000;
+/** The other nodes give a stopping one as long to answer their requests. */
+const RETIRE_MS_MAX = 2_000;
 
 export class Connection {
   readonly #options: ConnectionOptions;
@@ -64,6 +66,7 @@ export class Connection {
   #correlation = 0;
   #state: 'opening' | 'greeting' | 'login' | 'ready' | 'closed' = 'opening';
   #writable = true;
+  #retirement: { readonly error: CallboardError; isAwaited(request: Request): boolean; stopTimer(): void } | undefined;
   #hasStopNotice = false;
   #failure: CallboardError | undefined;
   #stopTimer: () => void;
@@ -98,6 +101,16 @@ export class Connection {
   close(error: CallboardError): void {
     this.#failure ??= error;
     this.#socket.close();
+  }
+
+  /** Writes no further request, and closes once the awaited ones have their responses, or have had time for them. */
+  retire(error: CallboardError, isAwaited: (request: Request) => boolean): void {
+    this.#retirement ??= {
+      error,
+      isAwaited,
+      stopTimer: this.#options.clock.after(RETIRE_MS_MAX, () => this.close(error)),
+    };
+    this.#flush();
   }
 
   #sendHello(): void {
@@ -199,6 +212,11 @@ export class Connection {
   }
 
   #flush(): void {
+    if (this.#retirement !== undefined) {
+      const { error, isAwaited } = this.#retirement;
+      if (![...this.#pending.values()].some(({ request }) => isAwaited(request))) this.close(error);
+      return;
+    }
     // Dequeue before writing: a request without acks completes synchronously, and its handler may re-enter this method.
     while (this.#state === 'ready' && this.#writable && this.#pending.size < REQUESTS_IN_FLIGHT_MAX) {
       const entry = this.#waiting.shift();
@@ -242,6 +260,7 @@ export class Connection {
       this.#state === 'greeting' ? ' during the handshake; this may be the Kafka port, or the node may need TLS' : '';
     this.#state = 'closed';
     this.#stopRenewal?.();
+    this.#retirement?.stopTimer();
     this.#stopTimer();
     const why = error ? toError(error).message : `the node closed the connection${handshakeHint}`;
     const failure = this.#failure ?? this.#unreachable(why, error);

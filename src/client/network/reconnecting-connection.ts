@@ -10,7 +10,7 @@ import type { ServerAddress, World } from '../ports.ts';
 import { Reporter } from '../reporter.ts';
 import { Gate, ignore } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
-import { Call, type CallChannel, type CallOptions } from './call.ts';
+import { Call, type CallChannel, type CallOptions, needsItsResponse } from './call.ts';
 import { ClusterIdentity } from './cluster-identity.ts';
 import { Connection, type ResponseHandler } from './connection.ts';
 import type { LogIn } from './login.ts';
@@ -72,10 +72,13 @@ export class ReconnectingConnection implements CallChannel {
     });
     this.reporter = options.reporter ?? new Reporter();
     this.#backoff = new Backoff(options.world.random, options.backoff);
-    // A node that hangs or is cut off keeps its sockets open.
+    // A node that hangs or is cut off keeps its sockets open. One that stops cleanly is down too, but still responds.
     this.#stopWatchingRoutes = options.routes?.onChange((failed) => {
       if (this.#greeting !== null && failed.includes(this.#greeting.node))
-        this.reconnect('the cluster reports the node as down');
+        this.#connection?.retire(
+          new CallboardError('DISCONNECTED', 'the cluster reports the node as down'),
+          needsItsResponse,
+        );
     });
     this.#connect();
   }
