@@ -63,3 +63,16 @@ test('a session goes on while its replica is removed, returns, takes the lead an
   scenario.wait(1_000);
   t.deepEqual(seen, appended);
 });
+
+test('a waiting fetch turns to the leader once its follower has fallen out of sync', (t) => {
+  const scenario = inRacks();
+  const seen = follow(scenario, 'b');
+  scenario.wait(200);
+  // Only this replica is stuck, so its node keeps serving.
+  scenario.cell(2)?.visit((_address, actor) => Object.assign(actor, { receive: () => undefined }));
+  scenario.append(['late']);
+  scenario.wait(200);
+  t.deepEqual(seen, []);
+  scenario.until(() => seen.length > 0);
+  t.deepEqual(seen, [0]);
+});
