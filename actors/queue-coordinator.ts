@@ -44,6 +44,10 @@ type Incoming = QueueCoordinatorRequest | RetentionQuery | HandOverRequest;
 const WAITING_MAX = 50_000;
 const VACANCY_POLL_MS = 5;
 
+/** Its sender holds its later requests once this one is refused as moved. */
+const isClientCall = (message: Incoming): boolean =>
+  message.type === 'queueRequest' && message.ask.call !== 'queueCommand';
+
 /** @param extensions must include those of disabled protocols, because their records may be in the log. */
 export const queueCoordinatorWith =
   (extensions: Extensions): ActorFactory<QueueCoordinatorInit> =>
@@ -104,6 +108,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   #phase: 'vacant' | 'loading' | 'starting' | 'serving' | 'draining' | 'ended' = 'vacant';
   /** The predecessor's, until the start. */
   #notes: Note[] = [];
+  #earlyFinish: { readonly message: HandOverRequest; readonly from: Address } | null = null;
   #turnRequested = false;
 
   constructor(context: Context, log: PartitionId, init: QueueCoordinatorInit, extensions: Extensions) {
@@ -231,14 +236,23 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     }
   }
 
-  #redirectQueued(): void {
-    for (const { message, from } of this.#queued.splice(0)) this.#respond(message, from, MOVED);
+  #redirectQueued(matches: (message: Incoming) => boolean = () => true): void {
+    for (const queued of this.#queued.splice(0)) {
+      if (matches(queued.message)) this.#respond(queued.message, queued.from, MOVED);
+      else this.#queued.push(queued);
+    }
   }
 
   #handOver(message: HandOverRequest, from: Address): void {
     const { engine, departure } = this.#parts;
     const response = { type: 'handedOver', request: message.request };
     const respond = (): void => this.#context.reply(from, response);
+    // The other coordinators may need this one to finish their requests, so it goes on loading.
+    if (message.step === 'finish' && this.#phase !== 'serving') {
+      this.#earlyFinish = { message, from };
+      respond();
+      return;
+    }
     vacate(engine, message.epoch);
     if (!isVacant(engine) || this.#phase === 'vacant' || this.#phase === 'draining') respond();
     else if (this.#phase === 'loading') this.#end();
@@ -278,7 +292,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     router.start();
     calls.bindings.start();
     for (const extension of engine.extensions.values()) extension.loaded?.();
+    // These may have overtaken requests that the predecessor's node has refused.
+    if (this.#notes.length > 0) this.#redirectQueued(isClientCall);
     this.#parts.notes.restore(this.#notes.splice(0));
+    if (this.#earlyFinish !== null) this.#handOver(this.#earlyFinish.message, this.#earlyFinish.from);
     this.#admitQueued();
   }
 
@@ -286,7 +303,11 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     const { engine, router, dispatcher, publisher, calls, departure } = this.#parts;
     engine.beginTurn();
     if (departure.step !== 'none') calls.consumers.redirectAcquires();
-    if (departure.step === 'flushing' || engine.arrivals.holdsMessages) {
+    if (
+      departure.step === 'flushing' ||
+      engine.arrivals.holdsMessages ||
+      (engine.touched.size > 0 && !router.mayDeliver())
+    ) {
       this.#endWork(true);
       return;
     }
@@ -340,6 +361,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
 
   #admit(message: Incoming, from: Address): void {
     if (message.type === 'handOver') this.#handOver(message, from);
+    else if (this.#phase === 'vacant' && isClientCall(message)) this.#respond(message, from, MOVED);
     else if (message.type !== 'queueRequest' || !this.#parts.departure.ignores(message, from))
       this.#serve(message, from);
   }

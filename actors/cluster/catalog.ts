@@ -16,6 +16,7 @@ import { Absences, nodeOfServer, serverIdOf, wantedVoters } from '../../src/cata
 import { type CatalogRecord, decodeCatalogRecord } from '../../src/catalog/record.ts';
 import { PARTITIONS_FOLDER, parsePartitionName } from '../../src/log/format/paths.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import { FORMATS_DOCUMENTS } from '../../src/model/features.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
@@ -54,6 +55,12 @@ interface Pending {
   readonly deadline: number;
 }
 
+interface Entry {
+  readonly records: readonly CatalogRecord[];
+  readonly settle: (failure: Fault | null) => void;
+  isReady: boolean;
+}
+
 const TICK_MS = 250;
 const PENDING_MAX = 10_000;
 /** How long a change waits for a controller. */
@@ -65,6 +72,10 @@ const SNAPSHOT_AFTER_BYTES = 4 * MIB;
 
 const replacesSecrets = (record: CatalogRecord): boolean =>
   record.type === 'documents' && record.deleted.includes(ERASE_HISTORY.key);
+
+/** These neither change the cluster's state nor depend on it, and a coordinator may need them to finish its requests. */
+const passesHeldEntry = (message: Mutation): boolean =>
+  message.type === 'producer' || (message.type === 'writeDocuments' && message.namespace !== FORMATS_DOCUMENTS);
 
 const moveProgressOf = ({ message }: Pending): (NodeCommand & { readonly kind: 'moveProgress' }) | null =>
   message.type === 'cluster' && message.command.kind === 'moveProgress' ? message.command : null;
@@ -101,6 +112,8 @@ class ClusterCatalog implements Actor<Inbox> {
   #requests = 0;
   /** Completes the entry in flight. */
   #settleProposal: ((failure: Fault | null) => void) | null = null;
+  /** A change of the cluster's state that waits for queue coordinators to hand over. */
+  #held: Entry | null = null;
   readonly #published = new Map<NodeId, number>();
   readonly #propagating: { readonly index: number; readonly deadline: number; respond(): void }[] = [];
 
@@ -322,6 +335,8 @@ class ClusterCatalog implements Actor<Inbox> {
     for (const pending of this.#forwarded.values()) this.#refuse(pending, unknownOutcome);
     this.#forwarded.clear();
     this.#finishProposal(unknownOutcome);
+    this.#held?.settle(unknownOutcome);
+    this.#held = null;
   }
 
   #whyWaiting(): Fault {
@@ -347,13 +362,20 @@ class ClusterCatalog implements Actor<Inbox> {
     this.#handoverUntil = this.#context.monotonic() + HANDOVER_WAIT_MS;
   }
 
+  get #isIdle(): boolean {
+    return this.#settleProposal === null && this.#held === null;
+  }
+
   #control(): void {
     if (this.#context.monotonic() < this.#handoverUntil) return;
-    if (this.#settleProposal === null && this.#mustReconcile) this.#reconcile();
-    if (this.#settleProposal === null && this.#init.autoRebalance) this.#rebalanceIfDue();
+    if (this.#settleProposal === null && this.#held?.isReady) this.#send(this.#held);
+    if (this.#isIdle && this.#mustReconcile) this.#reconcile();
+    if (this.#isIdle && this.#init.autoRebalance) this.#rebalanceIfDue();
     const { formed } = this.#catalog.shared.cluster.info;
     while (this.#settleProposal === null) {
-      const next = this.#queued.findIndex(({ message }) => formed || message.type === 'cluster');
+      const next = this.#queued.findIndex(({ message }) =>
+        this.#held === null ? formed || message.type === 'cluster' : passesHeldEntry(message),
+      );
       if (next < 0) return;
       if (moveProgressOf(this.#queued[next] as Pending) !== null) this.#advanceMoves();
       else this.#decide(this.#queued.splice(next, 1)[0] as Pending);
@@ -458,15 +480,20 @@ class ClusterCatalog implements Actor<Inbox> {
       return;
     }
     for (const record of records) if (record.type === 'cluster') this.#logChanges(record);
-    this.#settleProposal = settle;
-    const propose = (): void => {
-      // The term may have ended during the hand-over.
-      if (this.#settleProposal === settle)
-        this.#tellRaft({ type: 'propose', term: this.#raft.term, data: this.#init.codec.encode(records) });
-    };
+    const entry: Entry = { records, settle, isReady: false };
     const change = records.find((record) => record.type === 'cluster');
-    if (change === undefined) propose();
-    else this.#moves.prepare(this.#catalog.shared, change, propose);
+    const handedOver = (): void => {
+      entry.isReady = true;
+    };
+    if (change !== undefined) this.#moves.prepare(this.#catalog.shared, change, handedOver);
+    if (change === undefined || entry.isReady) this.#send(entry);
+    else this.#held = entry;
+  }
+
+  #send(entry: Entry): void {
+    if (entry === this.#held) this.#held = null;
+    this.#settleProposal = entry.settle;
+    this.#tellRaft({ type: 'propose', term: this.#raft.term, data: this.#init.codec.encode(entry.records) });
   }
 
   #finishProposal(failure: Fault | null): void {

@@ -18,6 +18,7 @@ import {
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
 } from '../queue-coordinator/contract.ts';
+import { holdIfMoving, sendAfterMove } from '../requests/moving-coordinators.ts';
 import type { WithServices } from '../requests/request-context.ts';
 import {
   ALL_COORDINATORS,
@@ -151,7 +152,7 @@ class Relay implements Actor {
       return;
     }
     if (state === 'failed') target.state = 'probing';
-    target.name = this.#ask(target.log, command, (response) => {
+    this.#relay(target, command, (response) => {
       target.state = response.type === 'refused' ? 'failed' : 'healthy';
       if (response.type === 'refused') this.#client.context.count('mqtt_relay_failures', 1);
       else if (target.wakes === wakes) {
@@ -160,6 +161,22 @@ class Relay implements Actor {
       }
       if (state === 'healthy') done();
     });
+  }
+
+  /** Follows a coordinator that moves as planned, unless later messages have already gone to its successor. */
+  #relay(target: Target, command: RelayCommand, then: (response: QueueCoordinatorResponse) => void): void {
+    const { tracker, metadata, context } = this.#client;
+    const sender = { tracker, metadata, monotonic: () => context.monotonic() };
+    const until = context.monotonic() + ANSWER_MS_MAX;
+    const send = (): void => {
+      const asked = this.#ask(target.log, command, (response) => {
+        const mayRepeat = asked === target.name && context.monotonic() < until;
+        if (response.type === 'refused' && response.fault.moved && mayRepeat) sendAfterMove(sender, target.log, send);
+        else then(response);
+      });
+      target.name = asked;
+    };
+    if (!holdIfMoving(sender, target.log, send)) send();
   }
 
   #bequeath(command: InheritCommand, until: number): void {

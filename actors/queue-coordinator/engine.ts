@@ -39,6 +39,8 @@ import { Arrivals } from './hand-over/arrivals.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
+  /** Absent on a standalone node. */
+  readonly cluster?: { readonly failureTimeoutMs: number };
   /** These are shared by the coordinators of a shard. */
   readonly queueBudget: HeapBudget;
   /** For the parts of indexes that are not spilled. */
@@ -410,6 +412,11 @@ export class Engine implements QueueEnvironment, DispatchSource {
   /** Calls back once a quorum has confirmed that this coordinator still leads its log. */
   whenConfirmed(then: (failure: Fault | null) => void): void {
     this.#stateLog.whenConfirmed(then);
+  }
+
+  /** Like {@link whenConfirmed}, without waiting for the disk. */
+  confirm(then: (failure: Fault | null) => void): void {
+    this.#stateLog.confirm(then);
   }
 
   /** Whether routing should wait for the disk. */

@@ -112,6 +112,11 @@ export class Router {
     );
   }
 
+  /** After false, the coordinator gets a message when it should ask again. */
+  mayDeliver(): boolean {
+    return this.#lease.check();
+  }
+
   get pendingBarriers(): number {
     return this.#barriers.pending;
   }

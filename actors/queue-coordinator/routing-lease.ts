@@ -1,17 +1,20 @@
 /**
- * Bounds how long a deposed coordinator routes new records. It routes only within {@link ROUTING_LEASE_MS} of asking a
- * quorum to confirm its leadership, and its successor marks all that arrives until then as redelivered. So at most one
- * delivery of a message lacks that mark.
+ * Keeps a deposed coordinator from making deliveries that need no commit. It routes and delivers only shortly after asking
+ * a quorum to confirm its leadership, and so stops before its node can time out. Some failures are noticed sooner, so its
+ * successor marks all that arrives within {@link ROUTING_LEASE_MS} as redelivered.
  */
 import { RETRY_MS } from '../delivery/broker-client.ts';
 import type { Engine } from './engine.ts';
 
 const ROUTING_LEASE_MS = 2_000;
+/** A node times out counting from its last heartbeat, of which a failure timeout has at least four. */
+const FAILURE_TIMEOUT_SHARE = 0.75;
 /** How long a successor allows for the lease, in case the clocks run at different rates. */
 export const SUCCESSION_MS = 1.1 * ROUTING_LEASE_MS;
 
 export class RoutingLease {
   readonly #engine: Engine;
+  readonly #lengthMs: number;
   /** Monotonic ms. */
   #endsAt = Number.NEGATIVE_INFINITY;
   #isRenewing = false;
@@ -20,13 +23,15 @@ export class RoutingLease {
 
   constructor(engine: Engine) {
     this.#engine = engine;
+    const timeoutMs = engine.init.cluster?.failureTimeoutMs ?? Number.POSITIVE_INFINITY;
+    this.#lengthMs = Math.min(ROUTING_LEASE_MS, FAILURE_TIMEOUT_SHARE * timeoutMs);
   }
 
-  /** Whether records may be routed now. Starts a renewal when half of the lease is over. */
+  /** Whether records may be routed and delivered now. Starts a renewal when half of the lease is over. */
   check(): boolean {
     if (!this.#isNeeded) return true;
     const now = this.#engine.client.context.monotonic();
-    if (now >= this.#endsAt - ROUTING_LEASE_MS / 2 && !this.#isRenewing) this.#renew(now);
+    if (now >= this.#endsAt - this.#lengthMs / 2 && !this.#isRenewing) this.#renew(now);
     this.isAwaited = now >= this.#endsAt;
     return !this.isAwaited;
   }
@@ -44,9 +49,9 @@ export class RoutingLease {
       this.isAwaited = false;
     };
     this.#isRenewing = true;
-    this.#engine.whenConfirmed((failure) => {
+    this.#engine.confirm((failure) => {
       if (failure !== null) return void this.#engine.client.after(RETRY_MS, finish);
-      this.#endsAt = askedAt + ROUTING_LEASE_MS;
+      this.#endsAt = askedAt + this.#lengthMs;
       finish();
     });
   }

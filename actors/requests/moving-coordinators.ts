@@ -1,4 +1,4 @@
-/** Holds a connection's requests for a queue coordinator that is moving, and sends them to its successor in order. */
+/** Holds an actor's requests for a queue coordinator that is moving, and sends them to its successor in order. */
 import type { PartitionId } from '../../src/model/ids.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
@@ -12,6 +12,8 @@ import {
 } from '../queue-coordinator/contract.ts';
 import type { RequestContext } from './request-context.ts';
 
+type Sender = Pick<RequestContext, 'tracker' | 'metadata' | 'monotonic'>;
+
 interface Line {
   /** These were sent before the others were made. */
   readonly refused: (() => void)[];
@@ -22,11 +24,11 @@ const LINES = new WeakMap<RequestTracker, Map<PartitionId, Line>>();
 const PROBE = { call: 'queueCommand', extension: PROBE_COMMAND, scope: '', command: null } as const;
 
 /** Returns false if no earlier request is held. */
-export function holdIfMoving({ tracker }: RequestContext, log: PartitionId, send: () => void): boolean {
+export function holdIfMoving({ tracker }: Sender, log: PartitionId, send: () => void): boolean {
   return LINES.get(tracker)?.get(log)?.unsent.push(send) !== undefined;
 }
 
-export function sendAfterMove(context: RequestContext, log: PartitionId, send: () => void): void {
+export function sendAfterMove(context: Sender, log: PartitionId, send: () => void): void {
   const lines = LINES.get(context.tracker) ?? new Map<PartitionId, Line>();
   if (lines.get(log)?.refused.push(send)) return;
   const line: Line = { refused: [send], unsent: [] };
@@ -38,7 +40,7 @@ export function sendAfterMove(context: RequestContext, log: PartitionId, send: (
 }
 
 /** A node that has yet to learn of its leadership would refuse the first requests, and serve the later ones. */
-function awaitSuccessor(context: RequestContext, log: PartitionId, deadline: number, then: () => void): void {
+function awaitSuccessor(context: Sender, log: PartitionId, deadline: number, then: () => void): void {
   const { tracker, metadata } = context;
   tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(metadata, log, queueCoordinatorAddress),

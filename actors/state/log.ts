@@ -194,7 +194,7 @@ export class StateLog<Entry> {
   whenConfirmed(settled: Settled): void {
     this.whenCommitted((refused) => {
       if (refused !== null || this.#metadata === null) settled(refused);
-      else if (this.loaded) this.#confirm(settled);
+      else if (this.loaded) this.confirm(settled);
       else settled(this.refusal);
     });
   }
@@ -260,7 +260,8 @@ export class StateLog<Entry> {
     return metadata.clustered ? (metadata.cluster.placementOf(this.#id)?.epoch ?? null) : id<Epoch>(0);
   }
 
-  #confirm(settled: Settled): void {
+  /** Checks with a quorum that this node still leads. The log must be replicated and loaded. */
+  confirm(settled: Settled): void {
     const request = this.#nextRequest();
     if (this.#context.send(this.#partition, this.#inEpoch({ type: 'confirm', request })) === 'sent')
       this.#confirming.set(request, settled);

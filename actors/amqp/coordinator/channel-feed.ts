@@ -49,7 +49,7 @@ export type ChannelNote =
 
 const UNLIMITED = Number.POSITIVE_INFINITY;
 const CONSUMERS_PER_QUEUE_MAX = 10_000;
-const CONSUMER_BYTES = 1_600;
+const CONSUMER_BYTES = 1_900;
 /** What a delivery's frames add to its content, roughly. */
 const FRAMING_BYTES = 100;
 
@@ -163,7 +163,7 @@ export class ChannelFeed {
     const ackTimeoutMs = args['x-consumer-timeout'] ?? queue.args['x-consumer-timeout'];
     this.#subscriptions.set(command.consumer, subscription);
     client.vhost.addConsumer(queue, subscription);
-    host.charge(CONSUMER_BYTES);
+    host.charge(CONSUMER_BYTES + command.method.args.length);
     if (!queue.isStream) {
       queue.handle.subscribe(subscription);
       return { ackTimeoutMs, ...(!command.forReplies && { queueId: queue.handle.id }) };
@@ -214,7 +214,7 @@ export class ChannelFeed {
     subscription.sharedCredit.idle(false);
     queue.handle.unsubscribe(subscription);
     queue.consumers.delete(subscription);
-    environment.host.charge(-CONSUMER_BYTES);
+    environment.host.charge(-CONSUMER_BYTES - subscription.command.method.args.length);
     vhost.touch(queue);
     if (autoDelete) vhost.deleteIfUnused(queue);
     return queue;

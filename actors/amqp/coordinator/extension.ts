@@ -117,6 +117,10 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     this.#sessions.get(this.#restoring)?.takeOver(note);
   }
 
+  servesToTheEnd({ op }: Command): boolean {
+    return op === 'rejoin';
+  }
+
   keepsLeases(handle: QueueHandle): boolean {
     return this.#ownerOf(handle)[1] !== undefined;
   }

@@ -174,7 +174,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
 
   /** QoS 0 messages that wait for room are not handed over, so the output keeps flowing. */
   servesToTheEnd({ op }: Command): boolean {
-    return op === 'progress';
+    return op === 'progress' || op === 'resume';
   }
 
   topicsChanged(): void {
@@ -187,16 +187,19 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#handover.release(address.name);
     session?.link?.outbox.push({ type: 'mqttClose', reason: REASON.serverBusy, text: 'the session was unreachable' });
     if (session !== undefined) this.#lifecycle.connectionLost(session);
-    else if (address.name.startsWith('queue-coordinator/')) this.#groups.coordinatorDown(address, hasMoved);
-    if (hasMoved) this.#rejoinGroups(address);
+    else if (address.name.startsWith('queue-coordinator/')) {
+      this.#groups.coordinatorDown(address, hasMoved);
+      this.#followGroups(address);
+    }
   }
 
-  /** A member that has no room for messages has no poll whose failure would tell it of the move. */
-  #rejoinGroups({ node, name }: Address): void {
-    const hasMoved = ({ group }: SharedFeed): boolean =>
+  /** A member that has no room for messages has no poll whose failure would tell it that its group's coordinator has ended. */
+  #followGroups({ node, name }: Address): void {
+    const isAffected = ({ group }: SharedFeed): boolean =>
       queueCoordinatorAddress(node, coordinatorOfScope(group)).name === localName(name);
     for (const { link } of this.#lifecycle.connected.values())
-      for (const feed of link?.outbox.feeds ?? []) if (feed instanceof SharedFeed && hasMoved(feed)) feed.rejoin();
+      for (const feed of link?.outbox.feeds ?? [])
+        if (feed instanceof SharedFeed && isAffected(feed)) feed.coordinatorEnded();
   }
 
   route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
@@ -210,6 +213,10 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   /** Without subscriptions, only the retained store reads records, and its queries wait for a barrier. */
   get mayLag(): boolean {
     return this.#store.matcher.table.size + this.#subscriptions.attempts.size + this.#groups.joining === 0;
+  }
+
+  get marksRedeliveries(): boolean {
+    return this.#store.matcher.table.size > 0;
   }
 
   routed(): void {

@@ -353,7 +353,7 @@ export class Groups {
     return poller;
   }
 
-  #outgoing({ topic: source, tag, key, value, headers, timestamp, position }: Delivery): Outgoing {
+  #outgoing({ topic: source, tag, key, value, headers, timestamp, position, redelivered }: Delivery): Outgoing {
     const topic = this.#sources.nameOf(tagPrefix(tag), key)?.text ?? '';
     const qos = tagQos(tag);
     return {
@@ -366,6 +366,7 @@ export class Groups {
       ids: NO_IDS,
       timestamp,
       position: qos === 0 ? -1 : position,
+      isRepeated: redelivered,
     };
   }
 }

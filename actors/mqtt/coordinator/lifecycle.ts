@@ -105,7 +105,8 @@ export class Lifecycle {
     this.#wills.resumed(client);
     const link = this.#link(session, outbox, from);
     const { borrowed } = link.outbox;
-    link.feed.repeatsBelow = repeatsBelow;
+    if (Number.isFinite(repeatsBelow)) link.feed.repeatsBelow = repeatsBelow;
+    else this.#expectRepeats(session, link);
     for (const note of shared) SharedFeed.takeOver(this.#environment, session, link, note);
     for (const packetId of outbox.borrowed) if (!borrowed.has(packetId)) borrowed.add(packetId, link.feed, -1);
     this.#startFeeds(session, link);
@@ -121,18 +122,12 @@ export class Lifecycle {
     });
   }
 
-  /**
-   * Waits for the pending moves, because the connection's next message must not overtake its QoS 2 messages. After a
-   * failover it also waits for routing, so that the session's queue has all the messages that may be repeats.
-   */
+  /** Waits for the pending moves, because the connection's next message must not overtake its QoS 2 messages. */
   resume(command: ResumeCommand, from: Address, respond: Respond<Resumed>): void {
     const { host } = this.#environment;
-    const resume = (): void => host.whenMoved(() => this.#resume(command, from, respond));
-    host.arrivals.forget(from);
     this.#sources.whenReady((unready) => {
-      if (unready !== null) respond(refusal(unready));
-      else if (this.connected.has(from.name)) resume();
-      else host.barrier(resume);
+      if (unready === null) host.whenMoved(() => this.#resume(command, from, respond));
+      else respond(refusal(unready));
     });
   }
 
@@ -184,6 +179,7 @@ export class Lifecycle {
     respond: Respond<Resumed>,
   ): void {
     const session = this.#store.sessions.get(connect.clientId);
+    this.#environment.host.arrivals.forget(from);
     if (session?.peer?.id === id && history && session.link?.outbox.agreesWith(history)) {
       respond(ok({ mappings: this.#sources.mappings }));
       session.link.outbox.proceed(history, acks);
@@ -201,10 +197,18 @@ export class Lifecycle {
     const inflight = this.#store.inflightOf(session);
     inflight.lastId ||= lastPacketId;
     const link = this.#link(session, connect, from);
-    link.feed.repeatsBelow = session.queue?.nextPosition ?? 0;
+    this.#expectRepeats(session, link);
     if (history) link.outbox.expectStrays(history);
     this.#start(session, link, () => respond(ok({ mappings: this.#sources.mappings })));
     link.outbox.progress(acks, 0);
+  }
+
+  /** The failed coordinator may have sent any message that is in the log by now. */
+  #expectRepeats(session: Session, { feed }: Link): void {
+    feed.repeatsBelow = Number.POSITIVE_INFINITY;
+    this.#environment.host.barrier(() => {
+      feed.repeatsBelow = session.queue?.nextPosition ?? 0;
+    });
   }
 
   #addOrphan(session: Session): void {

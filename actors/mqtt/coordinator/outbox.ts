@@ -59,6 +59,7 @@ export interface OutboxNote extends ClientTerms {
   readonly pushes: number;
   readonly acks: number;
   readonly strays: number;
+  readonly hasFailedOver: boolean;
   readonly lastPacketId: number;
   readonly borrowed: readonly number[];
   readonly toResend: readonly (readonly [position: number, packetId: number])[];
@@ -110,6 +111,8 @@ export class Outbox {
   #strays = 0;
   /** It has been handed over, and sends nothing until the connection has resumed the session. */
   isSuspended = false;
+  /** The connection has outlived a coordinator, so a shared subscription's redelivery may be one of its own messages. */
+  hasFailedOver = false;
 
   constructor(
     environment: Environment,
@@ -155,18 +158,20 @@ export class Outbox {
       pushes: this.#pushes,
       acks: this.#acks,
       strays: this.#strays,
+      hasFailedOver: this.hasFailedOver,
       lastPacketId: this.#inflight.lastId,
       borrowed: this.borrowed.all,
       toResend: [...(this.#toResend ?? [])],
     };
   }
 
-  #takeOver({ pushes, acks, strays, lastPacketId, toResend }: OutboxNote): void {
+  #takeOver({ pushes, acks, strays, hasFailedOver, lastPacketId, toResend }: OutboxNote): void {
     this.isSuspended = true;
     this.#windowBytes = 0;
     this.#pushes = pushes;
     this.#acks = acks;
     this.#strays = strays;
+    this.hasFailedOver = hasFailedOver;
     this.#inflight.lastId = lastPacketId;
     this.#toResend = toResend.length > 0 ? new Map(toResend) : null;
   }
@@ -189,6 +194,7 @@ export class Outbox {
   /** Call after a failover. */
   expectStrays({ unacknowledged }: LinkHistory): void {
     this.#strays = unacknowledged;
+    this.hasFailedOver = true;
   }
 
   /** Bytes that feeds may deliver now. */

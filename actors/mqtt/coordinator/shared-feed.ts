@@ -88,8 +88,13 @@ export class SharedFeed implements Feed {
       this.#isPolling = false;
       if (this.#isClosed) return;
       if (isKnown.ok && isKnown.value) this.#link.outbox.flush();
-      else this.#restart(RETRY_MS);
+      else this.#failOver();
     });
+  }
+
+  /** The actor that has ended may not have had the group. A poll that is under way would show that. */
+  coordinatorEnded(): void {
+    if (!this.#isPolling && supports(this.#environment.metadata.cluster, 'handOver')) this.rejoin();
   }
 
   finished(position: number): void {
@@ -117,7 +122,7 @@ export class SharedFeed implements Feed {
     this.#ask<Outgoing[]>({ op: 'poll', group, owner: this.#owner, holder, messages: quota, bytes: room }, (result) => {
       if (result.ok) this.#polled(result.value);
       else if (result.fault.moved && supports(this.#environment.metadata.cluster, 'handOver')) this.rejoin();
-      else if (!this.#isClosed) this.#restart(RETRY_MS);
+      else if (!this.#isClosed) this.#failOver();
     });
   }
 
@@ -186,10 +191,16 @@ export class SharedFeed implements Feed {
       const qos = Math.min(message.qos, options & OPTION.qos) as Qos;
       const retain = message.retain && (options & OPTION.retainAsPublished) !== 0;
       if (message.position >= 0) this.#unfinished.add(message.position);
-      this.#link.outbox.offer(this, { ...message, qos, retain, ids }, now);
+      const isRepeated = message.isRepeated === true && this.#link.outbox.hasFailedOver;
+      this.#link.outbox.offer(this, { ...message, qos, retain, ids, isRepeated }, now);
     }
     this.#isPolling = false;
     this.#link.outbox.flush();
+  }
+
+  #failOver(): void {
+    this.#link.outbox.hasFailedOver = true;
+    this.#restart(RETRY_MS);
   }
 
   /** Continues as a new owner, so that late acknowledgements cannot match positions that a failover has reassigned. */

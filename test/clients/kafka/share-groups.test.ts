@@ -104,6 +104,17 @@ test('a member may acknowledge, and close its session, on other connections than
   t.deepEqual(await fetch(0), [{ ...range(1, 2), deliveryCount: 2 }]);
 });
 
+test('the acknowledgements of a member that has lost its session still take effect', async (t) => {
+  const { wire, member, fetch } = await join(t, 'lost');
+  await alter(wire, resources.GROUP, 'lost', [RESET, operations.SET, 'earliest']);
+  t.deepEqual(await fetch(0), [range(0, 2)]);
+  // Closing a session without the partition leaves the member its leases.
+  await member.fetch(wire, 0, { partitions: [], maxWaitMs: 0 });
+  await member.ack(wire, -1);
+  t.is(await member.ack(wire, 1, 1, 2), errors.SHARE_SESSION_NOT_FOUND);
+  t.deepEqual(await fetch(0), [{ ...range(1, 1), deliveryCount: 2 }]);
+});
+
 test('only the first batch of a ShareFetch may exceed MaxBytes, and batches are acquired whole', async (t) => {
   const wire = await own.wire(t);
   const { topic, member } = await joinEmpty(wire);

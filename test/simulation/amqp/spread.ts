@@ -113,10 +113,7 @@ export function* relay(run: Run): Task<Task> {
   return check();
 }
 
-/**
- * One channel consumes three queues under a shared prefetch limit, and must get every message. A failover forgets the
- * deliveries that the client still holds, so the limit is checked only before the faults.
- */
+/** One channel consumes three queues under a shared prefetch limit, and must get every message. */
 export function* sharedPrefetch(run: Run): Task<Task> {
   const queues = { red: {}, green: {}, blue: {} };
   yield* (yield* declare(run, queues)).call('connection.close');
@@ -131,7 +128,7 @@ export function* sharedPrefetch(run: Run): Task<Task> {
       while (channel.open && !isDone) {
         yield* run.cluster.sleep(0, 60);
         const deliveries = yield* channel.receive();
-        run.check(run.phase !== 'calm' || deliveries.length <= PREFETCH, `${deliveries.length} messages are unacked`);
+        run.check(deliveries.length <= PREFETCH, `${deliveries.length} messages are unacked`);
         for (const { body, deliveryTag } of deliveries) {
           received.add(body);
           channel.send('basic.ack', { deliveryTag });

@@ -9,9 +9,11 @@ for (const workload of WORKLOADS)
   for (const mode of modesOf(workload)) {
     const subject = `the ${workload.name} workload in ${mode} mode`;
     const simulate = (seed: number) => simulateWorkload(workload, { seed, mode });
+    // CI runs its seeds with `simulate:cluster`.
+    const tier = workload.maintenance ? 'long' : 'ci';
     let results: SimulationResult[] = [];
 
-    needs(mode === 'cluster' ? 'ci' : undefined).serial(`${subject} passes under faults`, (t) => {
+    needs(mode === 'cluster' ? tier : undefined).serial(`${subject} passes under faults`, (t) => {
       results = Array.from({ length: sized(1, 10) }, (_, index) => simulate(index + 1));
       const unreached = () => marksOf(workload, mode).filter((mark) => !results.some(({ marks }) => mark in marks));
       // What one seed reaches changes with every change in the broker's timing.
@@ -21,7 +23,7 @@ for (const workload of WORKLOADS)
       t.deepEqual(unreached(), []);
     });
 
-    needs('ci').serial(`a seed reproduces its run of ${subject}`, (t) => {
+    needs(tier).serial(`a seed reproduces its run of ${subject}`, (t) => {
       t.deepEqual(simulate(1), results[0] ?? simulate(1));
     });
   }

@@ -3,7 +3,7 @@ import { booleanField, type Field, tableField, textField } from '../../../src/pr
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { Channel, type Delivery, lengthOf } from '../amqp/client.ts';
 import type { Run } from '../cluster/run.ts';
-import { Flow } from './flow.ts';
+import { Flow, pause } from './flow.ts';
 
 interface Style {
   readonly args?: Readonly<Record<string, Field>>;
@@ -71,7 +71,7 @@ function* work(run: Run, flow: Flow, style: Style): Task {
   const long: Delivery[] = [];
   while (!isDone() && worker.open) {
     const deliveries = yield* style.gets ? worker.get(queue) : worker.receive();
-    if (deliveries.length === 0 && style.gets) yield* run.cluster.sleep(100);
+    if (deliveries.length === 0 && style.gets) yield* pause(run, 500);
     long.push(...deliveries.filter(({ body, redelivered }) => flow.received(body, redelivered)));
     yield* ack(deliveries.filter((delivery) => !long.includes(delivery)));
   }

@@ -2,9 +2,16 @@
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { type Run, Tally } from '../cluster/run.ts';
 
-export const PAUSE_MS_MAX = 1_000;
+const PAUSE_MS_MAX = 1_000;
 /** A lease that outlasts the run. */
 export const LONG_MS = 600_000;
+
+/** Sleeps only briefly around a step of maintenance. */
+export function* pause(run: Run, idleMsMax: number): Task {
+  const end = run.now + run.random.below(idleMsMax);
+  do yield* run.cluster.sleep(0, 30);
+  while (!run.isBusy && !run.stopping && run.now < end);
+}
 
 export class Flow {
   readonly name: string;
@@ -22,7 +29,7 @@ export class Flow {
   /** Sends until the run stops, and waits until all has arrived. `send` returns whether it has succeeded. */
   *produce(send: (bodies: string[]) => Task<boolean>, burstMax = 3): Task {
     const run = this.#run;
-    for (; !run.stopping; yield* run.cluster.sleep(0, run.isBusy ? 30 : 400)) {
+    for (; !run.stopping; yield* pause(run, 3_000)) {
       const bodies = Array.from(
         { length: 1 + run.random.below(burstMax) },
         (_, index) => `${this.#sentAt.size + index}`,

@@ -16,7 +16,7 @@ import { Broker, textOf } from '../queues/broker.ts';
 import { messagesOf, Client as RocketmqClient, STATUS } from '../rocketmq/client.ts';
 import { Client as KafkaClient } from '../transactions/client.ts';
 import { recordsIn } from '../transactions/share-group.ts';
-import { Flow, LONG_MS } from './flow.ts';
+import { Flow, LONG_MS, pause } from './flow.ts';
 
 const WAIT_MS = 1_500;
 const ACCEPT = 1;
@@ -189,7 +189,7 @@ function* orderlyGroup(run: Run): Task {
   const mqSet = [{ topic: consumerGroup, queueId: 0 }];
   for (const { clientId, client } of members)
     yield* client.request('heartbeat', {}, { clientID: clientId, consumerDataSet: [{ groupName: consumerGroup }] });
-  for (; !run.stopping; yield* run.cluster.sleep(0, 200))
+  for (; !run.stopping; yield* pause(run, 3_000))
     for (const { clientId, client } of members) {
       const locked = String((yield* client.attempt('lock', {}, { consumerGroup, clientId, mqSet }))?.body);
       run.check(locked.includes(clientId === 'holder' ? consumerGroup : '[]'), `the ${clientId} has locked ${locked}`);

@@ -30,8 +30,7 @@ export const rollingRestart: ClusterWorkload = {
   maintenance: { nodes: 4, perform },
   *start(run) {
     run.home = run.pickNode();
-    // What a client does in a cluster that has only just formed is slow.
-    yield* run.cluster.sleep(500);
+    yield* run.cluster.sleep(0, 500);
     return { clients: run.all([...amqpClients(run), ...mqttClients(run), ...leasingClients(run)]) };
   },
 };
@@ -44,12 +43,13 @@ function* perform(run: Run): Task {
 
   function* step(name: (typeof STEPS)[number], act: () => void, isDone = isSettled): Task {
     run.isBusy = name !== 'start';
-    yield* cluster.sleep(200, 400);
+    yield* cluster.sleep(20, 60);
     cluster.trace(`maintenance: ${name}`);
     act();
-    do yield* cluster.sleep(100, 300);
-    while (!isDone());
+    yield* cluster.sleep(30, 120);
     run.isBusy = false;
+    do yield* cluster.sleep(0, 200);
+    while (!isDone());
     run.mark(`rolling restart: ${name}`);
   }
   const order = (command: OperatorCommand) => (): void =>
@@ -71,5 +71,5 @@ function* perform(run: Run): Task {
   yield* step('removal', order({ kind: 'removeNode', node: leaver.id }), isRemoved);
   leaver.crash('process');
   // What a successor has kept for a client would be released by now if the client had not returned.
-  yield* cluster.sleep(RETURN_MS_MAX + 1_000);
+  if (run.random.chance(0.3)) yield* cluster.sleep(RETURN_MS_MAX + 1_000);
 }

@@ -90,11 +90,8 @@ export const serveShareAcknowledge = service(shareAcknowledge, function* (reques
 type Changes = Pick<SessionStep, 'fetches' | 'add' | 'forget'>;
 
 /** Opens, advances or closes the member's session. */
-function* enter(
-  { groupId, memberId, shareSessionEpoch: epoch, topics }: AckRequest,
-  peer: Peer,
-  changes: Changes,
-): HandlerSteps<ShareSession | Refusal> {
+function* enter(request: AckRequest, peer: Peer, changes: Changes): HandlerSteps<ShareSession | Refusal> {
+  const { groupId, memberId, shareSessionEpoch: epoch, topics } = request;
   const [name, owner] = [groupId ?? '', memberId ?? ''];
   const denied = peer.access.authorize('read', { type: 'group', name });
   if (denied !== null) return refused(errorOf(denied.code), denied.message);
@@ -103,6 +100,11 @@ function* enter(
   if (epoch === OPEN_SESSION && hasAcks({ topics }))
     return refused(errors.INVALID_REQUEST, 'the request that opens a share session cannot acknowledge records');
   const stepped = yield* ask<'shareSession'>({ call: 'shareSession', group: name, member: owner, epoch, ...changes });
+  const isLost = stepped.ok
+    ? 'error' in stepped.value.outcome && stepped.value.outcome.error === 'not found'
+    : stepped.fault.retryable;
+  // Behind one address, a session ends when its group moves. Clients do not send these acknowledgements again.
+  if (isLost && hasAcks(request)) yield* acknowledge({ name, owner, places: [] }, request, peer, new Results());
   if (!stepped.ok) {
     const { code, retryable, message } = stepped.fault;
     return refused(retryable ? errors.SHARE_SESSION_NOT_FOUND : errorOf(code), message);
@@ -140,7 +142,7 @@ function changesOf(request: FetchRequest, peer: Peer, results: Results): Changes
 
 /** Settles the request's acknowledgements. Closing the session then releases the member's other records. */
 function* acknowledge(
-  { name, owner, places }: ShareSession,
+  { name, owner, places }: Pick<ShareSession, 'name' | 'owner' | 'places'>,
   request: AckRequest,
   peer: Peer,
   results: Results,
