@@ -8,6 +8,7 @@ import { BACKUP_DOCUMENTS, INTERNAL_LOGS, isStateLog } from '../../src/model/bac
 import { type Fault, failed, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { SCHEMAS_NAMESPACE } from '../../src/model/metadata/schemas.ts';
+import { adoptionOf } from '../../src/model/mirror/state.ts';
 import type { Cut, LogId } from '../../src/requests/backups.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type Task, wait } from '../messaging/task.ts';
@@ -68,6 +69,9 @@ export function* takeCut(
     if (unheld !== null) return { ok: false, fault: unheld };
     const catalog = yield* readLatest(deadline);
     if (!catalog.ok) return catalog;
+    // The offsets from which a promotion would continue do not survive a restore.
+    if (adoptionOf(context.metadata.documents) !== undefined)
+      return failed('UNAVAILABLE', 'a mirror is being promoted');
     const others = logsOf(catalog.value.records).filter(({ log }) => !ends.has(log));
     const added = others.filter(({ log }) => !begins.has(log));
     const refusal =

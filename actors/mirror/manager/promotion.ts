@@ -114,12 +114,13 @@ export function checkPlan(plan: Plan | null, isForced = false, remedy = FORCE): 
 export function copiedState(sync: MirrorSync, plan: Plan | null, topics: readonly Topic[] | undefined): CopiedState {
   const names = new Set((topics ?? sync.copying).map(({ name }) => `topic ${name}`));
   const settings = sync.findings.get('topics')?.notes.filter((note) => names.has(note.split(':')[0] as string)) ?? [];
+  const outdated = sync.findings.get('state')?.problems.map(({ message }) => `the latest state: ${message}`) ?? [];
   const listed = (all: readonly string[]): string[] =>
     all.length > LISTED_MAX ? [...all.slice(0, LISTED_MAX), `${all.length - LISTED_MAX} more`] : [...all];
   return {
     stateAt: plan && sync.state.at,
     copied: listed(plan?.copied ?? []),
-    notCopied: listed([...sync.stateNotes, ...new Set(plan?.notCopied), ...settings]),
+    notCopied: listed([...sync.stateNotes, ...outdated, ...new Set(plan?.notCopied), ...settings]),
   };
 }
 

@@ -25,7 +25,7 @@ import { Entries } from './entries.ts';
 import { Plan } from './plan.ts';
 import { QueueMerge } from './queues.ts';
 import { installSchedules } from './schedules.ts';
-import { Side } from './side.ts';
+import { damage, Side } from './side.ts';
 import { Survey } from './survey.ts';
 
 export interface AdoptionOwner {
@@ -131,7 +131,7 @@ export class Adopter {
     const { topics, isInstalled } = adoption;
     if (topics === null) yield* this.#owner.end();
     const cut = this.#owner.state.saved;
-    if (cut === undefined && !isInstalled) throw new MirrorError(fault('DATA_DAMAGED', 'the copied state was deleted'));
+    if (cut === undefined && !isInstalled) throw damage('the copied state was deleted');
     if (cut !== undefined && !isInstalled) yield* this.#install(adoption, cut);
     yield* this.#makeWritable(topics, cut);
     yield* this.#store(adoption, null);

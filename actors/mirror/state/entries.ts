@@ -5,14 +5,12 @@ import type { IndexEntry } from '../../../src/delivery/index/entry.ts';
 import { Page, type PageRecord, type Piece, type StoredPiece } from '../../../src/delivery/index/page.ts';
 import { withOriginTopic } from '../../../src/delivery/record-decoding.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { RecordLocation } from '../../../src/model/message.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import type { Task } from '../../messaging/task.ts';
 import { hasReplicas } from '../../queue-coordinator/backlog/owner.ts';
-import { MirrorError } from '../host.ts';
-import { append, NOT_COPIED, type Side } from './side.ts';
+import { append, damage, NOT_COPIED, type Side } from './side.ts';
 
 /** A queue as it will be here. */
 export interface Rewritten {
@@ -88,8 +86,7 @@ export class Entries {
     yield* this.side.records(RELOCATION_LOG, [page.offset], function* ({ value }) {
       found = codec.decode(new Uint8Array(value ?? [])) as PageRecord;
     });
-    if (found?.[1] !== page.position)
-      throw new MirrorError(fault('DATA_DAMAGED', `the index page at offset ${page.offset} is missing`));
+    if (found?.[1] !== page.position) throw damage(`the index page at offset ${page.offset} is missing`);
     const run = yield* this.pieces(page.unfold(found[2]), queue);
     if (run[0] === undefined) return null;
     const value = codec.encode([queue.id, run[0].position, run.map((piece) => piece.stored())] satisfies PageRecord);

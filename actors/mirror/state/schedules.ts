@@ -1,11 +1,9 @@
 /** Adds the source's delayed, repeating and half messages and its deduplication ids to this cluster's schedulers. */
 import { packEntries, partitionPoint, unpackEntries } from '../../../src/delivery/schedule/due-index.ts';
 import type { Schedule, ScheduleRecord, Target } from '../../../src/delivery/schedule/schedule.ts';
-import { fault } from '../../../src/model/faults.ts';
 import { id, type PartitionId, SCHEDULER_PARTITIONS, type TopicId } from '../../../src/model/ids.ts';
 import type { Task } from '../../messaging/task.ts';
-import { MirrorError } from '../host.ts';
-import { NOT_COPIED, type Side } from './side.ts';
+import { damage, NOT_COPIED, type Side } from './side.ts';
 import { SnapshotWriter } from './snapshot-writer.ts';
 import { schedulerFor } from './survey.ts';
 
@@ -51,8 +49,7 @@ function* adopt(source: Side, log: PartitionId, schedule: Schedule, output: Outp
   };
   const offsets = payloadOffsets(schedule.targets().filter((target) => localOf(target.id.topic) !== undefined));
   const copies = yield* source.copyRecords(payloadsOf(log), offsets, payloadsOf(output.log));
-  if (copies.includes(NOT_COPIED))
-    throw new MirrorError(fault('DATA_DAMAGED', `the copy of log ${payloadsOf(log)} lacks a delayed message`));
+  if (copies.includes(NOT_COPIED)) throw damage(`the copy of log ${payloadsOf(log)} lacks a delayed message`);
   output.payloadEnd = Math.max(output.payloadEnd, (copies.at(-1) ?? -1) + 1);
   const copyOf = (offset: number): number =>
     copies[partitionPoint(offsets.length, (index) => (offsets[index] as number) < offset)] as number;

@@ -21,6 +21,12 @@ export const BATCH_BYTES = 256 * KIB;
 /** In place of the offset of a record that was not copied. */
 export const NOT_COPIED = -1;
 
+export const damage = (message: string): MirrorError =>
+  new MirrorError({
+    ...fault('DATA_DAMAGED', message),
+    hint: 'To make the topics writable without the state, run "callboard mirror delete --keep-topics --discard".',
+  });
+
 /** Returns the batch's base offset. */
 export function* append(host: MirrorHost, log: PartitionId, bytes: Uint8Array, token?: string): Task<number> {
   const appended = yield* host.partition<'appended'>(log, (request) => ({
@@ -153,7 +159,7 @@ export class Side {
   *#replay<Entry>(log: PartitionId, machine: Replayed<Entry>): Task {
     const [, begin = 0, end = 0] = this.spans.find(([one]) => one === log) ?? [];
     const replay = new Replay(this.host.init.codec, machine, begin > 0);
-    const damaged = (reason: string) => new MirrorError(fault('DATA_DAMAGED', `state log ${log}: ${reason}`));
+    const damaged = (reason: string) => damage(`state log ${log}: ${reason}`);
     for (let offset = begin; offset < end; ) {
       const { bytes, next } = yield* this.#read(log, offset);
       if (next <= offset) throw new MirrorError(fault('UNAVAILABLE', `state log ${log} lacks offset ${offset}`));

@@ -142,10 +142,14 @@ function deleteCommand(context: CommandContext): Command {
 
 function definitionCommands(context: CommandContext): Command[] {
   const commands = {
-    create: named('create', 'Start copying topics, their settings and group offsets.', [
-      "old --from kafka-1:9092 --topics 'orders*'",
-      'old --from kafka-1:9093 --source-ca ca.pem --source-user mirror --source-password-file secret',
-    ]),
+    create: named(
+      'create',
+      'Start copying topics, their settings and group offsets, and the queues and sessions of a Callboard source.',
+      [
+        "old --from kafka-1:9092 --topics 'orders*'",
+        'old --from kafka-1:9093 --source-ca ca.pem --source-user mirror --source-password-file secret',
+      ],
+    ),
     reverse: named(
       'reverse',
       'On the old source: follow the side that was promoted. Records that only this side has are set aside.',
@@ -176,7 +180,7 @@ function withSpecOptions(self: Command, action: 'create' | 'reverse' | 'alter'):
     .option('--exclude <patterns>', 'topics to leave out', list)
     .option('--groups <patterns>', "groups whose offsets are copied; '' for none (default: all)", list)
     .option('--rate <bytes>', 'limit on the bytes per second, such as 50MB; 0 is unlimited')
-    .option('--acls', 'also copy the ACL rules of topics, groups and transactional ids')
+    .option('--acls', 'also copy the ACL rules, except those on the cluster')
     .option('--schemas <url>', 'also copy this schema registry, with the same ids')
     .option('--schemas-user <name>', 'log in to the registry as this user')
     .option('--schemas-password-file <file>', 'its password (default: the value of CALLBOARD_SCHEMAS_PASSWORD)')

@@ -279,6 +279,16 @@ const mirror = caughtBy('mirror', [
   },
 ]);
 
+const standby = caughtBy('standby', [
+  {
+    name: 'payloads keep the offsets of the source',
+    file: 'actors/mirror/state/schedules.ts',
+    old: 'offset: copyOf(entry.offset)',
+    planted: 'offset: entry.offset',
+    why: 'a delayed message gets the payload of another',
+  },
+]);
+
 export const protocolBugs: readonly PlantedBug[] = [
   ...mqtt,
   ...amqp,
@@ -287,4 +297,5 @@ export const protocolBugs: readonly PlantedBug[] = [
   ...fetches,
   ...backup,
   ...mirror,
+  ...standby,
 ];
