@@ -55,6 +55,7 @@ const COMMAND_NAMES = [
   'CALLBOARD_PASSWORD',
   'CALLBOARD_TOKEN',
   'CALLBOARD_CA',
+  'CALLBOARD_BACKUP_KEY',
 ];
 /** Variables that Kubernetes injects for services named callboard or callboard-*. They are ignored. */
 const SERVICE_LINK = /^CALLBOARD(_\w+)?_(SERVICE_(HOST|PORT)(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?)$/;

@@ -44,7 +44,7 @@ import { OUTAGES } from './model/metadata/health.ts';
 import { PluginService } from './plugins/service.ts';
 import { NodeSecurity } from './security/node-security.ts';
 import { checkTransports } from './security/transports.ts';
-import { tlsOf } from './settings/auth.ts';
+import { hasEncryptionKeys, tlsOf } from './settings/auth.ts';
 import { isClustered } from './settings/cluster.ts';
 import type { GivenSettings } from './settings/given.ts';
 import { LiveSettings } from './settings/live.ts';
@@ -352,6 +352,7 @@ async function planOf(
     folder: folder.path,
     raisedIdentities: raisedIdentities(folder, FOLDER_FORMAT),
     direct: refusal === null,
+    keyIds: hasEncryptionKeys(settings) ? (await import('./security/keyring.ts')).readableKeyIds(settings) : [],
     listeners,
     adminPort: new Uint16Array(new SharedArrayBuffer(2)),
     arenaBytes,

@@ -65,6 +65,7 @@ export interface ShardPlan {
   readonly folder: string;
   readonly raisedIdentities?: NodeInit['raisedIdentities'];
   readonly direct: boolean;
+  readonly keyIds?: readonly string[];
   /** Resolved by the main thread, because all shards listen on the same port. */
   readonly listeners: readonly ListenerStatus[];
   /** Shared memory, because the admin server binds its port after the shards have started. */
@@ -110,6 +111,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     startedAt: plan.startedAt,
     folder: plan.folder,
     direct: plan.direct,
+    keyIds: plan.keyIds ?? [],
     listeners: plan.listeners,
     get admin() {
       const port = plan.adminPort?.[0];

@@ -5,6 +5,7 @@ import type { MirrorStep } from '../../src/catalog/mirrors.ts';
 import type { RestoreStep } from '../../src/catalog/restore.ts';
 import type { PortableRecord } from '../../src/catalog/restore-checks.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
+import type { RestoredTopic } from '../../src/model/backup.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
 import type { TopicEnds } from '../../src/model/mapping-starts.ts';
@@ -123,6 +124,7 @@ export type CatalogResponse =
       readonly request: number;
       readonly startedAt: number;
       readonly notes: readonly string[];
+      readonly into?: RestoredTopic;
     }
   | { readonly type: 'quorum'; readonly request: number; readonly quorum: QuorumStatus }
   | { readonly type: 'changed'; readonly request: number; readonly topic: Topic }

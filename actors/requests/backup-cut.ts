@@ -4,7 +4,7 @@
  * state that a crash could have left: each transaction and each move is either complete or still known to its coordinator.
  */
 import type { PortableRecord } from '../../src/catalog/restore-checks.ts';
-import { BACKUP_DOCUMENTS, INTERNAL_LOGS, isStateLog } from '../../src/model/backup.ts';
+import { BACKUP_DOCUMENTS, INTERNAL_LOGS, isStateLog, RESTORED, restoreMark } from '../../src/model/backup.ts';
 import { type Fault, failed, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { SCHEMAS_NAMESPACE } from '../../src/model/metadata/schemas.ts';
@@ -91,6 +91,7 @@ export function* takeCut(
   const logs = logsOf(records).map((one) => ({ ...one, begin: begins.get(one.log) ?? 0, end: ends.get(one.log) ?? 0 }));
   return ok({
     cluster: context.facts.cluster,
+    restoredFrom: restoreMark(context.metadata.documents, RESTORED)?.id,
     featureLevel: context.metadata.cluster.featureLevel,
     metadata: records,
     logs: logs.filter(({ end }) => end > 0),

@@ -1,4 +1,5 @@
 /** Serves the requests of `callboard backup`. The command itself reads and writes the backup's files. */
+
 import type { RestoreStep } from '../../src/catalog/restore.ts';
 import {
   BACKUP_DOCUMENTS,
@@ -8,12 +9,14 @@ import {
   pinKey,
   pinsOf,
   restoreRefusal,
+  SUCCEEDED,
 } from '../../src/model/backup.ts';
 import { checkRange } from '../../src/model/batch-range.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
+import { isRestoreLink } from '../../src/model/mirror/link.ts';
 import type {
   AppendAtRequest,
   BackupRequest,
@@ -105,7 +108,8 @@ export function* writePins(context: RequestContext, writes: DocumentWrite[], dea
 function* backup(context: RequestContext, { action, id }: BackupRequest): Handler {
   const key = pinKey(id);
   const pin = (): DocumentWrite => ({ key, json: String(Math.floor(context.now()) + PIN_MS) });
-  const refusal = action === 'begin' ? checkBegin(context) : action === 'end' ? null : checkPin(context, id);
+  const isOver = action === 'end' || action === 'succeeded';
+  const refusal = action === 'begin' ? checkBegin(context) : isOver ? null : checkPin(context, id);
   if (refusal !== null) return { ok: false, fault: refusal };
   if (action === 'cut') {
     const cut = yield* takeCut(context, (deadline) => writePins(context, [pin()], deadline));
@@ -114,7 +118,8 @@ function* backup(context: RequestContext, { action, id }: BackupRequest): Handle
   const lapsed = pinsOf(context.metadata.documents)
     .filter(({ until }) => until + PIN_MS < context.now())
     .map((old) => ({ key: old.key, json: null }));
-  const written = yield* writePins(context, [...lapsed, action === 'end' ? { key, json: null } : pin()]);
+  const success = action === 'succeeded' ? [{ key: SUCCEEDED, json: String(Math.floor(context.now())) }] : [];
+  const written = yield* writePins(context, [...lapsed, ...success, isOver ? { key, json: null } : pin()]);
   return written.ok ? ok({ call: 'backup', bytes: NO_BYTES }) : written;
 }
 
@@ -167,32 +172,47 @@ function stepOf({ action, id, needs, bytes }: RestoreRequest): Result<RestoreSte
   const malformed = failed('INVALID_REQUEST', 'the raw bytes must be a JSON array');
   try {
     const records: unknown = JSON.parse(new TextDecoder().decode(bytes));
-    return Array.isArray(records) ? ok({ action, id, records }) : malformed;
+    return Array.isArray(records)
+      ? ok({ action: action === 'checkTopic' ? 'beginTopic' : action, id, records })
+      : malformed;
   } catch {
     return malformed;
   }
 }
 
 function* restore(context: RequestContext, asked: RestoreRequest): Handler {
-  const { batchBytesMax = BATCH_BYTES_MAX } = context.facts;
+  const { batchBytesMax = BATCH_BYTES_MAX, keyIds = [] } = context.facts;
   const refusal = asked.needs && checkNeeds(context, asked.needs, batchBytesMax);
   if (refusal) return { ok: false, fault: refusal };
+  if (asked.action.endsWith('Topic') && !supports(context.metadata.cluster, 'topicRestores'))
+    return { ok: false, fault: notSupported('topicRestores', 'INVALID_REQUEST') };
   const step = stepOf(asked);
   if (!step.ok) return step;
   const result = yield* askCatalog<'restored'>(context, (request) => ({
     type: 'restore',
     request,
     step: step.value,
-    validateOnly: asked.action === 'check',
+    validateOnly: asked.action === 'check' || asked.action === 'checkTopic',
   }));
   if (!result.ok) return result;
-  return ok({ call: 'restore', startedAt: result.value.startedAt, notes: result.value.notes, batchBytesMax });
+  const { startedAt, notes, into } = result.value;
+  return ok({
+    call: 'restore',
+    startedAt,
+    notes,
+    batchBytesMax,
+    ...(asked.action === 'check' && { keyIds }),
+    ...(into && { into }),
+  });
 }
 
 function* appendAt(context: RequestContext, asked: AppendAtRequest): Handler {
   const { start, end, bytes, begin } = asked;
+  const isWhole = isRestoring(context.metadata.documents);
+  const link = context.metadata.topic(asked.topic)?.mirror;
+  const writer = !isWhole && link !== undefined && isRestoreLink(link) ? { mirror: link.id } : null;
   // This node may not have the metadata of the restore yet.
-  if (!isRestoring(context.metadata.documents)) return failed('UNAVAILABLE', 'no restore is running');
+  if (!isWhole && writer === null) return failed('UNAVAILABLE', 'no restore is running');
   const unknown = checkLog(context, asked);
   if (unknown !== null) return failed('UNAVAILABLE', unknown.message);
   const refusal = checkRange(asked, context.crc32c);
@@ -205,14 +225,15 @@ function* appendAt(context: RequestContext, asked: AppendAtRequest): Handler {
     end,
     bytes,
     isLast,
+    ...writer,
   }));
   if (!appended.ok) return appended;
   const reply = ok({ call: 'appendAt', next: appended.value.baseOffset } as const);
   if (!isLast || appended.value.baseOffset < end) return reply;
-  const committed = yield* askLog<'found'>(context, asked, (request) => ({ type: 'confirm', request }));
+  const committed = yield* askLog<'found'>(context, asked, (request) => ({ type: 'confirm', request, ...writer }));
   if (!committed.ok) return committed;
   if (committed.value.offset < end) return failed('UNAVAILABLE', `${nameOf(context, asked)} is not committed yet`);
   if (begin === 0) return reply;
-  const trimmed = yield* askLog(context, asked, (request) => ({ type: 'trim', request, offset: begin }));
+  const trimmed = yield* askLog(context, asked, (request) => ({ type: 'trim', request, offset: begin, ...writer }));
   return trimmed.ok ? reply : trimmed;
 }

@@ -35,6 +35,8 @@ export interface NodeFacts {
   /** The largest batch that fits both a frame and the shard's memory. */
   readonly batchBytesMax?: number;
   resources?(): NodeResources;
+  /** The ids of `auth.encryptionKeys`. */
+  readonly keyIds?: readonly string[];
 }
 
 /** Dependencies shared by all connections of a shard. */

@@ -97,6 +97,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Connector {{ $labels.connector }} is retrying, invalid or mismatched on {{ $labels.instance }}; see callboard connector list."
+      - alert: CallboardBackupOverdue
+        expr: min by (job) (callboard_backup_age_seconds) > 93600
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last backup was finished {{ $value | humanizeDuration }} ago."
       - alert: CallboardMirrorFailing
         expr: max by (job, mirror, cause) (callboard_mirror_problems) > 0
         for: 1m

@@ -1,27 +1,24 @@
 /** Creates a backup: pins the logs, takes a cut, and copies what the previous backup lacks. */
+
 import { randomBytes } from 'node:crypto';
 import type { PortableRecord } from '../catalog/restore-checks.ts';
 import { crc32c } from '../client/checksum.ts';
 import { CallboardError } from '../client/index.ts';
 import { PIN_MS } from '../model/backup.ts';
 import { batchesIn, hasValidCrc, readBaseOffset, readNextOffset, readRecordCount } from '../model/batch.ts';
+import { supports } from '../model/features.ts';
 import { id as brand } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
+import { matchesGlob } from '../model/mirror/spec.ts';
+import { quoteShort } from '../model/text.ts';
 import { isCompacted, type Topic } from '../model/topic.ts';
 import type { Cut, ReadLogReply } from '../requests/backups.ts';
+import { sha256 } from './cipher.ts';
 import { call, inParallel, type Job, pause } from './job.ts';
-import {
-  BACKUP_FORMAT,
-  type BackedUpLog,
-  type Manifest,
-  type ObjectRef,
-  objectsOf,
-  type Piece,
-  sha256,
-  sizeOf,
-} from './manifest.ts';
+import { BACKUP_FORMAT, type BackedUpLog, type Manifest, objectsOf, type Piece, sizeOf } from './manifest.ts';
 import type { Target } from './target.ts';
-import { topicsOf } from './verify.ts';
+import { Uploads } from './uploads.ts';
+import { mirrorsIn, topicsOf } from './verify.ts';
 
 /** An object is closed at the first batch that reaches this size, so equal batches give equal objects. */
 const PIECE_BYTES = 4 * MIB;
@@ -47,54 +44,70 @@ function nextId(ids: readonly string[]): string {
   return `${time}-${randomBytes(3).toString('hex')}`;
 }
 
-/** @param recheck reads the objects that are taken over from the previous backup, and replaces damaged ones. */
-export async function createBackup(target: Target, job: Job, recheck = true): Promise<Created> {
+export interface CreateOptions {
+  /** Reads all objects of the previous backup, and not only the modified ones, to replace those that are damaged. */
+  readonly recheck?: boolean | undefined;
+  /** Patterns of the topics to leave out. */
+  readonly exclude?: readonly string[] | undefined;
+}
+
+export async function createBackup(target: Target, job: Job, options: CreateOptions = {}): Promise<Created> {
   const { progress, signal } = job;
-  const id = nextId(await target.ids());
   const newest = await target.newest(({ state }) => state === 'complete');
   const previous = newest?.state === 'complete' ? newest.manifest : undefined;
   const objects = previous === undefined ? [] : objectsOf(previous);
-  const usable = new Set<string>();
-  progress.begin('checking the previous backup', sizeOf(objects));
-  await inParallel(objects, signal, async (object) => {
-    if (await (recheck ? target.isIntact(object) : target.has(object))) usable.add(object.hash);
+  const uploads = new Uploads(target);
+  const doubtful = previous === undefined || options.recheck ? objects : await uploads.trust(previous);
+  progress.begin('checking the previous backup', sizeOf(doubtful));
+  await inParallel(doubtful, signal, async (object) => {
+    await uploads.check(object);
     progress.done += object.bytes;
   });
   progress.begin('taking a consistent cut');
+  const id = nextId(await target.ids());
+  const tell = async (action: 'succeeded' | 'end', timeoutMs: number): Promise<boolean> => {
+    const limited = { ...job, timeoutMs, signal: AbortSignal.timeout(timeoutMs) };
+    return (await Promise.allSettled([call(limited, { call: 'backup', action, id })]))[0].status === 'fulfilled';
+  };
   await call(job, { call: 'backup', action: 'begin', id });
   try {
-    await target.start(id);
-    const created = await new Creation(target, job, id, previous, usable).run();
+    await uploads.start(id);
+    const lost = objects.filter((object) => !uploads.isIntact(object)).length;
+    const created = await new Creation(uploads, job, id, previous, options).run(target.cipher.keyId !== null);
     await target.finish(created.manifest);
-    const lost = objects.filter(({ hash }) => !usable.has(hash)).length;
-    const damage = `backup ${previous?.id} had missing or damaged objects (${lost}); this backup does not depend on them`;
-    return lost === 0 ? created : { ...created, notes: [damage, ...created.notes] };
+    const notes = [...created.notes];
+    if (lost > 0)
+      notes.unshift(
+        `backup ${previous?.id} had missing or damaged objects (${lost}); this backup does not depend on them`,
+      );
+    if (supports(created.manifest, 'backupAge') && !(await tell('succeeded', job.timeoutMs)))
+      notes.push('the cluster could not record this backup, so its metric shows the age of an earlier one');
+    return { ...created, notes };
   } finally {
-    const limits = { timeoutMs: UNPIN_MS, signal: AbortSignal.timeout(UNPIN_MS) };
-    await Promise.allSettled([call({ ...job, ...limits }, { call: 'backup', action: 'end', id })]);
+    await tell('end', UNPIN_MS);
   }
 }
 
 class Creation {
-  readonly #target: Target;
+  readonly #uploads: Uploads;
   readonly #job: Job;
   readonly #id: string;
   readonly #previous: Manifest | undefined;
-  readonly #usable: ReadonlySet<string>;
+  readonly #options: CreateOptions;
   readonly #notes: string[] = [];
   readonly #deleted = new Set<number>();
   #renewedAt = performance.now();
   #isIncremental = false;
 
-  constructor(target: Target, job: Job, id: string, previous: Manifest | undefined, usable: ReadonlySet<string>) {
-    this.#target = target;
+  constructor(uploads: Uploads, job: Job, id: string, previous: Manifest | undefined, options: CreateOptions) {
+    this.#uploads = uploads;
     this.#job = job;
     this.#id = id;
     this.#previous = previous;
-    this.#usable = usable;
+    this.#options = options;
   }
 
-  async run(): Promise<Created> {
+  async run(isEncrypted: boolean): Promise<Created> {
     const job = this.#job;
     const { bytes } = await call(job, { call: 'backup', action: 'cut', id: this.#id });
     const createdAt = Date.now();
@@ -102,30 +115,52 @@ class Creation {
     const topics = new Map(topicsOf(cut.metadata as PortableRecord[]).map((topic) => [topic.id, topic]));
     const earlier = new Map(this.#previous?.logs.map((log) => [log.log, log]));
     if (this.#previous?.cluster !== cut.cluster) earlier.clear();
+    const excluded = this.#exclude(topics);
+    const included = cut.logs.filter(({ topic }) => topic === 0 || topics.has(topic));
     job.progress.begin(
       'copying',
-      cut.logs.reduce((sum, { begin, end }) => sum + end - begin, 0),
+      included.reduce((sum, { begin, end }) => sum + end - begin, 0),
     );
-    const logs = await inParallel(cut.logs, job.signal, (log, signal) =>
+    const logs = await inParallel(included, job.signal, (log, signal) =>
       this.#copyUnlessDeleted({ ...job, signal }, log, topics.get(log.topic), earlier.get(log.log)),
     );
     for (const { id, name, settings } of topics.values())
       if (this.#deleted.has(id)) this.#notes.push(`topic ${name}: left out, because it was deleted during the backup`);
       else if (settings.archive) this.#notes.push(`topic ${name}: its archive is not part of the backup`);
     const metadata = (cut.metadata as PortableRecord[]).filter(
-      (record) => record.type !== 'topic' || !this.#deleted.has(record.topic.id),
+      (record) => record.type !== 'topic' || (topics.has(record.topic.id) && !this.#deleted.has(record.topic.id)),
     );
-    const manifest: Manifest = {
-      format: BACKUP_FORMAT,
+    for (const { name, secrets } of isEncrypted ? [] : mirrorsIn(metadata))
+      if (typeof secrets === 'string' && /"(password|key)":/.test(secrets))
+        this.#notes.push(`mirror ${name}: its credentials are in the backup as plain text; see --key-file`);
+    const { cluster = cut.cluster, id } = this.#previous ?? {};
+    if (cluster !== cut.cluster && id !== cut.restoredFrom)
+      this.#notes.push(`backup ${id} is of another cluster, so a restore from this target needs --id`);
+    const contents = {
       id: this.#id,
       createdAt,
       cluster: cut.cluster,
+      ...(cut.restoredFrom !== undefined && { restoredFrom: cut.restoredFrom }),
+      ...(excluded.length > 0 && { excluded }),
       featureLevel: cut.featureLevel,
       topics: topics.size - this.#deleted.size,
-      metadata: await this.#target.write(Buffer.from(JSON.stringify(metadata))),
+      metadata: await this.#uploads.write(Buffer.from(JSON.stringify(metadata))),
       logs: logs.flatMap((log) => (log === null || this.#deleted.has(log.topic) ? [] : log)),
     };
+    const hasCopies = objectsOf(contents).some(({ copy }) => copy !== undefined);
+    const manifest = { format: isEncrypted || hasCopies ? BACKUP_FORMAT : 1, ...contents };
     return { manifest, basedOn: this.#isIncremental ? (this.#previous?.id ?? null) : null, notes: this.#notes };
+  }
+
+  /** Removes the excluded topics, and returns their names. */
+  #exclude(topics: Map<number, Topic>): string[] {
+    const all = [...topics.values()];
+    for (const pattern of this.#options.exclude ?? []) {
+      const found = all.filter(({ name }) => matchesGlob(pattern, name));
+      if (found.length === 0) this.#notes.push(`no topic matches --exclude ${quoteShort(pattern)}`);
+      for (const { id } of found) topics.delete(id);
+    }
+    return all.flatMap(({ id, name }) => (topics.has(id) ? [] : name));
   }
 
   async #copyUnlessDeleted(job: Job, log: CutLog, topic?: Topic, earlier?: BackedUpLog): Promise<BackedUpLog | null> {
@@ -152,18 +187,21 @@ class Creation {
    */
   async #reusable(job: Job, log: CutLog, topic: Topic | undefined, earlier: BackedUpLog | undefined): Promise<Piece[]> {
     if (earlier?.last === undefined || earlier.version !== (topic?.version ?? 0)) return [];
-    if ((topic && isCompacted(topic.settings)) || earlier.begin > log.begin) return [];
+    // Without new records, compaction has removed only what later records of the earlier copy supersede.
+    const isIdle = earlier.end === log.end && earlier.pieces.every((piece) => this.#uploads.canShare(piece));
+    if (topic && isCompacted(topic.settings) && (!isIdle || this.#options.recheck)) return [];
+    if (earlier.begin > log.begin) return [];
     if (earlier.end > log.end || earlier.end <= log.begin) return [];
     const [last] = batchesIn((await this.#read(job, log, Math.max(earlier.last.offset, log.begin), 1)).bytes);
     if (last === undefined || sha256(last) !== earlier.last.hash) return [];
     const pieces = earlier.pieces.filter(({ end }) => end > log.begin);
-    const lost = pieces.findIndex(({ hash }: ObjectRef) => !this.#usable.has(hash));
+    const lost = pieces.findIndex((piece) => !this.#uploads.canShare(piece));
     return lost < 0 ? pieces : pieces.slice(0, lost);
   }
 
   async #copy(job: Job, log: CutLog, topic: Topic | undefined, earlier: BackedUpLog | undefined): Promise<BackedUpLog> {
     const name = topic ? `partition ${topic.partitions.indexOf(log.log)} of ${topic.name}` : `internal log ${log.log}`;
-    const copy = new LogCopy(this.#target, log, await this.#reusable(job, log, topic, earlier), earlier);
+    const copy = new LogCopy(this.#uploads, log, await this.#reusable(job, log, topic, earlier), earlier);
     this.#isIncremental ||= copy.next > log.begin;
     let [counted, movedAt] = [log.begin, performance.now()];
     while (copy.next < log.end) {
@@ -192,8 +230,10 @@ class Creation {
 class LogCopy {
   /** The offset to read. */
   next: number;
-  readonly #target: Target;
+  readonly #uploads: Uploads;
   readonly #log: CutLog;
+  /** The pieces of the previous backup, by their end offsets. */
+  readonly #earlier: ReadonlyMap<number, Piece>;
   #begin: number;
   #pieces: Piece[];
   #last: BackedUpLog['last'];
@@ -202,9 +242,10 @@ class LogCopy {
   #batches: Uint8Array[] = [];
   #bytes = 0;
 
-  constructor(target: Target, log: CutLog, reused: Piece[], earlier: BackedUpLog | undefined) {
-    this.#target = target;
+  constructor(uploads: Uploads, log: CutLog, reused: Piece[], earlier: BackedUpLog | undefined) {
+    this.#uploads = uploads;
     this.#log = log;
+    this.#earlier = new Map(earlier?.pieces.map((piece) => [piece.end, piece]));
     this.#begin = log.begin;
     this.#pieces = reused;
     this.next = reused.at(-1)?.end ?? log.begin;
@@ -224,8 +265,15 @@ class LogCopy {
         this.#bytes += batch.length;
       }
       this.next = Math.max(this.next, Math.min(next, this.#log.end));
-      if (this.#bytes >= PIECE_BYTES) await this.#close();
+      if (this.#isFull) await this.#close();
     }
+  }
+
+  /** A log that is read again is divided as before, so that its unchanged pieces need no upload. */
+  get #isFull(): boolean {
+    const earlier = this.#earlier.get(this.next);
+    if (earlier === undefined) return this.#bytes >= PIECE_BYTES;
+    return this.#bytes >= PIECE_BYTES / 16 || (earlier.start === this.#start && earlier.bytes === this.#bytes);
   }
 
   /** Retention has overtaken the copy. A log with a hole would hide the loss, so the backup starts where the log does. */
@@ -248,7 +296,7 @@ class LogCopy {
   async #close(): Promise<void> {
     const last = this.#batches.at(-1);
     if (last !== undefined) this.#last = { offset: readBaseOffset(last), hash: sha256(last) };
-    const object = await this.#target.write(Buffer.concat(this.#batches.splice(0)));
+    const object = await this.#uploads.write(Buffer.concat(this.#batches.splice(0)));
     this.#pieces.push({ ...object, start: this.#start, end: this.next });
     this.#start = this.next;
     this.#bytes = 0;

@@ -12,10 +12,10 @@ import { KIB, MIB } from '../model/limits.ts';
 import { mayExpire, type Topic } from '../model/topic.ts';
 import type { LogId, RestoreRequest } from '../requests/backups.ts';
 import { call, inParallel, type Job, pause } from './job.ts';
-import { type BackedUpLog, type Manifest, sizeOf } from './manifest.ts';
+import { type BackedUpLog, type Manifest, type Piece, sizeOf } from './manifest.ts';
 import { restoredState, STATE_BEGIN } from './state-logs.ts';
 import type { Target } from './target.ts';
-import { keyIdsOf, readMetadata, readState, topicsOf, verifyBackup } from './verify.ts';
+import { keyIdsOf, mirrorsIn, readMetadata, readState, topicsOf, verifyBackup } from './verify.ts';
 
 /** Each page of metadata is one entry of the metadata log. */
 const PAGE_CHARS = 32 * KIB;
@@ -32,26 +32,49 @@ interface Source extends LogId {
   around(offset: number): Promise<{ readonly batches: readonly Uint8Array[]; readonly end: number }>;
 }
 
-/**
- * @param retention false switches retention by age off, so that an old backup does not expire at once.
- * @returns what was adapted to the cluster, or needs attention.
- */
-export async function restoreBackup(target: Target, manifest: Manifest, job: Job, retention = true): Promise<string[]> {
+export interface RestoreOptions {
+  /** False switches retention by age off, so that an old backup does not expire at once. */
+  readonly retention?: boolean | undefined;
+  /** Accepts a cluster that cannot decrypt the credentials of the backup's mirrors. */
+  readonly ignoreMirrorKeys?: boolean | undefined;
+}
+
+/** @returns what was adapted to the cluster, or needs attention. */
+export async function restoreBackup(
+  target: Target,
+  manifest: Manifest,
+  job: Job,
+  { retention = true, ignoreMirrorKeys = false }: RestoreOptions = {},
+): Promise<string[]> {
   const step = (action: RestoreRequest['action'], more: Partial<RestoreRequest>) =>
     call(job, { call: 'restore', action, id: manifest.id, bytes: NO_BYTES, ...more } as RestoreRequest);
   const metadata = await readMetadata(target, manifest);
   // Most refusals need not wait for the verification.
-  await step('check', { needs: { featureLevel: manifest.featureLevel, batchBytes: 0, keyIds: keyIdsOf(metadata) } });
+  const { keyIds } = await step('check', {
+    needs: { featureLevel: manifest.featureLevel, batchBytes: 0, keyIds: keyIdsOf(metadata) },
+  });
+  const notes = keyIds === undefined ? [] : missingMirrorKeys(metadata, keyIds);
+  if (notes.length > 0 && !ignoreMirrorKeys)
+    throw new CallboardError(
+      'INVALID_REQUEST',
+      `${notes[0]}; add it to auth.encryptionKeys, or pass --ignore-mirror-keys`,
+    );
   const needs = await verifyBackup(target, manifest, job);
   const { startedAt, batchBytesMax } = await step('begin', { needs });
 
-  const notes = retention ? expiryNotes(topicsOf(metadata), Date.now() - manifest.createdAt) : [];
+  if (retention) notes.push(...expiryNotes(topicsOf(metadata), Date.now() - manifest.createdAt));
   const load = async (pages: readonly Uint8Array[]): Promise<void> => {
     for (const bytes of pages) notes.push(...(await step('load', { bytes })).notes);
   };
   job.progress.begin('creating the topics');
   const definitions = metadata.filter(({ type }) => type !== 'documents');
-  await load(pagesOf(retention ? definitions : definitions.map(withoutRetention)));
+  await load(
+    pagesOf(
+      definitions.map((one) =>
+        retention || one.type !== 'topic' ? one : { ...one, topic: withoutRetention(one.topic) },
+      ),
+    ),
+  );
 
   const logs = new Map(manifest.logs.map((log) => [log.log, log]));
   const unused = INTERNAL_LOGS.filter((log) => isStateLog(log) && !logs.has(log)).map(
@@ -64,10 +87,9 @@ export async function restoreBackup(target: Target, manifest: Manifest, job: Job
   await inParallel([...manifest.logs, ...unused], job.signal, write);
   // A node that restarted meanwhile may have lost records of a topic without fsync.
   const topics = topicsOf(metadata);
-  const volatile = topics.filter(({ settings }) => settings.engine === 'memory' || settings.durability !== 'fsync');
   job.progress.begin('checking the topics without fsync');
   await inParallel(
-    volatile.flatMap(({ partitions }) => partitions.flatMap((log) => logs.get(log) ?? [])),
+    topics.filter(isVolatile).flatMap(({ partitions }) => partitions.flatMap((log) => logs.get(log) ?? [])),
     job.signal,
     write,
   );
@@ -80,20 +102,31 @@ export async function restoreBackup(target: Target, manifest: Manifest, job: Job
   return [...notes, ...(await awaitTransactions(job, topics, logs))];
 }
 
+/** A promoted mirror no longer connects to its source. */
+const missingMirrorKeys = (metadata: readonly PortableRecord[], keyIds: readonly string[]): string[] =>
+  mirrorsIn(metadata).flatMap(({ name, state, secrets }) =>
+    state === 'promoted' || typeof secrets === 'string' || keyIds.includes(secrets.keyId)
+      ? []
+      : `mirror ${name}: its credentials are encrypted with the key ${secrets.keyId}, which this node lacks`,
+  );
+
+export const isVolatile = ({ settings }: Topic): boolean =>
+  settings.engine === 'memory' || settings.durability !== 'fsync';
+
 /** A topic with `keepUnconsumed` keeps what its consumers need anyway. */
 const expiresByAge = ({ settings }: Topic): boolean =>
   mayExpire(settings) && settings.retentionMs >= 0 && !settings.keepUnconsumed;
 
-const expiryNotes = (topics: readonly Topic[], ageMs: number): string[] =>
+export const expiryNotes = (topics: readonly Topic[], ageMs: number): string[] =>
   topics
     .filter((topic) => expiresByAge(topic) && topic.settings.retentionMs < ageMs)
     .map(({ name }) => `topic ${name}: its records are older than its retentionMs; only --no-retention keeps them`);
 
-function withoutRetention(record: PortableRecord): PortableRecord {
-  if (record.type !== 'topic' || !expiresByAge(record.topic)) return record;
-  const { settings, own, configText: { retentionMs: _, ...configText } = {} } = record.topic;
+export function withoutRetention(topic: Topic): Topic {
+  if (!expiresByAge(topic)) return topic;
+  const { settings, own, configText: { retentionMs: _, ...configText } = {} } = topic;
   const owned = own && { own: [...new Set([...own, 'retentionMs' as const])] };
-  return { ...record, topic: { ...record.topic, settings: { ...settings, retentionMs: -1 }, configText, ...owned } };
+  return { ...topic, settings: { ...settings, retentionMs: -1 }, configText, ...owned };
 }
 
 /** One record for each document. Those that could lock out the restoring user come last, with the end of the restore. */
@@ -136,26 +169,30 @@ function pagesOf(records: readonly PortableRecord[]): Uint8Array[] {
 }
 
 async function restoreLog(job: Job, target: Target, log: BackedUpLog, now: number, bytesMax: number): Promise<void> {
-  const { topic, pieces } = log;
-  const probe = { call: 'appendAt', topic, log: log.log, start: 0, end: 0, bytes: NO_BYTES } as const;
-  const { next } = await call(job, probe);
-  const weight = sizeOf(pieces);
-  if (!isStateLog(log.log)) {
-    const around: Source['around'] = async (offset) => {
-      const piece = pieces.find(({ end }) => end > offset);
-      return { batches: piece ? [...batchesIn(await target.read(piece))] : [], end: piece?.end ?? log.end };
-    };
-    await append(job, { ...log, weight, around }, next, bytesMax);
-  } else if (next > 0 || log.end > 0) {
-    const batches = restoredState(log.log, await readState(target, log), now);
-    const end = readNextOffset(batches.at(-1) as Uint8Array);
-    await append(
-      job,
-      { ...log, begin: STATE_BEGIN, end, weight, around: async () => ({ batches, end }) },
-      next,
-      bytesMax,
-    );
-  }
+  if (!isStateLog(log.log)) return appendPieces(job, log, (piece) => target.read(piece), bytesMax);
+  const next = await endOf(job, log);
+  if (next === 0 && log.end === 0) return;
+  const batches = restoredState(log.log, await readState(target, log), now);
+  const end = readNextOffset(batches.at(-1) as Uint8Array);
+  const around: Source['around'] = async () => ({ batches, end });
+  await append(job, { ...log, begin: STATE_BEGIN, end, weight: sizeOf(log.pieces), around }, next, bytesMax);
+}
+
+const endOf = async (job: Job, { topic, log }: LogId): Promise<number> =>
+  (await call(job, { call: 'appendAt', topic, log, start: 0, end: 0, bytes: NO_BYTES })).next;
+
+/** Appends what the cluster's log still lacks. */
+export async function appendPieces(
+  job: Job,
+  log: BackedUpLog,
+  read: (piece: Piece) => Promise<Uint8Array>,
+  bytesMax: number,
+): Promise<void> {
+  const around: Source['around'] = async (offset) => {
+    const piece = log.pieces.find(({ end }) => end > offset);
+    return { batches: piece ? [...batchesIn(await read(piece))] : [], end: piece?.end ?? log.end };
+  };
+  await append(job, { ...log, weight: sizeOf(log.pieces), around }, await endOf(job, log), bytesMax);
 }
 
 /** Sends one range at a time, each from where the partition says that its log ends. */

@@ -1,17 +1,25 @@
 /** The backups in a folder or object store: manifests in `backups/`, and in `data/` the objects that they share. */
+import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { ConfigError, resolveSettings, thisMachine } from '../config.ts';
 import { BACKUP_ID } from '../model/backup.ts';
 import { openStore } from '../remote/stores/open.ts';
-import { nullIfMissing, type ObjectStore, putVerified } from '../remote/stores/store.ts';
-import { BackupDamaged, decodeManifest, encodeManifest, type Manifest, type ObjectRef, sha256 } from './manifest.ts';
+import { nullIfMissing, type ObjectStore, putVerified, type StoreEntry, StoreError } from '../remote/stores/store.ts';
+import { type Cipher, cipherOf, PLAIN } from './cipher.ts';
+import { BackupDamaged, decodeManifest, encodeManifest, type Manifest, nameOf, type ObjectRef } from './manifest.ts';
 
 const MANIFESTS = 'backups';
 const OBJECTS = 'data';
 const MANIFEST = '.json';
 /** Exists from the start of a backup until its manifest is stored. It tells a torn manifest from a damaged one. */
 const STARTED = '.started';
+/** Cancels that marker in a target that refuses to delete it. */
+const FINISHED = '.finished';
+/** A list of the objects that a prune may delete, named by the time at which it began. */
+const CONDEMNED = '.pruning';
+/** Other files are not the target's, and are never deleted. */
+const OBJECT_NAME = /^[0-9a-f]{64}(\.\d+)?$/;
 
 export type Listed = { readonly id: string } & (
   | { readonly state: 'complete'; readonly manifest: Manifest }
@@ -24,13 +32,17 @@ export interface TargetOptions {
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly endpoint?: string | undefined;
   readonly region?: string | undefined;
+  /** The secret with which the backups are encrypted. */
+  readonly key?: string | undefined;
+  /** How long a request is retried. */
+  readonly retryMs?: number;
   /** Closes the store. */
   readonly closed: AbortSignal;
 }
 
 /** @param location a folder, or a URL as for `remote.url`. */
 export async function openTarget(location: string, options: TargetOptions): Promise<Target> {
-  const { endpoint, region, closed } = options;
+  const { endpoint, region, closed, key, retryMs } = options;
   const environment = Object.fromEntries(
     Object.entries(options.environment).filter(([name]) => /^(CALLBOARD_REMOTE_(?!URL$)|AWS_)/.test(name)),
   );
@@ -53,20 +65,41 @@ export async function openTarget(location: string, options: TargetOptions): Prom
     throw new ConfigError(error.problems.map(({ where, message }) => ({ where: renamed(where), key: '', message })));
   }
   const url = isUrl ? location : pathToFileURL(resolve(location)).href;
-  return new Target(await openStore({ ...settings, 'remote.url': url }, closed, 'owner'));
+  const store = await openStore({ ...settings, 'remote.url': url }, closed, 'owner', false, retryMs);
+  return new Target(explaining(store, location), key === undefined ? PLAIN : cipherOf(key));
 }
+
+/** A store's own errors name neither the operation nor the object. */
+function explaining(store: ObjectStore, location: string): ObjectStore {
+  const explain =
+    (verb: string, key: string) =>
+    (error: unknown): never => {
+      if (!(error instanceof StoreError)) throw error;
+      throw new StoreError(error.kind, `cannot ${verb} ${key} in ${location}: ${error.message}`);
+    };
+  return {
+    put: (key, bytes) => store.put(key, bytes).catch(explain('write', key)),
+    get: (key, ...more) => store.get(key, ...more).catch(explain('read', key)),
+    list: (folder) => store.list(folder).catch(explain('list', folder)),
+    entries: (folder) => store.entries(folder).catch(explain('list', folder)),
+    delete: (key) => store.delete(key).catch(explain('delete', key)),
+  };
+}
+
+const keyOf = (id: string, suffix: string): string => `${MANIFESTS}/${id}${suffix}`;
 
 export class Target {
   /** The size of the objects that were uploaded. */
   writtenBytes = 0;
+  readonly cipher: Cipher;
   readonly #store: ObjectStore;
-  #stored: Promise<ReadonlySet<string>> | undefined;
-  /** Whether each object that was looked at is intact, by hash. */
-  readonly #intact = new Map<string, Promise<boolean>>();
 
-  constructor(store: ObjectStore) {
+  constructor(store: ObjectStore, cipher = PLAIN) {
     this.#store = store;
+    this.cipher = cipher;
   }
+
+  // ---- backups
 
   /** Oldest first. */
   async ids(): Promise<string[]> {
@@ -77,15 +110,19 @@ export class Target {
 
   async describe(id: string): Promise<Listed> {
     // In this order, a backup that finishes meanwhile does not look damaged.
-    const isStarted = (await this.#store.get(`${MANIFESTS}/${id}${STARTED}`).catch(nullIfMissing)) !== null;
-    const bytes = await this.#store.get(`${MANIFESTS}/${id}${MANIFEST}`).catch(nullIfMissing);
+    const isStarted = (await this.#has(id, STARTED)) && !(await this.#has(id, FINISHED));
+    const bytes = await this.#store.get(keyOf(id, MANIFEST)).catch(nullIfMissing);
     try {
       if (bytes === null) return { id, state: 'unfinished' };
-      return { id, state: 'complete', manifest: decodeManifest(bytes, id) };
+      return { id, state: 'complete', manifest: decodeManifest(bytes, id, this.cipher) };
     } catch (error) {
       if (!(error instanceof BackupDamaged)) throw error;
       return isStarted ? { id, state: 'unfinished' } : { id, state: 'damaged', problem: error.message };
     }
+  }
+
+  async #has(id: string, marker: string): Promise<boolean> {
+    return (await this.#store.get(keyOf(id, marker)).catch(nullIfMissing)) !== null;
   }
 
   /** The newest backup that matches. */
@@ -97,57 +134,92 @@ export class Target {
     return undefined;
   }
 
-  start(id: string): Promise<void> {
-    return this.#store.put(`${MANIFESTS}/${id}${STARTED}`, Buffer.from(`${id}\n`));
+  /** By the store's clock. */
+  async finishedAt(id: string): Promise<number> {
+    return (await this.#store.entries(MANIFESTS)).find(({ name }) => name === id + MANIFEST)?.modifiedAt ?? 0;
   }
 
+  start(id: string): Promise<void> {
+    return this.#store.put(keyOf(id, STARTED), Buffer.from(`${id}\n`));
+  }
+
+  /** If the marker outlasts the writing of the manifest, no prune has taken the backup for abandoned. */
   async finish(manifest: Manifest): Promise<void> {
-    await putVerified(this.#store, `${MANIFESTS}/${manifest.id}${MANIFEST}`, encodeManifest(manifest));
-    await this.#store.delete(`${MANIFESTS}/${manifest.id}${STARTED}`);
+    const { id } = manifest;
+    if (await this.#has(id, STARTED))
+      await putVerified(this.#store, keyOf(id, MANIFEST), encodeManifest(manifest, this.cipher));
+    if (!(await this.#has(id, STARTED))) {
+      await Promise.allSettled([this.remove(id)]);
+      throw new Error(`"backup prune" has removed backup ${id} while it ran; repeat the backup`);
+    }
+    // The backup is complete, whatever becomes of its marker.
+    await Promise.allSettled([
+      this.#store.delete(keyOf(id, STARTED)).catch(() => this.#store.put(keyOf(id, FINISHED), Buffer.from(`${id}\n`))),
+    ]);
+  }
+
+  /** Removes an unfinished backup, which fails if it is still running. Returns false if it has finished meanwhile. */
+  async abandon(id: string): Promise<boolean> {
+    await this.#store.delete(keyOf(id, STARTED));
+    if ((await this.describe(id)).state === 'complete') return false;
+    await this.remove(id);
+    return true;
+  }
+
+  async remove(id: string): Promise<void> {
+    for (const suffix of [STARTED, FINISHED, MANIFEST]) await this.#store.delete(keyOf(id, suffix));
+  }
+
+  // ---- objects
+
+  /** By name, with the sizes of their contents. */
+  async objects(): Promise<Map<string, StoreEntry>> {
+    const entries = (await this.#store.entries(OBJECTS)).filter(({ name }) => OBJECT_NAME.test(name));
+    return new Map(entries.map((entry) => [entry.name, { ...entry, bytes: entry.bytes - this.cipher.addedBytes }]));
   }
 
   /** @throws BackupDamaged */
-  async read({ hash, bytes: length }: ObjectRef): Promise<Buffer> {
-    const key = `${OBJECTS}/${hash}`;
-    const bytes = await this.#store.get(key).catch(nullIfMissing);
-    if (bytes === null) throw new BackupDamaged(`${key} is missing`);
-    if (bytes.length !== length) throw new BackupDamaged(`${key} has ${bytes.length} bytes instead of ${length}`);
-    if (sha256(bytes) !== hash) throw new BackupDamaged(`${key} does not match its checksum`);
-    return bytes;
+  async read(object: ObjectRef): Promise<Buffer> {
+    const [key, length] = [`${OBJECTS}/${nameOf(object)}`, object.bytes + this.cipher.addedBytes];
+    const stored = await this.#store.get(key).catch(nullIfMissing);
+    if (stored === null) throw new BackupDamaged(`${key} is missing`);
+    if (stored.length !== length) throw new BackupDamaged(`${key} has ${stored.length} bytes instead of ${length}`);
+    const content = this.cipher.open(stored, object.hash);
+    if (content === null) throw new BackupDamaged(`${key} does not match its checksum`);
+    return content;
   }
 
-  /** Whether the object was there at the first such question. */
-  async has({ hash }: ObjectRef): Promise<boolean> {
-    this.#stored ??= this.#store.list(OBJECTS).then((names) => new Set(names));
-    return (await this.#stored).has(hash);
+  async write(object: ObjectRef, content: Uint8Array): Promise<void> {
+    await putVerified(this.#store, `${OBJECTS}/${nameOf(object)}`, this.cipher.seal(content, object.hash));
+    this.writtenBytes += content.length;
   }
 
-  /** Reads each object at most once. */
-  isIntact(object: ObjectRef): Promise<boolean> {
-    const check = async (): Promise<boolean> => {
-      try {
-        return (await this.has(object)) && (await this.read(object)) !== null;
-      } catch (error) {
-        if (error instanceof BackupDamaged) return false;
-        throw error;
-      }
-    };
-    const intact = this.#intact.get(object.hash) ?? check();
-    this.#intact.set(object.hash, intact);
-    return intact;
+  deleteObject(name: string): Promise<void> {
+    return this.#store.delete(`${OBJECTS}/${name}`);
   }
 
-  /** Never overwrites an intact object, because other backups may need it and a write is not atomic. */
-  async write(bytes: Uint8Array): Promise<ObjectRef> {
-    const object = { hash: sha256(bytes), bytes: bytes.length };
-    const written = this.isIntact(object).then(async (isIntact) => {
-      if (isIntact) return true;
-      await putVerified(this.#store, `${OBJECTS}/${object.hash}`, bytes);
-      this.writtenBytes += bytes.length;
-      return true;
-    });
-    this.#intact.set(object.hash, written);
-    await written;
-    return object;
+  // ---- lists of condemned objects
+
+  /** Keeps backups that start from now on from using these names. Returns the function that ends that. */
+  async condemn(names: readonly string[], now: number): Promise<() => Promise<void>> {
+    const key = keyOf(`${now}-${randomBytes(6).toString('hex')}`, CONDEMNED);
+    await putVerified(this.#store, key, Buffer.from(names.join('\n')));
+    return () => this.#store.delete(key);
+  }
+
+  /** A torn list does no harm, because its prune has not looked for running backups yet. */
+  async condemned(): Promise<Set<string>> {
+    const read = (name: string) => this.#store.get(`${MANIFESTS}/${name}`).catch(nullIfMissing);
+    const lists = await Promise.all((await this.#lists()).map(read));
+    return new Set(lists.flatMap((list) => list?.toString().split('\n') ?? []));
+  }
+
+  async removeListsBefore(time: number): Promise<void> {
+    for (const name of await this.#lists())
+      if (Number.parseInt(name, 10) < time) await this.#store.delete(`${MANIFESTS}/${name}`);
+  }
+
+  async #lists(): Promise<string[]> {
+    return (await this.#store.list(MANIFESTS)).filter((name) => name.endsWith(CONDEMNED));
   }
 }

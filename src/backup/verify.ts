@@ -1,9 +1,12 @@
 /** Reads every byte of a backup, and finds out what a cluster needs to restore it. */
+
 import type { PortableRecord } from '../catalog/restore-checks.ts';
 import { crc32c } from '../client/checksum.ts';
 import { isStateLog } from '../model/backup.ts';
 import { batchesIn } from '../model/batch.ts';
 import { checkRange } from '../model/batch-range.ts';
+import { Documents } from '../model/metadata/documents.ts';
+import { type Mirror, mirrorsOf } from '../model/mirror/documents.ts';
 import type { Topic } from '../model/topic.ts';
 import type { RestoreNeeds } from '../requests/backups.ts';
 import { inParallel, type Job } from './job.ts';
@@ -34,6 +37,12 @@ export async function readState(target: Target, log: BackedUpLog): Promise<unkno
   const state = new StateRecords(log);
   for (const piece of log.pieces) state.add(await target.read(piece));
   return state.finish();
+}
+
+export function mirrorsIn(metadata: readonly PortableRecord[]): Mirror[] {
+  const documents = new Documents();
+  for (const record of metadata) if (record.type === 'documents') documents.apply(record);
+  return mirrorsOf(documents);
 }
 
 /** The keys that encrypt the signing keys of accounts. */

@@ -34,7 +34,7 @@ const isDocument = (document: MetadataDocument): boolean =>
   isJson(document.json) &&
   isCount(document.version);
 
-const isTopic = (topic: Topic): boolean =>
+export const isTopic = (topic: Topic): boolean =>
   isObject(topic) &&
   isCount(topic.id) &&
   topic.id > 0 &&

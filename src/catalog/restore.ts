@@ -1,13 +1,22 @@
 /** Selects the catalog records of a backup, and decides how an empty cluster takes them over. */
-import { BACKUP_DOCUMENTS, RESTORED, RESTORING, type RestoreMark, restoreMark } from '../model/backup.ts';
+
+import {
+  BACKUP_DOCUMENTS,
+  RESTORED,
+  RESTORING,
+  type RestoredTopic,
+  type RestoreMark,
+  restoreMark,
+} from '../model/backup.ts';
 import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
 import type { DocumentsRecord, DocumentWrite } from '../model/metadata/documents.ts';
 import { REMOTE_NAMESPACES } from '../model/remote.ts';
-import { type Topic, type TopicSettings, usesRemoteStore } from '../model/topic.ts';
+import type { Topic } from '../model/topic.ts';
 import type { Catalog } from './catalog.ts';
 import { PRODUCER_BLOCK, type TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';
 import { checkRestored, type PortableRecord } from './restore-checks.ts';
+import { decideTopicRestore, fitReplicas, fitTopic, type TopicStep } from './restore-topic.ts';
 
 /** Their documents describe one cluster's nodes, object store or present condition. */
 const LOCAL_NAMESPACES: readonly string[] = [
@@ -21,6 +30,7 @@ const AUTH = 'auth';
 const NODES_SECRET = 'secret';
 
 export type RestoreStep =
+  | TopicStep
   | { readonly action: 'begin'; readonly id: string; readonly keyIds: readonly string[] }
   | { readonly action: 'load' | 'finish'; readonly id: string; readonly records: readonly unknown[] };
 
@@ -28,6 +38,7 @@ export interface RestoreDecision {
   readonly records: readonly CatalogRecord[];
   readonly startedAt: number;
   readonly notes: readonly string[];
+  readonly into?: RestoredTopic;
 }
 
 export function portableRecords(catalog: Catalog): PortableRecord[] {
@@ -57,11 +68,16 @@ export function decideRestore(
     const records = [...(adoption?.records ?? []), ...(writes.length > 0 ? [marked.value] : [])];
     return ok({ records, startedAt: mark.startedAt, notes: adoption?.notes ?? [] });
   };
-  if (running !== undefined && running.id !== step.id)
+  const isOfTopic = step.action === 'beginTopic' || step.action === 'finishTopic';
+  if (running !== undefined && (running.id !== step.id || isOfTopic))
     return failed(
       'INVALID_REQUEST',
       `the restore of backup ${running.id} has not finished; repeat it, or start the nodes with empty data folders`,
     );
+  if (isOfTopic) {
+    const decision = decideTopicRestore(catalog, step, defaults, now);
+    return decision.ok ? ok({ ...decision.value, startedAt: Math.floor(now) }) : decision;
+  }
   if (step.action === 'begin') {
     if (running !== undefined) return decided(running, []);
     const refusal = checkEmpty(catalog, finished) ?? checkKeys(catalog, step.keyIds);
@@ -90,7 +106,7 @@ function checkEmpty(catalog: Catalog, finished: RestoreMark | undefined): Fault 
   const reason = topic === undefined ? 'has had topics' : `has the topic ${topic.name}`;
   return fault(
     'INVALID_REQUEST',
-    `a restore needs an empty cluster, but this one ${finished ? `was restored from backup ${finished.id}` : reason}; start the nodes with empty data folders`,
+    `a restore needs an empty cluster, but this one ${finished ? `was restored from backup ${finished.id}` : reason}; start the nodes with empty data folders, or restore single topics with --topics`,
   );
 }
 
@@ -123,7 +139,11 @@ class Adoption {
     if (record.type === 'topic') this.#addTopic(record.topic);
     else if (record.type === 'documents') this.#addDocuments(record);
     else if (record.type === 'defaults')
-      this.records.push({ type: 'defaults', scope: record.scope, settings: this.#fit('new topics', record.settings) });
+      this.records.push({
+        type: 'defaults',
+        scope: record.scope,
+        settings: fitReplicas(this.#catalog, 'new topics', record.settings, this.notes),
+      });
     // The ids that this catalog has yet to give out are just below `next`, so they need a block that is unused in both.
     else if (record.type === 'producers')
       this.records.push({ ...record, next: Math.max(record.next, this.#catalog.nextProducer) + PRODUCER_BLOCK });
@@ -131,21 +151,9 @@ class Adoption {
   }
 
   #addTopic(topic: Topic): void {
-    let settings = this.#fit(`topic ${topic.name}`, topic.settings);
-    if (usesRemoteStore(settings) && !this.#defaults.hasRemoteStore) {
-      this.notes.push(`topic ${topic.name}: kept on local disk only, because the nodes have no remote.url`);
-      settings = { ...settings, engine: 'local', tiered: false, archive: false };
-    }
+    const settings = fitTopic(this.#catalog, this.#defaults, topic, this.notes);
     if (this.#catalog.topicById(topic.id) === undefined)
       this.records.push({ type: 'topic', topic: { ...topic, settings } });
-  }
-
-  #fit<T extends Partial<TopicSettings>>(what: string, settings: T): T {
-    const { members } = this.#catalog.shared.cluster;
-    const nodes = Math.max(1, members.filter(({ state }) => state !== 'removing').length);
-    if ((settings.replicas ?? 0) <= nodes) return settings;
-    this.notes.push(`${what}: one replica per node, up to three, because ${settings.replicas} need more nodes`);
-    return { ...settings, replicas: 0 };
   }
 
   /** Accounts that this cluster already has stay as they are, so that the restore does not end its own login. */

@@ -1,6 +1,6 @@
 /** The metadata documents that tell every node of a running backup or an unfinished restore. See docs/guides/backup.md. */
 import { type Fault, fault } from './faults.ts';
-import { FIRST_USER_PARTITION, holdsPayloads, id, type PartitionId } from './ids.ts';
+import { FIRST_USER_PARTITION, holdsPayloads, id, type PartitionId, type TopicId } from './ids.ts';
 import type { Documents } from './metadata/documents.ts';
 import { RELOCATION_LOG } from './queue.ts';
 
@@ -11,10 +11,19 @@ export const BACKUP_ID = /^\w[\w-]{0,63}$/;
 export const RESTORING = 'restoring';
 export const RESTORED = 'restored';
 
+/** The key of the time at which the last backup was finished, in Unix ms. */
+export const SUCCEEDED = 'succeeded';
+
 export interface RestoreMark {
   readonly id: string;
   /** When the first attempt began, in Unix ms. */
   readonly startedAt: number;
+}
+
+/** The logs that the restore of a single topic fills. */
+export interface RestoredTopic {
+  readonly id: TopicId;
+  readonly partitions: readonly PartitionId[];
 }
 
 /** A pin keeps the records that a running backup needs. It lapses unless it is renewed within this time. */

@@ -63,6 +63,7 @@ export const METRICS = {
   plugin_bypassed_batches: counter(['plugin'], 'Batches stored unchanged because the plugin was down.'),
   plugin_counter: counter(['plugin', 'name'], 'Counters that plugins report.'),
   plugin_gauge: gauge(['plugin', 'name'], 'Gauges that plugins report.'),
+  backup_age_seconds: gauge([], 'Time since the last backup was finished. Absent before the first.'),
   mirror_lag_messages: gauge(['mirror', 'topic'], 'Offsets of the source that are not copied.'),
   mirror_lag_seconds: gauge(['mirror', 'topic'], "Time since the source's log ended where the copy ends."),
   mirror_problems: gauge(['mirror', 'topic', 'cause'], 'Stopped partitions and other failures of the mirror.'),

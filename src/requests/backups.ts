@@ -1,11 +1,15 @@
 /** The requests with which `callboard backup` reads and restores a cluster. None names a path or URL. */
+import type { RestoredTopic } from '../model/backup.ts';
 import type { BatchRange } from '../model/batch-range.ts';
 import type { Offset, PartitionId, TopicId } from '../model/ids.ts';
 
-export const BACKUP_ACTIONS = ['begin', 'renew', 'cut', 'end'] as const;
-export const RESTORE_ACTIONS = ['check', 'begin', 'load', 'finish'] as const;
+export const BACKUP_ACTIONS = ['begin', 'renew', 'cut', 'succeeded', 'end'] as const;
+export const RESTORE_ACTIONS = ['check', 'begin', 'load', 'finish', 'checkTopic', 'beginTopic', 'finishTopic'] as const;
 
-/** `begin` pins the logs, `renew` extends the pin and `end` removes it. `cut` takes a consistent cut. */
+/**
+ * `begin` pins the logs, `renew` extends the pin and `end` removes it. `cut` takes a consistent cut, and
+ * `succeeded` records that the backup is stored.
+ */
 export interface BackupRequest {
   readonly call: 'backup';
   readonly action: (typeof BACKUP_ACTIONS)[number];
@@ -26,6 +30,8 @@ export interface LogId {
 /** A state that a crash of the whole cluster could have left. */
 export interface Cut {
   readonly cluster: string;
+  /** The backup from which the cluster was restored. */
+  readonly restoredFrom?: string | undefined;
   readonly featureLevel: number;
   /** Catalog records, without those that concern only this cluster. */
   readonly metadata: readonly unknown[];
@@ -56,13 +62,16 @@ export interface RestoreNeeds {
   readonly keyIds: readonly string[];
 }
 
-/** `check` is `begin` without an effect. `finish` is a last `load` that also opens the cluster to clients. */
+/**
+ * `check` is `begin` without an effect. `finish` is a last `load` that also opens the cluster to clients. The other
+ * actions do the same for one topic in a running cluster.
+ */
 export interface RestoreRequest {
   readonly call: 'restore';
   readonly action: (typeof RESTORE_ACTIONS)[number];
   readonly id: string;
   readonly needs?: RestoreNeeds;
-  /** For `load` and `finish`: a JSON array of the cut's catalog records. */
+  /** Except for `check` and `begin`: a JSON array of the cut's catalog records. */
   readonly bytes: Uint8Array;
 }
 export interface RestoreReply {
@@ -72,6 +81,10 @@ export interface RestoreReply {
   readonly batchBytesMax: number;
   /** What was adapted to this cluster. */
   readonly notes: readonly string[];
+  /** For `check`: the ids of the node's encryption keys. Absent from earlier releases. */
+  readonly keyIds?: readonly string[];
+  /** For `beginTopic`: the logs to fill, unless that is done. */
+  readonly into?: RestoredTopic;
 }
 
 /** Appends batches at their own offsets. Repeating it has no effect. */

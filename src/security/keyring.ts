@@ -38,6 +38,15 @@ export function keyringOf(settings: AuthSettings): Keyring {
   return new Keyring(keys);
 }
 
+/** None if the file is unusable, which is reported where a key is needed. */
+export function readableKeyIds(settings: AuthSettings): string[] {
+  try {
+    return keyringOf(settings).keyIds;
+  } catch {
+    return [];
+  }
+}
+
 export class Keyring {
   readonly #keys = new Map<string, Buffer>();
   /** The id of the key that encrypts, or null if secrets are stored as they are. */
@@ -51,6 +60,10 @@ export class Keyring {
       this.#keys.set(keyId, derive(text, 'stored secrets', 32));
       if (index === 0) this.#currentId = keyId;
     }
+  }
+
+  get keyIds(): string[] {
+    return [...this.#keys.keys()];
   }
 
   get encrypts(): boolean {

@@ -1,6 +1,8 @@
 /** The parsers of backups and of a restore's requests accept what was written, and refuse the rest without crashing. */
+
 import test from 'ava';
 import fc from 'fast-check';
+import { cipherOf } from '../../src/backup/cipher.ts';
 import { BackupDamaged, decodeManifest, encodeManifest, type Manifest } from '../../src/backup/manifest.ts';
 import { Catalog } from '../../src/catalog/catalog.ts';
 import { decideChange } from '../../src/catalog/decide.ts';
@@ -43,7 +45,25 @@ test('a manifest with a hole, a path, another id or a newer format is refused', 
   refuses({ logs: [{ ...log, begin: 1 }] }, /lacks a part/);
   refuses({ metadata: { hash: '../other', bytes: 1 } }, /not a SHA-256/);
   refuses({ id: 'two' }, /another backup/);
-  refuses({ format: 2 }, /upgrade/);
+  refuses({ format: 3 }, /upgrade/);
+});
+
+test('encrypted contents open only unchanged, under their own name and with their key', (t) => {
+  const [cipher, other] = [cipherOf('k'.repeat(32)), cipherOf('x'.repeat(32))];
+  fc.assert(
+    fc.property(fc.uint8Array(), fc.nat(), (content, position) => {
+      const hash = cipher.hash(content);
+      const stored = Buffer.from(cipher.seal(content, hash));
+      const at = position % stored.length;
+      t.deepEqual(cipher.open(stored, hash), Buffer.from(content));
+      t.is(other.open(stored, hash) ?? cipher.open(stored, other.hash(content)), null);
+      t.is(cipher.open(stored.subarray(0, at), hash), null);
+      t.is(cipher.open(Buffer.from(stored.with(at, (stored[at] as number) ^ 1)), hash), null);
+    }),
+    SEEDED,
+  );
+  t.deepEqual(decodeManifest(Buffer.from(encodeManifest(MANIFEST as Manifest, cipher)), 'one', cipher), MANIFEST);
+  t.throws(() => decodeManifest(encoded(), 'one', cipher), { message: /is not encrypted/ });
 });
 
 function batchAt(offset: number): Uint8Array {

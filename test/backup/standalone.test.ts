@@ -1,68 +1,16 @@
 /** `callboard backup` between standalone nodes: increments, damage, interruptions, and changes during a backup. */
-import { readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
-import test, { type ExecutionContext } from 'ava';
+import test from 'ava';
 import { createBackup } from '../../src/backup/create.ts';
-import { type Job, JobProgress } from '../../src/backup/job.ts';
 import { restoreBackup } from '../../src/backup/restore.ts';
-import { openTarget } from '../../src/backup/target.ts';
-import { type Client, connect } from '../../src/client/index.ts';
+import { connect } from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { type NodeOptions, startNode } from '../../src/node.ts';
 import type { Request } from '../../src/requests/request.ts';
 import { startSeaweed } from '../support/object-stores.ts';
 import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
-import { backup, contentsOf, temporaryFolder } from './support.ts';
-
-const FREE_PORTS = { 'native.port': 0, 'kafka.port': 0, 'admin.port': 0 };
-
-async function start(t: ExecutionContext, options: NodeOptions = {}) {
-  const data = options.data ?? join(temporaryFolder(t), 'data');
-  const node = await startNode({
-    ...FREE_PORTS,
-    data,
-    shards: 1,
-    'topics.partitions': 1,
-    'log.level': 'error',
-    ...options,
-  });
-  const server = `127.0.0.1:${node.native.port}`;
-  const password = options['admin.password'] as string | undefined;
-  const client = await connect({ server, ...(password && { user: 'admin', password }) });
-  const stop = (): Promise<void> => client.close().then(() => node.stop());
-  t.teardown(stop);
-  const environment = {
-    CALLBOARD_SERVER: server,
-    ...(password && { CALLBOARD_USER: 'admin', CALLBOARD_PASSWORD: password }),
-  };
-  const run = (...args: string[]) => backup(args, environment);
-  return { data, server, client, admin: client.admin(), producer: client.producer(), run, stop };
-}
-
-/** A job whose requests pass through `before`, which may act on the cluster or throw. */
-const jobOf = (client: Client, before: (request: Request) => unknown): Job => ({
-  client: {
-    async call(request, options) {
-      await before(request);
-      return client.call(request, options);
-    },
-  },
-  progress: new JobProgress(),
-  timeoutMs: 60_000,
-  signal: new AbortController().signal,
-});
-
-const targetOf = (folder: string) => openTarget(folder, { environment: {}, closed: new AbortController().signal });
-
-const messages = (topic: string, count: number, bytes = 10) =>
-  Array.from({ length: count }, (_, index) => ({ topic, key: `k${index}`, value: `${index}`.padEnd(bytes, '.') }));
-
-function flipBit(file: string): () => void {
-  const bytes = readFileSync(file);
-  writeFileSync(file, bytes.with(bytes.length >> 1, (bytes[bytes.length >> 1] as number) ^ 1));
-  return () => writeFileSync(file, bytes);
-}
+import { backup, contentsOf, flipBit, jobOf, messages, start, targetOf, temporaryFolder } from './support.ts';
 
 needs('ci').serial('a backup is incremental, refuses damage, and survives interruptions', async (t) => {
   const [source, folder] = [await start(t), join(temporaryFolder(t), 'new', 'target')];
@@ -243,6 +191,7 @@ needs('ci', 'weed').serial('a backup goes to S3 and comes back', async (t) => {
     await source.producer.sendBatch(messages('orders', 100));
     t.regex(String((await run(source.server, 'create', '--to')).json.basedOn), basedOn);
   }
+  t.like((await run('', 'prune', '--keep', '1', '--from')).json, { removed: { length: 1 }, notes: { length: 0 } });
   t.is((await run('', 'verify', '--from')).code, 0);
   t.is((await run(restored.server, 'restore', '--from')).code, 0);
   t.deepEqual(await contentsOf(restored.client, 'orders'), await contentsOf(source.client, 'orders'));

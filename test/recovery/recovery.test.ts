@@ -94,6 +94,7 @@ async function throughBackups(t: ExecutionContext, scenario: Scenario): Promise<
     if (isEarly) await site.run(['backup', 'create', '--to', target]);
     await scenario.check(t, site, round);
     await site.run(['backup', 'create', '--to', target]);
+    await site.run(['backup', 'prune', '--from', target, '--keep', '1']);
     await site.cluster.stop();
     site = await scenario.start(t);
     await site.run(['backup', 'restore', '--from', target]);

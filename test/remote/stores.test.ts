@@ -56,6 +56,9 @@ for (const [name, start, ...all] of STORES) {
       t.true(result.equals(expected) && result.buffer === memory.buffer && memory[0] === 0 && memory.at(-1) === 0);
     }
     t.deepEqual(await store.list('a/b'), ['one']);
+    const [entry] = await store.entries('a/b');
+    t.like(entry, { name: 'one', bytes: (await store.get('a/b/one')).length });
+    t.true(Math.abs(Date.now() - Number(entry?.modifiedAt)) < 3_600_000);
     for (const key of ['a/b/one', 'a/b/one', 'a/b']) await store.delete(key);
     t.like(await t.throwsAsync(store.get('a/b/one')), { kind: 'missing' });
     t.deepEqual(await store.list('a/b'), []);

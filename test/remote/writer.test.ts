@@ -41,6 +41,7 @@ class World {
     put: async (key, bytes) => void this.objects.set(key, Buffer.from(bytes)),
     get: async (key, [at, length] = [0, 1e9]) => (this.objects.get(key) as Buffer).subarray(at, at + length),
     list: async (folder) => [...this.objects.keys()].map((key) => key.slice(folder.length + 1)),
+    entries: () => Promise.reject(new Error('the writer needs only names')),
     delete: async (key) => void this.objects.delete(key),
   };
   readonly reader = new RemoteReader(this.store, 0);

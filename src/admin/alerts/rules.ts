@@ -122,6 +122,10 @@ export const MEASURES = {
     read: (snapshot) => ofMirrors(snapshot, 'mirror_problems'),
   },
   mirrorLagSeconds: { unit: 'seconds of lag', read: (snapshot) => ofMirrors(snapshot, 'mirror_lag_seconds') },
+  backupAgeSeconds: {
+    unit: 'seconds since the last backup',
+    read: ({ samples }) => ofCluster(samples.find(([name]) => name === 'backup_age_seconds')?.[2] ?? null),
+  },
   pluginsFailing: {
     unit: 'instances down or stalled',
     read: ({ samples, complete }) => {
@@ -175,6 +179,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('records-set-aside', 'setAsideFiles', 0, 0, 'critical'),
   rule('mirror-failing', 'mirrorProblems', 0, 15_000, 'critical'),
   rule('mirror-lag', 'mirrorLagSeconds', 300, 60_000, 'warning'),
+  rule('backup-overdue', 'backupAgeSeconds', 26 * 3_600, 0, 'warning'),
   rule('plugin-down', 'pluginsFailing', 0, 60_000, 'critical'),
   rule('connector-failing', 'connectorsFailing', 0, 15_000, 'critical'),
 ];

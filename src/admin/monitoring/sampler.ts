@@ -6,6 +6,7 @@ import {
   type GroupReading,
   membersOf,
   type NodeReading,
+  readBackupAge,
   readGroups,
   readNode,
   readQueues,
@@ -68,8 +69,11 @@ export class Sampler {
     const local = nodes.get(cluster.node);
     const groups = local ? await readGroups(broker, local.status).catch(nullIfRefused) : null;
     const queues = await readQueues(broker).catch(nullIfRefused);
+    const backupAge = await readBackupAge(broker).catch(nullIfRefused);
     const complete = queues !== null && nodes.size === [...nodes.values()].filter(Boolean).length;
-    const samples = [...nodes.values()].flatMap((reading) => reading?.samples ?? []).concat(queues ?? []);
+    const samples = [...nodes.values()]
+      .flatMap((reading) => reading?.samples ?? [])
+      .concat(queues ?? [], backupAge ?? []);
     const before = this.#latest?.nodes;
     const seconds = (now - this.#latestAt) / 1_000;
     const rates = before ? [...nodes].flatMap(([node, reading]) => ratesOf(before.get(node), reading, seconds)) : null;

@@ -1,9 +1,14 @@
-/** `callboard backup`: creates, lists, verifies and restores backups. The command itself reads and writes the target. */
+/** `callboard backup`: creates, lists, verifies, prunes and restores backups. The command itself reads and writes the target. */
+import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
+import { KEY_CHARS_MIN } from '../../backup/cipher.ts';
 import { createBackup } from '../../backup/create.ts';
 import { type Job, JobProgress } from '../../backup/job.ts';
-import { BackupDamaged, type Manifest, objectsOf, sizeOf } from '../../backup/manifest.ts';
+import { BackupDamaged, type Manifest, objectsOf, sizeOf, WrongKey } from '../../backup/manifest.ts';
+import { pruneBackups } from '../../backup/prune.ts';
 import { restoreBackup } from '../../backup/restore.ts';
+import { restoreTopics } from '../../backup/restore-topics.ts';
+import { type Origin, originOf, seriesOf } from '../../backup/series.ts';
 import { type Listed, openTarget, type Target } from '../../backup/target.ts';
 import { verifyBackup } from '../../backup/verify.ts';
 import { CallboardError } from '../../client/index.ts';
@@ -13,7 +18,7 @@ import { withClient } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { bar, Progress, table } from '../output.ts';
-import { parseDuration } from '../parse.ts';
+import { parseCount, parseDuration } from '../parse.ts';
 
 const CONNECT_MS = 5_000;
 /** Interval between progress lines if standard error is not a terminal. */
@@ -27,10 +32,29 @@ const withTarget = (self: Command, flag: 'to' | 'from'): Command =>
     .requiredOption(`--${flag} <target>`, TARGET)
     .option('--endpoint <url>', 'address of an S3-compatible server (default: CALLBOARD_REMOTE_ENDPOINT)')
     .option('--region <name>', 'S3 region (default: AWS_REGION, else us-east-1)')
+    .option('--key-file <file>', 'the key of an encrypted target (default: the value of CALLBOARD_BACKUP_KEY)')
+    .option('--timeout <duration>', 'how long to retry each request to the cluster or the target', '60s')
     .addHelpText('after', CREDENTIALS);
 
-const withRetries = (self: Command): Command =>
-  self.option('--timeout <duration>', 'how long to retry each request, as during a failover', '60s');
+const patterns = (text: string, earlier: readonly string[] = []): string[] => [
+  ...earlier,
+  ...text.split(',').map((one) => one.trim()),
+];
+
+/** An empty variable is refused too, because a job that has lost its key must not write a plain backup. */
+function readKey(file: string | undefined, variable: string | undefined): string | undefined {
+  let key: string | undefined;
+  try {
+    key = (file === undefined ? variable : readFileSync(file, 'latin1'))?.trim();
+  } catch (error) {
+    throw usage(`cannot read ${file} (${(error as NodeJS.ErrnoException).code})`);
+  }
+  if (key === undefined || (key.length >= KEY_CHARS_MIN && /^[ -~]+$/.test(key))) return key;
+  throw usage(
+    `the key in ${file ?? 'CALLBOARD_BACKUP_KEY'} must be one line of at least ${KEY_CHARS_MIN} ASCII characters`,
+    'Make one with "openssl rand -base64 32".',
+  );
+}
 
 function showSize(bytes: number): string {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
@@ -43,10 +67,15 @@ const summaryOf = (manifest: Manifest) => ({
   cluster: manifest.cluster,
   topics: manifest.topics,
   bytes: sizeOf(objectsOf(manifest)),
+  ...(manifest.excluded && { excluded: manifest.excluded }),
 });
 
-const contentsOf = (manifest: Manifest): string =>
-  `${manifest.topics} topic${manifest.topics === 1 ? '' : 's'}, ${showSize(summaryOf(manifest).bytes)}`;
+const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;
+
+function contentsOf(manifest: Manifest): string {
+  const { topics, bytes, excluded } = summaryOf(manifest);
+  return `${counted(topics, 'topic')}${excluded ? ` (without ${excluded.join(', ')})` : ''}, ${showSize(bytes)}`;
+}
 
 const withNotes = (text: string, notes: readonly string[]): string =>
   [text, ...notes.map((note) => `Note: ${note}.`)].join('\n');
@@ -57,16 +86,23 @@ async function usingTarget<T>(
   { console: { errors, environment }, signal }: CommandContext,
   work: (target: Target, job: Pick<Job, 'progress' | 'signal'>) => Promise<T>,
 ): Promise<T> {
-  const { to, from, endpoint, region } = self.opts<Record<string, string | undefined>>();
+  const { to, from, endpoint, region, keyFile, timeout = '' } = self.opts<Record<string, string | undefined>>();
+  const [key, retryMs] = [readKey(keyFile, environment.CALLBOARD_BACKUP_KEY), parseDuration(timeout)];
   const closing = new AbortController();
   const closed = AbortSignal.any([signal, closing.signal]);
-  const target = await openTarget(to ?? from ?? '', { environment, endpoint, region, closed });
+  const target = await openTarget(to ?? from ?? '', { environment, endpoint, region, closed, key, retryMs });
   const progress = new JobProgress();
   const line = (): string => `${progress.phase}${progress.total > 0 ? ` ${bar(progress.done, progress.total)}` : ''}`;
   const display = new Progress(errors, line);
   const reporter = errors.isTTY ? undefined : setInterval(() => errors.write(`${line()}\n`), REPORT_MS);
   try {
     return await work(target, { progress, signal });
+  } catch (error) {
+    if (!(error instanceof WrongKey)) throw error;
+    throw usage(
+      printable(error.message),
+      'All backups of a target have one key, from --key-file or CALLBOARD_BACKUP_KEY. To change it, begin a new target.',
+    );
   } finally {
     clearInterval(reporter);
     display.end();
@@ -86,6 +122,8 @@ async function usingCluster<T>(
       work({ ...job, client, timeoutMs }),
     );
   } catch (error) {
+    if (error instanceof CallboardError && error.code === 'DATA_DAMAGED')
+      throw new CallboardError(error.code, `${error.message}; --exclude leaves a topic out of the backup`);
     // These refusals say what to do, and the code's general hint is about malformed requests.
     const isExplained = error instanceof CallboardError && ['INVALID_REQUEST', 'BATCH_TOO_LARGE'].includes(error.code);
     throw isExplained ? new CommandError(EXIT.refused, printable(error.message)) : error;
@@ -107,12 +145,14 @@ function create(context: CommandContext): Command {
     'callboard backup create --to /mnt/backups/callboard',
     'callboard backup create --to s3://bucket/callboard',
   ]);
-  return withRetries(withTarget(self, 'to'))
-    .option('--no-recheck', "do not read the previous backup's objects to find damaged ones")
+  return withTarget(self, 'to')
+    .option('--exclude <patterns>', 'topics to leave out: names with * and ?, separated by commas', patterns)
+    .option('--recheck', 'read all objects of the previous backup, and replace damaged ones')
+    .option('--no-recheck', 'read only those that were modified since (default)')
     .action(async () => {
       const { manifest, basedOn, notes, writtenBytes } = await usingTarget(self, context, (target, local) =>
         usingCluster(self, context, local, async (job) => ({
-          ...(await createBackup(target, job, self.opts().recheck)),
+          ...(await createBackup(target, job, self.opts())),
           writtenBytes: target.writtenBytes,
         })),
       );
@@ -145,6 +185,7 @@ function list(context: CommandContext): Command {
       created: 'createdAt' in entry ? entry.createdAt : '-',
       topics: 'topics' in entry ? entry.topics : '-',
       size: 'bytes' in entry ? showSize(entry.bytes) : '-',
+      cluster: 'cluster' in entry ? entry.cluster : '-',
     }));
     print(context, globalsOf(self, context).json, entries, () =>
       rows.length === 0 ? `There is no backup in ${self.opts().from}.` : table(rows),
@@ -184,6 +225,51 @@ function verify(context: CommandContext): Command {
     });
 }
 
+function prune(context: CommandContext): Command {
+  const self = command('prune', 'Remove old backups, and the data that only they need. Needs no node.', [
+    'callboard backup prune --from /mnt/backups/callboard --keep 14',
+  ]);
+  return withTarget(self, 'from')
+    .requiredOption('--keep <count>', "how many of each cluster's newest backups stay")
+    .option('--cluster <id>', "only this cluster's backups; permits --keep 0")
+    .option('--unfinished', 'remove all unfinished backups; one that is still running fails')
+    .option('--dry-run', 'only show what would be removed')
+    .action(async ({ keep: count, cluster, unfinished, dryRun = false }) => {
+      const keep = parseCount(count, cluster === undefined ? 1 : 0, 'number of backups to keep');
+      const pruned = await usingTarget(self, context, async (target, job) => {
+        // A folder without backups may be something else, whose files must stay.
+        await chosenIds(self, target);
+        return pruneBackups(target, job, { keep, cluster, unfinished, dryRun });
+      });
+      const { removed, kept, freedBytes, notes } = pruned;
+      const total = `${counted(removed.length, 'backup')} and ${showSize(freedBytes)}, leaving ${kept.length}.`;
+      print(context, globalsOf(self, context).json, { dryRun, ...pruned }, () =>
+        withNotes(
+          [...removed.map((id) => `- ${id}`), `${dryRun ? 'Would remove' : 'Removed'} ${total}`].join('\n'),
+          notes,
+        ),
+      );
+    });
+}
+
+/** The newest backup may be that of an empty replacement, which the nightly job has reached before the restore. */
+async function requireOneSeries(target: Target, ids: readonly string[]): Promise<void> {
+  const origins: Origin[] = [];
+  for (const id of ids) {
+    const backup = await target.describe(id);
+    if (backup.state === 'complete') origins.push(originOf(backup.manifest));
+  }
+  const newest = seriesOf(origins).flatMap((series) => series.slice(-1));
+  if (newest.length <= 1) return;
+  const lines = newest.map(({ id, cluster, topics }) =>
+    printable(`  ${id}: ${counted(topics, 'topic')} of cluster ${cluster}`),
+  );
+  throw usage(
+    `the target has backups of several clusters, whose newest are:\n${lines.join('\n')}`,
+    'Choose one with --id.',
+  );
+}
+
 const damaged = (id: string, problem: string): CommandError =>
   new CommandError(
     EXIT.damaged,
@@ -194,46 +280,59 @@ const damaged = (id: string, problem: string): CommandError =>
 /** A damaged backup is not passed over, because an older one would silently lose more. */
 async function manifestToRestore(self: Command, target: Target): Promise<Manifest> {
   const ids = await chosenIds(self, target);
+  await requireOneSeries(target, ids);
   const backup = await target.newest(({ id, state }) => ids.includes(id) && state !== 'unfinished');
   if (backup?.state === 'complete') return backup.manifest;
   if (backup?.state === 'damaged') throw damaged(backup.id, backup.problem);
   throw new CommandError(EXIT.failed, `backup ${ids.at(-1)} is unfinished: it is still running or was interrupted`);
 }
 
+async function restoreChosen(self: Command, target: Target, manifest: Manifest, job: Job) {
+  const { topics, as, retention, ignoreMirrorKeys } = self.opts();
+  if (topics === undefined) {
+    const notes = await restoreBackup(target, manifest, job, { retention, ignoreMirrorKeys });
+    return { ...summaryOf(manifest), notes, text: `Restored backup ${manifest.id}: ${contentsOf(manifest)}.` };
+  }
+  const result = await restoreTopics(target, manifest, job, { topics, as, retention });
+  const text = `Restored ${result.restored.join(', ')} from backup ${manifest.id}: ${showSize(result.bytes)}.`;
+  return { ...summaryOf(manifest), ...result, topics: result.restored.length, text };
+}
+
 function restore(context: CommandContext): Command {
-  const self = command('restore', 'Restore a backup into an empty node or cluster of any size.', [
+  const self = command('restore', 'Restore a backup into an empty cluster, or some topics into a running one.', [
     'callboard backup restore --from /mnt/backups/callboard',
+    'callboard backup restore --from /mnt/backups/callboard --topics orders --as orders.restored',
   ]);
-  return withRetries(withTarget(self, 'from'))
+  return withTarget(self, 'from')
     .option('--id <backup>', 'the backup to restore (default: the newest that was finished)')
+    .option('--topics <patterns>', 'only these topics: names with * and ?, separated by commas', patterns)
+    .option('--as <name>', 'the new name of each of --topics, in which * stands for the old one')
     .option('--no-retention', 'set retentionMs to -1 in the restored topics, so that old records do not expire')
-    .action(async () => {
-      const { manifest, notes } = await usingTarget(self, context, async (target, local) => {
+    .option('--ignore-mirror-keys', "restore although the nodes cannot decrypt the mirrors' credentials")
+    .action(async ({ topics, as }) => {
+      if (as !== undefined && topics === undefined) throw usage('--as needs --topics');
+      const { text, ...result } = await usingTarget(self, context, async (target, local) => {
         const chosen = await manifestToRestore(self, target);
         try {
-          const said = await usingCluster(self, context, local, (job) =>
-            restoreBackup(target, chosen, job, self.opts().retention),
-          );
-          return { manifest: chosen, notes: said };
+          return await usingCluster(self, context, local, (job) => restoreChosen(self, target, chosen, job));
         } catch (error) {
           if (error instanceof BackupDamaged) throw damaged(chosen.id, error.message);
           if (!context.interrupted.aborted) throw error;
           throw new CommandError(EXIT.interrupted, 'interrupted', 'Repeat the command to finish the restore.');
         }
       });
-      print(context, globalsOf(self, context).json, { ...summaryOf(manifest), notes }, () =>
-        withNotes(`Restored backup ${manifest.id}: ${contentsOf(manifest)}.`, notes),
-      );
+      print(context, globalsOf(self, context).json, result, () => withNotes(text, result.notes));
     });
 }
 
 export function backupCommand(context: CommandContext): Command {
-  return command('backup', 'Back up a running cluster, and restore it into an empty one.', [
+  return command('backup', 'Back up a running cluster, and restore it or some of its topics.', [
     'callboard backup create --to /mnt/backups/callboard',
     'callboard backup restore --from /mnt/backups/callboard',
   ])
     .addCommand(create(context))
     .addCommand(list(context))
     .addCommand(verify(context))
+    .addCommand(prune(context))
     .addCommand(restore(context));
 }

@@ -31,9 +31,29 @@ export const isCopy = (link: MirrorLink | undefined): boolean => link?.state ===
 export const isReadOnly = (link: MirrorLink | undefined): link is MirrorLink =>
   link !== undefined && link.state !== 'promoted';
 
+const RESTORE = 'restore-';
+
+/** A single topic is restored like one that is set aside, under a link that belongs to no mirror. */
+export const restoreLink = (backup: string): MirrorLink => ({
+  name: RESTORE + backup,
+  id: RESTORE + backup,
+  state: 'aside',
+  sourceTopic: '',
+});
+
+export const isRestoreLink = (link: MirrorLink | undefined): boolean => link?.id.startsWith(RESTORE) === true;
+
 /** The fault for a client's write to the topic, or null if it is writable. */
 export function writeRefusal({ name, mirror }: { readonly name: string; readonly mirror?: MirrorLink }): Fault | null {
   if (!isReadOnly(mirror)) return null;
+  if (isRestoreLink(mirror))
+    return {
+      ...fault(
+        'TOPIC_DENIED',
+        `topic ${name} is read-only until it is restored from backup ${mirror.id.slice(RESTORE.length)}`,
+      ),
+      hint: 'If "callboard backup restore" was interrupted, repeat it, or delete the topic.',
+    };
   return {
     ...fault('TOPIC_DENIED', `topic ${name} is read-only, because the mirror ${mirror.name} writes it`),
     hint: `Write to the source, or make the topic writable with "callboard mirror promote ${mirror.name}".`,

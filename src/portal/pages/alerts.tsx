@@ -25,6 +25,7 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   connectorsFailing: 'Nodes on which a connector is failing',
   pluginsFailing: 'Nodes on which a plugin is down or stalled',
   mirrorProblems: 'Problems of a mirror',
+  backupAgeSeconds: 'Age of the last backup in seconds',
   mirrorLagSeconds: 'Mirror lag in seconds',
   nodeImpairments: 'Impaired nodes',
 };

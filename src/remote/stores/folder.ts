@@ -2,7 +2,7 @@
 import { type FileHandle, mkdir, open, readdir, rename, rmdir, stat, unlink } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
+import { type Attempt, nullIfMissing, type ObjectStore, type StoreEntry, StoreError } from './store.ts';
 
 /** Who may read the objects. `group` is as in the data folder. */
 export type Readers = 'group' | 'owner';
@@ -54,6 +54,8 @@ export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'grou
   const root = fileURLToPath(url);
   const at = <T>(key: string, run: (path: string) => Promise<T>): Promise<T> =>
     attempt(() => run(join(root, key)).catch(translate));
+  const list: ObjectStore['list'] = async (folder) =>
+    (await at(folder, (path) => readdir(path)).catch(nullIfMissing)) ?? [];
   return {
     put: (key, bytes) => at(key, (path) => writeDurably(path, bytes, readers, isAtomic)),
     get: (key, range, into) =>
@@ -63,7 +65,15 @@ export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'grou
           return readFully(file, position, into?.subarray(0, length) ?? Buffer.allocUnsafe(length));
         }),
       ),
-    list: async (folder) => (await at(folder, (path) => readdir(path)).catch(nullIfMissing)) ?? [],
+    list,
+    async entries(folder) {
+      const entries: StoreEntry[] = [];
+      for (const name of await list(folder)) {
+        const found = await at(join(folder, name), (path) => stat(path)).catch(nullIfMissing);
+        if (found !== null) entries.push({ name, bytes: found.size, modifiedAt: found.mtimeMs });
+      }
+      return entries;
+    },
     async delete(key) {
       await at(key, async (path) => ((await stat(path)).isDirectory() ? rmdir(path) : unlink(path))).catch(
         nullIfMissing,

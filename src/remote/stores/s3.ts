@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { addAbortSignal, type Readable } from 'node:stream';
 import { S3, type S3ServiceException } from '@aws-sdk/client-s3';
 import type { RemoteSettings } from '../../settings/remote.ts';
-import { type Attempt, nullIfMissing, type ObjectStore, readBody, StoreError } from './store.ts';
+import { type Attempt, nullIfMissing, type ObjectStore, readBody, type StoreEntry, StoreError } from './store.ts';
 
 /** These have status 400 or 403, although a retry can succeed. The SDK corrects its clock and renews credentials. */
 const TEMPORARY =
@@ -43,6 +43,19 @@ export function s3Store(url: URL, settings: RemoteSettings, attempt: Attempt, cl
   const locate = (key: string) => ({ Bucket, Key: [...prefix, key].join('/') });
   const send = <T>(run: (options: { abortSignal: AbortSignal }) => Promise<T>): Promise<T> =>
     attempt((abortSignal) => run({ abortSignal }).catch(translate));
+  async function entries(folder: string): Promise<StoreEntry[]> {
+    const Prefix = `${locate(folder).Key}/`;
+    const found: StoreEntry[] = [];
+    let ContinuationToken: string | undefined;
+    do {
+      const page = await send((options) => client.listObjectsV2({ Bucket, Prefix, ContinuationToken }, options));
+      for (const { Key = '', Size = 0, LastModified } of page.Contents ?? [])
+        if (Key !== Prefix)
+          found.push({ name: Key.slice(Prefix.length), bytes: Size, modifiedAt: Number(LastModified) });
+      ContinuationToken = page.IsTruncated ? page.NextContinuationToken : undefined;
+    } while (ContinuationToken);
+    return found;
+  }
   return {
     async put(key, Body) {
       const ContentMD5 = createHash('md5').update(Body).digest('base64');
@@ -54,17 +67,8 @@ export function s3Store(url: URL, settings: RemoteSettings, attempt: Attempt, cl
         const { Body } = await client.getObject({ ...locate(key), Range }, options);
         return readBody(addAbortSignal(options.abortSignal, Body as Readable), into);
       }),
-    async list(folder) {
-      const Prefix = `${locate(folder).Key}/`;
-      const names: string[] = [];
-      let ContinuationToken: string | undefined;
-      do {
-        const page = await send((options) => client.listObjectsV2({ Bucket, Prefix, ContinuationToken }, options));
-        for (const { Key = '' } of page.Contents ?? []) if (Key !== Prefix) names.push(Key.slice(Prefix.length));
-        ContinuationToken = page.IsTruncated ? page.NextContinuationToken : undefined;
-      } while (ContinuationToken);
-      return names;
-    },
+    entries,
+    list: async (folder) => (await entries(folder)).map(({ name }) => name),
     async delete(key) {
       // AWS reports success for a missing key, but Google Cloud Storage responds with 404.
       await send((options) => client.deleteObject(locate(key), options)).catch(nullIfMissing);

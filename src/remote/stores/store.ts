@@ -5,6 +5,13 @@ import { copyBytes } from '../../model/copy.ts';
 
 export type ByteRange = readonly [position: number, length: number];
 
+export interface StoreEntry {
+  readonly name: string;
+  readonly bytes: number;
+  /** Unix ms by the store's clock; NaN if it does not say. */
+  readonly modifiedAt: number;
+}
+
 export interface ObjectStore {
   /** Resolves once the object is durable. A failed call may leave all or part of it behind. */
   put(key: string, bytes: Uint8Array): Promise<void>;
@@ -16,6 +23,8 @@ export interface ObjectStore {
   get(key: string, range?: ByteRange, into?: Buffer): Promise<Buffer>;
   /** The names in a folder, in any order; none if it does not exist. */
   list(folder: string): Promise<string[]>;
+  /** The same with sizes and times. */
+  entries(folder: string): Promise<StoreEntry[]>;
   /** Deletes an object or an empty folder. Succeeds if it does not exist. */
   delete(key: string): Promise<void>;
 }

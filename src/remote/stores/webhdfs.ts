@@ -5,10 +5,12 @@ import { request as secureRequest } from 'node:https';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { RemoteSettings } from '../../settings/remote.ts';
-import { type Attempt, nullIfMissing, type ObjectStore, readBody, StoreError } from './store.ts';
+import { type Attempt, nullIfMissing, type ObjectStore, readBody, type StoreEntry, StoreError } from './store.ts';
 
 interface Listing {
-  readonly partialListing: { FileStatuses: { FileStatus: { pathSuffix: string }[] } };
+  readonly partialListing: {
+    FileStatuses: { FileStatus: { pathSuffix: string; length: number; modificationTime: number }[] };
+  };
   readonly remainingEntries: number;
 }
 
@@ -56,6 +58,20 @@ export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attemp
     `${root}/${key}?${new URLSearchParams({ ...query, ...(await loginOf(settings)) })}`;
   const send = (method: string, key: string, query: Record<string, string>, into?: Buffer): Promise<Buffer> =>
     attempt(async (signal) => bodyOf(await fetch(await locate(key, query), { method, signal }), into));
+  async function entries(folder: string): Promise<StoreEntry[]> {
+    const found: StoreEntry[] = [];
+    for (;;) {
+      const startAfter = found.at(-1)?.name;
+      const body = await send('GET', folder, { op: 'LISTSTATUS_BATCH', ...(startAfter && { startAfter }) }).catch(
+        nullIfMissing,
+      );
+      if (body === null) return found;
+      const { partialListing, remainingEntries }: Listing = JSON.parse(body.toString()).DirectoryListing;
+      for (const { pathSuffix, length, modificationTime } of partialListing.FileStatuses.FileStatus)
+        found.push({ name: pathSuffix, bytes: length, modifiedAt: modificationTime });
+      if (remainingEntries === 0) return found;
+    }
+  }
   return {
     // The name node gets no data. It redirects to the data node that takes it.
     put: (key, bytes) =>
@@ -73,19 +89,8 @@ export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attemp
       }),
     get: (key, range, into) =>
       send('GET', key, { op: 'OPEN', ...(range && { offset: String(range[0]), length: String(range[1]) }) }, into),
-    async list(folder) {
-      const names: string[] = [];
-      for (;;) {
-        const startAfter = names.at(-1);
-        const body = await send('GET', folder, { op: 'LISTSTATUS_BATCH', ...(startAfter && { startAfter }) }).catch(
-          nullIfMissing,
-        );
-        if (body === null) return names;
-        const { partialListing, remainingEntries }: Listing = JSON.parse(body.toString()).DirectoryListing;
-        for (const { pathSuffix } of partialListing.FileStatuses.FileStatus) names.push(pathSuffix);
-        if (remainingEntries === 0) return names;
-      }
-    },
+    entries,
+    list: async (folder) => (await entries(folder)).map(({ name }) => name),
     async delete(key) {
       await send('DELETE', key, { op: 'DELETE' }).catch(nullIfMissing);
     },

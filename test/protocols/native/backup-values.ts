@@ -26,6 +26,10 @@ export const backupRequests = {
 export const backupReplies = {
   backup: message('backup', { bytes }),
   readLog: message('readLog', { begin: count, bytes }),
-  restore: message('restore', { startedAt: count, batchBytesMax: count, notes: fc.array(fc.string()) }),
+  restore: message(
+    'restore',
+    { startedAt: count, batchBytesMax: count, notes: fc.array(fc.string()) },
+    { keyIds: fc.array(id), into: record({ id: count, partitions: fc.array(count) }) },
+  ),
   appendAt: message('appendAt', { next: count }),
 };

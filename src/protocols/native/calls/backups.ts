@@ -1,6 +1,6 @@
 /** backup, readLog, restore and appendAt. The raw bytes of a frame are the message's `bytes`. */
-import { BACKUP_ID } from '../../../model/backup.ts';
-import { MIB } from '../../../model/limits.ts';
+import { BACKUP_ID, type RestoredTopic } from '../../../model/backup.ts';
+import { MIB, PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import { BACKUP_ACTIONS, RESTORE_ACTIONS, type RestoreNeeds } from '../../../requests/backups.ts';
 import type { NativeCallName } from '../../../requests/request.ts';
 import type { Call, Direction } from '../call.ts';
@@ -63,7 +63,13 @@ const needs = struct<RestoreNeeds>({ featureLevel: natural(), batchBytes: natura
 const restore: Call<'restore'> = {
   kind: 102,
   request: withBytes('restore', { action: oneOf(...RESTORE_ACTIONS), id, needs: optional(needs) }),
-  reply: plainFields('restore', { startedAt: natural(), batchBytesMax: natural(), notes: list(anyString, 100_000) }),
+  reply: plainFields('restore', {
+    startedAt: natural(),
+    batchBytesMax: natural(),
+    notes: list(anyString, 100_000),
+    keyIds: optional(list(anyString, 1_000)),
+    into: optional(struct<RestoredTopic>({ id: natural(), partitions: list(natural(), PARTITIONS_PER_TOPIC_MAX) })),
+  }),
 };
 
 const appendAt: Call<'appendAt'> = {

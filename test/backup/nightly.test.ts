@@ -1,0 +1,231 @@
+/** What a nightly job needs of `callboard backup`: cheap runs, difficult stores, encryption, and single topics. */
+
+import { once } from 'node:events';
+import { readdirSync, readFileSync, utimesSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import type { ExecutionContext } from 'ava';
+import { restoreTopics } from '../../src/backup/restore-topics.ts';
+import { connect } from '../../src/client/index.ts';
+import { batchesIn, readBaseOffset } from '../../src/model/batch.ts';
+import { startCluster } from '../../src/testing/cluster.ts';
+import { trim } from '../mirror/support.ts';
+import { apiClient } from '../support/http.ts';
+import { needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
+import { backup, contentsOf, flipBit, jobOf, messages, newestIn, start, targetOf, temporaryFolder } from './support.ts';
+
+const test = needs('ci').serial;
+process.env.AWS_EC2_METADATA_DISABLED = 'true';
+
+/** As much of S3 as a backup uses, with refusals that a real server gives only under load or with a policy. */
+async function faultyS3(t: ExecutionContext) {
+  const objects = new Map<string, Buffer>();
+  const state = { objects, movedBytes: 0, refusal: (_method: string): number | false => false };
+  const server = createServer(async (request, response) => {
+    const { method = '', url = '' } = request;
+    const body = Buffer.concat(await request.toArray());
+    const { pathname, searchParams } = new URL(url, 'http://store');
+    const [key, prefix] = [pathname.slice('/bucket/'.length), searchParams.get('prefix')];
+    const listed = [...objects].flatMap(([name, { length }]) =>
+      prefix && name.startsWith(prefix) ? `<Contents><Key>${name}</Key><Size>${length}</Size></Contents>` : [],
+    );
+    const found =
+      method !== 'GET' ? '' : prefix ? `<ListBucketResult>${listed.join('')}</ListBucketResult>` : objects.get(key);
+    const status = state.refusal(method) || (found === undefined ? 404 : 200);
+    if (status === 200 && method === 'PUT') objects.set(key, body);
+    if (status === 200 && method === 'DELETE') objects.delete(key);
+    state.movedBytes += body.length + (found?.length ?? 0);
+    response.writeHead(status).end(status === 200 ? found : `<Error><Code>Status${status}</Code></Error>`);
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void server.close());
+  const environment = {
+    CALLBOARD_REMOTE_ENDPOINT: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    CALLBOARD_REMOTE_ACCESS_KEY: 'test',
+    CALLBOARD_REMOTE_SECRET_KEY: 'test',
+  };
+  return Object.assign(state, { environment });
+}
+
+test('a backup outlasts throttling, needs no right to delete, and moves little without new records', async (t) => {
+  const [source, s3] = [await start(t, { 'alerts.intervalMs': 200 }), await faultyS3(t)];
+  const run = (...args: string[]) =>
+    backup([...args, 's3://bucket/x'], { ...s3.environment, CALLBOARD_SERVER: source.server });
+  const metrics = async (): Promise<string> => (await fetch(`${source.url}/metrics`)).text();
+  s3.refusal = (method) => method === 'PUT' && 503;
+  t.regex((await run('create', '--timeout', '1s', '--to')).error, /cannot write backups\/.* in s3:.*Status503/);
+  t.notRegex(await metrics(), /^callboard_backup_age_seconds/m);
+  let throttled = 3;
+  s3.refusal = (method) => (method === 'DELETE' ? 403 : method === 'PUT' && throttled-- > 0 && 503);
+  await source.admin.createTopic('prices', { settings: { cleanup: 'compact' } });
+  for (const count of [250, 3, 60]) {
+    await source.producer.sendBatch([...messages('orders', count, 20_000), ...messages('prices', 10, 20_000)]);
+    t.like(await run('create', '--to'), { code: 0, json: { notes: { length: 0 } } });
+  }
+  for (const change of [() => undefined, () => source.admin.alterTopic('orders', { settings: { retentionMs: -1 } })]) {
+    await change();
+    s3.movedBytes = 0;
+    t.is((await run('create', '--to')).code, 0);
+    t.true(s3.movedBytes < 30_000, `${s3.movedBytes} bytes`);
+  }
+  t.regex(await metrics(), /^callboard_backup_age_seconds\S* \d+$/m);
+  const api = apiClient(source.url);
+  await api('PUT /alerts/rules/backup-overdue', { measure: 'backupAgeSeconds', above: 0, forMs: 0 });
+  await until(async () => JSON.stringify((await api('GET /alerts')).items).includes('backup-overdue'));
+
+  t.regex((await run('prune', '--keep', '1', '--from')).error, /cannot delete backups/);
+  s3.refusal = () => false;
+  const { kept } = (await run('prune', '--keep', '1', '--from')).json;
+  t.deepEqual((await run('verify', '--from')).json, [{ id: kept[0], state: 'intact' }]);
+  s3.objects.set(`x/backups/${kept[0]}.json`, Buffer.from('torn'));
+  t.is((await run('verify', '--from')).code, 5);
+});
+
+test("an encrypted backup hides its contents, and another cluster's is restored only by its id", async (t) => {
+  const [source, fresh, folder] = [await start(t), await start(t), temporaryFolder(t)];
+  const run = ({ server }: typeof source, words: string, key = 'k'.repeat(32)) =>
+    backup([...words.split(' '), folder], { CALLBOARD_SERVER: server, CALLBOARD_BACKUP_KEY: key });
+  await source.producer.sendBatch(['orders', 'cache.a'].map((topic) => ({ topic, value: 'confidential' })));
+  const create = async (more = '') => (await run(source, `create --exclude cache.*${more} --to`)).json;
+  t.like(await create(), { topics: 1, excluded: ['cache.a'] });
+  const files = (name: string): string[] => readdirSync(join(folder, name)).map((file) => join(folder, name, file));
+  for (const file of [...files('data'), ...files('backups')])
+    t.notRegex(readFileSync(file, 'latin1'), /confidential|orders|cache\./);
+  for (const key of ['', 'short', 'x'.repeat(32)]) t.is((await run(source, 'create --to', key)).code, 2);
+  t.regex((await source.run('create', '--to', folder)).error, /encrypted with the key \w+, but no key/);
+  // Damage that leaves the file's time alone is found only by reading.
+  for (const [modifiedAt, more] of [
+    [new Date(Date.now() + 60_000), ''],
+    [0, ' --recheck'],
+  ] as const) {
+    const [file = ''] = files('data');
+    flipBit(file);
+    utimesSync(file, modifiedAt, modifiedAt);
+    t.is((await run(source, 'verify --from')).code, 5);
+    t.regex((await create(more)).notes.join(), /damaged objects \(1\)/);
+  }
+  const { id, writtenBytes } = await create();
+  t.is(writtenBytes, 0);
+
+  t.regex((await run(fresh, 'create --to')).json.notes.join(), /of another cluster/);
+  t.is((await run(fresh, 'prune --keep 1 --from')).json.kept.length, 2);
+  t.regex((await run(fresh, 'restore --from')).error, new RegExp(`${id}: 1 topic.*0 topics.*--id`, 's'));
+  t.is((await run(fresh, `restore --id ${id} --from`)).code, 0);
+  t.like(await fresh.admin.listTopics(), { length: 1 });
+  t.deepEqual(await contentsOf(fresh.client, 'orders'), await contentsOf(source.client, 'orders'));
+});
+
+test('single topics return to a running node at their offsets, with only their committed records', async (t) => {
+  const [{ client, admin, producer, run, kafkaPort }, folder] = [await start(t), temporaryFolder(t)];
+  await admin.createTopic('orders', { partitions: 3, settings: { retentionMs: '90d', keyIndex: true } });
+  await admin.createTopic('readings', { settings: { mqttPrefix: 'sensors' } });
+  await admin.createTopic('volatile', { settings: { engine: 'memory' } });
+  await producer.sendBatch(['orders', 'readings', 'volatile'].flatMap((topic) => messages(topic, 30)));
+  t.is(await trim(kafkaPort, 'orders', 2), 0);
+  const writer = client.transactionalProducer({ transactionalId: 'writer' });
+  const write = (count: number, then: () => unknown) =>
+    writer.transaction(async (open) => {
+      await open.sendBatch(messages('orders', count, 20_000).map((message) => ({ ...message, partition: 1 })));
+      await then();
+    });
+  await t.throwsAsync(write(300, () => Promise.reject(new Error('an abort that spans two objects'))));
+  await write(2, () => undefined);
+  const expected = await contentsOf(client, 'orders');
+  await write(3, () => run('create', '--to', folder));
+  const restore = (words: string) => run('restore', '--from', folder, ...words.split(' '));
+  for (const [words, error] of Object.entries({
+    '--topics orders': /orders exists.*--as/,
+    '--topics orders,absent': /no topic that matches/,
+    '--topics * --as one': /cannot get one name/,
+    '--topics orders --as a/b': /not allowed/,
+    '--as other': /needs --topics/,
+  }))
+    t.regex((await restore(words)).error, error);
+
+  const target = await targetOf(folder);
+  let appends = 0;
+  const interrupted = jobOf(
+    client,
+    ({ call }) => call === 'appendAt' && ++appends > 5 && Promise.reject(new Error('stop')),
+  );
+  await t.throwsAsync(restoreTopics(target, await newestIn(target), interrupted, { topics: ['orders'], as: '*.old' }));
+  await t.throwsAsync(producer.send({ topic: 'orders.old', value: 'early' }), { message: /until it is restored/ });
+  await producer.send({ topic: 'orders', value: 'meanwhile' });
+  t.regex((await restore('--topics * --as *.old')).json.notes.join(), /readings.old: .*mapping.*retention is off/);
+  t.deepEqual(await contentsOf(client, 'orders.old'), expected);
+  t.deepEqual(await contentsOf(client, 'volatile.old'), await contentsOf(client, 'volatile'));
+  const settingsOf = async (name: string) => (await admin.describeTopic(name)).topic.settings;
+  t.deepEqual(await settingsOf('orders.old'), await settingsOf('orders'));
+  t.regex((await restore('--topics orders --as orders.old')).json.notes.join(), /left as it is/);
+  await admin.deleteTopic('orders');
+  t.like(await restore('--topics orders'), { code: 0, json: { restored: ['orders'] } });
+  await client.producer().send({ topic: 'orders', partition: 2, value: 'next' });
+  t.like(await contentsOf(client, 'orders'), [...expected, { value: 'next' }]);
+});
+
+test('a single topic keeps a transaction whose commit was decided, but whose marker is not in the backup', async (t) => {
+  const [{ client, run }, folder] = [await start(t), temporaryFolder(t)];
+  await client
+    .transactionalProducer({ transactionalId: 'writer' })
+    .transaction((open) => open.sendBatch(messages('ledger', 2)));
+  await run('create', '--to', folder);
+  const target = await targetOf(folder);
+  const manifest = await newestIn(target);
+  // Without their last batches, the logs lack the marker and the record that ends the transaction.
+  const logs = manifest.logs.map(async ({ pieces: [piece], ...log }) => {
+    const batches = [...batchesIn(await target.read(piece as never))];
+    const [end, bytes] = [readBaseOffset(batches.pop() as Uint8Array), Buffer.concat(batches)];
+    const shorter = { hash: target.cipher.hash(bytes), bytes: bytes.length, start: 0, end };
+    await target.write(shorter, bytes);
+    return { ...log, end, pieces: [shorter] };
+  });
+  await restoreTopics(target, { ...manifest, logs: await Promise.all(logs) }, jobOf(client, Boolean), {
+    topics: ['ledger'],
+    as: 'copy',
+  });
+  t.deepEqual(await contentsOf(client, 'copy'), await contentsOf(client, 'ledger'));
+});
+
+test("a mirror's plain password is noted, and an encrypted one needs its key", async (t) => {
+  const sasl = { user: 'admin', password: 'the-password-at-the-source' };
+  const source = await start(t, { 'auth.enabled': true, 'admin.password': sasl.password });
+  await source.admin.createTopic('orders');
+  async function backUpMirror(keys: string) {
+    const [standby, folder] = [await start(t, { 'auth.encryptionKeys': keys }), temporaryFolder(t)];
+    await standby.admin.mirrors.create('old', { from: [`127.0.0.1:${source.kafkaPort}`], sasl });
+    return { folder, notes: (await standby.run('create', '--to', folder)).json.notes.join() };
+  }
+  t.regex((await backUpMirror('')).notes, /mirror old: .*plain text/);
+  const { folder, notes } = await backUpMirror('k'.repeat(32));
+  t.is(notes, '');
+  const [without, holder] = [
+    await start(t),
+    await start(t, { 'auth.encryptionKeys': ['x'.repeat(32), 'k'.repeat(32)] }),
+  ];
+  t.regex((await without.run('restore', '--from', folder)).error, /mirror old: .*which this node lacks/);
+  t.is((await without.run('restore', '--from', folder, '--ignore-mirror-keys')).code, 0);
+  t.is((await holder.run('restore', '--from', folder)).code, 0);
+});
+
+needs('long').serial('the restore of a single topic outlasts the loss of a node', async (t) => {
+  const [source, folder] = [await start(t), temporaryFolder(t)];
+  await source.admin.createTopic('orders', { partitions: 6 });
+  await source.producer.sendBatch(messages('orders', 900, 20_000));
+  await trim(source.kafkaPort, 'orders', 7);
+  await source.run('create', '--to', folder);
+  const cluster = await startCluster({ settings: { 'cluster.failureTimeoutMs': 8_000 } });
+  t.teardown(() => cluster.stop());
+  await using client = await connect({ servers: cluster.servers });
+  await client.producer().send({ topic: 'other', value: 'takes the ids' });
+  const target = await targetOf(folder);
+  let appends = 0;
+  const job = jobOf(client, ({ call }) => call === 'appendAt' && ++appends === 12 && cluster.kill(2));
+  await restoreTopics(target, await newestIn(target), job, { topics: ['orders'] });
+  await cluster.restart(2);
+  await cluster.kill(3);
+  await client.producer().send({ topic: 'orders', partition: 5, value: 'next' });
+  const restored = await until(() => contentsOf(client, 'orders'), { retryErrors: true });
+  t.like(restored, [...(await contentsOf(source.client, 'orders')), { value: 'next' }]);
+});
