@@ -134,6 +134,16 @@ const native = {
     return await valuesIn(client, 'once', index + 1);
   },
 
+  /** Stays in its site, so it is used only before the standby takes over and after the return. */
+  async siteState(site, { index, isLast }) {
+    if (index > 0 && !isLast) return null;
+    await using client = await site.native();
+    if (index === 0) await site.management('PUT', 'users/banned', { tags: 'auditor' });
+    await client.producer().send({ topic: 'stamps', value: `${index}` });
+    const { tiered } = (await client.admin().describeTopic('stamps')).topic.settings;
+    return [tiered, await valuesIn(client, 'stamps'), JSON.parse(await site.management('GET', 'users/banned')).tags];
+  },
+
   async halfMessages(site, { index, isLast }) {
     await using client = await site.native();
     await using producer = client.halfMessages({ group: 'shop', check: () => (isLast ? 'commit' : 'unknown') });

@@ -35,6 +35,7 @@ topics:
   - { name: invoices, settings: { amqpExchange: invoices } }
   - { name: typed, schema: { value: typed-value, encoding: plain } }
   - { name: sealed, mode: read-only }
+  - { name: stamps, settings: { tiered: true, retentionMs: 40d } }
   - { name: urgent }
   - { name: reports }
   - { name: events }

@@ -9,7 +9,7 @@ import { temporaryFolder } from '../backup/support.ts';
 import { needs } from '../support/optional.ts';
 import { APPLICATIONS, type Round } from './applications.ts';
 import { defineLocal, defineShared } from './definitions.ts';
-import { certificatesIn, type Site, startSite } from './site.ts';
+import { type Site, startSite } from './site.ts';
 
 const ROUNDS = 3;
 const SEEDS = 20;
@@ -44,7 +44,7 @@ class Scenario {
   }
 
   async start(t: ExecutionContext): Promise<Site> {
-    const site = await startSite(this.#nodes, this.#nodes > 1 ? certificatesIn(temporaryFolder(t)) : undefined);
+    const site = await startSite(this.#nodes, temporaryFolder(t));
     t.teardown(() => site.cluster.stop());
     return site;
   }
@@ -82,7 +82,9 @@ class Scenario {
     );
     for (const { log } of site.cluster.nodes) failures.push(...(log.match(/.*"level":"error".*/g) ?? []));
     t.deepEqual(failures, [], `round ${round}`);
-    return { ...seen, configuration: JSON.parse(await site.run(['export', '--json'])) };
+    // Each site chooses its own storage.
+    const shared = (key: string, value: unknown): unknown => (key === 'tiered' ? undefined : value);
+    return { ...seen, configuration: JSON.parse(await site.run(['export', '--json']), shared) };
   }
 }
 

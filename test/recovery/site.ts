@@ -1,13 +1,17 @@
 /** A node or cluster with accounts, its command line, and clients of all five protocols. */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { connect as connectAmqp } from 'amqplib';
 import kafkajs from 'kafkajs';
 import { issue } from '../../runtime/net/certificates.ts';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
+import { freePorts } from '../../src/testing/free-ports.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { basic } from '../support/http.ts';
 import { type ConnectOptions, Wire } from '../support/mqtt-wire.ts';
 import { Remoting } from '../support/rocketmq-wire.ts';
 import { until } from '../support/until.ts';
@@ -15,7 +19,7 @@ import { until } from '../support/until.ts';
 export const PASSWORD = 'the-password-of-every-user';
 const SERVER_UNAVAILABLE = 0x88;
 
-export function certificatesIn(folder: string) {
+function certificatesIn(folder: string) {
   const authority = issue('test authority');
   const own = issue('node', authority);
   const file = (name: string, text: string): string => {
@@ -26,10 +30,13 @@ export function certificatesIn(folder: string) {
   return { ca: authority.cert, caFile: file('ca.pem', authority.cert), settings };
 }
 
-export async function startSite(nodes: number, certificates?: ReturnType<typeof certificatesIn>) {
+/** Several nodes use TLS. */
+export async function startSite(nodes: number, folder: string) {
+  const certificates = nodes > 1 ? certificatesIn(folder) : undefined;
+  const managementPort = await freePorts(nodes);
   const cluster = await startCluster({
     nodes,
-    settings: {
+    settings: (node) => ({
       ...(nodes === 1 && { 'cluster.join': '', 'cluster.advertised': '' }),
       ...(certificates && { ...certificates.settings, 'tls.except': 'admin,mqtt,amqp' }),
       'cluster.failureTimeoutMs': 20_000,
@@ -38,13 +45,16 @@ export async function startSite(nodes: number, certificates?: ReturnType<typeof 
       'admin.password': PASSWORD,
       'mqtt.port': 0,
       'amqp.port': 0,
+      'amqp.managementPort': managementPort + node - 1,
       'rocketmq.port': 0,
       'topics.partitions': 1,
       'groups.initialRebalanceMs': 0,
       'scheduler.checkIntervalMs': 1_000,
       'scheduler.checksMax': 10_000,
+      'remote.url': pathToFileURL(join(folder, 'store')).href,
+      plugins: join(import.meta.dirname, 'plugins/stamps.ts'),
       'plugin.deadlineMs': 60_000,
-    },
+    }),
   });
   const { settings, adminUrl } = cluster.node(nodes);
   const tls = certificates && { ca: certificates.ca };
@@ -70,6 +80,16 @@ export async function startSite(nodes: number, certificates?: ReturnType<typeof 
       const code = await cli(args, testDependencies(), console);
       if (code !== 0) throw new Error(`${args.join(' ')} exited with ${code}: ${console.out()}${console.err()}`);
       return console.out();
+    },
+    async management(method: string, path: string, body?: object): Promise<string> {
+      const headers = { ...basic('admin', PASSWORD), 'content-type': 'application/json' };
+      const response = await fetch(`http://127.0.0.1:${managementPort}/api/${path}`, {
+        method,
+        headers,
+        body: JSON.stringify(body),
+      });
+      if (!response.ok) throw new Error(`${method} ${path}: ${await response.text()}`);
+      return response.text();
     },
     native: (user = 'app') => connect({ servers: cluster.servers, user, password: PASSWORD, ...(tls && { tls }) }),
     kafka: (username = 'app') =>
