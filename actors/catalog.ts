@@ -54,6 +54,7 @@ export function makeCatalog(context: Context<Inbox>, _key: string, init: Catalog
 }
 
 class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
+  readonly owner = 'catalog';
   readonly #context: Context<Inbox>;
   readonly #defaults: TopicDefaults;
   readonly #heap: HeapAccount;

@@ -57,6 +57,7 @@ export function makeCoordinator(context: Context<Inbox>, key: string, init: Coor
 }
 
 class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
+  readonly owner = 'groups';
   readonly #context: Context<Inbox>;
   readonly #log: StateLog<GroupRecord>;
   readonly #calls: GroupCalls;

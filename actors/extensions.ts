@@ -1,4 +1,5 @@
 /** The extensions of the queue coordinator. Their names are part of the storage format. */
+import type { ExtensionName } from '../src/model/state-kinds.ts';
 import { AmqpExtension } from './amqp/coordinator/extension.ts';
 import { MqttExtension } from './mqtt/coordinator/extension.ts';
 import type { ExtensionFactory } from './queue-coordinator/extension.ts';
@@ -11,4 +12,4 @@ export const EXTENSIONS: Readonly<Record<string, ExtensionFactory>> = {
   amqp: (host) => new AmqpExtension(host),
   rocketmq: (host) => new RocketmqRegistry(host),
   [STATISTICS]: (host) => new RocketmqStatistics(host),
-};
+} satisfies Record<ExtensionName, ExtensionFactory>;

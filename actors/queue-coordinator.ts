@@ -98,6 +98,7 @@ export function detachedEngine(
 }
 
 class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
+  readonly owner = 'queues';
   readonly #context: Context;
   readonly #client: BrokerClient;
   readonly #extensions: Extensions;

@@ -50,6 +50,7 @@ export function makeScheduler(context: Context, key: string, init: SchedulerInit
 }
 
 class Scheduler implements Actor, StateMachine<ScheduleRecord> {
+  readonly owner = 'schedulers';
   readonly #context: Context;
   readonly #client: BrokerClient;
   readonly #features: StoredFeatures;

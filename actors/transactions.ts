@@ -70,6 +70,7 @@ export function makeTransactions(context: Context<Inbox>, key: string, init: Tra
 }
 
 class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord> {
+  readonly owner = 'transactions';
   readonly #context: Context<Inbox>;
   readonly #init: TransactionsInit;
   readonly #log: StateLog<TransactionRecord>;

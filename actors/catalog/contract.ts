@@ -13,6 +13,7 @@ import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/clu
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { Quota, QuotaChange, QuotaKind } from '../../src/model/quota.ts';
+import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import type { ConfigTextChange, OwnSettings, Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../src/model/topic-defaults.ts';
 
@@ -55,12 +56,12 @@ export type CatalogRequest =
   | {
       readonly type: 'writeDocuments';
       readonly request: number;
-      readonly namespace: string;
+      readonly namespace: DocumentNamespace;
       readonly writes: readonly DocumentWrite[];
       readonly allowance?: Allowance | undefined;
     }
   /** → `snapshot`, from this node's copy, with the version of the document namespace. */
-  | { readonly type: 'snapshot'; readonly request: number; readonly namespace: string }
+  | { readonly type: 'snapshot'; readonly request: number; readonly namespace: DocumentNamespace }
   /** → `changed` */
   | { readonly type: 'mirror'; readonly request: number; readonly step: MirrorStep }
   /** → `restored` */

@@ -28,6 +28,7 @@ export class Bootstrap {
     if (!init.cluster.migrated) return;
     let requests = 0;
     const machine = {
+      owner: 'catalog' as const,
       reset: () => {
         this.#catalog = new Catalog();
       },

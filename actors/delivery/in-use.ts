@@ -2,9 +2,11 @@
  * Records which on-demand owners of state logs have ever been used. Those own timers, so they must run without a
  * request; the others cost nothing.
  */
+
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import type { BrokerClient } from './broker-client.ts';
 
@@ -33,7 +35,7 @@ export function markInUse(client: BrokerClient, then: () => void): void {
 /** Writes a document unless it exists. */
 export function ensureDocument(
   client: BrokerClient,
-  namespace: string,
+  namespace: DocumentNamespace,
   write: DocumentWrite,
   then: () => void,
   failed: () => void,

@@ -1,4 +1,5 @@
 /** What the tasks of a mirror run on: time, concurrency, and requests to this cluster. A failed request throws. */
+
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { denyIndirect, MIRROR_RIGHTS } from '../../src/access/indirect.ts';
 import type { MirrorStep } from '../../src/catalog/mirrors.ts';
@@ -12,6 +13,7 @@ import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Mirror, MirrorSecrets } from '../../src/model/mirror/documents.ts';
 import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
+import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
@@ -237,7 +239,7 @@ export class MirrorHost {
   }
 
   /** Atomic, unless the writes are too large for one change. */
-  *write(all: readonly DocumentWrite[], namespace = MIRROR_DOCUMENTS): Task {
+  *write(all: readonly DocumentWrite[], namespace: DocumentNamespace = MIRROR_DOCUMENTS): Task {
     for (let from = 0, to = 0, chars = 0; to < all.length; ) {
       const { key, json } = all[to++] as DocumentWrite;
       chars += key.length + (json?.length ?? 0) + 100;
@@ -247,7 +249,7 @@ export class MirrorHost {
     }
   }
 
-  *writeAtomically(writes: readonly DocumentWrite[], namespace: string): Task {
+  *writeAtomically(writes: readonly DocumentWrite[], namespace: DocumentNamespace): Task {
     yield* this.ask<CatalogRequest, CatalogResponse>(catalogAddress(this.context.node), (request) => ({
       type: 'writeDocuments',
       request,

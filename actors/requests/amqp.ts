@@ -116,7 +116,7 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
           { call: 'queueCommand', extension: AMQP_EXTENSION, scope: name, command },
           (reply) => respond(reply.ok ? ok((reply.value as { result: unknown }).result) : reply),
         );
-      const marker = { namespace: AMQP_DOCUMENTS, key: 'policies' };
+      const marker = { namespace: AMQP_DOCUMENTS, key: 'policies' } as const;
       if (setsPolicy(context, name, checked.value)) updateDocument(context, marker, () => ok(true), done, ask);
       else ask();
     }

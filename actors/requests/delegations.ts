@@ -1,4 +1,5 @@
 /** Reviews the recorded users of mappings, mirrors, named queues, and the objects of the queue coordinators and schedulers. */
+
 import { MIRROR_RIGHTS, mappingRights, moveRights } from '../../src/access/indirect.ts';
 import { Review } from '../../src/access/review.ts';
 import { isUserName, USER_NAME_RULE } from '../../src/access/rules.ts';
@@ -9,6 +10,7 @@ import { mirrorKeys, mirrorNamed, mirrorsOf } from '../../src/model/mirror/docum
 import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import type { QueueReport } from '../../src/model/queue.ts';
+import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { DelegationsRequest } from '../../src/requests/delegations.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
@@ -145,7 +147,12 @@ function* mirrorSteps(context: RequestContext, review: Review): Generator<Step> 
   }
 }
 
-function documentStep(context: RequestContext, namespace: string, key: string, decide: () => Result<object>): Step {
+function documentStep(
+  context: RequestContext,
+  namespace: DocumentNamespace,
+  key: string,
+  decide: () => Result<object>,
+): Step {
   return (next) => {
     const refused: Done = (reply) => next(reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(null));
     // The change may already be in place, and thousands of synchronous steps would overflow the stack.

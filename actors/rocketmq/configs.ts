@@ -1,6 +1,8 @@
 /** The topic and group attributes that only RocketMQ has. They are metadata documents, written by mqadmin. */
+
 import { ok } from '../../src/model/faults.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
+import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { Attributes } from '../../src/protocols/rocketmq/attributes.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
@@ -48,7 +50,7 @@ export const FIRST_RETRY_LEVEL = 3;
 
 const parsed = new WeakMap<MetadataDocument, object>();
 
-function read<T>({ session }: Caller, namespace: string, key: string): T | undefined {
+function read<T>({ session }: Caller, namespace: DocumentNamespace, key: string): T | undefined {
   const document = session.connection.requestContext.metadata.documents.get(namespace, key);
   if (document === undefined) return undefined;
   if (!parsed.has(document)) parsed.set(document, JSON.parse(document.json));
@@ -58,7 +60,7 @@ function read<T>({ session }: Caller, namespace: string, key: string): T | undef
 /** `decide` runs again after a concurrent change. Null deletes the document. */
 export function* writeConfig(
   { session, principal }: Caller,
-  namespace: string,
+  namespace: DocumentNamespace,
   key: string,
   decide: () => object | null,
 ): Task {

@@ -18,6 +18,7 @@ import { type Epoch, id, type Offset, type PartitionId } from '../../src/model/i
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { adoptionTokenOf } from '../../src/model/mirror/state.ts';
+import type { LogOwner } from '../../src/model/state-kinds.ts';
 import { type MetadataChanged, type MetadataRequest, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { type Settled, StateProposals } from './proposals.ts';
@@ -25,6 +26,8 @@ import { Replay, type Replayed, type StateCodec } from './record.ts';
 
 /** Implemented by the owning actor. Records must round-trip through msgpack, and only `apply` may change state. */
 export interface StateMachine<Entry> extends Replayed<Entry> {
+  /** Its name among the kinds of state, which say what backups and mirrors do with its log. */
+  readonly owner: LogOwner;
   /** Records that rebuild the current state from empty. */
   snapshot(): Iterable<Entry>;
   /**

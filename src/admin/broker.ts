@@ -7,6 +7,7 @@ import type { Principal, ServiceSecurity } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
 import type { DocumentWrite, MetadataDocument } from '../model/metadata/documents.ts';
 import type { ArchivePage, ArchiveQuery } from '../model/remote.ts';
+import type { DocumentNamespace } from '../model/state-kinds.ts';
 import type { MonitorQuery, MonitorResults } from '../requests/monitoring.ts';
 import type { ControlRequest, ReplyOf } from '../requests/request.ts';
 import type { JobRequest, JobResponse } from '../schemas/jobs.ts';
@@ -95,13 +96,13 @@ export class Broker {
     return this.monitor({ kind: 'call', request }, { node }) as Promise<ReplyOf<R['call']>>;
   }
 
-  async readDocuments(namespace: string): Promise<readonly MetadataDocument[]> {
+  async readDocuments(namespace: DocumentNamespace): Promise<readonly MetadataDocument[]> {
     return (await this.ask<{ documents: MetadataDocument[] }>('metadata-cache/0', { type: 'readDocuments', namespace }))
       .documents;
   }
 
   /** Returns the version of the written documents. */
-  async writeDocuments(namespace: string, writes: readonly DocumentWrite[]): Promise<number> {
+  async writeDocuments(namespace: DocumentNamespace, writes: readonly DocumentWrite[]): Promise<number> {
     return (await this.ask<{ version: number }>('catalog', { type: 'writeDocuments', namespace, writes })).version;
   }
 }

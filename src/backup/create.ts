@@ -11,7 +11,7 @@ import { id as brand } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
 import { quoteShort } from '../model/text.ts';
-import { isCompacted, type Topic } from '../model/topic.ts';
+import { isCompacted, isInternal, type Topic } from '../model/topic.ts';
 import type { Cut, ReadLogReply } from '../requests/backups.ts';
 import { sha256 } from './cipher.ts';
 import { call, inParallel, type Job, pause } from './job.ts';
@@ -156,7 +156,7 @@ class Creation {
   #exclude(topics: Map<number, Topic>): string[] {
     const all = [...topics.values()];
     for (const pattern of this.#options.exclude ?? []) {
-      const found = all.filter(({ name }) => matchesGlob(pattern, name));
+      const found = all.filter(({ name }) => !isInternal(name) && matchesGlob(pattern, name));
       if (found.length === 0) this.#notes.push(`no topic matches --exclude ${quoteShort(pattern)}`);
       for (const { id } of found) topics.delete(id);
     }

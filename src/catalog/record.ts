@@ -5,6 +5,7 @@
 
 import type { TopicId } from '../model/ids.ts';
 import type { SharedRecord } from '../model/metadata/shared-metadata.ts';
+import { RECORD_TYPES } from '../model/state-kinds.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
 import type { DefaultsScope } from '../model/topic-defaults.ts';
 
@@ -28,19 +29,10 @@ export type CatalogRecord =
   /** Reserves all producer ids below `next`. */
   | { readonly type: 'producers'; readonly next: number };
 
-const TYPES: readonly string[] = [
-  'topic',
-  'topicGone',
-  'ids',
-  'quota',
-  'defaults',
-  'producers',
-  'cluster',
-  'documents',
-] satisfies CatalogRecord['type'][];
-
 /** Returns null for an unknown record type. Fields are not validated, because the batch checksum covers them. */
 export function decodeCatalogRecord(value: unknown): CatalogRecord | null {
   if (typeof value !== 'object' || value === null || !('type' in value)) return null;
-  return typeof value.type === 'string' && TYPES.includes(value.type) ? (value as CatalogRecord) : null;
+  return typeof value.type === 'string' && (value.type === 'documents' || RECORD_TYPES.includes(value.type))
+    ? (value as CatalogRecord)
+    : null;
 }

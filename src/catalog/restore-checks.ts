@@ -1,15 +1,17 @@
 /** Validates the catalog records that a restore sends, because every node would crash on a malformed one. */
+
 import { failed, ok, type Result } from '../model/faults.ts';
 import { FIRST_USER_PARTITION } from '../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../model/limits.ts';
 import { DOCUMENT_CHARS_MAX, type MetadataDocument } from '../model/metadata/documents.ts';
+import { isBackedUpDocument, type LocalRecordType } from '../model/state-kinds.ts';
 import { checkName, checkTopicSettings, type Topic } from '../model/topic.ts';
 import { DEFAULTS_SCOPES } from '../model/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import type { CatalogRecord } from './record.ts';
 
 /** The records that mean the same in another cluster. */
-export type PortableRecord = Exclude<CatalogRecord, { readonly type: 'cluster' | 'topicGone' }>;
+export type PortableRecord = Exclude<CatalogRecord, { readonly type: LocalRecordType | 'topicGone' }>;
 
 const isObject = (value: unknown): boolean => typeof value === 'object' && value !== null && !Array.isArray(value);
 /** Leaves room for the ids and versions that follow. */
@@ -51,7 +53,7 @@ export const isTopic = (topic: Topic): boolean =>
   topic.partitions.length <= PARTITIONS_PER_TOPIC_MAX &&
   topic.partitions.every((log, at) => isCount(log) && log > (topic.partitions[at - 1] ?? FIRST_USER_PARTITION - 1));
 
-function isSound(record: PortableRecord, excluded: readonly string[]): boolean {
+function isSound(record: PortableRecord): boolean {
   switch (record.type) {
     case 'ids':
       return isCount(record.topic) && isCount(record.partition);
@@ -68,7 +70,7 @@ function isSound(record: PortableRecord, excluded: readonly string[]): boolean {
     case 'documents':
       return (
         typeof record.namespace === 'string' &&
-        !excluded.includes(record.namespace) &&
+        isBackedUpDocument(record.namespace) &&
         isCount(record.version) &&
         Array.isArray(record.written) &&
         record.written.every(isDocument)
@@ -79,14 +81,9 @@ function isSound(record: PortableRecord, excluded: readonly string[]): boolean {
   }
 }
 
-/** @param excluded the document namespaces that a backup must not have. */
-export function checkRestored(
-  catalog: Catalog,
-  values: readonly unknown[],
-  excluded: readonly string[],
-): Result<PortableRecord[]> {
+export function checkRestored(catalog: Catalog, values: readonly unknown[]): Result<PortableRecord[]> {
   const records = values as PortableRecord[];
-  const wrong = records.findIndex((record) => !isObject(record) || !isSound(record, excluded));
+  const wrong = records.findIndex((record) => !isObject(record) || !isSound(record));
   if (wrong >= 0) return failed('INVALID_REQUEST', `metadata record ${wrong} of this request is malformed`);
   const topics = records.flatMap((record) => (record.type === 'topic' ? record.topic : []));
   if (topics.length === 0) return ok(records);

@@ -10,7 +10,7 @@ import {
 } from '../model/backup.ts';
 import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
 import type { DocumentsRecord, DocumentWrite } from '../model/metadata/documents.ts';
-import { REMOTE_NAMESPACES } from '../model/remote.ts';
+import { isBackedUpDocument, isBackedUpRecord } from '../model/state-kinds.ts';
 import type { Topic } from '../model/topic.ts';
 import type { Catalog } from './catalog.ts';
 import { PRODUCER_BLOCK, type TopicDefaults } from './decide.ts';
@@ -18,15 +18,7 @@ import type { CatalogRecord } from './record.ts';
 import { checkRestored, type PortableRecord } from './restore-checks.ts';
 import { decideTopicRestore, fitReplicas, fitTopic, type TopicStep } from './restore-topic.ts';
 
-/** Their documents describe one cluster's nodes, object store or present condition. */
-const LOCAL_NAMESPACES: readonly string[] = [
-  BACKUP_DOCUMENTS,
-  ...Object.values(REMOTE_NAMESPACES),
-  'move-throttles',
-  'alerts',
-];
 const AUTH = 'auth';
-/** With the nodes' secret, a reader of the backup could log in to the cluster as anyone. */
 const NODES_SECRET = 'secret';
 
 export type RestoreStep =
@@ -43,12 +35,9 @@ export interface RestoreDecision {
 
 export function portableRecords(catalog: Catalog): PortableRecord[] {
   return [...catalog.snapshot()].flatMap((record): PortableRecord[] => {
-    if (record.type === 'cluster' || record.type === 'topicGone') return [];
-    if (record.type !== 'documents') return [record];
-    if (LOCAL_NAMESPACES.includes(record.namespace)) return [];
-    return [
-      { ...record, written: record.written.filter(({ key }) => record.namespace !== AUTH || key !== NODES_SECRET) },
-    ];
+    if (record.type !== 'documents') return isBackedUpRecord(record.type) ? [record as PortableRecord] : [];
+    const written = record.written.filter(({ key }) => isBackedUpDocument(record.namespace, key));
+    return isBackedUpDocument(record.namespace) ? [{ ...record, written }] : [];
   });
 }
 
@@ -88,7 +77,7 @@ export function decideRestore(
     return step.action === 'finish' && finished?.id === step.id
       ? decided(finished, [])
       : failed('INVALID_REQUEST', `no restore of backup ${step.id} is running`);
-  const checked = checkRestored(catalog, step.records, LOCAL_NAMESPACES);
+  const checked = checkRestored(catalog, step.records);
   if (!checked.ok) return checked;
   const adoption = new Adoption(catalog, defaults);
   for (const record of checked.value) adoption.add(record);
@@ -165,7 +154,7 @@ class Adoption {
       const { key, json } = document;
       const own = documents.get(namespace, key);
       if (own === undefined) return document;
-      if (own.json === json || (namespace === AUTH && key === NODES_SECRET)) return [];
+      if (own.json === json || !isBackedUpDocument(namespace, key)) return [];
       if (namespace !== AUTH || !key.startsWith('user/')) return { ...document, version };
       this.notes.push(`account ${key.slice('user/'.length)}: already exists here, and keeps its present credentials`);
       return [];

@@ -18,6 +18,7 @@ import { coordinatorOf } from '../group/hash.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
+import type { DocumentNamespace } from '../model/state-kinds.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
 import { type ConfigTextChange, checkName } from '../model/topic.ts';
 import type { ReplyOf } from '../requests/request.ts';
@@ -158,7 +159,7 @@ export class Broker {
 
   /** Returns no documents if the namespace still has `knownVersion` after `waitMs`. */
   readDocuments(
-    namespace: string,
+    namespace: DocumentNamespace,
     knownVersion = -1,
     waitMs = 0,
     changesOnly?: true,
@@ -173,7 +174,7 @@ export class Broker {
   }
 
   writeDocuments(
-    namespace: string,
+    namespace: DocumentNamespace,
     writes: readonly DocumentWrite[],
   ): Promise<OfType<CatalogResponse, 'documentsWritten'>> {
     return this.ask(catalogAddress(this.node), { type: 'writeDocuments', namespace, writes });

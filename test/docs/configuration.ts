@@ -1,16 +1,19 @@
 /** Generates the reference pages on settings, limits and commands from the code. Run it with `npm run docs:settings`. */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from '../support/source.ts';
 import { commandsPage } from './reference/commands.ts';
 import { limitsPage } from './reference/limits.ts';
 import { nodeSettingsPage } from './reference/node-settings.ts';
+import { statePage } from './reference/state.ts';
 import { topicSettingsPage } from './reference/topic-settings.ts';
 
 export const GENERATED_PAGES: Readonly<Record<string, () => string | Promise<string>>> = {
   'docs/reference/configuration.md': nodeSettingsPage,
   'docs/reference/topic-settings.md': topicSettingsPage,
   'docs/reference/limits.md': limitsPage,
+  'docs/reference/state.md': statePage,
   'docs/reference/cli.md': commandsPage,
 };
 

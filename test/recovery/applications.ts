@@ -290,19 +290,19 @@ const otherProtocols = {
     await using app = await site.native();
     await using analyst = await site.native('analyst');
     await using channel = await site.amqp('shop');
-    using rocketmq = await site.rocketmq('analyst');
     const [mqtt, kafka] = [await site.mqtt(), site.kafka().producer(PARTITIONER)];
     await kafka.connect();
     await app.producer().sendBatch([`hr.pay-${index}`, 'typed'].map((topic) => ({ topic, value: '{}' })));
+    using rocketmq = await site.rocketmq('analyst');
     try {
       return [
+        (await rocketmq.send('orders', 'forged')).code,
         await refusalOf(site.native('banned')),
         await refusalOf(analyst.reader({ topic: `hr.pay-${index}`, from: 'begin' }).poll()),
         await refusalOf(app.producer().send({ topic: 'typed', value: 'no JSON' })),
         await refusalOf(kafka.send({ topic: 'sealed', messages: [{ value: 'late' }] })),
         await refusalOf(channel.assertExchange('events', 'direct')),
         await mqtt.subscribe('private/#'),
-        (await rocketmq.send('orders', 'forged')).code,
         await valuesIn(analyst, 'typed'),
       ];
     } finally {

@@ -10,7 +10,7 @@ test('a node that is slightly behind needs no snapshot when the controller compa
   scenario.disk(slow).faults.add({ operations: ['write'], effect: { kind: 'slow', ms: 50 } });
   const before = scenario.node(slow).metadata?.cluster;
   const writes = [{ key: 'large', json: '0'.repeat(300 * KIB) }];
-  const request = { type: 'writeDocuments', request: 0, namespace: 'test', writes } as const;
+  const request = { type: 'writeDocuments', request: 0, namespace: 'plugin-state/test', writes } as const;
   const controller = scenario.node(scenario.cluster.state.info.controller ?? 0);
   let written = 0;
   for (let count = 0; count < 16; count++) controller.ask(catalogAddress(controller.id), request, () => written++);

@@ -2,6 +2,7 @@
  * A simulated cluster with accounts and rules, in which a test can prolong the waits of MQTT and AMQP. Time passes only
  * in {@link PushWorld.pass} and {@link PushWorld.until}, so the tests are synchronous.
  */
+
 import { deepStrictEqual, strictEqual } from 'node:assert';
 import { catalogAddress } from '../../actors/catalog/contract.ts';
 import { EXTENSIONS } from '../../actors/extensions.ts';
@@ -14,6 +15,7 @@ import { failed, fault, ok } from '../../src/model/faults.ts';
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../src/model/queue.ts';
+import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { shardSecurity } from '../../src/security/shard-security.ts';
 import type { LiveSettings } from '../../src/settings/live.ts';
@@ -229,7 +231,7 @@ export class PushWorld {
     };
   }
 
-  write(namespace: string, ...documents: (readonly [key: string, value: unknown])[]): void {
+  write(namespace: DocumentNamespace, ...documents: (readonly [key: string, value: unknown])[]): void {
     const writes = documents.map(([key, value]) => ({ key, json: JSON.stringify(value) }));
     let outcome = '';
     this.cluster.nodes[0]?.ask(

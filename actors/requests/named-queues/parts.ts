@@ -4,6 +4,7 @@ import type { Principal } from '../../../src/model/access.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { QueueReport } from '../../../src/model/queue.ts';
+import type { DocumentNamespace } from '../../../src/model/state-kinds.ts';
 import type { QueueRequest } from '../../../src/requests/queues.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../../catalog/contract.ts';
@@ -58,7 +59,11 @@ export function sourcesOf(
 /** Writes the value that `decide` derives from the current metadata, and decides again after a concurrent write. */
 export function updateDocument<T>(
   context: RequestContext,
-  { namespace, key, principal }: { readonly namespace: string; readonly key: string; readonly principal?: Principal },
+  {
+    namespace,
+    key,
+    principal,
+  }: { readonly namespace: DocumentNamespace; readonly key: string; readonly principal?: Principal },
   decide: () => Result<T | null>,
   done: Done,
   then: (value: T | null) => void,

@@ -1,5 +1,7 @@
 /** Exports the cluster's configuration as one document, and makes the cluster match one. */
+
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
+import type { SectionName } from '../../model/state-kinds.ts';
 import { Registry } from '../../schemas/registry.ts';
 import { ApiError, toApiError } from '../errors.ts';
 import { quotas, rules, users } from './access.ts';
@@ -15,7 +17,7 @@ import { topics } from './topics.ts';
 
 /** In the order in which they depend on each other. */
 const SECTIONS = { settings, schemas, topics, queues, amqp, repeats, users, rules, quotas, alerts } satisfies Record<
-  string,
+  SectionName,
   Section
 >;
 const NAMES = Object.keys(SECTIONS) as (keyof typeof SECTIONS)[];

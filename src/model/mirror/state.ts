@@ -1,11 +1,10 @@
 /** What a mirror of another Callboard cluster copies beside the records. See docs/contributing/mirrors.md. */
-import { AMQP_DOCUMENTS } from '../amqp/management.ts';
+
 import { BACKUP_DOCUMENTS } from '../backup.ts';
-import { GROUP_LIMIT_DOCUMENTS } from '../group-limits.ts';
 import { id, type PartitionId, type TopicId } from '../ids.ts';
 import type { Documents, MetadataDocument } from '../metadata/documents.ts';
-import { QUEUE_DOCUMENTS } from '../named-queue.ts';
 import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queue.ts';
+import { mirroredDocuments } from '../state-kinds.ts';
 import type { Topic } from '../topic.ts';
 import { mirrorKeys } from './documents.ts';
 import { MIRROR_DOCUMENTS } from './link.ts';
@@ -17,19 +16,10 @@ export const COPIED_LOGS: readonly PartitionId[] = Array.from(
 );
 
 /** The namespace and key prefix of each kind of document that takes effect with a promotion. */
-export const DEFINITIONS = {
-  queue: [QUEUE_DOCUMENTS, ''],
-  vhost: [AMQP_DOCUMENTS, 'vhost/'],
-  rocketmqGroup: ['rocketmq-groups', ''],
-  groupLimits: [GROUP_LIMIT_DOCUMENTS, ''],
-} as const;
+export const DEFINITIONS = mirroredDocuments('at promotion');
 
 /** The same for the documents that are named after a topic. They take effect at once. */
-export const TOPIC_ATTACHMENTS = {
-  mode: ['auth', 'topic/'],
-  schema: ['schemas', 'topic/'],
-  rocketmq: ['rocketmq-topics', ''],
-} as const;
+export const TOPIC_ATTACHMENTS = mirroredDocuments('with its topic');
 export type Attachment = keyof typeof TOPIC_ATTACHMENTS;
 export const ATTACHMENTS = Object.keys(TOPIC_ATTACHMENTS) as Attachment[];
 

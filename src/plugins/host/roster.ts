@@ -1,10 +1,12 @@
 /** The node's plugins: those of its settings, then those that were added at run time. Follows which are added and disabled. */
+
 import { EventEmitter, once } from 'node:events';
 import { resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { NodeId } from '../../model/ids.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
 import { ADDED_PLUGINS, PLUGINS_MAX } from '../../model/plugins.ts';
+import type { DocumentNamespace } from '../../model/state-kinds.ts';
 import { configuredPlugins } from '../../settings/plugins.ts';
 import type { Settings } from '../../settings.ts';
 import { Broker, LONG_POLL_MS } from '../broker.ts';
@@ -118,7 +120,7 @@ export class Roster {
   }
 
   async #follow(
-    namespace: string,
+    namespace: DocumentNamespace,
     apply: (documents: readonly MetadataDocument[], version: number) => Promise<void>,
   ): Promise<void> {
     let knownVersion = -1;

@@ -1,7 +1,9 @@
 /** A plugin's durable key-value state, kept in a namespace of the cluster's documents. */
+
 import { setTimeout } from 'node:timers/promises';
 import { KIB } from '../../model/limits.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
+import type { DocumentNamespace } from '../../model/state-kinds.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { PluginState } from '../index.ts';
 import { expect } from './definition.ts';
@@ -13,14 +15,14 @@ const CONFLICT_WAIT_MS_MAX = 20;
 
 export class DurableState implements PluginState {
   readonly #broker: Broker;
-  readonly #namespace: string;
+  readonly #namespace: DocumentNamespace;
   readonly #charsMax: number;
   #cached: { readonly version: number; readonly documents: readonly MetadataDocument[] } = {
     version: -1,
     documents: [],
   };
 
-  constructor(broker: Broker, namespace: string, charsMax = STATE_CHARS_MAX) {
+  constructor(broker: Broker, namespace: DocumentNamespace, charsMax = STATE_CHARS_MAX) {
     this.#broker = broker;
     this.#namespace = namespace;
     this.#charsMax = charsMax;
