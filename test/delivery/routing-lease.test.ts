@@ -14,7 +14,8 @@ function leaseOf(clustered: boolean) {
       after: (_ms: number, run: () => void) => run(),
     },
     extensions: new Map([['amqp', { marksRedeliveries: true }]]),
-    whenConfirmed: (then: (typeof asked)[number]) => asked.push(then),
+    init: {},
+    confirm: (then: (typeof asked)[number]) => asked.push(then),
   } as unknown as Engine);
   return { lease, clock, asked };
 }
