@@ -14,6 +14,8 @@ type Send = (value: string) => Promise<unknown>;
 
 /** Shorter than a lease, so that a message whose lease went astray counts as missing. */
 const ARRIVAL_MS_MAX = 20_000;
+/** The first message also creates topics and starts coordinators. */
+const START_MS_MAX = 120_000;
 
 function producing({ client, topic, onError }: Application): Send {
   const producer = client.producer({ onError });
@@ -110,14 +112,14 @@ export class Applications {
             if (!awaited.delete(message.text())) report(`message ${message.text()} arrived again`);
           },
         });
-        const pass = async (value: string): Promise<void> => {
+        const pass = async (value: string, limitMs = ARRIVAL_MS_MAX): Promise<void> => {
           const { promise: arrived, resolve } = Promise.withResolvers<void>();
-          const timer = setTimeout(() => resolve(report(`message ${value} is overdue`)), ARRIVAL_MS_MAX);
+          const timer = setTimeout(() => resolve(report(`message ${value} is overdue`)), limitMs);
           awaited.set(value, resolve);
           await Promise.all([send(value), arrived]).catch(onError);
           clearTimeout(timer);
         };
-        await pass('first');
+        await pass('first', START_MS_MAX);
         this.#loops.push(this.#repeat(name, pass, intervalMs));
       }),
     );
