@@ -1,6 +1,9 @@
 /** What a mirror of a Callboard node copies beside the records, between nodes with different ids and shards. */
 import { connect as connectAmqp } from 'amqplib';
 import anyTest, { type TestFn } from 'ava';
+import { mirrorSource } from '../../src/protocols/kafka/calls/mirror-source.ts';
+import { errors } from '../../src/protocols/kafka/faults.ts';
+import { Wire as KafkaWire } from '../support/kafka/wire.ts';
 import { persistent, Wire } from '../support/mqtt-wire.ts';
 import { until } from '../support/until.ts';
 import { caughtUp, site } from './support.ts';
@@ -162,4 +165,17 @@ test.serial("the source's AMQP queues and MQTT sessions are merged with the stan
     await session.expectNothing();
     await session.disconnect();
   }
+});
+
+test('the source shows no other log, and refuses malformed requests', async (t) => {
+  const wire = await KafkaWire.connect(t.context.primary.kafkaPort);
+  t.teardown(() => wire.end());
+  const valid = { action: 'read', names: [] as string[], version: '', log: 33, offset: 0 };
+  const codeOf = async (change: Partial<typeof valid>) =>
+    (await wire.request(mirrorSource, 0, { ...valid, ...change }))?.errorCode;
+  t.is(await codeOf({}), errors.NONE);
+  t.is(await codeOf({ offset: 2 ** 50 }), errors.OFFSET_OUT_OF_RANGE);
+  const tooMany = { action: 'topics', names: Array(201).fill('a') };
+  for (const change of [{ log: 0 }, { log: 64 }, { log: -1 }, { offset: -1 }, { action: 'write' }, tooMany])
+    t.is(await codeOf(change), errors.INVALID_REQUEST);
 });
