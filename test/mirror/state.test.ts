@@ -179,3 +179,20 @@ test('the source shows no other log, and refuses malformed requests', async (t) 
   for (const change of [{ log: 0 }, { log: 64 }, { log: -1 }, { offset: -1 }, { action: 'write' }, tooMany])
     t.is(await codeOf(change), errors.INVALID_REQUEST);
 });
+
+test.serial('a dead letter keeps its count of deaths across a promotion', async (t) => {
+  const [primary, standby] = await Promise.all([site(PORTS), site(PORTS)]);
+  t.teardown(() => standby.stop().then(primary.stop));
+  async function rejectOnce(where: Site, isFirst = false): Promise<unknown> {
+    await using channel = await channelOf(where);
+    await channel.assertQueue('again', { deadLetterExchange: '' });
+    if (isFirst) channel.sendToQueue('again', Buffer.from('a'));
+    channel.reject(await until(async () => (await channel.get('again')) || undefined), false);
+    return (await until(async () => (await channel.get('again')) || undefined)).properties.headers?.['x-death']?.[0]
+      ?.count;
+  }
+  t.is(await rejectOnce(primary, true), 1);
+  await standby.mirrors.create('deaths', { from: primary.from });
+  await standby.mirrors.promote('deaths', NOW);
+  t.is(await rejectOnce(standby), 2);
+});

@@ -24,7 +24,10 @@ export function* addresseesOf(role: Role, source: Source, message: StoredMessage
     });
   for (const { definition, args, handle, isStream, boundAt } of vhost.queuesById.values()) {
     const { name } = definition;
-    const since = reached.has(name) && !skipsQueue(message, name) ? Math.max(boundAt, vhost.reroutedAt) : null;
+    const since =
+      reached.has(name) && !skipsQueue(message, name, role.environment.host.topics)
+        ? Math.max(boundAt, vhost.reroutedAt)
+        : null;
     const recipient = { kind: 'amqp-queue', vhost: vhost.name, name } as const;
     const exchange = args['x-dead-letter-exchange'];
     const target = exchange === undefined ? undefined : role.environment.sources.targetOf(vhost.name, exchange);

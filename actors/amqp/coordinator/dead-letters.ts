@@ -39,7 +39,7 @@ export function deadLetterOf(
   if (target === undefined || !(isKept || vhost.exchanges.has(exchange))) return null;
   const source = sources.latestOf(message.topic);
   const routingKey = routingKeyOf(source, message);
-  const headers = recordDeath(message, {
+  const headers = recordDeath(message, host.topics, {
     queue: name,
     reason,
     exchange: exchangeOf(source, message),

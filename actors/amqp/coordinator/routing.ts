@@ -101,7 +101,12 @@ export class Routing implements Destinations {
     const role = this.#role;
     const message = this.#message as StoredMessage;
     const queue = role.vhost.queues.get(name);
-    if (queue === undefined || queue.routingStamp === this.#stamp || skipsQueue(message, name)) return;
+    if (
+      queue === undefined ||
+      queue.routingStamp === this.#stamp ||
+      skipsQueue(message, name, role.environment.host.topics)
+    )
+      return;
     queue.routingStamp = this.#stamp;
     this.#copies++;
     this.#isRouted = true;

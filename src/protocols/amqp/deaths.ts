@@ -1,10 +1,12 @@
 /** The headers of a dead letter, as RabbitMQ writes them. */
-import { readProducerId } from '../../model/batch.ts';
+import { NO_PRODUCER, readProducerId } from '../../model/batch.ts';
 import { isBrokerProducer } from '../../model/broker-producer.ts';
+import type { TopicId } from '../../model/ids.ts';
 import type { StoredMessage } from '../../model/message.ts';
 import { headerText, PROPERTY } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
 import type { RecordHeader } from '../../model/record.ts';
+import type { Topic } from '../../model/topic.ts';
 import { encodeName } from './names.ts';
 import { copyKeysOf, HEADER, PROPERTIES_BYTES_MAX, tableOf, withTable } from './properties.ts';
 import {
@@ -34,7 +36,8 @@ export interface Death {
   readonly now: number;
 }
 
-type Stored = Pick<StoredMessage, 'headers' | 'batch'>;
+type Stored = Pick<StoredMessage, 'headers' | 'batch' | 'topic'>;
+type Topics = { get(id: TopicId): Topic | undefined };
 
 const HISTORY_MAX = 500;
 const REASONS = { rejected: 'rejected', expired: 'expired', overflow: 'maxlen', 'delivery-limit': 'delivery_limit' };
@@ -50,21 +53,25 @@ const REMOVED: ReadonlySet<string> = new Set([
 
 /**
  * Whether a client has written the record, perhaps with all the headers of a dead letter. The producer id covers every
- * protocol, and the header also survives a delay or a relocation. A record that was read on its own has no batch.
+ * protocol, and the header also survives a delay or a relocation. A record that was read on its own has no batch, and
+ * one that a mirror has copied has no producer.
  */
-const isFromClient = ({ headers, batch }: Stored): boolean =>
-  headers.some(({ key }) => key === HEADER.republished) ||
-  (batch.length > 0 && !isBrokerProducer(readProducerId(batch)));
+function isFromClient({ headers, batch, topic }: Stored, topics: Topics): boolean {
+  if (headers.some(({ key }) => key === HEADER.republished)) return true;
+  if (batch.length === 0) return false;
+  const producer = readProducerId(batch);
+  return !isBrokerProducer(producer) && !(producer === NO_PRODUCER && topics.get(topic)?.mirror !== undefined);
+}
 
 /** Whether a dead letter must not enter the queue again. */
-export function skipsQueue(message: Stored, queue: string): boolean {
+export function skipsQueue(message: Stored, queue: string, topics: Topics): boolean {
   for (const { key, value } of message.headers)
-    if (key === HEADER.skipQueue && shortText(value) === queue) return !isFromClient(message);
+    if (key === HEADER.skipQueue && shortText(value) === queue) return !isFromClient(message, topics);
   return false;
 }
 
 /** As in RabbitMQ 4, the history starts again with each publish. */
-export function recordDeath(message: Stored, death: Death): RecordHeader[] {
+export function recordDeath(message: Stored, topics: Topics, death: Death): RecordHeader[] {
   const { headers } = message;
   const table = tableOf(headers);
   const reason = REASONS[death.reason];
@@ -73,7 +80,7 @@ export function recordDeath(message: Stored, death: Death): RecordHeader[] {
     queue: textField(death.queue),
     exchange: textField(death.exchange),
   });
-  const earlier = isFromClient(message) ? [] : asArray(table.get('x-death')).slice(0, HISTORY_MAX).map(asTable);
+  const earlier = isFromClient(message, topics) ? [] : asArray(table.get('x-death')).slice(0, HISTORY_MAX).map(asTable);
   const same = earlier.find(
     (entry) => asName(entry.get('queue')) === death.queue && asName(entry.get('reason')) === reason,
   );

@@ -102,8 +102,8 @@ holds(
   ),
   ([given, types]) => {
     const headers = [{ key: 'amqp.types', value: Buffer.from(JSON.stringify(types)) }, ...given];
-    const stored = { headers, batch: new Uint8Array(0) };
-    const dead = recordDeath(stored, {
+    const stored = { headers, batch: new Uint8Array(0), topic: 1 as never };
+    const dead = recordDeath(stored, new Map(), {
       queue: 'q',
       reason: 'expired',
       exchange: '',
