@@ -55,6 +55,8 @@ const COMMAND_NAMES = [
   'CALLBOARD_PASSWORD',
   'CALLBOARD_TOKEN',
   'CALLBOARD_CA',
+  'CALLBOARD_SCHEMAS_PASSWORD',
+  'CALLBOARD_SOURCE_PASSWORD',
   'CALLBOARD_BACKUP_KEY',
 ];
 /** Variables that Kubernetes injects for services named callboard or callboard-*. They are ignored. */
