@@ -1,4 +1,5 @@
 /** What a mirror of a Callboard node copies beside the records, between nodes with different ids and shards. */
+import { setTimeout } from 'node:timers/promises';
 import { connect as connectAmqp } from 'amqplib';
 import anyTest, { type TestFn } from 'ava';
 import { mirrorSource } from '../../src/protocols/kafka/calls/mirror-source.ts';
@@ -196,3 +197,24 @@ test.serial('a dead letter keeps its count of deaths across a promotion', async 
   await standby.mirrors.promote('deaths', NOW);
   t.is(await rejectOnce(standby), 2);
 });
+
+for (const use of ['schedules', 'finishes'])
+  test.serial(`a promotion waits while a client of the source ${use} messages`, async (t) => {
+    const { primary, standby } = t.context;
+    await primary.send(use, ...Array.from({ length: 2_000 }, () => 'a'));
+    const stop = new AbortController();
+    const running =
+      use === 'finishes'
+        ? primary.client.queue({ queue: use, topics: use }).run(() => setTimeout(100), { signal: stop.signal })
+        : until(async () => (await primary.client.schedule({ topic: use, value: 'a' }, LATER)) && stop.signal.aborted, {
+            timeoutMs: NOW.timeoutMs,
+          });
+    await standby.mirrors.create(use, { from: primary.from, topics: [use] });
+    await primary.client.schedule({ topic: use, value: 'tick' }, { name: use, everyMs: 1_000 });
+    const onProgress = (doing: string) => void (doing.includes('stopped using') && doing.includes(use) && stop.abort());
+    await standby.mirrors.promote(use, { ...NOW, idleMs: 3_000, onProgress });
+    t.true(stop.signal.aborted);
+    stop.abort();
+    await running;
+    await primary.admin.deleteTopic(use);
+  });

@@ -91,8 +91,25 @@ function* switchOver(
   } else if (hasWork) yield* catchUp(host, job, sync, options, copying);
   const ids = options.topics ? copying().map(({ id }) => id) : null;
   job.proceed('reading the copied state');
-  const plan = yield* retrying(host, () => sync.preview(ids), isRetryable);
-  checkPlan(plan, options.force);
+  const idleMs = hasWork && !options.force ? (options.idleMs ?? IDLE_MS) : 0;
+  let plan: Plan | null = null;
+  // Workers and senders of delayed messages change the state, but no topic.
+  for (let used: string[] = []; ; ) {
+    const [before, changedAt, seenAt]: [Plan | null, number, number] = [
+      plan,
+      sync.state.saved?.at ?? 0,
+      sync.state.at ?? 0,
+    ];
+    plan = yield* retrying(host, () => sync.preview(ids), isRetryable);
+    checkPlan(plan, options.force);
+    if (!plan?.adopted.size || seenAt - changedAt >= idleMs) break;
+    if (before !== null) used = plan.usedSince(before);
+    if (before !== null && used.length === 0) break;
+    for (; host.context.now() < changedAt + idleMs; yield* host.sleep(CHECK_MS))
+      job.proceed(`waiting until the source's clients have stopped using ${some(used) || 'its queues'}`);
+    yield* catchUp(host, job, sync, options, copying);
+    if (sync.state.saved?.at === changedAt) break;
+  }
   const state = copiedState(sync, plan, options.topics && copying());
   yield* job.commit();
   const topics = copying();

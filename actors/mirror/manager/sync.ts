@@ -20,6 +20,7 @@ import { followLogStarts } from './log-starts.ts';
 import { setAsideTails } from './reversal.ts';
 import { SchemaSync } from './schemas.ts';
 import { copyAttachments } from './settings.ts';
+import { isPermanent, problemsOf } from './status.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
 
 const ROUND_MS = 2_000;
@@ -347,6 +348,14 @@ export class MirrorSync {
     if (![...described.values()].every(isFollowed)) yield* this.round();
     const logs = this.copying.flatMap(({ partitions }) => partitions);
     return new Map(logs.map((log) => [log, this.lags.of(log).sourceEnd ?? 0]));
+  }
+
+  stoppedTopics(): Set<string | undefined> {
+    return new Set(
+      problemsOf(this.#host, this)
+        .filter(isPermanent)
+        .map(({ topic }) => topic),
+    );
   }
 
   *end(): Task {

@@ -32,6 +32,8 @@ export interface StateOwner {
   readonly mirror: Mirror;
   /** Creates the copies of the source's present topics. Returns where the source's log of each local partition ends. */
   sourceEnds(): Task<Map<PartitionId, number>>;
+  /** The names of the topics that will not catch up by themselves. */
+  stoppedTopics(): Set<string | undefined>;
 }
 
 interface Pending {
@@ -39,9 +41,12 @@ interface Pending {
   readonly at: number;
   /** The offsets that the copies have yet to reach. */
   readonly goals: Map<PartitionId, number>;
+  readonly goalsAt: number;
+  /** The goals for which it no longer waits. */
+  readonly waived: Set<PartitionId>;
 }
 
-/** After this time a cut is saved although a topic lags, so that one topic cannot hold back the state of all. */
+/** After this time a cut is saved although a new or stopped topic lags, so that it cannot hold back the state of all. */
 const PENDING_MS_MAX = 30_000;
 /** A busy source may delete the start of a log between a cut and its reading. */
 const OVERTAKEN_MAX = 5;
@@ -72,7 +77,11 @@ export class StateCopy {
   #pending: Pending | null = null;
   /** When the source was last found unchanged. */
   #confirmedAt = 0;
+  /** When the goals of the saved cut were read. Its own time precedes the copies that were created for it. */
+  #savedAt = 0;
   #readers = 0;
+  /** The partitions that have not reached the saved cut. */
+  #behind = new Set<PartitionId>();
 
   constructor(host: MirrorHost, owner: StateOwner) {
     this.#host = host;
@@ -135,7 +144,7 @@ export class StateCopy {
     if (typeof cut === 'string' && this.saved) throw sourceError(`the source no longer shows its state (${cut})`);
     if (typeof cut === 'string') return;
     if (this.#pending !== null && !isUrgent) {
-      if (at - this.#pending.at > PENDING_MS_MAX) this.#pending.goals.clear();
+      if (at - this.#pending.at > PENDING_MS_MAX) this.#waive(this.#pending);
       return;
     }
     const { saved } = this;
@@ -149,7 +158,17 @@ export class StateCopy {
       const topic = this.topic ?? (yield* this.#createTopic());
       yield* host.map(changed, (span) => this.#copyLog(source, topic, span), LOGS_AT_ONCE);
     }
-    this.#pending = { cut, at, goals: yield* this.#owner.sourceEnds() };
+    this.#pending = { cut, at, waived: new Set(), goals: yield* this.#owner.sourceEnds(), goalsAt: host.context.now() };
+  }
+
+  /** Any other topic must be waited for: a message that the saved cut holds may have moved into its missing records. */
+  #waive({ goals, waived }: Pending): void {
+    const stopped = this.#owner.stoppedTopics();
+    const savedAt = this.saved === undefined ? 0 : Math.max(this.saved.at, this.#savedAt);
+    for (const log of goals.keys()) {
+      const topic = this.#host.client.topics.ownerOf(log)?.topic;
+      if (topic && (topic.createdAt > savedAt || this.#behind.has(log) || stopped.has(topic.name))) waived.add(log);
+    }
   }
 
   #createTopic(): Task<Topic> {
@@ -223,14 +242,14 @@ export class StateCopy {
       const goal = goals.get(log);
       const isCopying = goal !== undefined && host.client.topics.ownerOf(log)?.topic.mirror?.state === 'copying';
       const reached = isCopying && (yield* attempt(measure(host, log)));
-      if (reached && (reached instanceof MirrorError || reached.end < goal)) return;
-      goals.delete(log);
+      if (!reached || (!(reached instanceof MirrorError) && reached.end >= goal)) goals.delete(log);
+      else if (!pending.waived.has(log)) return;
     }
     const { id, state } = this.#owner.mirror;
     if (state === 'copying' && adoptionOf(host.metadata.documents)?.mirror !== id) yield* this.#save(pending);
   }
 
-  *#save({ cut: { definitions, ...cut }, at }: Pending): Task {
+  *#save({ cut: { definitions, ...cut }, at, goals, goalsAt, waived }: Pending): Task {
     const host = this.#host;
     const { id } = this.#owner.mirror;
     const { topic, saved } = this;
@@ -239,6 +258,8 @@ export class StateCopy {
       (key) => before.get(key) !== after.get(key),
     );
     this.#pending = null;
+    this.#savedAt = goalsAt;
+    this.#behind = new Set([...waived].filter((log) => goals.has(log)));
     if (topic === undefined && cut.logs.length > 0) throw sourceError('the topic of the state was deleted');
     yield* host.write([
       ...changed.map((key) => ({ key: mirrorKeys.definition(id, key), json: after.get(key) ?? null })),
@@ -254,7 +275,10 @@ export class StateCopy {
     const { id } = this.#owner.mirror;
     const documents = mirrorDocumentsUnder(host.metadata.documents, mirrorKeys.cut(id));
     this.#pending = null;
-    if (this.topic !== undefined) yield* host.changeTopic({ action: 'remove', topic: this.topic.id, mirror: id });
+    const removed =
+      this.topic && (yield* attempt(host.changeTopic({ action: 'remove', topic: this.topic.id, mirror: id })));
+    // A deletion of the mirror and the end of its promotion may both remove it.
+    if (removed instanceof MirrorError && removed.fault.code !== 'UNKNOWN_TOPIC') throw removed;
     yield* host.write(documents.map(({ key }) => ({ key, json: null })));
   }
 }

@@ -45,6 +45,14 @@ export class Plan {
     return [...new Set([...this.adopted.values()].map(titleOf))].filter(Boolean).sort();
   }
 
+  /** The adopted units in which the source's clients have finished or scheduled messages since an earlier plan. */
+  usedSince({ adopted }: Plan): string[] {
+    const useOf = (unit?: Unit): number => (unit?.counts.finished ?? 0) + (unit?.counts.scheduled ?? 0);
+    return [...this.adopted.values()]
+      .filter((unit) => useOf(unit) > useOf(adopted.get(unit.key)))
+      .map((unit) => titleOf(unit) || unit.name);
+  }
+
   /** Whether a queue of this name goes on with parts that it had before. */
   keepsQueue(name: string): boolean {
     return this.#ownQueues.get(name)?.some(({ key }) => !this.dropped.has(key)) ?? false;

@@ -35,8 +35,8 @@ export interface Unit {
   /** See {@link topologyKeyOf}. For a schedule, the names of its repeating messages. */
   readonly members: Set<string>;
   readonly users: Map<string, Principal>;
-  /** The backlog of a partition queue is not counted. */
-  readonly counts: Record<'messages' | 'finished' | 'queues' | 'sessions' | 'retained' | 'ids', number>;
+  /** The backlog of a partition queue is not counted. `finished` and `scheduled` rise with what clients do. */
+  readonly counts: Record<'messages' | 'finished' | 'scheduled' | 'queues' | 'sessions' | 'retained' | 'ids', number>;
 }
 
 const RECORDS_PER_TURN = 2_000;
@@ -107,7 +107,7 @@ export class Survey {
     const unit: Unit = this.units.get(key) ?? {
       ...{ key, kind, name, topics: new Set(), isPartial: false, outcomes: [] },
       ...{ logs: new Set(), members: new Set(), users: new Map() },
-      counts: { messages: 0, finished: 0, queues: 0, sessions: 0, retained: 0, ids: 0 },
+      counts: { messages: 0, finished: 0, scheduled: 0, queues: 0, sessions: 0, retained: 0, ids: 0 },
     };
     this.units.set(key, unit);
     if (log !== undefined) unit.logs.add(log);
@@ -196,11 +196,15 @@ export class Survey {
       for (const one of delegations) if (one !== undefined) unit.users.set(one.runAs.user, one.runAs);
       return this.#use(unit, topic);
     };
-    yield* this.#each(schedule.targets(), ({ id, waiting, moving, senders }) => {
+    yield* this.#each(schedule.targets(), ({ id, waiting, moving, senders, nextId }) => {
       const delegations = senders.runs.map(({ delegation }) => delegation);
       unitOf(id.topic, delegations).counts.messages += waiting.count + moving.length;
+      unitOf(id.topic).counts.scheduled += nextId;
     });
-    for (const { topic, name, delegation } of schedule.repeats.all()) unitOf(topic, [delegation]).members.add(name);
+    for (const { topic, name, delegation, ticks } of schedule.repeats.all()) {
+      unitOf(topic, [delegation]).members.add(name);
+      unitOf(topic).counts.scheduled -= ticks;
+    }
     for (const seen of schedule.seen.snapshot())
       if (seen.type === 'idsSeen') unitOf(seen.topic).counts.ids += seen.rows.length;
   }
