@@ -109,9 +109,13 @@ export class EnvelopeWriter {
     this.#to = to;
   }
 
-  /** Returns the record length in bytes, or -1 if large fields do not fit in the arena. The sender keeps its lease. */
-  prepare(kind: number, target: Address, sender: Address, message: Message): number {
-    const { bytes, lease } = message;
+  /**
+   * Returns the record length in bytes, or -1 if large fields do not fit in the arena. The sender keeps its lease.
+   * @param inlineBytesMax a larger body without a lease is sent as one of the fields, and so through the arena.
+   */
+  prepare(kind: number, target: Address, sender: Address, message: Message, inlineBytesMax = Infinity): number {
+    const { lease } = message;
+    const bytes = lease === undefined && (message.bytes?.length ?? 0) > inlineBytesMax ? undefined : message.bytes;
     assert(lease === undefined || bytes !== undefined, 'a message with a lease must have bytes');
     this.#kind = kind;
     this.#target = target;

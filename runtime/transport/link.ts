@@ -214,7 +214,8 @@ export class Link {
   }
 
   #write(ring: RecordWriter, kind: number, target: Address, sender: Address, message: Message): Outcome {
-    const length = this.#writer.prepare(kind, target, sender, message);
+    let length = this.#writer.prepare(kind, target, sender, message);
+    if (length > ring.recordBytesMax) length = this.#writer.prepare(kind, target, sender, message, 0);
     if (length < 0) return 'starved';
     const at = ring.claim(length);
     if (at < 0) return 'full';

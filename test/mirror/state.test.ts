@@ -1,4 +1,5 @@
 /** What a mirror of a Callboard node copies beside the records, between nodes with different ids and shards. */
+import { randomBytes } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import { connect as connectAmqp } from 'amqplib';
 import anyTest, { type TestFn } from 'ava';
@@ -218,3 +219,16 @@ for (const use of ['schedules', 'finishes'])
     await running;
     await primary.admin.deleteTopic(use);
   });
+
+test.serial('state that is larger than a ring reaches the other shards of a standby', async (t) => {
+  const { primary: twoShards, standby: source } = t.context;
+  await source.admin.createTopic('bulky', { partitions: 4 });
+  const value = randomBytes(900_000);
+  for (const partition of [0, 1, 2, 3]) await source.client.schedule({ topic: 'bulky', partition, value }, LATER);
+  await twoShards.mirrors.create('bulky', { from: source.from, topics: ['bulky'] });
+  await twoShards.mirrors.promote('bulky', NOW);
+  t.deepEqual(
+    (await twoShards.admin.scheduled.list({ topic: 'bulky' })).map((one) => value.equals(one.value as Buffer)),
+    [true, true, true, true],
+  );
+});

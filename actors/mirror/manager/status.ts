@@ -12,6 +12,7 @@ import type { MirrorHost } from '../host.ts';
 import type { MirrorSync } from './sync.ts';
 
 export const LISTED_MAX = 200;
+const STATE_AGE_MS_MAX = 300_000;
 
 /** Waiting does not make the two sides equal. */
 export const isPermanent = ({ cause }: MirrorProblem): boolean =>
@@ -45,6 +46,9 @@ export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] 
   const ofRights: MirrorProblem[] = denial
     ? [{ cause: 'rights', message: `${denial.message}. ${denial.fault.hint}` }]
     : [];
+  const ageMs = host.context.now() - (sync.state.at ?? Number.POSITIVE_INFINITY);
+  if (ageMs > STATE_AGE_MS_MAX && mirror.state === 'copying' && !denial && found.length === 0)
+    found.push({ cause: 'state', message: `the copied state is ${Math.round(ageMs / 1_000)} s old` });
   return [...ofRights, ...found, ...ofPartitions].filter(({ topic }) => !isPromoted(topic));
 }
 
