@@ -125,6 +125,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   receive(message: Message, from: Address): void {
     if ((this.#phase !== 'vacant' && this.#log.receive(message, from)) || this.#phase === 'ended') return;
     const { engine, calls, departure } = this.#parts;
+    if (message.type === 'handOver' && (message as HandOverRequest).step === 'wait') {
+      departure.prolong((message as HandOverRequest).epoch);
+      return;
+    }
     if (departure.step === 'saving') {
       message.lease?.release();
       return;
@@ -285,6 +289,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     const { engine, router, calls } = this.#parts;
     this.#phase = 'serving';
     engine.replaying = false;
+    this.#parts.notes.restoreWindows(this.#notes);
     for (const queue of engine.state.queues.values()) {
       queue.beginRecovery();
       queue.wake();

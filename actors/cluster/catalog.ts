@@ -52,12 +52,16 @@ type Inbox = CatalogRequest | PeerMessage | RaftUpdate | NodeReport | PeersChang
 interface Pending {
   readonly message: Mutation;
   readonly from: Address;
-  readonly deadline: number;
+  deadline: number;
 }
 
 interface Entry {
   readonly records: readonly CatalogRecord[];
   readonly settle: (failure: Fault | null) => void;
+  /** The index of the log on whose state it was decided. */
+  readonly index: number;
+  /** Replaces the entry if another has passed it. */
+  readonly decideAgain: () => void;
   isReady: boolean;
 }
 
@@ -73,9 +77,12 @@ const SNAPSHOT_AFTER_BYTES = 4 * MIB;
 const replacesSecrets = (record: CatalogRecord): boolean =>
   record.type === 'documents' && record.deleted.includes(ERASE_HISTORY.key);
 
-/** These neither change the cluster's state nor depend on it, and a coordinator may need them to finish its requests. */
+/** These end no epoch, and a coordinator may need them to finish its requests. */
 const passesHeldEntry = (message: Mutation): boolean =>
-  message.type === 'producer' || (message.type === 'writeDocuments' && message.namespace !== FORMATS_DOCUMENTS);
+  message.type === 'create' ||
+  (message.type === 'alter' && Object.keys(message.settings).join() === 'batchBytesMax') ||
+  message.type === 'producer' ||
+  (message.type === 'writeDocuments' && message.namespace !== FORMATS_DOCUMENTS);
 
 const moveProgressOf = ({ message }: Pending): (NodeCommand & { readonly kind: 'moveProgress' }) | null =>
   message.type === 'cluster' && message.command.kind === 'moveProgress' ? message.command : null;
@@ -208,6 +215,8 @@ class ClusterCatalog implements Actor<Inbox> {
     const before = this.#absent.join();
     this.#absent = this.#absences.update(this.#catalog.shared.cluster, now);
     if (this.#absent.join() !== before) this.#configureRaft();
+    this.#moves.tick(() => this.#detector.seesFailure(this.#catalog.shared.cluster.members));
+    if (this.#held !== null) for (const pending of this.#queued) pending.deadline = now + CONTROLLER_WAIT_MS;
     for (const pending of this.#queued) if (pending.deadline <= now) this.#refuse(pending, this.#whyWaiting());
     this.#queued = this.#queued.filter(({ deadline }) => deadline > now);
     this.#context.after(
@@ -337,6 +346,7 @@ class ClusterCatalog implements Actor<Inbox> {
     this.#finishProposal(unknownOutcome);
     this.#held?.settle(unknownOutcome);
     this.#held = null;
+    this.#moves.cancel();
   }
 
   #whyWaiting(): Fault {
@@ -368,7 +378,7 @@ class ClusterCatalog implements Actor<Inbox> {
 
   #control(): void {
     if (this.#context.monotonic() < this.#handoverUntil) return;
-    if (this.#settleProposal === null && this.#held?.isReady) this.#send(this.#held);
+    if (this.#settleProposal === null && this.#held?.isReady) this.#release(this.#held);
     if (this.#isIdle && this.#mustReconcile) this.#reconcile();
     if (this.#isIdle && this.#init.autoRebalance) this.#rebalanceIfDue();
     const { formed } = this.#catalog.shared.cluster.info;
@@ -384,16 +394,21 @@ class ClusterCatalog implements Actor<Inbox> {
 
   /** Small partitions move by the hundred, so all the waiting reports share one entry. */
   #advanceMoves(): void {
-    const draft = new Draft(this.#catalog.shared.cluster);
+    const commands: NodeCommand[] = [];
     this.#queued = this.#queued.filter((pending) => {
       const command = moveProgressOf(pending);
       if (command === null) return true;
-      applyCommand(draft, command);
+      commands.push(command);
       // The leader repeats its report until the metadata shows the effect, so the response need not wait for that.
       this.#respond(pending.from, { type: 'clusterChanged', request: pending.message.request, moves: [] });
       return false;
     });
-    this.#propose(draft.finish(), () => undefined);
+    const decide = (): void => {
+      const draft = new Draft(this.#catalog.shared.cluster);
+      for (const command of commands) applyCommand(draft, command);
+      this.#propose(draft.finish(), decide);
+    };
+    decide();
   }
 
   #reconcile(): void {
@@ -401,7 +416,7 @@ class ClusterCatalog implements Actor<Inbox> {
     const { cluster } = this.#catalog.shared;
     const { seeds, migrated, failureTimeoutMs } = this.#init.cluster;
     const { voters } = this.#raft;
-    const { isAlive, impairmentOf, setAsideBy, reaches } = this.#detector;
+    const { isAlive, isStopping, impairmentOf, setAsideBy, reaches } = this.#detector;
     const live = cluster.members.filter(({ alive }) => alive);
     const mayForm =
       !cluster.info.formed &&
@@ -415,6 +430,7 @@ class ClusterCatalog implements Actor<Inbox> {
       failureTimeoutMs,
       mayForm,
       isAlive,
+      isStopping,
       impairmentOf,
       setAsideBy,
       defaultPartitions: () =>
@@ -422,16 +438,19 @@ class ClusterCatalog implements Actor<Inbox> {
       isConfirmed: (node) => (this.#published.get(node) ?? 0) >= this.#nodesChangedAt,
       reaches,
     });
-    this.#propose(draft.finish(), () => undefined);
+    this.#propose(draft.finish(), () => this.#reconcile());
   }
 
   #rebalanceIfDue(): void {
+    if (this.#autoRebalance.shouldStart(this.#catalog.shared.cluster, this.#context.monotonic())) this.#rebalance();
+  }
+
+  #rebalance(): void {
     const { log } = this.#context;
-    if (!this.#autoRebalance.shouldStart(this.#catalog.shared.cluster, this.#context.monotonic())) return;
     const plan = this.#decisionOn({ type: 'cluster', request: 0, command: { kind: 'rebalance', dryRun: false } });
     if (plan.ok) {
       log.info({}, 'rebalancing, because a node has joined');
-      this.#propose(plan.value.records, () => undefined);
+      this.#propose(plan.value.records, () => this.#rebalance());
     } else log.warn({ fault: plan.fault.code }, `failed to rebalance: ${plan.fault.message}; retrying`);
   }
 
@@ -453,7 +472,8 @@ class ClusterCatalog implements Actor<Inbox> {
       this.#refuse(pending, decision.fault);
       return;
     }
-    this.#propose(isValidateOnly(message) ? [] : decision.value.records, (failure) => {
+    const decideAgain = (): void => this.#decide(pending);
+    this.#propose(isValidateOnly(message) ? [] : decision.value.records, decideAgain, (failure) => {
       if (failure !== null) {
         this.#refuse(pending, failure);
         return;
@@ -474,13 +494,12 @@ class ClusterCatalog implements Actor<Inbox> {
     return { controller: this.#context.node, term, committed: index, nodes };
   }
 
-  #propose(records: readonly CatalogRecord[], settle: (failure: Fault | null) => void): void {
+  #propose(records: readonly CatalogRecord[], decideAgain: () => void, settle: Entry['settle'] = () => {}): void {
     if (records.length === 0) {
       settle(null);
       return;
     }
-    for (const record of records) if (record.type === 'cluster') this.#logChanges(record);
-    const entry: Entry = { records, settle, isReady: false };
+    const entry: Entry = { records, settle, index: this.#raft.index, decideAgain, isReady: false };
     const change = records.find((record) => record.type === 'cluster');
     const handedOver = (): void => {
       entry.isReady = true;
@@ -490,8 +509,14 @@ class ClusterCatalog implements Actor<Inbox> {
     else this.#held = entry;
   }
 
+  #release(entry: Entry): void {
+    this.#held = null;
+    if (entry.index < this.#raft.index) this.#moves.repeat(entry.decideAgain);
+    else this.#send(entry);
+  }
+
   #send(entry: Entry): void {
-    if (entry === this.#held) this.#held = null;
+    for (const record of entry.records) if (record.type === 'cluster') this.#logChanges(record);
     this.#settleProposal = entry.settle;
     this.#tellRaft({ type: 'propose', term: this.#raft.term, data: this.#init.codec.encode(entry.records) });
   }

@@ -2,7 +2,7 @@
 import type { Context } from '../../runtime/actor.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
-import type { Impairment } from '../../src/model/metadata/health.ts';
+import { type Impairment, isUsable } from '../../src/model/metadata/health.ts';
 import type { HeapRoom } from '../../src/model/metadata/heap-size.ts';
 import type { NodeReport } from './contract.ts';
 
@@ -31,6 +31,24 @@ export class FailureDetector {
     if (report?.incarnation === incarnation && this.#context.peers?.isReachable(id)) return !report.stopping;
     return alive && this.#isStarting(id);
   };
+
+  /** The node is shutting down, and able to complete its requests. */
+  readonly isStopping = ({ id, incarnation }: ClusterNode): boolean => {
+    const report = this.#reports.get(id);
+    const isRunning = report?.incarnation === incarnation && this.#context.peers?.isReachable(id) === true;
+    return isRunning && report.stopping && isUsable(report.impaired);
+  };
+
+  /** Whether a node that counts as alive has failed, is impaired or has a broken link. */
+  seesFailure(members: readonly ClusterNode[]): boolean {
+    const live = members.filter(({ alive }) => alive);
+    return live.some(
+      (node) =>
+        !(this.isAlive(node) || this.isStopping(node)) ||
+        !isUsable(this.impairmentOf(node)) ||
+        live.some((other) => other !== node && !this.reaches(node.id, other.id)),
+    );
+  }
 
   readonly impairmentOf = ({ id, impaired }: ClusterNode): Impairment | undefined => {
     const report = this.#reports.get(id);

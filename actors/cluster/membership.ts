@@ -22,7 +22,7 @@ import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/co
 import { MQTT_EXTENSION, RETAINED_SCOPE, type SaveCommand } from '../mqtt/contract.ts';
 import { ShardReplicas } from '../partition/replication/contract.ts';
 import {
-  HAND_OVER_STEP_MS,
+  HAND_OVER_MS_MAX,
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
 } from '../queue-coordinator/contract.ts';
@@ -129,7 +129,7 @@ class Membership implements Actor<Inbox> {
       members.filter(({ id }) => !this.#context.peers?.isReachable(id)).length,
     );
     if (this.#stopDeadline === null) return;
-    const deadline = this.#stopDeadline + (RaftStatus.of(this.#init).hasController() ? 2 * HAND_OVER_STEP_MS : 0);
+    const deadline = this.#stopDeadline + (RaftStatus.of(this.#init).hasController() ? HAND_OVER_MS_MAX : 0);
     // The record that marks this node as down also appoints its successors.
     if (!own?.alive || reachable.length === 0 || this.#context.monotonic() >= deadline) this.#context.stop();
   }

@@ -6,9 +6,14 @@ import type { NodeId, PartitionId } from '../../src/model/ids.ts';
 import { type ClusterRecord, type ClusterState, writeQuorum } from '../../src/model/metadata/cluster.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
-import { resume } from '../messaging/continuation.ts';
 import { type Answer, RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
-import { HAND_OVER_STEP_MS, type HandOverRequest, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
+import {
+  HAND_OVER_MS_MAX,
+  HAND_OVER_STEP_MS,
+  type HandOverRequest,
+  NO_REPLY,
+  queueCoordinatorAddress,
+} from '../queue-coordinator/contract.ts';
 import { gather } from '../requests/request-context.ts';
 
 interface Move {
@@ -17,9 +22,17 @@ interface Move {
   readonly epoch: number;
 }
 
+/** A request that cannot finish must leave time for storing the sessions. */
+const FINISH_MS_MAX = 0.6 * HAND_OVER_MS_MAX;
+
 export class PlannedMoves {
   readonly #context: Context;
   readonly #tracker: RequestTracker;
+  /** Those of the latest record. */
+  #moves: readonly Move[] = [];
+  #isRepeating = false;
+  #requests: readonly number[] = [];
+  #step: { readonly since: number; readonly deadline: number } | null = null;
 
   constructor(context: Context) {
     this.#context = context;
@@ -39,9 +52,51 @@ export class PlannedMoves {
   /** All coordinators finish their requests before the first one stops, because they need each other for that. */
   prepare(metadata: Pick<ShardMetadata, 'cluster' | 'documents'>, record: ClusterRecord, then: () => void): void {
     const logs = supports(metadata.cluster, 'handOver') ? queueLogsInUse(metadata) : [];
-    const moves = logs.flatMap((log) => this.#moveOf(metadata.cluster, record, log) ?? []);
-    if (moves.length === 0) then();
-    else this.#askAll(moves, 'finish', () => this.#askAll(moves, 'leave', then));
+    const done = this.#isRepeating ? this.#moves : [];
+    const moves = logs
+      .filter((log) => !done.some((move) => move.log === log))
+      .flatMap((log) => this.#moveOf(metadata.cluster, record, log) ?? []);
+    if (moves.length === 0) {
+      then();
+      return;
+    }
+    const since = this.#context.monotonic();
+    this.#moves = [...done, ...moves];
+    this.#askAll(moves, 'finish', since + FINISH_MS_MAX, () =>
+      this.#askAll(moves, 'leave', since + HAND_OVER_MS_MAX, () => {
+        const ms = Math.round(this.#context.monotonic() - since);
+        this.#context.log.info({ coordinators: moves.length, ms }, 'waited for queue coordinators to hand over');
+        then();
+      }),
+    );
+  }
+
+  /** A record that `decide` prepares replaces the latest one, whose coordinators are not asked again. */
+  repeat(decide: () => void): void {
+    this.#isRepeating = true;
+    decide();
+    this.#isRepeating = false;
+  }
+
+  /** Call several times a second. */
+  tick(isUrgent: () => boolean): void {
+    if (this.#step === null) return;
+    const now = this.#context.monotonic();
+    const { since, deadline } = this.#step;
+    for (const move of this.#moves)
+      this.#context.send(this.#addressOf(move), {
+        type: 'handOver',
+        request: NO_REPLY,
+        step: 'wait',
+        epoch: move.epoch,
+      });
+    this.#tracker.tick(now >= since + HAND_OVER_STEP_MS && isUrgent() ? deadline : now);
+  }
+
+  /** This node is no longer the controller. */
+  cancel(): void {
+    for (const request of this.#requests) this.#tracker.forget(request);
+    this.#step = null;
   }
 
   /** Null if the epoch stays, or if the leader has failed, since a failover must not wait. */
@@ -63,20 +118,27 @@ export class PlannedMoves {
     return endsEpoch && canWrite ? { log, leader, epoch } : null;
   }
 
-  #askAll(moves: readonly Move[], step: HandOverRequest['step'], then: () => void): void {
-    const context = this.#context;
-    const deadline = context.monotonic() + HAND_OVER_STEP_MS;
-    const answered = gather<void>(moves.length, then);
-    for (const [index, { log, leader, epoch }] of moves.entries())
+  #addressOf({ leader, log }: Move): Address<HandOverRequest> {
+    return onNode(this.#context.node, queueCoordinatorAddress(leader, log));
+  }
+
+  #askAll(moves: readonly Move[], step: HandOverRequest['step'], deadline: number, then: () => void): void {
+    const answered = gather<void>(moves.length, () => {
+      this.#step = null;
+      then();
+    });
+    this.#step = { since: this.#context.monotonic(), deadline };
+    this.#requests = moves.map((move, index) =>
       this.#tracker.ask<HandOverRequest, Answer>(
-        onNode(context.node, queueCoordinatorAddress(leader, log)),
-        (request) => ({ type: 'handOver', request, step, epoch }),
-        () => answered(index),
+        this.#addressOf(move),
+        (request) => ({ type: 'handOver', request, step, epoch: move.epoch }),
+        (response) => {
+          if ('fault' in response && response.fault.code === 'TIMED_OUT')
+            this.#context.log.warn({ ...move, step }, 'a queue coordinator did not hand over in time');
+          answered(index);
+        },
         deadline,
-      );
-    context.after(
-      HAND_OVER_STEP_MS,
-      resume(() => this.#tracker.tick(deadline)),
+      ),
     );
   }
 }

@@ -1,6 +1,7 @@
 /** Keeps the shard's {@link ShardMetadata} up to date and notifies the actors that watch it. */
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { NodeId } from '../../src/model/ids.ts';
+import { STOPPING_MS_MAX } from '../../src/model/limits.ts';
 import type { Impairment, Outage } from '../../src/model/metadata/health.ts';
 import type { ShardMetadata, SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { CatalogPush } from '../catalog/contract.ts';
@@ -9,7 +10,7 @@ import type { MetadataRequest, MetadataResponse, OutOfService } from './contract
 
 type ReadDocuments = Extract<MetadataRequest, { readonly type: 'readDocuments' }>;
 
-/** A node that is down without an impairment may be stopping cleanly, and gets this long to answer its requests. */
+/** A controller of release 0.2.0 does not say that a node is stopping, so any without an impairment gets this long. */
 const HANDOVER_MS = 2_000;
 
 export class SharedMetadataUpdater {
@@ -53,13 +54,14 @@ export class SharedMetadataUpdater {
 
   /** A fenced node may never apply the record that deposes it, so its actors would keep their callers waiting. */
   #abandonFencedNodes(): void {
-    for (const { id, alive, impaired } of this.#metadata.cluster.nodes.values()) {
+    for (const { id, incarnation, alive, stopping, impaired } of this.#metadata.cluster.nodes.values()) {
       if (alive) this.#live.add(id);
       else if (this.#live.delete(id) && id !== this.#context.node) {
         const abandon = (): void => {
-          if (!this.#live.has(id)) this.#context.peers?.abandon(id);
+          const hasRestarted = this.#metadata.cluster.nodes.get(id)?.incarnation !== incarnation;
+          if (!this.#live.has(id) && !(stopping && hasRestarted)) this.#context.peers?.abandon(id);
         };
-        this.#context.after(impaired ? 0 : HANDOVER_MS, resume(abandon));
+        this.#context.after(impaired ? 0 : stopping ? STOPPING_MS_MAX : HANDOVER_MS, resume(abandon));
       }
     }
   }

@@ -25,14 +25,17 @@ export const PROBE_COMMAND = 'probe';
 export interface HandOverRequest {
   readonly type: 'handOver';
   readonly request: number;
-  readonly step: 'finish' | 'leave';
+  /** `wait` has no response. It is repeated for as long as the controller waits for any coordinator. */
+  readonly step: 'finish' | 'leave' | 'wait';
   readonly epoch: number;
 }
 
-/** How long the controller waits for each step. */
+/** How long the controller waits for each step while a node is failing, since the failover waits too. */
 export const HAND_OVER_STEP_MS = 2_000;
+/** How long it otherwise waits for both steps. That is half of the time that a node has to stop. */
+export const HAND_OVER_MS_MAX = 10_000;
 /** How long the successor of a coordinator and its clients wait for each other. */
-export const RETURN_MS_MAX = 10_000;
+export const RETURN_MS_MAX = HAND_OVER_MS_MAX + 5_000;
 /** The pause after a fault with `moved`. The old node holds requests until the successor is known, so few are repeated. */
 export const MOVE_RETRY_MS = 20;
 

@@ -287,8 +287,8 @@ function addPlugins(
 }
 
 export const nodeRoutesOf = ({ members }: ClusterState): NodeRoute[] =>
-  members.flatMap(({ id, alive, rack, endpoints: { native } }) =>
-    native ? [{ node: id, ...native, alive, ...(rack !== '' && { rack }) }] : [],
+  members.flatMap(({ id, alive, stopping, rack, endpoints: { native } }) =>
+    native ? [{ node: id, ...native, alive, ...(stopping && { stopping }), ...(rack !== '' && { rack }) }] : [],
   );
 
 function routes(context: RequestContext, topics: readonly TopicId[], done: Done): void {

@@ -79,6 +79,9 @@ export type IndexChange =
   /** The first entries of a shelf return, as far as they are in memory. */
   | { readonly type: 'unshelved'; readonly shelf: string; readonly count: number };
 
+/** For a planned move: an emptied lane, one of its pieces, or packed entries of the window. */
+export type WindowNote = Pick<QueueIndex, 'end' | 'recoveredEnd'> | Splice | { readonly slots: Uint8Array };
+
 const SLOT_BYTES = 390;
 const HOLE_BYTES = 50;
 /** What a slot adds in an ordered queue. */
@@ -118,6 +121,7 @@ export class DeliveryWindow implements EntrySink {
   #order: { readonly unkeyed: Set<Slot>; readonly byKey: Map<string, Slot[]> } | null;
   readonly #logged: boolean;
   #errorChars = 0;
+  #hadTransient = false;
 
   constructor(backlog: Backlog, ordered: boolean, logged: boolean) {
     this.backlog = backlog;
@@ -235,7 +239,8 @@ export class DeliveryWindow implements EntrySink {
 
   add(entry: IndexEntry): void {
     this.#push(entry);
-    if (!entry.transient) this.#changes?.added.push(entry);
+    if (entry.transient) this.#hadTransient = true;
+    else this.#changes?.added.push(entry);
   }
 
   /** Extends the window to a position. Returns undefined if that message is finished. */
@@ -428,6 +433,24 @@ export class DeliveryWindow implements EntrySink {
         else yield { type: 'spliced', ...index.spliceOf(piece, [piece.stored()]) };
       }
     if (this.backlog.lanes.length > 0) yield { ends: this.backlog.lanes.map(({ end }) => end) };
+  }
+
+  /** A replay leaves out transient entries. These notes put them back between the others. */
+  *handOver(): Generator<WindowNote> {
+    if (!this.#hadTransient || this.length === 0) return;
+    for (const lane of this.backlog.lanes) {
+      yield { end: lane.end, recoveredEnd: lane.recoveredEnd };
+      for (const piece of lane.pieces) yield lane.spliceOf(piece, [piece.stored()]);
+    }
+    const entries = [...this.slots].sort(byPosition).map(({ entry }) => entry);
+    while (entries.length > 0) yield { slots: packEntries(entries.splice(0, SLOTS_PER_RECORD)) };
+  }
+
+  takeOver(note: WindowNote): void {
+    this.#hadTransient = true;
+    if ('end' in note) Object.assign(this.#laneAt(note.end) as QueueIndex, note).clear();
+    else if ('pieces' in note) this.#laneAt(note.first)?.splice(note);
+    else for (const entry of unpackEntries(note.slots)) if (this.get(entry.position) === undefined) this.open(entry);
   }
 
   applyToIndex(change: IndexChange, isReplay: boolean): void {

@@ -113,3 +113,6 @@ export const TRANSACTIONAL_ID_CHARS_MAX = 1_000;
 /** Partitions and groups per transaction. Each costs a message and a write when the transaction ends. */
 export const TRANSACTION_PARTITIONS_MAX = 10_000;
 export const TRANSACTION_GROUPS_MAX = 1_000;
+
+/** How long clients and other nodes wait for the responses of a node that has handed over and is shutting down. */
+export const STOPPING_MS_MAX = 10_000;

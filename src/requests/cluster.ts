@@ -120,6 +120,8 @@ export interface NodeRoute {
   readonly host: string;
   readonly port: number;
   readonly alive: boolean;
+  /** It is not alive because of a clean stop, and responds to the requests that it has begun. */
+  readonly stopping?: boolean;
   readonly rack?: string;
 }
 

@@ -27,7 +27,7 @@ class Spilling {
       transient: false,
       ...fields,
     };
-    this.index.push(entry);
+    this.window.add(entry);
     return entry;
   }
 
@@ -110,6 +110,28 @@ test('a snapshot keeps pages, but not the at-most-once messages in them', (t) =>
   t.deepEqual(
     [0, 2, 3].map((position) => after.at(position)?.position),
     [1, 2, 3],
+  );
+});
+
+test('planned moves keep the at-most-once messages in the window, in pages and in blocks', (t) => {
+  let owner = new Spilling();
+  const added = [true, true, false, true, false].map((transient) => owner.add({ transient }));
+  owner.window.reach(2);
+  owner.spill();
+  added.push(owner.add({ transient: true }), owner.add());
+  for (const successor of [new Spilling(), new Spilling()]) {
+    successor.records = owner.records;
+    for (const change of owner.window.snapshot()) {
+      if ('type' in change) successor.window.applyToIndex(change, true);
+      else successor.window.apply(change);
+    }
+    for (const note of owner.window.handOver()) successor.window.takeOver(note);
+    owner = successor;
+  }
+  t.is(owner.window.length, added.length);
+  t.deepEqual(
+    added.map(({ position }) => owner.window.get(position)?.entry ?? owner.at(position)),
+    added,
   );
 });
 

@@ -25,9 +25,9 @@ import {
 import { addresseesOf } from './addressees.ts';
 import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { receiveExactlyOnce } from './exactly-once.ts';
-import { type GroupCommand, type GroupRecord, Groups, type PollerNote } from './groups.ts';
+import { type GroupCommand, type GroupNote, type GroupRecord, Groups } from './groups.ts';
 import { Handover } from './handover.ts';
-import { Lifecycle, type LinkNote } from './lifecycle.ts';
+import { Lifecycle, type LinkNote, type UnsentNote } from './lifecycle.ts';
 import { Presence } from './presence.ts';
 import { describeSession, listSessions } from './reports.ts';
 import { type RetainedRecord, RetainedStore } from './retained.ts';
@@ -153,14 +153,15 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#retained?.succession.bequeath();
   }
 
-  *handOver(): Generator<LinkNote | PollerNote> {
+  *handOver(): Generator<LinkNote | UnsentNote | GroupNote> {
     yield* this.#lifecycle.handOver();
     yield* this.#groups.handOver();
   }
 
-  takeOver(note: LinkNote | PollerNote): void {
+  takeOver(note: LinkNote | UnsentNote | GroupNote): void {
     const { arrivals } = this.#environment.host;
     if ('group' in note) this.#groups.takeOver(note);
+    else if ('unsent' in note) this.#store.sessions.get(note.client)?.link?.feed.takeOver(note.unsent);
     else
       this.#lifecycle.takeOver(
         note,
@@ -172,7 +173,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     return ref.name === 'session' || ref.name === 'shared';
   }
 
-  /** QoS 0 messages that wait for room are not handed over, so the output keeps flowing. */
+  /** The output keeps flowing, so that fewer QoS 0 messages have to be handed over. */
   servesToTheEnd({ op }: Command): boolean {
     return op === 'progress' || op === 'resume';
   }

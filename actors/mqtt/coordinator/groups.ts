@@ -21,7 +21,7 @@ import type { Outgoing } from './outbox.ts';
 import type { Recipient, SessionStore } from './session.ts';
 import { NO_PAYLOAD } from './session-feed.ts';
 import type { Sources } from './sources.ts';
-import { VolatileQueue } from './volatile-queue.ts';
+import { inNotes, type Unsent, VolatileQueue } from './volatile-queue.ts';
 
 export type GroupRecord = { readonly group: string } & (
   | { readonly type: 'group'; readonly queue: number | null }
@@ -51,7 +51,10 @@ export type GroupCommand = {
   | { readonly op: 'return'; readonly messages: readonly Outgoing[] }
 );
 
-export type PollerNote = Pick<Consumer, 'owner' | 'holder'> & { readonly group: string };
+export type GroupNote = { readonly group: string } & (
+  | Pick<Consumer, 'owner' | 'holder'>
+  | { readonly unsent: readonly Unsent[] }
+);
 
 interface Poller extends Consumer {
   /** Empty from a planned move until the member rejoins. */
@@ -207,14 +210,17 @@ export class Groups {
       }
   }
 
-  *handOver(): Generator<PollerNote> {
-    for (const [group, { pollers }] of this.#groups)
+  *handOver(): Generator<GroupNote> {
+    for (const [group, { pollers, volatile }] of this.#groups) {
       for (const { owner, holder } of pollers.values()) yield { group, owner, holder };
+      for (const unsent of inNotes(volatile.all)) yield { group, unsent };
+    }
   }
 
-  takeOver(note: PollerNote): void {
+  takeOver(note: GroupNote): void {
     const group = this.#groups.get(note.group) as Group;
-    this.#awaitRejoin(group, this.#addPoller(group, note));
+    if ('unsent' in note) group.volatile.takeOver(note.unsent);
+    else this.#awaitRejoin(group, this.#addPoller(group, note));
   }
 
   #awaitRejoin(group: Group, poller: Poller): void {

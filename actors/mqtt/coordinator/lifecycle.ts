@@ -22,14 +22,20 @@ import type { Link, Peer, Session, SessionStore } from './session.ts';
 import { SessionFeed } from './session-feed.ts';
 import { SharedFeed, type SharedNote } from './shared-feed.ts';
 import type { Sources } from './sources.ts';
+/** What restores a session's link after a planned move. */ import { inNotes, type Unsent } from './volatile-queue.ts';
 import { FAILOVER_GRACE_MS, type Wills } from './wills.ts';
 
-/** What restores a session's link after a planned move. */
 export interface LinkNote {
   readonly client: string;
   readonly outbox: OutboxNote;
   readonly repeatsBelow: number;
   readonly shared: readonly SharedNote[];
+}
+
+/** Follows the client's {@link LinkNote}. */
+export interface UnsentNote {
+  readonly client: string;
+  readonly unsent: readonly Unsent[];
 }
 
 const LINK_BYTES = 2_000;
@@ -85,7 +91,7 @@ export class Lifecycle {
     }
   }
 
-  *handOver(): Generator<LinkNote> {
+  *handOver(): Generator<LinkNote | UnsentNote> {
     for (const { client, link, peer } of this.connected.values()) {
       const { outbox, feed } = link as Link;
       // A session from before the cluster was upgraded cannot be resumed.
@@ -93,9 +99,9 @@ export class Lifecycle {
         outbox.close();
         continue;
       }
-      feed.returnUnsent();
       const shared = outbox.feeds.filter((one) => one instanceof SharedFeed).map((one) => one.handOver());
       yield { client, outbox: outbox.handOver(), repeatsBelow: feed.repeatsBelow, shared };
+      for (const unsent of inNotes(feed.handOver())) yield { client, unsent };
     }
   }
 

@@ -14,7 +14,7 @@ import { authorizeName, holderOf } from '../rights.ts';
 import type { Environment } from './environment.ts';
 import { type Feed, NO_HEADERS, type Outbox, type Outgoing } from './outbox.ts';
 import type { Sources } from './sources.ts';
-import { VolatileQueue } from './volatile-queue.ts';
+import { type Unsent, VolatileQueue } from './volatile-queue.ts';
 
 /** Leased beyond the client's quota, because the next messages may have QoS 0 and need none. */
 const PREFETCH = 32;
@@ -161,10 +161,25 @@ export class SessionFeed implements Feed, Consumer {
     for (const { position } of this.#outbox.withdraw(this, (message) => this.isDenied(message))) this.#skip(position);
   }
 
-  /** Before a planned move: returns the messages that wait for the Receive Maximum to the queue. */
-  returnUnsent(): void {
-    for (const { position } of this.#outbox.withdraw(this))
-      if (position >= 0) this.#queue?.settle({ first: position, last: position, action: 'release' }, this.owner);
+  /** Before a planned move: returns the unsent messages to the queue, and yields those that no queue has. */
+  *handOver(): Generator<Unsent> {
+    let returned = 0;
+    for (const feed of this.#outbox.feeds)
+      for (const message of this.#outbox.withdraw(feed)) {
+        const { position } = message;
+        if (position < 0) yield { message, after: returned };
+        else if (feed === this) {
+          this.#queue?.settle({ first: position, last: position, action: 'release' }, this.owner);
+          returned++;
+        }
+      }
+    for (const { message, after } of this.#volatile?.all ?? [])
+      yield { message, after: returned + Math.max(0, after - this.#taken) };
+  }
+
+  takeOver(messages: readonly Unsent[]): void {
+    this.#volatile ??= new VolatileQueue(this.#environment, this.#outbox.principal);
+    this.#volatile.takeOver(messages);
   }
 
   close(): void {

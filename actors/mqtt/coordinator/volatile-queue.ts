@@ -3,13 +3,17 @@ import type { Principal } from '../../../src/model/access.ts';
 import type { Environment } from './environment.ts';
 import { detached, type Outgoing } from './outbox.ts';
 
-interface Waiting {
+export interface Unsent {
   readonly message: Outgoing;
-  readonly bytes: number;
   /** How many messages of the subscriber's ordinary queue come first. */
   readonly after: number;
 }
 
+interface Waiting extends Unsent {
+  readonly bytes: number;
+}
+
+const NOTE_BYTES = 256 * 1024;
 const MESSAGE_BYTES = 350;
 const HEADER_BYTES = 200;
 /** One subscriber may use this part of the free memory, so that slow ones leave room for durable messages. */
@@ -23,6 +27,20 @@ const bytesOf = ({ topic, payload, headers }: Outgoing): number =>
     (sum, { key, value }) => sum + HEADER_BYTES + 2 * key.length + (value?.length ?? 0),
     MESSAGE_BYTES + 2 * topic.length + payload.length,
   );
+
+/** Divides the messages among the notes of a planned move. */
+export function* inNotes(messages: Iterable<Unsent>): Generator<Unsent[]> {
+  const note: Unsent[] = [];
+  let bytes = 0;
+  for (const { message, after } of messages) {
+    note.push({ message, after });
+    bytes += bytesOf(message);
+    if (bytes < NOTE_BYTES) continue;
+    yield note.splice(0);
+    bytes = 0;
+  }
+  if (note.length > 0) yield note;
+}
 
 export class VolatileQueue {
   readonly #environment: Environment;
@@ -47,6 +65,15 @@ export class VolatileQueue {
 
   get first(): Waiting | undefined {
     return this.#head.at(-1) ?? this.#tail[0];
+  }
+
+  get all(): Unsent[] {
+    return [...this.#head.toReversed(), ...this.#tail];
+  }
+
+  takeOver(messages: readonly Unsent[]): void {
+    for (const { message, after } of messages)
+      this.push({ ...message, source: message.source ?? undefined }, after, true);
   }
 
   /** Returns false if the message is dropped. One that is `isPromised`, such as a retained value, never is. */

@@ -7,7 +7,7 @@
  *
  * That reason tells its watchers that their unanswered requests have had no effect.
  */
-import type { Address } from '../../../runtime/actor.ts';
+import type { Address, Timer } from '../../../runtime/actor.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -26,10 +26,14 @@ const VACANCIES = new WeakMap<ShardMetadata, Map<PartitionId, Vacancy>>();
 
 export const isCoordinator = ({ name }: Address): boolean => name.startsWith('queue-coordinator/');
 
+/** A controller that is silent for this long has failed. */
+const silenceMsOf = ({ init }: Engine): number => Math.max(HAND_OVER_STEP_MS, init.cluster?.failureTimeoutMs ?? 0);
+
 /** Keeps the next incarnation from loading the log in the epoch that is about to end. */
-export function vacate({ client: { metadata, context }, log }: Engine, epoch: number): void {
-  const vacancy = { epoch, until: context.monotonic() + 2 * HAND_OVER_STEP_MS };
-  VACANCIES.set(metadata, (VACANCIES.get(metadata) ?? new Map()).set(log, vacancy));
+export function vacate(engine: Engine, epoch: number): void {
+  const { metadata, context } = engine.client;
+  const vacancy = { epoch, until: context.monotonic() + silenceMsOf(engine) + HAND_OVER_STEP_MS };
+  VACANCIES.set(metadata, (VACANCIES.get(metadata) ?? new Map()).set(engine.log, vacancy));
 }
 
 export function isVacant({ client: { metadata, context }, log }: Engine): boolean {
@@ -45,6 +49,7 @@ export class Departure {
   readonly #engine: Engine;
   readonly #notes: Notes;
   readonly #whenFinished: (() => void)[] = [];
+  #silence: Timer | null = null;
 
   constructor(engine: Engine, notes: Notes) {
     this.#notes = notes;
@@ -53,13 +58,16 @@ export class Departure {
 
   /** `leave` has no response, because the controller sees the coordinator stop. */
   handle({ step }: HandOverRequest, respond: () => void): void {
-    if (this.step === 'none') {
-      this.step = 'finishing';
-      // The controller may fail between its two requests.
-      this.#engine.client.after(HAND_OVER_STEP_MS, () => this.#leave());
-    }
+    if (this.step === 'none') this.step = 'finishing';
+    this.#awaitController();
     if (step === 'finish') this.#whenFinished.push(respond);
     else this.#leave();
+  }
+
+  /** The controller is still waiting, for this coordinator or another. */
+  prolong(epoch: number): void {
+    if (this.step !== 'none' || isVacant(this.#engine)) vacate(this.#engine, epoch);
+    if (this.step === 'finishing') this.#awaitController();
   }
 
   ignores({ ask }: QueueCoordinatorRequest, from: Address): boolean {
@@ -76,6 +84,12 @@ export class Departure {
     this.step = 'saving';
     for (const respond of this.open) respond(fault('UNAVAILABLE', 'the queue coordinator moved during the request'));
     this.#notes.write();
+  }
+
+  /** The controller may fail between its two requests. */
+  #awaitController(): void {
+    this.#silence?.cancel();
+    this.#silence = this.#engine.client.after(silenceMsOf(this.#engine), () => this.#leave());
   }
 
   #leave(): void {

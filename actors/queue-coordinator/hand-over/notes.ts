@@ -4,12 +4,14 @@
  */
 import type { Consumer } from '../../../src/delivery/consumer.ts';
 import type { Queue } from '../../../src/delivery/queue.ts';
+import type { WindowNote } from '../../../src/delivery/window.ts';
 import type { CoordinatorRecord, Engine, NoteRecord } from '../engine.ts';
 
 type Lease = readonly [position: number, owner: string, deliveries: number, leaseId: number];
 
 export type Note =
   | { readonly kind: 'extension'; readonly name: string; readonly note: unknown }
+  | { readonly kind: 'window'; readonly queue: number; readonly note: WindowNote }
   | { readonly kind: 'leases'; readonly queue: number; readonly leases: readonly Lease[] }
   /** `turns` has the consumers in their order, and so starts with the active one. */
   | {
@@ -57,6 +59,7 @@ export class Notes {
       for (const note of extension.handOver?.() ?? []) yield { kind: 'extension', name, note };
     for (const { id: queue, extension, window, consumers, recovered } of state.queues.values()) {
       if (extension === undefined) continue;
+      for (const note of window.handOver()) yield { kind: 'window', queue, note };
       const leases: Lease[] = [];
       for (const { entry, state, until, owner, deliveries, leaseId } of window.slots)
         if (state === 'leased' && until === 0) leases.push([entry.position, owner, deliveries, leaseId]);
@@ -76,6 +79,18 @@ export class Notes {
     return isComplete && client.context.now() - end.at < AGE_MS_MAX ? notes : [];
   }
 
+  /** Call before anything else uses the replayed queues. */
+  restoreWindows(notes: readonly Note[]): void {
+    const { state } = this.#engine;
+    for (const note of notes) {
+      if (note.kind !== 'window') continue;
+      const queue = state.queues.get(note.queue);
+      if (queue === undefined) continue;
+      queue.window.takeOver(note.note);
+      state.recharge(queue);
+    }
+  }
+
   /** Call once the extensions are loaded, in the same turn. */
   restore(notes: readonly Note[]): void {
     const engine = this.#engine;
@@ -86,7 +101,7 @@ export class Notes {
       const queue = 'queue' in note ? queues.get(note.queue) : undefined;
       if (note.kind === 'extension') engine.extensions.get(note.name)?.takeOver?.(note.note);
       else if (note.kind === 'end') engine.rerouting = note.rerouting;
-      else if (queue === undefined) continue;
+      else if (queue === undefined || note.kind === 'window') continue;
       else if (note.kind === 'leases') this.#restoreLeases(queue, note.leases);
       else {
         const ranks = new Map(note.turns.map((turn, rank) => [turn, rank] as const).reverse());

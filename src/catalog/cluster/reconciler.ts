@@ -22,6 +22,7 @@ export interface Observations extends NodeObservations {
   readonly mayForm: boolean;
   /** The node has applied the last committed change of any node's state, so it was running after that change. */
   isConfirmed(node: NodeId): boolean;
+  isStopping?(node: ClusterNode): boolean;
   setAsideBy(node: ClusterNode): number | undefined;
   /** The partitions of the topics that name no replication factor. */
   defaultPartitions(): readonly PartitionId[];
@@ -38,11 +39,12 @@ export class Reconciler {
     for (const node of draft.base.members) {
       const { alive, impaired } = verdictOn(node.id);
       const setAside = observed.setAsideBy(node);
+      const stopping = (!alive && observed.isStopping?.(node)) || undefined;
       const holdsReplicas = (): boolean => [...draft.groups.values()].some((group) => nodesOf(group).includes(node.id));
       if (node.state === 'removing' && node.id !== observed.controller && !holdsReplicas())
         draft.nodes.set(node.id, { ...node, state: 'removed', alive: false });
       else if (alive !== node.alive || impaired !== node.impaired || setAside !== node.setAside)
-        draft.nodes.set(node.id, { ...node, alive, impaired, setAside });
+        draft.nodes.set(node.id, { ...node, alive, stopping, impaired, setAside });
     }
     if (!draft.info.formed) {
       if (!observed.mayForm) return;

@@ -2,7 +2,7 @@
  * A single connection to a node: performs the handshake, writes requests and matches responses by correlation id.
  * Limits in-flight requests and closes itself if a response is overdue. Reconnects and retries happen in higher layers.
  */
-import { REQUESTS_IN_FLIGHT_MAX } from '../../model/limits.ts';
+import { REQUESTS_IN_FLIGHT_MAX, STOPPING_MS_MAX } from '../../model/limits.ts';
 import type { AuthenticateReply, AuthenticateRequest } from '../../requests/access.ts';
 import type { Reply, Request } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
@@ -53,7 +53,7 @@ interface Entry {
 
 /** Interval between checks for overdue responses. */
 const SWEEP_MS = 1_000;
-/** The other nodes give a stopping one as long to answer their requests. */
+/** Release 0.2.0 does not say that a node is stopping, so any node that is down gets this long to respond. */
 const RETIRE_MS_MAX = 2_000;
 
 export class Connection {
@@ -104,11 +104,11 @@ export class Connection {
   }
 
   /** Writes no further request, and closes once the awaited ones have their responses, or have had time for them. */
-  retire(error: CallboardError, isAwaited: (request: Request) => boolean): void {
+  retire(error: CallboardError, isAwaited: (request: Request) => boolean, isStopping = false): void {
     this.#retirement ??= {
       error,
       isAwaited,
-      stopTimer: this.#options.clock.after(RETIRE_MS_MAX, () => this.close(error)),
+      stopTimer: this.#options.clock.after(isStopping ? STOPPING_MS_MAX : RETIRE_MS_MAX, () => this.close(error)),
     };
     this.#flush();
   }

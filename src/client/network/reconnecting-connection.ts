@@ -78,6 +78,7 @@ export class ReconnectingConnection implements CallChannel {
         this.#connection?.retire(
           new CallboardError('DISCONNECTED', 'the cluster reports the node as down'),
           needsItsResponse,
+          options.routes?.nodes.find(({ node }) => node === this.#greeting?.node)?.stopping,
         );
     });
     this.#connect();

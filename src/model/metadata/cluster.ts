@@ -38,6 +38,8 @@ export interface ClusterNode extends NodeRegistration {
   readonly state: 'active' | 'draining' | 'removing' | 'removed';
   /** The controller's opinion. False also for a node that is shutting down, or impaired and therefore fenced. */
   readonly alive: boolean;
+  /** It ceased to be alive by shutting down, and may still be completing its requests. */
+  readonly stopping?: boolean | undefined;
   readonly impaired?: Impairment | undefined;
   /** The number of files in the node's `set-aside` folder. */
   readonly setAside?: number | undefined;

@@ -13,9 +13,10 @@ const SETTLE: Request = {
   settlements: [{ first: 0, last: 0, action: 'ack' }],
 };
 
-for (const [title, request, fate, soon, later] of [
+for (const [title, request, fate, soon, later, isStopping = false] of [
   ['takes the response to a settlement', SETTLE, undefined, ['done', 'unsent'], []],
   ['gives up on a node that hangs', SETTLE, 'hold', [], ['lost', 'unsent']],
+  ['waits longer for a node that is stopping', SETTLE, 'hold', [], ['lost', 'unsent'], true],
   ['does not wait for a request that can be repeated', { call: 'topics' }, 'hold', ['lost', 'unsent'], []],
 ] as const)
   test(`a retiring connection ${title}`, async (t) => {
@@ -37,9 +38,9 @@ for (const [title, request, fate, soon, later] of [
         lost: (_, sent) => outcomes.push(sent ? 'lost' : 'unsent'),
       });
     submit();
-    connection.retire(new CallboardError('DISCONNECTED', 'down'), needsItsResponse);
+    connection.retire(new CallboardError('DISCONNECTED', 'down'), needsItsResponse, isStopping);
     submit();
-    await clock.advance(100);
+    await clock.advance(isStopping ? 9_000 : 100);
     t.deepEqual(outcomes.splice(0), [...soon]);
     await clock.advance(2_000);
     t.deepEqual(outcomes, [...later]);

@@ -1,9 +1,12 @@
-/** What connections on other nodes see if a queue coordinator fails, or a planned move does. */
+/** What connections on other nodes see if a queue coordinator fails, or a planned move is difficult. */
 import type { IPublishPacket } from 'mqtt-packet';
+import { catalogAddress } from '../../../actors/catalog/contract.ts';
+import { resume } from '../../../actors/messaging/continuation.ts';
 import { queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import type { Settings } from '../../../src/settings.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { table } from '../../support/amqp-wire.ts';
@@ -17,9 +20,13 @@ const test = needs('ci').serial;
 const PRIMARY = coordinatorOfScope('/');
 
 /** Runs a script whose clients avoid the node that leads the log. Returns the violations. */
-function simulate(log: PartitionId, script: (run: Run, leader: SimulatedNode) => Task): string[] {
+function simulate(
+  log: PartitionId,
+  script: (run: Run, leader: SimulatedNode) => Task,
+  more: Partial<Settings> = {},
+): string[] {
   const { settings = {}, listeners = [] } = rollingRestart;
-  const cluster = new SimulatedCluster({ seed: 1, settings, listeners });
+  const cluster = new SimulatedCluster({ seed: 1, settings: { ...settings, ...more }, listeners });
   const run = new Run(cluster);
   cluster.runUntil(() => cluster.problems.length === 0, 60_000, 'the cluster to form');
   const leader = cluster.nodes.find(({ id }) => id === cluster.state.groupOf(log)?.leader) as SimulatedNode;
@@ -34,6 +41,26 @@ function simulate(log: PartitionId, script: (run: Run, leader: SimulatedNode) =>
 function crashCoordinator({ shards }: SimulatedNode, log: PartitionId): void {
   for (const { router } of shards)
     router.cells.get(`queue-coordinator/${log}`)?.crashed(new Error('injected crash'), 'injected');
+}
+
+/** The coordinator gets no turn until the returned function is called. */
+function stallCoordinator({ shards }: SimulatedNode, log: PartitionId): () => void {
+  const cells = shards.flatMap(({ router }) => router.cells.get(`queue-coordinator/${log}`) ?? []);
+  for (const cell of cells) cell.queued = true;
+  return () => {
+    for (const cell of cells) {
+      cell.queued = false;
+      cell.enqueueReply(
+        resume(() => {}),
+        cell.address,
+      );
+    }
+  };
+}
+
+function drain(node: SimulatedNode): void {
+  const command = { kind: 'drain', node: node.id, cancel: false } as const;
+  node.ask(catalogAddress(node.id), { type: 'cluster', request: 0, command }, () => {});
 }
 
 /** A worker with a prefetch of 1 that holds the first of three jobs. */
@@ -124,4 +151,79 @@ for (const filter of ['jobs', '$share/workers/jobs'])
       );
     });
     t.deepEqual(violations, []);
+  });
+
+test('a move waits for a busy coordinator, and topics can be created meanwhile', (t) => {
+  const violations = simulate(PRIMARY, function* (run, leader) {
+    const { cluster } = run;
+    const worker = yield* busyWorker(run, 'quorum');
+    const proceed = stallCoordinator(leader, PRIMARY);
+    drain(leader);
+    yield* cluster.sleep(500);
+    const { partitions } = yield* run.createTopic('meanwhile', 3);
+    yield* cluster.sleep(7_000);
+    t.is(cluster.state.groupOf(PRIMARY)?.leader, leader.id);
+    proceed();
+    yield* cluster.sleep(500);
+    for (const log of [PRIMARY, ...partitions]) t.not(cluster.state.groupOf(log)?.leader ?? leader.id, leader.id);
+    t.deepEqual(yield* finishJob(run, worker), ['a', 'b']);
+  });
+  t.deepEqual(violations, []);
+});
+
+test('a move stops waiting for a busy coordinator when another node fails', (t) => {
+  const violations = simulate(PRIMARY, function* (run, leader) {
+    const { cluster } = run;
+    yield* busyWorker(run, 'quorum');
+    stallCoordinator(leader, PRIMARY);
+    drain(leader);
+    yield* cluster.sleep(500);
+    const other = cluster.nodes.find(
+      ({ id }) => id !== leader.id && id !== cluster.state.info.controller,
+    ) as SimulatedNode;
+    other.crash('process');
+    yield* cluster.sleep(4_500);
+    t.like(cluster.state.nodes.get(other.id), { alive: false, stopping: undefined });
+  });
+  t.deepEqual(violations, []);
+});
+
+for (const [qos0, filter] of [
+  ['log', 'news'],
+  ['log', '$share/readers/news'],
+  ['memory', 'news'],
+  ['memory', '$share/readers/news'],
+] as const)
+  test(`QoS 0 messages through the ${qos0} that wait for a slow subscriber of ${filter} survive a stop`, (t) => {
+    const isShared = filter !== 'news';
+    const log = coordinatorOfScope(isShared ? filter : 'reader');
+    function* script(run: Run, leader: SimulatedNode): Task {
+      const received: IPublishPacket[] = [];
+      const hello = { clientId: 'reader', properties: { receiveMaximum: 1 } };
+      const link = new Link(run, hello, (packet) => packet.cmd === 'publish' && received.push(packet));
+      if (yield* link.accepted()) yield* link.subscribe(filter, 1);
+      // The second message waits for the acknowledgement of the first, and the others wait behind it.
+      const sent = Array.from({ length: 60 }, (_, index) => index);
+      for (const index of sent) {
+        const qos = index === 0 || (!isShared && index % 20 === 1) ? 1 : 0;
+        const payload = String(index).padEnd(6_000);
+        link.send({ cmd: 'publish', topic: 'news', payload, qos, retain: false, dup: false, messageId: index + 1 });
+        if (qos0 === 'memory') yield* run.cluster.sleep(qos * 100 + 5);
+      }
+      yield* run.cluster.sleep(300);
+      leader.stop(t.true);
+      yield* run.cluster.sleep(1_000);
+      t.like(run.cluster.state.nodes.get(leader.id), { alive: false, stopping: true });
+      t.is(received.length, 1);
+      for (const { qos, messageId } of received) {
+        if (qos === 0) continue;
+        link.send({ cmd: 'puback', messageId: messageId as number });
+        yield* run.cluster.sleep(200);
+      }
+      t.deepEqual(
+        received.map(({ payload }) => Number(String(payload))),
+        sent,
+      );
+    }
+    t.deepEqual(simulate(log, script, { 'mqtt.qos0': qos0 }), []);
   });

@@ -52,7 +52,14 @@ export const replicaReport = struct<ReplicaReport>({
 });
 
 export const nodeRoutes = many(
-  struct<NodeRoute>({ node, host: anyString, port: integer(1, 65_535), alive: flag, rack: optional(anyString) }),
+  struct<NodeRoute>({
+    node,
+    host: anyString,
+    port: integer(1, 65_535),
+    alive: flag,
+    rack: optional(anyString),
+    stopping: optional(flag),
+  }),
 );
 
 const nodeStatus = struct<NodeStatus>({
