@@ -365,6 +365,12 @@ export class Client {
     this.#checkMayConsume();
     this.#check('respond()', options, RESPOND_OPTIONS);
     checkHandler('respond(), after its options,', responder);
+    // biome-ignore lint/complexity/noArguments: a declared parameter would let TypeScript accept the mistake.
+    if (arguments.length > 2)
+      this.#connection.reporter.mistake(
+        'respond() arguments',
+        () => 'respond() ignores a third argument; put all options into the first',
+      );
     const exchange = this.#exchange();
     const { failed } = this.#connection.reporter.sink(`responder ${options.queue}`, options.onError);
     const worker = this.queue(pick(options, QUEUE_OPTIONS));
