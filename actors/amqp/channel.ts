@@ -82,6 +82,7 @@ const UNACKED_BYTES = 100;
 
 const emptyTransaction = (): Transaction => ({ publishes: [], settled: [], bytes: 0 });
 const precondition = (detail: string): AmqpError => new AmqpError('PRECONDITION_FAILED', detail);
+const STALE_COMMIT = reason('PRECONDITION_FAILED', 'tx rolled back: a failover has requeued a message that it settles');
 const PARTIAL_COMMIT = reason('PRECONDITION_FAILED', 'partial tx completion');
 
 export class Channel implements PublishingChannel {
@@ -442,13 +443,17 @@ export class Channel implements PublishingChannel {
   /** Acks follow the publishes, so a crash in between repeats a message instead of losing its results. */
   #applyTransaction(method: Method): void {
     const { publishes, settled } = this.#endTransaction();
+    const holdsAll = (): boolean => settled.every(({ delivery }) => this.#links.isCurrent(delivery.origin));
+    if (!holdsAll()) {
+      this.#fail(STALE_COMMIT, method.name);
+      return;
+    }
     for (const entry of publishes) this.#publisher.add(entry);
     this.#owner.afterPublishes(() => {
       if (!this.open) return;
       for (const { delivery, action } of settled) this.#links.settle(delivery.origin, delivery.position, action);
       const committed = this.#expect(method, () => {
-        if (settled.every(({ delivery }) => this.#links.isCurrent(delivery.origin)))
-          this.#send({ name: 'tx.commit-ok' });
+        if (holdsAll()) this.#send({ name: 'tx.commit-ok' });
         else this.#fail(PARTIAL_COMMIT, method.name);
       });
       this.#links.callAll({ op: 'commit' }, committed);

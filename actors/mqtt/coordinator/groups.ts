@@ -54,6 +54,7 @@ export type GroupCommand = {
 export type GroupNote = { readonly group: string } & (
   | Pick<Consumer, 'owner' | 'holder'>
   | { readonly unsent: readonly Unsent[] }
+  | { readonly marks: Pick<Group, 'deliveredEnd' | 'repeatsBelow'> }
 );
 
 interface Poller extends Consumer {
@@ -71,6 +72,9 @@ interface Group extends Recipient {
   /** Messages that are in no log, and whether they have the next poll if the queue has messages too. */
   readonly volatile: VolatileQueue;
   isVolatileTurn: boolean;
+  /** The position after those delivered so far, and what it was when the coordinator of a member last failed. */
+  deliveredEnd: number;
+  repeatsBelow: number;
 }
 
 interface Membership {
@@ -119,6 +123,8 @@ export class Groups {
         pollers: new Map(),
         volatile: new VolatileQueue(this.#environment, queue?.runAs, VOLATILE_BYTES_MIN),
         isVolatileTurn: true,
+        deliveredEnd: 0,
+        repeatsBelow: 0,
         firstSubscription: 0,
         subscriptionCount: 0,
       };
@@ -206,12 +212,13 @@ export class Groups {
       for (const poller of group.pollers.values()) {
         if (poller.coordinator !== name) continue;
         if (hasMoved) this.#awaitRejoin(group, poller);
-        else release(group, poller.owner);
+        else releaseAfterFailure(group, poller);
       }
   }
 
   *handOver(): Generator<GroupNote> {
-    for (const [group, { pollers, volatile }] of this.#groups) {
+    for (const [group, { pollers, volatile, deliveredEnd, repeatsBelow }] of this.#groups) {
+      if (deliveredEnd > 0) yield { group, marks: { deliveredEnd, repeatsBelow } };
       for (const { owner, holder } of pollers.values()) yield { group, owner, holder };
       for (const unsent of inNotes(volatile.all)) yield { group, unsent };
     }
@@ -220,13 +227,14 @@ export class Groups {
   takeOver(note: GroupNote): void {
     const group = this.#groups.get(note.group) as Group;
     if ('unsent' in note) group.volatile.takeOver(note.unsent);
+    else if ('marks' in note) Object.assign(group, note.marks);
     else this.#awaitRejoin(group, this.#addPoller(group, note));
   }
 
   #awaitRejoin(group: Group, poller: Poller): void {
     answer(poller, []);
     poller.coordinator = '';
-    poller.timeout = this.#environment.host.after(RETURN_MS_MAX, () => release(group, poller.owner));
+    poller.timeout = this.#environment.host.after(RETURN_MS_MAX, () => releaseAfterFailure(group, poller));
   }
 
   #rejoin(group: Group, { owner, held }: GroupCommand & { readonly op: 'rejoin' }, from: Address): boolean {
@@ -349,7 +357,7 @@ export class Groups {
       deliver: (deliveries) =>
         answer(
           poller,
-          deliveries.map((delivery) => this.#outgoing(delivery)),
+          deliveries.map((delivery) => this.#outgoing(group, delivery)),
         ),
       drained: () => deal(group),
       cancelled: () => release(group, owner),
@@ -359,9 +367,13 @@ export class Groups {
     return poller;
   }
 
-  #outgoing({ topic: source, tag, key, value, headers, timestamp, position, redelivered }: Delivery): Outgoing {
+  #outgoing(
+    group: Group,
+    { topic: source, tag, key, value, headers, timestamp, position, redelivered }: Delivery,
+  ): Outgoing {
     const topic = this.#sources.nameOf(tagPrefix(tag), key)?.text ?? '';
     const qos = tagQos(tag);
+    group.deliveredEnd = Math.max(group.deliveredEnd, position + 1);
     return {
       topic,
       source,
@@ -373,6 +385,7 @@ export class Groups {
       timestamp,
       position: qos === 0 ? -1 : position,
       isRepeated: redelivered,
+      followsFailure: position < group.repeatsBelow,
     };
   }
 }
@@ -399,6 +412,11 @@ function deal({ volatile, pollers }: Group): void {
     pollers.set(poller.owner, poller);
     answer(poller, messages);
   }
+}
+
+function releaseAfterFailure(group: Group, { owner }: Poller): void {
+  group.repeatsBelow = group.deliveredEnd;
+  release(group, owner);
 }
 
 function release({ pollers, queue }: Group, owner: string): void {

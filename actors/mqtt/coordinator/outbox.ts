@@ -34,6 +34,8 @@ export interface Outgoing {
   readonly position: number;
   /** It may have been sent before a failover, with a packet id that is lost. */
   readonly isRepeated?: boolean;
+  /** Of a shared subscription: a member may have had it when the coordinator of that member's session failed. */
+  readonly followsFailure?: boolean;
 }
 
 /** A source of messages: the session's queue, or a shared subscription. */

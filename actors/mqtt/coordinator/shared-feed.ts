@@ -191,7 +191,7 @@ export class SharedFeed implements Feed {
       const qos = Math.min(message.qos, options & OPTION.qos) as Qos;
       const retain = message.retain && (options & OPTION.retainAsPublished) !== 0;
       if (message.position >= 0) this.#unfinished.add(message.position);
-      const isRepeated = message.isRepeated === true && this.#link.outbox.hasFailedOver;
+      const isRepeated = message.isRepeated === true && (message.followsFailure || this.#link.outbox.hasFailedOver);
       this.#link.outbox.offer(this, { ...message, qos, retain, ids, isRepeated }, now);
     }
     this.#isPolling = false;

@@ -95,6 +95,23 @@ test('after a crash, an AMQP worker stays within its prefetch, and its repeats a
   t.deepEqual(violations, []);
 });
 
+test('a transaction that acks a delivery from before a crash fails, and publishes nothing', (t) => {
+  const violations = simulate(PRIMARY, function* (run, leader) {
+    const other = yield* busyWorker(run, 'quorum');
+    const worker = yield* Channel.open(run, 'transacting', 'tx.select');
+    yield* worker.call('queue.declare', { queue: 'results', durable: true });
+    t.like(yield* worker.get('quorum'), [{ body: 'b' }]);
+    crashCoordinator(leader, PRIMARY);
+    yield* run.cluster.sleep(1_000);
+    worker.publish('', 'results', 'result');
+    worker.send('basic.ack', { deliveryTag: 1 });
+    yield* worker.call('tx.commit');
+    t.is(worker.error, 406);
+    t.like(yield* other.call('queue.declare', { queue: 'results', passive: true }), { messageCount: 0 });
+  });
+  t.deepEqual(violations, []);
+});
+
 test('a coordinator whose move is called off takes its own sessions over, but only once', (t) => {
   const violations = simulate(PRIMARY, function* (run, leader) {
     const worker = yield* busyWorker(run, 'quorum');
@@ -152,6 +169,30 @@ for (const filter of ['jobs', '$share/workers/jobs'])
     });
     t.deepEqual(violations, []);
   });
+
+test('a message that a crash takes from one member of a shared subscription is marked for the next', (t) => {
+  const filter = '$share/workers/jobs';
+  const log = coordinatorOfScope('first');
+  t.false([filter, 'second'].map(coordinatorOfScope).includes(log));
+  const violations = simulate(log, function* (run, leader) {
+    const received: string[] = [];
+    for (const clientId of ['first', 'second']) {
+      const link = new Link(
+        run,
+        { clientId },
+        (packet) => packet.cmd === 'publish' && received.push(`${clientId} ${packet.dup}`),
+      );
+      if (yield* link.accepted()) yield* link.subscribe(filter, 1);
+      if (clientId === 'first')
+        link.send({ cmd: 'publish', topic: 'jobs', payload: 'a', qos: 1, retain: false, dup: false, messageId: 1 });
+      yield* run.cluster.sleep(200);
+    }
+    crashCoordinator(leader, log);
+    yield* run.cluster.sleep(500);
+    t.deepEqual(received, ['first false', 'second true']);
+  });
+  t.deepEqual(violations, []);
+});
 
 test('a move waits for a busy coordinator, and topics can be created meanwhile', (t) => {
   const violations = simulate(PRIMARY, function* (run, leader) {
