@@ -4,6 +4,7 @@
  */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
+import { loadavg } from 'node:os';
 import { join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { leadershipsReturned, restartInTurn } from '../../../src/testing/chaos/rolling-restart.ts';
@@ -67,6 +68,7 @@ async function step(title: string, change: () => Promise<void>, target?: number,
     pauses[title][protocol] = waits.join(' / ');
     if (!isUpgrade) longestMs.set(protocol, Math.max(longestMs.get(protocol) ?? 0, ...waits));
   }
+  console.log(`  load average ${loadavg()[0]?.toFixed(1)}, pauses in ms: ${JSON.stringify(pauses[title])}`);
 }
 
 async function run(): Promise<string[]> {
