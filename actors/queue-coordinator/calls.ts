@@ -232,7 +232,8 @@ export class QueueCalls {
         else this.#catchUp(queue, caller, () => consumers.acquire(queue, request, caller));
         break;
       case 'settle':
-        settle(this.#engine, queue, request, caller);
+        if (queue.settings.jobs) this.#messages.settleJobs(queue, request, caller);
+        else settle(this.#engine, queue, request, caller);
         break;
       case 'browseQueue':
       case 'changeMessage':

@@ -490,3 +490,18 @@ test('markers count as no job, in the key index and after it', async (t) => {
     await client.admin().deadLetters.delete('counted', { ids: [`0:${offset}`] });
   }
 });
+
+test('a record that is stored just before its job ends adds nothing', async (t) => {
+  const jobs = client.jobs('overtaken');
+  await jobs.counts();
+  const ran: unknown[] = [];
+  await produce('overtaken', ...numbers(10).map((n) => [`${n}`, n] as const));
+  void jobs.work(async ({ id, data }) => {
+    ran.push(data);
+    if (data !== -1) await produce('overtaken', [id, -1]);
+  });
+  await until(() => jobs.counts(), {
+    accept: ({ completed, waiting, running }) => completed >= 10 && waiting + running === 0,
+  });
+  t.deepEqual(ran, numbers(10));
+});

@@ -13,12 +13,14 @@ import type {
   FindJobsRequest,
   MessageRequest,
   QueueReply,
+  SettleRequest,
 } from '../../../src/requests/queues.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { Caller } from '../consumers.ts';
 import type { Engine } from '../engine.ts';
 import { runOf } from '../job-records.ts';
 import type { Router } from '../router.ts';
+import { settle } from '../settling.ts';
 import { cancelHeld, isWritten, listHeld } from './held.ts';
 import { JobAdder } from './job-adder.ts';
 import { JobFinder, type Sighting, type Sightings } from './job-finder.ts';
@@ -32,6 +34,7 @@ export class MessageCalls {
   readonly #router: Router;
   readonly #finder: JobFinder;
   readonly #adder: JobAdder;
+  readonly #screen: JobScreen;
   /** The delayed jobs that are being cancelled, by queue and id. */
   readonly #cancelling = new Set<string>();
 
@@ -40,7 +43,23 @@ export class MessageCalls {
     this.#router = router;
     this.#finder = new JobFinder(engine, router);
     this.#adder = new JobAdder(engine, this.#finder, (queue, found) => this.#resumeCancellations(queue, found));
-    router.screen = new JobScreen(engine, router, this.#finder, this.#adder);
+    this.#screen = new JobScreen(engine, router, this.#finder, this.#adder);
+    router.screen = this.#screen;
+  }
+
+  /** Leaves each lease half of its remaining time. */
+  settleJobs(queue: Queue, request: SettleRequest, caller: Caller): void {
+    const engine = this.#engine;
+    const msMax = (): number =>
+      request.settlements.reduce(
+        (ms, { first }) => Math.min(ms, ((queue.window.get(first)?.until || Infinity) - engine.now) / 2),
+        Infinity,
+      );
+    this.#screen.whenScreened(queue, msMax, () => {
+      const refusal = engine.state.has(queue) ? caller.recheck() : engine.whyDeleted(queue);
+      if (refusal === null) settle(engine, queue, request, caller);
+      else caller.respond(refusal);
+    });
   }
 
   handle(queue: Queue, request: MessageRequest, caller: Caller): void {
@@ -105,6 +124,13 @@ export class MessageCalls {
     if (action === 'cancel') yield* wait((then) => engine.features.enable('singleMessages', then) && then());
     let { position } = request;
     if (id !== undefined) {
+      yield* wait((then) =>
+        this.#screen.whenScreened(
+          queue,
+          () => Infinity,
+          () => then(),
+        ),
+      );
       let sighting = (yield* this.#finder.find(queue, [id])).get(id) as Sighting;
       if (sighting.held?.position === -1 && sighting.scheduled === undefined) {
         yield* this.#catchUp(queue);

@@ -33,6 +33,7 @@ interface Candidate {
 
 /** The lookups of a coordinator that run at a time. */
 const RUNNING_MAX = 4;
+const WAIT_MS_MAX = 5_000;
 
 export class JobScreen implements Screen {
   readonly #engine: Engine;
@@ -41,6 +42,8 @@ export class JobScreen implements Screen {
   readonly #adder: JobAdder;
   readonly #running = new Set<Queue>();
   readonly #waiters = new Set<Waiter>();
+  /** The queues that have had such records, and whether routing is too far behind to wait for. */
+  readonly #lags = new WeakMap<Queue, boolean>();
   #verdicts = new WeakMap<Queue, Map<PartitionId, Verdict>>();
 
   constructor(engine: Engine, router: Router, finder: JobFinder, adder: JobAdder) {
@@ -63,6 +66,7 @@ export class JobScreen implements Screen {
       verdicts.set(log, { end });
       return end;
     }
+    if (!this.#lags.has(queue)) this.#lags.set(queue, false);
     this.#waiters.add(waiter);
     if (this.#running.has(queue) || this.#running.size >= RUNNING_MAX) return from;
     this.#running.add(queue);
@@ -77,6 +81,23 @@ export class JobScreen implements Screen {
       });
     });
     return from;
+  }
+
+  /** Call before jobs finish, which frees their ids. It waits for the records that are committed by now, within `msMax`. */
+  whenScreened(queue: Queue, msMax: () => number, then: () => void): void {
+    if (this.#lags.get(queue) !== false) {
+      then();
+      return;
+    }
+    let isWaiting = true;
+    const end = (lags: boolean): void => {
+      this.#lags.set(queue, lags);
+      timer.cancel();
+      if (isWaiting) then();
+      isWaiting = false;
+    };
+    const timer = this.#engine.client.after(Math.max(0, Math.floor(Math.min(WAIT_MS_MAX, msMax()))), () => end(true));
+    this.#router.barrier(queue.id, () => end(false));
   }
 
   isDuplicate(queue: Queue, { log, logOffset }: RecordLocation): boolean {
