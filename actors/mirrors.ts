@@ -126,6 +126,11 @@ class Mirrors implements Actor {
 
   *#run(job: Job, name: string, { action, options }: Command, runAs: Principal | undefined): Task<unknown> {
     const host = this.#host;
+    const begun = action === 'reverse' && options.discard ? mirrorNamed(host.metadata.documents, name) : undefined;
+    if (begun && host.topicsOf(begun).some(({ mirror }) => mirror?.state === 'reversing')) {
+      yield* alterMirror(host, job, { ...begun, runAs: runAs ?? begun.runAs }, options as MirrorOptions['reverse']);
+      return yield* this.#begin(job, this.#syncOf(name));
+    }
     if (action === 'create' || action === 'reverse') {
       yield* createMirror(host, job, name, options, { reverses: action === 'reverse', runAs });
       return yield* this.#begin(job, this.#syncOf(name));
@@ -152,6 +157,7 @@ class Mirrors implements Actor {
       const { topics, problems, name } = statusOf(host, sync);
       const topic = topics.find(({ state }) => state === 'reversing')?.topic;
       if (topic === undefined) return yield* this.#status(name);
+      if (sync.refusedLosses !== null && !sync.mirror.discard) throw sync.refusedLosses;
       job.proceed(`comparing ${topic}: ${problems.find((problem) => problem.topic === topic)?.message ?? 'running'}`);
       yield* host.sleep(REVERSE_CHECK_MS);
       this.#syncOf(name);

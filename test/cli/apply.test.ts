@@ -248,7 +248,7 @@ test('--prune spares the topics that are in use, whatever their names', async (t
   t.is((await own.run('apply - --prune', topics)).out, 'Nothing to change.\n');
   const { out } = await own.run('apply - --prune', `${topics}\nqueues: []`);
   t.deepEqual(out.match(/^- .*/gm), ['- queue mails', '- queue work', '- topic mails', '- topic mails.results']);
-  t.regex(out, /queue mails\n +! destroys its unfinished messages \(it holds 1\)/);
+  t.regex(out, /queue mails\n +! destroys its unfinished messages \(it holds up to 1\)/);
   t.is((await own.run('apply - --prune', `${topics}\nqueues: []`)).out, 'Nothing to change.\n');
 });
 
@@ -261,11 +261,11 @@ test('a change that destroys messages names them, and needs confirmation', async
   await own.run('pub ledger a b');
   for (const [file, loss] of [
     [ledger('retentionMs: 400d'), undefined],
-    [ledger('retentionBytes: 1MiB'), 'messages beyond 1MiB in a partition (it holds 2)'],
-    [ledger('cleanup: compact'), 'all but the latest message of each key (it holds 2)'],
-    [ledger('keepUnconsumed: false'), 'unconsumed messages beyond the retention (it holds 2)'],
+    [ledger('retentionBytes: 1MiB'), 'messages beyond 1MiB in a partition (it holds up to 2)'],
+    [ledger('cleanup: compact'), 'all but the latest message of each key (it holds up to 2)'],
+    [ledger('keepUnconsumed: false'), 'unconsumed messages beyond the retention (it holds up to 2)'],
     ['settings: { topics.retentionMs: 2d }', 'messages older than 2d in plain'],
-    ['queues: [{ name: q, settings: { messageTtlMs: 1h } }]', 'messages older than 1h (it holds 0)'],
+    ['queues: [{ name: q, settings: { messageTtlMs: 1h } }]', 'messages older than 1h (it holds up to 0)'],
     [
       'amqp: [{ policies: [{ name: p, pattern: a, definition: { max-length: 5 } }] }]',
       'messages beyond the newest 5 in the queues that it matches',

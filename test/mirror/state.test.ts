@@ -119,7 +119,7 @@ test.serial("a queue that also consumes the standby's own topic is not replaced"
   await standby.admin.queues.declare('rival', { topics: ['local'], settings: { priorityMax: 2 } });
   await standby.send('local', 'own');
   await standby.mirrors.create('rival', { from: primary.from, topics: ['disputed'] });
-  await t.throwsAsync(standby.mirrors.promote('rival', NOW), { message: /queue rival: a queue of that name/ });
+  await t.throwsAsync(standby.mirrors.promote('rival', NOW), { message: /queue rival.*: a queue of that name/ });
   t.regex((await standby.run('promote', 'rival', '--force')).text, /Not copied: queue rival/);
   t.is((await standby.admin.queues.describe('rival')).ready, 1);
 });
@@ -217,7 +217,8 @@ for (const use of ['schedules', 'finishes'])
     t.true(stop.signal.aborted);
     stop.abort();
     await running;
-    await primary.admin.deleteTopic(use);
+    const { state } = await primary.mirrors.reverse(use, { from: standby.from, topics: [use], timeoutMs: 60_000 });
+    t.is(state, 'copying');
   });
 
 test.serial('state that is larger than a ring reaches the other shards of a standby', async (t) => {

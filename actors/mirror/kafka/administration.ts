@@ -114,12 +114,16 @@ export function translateConfigs(
 }
 
 /** The groups that a broker coordinates. `hasOffsets` is false for those whose progress OffsetFetch does not show. */
-export function* groupsAt(source: Source, broker: number): Task<{ name: string; hasOffsets: boolean }[]> {
+export function* groupsAt(
+  source: Source,
+  broker: number,
+): Task<{ name: string; hasOffsets: boolean; isShared: boolean }[]> {
   const connection = yield* source.connection(broker);
   const { errorCode, groups } = yield* connection.call(listGroups, { statesFilter: [], typesFilter: [] });
   if (errorCode !== 0) throw sourceError(`${connection.name} cannot list its groups: ${errorName(errorCode)}`);
   return groups.map(({ groupId: name, protocolType }) => ({
     name,
+    isShared: protocolType === 'share',
     hasOffsets: protocolType !== 'share' && checkGroup(name) === null,
   }));
 }

@@ -23,6 +23,8 @@ export interface GroupSync {
   endOf(log: PartitionId): number | null;
   /** Fails if a transaction has pending offsets, or local members keep an offset from being stored. */
   readonly isFinal: boolean;
+  /** The progress of share groups comes with the source's state. */
+  readonly copiesQueues: boolean;
 }
 
 const OFFSETS_PER_COMMIT = 500;
@@ -43,10 +45,10 @@ export function* syncGroups(sync: GroupSync): Task<string[]> {
   const counts = new Map<string, number>();
   yield* host.map([...source.brokers.keys()], function* (broker) {
     const groups = ((yield* orNote(groupsAt(source, broker))) ?? []).filter(({ name }) => matchesAny(patterns, name));
-    yield* host.map(groups, function* ({ name, hasOffsets }) {
+    yield* host.map(groups, function* ({ name, hasOffsets, isShared }) {
       const reason = hasOffsets
         ? yield* orNote(syncGroup(sync, broker, name, counts))
-        : 'it is a share group or has an invalid name';
+        : !(isShared && sync.copiesQueues) && 'it is a share group or has an invalid name';
       if (reason) notes.push(`group ${quoteShort(name)}: its offsets are not copied, because ${reason}`);
     });
   });

@@ -67,6 +67,8 @@ export class MirrorSync {
   readonly #adopter: Adopter;
   /** When the source last answered, in Unix ms. */
   seenAt: number | null = null;
+  /** Why a reverse that has already frozen its topics needs `discard`. */
+  refusedLosses: MirrorError | null = null;
   /** What the last run of each step has found. */
   readonly findings = new Map<string, Findings>();
   readonly #host: MirrorHost;
@@ -238,6 +240,8 @@ export class MirrorSync {
     for (const { topic } of reversals) this.#reversing.add(topic.id);
     // A message may have been scheduled between the check of the command and the freeze.
     const refused = yield* attempt(checkLosses(this.#host, this.mirror, reversals));
+    if (reversals.length > 0)
+      this.refusedLosses = refused instanceof MirrorError && refused.fault.code === 'INVALID_REQUEST' ? refused : null;
     yield* this.#host.map(
       reversals,
       function* (reversal) {
@@ -301,6 +305,7 @@ export class MirrorSync {
     );
     const notes = yield* syncGroups({
       ...{ host: this.#host, source: this.#source, mirror, isFinal },
+      copiesQueues: this.state.withheld === null,
       topics: new Map(topics.map((topic) => [topic.name, topic])),
       endOf: (log) => (lags.of(log).isFresh && !diverged.has(log) ? lags.of(log).end : null),
     });

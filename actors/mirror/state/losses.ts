@@ -2,6 +2,7 @@
 import type { Schedule } from '../../../src/delivery/schedule/schedule.ts';
 import { id, type PartitionId, SCHEDULER_PARTITIONS } from '../../../src/model/ids.ts';
 import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
+import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
@@ -50,20 +51,29 @@ function* scheduledSince(host: MirrorHost, topics: Topic[], ends: ReadonlyMap<Pa
       );
   for (const log of present.schedulerLogs) {
     const copiedTo = ends.get(id(log + SCHEDULER_PARTITIONS)) ?? 0;
-    // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
     yield* present.withSchedule(log, function* (schedule) {
       for (const repeat of repeatsOf(schedule)) repeats.add(repeat);
       for (const target of schedule.targets()) {
         const name = names.get(target.id.topic);
         if (name === undefined) continue;
-        for (const { offset } of target.waiting.from({ deliverAt: 0, id: 0 }))
-          if (offset >= copiedTo) delayed.set(name, (delayed.get(name) ?? 0) + 1);
+        const due: number[] = [];
+        let count = 0;
+        for (const { offset, deliverAt } of target.waiting.from({ deliverAt: 0, id: 0 })) {
+          if (offset < copiedTo) continue;
+          count++;
+          if (deliverAt <= host.context.now()) due.push(offset);
+        }
+        // The promoted side sends the ticks of repeating messages itself.
+        yield* present.records(id(log + SCHEDULER_PARTITIONS), Float64Array.from(due).sort(), function* ({ headers }) {
+          if (headers.some(({ key }) => key === REPEAT_HEADER.tick)) count--;
+        });
+        if (count > 0) delayed.set(name, (delayed.get(name) ?? 0) + count);
       }
     });
     if (repeats.size === 0) continue;
     // If the log no longer reaches back to the cut, all its repeating messages are named.
     const failure = yield* attempt(
-      // biome-ignore lint/correctness/useYield: as above.
+      // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
       past.withSchedule(log, function* (schedule) {
         for (const repeat of repeatsOf(schedule)) repeats.delete(repeat);
       }),

@@ -220,7 +220,7 @@ export function titleOf({ kind, name, counts, members }: Unit): string {
   const titled = (subject: string, contents: string): string => contents && `${subject} (${contents})`;
   switch (kind) {
     case 'parts':
-      return `queue ${name}`;
+      return `queue ${name} (its progress)`;
     case 'queue':
       return titled(`queue ${name}`, counted(...waiting));
     case 'vhost':

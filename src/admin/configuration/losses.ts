@@ -74,7 +74,7 @@ export const policyLosses = (before: Arguments, after: Arguments): string[] =>
  */
 export function lossOf(losses: readonly string[], stored: number | null, asked = losses): Loss {
   if (losses.length === 0) return {};
-  const destroys = losses.join(', and ') + (stored === null ? '' : ` (it holds ${stored})`);
+  const destroys = losses.join(', and ') + (stored === null ? '' : ` (it holds up to ${stored})`);
   return { destroys, ...(stored !== 0 && losses.some((loss) => !asked.includes(loss)) && { byOmission: true }) };
 }
 
