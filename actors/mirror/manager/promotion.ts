@@ -116,6 +116,16 @@ function* switchOver(
   notes.push(...(sync.findings.get('groups')?.notes ?? []), ...(plan?.notes.slice(0, LISTED_MAX) ?? []));
   const sealed = topics.filter(({ name }) => attachmentOf(host.metadata.documents, 'mode', name) === '"read-only"');
   if (sealed.length > 0) notes.push(`the mode of ${some(sealed.map(({ name }) => name))} is still read-only`);
+  // A promotion that finishes after a crash has no client to report to.
+  const behind = topics
+    .map((topic) => [topic.name, sync.lags.total(topic).lagRecords])
+    .filter(([, lag]) => lag !== 0)
+    .slice(0, LISTED_MAX);
+  const { stateAt, notCopied } = state;
+  host.context.log.info(
+    { mirror: sync.mirror.name, sourceSeenAt: sync.seenAt, stateAt, notCopied, behind },
+    'promoting a mirror',
+  );
   yield* retrying(host, () => sync.promote(ids, plan), isRetryable);
   return { ...(yield* report(host, sync, topics)), sourceSeenAt: sync.seenAt, notes, ...state };
 }
