@@ -75,7 +75,7 @@ export function statusText(status: MirrorStatus): string {
       problemCount > problems.length ? `${problemCount - problems.length} more problems.` : '',
     ],
     setAside.flatMap(({ topic, into, records, partitions }) => [
-      `Set aside ${records} records that only this cluster had in ${topic}. They are in the topic ${into}:`,
+      `Set aside ${records} records that were never copied in ${topic}. They are in the topic ${into}:`,
       ...partitions.map(
         (one) => `  partition ${one.partition}: ${one.records} records at offsets ${one.from} to ${one.to - 1}`,
       ),

@@ -20,7 +20,6 @@ import { followLogStarts } from './log-starts.ts';
 import { setAsideTails } from './reversal.ts';
 import { SchemaSync } from './schemas.ts';
 import { copyAttachments } from './settings.ts';
-import { isPermanent, problemsOf } from './status.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
 
 const ROUND_MS = 2_000;
@@ -356,11 +355,12 @@ export class MirrorSync {
   }
 
   stoppedTopics(): Set<string | undefined> {
-    return new Set(
-      problemsOf(this.#host, this)
-        .filter(isPermanent)
-        .map(({ topic }) => topic),
+    const { documents } = this.#host.metadata;
+    const stopped = this.copying.filter(({ id, partitions }) =>
+      partitions.some((_, index) => documents.get(MIRROR_DOCUMENTS, mirrorKeys.stop(this.mirror.id, id, index))),
     );
+    const unfollowed = this.findings.get('topics')?.problems ?? [];
+    return new Set([...stopped.map(({ name }) => name), ...unfollowed.map(({ topic }) => topic)]);
   }
 
   *end(): Task {
