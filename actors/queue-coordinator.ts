@@ -336,7 +336,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     publisher.confirm();
     router.advanceBarriers();
     publisher.flush();
-    const hasWork = engine.endTurn() || (!isHeld && (engine.touched.size > 0 || router.busy));
+    const hasWork = engine.endTurn(isHeld) || (!isHeld && (engine.touched.size > 0 || router.busy));
     if (hasWork && !this.#turnRequested) this.#requestTurn();
     departure.advance();
     this.#flush();

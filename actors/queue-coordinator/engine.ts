@@ -455,9 +455,12 @@ export class Engine implements QueueEnvironment, DispatchSource {
     }
   }
 
-  /** Returns true if callbacks are left for another turn. */
-  endTurn(): boolean {
-    this.#sparse.endTurn();
+  /**
+   * Returns true if callbacks are left for another turn.
+   * @param isHeld no queue was served, so the records that were read for them are still needed.
+   */
+  endTurn(isHeld: boolean): boolean {
+    if (!isHeld) this.#sparse.endTurn();
     this.mover.flush();
     this.spiller.run();
     this.#resumeReaders();

@@ -1,6 +1,7 @@
 /** What connections on other nodes see if a queue coordinator fails, or a planned move is difficult. */
 import type { IPublishPacket } from 'mqtt-packet';
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
+import { BrokerClient } from '../../../actors/delivery/broker-client.ts';
 import { resume } from '../../../actors/messaging/continuation.ts';
 import { queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
@@ -268,3 +269,30 @@ for (const [qos0, filter] of [
     }
     t.deepEqual(simulate(log, script, { 'mqtt.qos0': qos0 }), []);
   });
+
+test('records that lie far apart are delivered, although reading them outlasts the lease', (t) => {
+  const violations = simulate(PRIMARY, function* (run, leader) {
+    const { cluster } = run;
+    const worker = yield* Channel.open(run, 'worker', 'confirm.select');
+    yield* worker.call('queue.declare', { queue: 'sparse', durable: true });
+    yield* worker.call('queue.declare', { queue: 'dense', durable: true });
+    for (let round = 0; round < 20; round++) {
+      for (let at = 0; at < 120; at++) worker.publish('', at === 0 ? 'sparse' : 'dense', `${round}/${at}`);
+      yield* worker.confirms();
+    }
+    yield* cluster.sleep(1_000);
+    // The successor has no record in its cache.
+    leader.crash('process');
+    yield* cluster.sleep(8_000);
+    // Only the answers of partitions are slow, so no node counts as impaired.
+    const { partition } = BrokerClient.prototype;
+    t.teardown(() => void Object.assign(BrokerClient.prototype, { partition }));
+    BrokerClient.prototype.partition = function (this: BrokerClient, ...args: Parameters<typeof partition>) {
+      this.after(200, () => partition.apply(this, args));
+    } as typeof partition;
+    yield* worker.call('basic.consume', { queue: 'sparse' });
+    yield* cluster.sleep(20_000);
+    t.is(worker.deliveries.length, 20);
+  });
+  t.deepEqual(violations, []);
+});
