@@ -12,7 +12,7 @@ import type { AlertEvent } from '../../src/admin/alerts/evaluator.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { site, trim } from '../mirror/support.ts';
+import { runCli, site, trim } from '../mirror/support.ts';
 import { apiClient } from '../support/http.ts';
 import { missing, needs } from '../support/optional.ts';
 import { example } from '../support/plugins.ts';
@@ -105,6 +105,9 @@ needs('ci', 'prometheus').serial(
     await api('POST /queues', { name: 'work', topics: ['orders'] });
     await api('POST /topics', { name: 'work.dlq', partitions: 1 });
     await api('GET /topics/orders/messages');
+    const backups = await mkdtemp(join(tmpdir(), 'callboard-backups-'));
+    t.teardown(() => rm(backups, { recursive: true }));
+    t.like(await runCli(['backup', 'create', '--to', backups, '--server', cluster.servers.join()]), { code: 0 });
     const source = await mirrorOf(t, 'mirrored');
     await source.admin.deleteTopic('mirrored');
     await until('three scraped nodes', () => hasData('count(callboard_disk_used_ratio) == 3'), { retryErrors: true });

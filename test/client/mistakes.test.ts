@@ -157,7 +157,7 @@ test.serial('without onError and a logger, failures become rate-limited process 
 test('options after the function of respond() cause a warning', async (t) => {
   const own = recordingLogger();
   await using other = await connect({ server, logger: own });
-  void js(other, 'respond', { queue: 'late', topics: 'late' }, () => 'pong', { concurrency: 2 });
-  t.is((await other.request({ topic: 'late', value: 'ping' })).text(), 'pong');
+  void js(other, 'respond', { queue: 'asked', topics: 'asked' }, () => 'pong', { concurrency: 2 });
+  t.is((await other.request({ topic: 'asked', value: 'ping' })).text(), 'pong');
   t.true(own.lines.some((line) => line.includes('respond() ignores a third argument')));
 });

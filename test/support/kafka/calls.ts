@@ -2,6 +2,7 @@
 
 import { readdirSync } from 'node:fs';
 import fc from 'fast-check';
+import { mirrorSource } from '../../../src/protocols/kafka/calls/mirror-source.ts';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
 import { Reader, type TaggedField, type Values } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
@@ -9,9 +10,10 @@ import { codePoint } from '../unicode.ts';
 
 const folder = new URL('../../../src/protocols/kafka/calls/', import.meta.url);
 
+/** Those of Apache Kafka. MirrorSource is Callboard's own, and only mirrors see it. */
 export const calls: readonly AnyCall[] = await Promise.all(
   readdirSync(folder)
-    .filter((file) => file !== 'index.ts')
+    .filter((file) => file !== 'index.ts' && file !== 'mirror-source.ts')
     .map(async (file) => {
       const [call] = Object.values((await import(new URL(file, folder).href)) as Record<string, AnyCall>);
       if (call === undefined) throw new Error(`${file} has no call`);
@@ -20,7 +22,10 @@ export const calls: readonly AnyCall[] = await Promise.all(
 );
 
 /** Every version of every call. */
-export const callVersions: readonly (readonly [call: AnyCall, version: number])[] = calls.flatMap((call) => {
+export const callVersions: readonly (readonly [call: AnyCall, version: number])[] = [
+  ...calls,
+  mirrorSource as AnyCall,
+].flatMap((call) => {
   const [first, last] = call.versions;
   return Array.from({ length: last - first + 1 }, (_none, index) => [call, first + index] as const);
 });
