@@ -1,6 +1,7 @@
 /** Inserts or upserts records as the rows of a PostgreSQL table. */
 import { oneOf, type Parser, time } from '../../../settings/parsers.ts';
 import { defineSink, optional, required } from '../../kind.ts';
+import { Connections, postgresUrl } from './connections.ts';
 import { objectOf } from './rows.ts';
 import { PostgresWriter } from './writer.ts';
 
@@ -9,13 +10,6 @@ const CONNECTIONS_MAX = 8;
 const IDENTIFIER = String.raw`(?:[\p{L}_][\p{L}\p{N}_$]*|"(?:[^"\0]|"")+")`;
 const TABLE = new RegExp(String.raw`^${IDENTIFIER}(?:\.${IDENTIFIER})?$`, 'u');
 
-const url: Parser<string> = {
-  allowed: 'a URL such as postgres://user:password@host:5432/database, with special characters percent-encoded',
-  parse: (given) =>
-    typeof given === 'string' && /^postgres(ql)?:\/\/[^#]*$/.test(given) && URL.canParse(given.replace('@/', '@host/'))
-      ? given
-      : undefined,
-};
 const table: Parser<string> = {
   allowed: `a name as in SQL, such as alarms, plant.alarms or '"Alarm Log"'`,
   parse: (given) => (typeof given === 'string' && TABLE.test(given) ? given : undefined),
@@ -31,7 +25,7 @@ const columns: Parser<readonly string[]> = {
 
 export const postgresSink = defineSink({
   options: {
-    url: required(url),
+    url: required(postgresUrl),
     table: required(table),
     upsert: optional(columns, []),
     tombstones: optional(oneOf('refuse', 'skip', 'delete'), 'refuse'),
@@ -51,19 +45,15 @@ export const postgresSink = defineSink({
     return record.json();
   },
 
-  async start({ url: connectionString, ...options }, { name, log }) {
-    const { default: pg } = await import('pg');
-    const pool = new pg.Pool({
-      ...{ connectionString, max: CONNECTIONS_MAX, keepAlive: true, fallback_application_name: 'callboard' },
-      connectionTimeoutMillis: options.timeoutMs,
-      // The server's own timeout comes first, unless the server is gone.
-      query_timeout: options.timeoutMs + 1_000,
+  async start({ url, ...options }, { name, log }) {
+    const pool = await Connections.open(url, {
+      max: CONNECTIONS_MAX,
+      timeoutMs: options.timeoutMs,
+      onLost: ({ message }) => log.debug(`lost a connection: ${message}`),
     });
-    const onLost = ({ message }: Error): void => log.debug(`lost a connection: ${message}`);
-    pool.on('error', onLost).on('connect', (client) => client.on('error', onLost));
     return {
       open: (partition) => PostgresWriter.open({ ...options, pool, connector: name }, partition),
-      close: () => pool.end(),
+      close: () => pool.close(),
     };
   },
 });

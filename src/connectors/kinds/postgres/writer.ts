@@ -5,10 +5,11 @@
  * The row also has the refusals whose dead letters may not be stored yet. A successor skips the messages that are
  * written, and refuses those again. It skips them only if the row's mark shows that the log is still the same.
  */
-import type { ClientBase, DatabaseError, Pool } from 'pg';
+import type { ClientBase, DatabaseError } from 'pg';
 import type { ReceivedMessage } from '../../../plugins/index.ts';
 import type { ConnectorRecord, PartitionWriter, SinkPartition, WriteContext } from '../../kind.ts';
 import { fingerprintOf, isSameLog, type LogMark } from '../../log-mark.ts';
+import type { Connections } from './connections.ts';
 import { conversionOf } from './conversions.ts';
 import { type RowOptions, RowReader, statementsOf, type Unit } from './rows.ts';
 import { type Column, Table } from './table.ts';
@@ -25,7 +26,7 @@ const ROW_ERROR = /^(22|23|44|54|P0001|21000)/;
 const CREATED_MEANWHILE = ['42P07', '23505', '42710'];
 
 export interface Database extends RowOptions {
-  readonly pool: Pool;
+  readonly pool: Connections;
   readonly connector: string;
   readonly table: string;
   readonly upsert: readonly string[];
@@ -39,19 +40,6 @@ interface Stored {
 }
 
 class RowError extends Error {}
-
-/** A connection that has failed is in an unknown state, and is closed. */
-async function withClient<T>(pool: Pool, use: (client: ClientBase) => Promise<T>): Promise<T> {
-  const client = await pool.connect();
-  try {
-    const result = await use(client);
-    client.release();
-    return result;
-  } catch (error) {
-    client.release(true);
-    throw error;
-  }
-}
 
 async function ensureOffsets(client: ClientBase, name: string): Promise<void> {
   // CREATE TABLE IF NOT EXISTS would need the right to create one also if it exists.
@@ -99,7 +87,7 @@ export class PostgresWriter implements PartitionWriter {
   offset: number | undefined;
 
   static open(database: Database, partition: SinkPartition): Promise<PostgresWriter> {
-    return withClient(database.pool, async (client) => {
+    return database.pool.use(async (client) => {
       const writer = new PostgresWriter(
         database,
         partition,
@@ -120,7 +108,7 @@ export class PostgresWriter implements PartitionWriter {
 
   async write(records: readonly ConnectorRecord[], context: WriteContext): Promise<void> {
     this.#messages = context.messages;
-    await withClient(this.#database.pool, async (client) => {
+    await this.#database.pool.use(async (client) => {
       if (performance.now() - this.#describedAt > DESCRIBE_MS) {
         this.#table = await Table.describe(client, this.#database.table, this.#database.upsert);
         this.#describedAt = performance.now();
@@ -144,7 +132,7 @@ export class PostgresWriter implements PartitionWriter {
 
   async idle(): Promise<void> {
     if (performance.now() - this.#verifiedAt < VERIFY_MS) return;
-    const stored = await withClient(this.#database.pool, (client) => this.#read(client));
+    const stored = await this.#database.pool.use((client) => this.#read(client));
     if (stored?.next !== this.#next) throw this.#movedError();
     this.#verifiedAt = performance.now();
   }
