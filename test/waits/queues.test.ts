@@ -93,14 +93,23 @@ for (const { what, kinds, waitMs, begin } of WAITS)
         resume();
         t.deepEqual([outcome(), subject.available()], [change.outcome, [1]]);
       });
-    test.serial(`${title} ends if its coordinator moves`, (t) => {
-      const { subject, resume, outcome } = start();
-      subject.moveLeader(subject.log);
-      resume();
-      t.regex(String(outcome()), /^(UNAVAILABLE|NOT_LEADER)$/);
-      // Committed leases whose response is lost last until their timeout.
-      if (what !== 'its commit') t.deepEqual(subject.available(), [1]);
-    });
+    // A coordinator that moves waits for the work that it has begun, and these tests hold that up until it gives up.
+    if (['its commit', 'the start offset', 'routing'].includes(what))
+      test.serial(`${title} ends if its coordinator moves`, (t) => {
+        const { subject, resume, outcome } = start();
+        subject.moveLeader(subject.log);
+        resume();
+        t.regex(String(outcome()), /^(UNAVAILABLE|NOT_LEADER)$/);
+        // Committed leases whose response is lost last until their timeout.
+        if (what !== 'its commit') t.deepEqual(subject.available(), [1]);
+      });
+    else
+      test.serial(`${title} follows its coordinator, and gets the message once`, (t) => {
+        const { subject, resume, outcome } = start();
+        subject.moveLeader(subject.log);
+        resume();
+        t.deepEqual([outcome(), subject.available()], [1, []]);
+      });
     if (kind !== 'indexed')
       test.serial(`${title} ends if its topic is recreated`, (t) => {
         const { subject, resume, outcome } = start();

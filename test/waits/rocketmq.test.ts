@@ -88,17 +88,15 @@ test('a waiting pull of a retry topic fails when that is recreated', (t) => {
   t.is(response().code, CODE.unknownTopic);
 });
 
-test('a waiting ReceiveMessage fails when its topic is recreated, and can be retried when its coordinator moves', (t) => {
+test('a waiting ReceiveMessage follows its coordinator, and fails when its topic is recreated', (t) => {
   const { name, log } = scene();
   const grpc = new GrpcClient();
   const first = grpc.receive(name, name);
   advance(500);
   moveLeader(coordinatorOfPartition(log));
-  t.is(first.status(), GRPC.unavailable);
-  const second = grpc.receive(name, name);
-  advance();
+  t.deepEqual(first.responses, []);
   recreateTopic(name);
-  t.is(second.status(), GRPC.unknownTopic);
+  t.is(first.status(), GRPC.unknownTopic);
 });
 
 test('a waiting POP ends without an error when its group is deleted', (t) => {

@@ -94,20 +94,21 @@ for (const [what, expected, apply] of CHANGES)
       t.deepEqual([outcome(), subject.available()], [{ ...EMPTY, ...expected }, [1]]);
     });
 
-for (const [what, expected, apply] of [
-  ['its topic is recreated', { partitionError: errors.UNKNOWN_TOPIC_ID }, ({ subject }) => subject.recreateTopic()],
-  [
-    'its coordinator moves',
-    { partitionError: errors.NOT_LEADER_OR_FOLLOWER },
-    ({ subject }) => subject.moveLeader(subject.log),
-  ],
-] satisfies typeof CHANGES)
-  test.serial(`a waiting ShareFetch ends if ${what}`, (t) => {
-    const member = new Member();
-    const outcome = member.fetch(OPEN_SESSION);
-    apply(member);
-    t.deepEqual(outcome(), { ...EMPTY, ...expected });
-  });
+test.serial('a waiting ShareFetch ends if its topic is recreated', (t) => {
+  const member = new Member();
+  const outcome = member.fetch(OPEN_SESSION);
+  member.subject.recreateTopic();
+  t.deepEqual(outcome(), { ...EMPTY, partitionError: errors.UNKNOWN_TOPIC_ID });
+});
+
+test.serial('a waiting ShareFetch follows its coordinator, and gets the next record once', (t) => {
+  const member = new Member();
+  const { subject } = member;
+  const outcome = member.fetch(OPEN_SESSION);
+  subject.moveLeader(subject.log);
+  subject.publish();
+  t.deepEqual([outcome(), subject.available()], [{ ...EMPTY, acquired: 1 }, []]);
+});
 
 test.serial('a new session ends the ShareFetch of the old one at once, and gets the next record', (t) => {
   const member = new Member();
