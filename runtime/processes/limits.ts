@@ -6,10 +6,17 @@ import { Worker } from 'node:worker_threads';
 export const REASON_FD = 4;
 const REASON_CHARS_MAX = 2_000;
 
+const shares = new Int32Array(new SharedArrayBuffer(4)).fill(1);
+
+/** Multiplies the memory limit, in a process that was started with `sharesMax`. */
+export const setMemoryShares = (count: number): void => void Atomics.store(shares, 0, count);
+
+export const reasonOf = (error: unknown): string =>
+  (error instanceof Error ? (error.stack ?? error.message) : String(error)).slice(0, REASON_CHARS_MAX);
+
 export function exitWithReason(error: unknown): void {
-  const reason = error instanceof Error ? (error.stack ?? error.message) : String(error);
   try {
-    writeSync(REASON_FD, reason.slice(0, REASON_CHARS_MAX));
+    writeSync(REASON_FD, reasonOf(error));
   } finally {
     process.kill(process.pid, 'SIGKILL');
   }
@@ -20,6 +27,6 @@ export function enforceLimits(): void {
   process.on('disconnect', () => process.exit());
   // A terminal or service manager signals the whole process group, but the parent stops its workers in order.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => undefined);
-  const workerData = { memoryBytes: Number(process.argv[2]), parent: process.ppid, reasonFd: REASON_FD };
+  const workerData = { shareBytes: Number(process.argv[2]), shares, parent: process.ppid, reasonFd: REASON_FD };
   new Worker(new URL(`./watchdog${import.meta.url.slice(-3)}`, import.meta.url), { workerData }).unref();
 }

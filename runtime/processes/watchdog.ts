@@ -3,10 +3,16 @@ import { writeSync } from 'node:fs';
 import { workerData } from 'node:worker_threads';
 
 const CHECK_MS = 100;
-const { memoryBytes, parent, reasonFd } = workerData as { memoryBytes: number; parent: number; reasonFd: number };
+const { shareBytes, shares, parent, reasonFd } = workerData as {
+  shareBytes: number;
+  shares: Int32Array;
+  parent: number;
+  reasonFd: number;
+};
 
 setInterval(() => {
   if (process.ppid !== parent) process.kill(process.pid, 'SIGKILL');
+  const memoryBytes = shareBytes * Atomics.load(shares, 0);
   if (process.memoryUsage.rss() <= memoryBytes) return;
   writeSync(reasonFd, `it exceeded its memory limit of ${Math.round(memoryBytes / 2 ** 20)} MiB`);
   process.kill(process.pid, 'SIGKILL');

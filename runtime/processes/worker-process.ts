@@ -19,6 +19,8 @@ export interface ProcessOptions {
   readonly isSealed?: boolean;
   /** It holds thousands of small objects at a time, which a larger young generation frees without copying them. */
   readonly worksInBulk?: boolean;
+  /** It may multiply its memory limit by up to this, with `setMemoryShares`. */
+  readonly sharesMax?: number;
 }
 
 /** The module must call `enforceLimits`. Its output goes to this process's standard error. */
@@ -26,13 +28,17 @@ export function startWorkerProcess<In, Out extends object>(
   module: URL,
   memoryBytes: number,
   receive: (message: In) => void,
-  { isSealed = false, worksInBulk = false }: ProcessOptions = {},
+  { isSealed = false, worksInBulk = false, sharesMax = 1 }: ProcessOptions = {},
 ): WorkerProcess<Out> {
   const semiSpaceMib = worksInBulk && memoryBytes >= 512 * MIB ? 32 : 8;
   const output = isSealed ? 'ignore' : 2;
   const child = fork(fileURLToPath(module), [String(memoryBytes)], {
     // V8 must collect garbage well before the process reaches its limit.
-    execArgv: [`--max-old-space-size=${Math.floor(memoryBytes / MIB / 2)}`, `--max-semi-space-size=${semiSpaceMib}`],
+    execArgv: [
+      `--max-old-space-size=${Math.floor((sharesMax * memoryBytes) / MIB / 2)}`,
+      `--max-semi-space-size=${semiSpaceMib}`,
+      ...(sharesMax > 1 ? ['--heap-growing-percent=100'] : []),
+    ],
     serialization: 'advanced',
     stdio: ['ignore', output, output, 'ipc', 'pipe'],
     ...(isSealed && { env: {} }),

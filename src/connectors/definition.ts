@@ -30,6 +30,7 @@ export interface Definition extends RuleText {
   readonly start: 'begin' | 'end';
   readonly backoff: string;
   readonly mapDeadlineMs: number;
+  readonly process: 'shared' | 'own';
   readonly deadLetterTopic: string;
   /** Local topics, as names or prefixes followed by `*`. */
   readonly reads: readonly string[];
@@ -69,6 +70,7 @@ const COMMON = {
   map: optional(text),
   mapDeadlineMs: optional(time(10, 10_000), 1_000),
   backoff: optional(backoff, '100ms..10s'),
+  process: optional(oneOf('shared', 'own'), 'shared'),
   deadLetterTopic: optional(topicName()),
 };
 const FROM_TOPIC = { topic: required(patterns), start: optional(oneOf('begin', 'end'), 'begin' as const) };
@@ -250,6 +252,7 @@ export async function readDefinition(
     return problems.map(({ path, message }) => ({ path, message: secrets.scrub(message) }));
   return {
     ...{ name, where, map, backoff: backoff as string, mapDeadlineMs: mapDeadlineMs as number, secrets, ...sides },
+    process: values.process as Definition['process'],
     deadLetterTopic: deadLetterTopic ?? namesOfConnector(name).deadLetterTopic,
     shown: { ...shown, ...sides.shown },
   };

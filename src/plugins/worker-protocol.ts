@@ -75,6 +75,9 @@ export type WorkerCall =
   | ChainedIntercept
   | { readonly kind: 'authenticate'; readonly login: Credentials & Origin };
 
+/** `tenant` names the plugin in a process that several share. */
+export type OfTenant<T> = T & { readonly tenant?: number | undefined };
+
 export type ToWorker =
   | { readonly type: 'load'; readonly options: WorkerOptions }
   | { readonly type: 'start'; readonly stalls: readonly Stall[] }
@@ -85,6 +88,10 @@ export type ToWorker =
 export type FromWorker =
   | { readonly type: 'loaded'; readonly manifest: Manifest }
   | { readonly type: 'started' }
+  /** A tenant has stopped, or has failed to load for this reason. None of its code runs any more. */
+  | { readonly type: 'left'; readonly reason: string | undefined }
+  /** A tenant has failed, and its code may still be running. */
+  | { readonly type: 'crashed'; readonly reason: string }
   | ({ readonly type: 'pong' } & WorkerReport)
   /** The stall that applies if the process ends before the next such message. */
   | { readonly type: 'attempt'; readonly stall: Stall | null }

@@ -13,6 +13,7 @@ import { didYouMean } from '../../model/nearest.ts';
 import { type Ask, faultOf } from '../../plugins/broker.ts';
 import type { HostServices } from '../../plugins/host/instance.ts';
 import { DISABLED_PLUGINS, type Roster } from '../../plugins/host/roster.ts';
+import { SharedProcesses } from '../../plugins/host/shared-processes.ts';
 import { loadInstance } from '../../plugins/host/supervisor.ts';
 import type { ConnectorsReply } from '../../requests/connectors.ts';
 import type { Settings } from '../../settings.ts';
@@ -35,6 +36,7 @@ export class ConnectorHost {
   readonly #roster: Roster;
   readonly #services: HostServices;
   readonly #connectors = new Map<string, Connector>();
+  readonly #processes = new SharedProcesses();
   /** The connectors that not all nodes define alike. */
   #mismatched: ReadonlySet<string> = new Set();
   #reloading: Promise<unknown> = Promise.resolve();
@@ -98,7 +100,9 @@ export class ConnectorHost {
       if (!entries.has(name) && this.#connectors.delete(name)) changes.push(connector.remove());
     const all = [...problems];
     for (const [name, entry] of entries) {
-      const connector = this.#connectors.get(name) ?? new Connector(name, this.#settings, this.#roster, this.#services);
+      const connector =
+        this.#connectors.get(name) ??
+        new Connector(name, this.#settings, this.#roster, this.#services, this.#processes.launcher());
       this.#connectors.set(name, connector);
       const { plugin } = namesOfConnector(name);
       const clash = { where: entry.where, key: `connectors.${name}`, message: `a plugin is named ${plugin}` };

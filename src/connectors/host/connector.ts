@@ -5,7 +5,7 @@ import type { Logger } from '../../../runtime/ports.ts';
 import { ConfigError, type Problem } from '../../config.ts';
 import { type ConnectorState, namesOfConnector } from '../../model/connectors.ts';
 import type { Sample } from '../../model/metrics.ts';
-import type { HostServices } from '../../plugins/host/instance.ts';
+import type { HostServices, Launch } from '../../plugins/host/instance.ts';
 import type { Roster } from '../../plugins/host/roster.ts';
 import { type PluginSource, PluginSupervisor } from '../../plugins/host/supervisor.ts';
 import { planOf } from '../../plugins/worker/consume-plan.ts';
@@ -43,6 +43,7 @@ export class Connector {
   readonly #settings: Settings;
   readonly #roster: Roster;
   readonly #services: HostServices;
+  readonly #launchShared: Launch;
   /** Also those of earlier definitions, whose process may still report errors. */
   readonly #secrets = new Secrets();
   readonly #totals = { written: 0, filtered: 0, deadLetters: 0, missed: 0 };
@@ -55,7 +56,8 @@ export class Connector {
   definition: Definition | undefined;
   written: unknown;
 
-  constructor(name: string, settings: Settings, roster: Roster, { ask, logger }: HostServices) {
+  constructor(name: string, settings: Settings, roster: Roster, { ask, logger }: HostServices, launchShared: Launch) {
+    this.#launchShared = launchShared;
     this.name = name;
     this.#settings = settings;
     this.#roster = roster;
@@ -80,7 +82,10 @@ export class Connector {
     this.definition = definition;
     this.written = written;
     this.#secrets.include(definition.secrets);
-    const source = pluginSourceOf(this.#roster, this.#settings, { name, definition: written });
+    const source = {
+      ...pluginSourceOf(this.#roster, this.#settings, { name, definition: written }),
+      launch: definition.process === 'shared' ? this.#launchShared : undefined,
+    };
     const { deadlineMs, onFailure } = source.worker;
     const manifest: Manifest = {
       ...{ name: namesOfConnector(name).plugin, deadlineMs, onFailure, consumes: definition.reads },

@@ -1,9 +1,7 @@
 /** Evaluates JSONata in a process with a memory limit and no environment, which starts when it is first needed. */
-import { startWorkerProcess, type WorkerProcess } from '../../../runtime/processes/worker-process.ts';
 import { MIB } from '../../model/limits.ts';
+import { MEMORY_BYTES, SandboxPool } from './sandbox-pool.ts';
 
-const PROCESS_URL = new URL(`./sandbox-process${import.meta.url.slice(-3)}`, import.meta.url);
-const MEMORY_BYTES = 384 * MIB;
 const RESULTS_MAX = 10_000;
 export const RESULT_CHARS_MAX = 4 * MIB;
 
@@ -20,10 +18,10 @@ export interface SandboxRequest {
   readonly resultsMax: number;
 }
 
+const pool = new SandboxPool();
+
 export class Sandbox {
   readonly #deadlineMs: number;
-  #process: WorkerProcess<SandboxRequest> | undefined;
-  #settle: (response: Outcome[] | string) => void = () => undefined;
   #tail: Promise<unknown> = Promise.resolve();
   /** After the process has ended, this many inputs go alone, to find the one that ends it. */
   #alone = 0;
@@ -40,7 +38,7 @@ export class Sandbox {
   }
 
   close(): void {
-    this.#process?.kill('the connector has stopped');
+    pool.release(this);
   }
 
   async #evaluate(expression: string, all: readonly SandboxInput[]): Promise<Outcome[]> {
@@ -48,33 +46,11 @@ export class Sandbox {
     for (;;) {
       const inputs = this.#alone > 0 ? all.slice(0, 1) : all;
       this.#alone = Math.max(0, this.#alone - 1);
-      (this.#process ?? (await this.#start())).send({ expression, inputs, ...limits });
-      const response = await this.#response();
+      const response = await pool.evaluate(this, { expression, inputs, ...limits });
       if (typeof response !== 'string') return response;
       if (!/memory|SIGTRAP/.test(response)) throw new Error(`the process of map failed: ${response}`);
       this.#alone = inputs.length === 1 ? 0 : inputs.length;
       if (inputs.length === 1) return [`it needs more than ${MEMORY_BYTES / MIB} MiB of memory`];
     }
-  }
-
-  #response(): Promise<Outcome[] | string> {
-    return new Promise((resolve) => {
-      this.#settle = resolve;
-    });
-  }
-
-  async #start(): Promise<WorkerProcess<SandboxRequest>> {
-    const receive = (outcomes: Outcome[]): void => this.#settle(outcomes);
-    const started = startWorkerProcess<Outcome[], SandboxRequest>(PROCESS_URL, MEMORY_BYTES, receive, {
-      isSealed: true,
-    });
-    void started.ended.then((reason) => {
-      this.#process = undefined;
-      this.#settle(reason);
-    });
-    this.#process = started;
-    const ready = await this.#response();
-    if (typeof ready === 'string') throw new Error(`the process of map failed to start: ${ready}`);
-    return started;
   }
 }

@@ -1,4 +1,4 @@
-/** One process of a plugin, from loading its module until it ends. */
+/** One run of a plugin, from loading its module until it ends. */
 import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { startWorkerProcess, type WorkerProcess } from '../../../runtime/processes/worker-process.ts';
@@ -13,10 +13,17 @@ import type {
   WorkerReport,
 } from '../worker-protocol.ts';
 
-const WORKER_URL = new URL(`../worker/main${import.meta.url.slice(-3)}`, import.meta.url);
+export const WORKER_URL = new URL(`../worker/main${import.meta.url.slice(-3)}`, import.meta.url);
 const PING_MS = 250;
 const LOAD_MS_MAX = 25_000;
-const STOP_MS_MAX = 5_000;
+export const STOP_MS_MAX = 5_000;
+/** The reason of an instance that has stopped in order, because of another one in its process. */
+export const MOVED = 'it moves to another process';
+
+export type Launch = (options: WorkerOptions, receive: (message: FromWorker) => void) => WorkerProcess<ToWorker>;
+
+const launchAlone: Launch = ({ memoryBytes, isBuiltIn }, receive) =>
+  startWorkerProcess(WORKER_URL, memoryBytes, receive, { worksInBulk: isBuiltIn === true });
 
 export interface HostServices {
   readonly ask: Ask;
@@ -42,12 +49,9 @@ export class PluginInstance {
   attempt: Stall | null = null;
   #onStalls: ((stalls: readonly Stall[]) => void) | undefined;
 
-  constructor(options: WorkerOptions, services: HostServices) {
+  constructor(options: WorkerOptions, services: HostServices, launch: Launch = launchAlone) {
     this.#services = services;
-    const receive = (message: FromWorker): void => this.#receive(message);
-    this.#process = startWorkerProcess(WORKER_URL, options.memoryBytes, receive, {
-      worksInBulk: options.isBuiltIn === true,
-    });
+    this.#process = launch(options, (message) => this.#receive(message));
     this.ended = this.#process.ended;
     const timer = setInterval(() => this.#checkResponsive(), PING_MS);
     this.loaded = new Promise((resolve) => {

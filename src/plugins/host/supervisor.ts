@@ -13,7 +13,7 @@ import {
   type WorkerOptions,
   withStall,
 } from '../worker-protocol.ts';
-import { type HostServices, PluginInstance } from './instance.ts';
+import { type HostServices, type Launch, MOVED, PluginInstance } from './instance.ts';
 
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 30_000;
@@ -45,13 +45,15 @@ interface Lane {
 
 export interface PluginSource {
   readonly worker: WorkerOptions;
+  /** Without this, the plugin gets a process of its own. */
+  readonly launch?: Launch | undefined;
   /** Only for an added plugin: resolves its file again at each load. */
   locate?(): Promise<string>;
 }
 
 export async function loadInstance(source: PluginSource, services: HostServices): Promise<[PluginInstance, Manifest]> {
   const file = (await source.locate?.()) ?? source.worker.file;
-  const instance = new PluginInstance({ ...source.worker, file }, services);
+  const instance = new PluginInstance({ ...source.worker, file }, services, source.launch);
   const manifest = await instance.loaded;
   if (manifest === null) throw new Error(`cannot load ${file ?? 'the schema validator'}: ${await instance.ended}`);
   return [instance, manifest];
@@ -278,6 +280,14 @@ export class PluginSupervisor {
 
   /** @param attempt set if the `consume` handler was running. Its partition then backs off instead of the whole plugin. */
   #failed(reason: string, attempt: Stall | null = null): void {
+    if (reason.endsWith(MOVED)) {
+      this.#instance = null;
+      this.#enter('starting');
+      void this.#serialize(async () => {
+        if (this.state === 'starting' && this.#instance === null) await this.#restart();
+      });
+      return;
+    }
     if (attempt !== null) this.#backoffMs = BACKOFF_MS_MIN;
     const waitMs = this.#backoffMs;
     this.#services.logger.error({ plugin: this.manifest.name, reason, waitMs }, 'a plugin failed and will restart');

@@ -1,71 +1,124 @@
-/** Entry point of a plugin's process. Any uncaught error ends it, and the host starts a new one. */
+/** Entry point of the process of one plugin, or of several built-in ones. Any uncaught error ends it, and the host starts a new one. */
 import type { Message } from '../../../runtime/actor.ts';
 import type { Logger } from '../../../runtime/ports.ts';
-import { enforceLimits, exitWithReason } from '../../../runtime/processes/limits.ts';
+import { enforceLimits, exitWithReason, reasonOf, setMemoryShares } from '../../../runtime/processes/limits.ts';
 import { type Ask, Broker } from '../broker.ts';
-import type { FromWorker, ToWorker, WorkerOptions } from '../worker-protocol.ts';
+import type { FromWorker, OfTenant, ToWorker, WorkerOptions } from '../worker-protocol.ts';
 import { SYSTEM_CLOCK } from './actor.ts';
 import type { StallKeeper } from './consumer.ts';
 import { importPlugin } from './definition.ts';
 import { RunningPlugin } from './running-plugin.ts';
 
-const responses = new Map<number, (response: Message) => void>();
-let lastRequest = 0;
-let plugin: RunningPlugin;
+const tenants = new Map<number | undefined, Tenant>();
+/** Memory returns to the system slowly, so the limit stays when a tenant leaves. */
+let tenantsMax = 0;
 
-const send = (message: FromWorker): Promise<void> => new Promise((resolve) => process.send?.(message, () => resolve()));
-const sendPong = (): Promise<void> => send({ type: 'pong', memoryBytes: process.memoryUsage.rss(), ...plugin.report });
+class Tenant {
+  /** Undefined if the plugin has the process to itself. */
+  readonly #id: number | undefined;
+  readonly #responses = new Map<number, (response: Message) => void>();
+  #lastRequest = 0;
+  #loading: Promise<unknown> | undefined;
+  #plugin!: RunningPlugin;
+  #isStopping = false;
 
-const keeper: StallKeeper = {
-  attempt: (stall) => send({ type: 'attempt', stall }),
-  keep: (stalls) => void send({ type: 'stalls', stalls }),
-};
+  constructor(id: number | undefined) {
+    this.#id = id;
+  }
 
-const ask: Ask = (to, message) =>
-  new Promise((resolve) => {
-    responses.set(++lastRequest, resolve);
-    void send({ type: 'ask', id: lastRequest, to, message });
-  });
+  readonly crash = (error: unknown): void => {
+    if (this.#id === undefined) exitWithReason(error);
+    else void this.#send({ type: 'crashed', reason: reasonOf(error) });
+  };
 
-async function load(options: WorkerOptions): Promise<RunningPlugin> {
-  const logAt = (level: keyof Logger) => (text: string) => void send({ type: 'log', level, text: String(text) });
-  const log = { debug: logAt('debug'), info: logAt('info'), warn: logAt('warn'), error: logAt('error') };
-  const broker = new Broker(options.node, ask);
-  const environment = { options, broker, log, keeper, clock: SYSTEM_CLOCK, crash: exitWithReason };
-  const { file } = options;
-  if (file !== null) return new RunningPlugin(await importPlugin({ ...options, file }), environment);
-  const { SchemaValidator } = await import('./schema-validator.ts');
-  const validator = new SchemaValidator(broker);
-  return new RunningPlugin({ definition: validator.definition, options: {} }, { ...environment, validator });
-}
+  async receive(message: ToWorker): Promise<unknown> {
+    switch (message.type) {
+      case 'load':
+        this.#loading = this.#load(message.options).then(
+          (plugin) => {
+            this.#plugin = plugin;
+            return this.#send({ type: 'loaded', manifest: plugin.manifest });
+          },
+          // The stack of a load error shows only the module loader.
+          (error) => this.#leave(reasonOf(error?.message ?? error)),
+        );
+        return this.#loading;
+      case 'start':
+        if (this.#isStopping) return;
+        await this.#plugin.start(message.stalls);
+        await this.#sendPong();
+        await this.#send({ type: 'started' });
+        return this.#plugin.refreshPartitions();
+      case 'stop':
+        return this.#isStopping || this.#stop();
+      case 'ping':
+        return this.#sendPong();
+      case 'call':
+        return this.#plugin.handle(message.call, message.bytes, (outcome) =>
+          this.#send({ type: 'outcome', id: message.id, outcome }),
+        );
+      case 'response':
+        this.#responses.get(message.id)?.(message.response);
+        return this.#responses.delete(message.id);
+    }
+  }
 
-async function receive(message: ToWorker): Promise<unknown> {
-  switch (message.type) {
-    case 'load':
-      // The stack of a load error shows only the module loader.
-      plugin = await load(message.options).catch((error) => Promise.reject(error?.message ?? error));
-      return send({ type: 'loaded', manifest: plugin.manifest });
-    case 'start':
-      await plugin.start(message.stalls);
-      await sendPong();
-      await send({ type: 'started' });
-      return plugin.refreshPartitions();
-    case 'stop':
-      await plugin.stop();
-      // Flushes the log lines of the `stop` handler.
-      await sendPong();
-      return process.exit();
-    case 'ping':
-      return sendPong();
-    case 'call':
-      return plugin.handle(message.call, message.bytes, (outcome) =>
-        send({ type: 'outcome', id: message.id, outcome }),
-      );
-    case 'response':
-      responses.get(message.id)?.(message.response);
-      return responses.delete(message.id);
+  async #load(options: WorkerOptions): Promise<RunningPlugin> {
+    const logAt = (level: keyof Logger) => (text: string) =>
+      void this.#send({ type: 'log', level, text: String(text) });
+    const log = { debug: logAt('debug'), info: logAt('info'), warn: logAt('warn'), error: logAt('error') };
+    const keeper: StallKeeper = {
+      attempt: (stall) => this.#send({ type: 'attempt', stall }),
+      keep: (stalls) => void this.#send({ type: 'stalls', stalls }),
+    };
+    const ask: Ask = (to, message) =>
+      new Promise((resolve) => {
+        this.#responses.set(++this.#lastRequest, resolve);
+        void this.#send({ type: 'ask', id: this.#lastRequest, to, message });
+      });
+    const broker = new Broker(options.node, ask);
+    const environment = { options, broker, log, keeper, clock: SYSTEM_CLOCK, crash: this.crash };
+    const { file } = options;
+    if (file !== null) return new RunningPlugin(await importPlugin({ ...options, file }), environment);
+    const { SchemaValidator } = await import('./schema-validator.ts');
+    const validator = new SchemaValidator(broker);
+    return new RunningPlugin({ definition: validator.definition, options: {} }, { ...environment, validator });
+  }
+
+  async #stop(): Promise<void> {
+    this.#isStopping = true;
+    await this.#loading;
+    if (!tenants.has(this.#id)) return;
+    await this.#plugin.stop();
+    // Flushes the log lines of the `stop` handler.
+    await this.#sendPong();
+    this.#leave();
+  }
+
+  #leave(reason?: string): void {
+    tenants.delete(this.#id);
+    if (this.#id !== undefined) void this.#send({ type: 'left', reason });
+    else if (reason === undefined) process.exit();
+    else exitWithReason(reason);
+  }
+
+  #sendPong(): Promise<void> {
+    const memoryBytes = Math.round(process.memoryUsage.rss() / tenants.size);
+    return this.#send({ type: 'pong', memoryBytes, ...this.#plugin.report });
+  }
+
+  #send(message: FromWorker): Promise<void> {
+    return new Promise((resolve) => process.send?.({ ...message, tenant: this.#id }, () => resolve()));
   }
 }
 
 enforceLimits();
-process.on('message', (message: ToWorker) => receive(message).catch(exitWithReason));
+process.on('message', (message: OfTenant<ToWorker>) => {
+  if (message.type === 'load') {
+    tenants.set(message.tenant, new Tenant(message.tenant));
+    tenantsMax = Math.max(tenantsMax, tenants.size);
+    setMemoryShares(tenantsMax);
+  }
+  const tenant = tenants.get(message.tenant);
+  void tenant?.receive(message).catch(tenant.crash);
+});
