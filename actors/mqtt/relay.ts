@@ -17,6 +17,7 @@ import {
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
+  RETURN_MS_MAX,
 } from '../queue-coordinator/contract.ts';
 import { holdIfMoving, sendAfterMove } from '../requests/moving-coordinators.ts';
 import type { WithServices } from '../requests/request-context.ts';
@@ -41,6 +42,9 @@ interface Target {
   readonly log: PartitionId;
   /** The actor that was asked last. */
   name: string;
+  /** The requests that it has not answered, and those for its successor, which must not overtake them. */
+  open: number;
+  readonly behind: (() => void)[];
   /** What it wants, until a monotonic time. After that it is asked again, in case a wake-up was lost. */
   interest: number;
   until: number;
@@ -72,6 +76,8 @@ class Relay implements Actor {
     this.#targets = ALL_COORDINATORS.map((log) => ({
       log,
       name: '',
+      open: 0,
+      behind: [],
       interest: 0,
       until: 0,
       wakes: 0,
@@ -163,20 +169,27 @@ class Relay implements Actor {
     });
   }
 
-  /** Follows a coordinator that moves as planned, unless later messages have already gone to its successor. */
+  /** Follows a coordinator that moves as planned. */
   #relay(target: Target, command: RelayCommand, then: (response: QueueCoordinatorResponse) => void): void {
     const { tracker, metadata, context } = this.#client;
     const sender = { tracker, metadata, monotonic: () => context.monotonic() };
-    const until = context.monotonic() + ANSWER_MS_MAX;
-    const send = (): void => {
-      const asked = this.#ask(target.log, command, (response) => {
-        const mayRepeat = asked === target.name && context.monotonic() < until;
-        if (response.type === 'refused' && response.fault.moved && mayRepeat) sendAfterMove(sender, target.log, send);
-        else then(response);
-      });
-      target.name = asked;
+    const until = context.monotonic() + RETURN_MS_MAX;
+    const answered = (response: QueueCoordinatorResponse): void => {
+      if (response.type === 'refused' && response.fault.moved && context.monotonic() < until)
+        sendAfterMove(sender, target.log, send);
+      else then(response);
+      if (--target.open === 0) for (const next of target.behind.splice(0)) next();
     };
-    if (!holdIfMoving(sender, target.log, send)) send();
+    const send = (): void => {
+      target.open++;
+      target.name = this.#ask(target.log, command, answered, RETURN_MS_MAX);
+    };
+    const sendInTurn = (): void => {
+      const hasMoved = leaderAddress(metadata, target.log, queueCoordinatorAddress).name !== target.name;
+      if (target.open > 0 && (hasMoved || target.behind.length > 0)) target.behind.push(sendInTurn);
+      else if (!holdIfMoving(sender, target.log, send)) send();
+    };
+    sendInTurn();
   }
 
   #bequeath(command: InheritCommand, until: number): void {
@@ -196,6 +209,7 @@ class Relay implements Actor {
     log: PartitionId,
     command: RelayCommand | TallyCommand | InheritCommand,
     then: (response: QueueCoordinatorResponse) => void,
+    waitMs = ANSWER_MS_MAX,
   ): string {
     const leader = leaderAddress(this.#client.metadata, log, queueCoordinatorAddress);
     this.#client.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
@@ -206,7 +220,7 @@ class Relay implements Actor {
         ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command },
       }),
       then,
-      ANSWER_MS_MAX,
+      waitMs,
     );
     return leader.name;
   }

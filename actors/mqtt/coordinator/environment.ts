@@ -44,6 +44,8 @@ export class Environment {
     connections: 0,
     expired: 0,
   };
+  /** A planned move has begun. */
+  isLeaving = false;
 
   constructor(host: ExtensionHost) {
     const { init } = host;

@@ -23,7 +23,7 @@ import {
   type TallyCommand,
 } from '../contract.ts';
 import { addresseesOf } from './addressees.ts';
-import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
+import { Environment, gather, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { receiveExactlyOnce } from './exactly-once.ts';
 import { type GroupCommand, type GroupNote, type GroupRecord, Groups } from './groups.ts';
 import { Handover } from './handover.ts';
@@ -153,6 +153,15 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#retained?.succession.bequeath();
   }
 
+  finish(done: () => void): void {
+    this.#environment.isLeaving = true;
+    gather<SharedFeed, unknown>(
+      [...this.#sharedFeeds()],
+      (feed, recalled) => feed.recall(recalled),
+      () => (this.#retained === null ? done() : this.#retained.saveFromNowOn(done)),
+    );
+  }
+
   *handOver(): Generator<LinkNote | UnsentNote | GroupNote> {
     yield* this.#lifecycle.handOver();
     yield* this.#groups.handOver();
@@ -198,9 +207,12 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   #followGroups({ node, name }: Address): void {
     const isAffected = ({ group }: SharedFeed): boolean =>
       queueCoordinatorAddress(node, coordinatorOfScope(group)).name === localName(name);
+    for (const feed of this.#sharedFeeds()) if (isAffected(feed)) feed.coordinatorEnded();
+  }
+
+  *#sharedFeeds(): Generator<SharedFeed> {
     for (const { link } of this.#lifecycle.connected.values())
-      for (const feed of link?.outbox.feeds ?? [])
-        if (feed instanceof SharedFeed && isAffected(feed)) feed.coordinatorEnded();
+      for (const feed of link?.outbox.feeds ?? []) if (feed instanceof SharedFeed) yield feed;
   }
 
   route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {

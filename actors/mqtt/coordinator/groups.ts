@@ -45,6 +45,8 @@ export type GroupCommand = {
   | { readonly op: 'ack'; readonly owner: string; readonly positions: readonly number[] }
   /** After a planned move → whether the owner is known. Its messages return to the queue unless they are `held`. */
   | { readonly op: 'rejoin'; readonly owner: string; readonly held: readonly number[] }
+  /** Ends the poll. The owner keeps its messages. */
+  | { readonly op: 'recall'; readonly owner: string }
   /** Ends the poll, and returns the owner's messages to the queue. */
   | { readonly op: 'release'; readonly owner: string }
   /** QoS 0 messages that a member could not take. They have no lease that `release` would end. */
@@ -187,6 +189,11 @@ export class Groups {
         if (group !== undefined) for (const message of command.messages) this.offerVolatile(group, message);
         this.dealVolatile();
         break;
+      case 'recall': {
+        const poller = group?.pollers.get(command.owner);
+        if (poller !== undefined) answer(poller, []);
+        break;
+      }
       case 'release':
         if (group !== undefined) release(group, command.owner);
         break;

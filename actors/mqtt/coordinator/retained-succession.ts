@@ -1,5 +1,5 @@
 /**
- * Passes unsaved retained values from a deposed coordinator to its successor, because the controller moves a leadership
+ * Passes unsaved retained values from a deposed coordinator to its successor, if the controller has moved its leadership
  * without notice. The successor takes a value only if its name has not changed meanwhile.
  */
 import { KIB } from '../../../src/model/limits.ts';

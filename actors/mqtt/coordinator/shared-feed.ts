@@ -65,6 +65,11 @@ export class SharedFeed implements Feed {
     this.#owner = owner ?? freshUuid(environment.host.context.random);
   }
 
+  /** Ends the poll before a planned move. Its QoS 0 messages have no lease, so they would be lost on the way. */
+  recall(then: Respond): void {
+    this.#ask({ op: 'recall', group: this.group, owner: this.#owner }, then);
+  }
+
   handOver(): SharedNote {
     return {
       group: this.group,
@@ -111,6 +116,7 @@ export class SharedFeed implements Feed {
       this.#subscription === undefined ||
       this.#isPolling ||
       this.#isRejoining ||
+      this.#environment.isLeaving ||
       isResending ||
       quota <= 0 ||
       room === 0
@@ -181,7 +187,7 @@ export class SharedFeed implements Feed {
   /** Call after {@link SharedFeed.close}, which returns only the messages that have a lease. */
   #giveBack(messages: readonly Outgoing[]): void {
     const unleased = messages.filter(({ position }) => position < 0).map(detached);
-    if (unleased.length > 0) this.#ask({ op: 'return', group: this.group, messages: unleased });
+    if (unleased.length > 0) this.#askSuccessor({ op: 'return', group: this.group, messages: unleased });
   }
 
   #deliver(messages: readonly Outgoing[], { options, id }: Subscription): void {

@@ -44,7 +44,7 @@ export function isVacant({ client: { metadata, context }, log }: Engine): boolea
 
 export class Departure {
   step: 'none' | 'finishing' | 'flushing' | 'saving' = 'none';
-  /** Responds to each request of a client that has been begun. */
+  /** Responds to each request of a client that has been begun, and ends each wait for an extension. */
   readonly open = new Set<(failure: Fault) => void>();
   readonly #engine: Engine;
   readonly #notes: Notes;
@@ -58,7 +58,7 @@ export class Departure {
 
   /** `leave` has no response, because the controller sees the coordinator stop. */
   handle({ step }: HandOverRequest, respond: () => void): void {
-    if (this.step === 'none') this.step = 'finishing';
+    if (this.step === 'none') this.#begin();
     this.#awaitController();
     if (step === 'finish') this.#whenFinished.push(respond);
     else this.#leave();
@@ -84,6 +84,16 @@ export class Departure {
     this.step = 'saving';
     for (const respond of this.open) respond(fault('UNAVAILABLE', 'the queue coordinator moved during the request'));
     this.#notes.write();
+  }
+
+  #begin(): void {
+    this.step = 'finishing';
+    for (const extension of this.#engine.extensions.values()) {
+      if (extension.finish === undefined) continue;
+      const done = (): void => void this.open.delete(done);
+      this.open.add(done);
+      extension.finish(done);
+    }
   }
 
   /** The controller may fail between its two requests. */

@@ -270,6 +270,43 @@ for (const [qos0, filter] of [
     t.deepEqual(simulate(log, script, { 'mqtt.qos0': qos0 }), []);
   });
 
+for (const qos0 of ['log', 'memory'] as const)
+  for (const filter of ['news', '$share/readers/news'])
+    for (const stallMs of [0, 5_000])
+      test(`a stream of QoS 0 through the ${qos0} reaches ${filter} whole if its move waits ${stallMs} ms`, (t) => {
+        const log = coordinatorOfScope('reader');
+        function* script(run: Run, leader: SimulatedNode): Task {
+          const { cluster } = run;
+          const received: number[] = [];
+          const link = new Link(run, { clientId: 'reader' }, (packet) => {
+            if (packet.cmd === 'publish') received.push(Number(String(packet.payload)));
+          });
+          if (yield* link.accepted()) yield* link.subscribe(filter, 0);
+          const writer = new Link(run, { clientId: 'writer' }, () => {});
+          yield* writer.accepted();
+          yield* cluster.sleep(500);
+          const sent: number[] = [];
+          function* publish(count: number, everyMs: number): Task {
+            for (let left = count; left > 0; left--) {
+              const payload = String(sent.push(sent.length) - 1);
+              writer.send({ cmd: 'publish', topic: 'news', payload, qos: 0, retain: false, dup: false });
+              yield* cluster.sleep(everyMs);
+            }
+          }
+          yield* publish(50, 1);
+          const proceed = stallCoordinator(leader, log);
+          const command = { kind: 'transfer', partition: log, to: (run.home as SimulatedNode).id } as const;
+          leader.ask(catalogAddress(leader.id), { type: 'cluster', request: 0, command }, () => {});
+          yield* publish(stallMs / 100, 100);
+          proceed();
+          yield* publish(300, 1);
+          yield* cluster.sleep(1_000);
+          t.is(cluster.state.groupOf(log)?.leader, command.to);
+          t.deepEqual(received, sent);
+        }
+        t.deepEqual(simulate(log, script, { 'mqtt.qos0': qos0 }), []);
+      });
+
 test('records that lie far apart are delivered, although reading them outlasts the lease', (t) => {
   const violations = simulate(PRIMARY, function* (run, leader) {
     const { cluster } = run;
