@@ -28,6 +28,7 @@ export interface DefinitionProblem {
 export interface Definition extends RuleText {
   readonly name: string;
   readonly start: 'begin' | 'end';
+  readonly unmatched: 'delete' | 'keep';
   readonly backoff: string;
   readonly mapDeadlineMs: number;
   readonly process: 'shared' | 'own';
@@ -46,6 +47,7 @@ const VARIABLE = /\$(\$?)\{([A-Za-z_]\w*)\}/g;
 /** As in a shell's `${NAME:-default}`. */
 const VARIABLE_WITH_DEFAULT = /(?<!\$)\$\{([A-Z_][A-Z\d_]*):?[-=?]/;
 const PATTERNS_MAX = 99;
+const COMMA_HELP = 'if a value has a comma in it, put it in quotes';
 
 const anything: Parser<unknown> = { allowed: 'a map', parse: (given) => (isOptions(given) ? given : undefined) };
 const patterns: Parser<string[]> = {
@@ -68,6 +70,8 @@ const COMMON = {
   to: optional(anything),
   where: optional(text),
   map: optional(text),
+  tombstoneKey: optional(text),
+  unmatched: optional(oneOf('delete', 'keep'), 'delete'),
   mapDeadlineMs: optional(time(10, 10_000), 1_000),
   backoff: optional(backoff, '100ms..10s'),
   process: optional(oneOf('shared', 'own'), 'shared'),
@@ -76,13 +80,15 @@ const COMMON = {
 const FROM_TOPIC = { topic: required(patterns), start: optional(oneOf('begin', 'end'), 'begin' as const) };
 const TO_TOPIC = { topic: required(topicName()) };
 
-/** Returns why `where` or `map` does not compile. */
-export async function checkRule({ where, map }: RuleText): Promise<DefinitionProblem[]> {
+/** Returns why a part of the rule does not compile. */
+export async function checkRule({ where, map, tombstoneKey }: RuleText): Promise<DefinitionProblem[]> {
   const problems: DefinitionProblem[] = [];
   const filter = compileFilter(where ?? '');
   if (!filter.ok) problems.push({ path: ['where'], message: filter.fault.message });
-  const message = map === undefined ? undefined : await Expression.problemOf(map);
-  if (message !== undefined) problems.push({ path: ['map'], message });
+  for (const [option, expression] of Object.entries({ map, tombstoneKey })) {
+    const message = expression === undefined ? undefined : await Expression.problemOf(expression);
+    if (message !== undefined) problems.push({ path: [option], message });
+  }
   return problems;
 }
 
@@ -109,8 +115,12 @@ class Reader {
       this.refuse(path, `must be a map with ${names.join(', ')}`);
       return { values, shown };
     }
-    for (const name of Object.keys(given).filter((one) => !names.includes(one)))
-      this.refuse([...path, name], `unknown option${didYouMean(name, names) || `; expected ${names.join(', ')}`}`);
+    for (const name of Object.keys(given).filter((one) => !names.includes(one))) {
+      const hint = didYouMean(name, names);
+      if (mayBeSecret(table, given as Members, name, hint !== ''))
+        this.refuse(path, `has an unknown option; ${COMMA_HELP}`);
+      else this.refuse([...path, name], `unknown option${hint || `; expected ${names.join(', ')}`}`);
+    }
     for (const [name, option] of Object.entries(table)) {
       const written = (given as Members)[name];
       values[name] = option.byDefault;
@@ -185,19 +195,38 @@ class Reader {
   }
 }
 
+const isBare = (value: unknown): boolean => value === null || value === '';
+
+/** In YAML, `{ password: one,two }` has a member `two`, and `{ password: one,two: three }` gives it a value. */
+function mayBeSecret(table: OptionTable, given: Members, name: string, isMisspelt: boolean): boolean {
+  const names = Object.keys(given);
+  const isSecretText = (one = ''): boolean => table[one]?.isSecret === true && !isOptions(given[one]);
+  if (isBare(given[name])) return names.some((one) => table[one]?.isSecret || String(given[one]).includes('://'));
+  return !isMisspelt && isSecretText(names.slice(0, names.indexOf(name)).findLast((one) => Object.hasOwn(table, one)));
+}
+
 /** Says what to change in a value that was refused, which may be hidden. */
 function hintOf({ parse }: Parser<unknown>, value: unknown): string {
   if (typeof value === 'number' || typeof value === 'boolean')
     return parse(String(value)) === undefined ? '' : '; put it in quotes';
   if (!isOptions(value) || parse({}) === undefined) return '';
-  const [name] = Object.entries(value).find((member) => parse(Object.fromEntries([member])) === undefined) ?? [];
-  return name === undefined ? '' : `; check ${quoteShort(name)}`;
+  if (Object.values(value).includes(null)) return `; a name has no value: ${COMMA_HELP}`;
+  const [name, member] =
+    Object.entries(value).find((member) => parse(Object.fromEntries([member])) === undefined) ?? [];
+  return name === undefined
+    ? ''
+    : `; check ${quoteShort(name)}${typeof member === 'number' ? ', and put it in quotes' : ''}`;
 }
 
 function shownOf(value: unknown, isSecret: boolean): unknown {
   if (Array.isArray(value)) return value.map((item) => shownOf(item, isSecret));
   if (isOptions(value))
-    return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, shownOf(member, isSecret)]));
+    return Object.fromEntries(
+      Object.entries(value).map(([name, member]) => [
+        isSecret && member === null ? HIDDEN : name,
+        shownOf(member, isSecret),
+      ]),
+    );
   if (typeof value === 'string' && /^\$\{\w+\}$/.test(value)) return value;
   if (isSecret) return HIDDEN;
   return typeof value === 'string' ? withoutUrlSecrets(value) : value;
@@ -245,14 +274,29 @@ export async function readDefinition(
   const reader = new Reader(environment, settings);
   const { values, shown } = reader.members(COMMON, given, [name]);
   const sides = isOptions(given) ? await readSides(reader, name, values, settings) : undefined;
-  const { where, map, backoff, mapDeadlineMs, deadLetterTopic } = values as Partial<Definition>;
-  for (const { path, message } of await checkRule({ where, map })) reader.refuse([name, ...path], message);
+  const {
+    where,
+    map,
+    tombstoneKey,
+    unmatched = 'delete',
+    backoff,
+    mapDeadlineMs,
+    deadLetterTopic,
+  } = values as Partial<Definition>;
+  for (const { path, message } of await checkRule({ where, map, tombstoneKey }))
+    reader.refuse([name, ...path], message);
+  if (sides && tombstoneKey !== undefined && !sides.sink?.kind.takesTombstoneKey?.(sides.sink.options))
+    reader.refuse([name, 'tombstoneKey'], 'needs postgres with tombstones: delete, or topic with key');
+  if (sides && shown.unmatched === 'delete' && (!sides.sink || sides.sink.kind.deletes?.(sides.sink.options) === false))
+    reader.refuse([name, 'unmatched'], 'delete needs an outgoing connector whose target deletes keys');
   const { problems, secrets } = reader;
   if (sides === undefined || problems.length > 0)
     return problems.map(({ path, message }) => ({ path, message: secrets.scrub(message) }));
   return {
     ...{ name, where, map, backoff: backoff as string, mapDeadlineMs: mapDeadlineMs as number, secrets, ...sides },
     process: values.process as Definition['process'],
+    tombstoneKey,
+    unmatched,
     deadLetterTopic: deadLetterTopic ?? namesOfConnector(name).deadLetterTopic,
     shown: { ...shown, ...sides.shown },
   };

@@ -51,6 +51,8 @@ async function outputsOf(
   await publisher.write(records, {
     next: 1,
     messages: [],
+    refused: [],
+    skip: () => undefined,
     stopAt: () => undefined,
     checkpoint: async () => undefined,
     refuse: (_, reason) => {

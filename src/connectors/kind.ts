@@ -1,5 +1,6 @@
 /** What a kind of connector, such as `postgres` or `mqtt`, declares and implements. `kinds.ts` lists the kinds. */
 import { checkName, isInternal } from '../model/topic.ts';
+import type { Layout } from '../model/values/layout.ts';
 import type { ActorContext, OpenedPartition, OutgoingMessage, ReceivedMessage, ValueSchema } from '../plugins/index.ts';
 import type { Parser } from '../settings/parsers.ts';
 import type { Settings } from '../settings.ts';
@@ -65,16 +66,33 @@ export class Refusal extends Error {}
 
 /** A message that passed `where`, or one of the results that `map` made of it. */
 export interface ConnectorRecord {
+  /** A dead letter that was sent back has its own timestamp and headers, but its place in the retry topic. */
   readonly message: ReceivedMessage;
   /** The message's topic. For a dead letter that was sent back, the topic that it first came from. */
   readonly topic: string;
+  /** The message's place in `topic`. */
+  readonly origin: { readonly partition: number; readonly offset: number };
+  /** The record as it was before `map`. */
+  readonly source: ConnectorRecord;
+  /** A tombstone, the empty message that clears a retained MQTT message, or the result `null`. */
+  readonly isDeletion: boolean;
+  /** A deletion in place of a version that the rule has dropped. It is counted as filtered. */
+  readonly isRetraction: boolean;
   /** Counts the results of one message from 0. */
   readonly index: number;
   /** Without `map`, the message's bytes. With it, the result as JSON, or as plain text if it is a string. */
   readonly value: Buffer | null;
   /** The registered schema of `value`. Undefined after `map`. */
   readonly schema: ValueSchema | undefined;
-  /** The value as JSON data, decoded by its schema if it has one. Null for a tombstone. @throws Refusal */
+  /** The Avro or Protobuf type of `data` as its first root, also after `map`. An unknown type is a union without branches. */
+  readonly layout: Layout | undefined;
+  readonly keyLayout: Layout | undefined;
+  /**
+   * The decoded key as JSON, without Kafka Connect's wrapper. Text other than a JSON object or string becomes a string.
+   * For a deletion, it is the result of `tombstoneKey` if there is one. Undefined without a key. @throws Refusal
+   */
+  keyJson(): string | undefined;
+  /** The value as JSON data, decoded by its schema if it has one. Null for a deletion. @throws Refusal */
   data(): unknown;
   /** Like `data`, as JSON text, in which numbers keep all their digits. @throws Refusal */
   json(): string;
@@ -91,6 +109,10 @@ export interface WriteContext {
   readonly next: number;
   /** The messages of this call, including those that the rule dropped. */
   readonly messages: readonly ReceivedMessage[];
+  /** The messages of this call that the rule refused. */
+  readonly refused: readonly ConnectorRecord[];
+  /** Counts a message as filtered instead of written. */
+  skip(message: ReceivedMessage): void;
   /** Leaves the messages from this offset on for the next call, and lowers `next` to it. */
   stopAt(offset: number): void;
   /** Makes a message a dead letter, with the commit that passes it. Secrets are removed from the reason. */
@@ -123,6 +145,11 @@ export interface PartitionWriter {
 export interface Sink {
   /** Called on the node that leads the partition. */
   open(partition: SinkPartition): Awaitable<PartitionWriter>;
+  /**
+   * For each record, the key under which the target keeps only its latest version, or undefined if it keeps them all.
+   * Only a record with such a key can be a retraction, or be skipped as outdated when it is redriven.
+   */
+  keysOf?(records: readonly ConnectorRecord[]): Awaitable<readonly (string | undefined)[]>;
   close?(): Awaitable<void>;
 }
 
@@ -135,6 +162,10 @@ export interface SinkKind<Options = never> extends Kind<Options> {
   readonly commits: 'writes' | 'checkpoints' | 'transactions';
   /** Messages per `write`, which also has at most about 4 MiB. Default: 5,000. */
   readonly batchMax?: number;
+  /** Whether the target removes a key for its deletion. Without this, deletions pass `where`, and `keysOf` decides. */
+  deletes?(options: Options): boolean;
+  /** Whether it reads a deletion's key with `keyJson`. */
+  takesTombstoneKey?(options: Options): boolean;
   /** The topics to read if the definition has no `from`. */
   reads?(options: Options, settings: Settings): readonly string[];
   /** The local topics that it writes, as names or prefixes followed by `*`, for the check for cycles. */

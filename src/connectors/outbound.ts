@@ -1,7 +1,9 @@
 /** Passes a partition's messages through the rule to the writer of a sink. */
 import type { OpenedPartition, ReceivedMessage, SinkContext, SinkWriter } from '../plugins/index.ts';
 import type { Engine } from './engine.ts';
-import type { Sink, SinkKind, WriteContext } from './kind.ts';
+import type { ConnectorRecord, Sink, SinkKind, WriteContext } from './kind.ts';
+import { RedrivenMessage } from './record.ts';
+import type { Deletions } from './rule.ts';
 
 const STATE_KEY = 'checkpoint';
 
@@ -11,27 +13,61 @@ interface Checkpoint {
   readonly state: unknown;
 }
 
-/** Counts the messages of one call as they are checkpointed, and the rest when it has succeeded. */
+/** Counts each message once, when the commit that passes it has succeeded. Dead letters are counted where they are stored. */
 class Tally {
-  /** Ascending offsets. */
-  readonly #offsets = { written: [] as number[], filtered: [] as number[] };
+  /** Ascending offsets, as runs of consecutive ones, because a writer may hold millions before it commits. */
+  #runs: { readonly outcome: string; from: number; until: number }[] = [];
+  /** Replace the outcomes of the runs. Null stands for a dead letter. */
+  readonly #changes = new Map<number, string | null>();
 
   add(outcome: 'written' | 'filtered', offset: number): void {
-    if (this.#offsets[outcome].at(-1) !== offset) this.#offsets[outcome].push(offset);
+    const last = this.#runs.at(-1);
+    if (last?.outcome === outcome && last.until === offset) last.until++;
+    else this.#runs.push({ outcome, from: offset, until: offset + 1 });
   }
 
-  /** Forgets the messages that will be read again, or have become dead letters. */
-  remove(isRemoved: (offset: number) => boolean): void {
-    for (const outcome of ['written', 'filtered'] as const)
-      this.#offsets[outcome] = this.#offsets[outcome].filter((offset) => !isRemoved(offset));
+  change(offset: number, outcome: 'filtered' | null): void {
+    if (this.#changes.get(offset) !== null) this.#changes.set(offset, outcome);
+  }
+
+  /** Forgets the messages that will be read again. */
+  truncate(next: number): void {
+    this.#runs = this.#runs.filter(({ from }) => from < next);
+    for (const run of this.#runs.slice(-1)) run.until = Math.min(run.until, next);
+    for (const offset of this.#changes.keys()) if (offset >= next) this.#changes.delete(offset);
   }
 
   commit(next: number, { count }: Pick<SinkContext, 'count'>): void {
-    for (const [outcome, offsets] of Object.entries(this.#offsets)) {
-      const pending = offsets.findIndex((offset) => offset >= next);
-      count(outcome, offsets.splice(0, pending < 0 ? offsets.length : pending).length);
-    }
+    let [written, filtered] = [0, 0];
+    for (const run of this.#runs)
+      for (; run.from < Math.min(next, run.until); run.from++) {
+        const changed = this.#changes.get(run.from);
+        const outcome = this.#changes.delete(run.from) ? changed : run.outcome;
+        if (outcome === 'written') written++;
+        else if (outcome === 'filtered') filtered++;
+      }
+    this.#runs = this.#runs.filter(({ from, until }) => from < until);
+    count('written', written);
+    count('filtered', filtered);
   }
+}
+
+const storedOf = (message: ReceivedMessage): ReceivedMessage =>
+  message instanceof RedrivenMessage ? message.letter : message;
+
+function deletionsOf({ sink: side, unmatched }: Engine['definition'], sink: Sink): Deletions {
+  const deletes = side?.kind.deletes?.(side.options);
+  if (deletes === false) return 'none';
+  return unmatched === 'delete' && (deletes || sink.keysOf) ? 'retracted' : 'passed';
+}
+
+/** Leaves out the retractions for which the target has no key. */
+async function recordsFor(sink: Sink, records: ConnectorRecord[]): Promise<ConnectorRecord[]> {
+  const retractions = records.filter(({ isRetraction }) => isRetraction);
+  if (sink.keysOf === undefined || retractions.length === 0) return records;
+  const keys = await sink.keysOf(retractions);
+  let index = 0;
+  return records.filter(({ isRetraction }) => !isRetraction || keys[index++] !== undefined);
 }
 
 export async function openWriter(
@@ -55,45 +91,52 @@ export async function openWriter(
     state,
   });
 
+  const deletions = deletionsOf(engine.definition, sink);
+  const tally = new Tally();
+
   const run = async (
     messages: readonly ReceivedMessage[] | null,
     context: SinkContext<never, unknown>,
   ): Promise<void> => {
-    const applied = await engine.rule.apply(messages ?? [], context);
-    const tally = new Tally();
-    for (const { message } of applied.records) tally.add('written', message.offset);
-    for (const { offset } of applied.filtered) tally.add('filtered', offset);
-    const refused = new Set<number>();
+    const applied = await engine.rule.apply(messages ?? [], context, deletions);
+    const records = await recordsFor(sink, applied.records);
+    let dropped = 0;
+    for (const { offset } of messages ?? []) {
+      const isDropped = applied.filtered[dropped]?.offset === offset;
+      if (isDropped) dropped++;
+      tally.add(isDropped ? 'filtered' : 'written', offset);
+    }
     let next = context.next;
     const writing: WriteContext = {
       get next() {
         return next;
       },
       messages: messages ?? [],
+      refused: applied.unmapped,
+      skip: ({ offset }) => tally.change(offset, 'filtered'),
       stopAt(offset) {
         next = Math.min(next, offset);
         context.stopAt(next);
       },
       refuse(message, reason) {
-        refused.add(message.offset);
-        context.reject(message, engine.describe(reason));
+        tally.change(message.offset, null);
+        context.reject(storedOf(message), engine.describe(reason));
       },
-      publish: context.stage,
+      publish: (output, source) => context.stage(output, storedOf(source)),
       async checkpoint(offset, state) {
         opened.store.set(STATE_KEY, state === undefined ? undefined : ({ topicId, state } satisfies Checkpoint));
         await context.commit(offset);
-        tally.remove((one) => refused.has(one));
         tally.commit(offset, context);
       },
     };
     const unread = messages?.[applied.count];
     if (unread !== undefined) writing.stopAt(unread.offset);
     for (const [message, reason] of applied.refused) writing.refuse(message, reason);
-    await (messages === null ? writer.idle?.(writing) : writer.write(applied.records, writing));
+    await (messages === null ? writer.idle?.(writing) : writer.write(records, writing));
     if (commits === 'transactions' && messages !== null)
-      for (const { offset } of await context.commit(next)) refused.add(offset);
-    if (refused.size > 0) tally.remove((one) => refused.has(one));
-    tally.commit(next, context);
+      for (const { offset } of await context.commit(next)) tally.change(offset, null);
+    if (next < context.next) tally.truncate(next);
+    if (commits !== 'checkpoints') tally.commit(next, context);
   };
 
   return {

@@ -41,3 +41,20 @@ export function originHeaders(name: string, message: Placed): (readonly [string,
     (isBack && headerText(headers, DEAD_LETTER[field])) || String(message[field]),
   ]);
 }
+
+const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
+/** Goes before the headers that a message has from an earlier time as a dead letter, such as one of a queue. */
+const EARLIER = 'dlq.earlier.';
+
+export const withoutHistory = <Header extends RecordHeader>(headers: readonly Header[]): Header[] =>
+  headers.filter(({ key }) => !HISTORY.has(key));
+
+/** Renames the headers that those of a dead letter would replace. */
+export const keepHistory = (headers: readonly RecordHeader[]): RecordHeader[] =>
+  headers.map(({ key, value }) => ({ key: HISTORY.has(key) || key.startsWith(EARLIER) ? EARLIER + key : key, value }));
+
+/** The headers that a message had before it became a dead letter. */
+export const ownHeadersOf = <Header extends RecordHeader>(headers: readonly Header[]): Header[] =>
+  withoutHistory(headers).map((one) =>
+    one.key.startsWith(EARLIER) ? { ...one, key: one.key.slice(EARLIER.length) } : one,
+  );

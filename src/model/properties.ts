@@ -25,6 +25,8 @@ export const DEAD_LETTER = {
   topic: 'dlq.topic',
   partition: 'dlq.partition',
   offset: 'dlq.offset',
+  /** The message's own timestamp. Only the dead letters of plugins and connectors have it. */
+  timestamp: 'dlq.timestamp',
   reason: 'dlq.reason',
   error: 'dlq.error',
   deliveries: 'dlq.deliveries',

@@ -6,6 +6,7 @@ import type { ReceivedMessage } from '../client/received-message.ts';
 import type { Credentials, Identity, Origin } from '../model/access.ts';
 import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
 import type { Backoff } from '../model/queue.ts';
+import type { Layout } from '../model/values/layout.ts';
 
 export type { Backoff, BrokerEvent, OutgoingMessage, ReceivedMessage, RecordOrigin, Sent };
 
@@ -100,15 +101,23 @@ export interface ValueSchema {
 
 /** Reads the values that it was created for. A value is JSON, starts with a schema id, or has its topic's schema. */
 export interface ValueDecoder {
-  /** For a value without a schema id: the latest version of the topic's bound subject, or else of `TOPIC-value`. */
+  /** For a value without a schema id: the latest version that reads it, of the topic's bound subject or else of `TOPIC-value`. */
   schemaOf(value: Uint8Array): ValueSchema | undefined;
+  /** The types of an Avro or Protobuf value. The first root is that of the value itself. */
+  layoutOf(value: Uint8Array): Layout | undefined;
+  /** Reads keys in the same way. They must be among the values that the decoder was created for. */
+  readonly keys: Pick<ValueDecoder, 'schemaOf' | 'layoutOf' | 'json'>;
   /**
    * Converts Avro and Protobuf to JSON, with bytes as base64 and all digits of numbers. Other text is returned unchecked.
    * @throws if the value is not valid for its schema, or not UTF-8.
    */
   json(value: Uint8Array): string;
   /** Evaluates a filter expression, such as `$.temp > 30`. @throws SyntaxError */
-  matches(filter: string, message: Pick<ReceivedMessage, 'headers' | 'value'>): boolean;
+  matches(
+    filter: string,
+    message: Pick<ReceivedMessage, 'headers' | 'value'>,
+    onUnreadable?: (reason: string) => void,
+  ): boolean;
 }
 
 /** The part of https://standardschema.dev that is needed here. Zod, Valibot and ArkType implement it. */

@@ -19,7 +19,7 @@ function recordOf(offset: number, hour: number, topic = 'events'): ConnectorReco
     value,
     headers: [],
   });
-  return { message, topic, index: 0, value, schema: undefined, data: () => offset, json: () => String(offset) };
+  return { message, topic, origin: { partition: 0, offset }, value, json: () => String(offset) } as ConnectorRecord;
 }
 
 class World {

@@ -16,6 +16,7 @@ async function evaluate(text: string, values: readonly string[], box = sandbox):
   const expression = await Expression.compile(text);
   const inputs = values.map((value) => ({
     message: receivedOf({ key: 'k', value, headers: { h: 'v' } }, 't', 5, 7),
+    ...{ origin: { partition: 0, offset: 7 }, isDeletion: false, keyJson: () => '"k"' },
     ...{ topic: 't', json: () => value, data: () => JSON.parse(value) },
   }));
   const outcomes: Outcome[] = [];

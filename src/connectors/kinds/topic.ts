@@ -1,18 +1,15 @@
 /** Writes to local topics, in one transaction with the offset. */
-import { DEAD_LETTER } from '../../model/properties.ts';
 import type { ReceivedMessage } from '../../plugins/index.ts';
 import { text } from '../../settings/parsers.ts';
 import { type ConnectorRecord, defineSink, type Evaluate, optional, required, topicName } from '../kind.ts';
 import { Expression } from '../map/expression.ts';
 
-const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
 /** The broker's own headers that describe the message's place in its source topic. */
 const PLACE = /^callboard(-route$|\.ticket)/;
 
-function headersOf({ message, topic }: ConnectorRecord): ReceivedMessage['headers'] {
+function headersOf({ message }: ConnectorRecord): ReceivedMessage['headers'] {
   if (message.headers.length === 0) return message.headers;
-  const isRedriven = topic !== message.topic;
-  return message.headers.filter(({ key }) => !PLACE.test(key) && !(isRedriven && HISTORY.has(key)));
+  return message.headers.filter(({ key }) => !PLACE.test(key));
 }
 
 /** Returns each record's result as text, undefined if it has none or null, or an error. */

@@ -1,10 +1,12 @@
 /** A JSONata expression, evaluated directly where that is possible and in the sandbox otherwise. */
-import type { ReceivedMessage } from '../../plugins/index.ts';
-import { Refusal } from '../kind.ts';
+import { isUtf8 } from 'node:buffer';
+import type { Layout } from '../../model/values/layout.ts';
+import { type ConnectorRecord, Refusal } from '../kind.ts';
 import { compileDirect, type Direct, UNUSUAL } from './direct.ts';
 import { findUnknownFunction } from './functions.ts';
 import { type Originals, replaceInexact, restoreInexact } from './numbers.ts';
 import { type Outcome, RESULT_CHARS_MAX, type Sandbox, type SandboxInput } from './sandbox.ts';
+import { inferLayout } from './types.ts';
 
 export const EXPRESSION_CHARS_MAX = 16_384;
 /** One call stops after this much output or time, which bounds the memory and the duration of a write. */
@@ -13,27 +15,48 @@ const CALL_MS_MAX = 2_000;
 const SANDBOX_INPUTS_MAX = 500;
 const SANDBOX_CHARS_MAX = 1_000_000;
 
-export interface MapInput {
-  readonly message: ReceivedMessage;
-  readonly topic: string;
-  /** @throws Refusal if the value is not JSON. */
-  json(): string;
-  data(): unknown;
+export interface MapInput
+  extends Pick<ConnectorRecord, 'message' | 'topic' | 'origin' | 'isDeletion' | 'json' | 'data' | 'keyJson'> {
   /** Drops the parsed value, so that it does not survive a garbage collection for the rest of the batch. */
   release?(): void;
   /** For `$result`. */
   readonly result?: Pick<MapInput, 'json'>;
 }
 
+function textOf(bytes: Buffer | null, problem: string): string | undefined {
+  if (bytes !== null && !isUtf8(bytes)) throw new Refusal(problem);
+  return bytes?.toString();
+}
+
+/** As Kafka's serializers for integers write it. */
+function integerOf(key: Buffer): string {
+  if (![1, 2, 4, 8].includes(key.length))
+    throw new Refusal(`the key has ${key.length} bytes; $keyInteger needs 1, 2, 4 or 8`);
+  return String(key.length === 8 ? key.readBigInt64BE() : key.readIntBE(0, key.length));
+}
+
+/** These yield JSON text, because their numbers may have more digits than a double. */
+const JSON_VARIABLES: Readonly<Record<string, (input: MapInput) => string | undefined>> = {
+  result: ({ result }) => result?.json(),
+  keyData: (input) => input.keyJson(),
+  keyInteger: ({ message: { key } }) => (key === null ? undefined : integerOf(key)),
+};
+
 const VARIABLES: Readonly<Record<string, (input: MapInput) => unknown>> = {
   topic: ({ topic }) => topic,
-  partition: ({ message }) => message.partition,
-  offset: ({ message }) => message.offset,
+  partition: ({ origin }) => origin.partition,
+  offset: ({ origin }) => origin.offset,
   timestamp: ({ message }) => message.timestamp,
-  key: ({ message }) => message.key?.toString(),
+  key: ({ message }) => textOf(message.key, 'the key is not UTF-8 text; use $keyData, $keyInteger or $keyBase64'),
+  keyBase64: ({ message }) => message.key?.toString('base64'),
   headers: ({ message }) =>
-    Object.fromEntries(message.headers.map(({ key, value }) => [key, value?.toString() ?? null])),
-  text: ({ message }) => message.value?.toString(),
+    Object.fromEntries(
+      message.headers.map(({ key, value }) => [
+        key,
+        value && (isUtf8(value) ? value.toString() : { base64: value.toString('base64') }),
+      ]),
+    ),
+  text: ({ message }) => textOf(message.value, 'the value is not UTF-8 text; use $base64'),
   base64: ({ message }) => message.value?.toString('base64'),
 };
 
@@ -47,7 +70,9 @@ export class Expression {
   readonly #direct: Direct | undefined;
   /** Those that the expression names. */
   readonly #variables: readonly string[];
-  readonly #readsResult: boolean;
+  readonly #jsonVariables: readonly string[];
+  readonly #ast: unknown;
+  readonly #layouts = new WeakMap<Layout, Layout | undefined>();
   /** The value need not be JSON. */
   readonly #takesAnyValue: boolean;
 
@@ -57,7 +82,7 @@ export class Expression {
     if (text.length > EXPRESSION_CHARS_MAX)
       throw new SyntaxError(`it has ${text.length} characters; the limit is ${EXPRESSION_CHARS_MAX}`);
     try {
-      return new Expression(text, compileDirect(jsonata(text).ast(), Object.keys(VARIABLES)), takesAnyValue);
+      return new Expression(text, jsonata(text).ast(), takesAnyValue);
     } catch (error) {
       const { message, position } = error as { message: string; position?: number };
       throw new SyntaxError(`${message}${position === undefined ? '' : ` at position ${position}`}`);
@@ -72,13 +97,20 @@ export class Expression {
     return unknown && `JSONata has no function $${unknown}`;
   }
 
-  constructor(text: string, direct: Direct | undefined, takesAnyValue: boolean) {
+  constructor(text: string, ast: unknown, takesAnyValue: boolean) {
     const names = (name: string): boolean => new RegExp(`\\$${name}\\b`).test(text);
     this.#text = text;
-    this.#direct = direct;
+    this.#ast = ast;
+    this.#direct = compileDirect(ast, Object.keys(VARIABLES));
     this.#variables = Object.keys(VARIABLES).filter(names);
-    this.#readsResult = names('result');
+    this.#jsonVariables = Object.keys(JSON_VARIABLES).filter(names);
     this.#takesAnyValue = takesAnyValue || names('text') || names('base64');
+  }
+
+  /** The type of the results for an input of this type, as far as it can be known. */
+  layoutOf(input: Layout | undefined): Layout | undefined {
+    if (input !== undefined && !this.#layouts.has(input)) this.#layouts.set(input, inferLayout(this.#ast, input));
+    return input && this.#layouts.get(input);
   }
 
   /** Returns the outcomes of the first inputs, at least one. */
@@ -121,9 +153,8 @@ export class Expression {
   #tryDirectly(input: MapInput): Outcome | Prepared {
     try {
       const json = this.#jsonOf(input);
-      const inexact =
-        json === null ? undefined : replaceInexact(this.#readsResult ? this.#withResult(json, input) : json);
       if (this.#direct !== undefined && json !== null) {
+        const inexact = replaceInexact(json);
         const data = inexact ? JSON.parse(inexact.json) : input.data();
         // A result is at most the message repeated for each operand.
         const size = json.length + (input.message.key?.length ?? 0);
@@ -134,11 +165,7 @@ export class Expression {
         const texts = result === UNUSUAL ? undefined : textsOf(result);
         if (texts && charsOf(texts) <= RESULT_CHARS_MAX) return restored(texts, inexact?.originals);
       }
-      const variables = Object.fromEntries(this.#variables.map((name) => [name, VARIABLES[name]?.(input)]));
-      if (!this.#readsResult || json === null)
-        return { input: [inexact?.json ?? json, JSON.stringify(variables)], originals: inexact?.originals };
-      const [data, result] = JSON.parse(inexact?.json ?? this.#withResult(json, input));
-      return { input: [JSON.stringify(data), JSON.stringify({ ...variables, result })], originals: inexact?.originals };
+      return this.#prepare(json, input);
     } catch (error) {
       // JSON.stringify overflows the stack on a deeply nested value.
       if (error instanceof Refusal || error instanceof RangeError) return error.message;
@@ -146,13 +173,25 @@ export class Expression {
     }
   }
 
-  #withResult(json: string, { result }: MapInput): string {
-    return result === undefined ? `[${json}]` : `[${json},${result.json()}]`;
+  #prepare(json: string | null, input: MapInput): Prepared {
+    const members = [
+      ...this.#variables.map((name) => [name, JSON.stringify(VARIABLES[name]?.(input))]),
+      ...this.#jsonVariables.map((name) => [
+        name,
+        name === 'result' && json === null ? undefined : JSON_VARIABLES[name]?.(input),
+      ]),
+    ];
+    const variables = `{${members.flatMap(([name, text]) => (text === undefined ? [] : `"${name}":${text}`))}}`;
+    // Both texts share their replacements. JSON cannot contain the separator.
+    const inexact = replaceInexact(`${json}\0${variables}`);
+    if (inexact === undefined) return { input: [json, variables], originals: undefined };
+    const [data, replaced] = inexact.json.split('\0') as [string, string];
+    return { input: [json && data, replaced], originals: inexact.originals };
   }
 
   #jsonOf(input: MapInput): string | null {
     try {
-      return input.message.value === null ? null : input.json();
+      return input.isDeletion ? null : input.json();
     } catch (error) {
       if (error instanceof Refusal && this.#takesAnyValue) return null;
       throw error;

@@ -11,6 +11,8 @@ export interface Properties {
   (name: string): string | null;
   /** Present if the filter names fields of the value. */
   field?: (path: readonly Step[]) => Value;
+  /** It is not known whether a missing header or field is NULL. */
+  isPartial?: boolean;
 }
 export type Operand = (properties: Properties) => Value;
 export type Condition = (properties: Properties) => boolean | null;

@@ -14,10 +14,16 @@ export function selectionOf(paths: readonly (readonly Step[])[]): Tree {
 }
 
 /** Reads the value when the first field is needed, so a condition on a header can spare that. */
-export function fieldsOf(value: Uint8Array | null | undefined, selection: Tree, layoutOf: LayoutOf | undefined) {
+export function fieldsOf(
+  value: Uint8Array | null | undefined,
+  selection: Tree,
+  layoutOf: LayoutOf | undefined,
+  onUnreadable?: (reason: string) => void,
+) {
   let root: Decoded | Unreadable | undefined;
   return (path: readonly Step[]): Value => {
     if (root === undefined) root = value ? readValue(value, selection, layoutOf) : null;
+    if (root instanceof Unreadable) onUnreadable?.(root.message);
     let found = root instanceof Unreadable ? null : root;
     for (const step of path) found = found instanceof Map ? (found.get(step) ?? null) : null;
     if (found instanceof Decimal) return found.toNumber();

@@ -11,7 +11,11 @@ import { parseCondition } from './parser.ts';
 import { FilterSyntaxError } from './tokens.ts';
 
 export interface Filter {
-  (message: Pick<MessageContent, 'headers'> & { readonly value?: Uint8Array | null }, layoutOf?: LayoutOf): boolean;
+  (
+    message: Pick<MessageContent, 'headers'> & { readonly value?: Uint8Array | null },
+    layoutOf?: LayoutOf,
+    onUnreadable?: (reason: string) => void,
+  ): boolean;
   /** It names fields, so it needs the value, and the layout of the value's schema. */
   readonly readsValue?: true;
 }
@@ -38,9 +42,9 @@ export function compileFilter(expression: string): Result<Filter> {
     const { condition, paths } = parseCondition(expression);
     if (paths.length === 0) return ok(({ headers }) => condition(propertiesOf(headers)) === true);
     const selection = selectionOf(paths);
-    const filter: Filter = ({ headers, value }, layoutOf) => {
+    const filter: Filter = ({ headers, value }, layoutOf, onUnreadable) => {
       const properties = propertiesOf(headers);
-      properties.field = fieldsOf(value, selection, layoutOf);
+      properties.field = fieldsOf(value, selection, layoutOf, onUnreadable);
       return condition(properties) === true;
     };
     return ok(Object.assign(filter, { readsValue: true } as const));
@@ -69,7 +73,7 @@ export const unmarkFilter = (expression: string): string =>
   expression.endsWith(FIELDS_MARK) ? expression.slice(0, -FIELDS_MARK.length) : expression;
 
 /** Remembers the last property, because long filters mostly test the same one many times. */
-function propertiesOf(headers: MessageContent['headers']): Properties {
+export function propertiesOf(headers: MessageContent['headers']): Properties {
   let lastName: string | undefined;
   let text: string | null = null;
   return (name) => {

@@ -58,10 +58,12 @@ const negative =
 /** @throws FilterSyntaxError */
 export const parseCondition = (source: string): Parsed => new Parser(source).parse();
 
-interface Parsed {
+export interface Parsed {
   readonly condition: Condition;
   /** The fields of the value that the condition reads. */
   readonly paths: readonly (readonly Step[])[];
+  /** The headers that it reads, each with whether it is in double quotes after a comparison operator. */
+  readonly headers: ReadonlyMap<string, boolean>;
 }
 
 class Parser {
@@ -70,6 +72,8 @@ class Parser {
   #predicates = 0;
   #members = 0;
   #searches = 0;
+  #previous = '';
+  readonly #headers = new Map<string, boolean>();
   readonly #paths: (readonly Step[])[] = [];
 
   constructor(source: string) {
@@ -83,7 +87,9 @@ class Parser {
     if (paths.length > 0 && this.#searches > CONTAINS_MAX)
       this.#fail(`more than ${CONTAINS_MAX} CONTAINS tests in a filter with fields`);
     if (paths.length > 0) this.#accept(';');
-    return this.#token.type === 'end' ? { condition, paths } : this.#expected('AND, OR or the end');
+    return this.#token.type === 'end'
+      ? { condition, paths, headers: this.#headers }
+      : this.#expected('AND, OR or the end');
   }
 
   #or(depth: number): Operand {
@@ -117,7 +123,7 @@ class Parser {
     if (this.#accept('IS')) {
       const negated = this.#accept('NOT');
       this.#require('NULL');
-      return (properties) => (left(properties) === null) !== negated;
+      return (properties) => (left(properties) !== null ? negated : properties.isPartial ? null : !negated);
     }
     const endsHere = this.#token.type === 'end' || symbol === 'AND' || symbol === 'OR' || symbol === ';';
     if (symbol === ')' || (endsHere && type !== 'string' && type !== 'number')) return left;
@@ -171,6 +177,7 @@ class Parser {
     const value = type === 'string' || type === 'number' ? this.#literal(type) : this.#acceptFrom(CONSTANTS);
     if (value !== undefined) return () => value;
     if (type === 'symbol' || type === 'end' || RESERVED.has(this.#keyword)) this.#expected('a name or a value');
+    this.#headers.set(text, type === 'name' && /[=<>]$/.test(this.#previous));
     this.#advance();
     return (properties) => properties(text);
   }
@@ -220,6 +227,7 @@ class Parser {
   }
 
   #advance(): void {
+    this.#previous = this.#token.text;
     this.#token = readToken(this.#source, this.#token.end);
   }
 

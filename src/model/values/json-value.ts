@@ -9,8 +9,26 @@ const ESCAPES = new Set(Array.from('"\\/bfnrt', (char) => char.charCodeAt(0)));
 const INTEGER_CHARS_MAX = 64;
 
 export function readJson(cursor: Cursor, selection: Selection): Decoded {
+  // A parser may ignore a byte order mark (RFC 8259, section 8.1).
+  const { bytes, at } = cursor;
+  if (bytes[at] === 0xef && bytes[at + 1] === 0xbb && bytes[at + 2] === 0xbf) cursor.at += 3;
   const value = readItem(cursor, selection, 0);
   return peek(cursor) === undefined ? value : cursor.fail('more text after the JSON value');
+}
+
+/** The members of a JSON object, each as it is spelled. */
+export function memberTexts(cursor: Cursor): Map<string, string> {
+  const members = new Map<string, string>();
+  expect(cursor, OPEN_OBJECT);
+  while (peek(cursor) === QUOTE) {
+    const name = readString(cursor, true);
+    expect(cursor, COLON);
+    const start = cursor.at;
+    readItem(cursor, undefined, 1);
+    members.set(name, cursor.text(start, cursor.at).trim());
+    accept(cursor, COMMA);
+  }
+  return members;
 }
 
 /** Skips white space. */
