@@ -246,6 +246,8 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   draining?(): void;
   /** The coordinator has lost its log and is about to stop. It can still send messages, but not propose. */
   deposed?(): void;
+  /** Returns the message as it is to be copied to the relocation log, where it has no producer id. */
+  relocating?(message: StoredMessage): StoredMessage;
   /** A planned move begins. It waits for `done`, while the other coordinators still answer. */
   finish?(done: () => void): void;
   /** Before a planned move: describes what live connections hold, in notes that each fit a record. It may propose. */

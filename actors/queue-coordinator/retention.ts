@@ -112,7 +112,9 @@ export class Retention {
         const message = reader.lookup(log, remaining.at(-1) as number, waiter);
         if (message === 'loading') return false;
         if (message === 'end' || 'next' in message) continue;
-        const headers = relocatedHeaders(message);
+        let copy = message;
+        for (const extension of this.#engine.extensions.values()) copy = extension.relocating?.(copy) ?? copy;
+        const headers = relocatedHeaders(copy);
         if (builder.bytes + recordBytesMax(message.key, message.value, headers) > RELOCATION_SETTINGS.batchBytesMax)
           break;
         builder.add(this.#engine.now, message.key, message.value, headers);

@@ -102,7 +102,8 @@ export function copyMessage(read: LogRead): StoredMessage | undefined {
   if (message?.logOffset !== read.first) return undefined;
   const copy = (bytes: Uint8Array | null): Uint8Array | null => bytes && new Uint8Array(bytes);
   const headers = message.headers.map(({ key, value }) => ({ key, value: copy(value) }));
-  return { ...message, key: copy(message.key), value: copy(message.value), headers, batch: NO_BATCH };
+  const producer = readProducerId(message.batch);
+  return { ...message, producer, key: copy(message.key), value: copy(message.value), headers, batch: NO_BATCH };
 }
 
 /** Returns false if it stopped because the span has reached `bytesMax`. */

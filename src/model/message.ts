@@ -65,6 +65,8 @@ export interface Ticket {
 export interface StoredMessage extends PublishedMessage, RecordLocation {
   /** The batch that contains the record, as stored. */
   readonly batch: Uint8Array;
+  /** The batch's producer id, in a copy that has no batch. */
+  readonly producer?: number;
   readonly ticket: Ticket | null;
 }
 

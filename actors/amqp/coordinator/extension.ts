@@ -8,6 +8,7 @@ import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
+import { withHistoryMarked } from '../../../src/protocols/amqp/deaths.ts';
 import type {
   Addressee,
   DeadLetter,
@@ -222,6 +223,11 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
 
   review(review: Review): void {
     for (const { vhost } of this.#primaries) reviewVirtualHost(review, vhost, this.#environment.sources);
+  }
+
+  relocating(message: StoredMessage): StoredMessage {
+    const { sources, host } = this.#environment;
+    return sources.tagOf(message.topic) === undefined ? message : withHistoryMarked(message, host.topics);
   }
 
   deadLetter(handle: QueueHandle, letter: DeadLetter): NewMessage | null {

@@ -1,14 +1,14 @@
 /** The headers of a dead letter, as RabbitMQ writes them. */
 import { NO_PRODUCER, readProducerId } from '../../model/batch.ts';
-import { isBrokerProducer } from '../../model/broker-producer.ts';
-import type { TopicId } from '../../model/ids.ts';
+import { brokerProducerId } from '../../model/broker-producer.ts';
+import { id, type TopicId } from '../../model/ids.ts';
 import type { StoredMessage } from '../../model/message.ts';
 import { headerText, PROPERTY } from '../../model/properties.ts';
-import type { DeadLetterReason } from '../../model/queue.ts';
+import { type DeadLetterReason, FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../../model/queue.ts';
 import type { RecordHeader } from '../../model/record.ts';
 import type { Topic } from '../../model/topic.ts';
 import { encodeName } from './names.ts';
-import { copyKeysOf, HEADER, PROPERTIES_BYTES_MAX, tableOf, withTable } from './properties.ts';
+import { copyKeysOf, HEADER, PROPERTIES_BYTES_MAX, REPUBLISHED, tableOf, withTable } from './properties.ts';
 import {
   arrayField,
   asArray,
@@ -36,7 +36,7 @@ export interface Death {
   readonly now: number;
 }
 
-type Stored = Pick<StoredMessage, 'headers' | 'batch' | 'topic'>;
+type Stored = Pick<StoredMessage, 'headers' | 'batch' | 'producer' | 'topic' | 'log'>;
 type Topics = { get(id: TopicId): Topic | undefined };
 
 const HISTORY_MAX = 500;
@@ -52,15 +52,23 @@ const REMOVED: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Whether a client has written the record, perhaps with all the headers of a dead letter. The producer id covers every
- * protocol, and the header also survives a delay or a relocation. A record that was read on its own has no batch, and
- * one that a mirror has copied has no producer.
+ * Whether a client has written the record, perhaps with all the headers of a dead letter. Only queue coordinators write
+ * dead letters, so the producer id covers every protocol. Relocated and mirrored records have none, but keep the header.
  */
-function isFromClient({ headers, batch, topic }: Stored, topics: Topics): boolean {
+function isFromClient(message: Stored, topics: Topics): boolean {
+  const { headers, batch, topic, log, producer = batch.length > 0 ? readProducerId(batch) : undefined } = message;
   if (headers.some(({ key }) => key === HEADER.republished)) return true;
-  if (batch.length === 0) return false;
-  const producer = readProducerId(batch);
-  return !isBrokerProducer(producer) && !(producer === NO_PRODUCER && topics.get(topic)?.mirror !== undefined);
+  if (producer === undefined || log === RELOCATION_LOG) return false;
+  if (producer === NO_PRODUCER) return topics.get(topic)?.mirror === undefined;
+  const coordinator = producer - brokerProducerId(id(FIRST_QUEUE_PARTITION));
+  return coordinator < 0 || coordinator >= QUEUE_PARTITIONS;
+}
+
+/** Marks a client's `x-death` in a record that is about to lose its producer id. */
+export function withHistoryMarked(message: StoredMessage, topics: Topics): StoredMessage {
+  const has = (name: string): boolean => message.headers.some(({ key }) => key === name);
+  const isUnmarked = has('x-death') && !has(HEADER.republished) && isFromClient(message, topics);
+  return isUnmarked ? { ...message, headers: [...message.headers, ...REPUBLISHED] } : message;
 }
 
 /** Whether a dead letter must not enter the queue again. */

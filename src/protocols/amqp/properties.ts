@@ -69,7 +69,7 @@ const FLAGS = new Map(PROPERTIES.map(({ key, flag }) => [key, flag]));
 const TABLE_FLAG = FLAGS.get(HEADER.types) as number;
 const RESERVED: ReadonlySet<string> = new Set([...FLAGS.keys(), PROPERTY.expiresAt]);
 const EMPTY_TABLE: Headers = [textHeader(HEADER.types, '{}')];
-const REPUBLISHED: Headers = [textHeader(HEADER.republished, 'true')];
+export const REPUBLISHED: Headers = [textHeader(HEADER.republished, 'true')];
 const OCTETS = Array.from({ length: 256 }, (_, value) => Buffer.from(String(value)));
 /** A content header cannot be split. This leaves room in its frame for the headers that the broker adds. */
 export const PROPERTIES_BYTES_MAX = 127 * KIB;

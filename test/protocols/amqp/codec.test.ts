@@ -102,7 +102,7 @@ holds(
   ),
   ([given, types]) => {
     const headers = [{ key: 'amqp.types', value: Buffer.from(JSON.stringify(types)) }, ...given];
-    const stored = { headers, batch: new Uint8Array(0), topic: 1 as never };
+    const stored = { headers, batch: new Uint8Array(0), topic: 1 as never, log: 100 as never };
     const dead = recordDeath(stored, new Map(), {
       queue: 'q',
       reason: 'expired',
