@@ -156,12 +156,14 @@ class Mirrors implements Actor {
     for (;;) {
       const { topics, problems, name } = statusOf(host, sync);
       const topic = topics.find(({ state }) => state === 'reversing')?.topic;
-      if (topic === undefined) return yield* this.#status(name);
+      if (topic === undefined) break;
       if (sync.refusedLosses !== null && !sync.mirror.discard) throw sync.refusedLosses;
       job.proceed(`comparing ${topic}: ${problems.find((problem) => problem.topic === topic)?.message ?? 'running'}`);
       yield* host.sleep(REVERSE_CHECK_MS);
       this.#syncOf(name);
     }
+    if (sync.mirror.reverses) yield* sync.round();
+    return yield* this.#status(sync.mirror.name);
   }
 
   /** Topics that are kept get the copied state, as in a forced promotion. */

@@ -1,5 +1,5 @@
 /** Reads and appends to a local partition on behalf of a mirror. */
-import { toCopyable } from '../../src/mirror/batches.ts';
+import { toCopyable, withoutRecords } from '../../src/mirror/batches.ts';
 import type { BatchRange } from '../../src/model/batch-range.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
@@ -22,7 +22,14 @@ const STALLS_MAX = 500;
 export const measure = (host: MirrorHost, log: PartitionId, offset = Number.MAX_SAFE_INTEGER) =>
   host.partition<'measured'>(log, (request) => ({ type: 'measure', request, offset: offset as Offset }));
 
-export function* readLocal(host: MirrorHost, log: PartitionId, from: number, bytesMax: number): Task<LogRead> {
+/** @param omit selects the offsets of uncompressed records to leave out, from the batches as they are stored. */
+export function* readLocal(
+  host: MirrorHost,
+  log: PartitionId,
+  from: number,
+  bytesMax: number,
+  omit?: (stored: Uint8Array) => Task<ReadonlySet<number>>,
+): Task<LogRead> {
   const offset = from as Offset;
   const read = yield* attempt(
     host.partition<'records'>(log, (request) => ({ type: 'read', request, offset, bytesMax })),
@@ -34,10 +41,12 @@ export function* readLocal(host: MirrorHost, log: PartitionId, from: number, byt
   }
   const fetched = new Uint8Array(read.bytes);
   read.lease?.release();
+  const omitted = omit && (yield* omit(fetched));
   const limits = { from, batchBytesMax: Number.POSITIVE_INFINITY };
   const { bytes, next, obstacle } = toCopyable(fetched, read.aborted ?? [], limits, host.crc32c);
   if (obstacle !== null) throw new MirrorError(fault('DATA_DAMAGED', obstacle.message));
-  return { bytes, next: Math.max(next, read.next), begin: read.begin, end: read.stable };
+  const kept = omitted?.size ? withoutRecords(bytes, omitted, host.crc32c) : bytes;
+  return { bytes: kept, next: Math.max(next, read.next), begin: read.begin, end: read.stable };
 }
 
 /** A partition may take part of a range at a time. What it already has is skipped. */

@@ -1,4 +1,5 @@
 /** Shows the mirror of another cluster what Kafka's protocol does not: whole topics, and the state of queues and schedulers. */
+
 import { isStateLog, restoreRefusal } from '../../src/model/backup.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, notSupported, supports } from '../../src/model/features.ts';
@@ -16,6 +17,7 @@ import {
   type LogSpan,
   type TopicFacts,
 } from '../../src/model/mirror/state.ts';
+import { matchesTopic, PLUGIN_CONSUMERS } from '../../src/model/plugins.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import type { LogId } from '../../src/requests/backups.ts';
 import type { MirrorSourceReply, MirrorSourceRequest } from '../../src/requests/mirrors.ts';
@@ -54,7 +56,10 @@ function* handle(context: RequestContext, request: MirrorSourceRequest): Handler
 function factsOf({ metadata }: RequestContext, name: string): TopicFacts | undefined {
   const topic = metadata.topic(name);
   const attachments = ATTACHMENTS.map((kind) => [kind, attachmentOf(metadata.documents, kind, name)]);
-  return topic && { ...topic, attachments: Object.fromEntries(attachments) };
+  const consumers = metadata.documents
+    .list(PLUGIN_CONSUMERS)
+    .flatMap(({ key, json }) => (matchesTopic(JSON.parse(json), name) ? key : []));
+  return topic && { ...topic, consumers: consumers.sort(), attachments: Object.fromEntries(attachments) };
 }
 
 function* defer(context: RequestContext, names: readonly string[]): Handler {

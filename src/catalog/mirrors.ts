@@ -113,7 +113,8 @@ function honourable(
   const nodes = Math.max(1, shared.cluster.members.filter(({ state }) => state === 'active').length);
   const fits = (name: keyof TopicSettings): boolean => {
     if (name === 'replicas' || name === 'minInsyncReplicas') return (storage[name] ?? 0) <= nodes;
-    return name === 'tiered' || name === 'archive' ? defaults.hasRemoteStore === true : name !== 'engine';
+    if (name === 'engine') return storage.engine === 'local';
+    return (name !== 'tiered' && name !== 'archive') || defaults.hasRemoteStore === true;
   };
   return picked(storage, namesOf(storage).filter(fits));
 }

@@ -1,4 +1,5 @@
 /** The output of `callboard mirror`. */
+
 import type {
   CopiedState,
   MirrorProblem,
@@ -6,7 +7,9 @@ import type {
   MirrorStatus,
   MirrorSummary,
   MirrorVerification,
+  PastPromotion,
 } from '../model/mirror/reports.ts';
+import { missingOffsets } from '../model/mirror/reports.ts';
 import { printable } from '../model/printable.ts';
 import { showBytes } from '../model/units.ts';
 import { table } from './output.ts';
@@ -23,6 +26,8 @@ const lagOf = ({ lagRecords, lagSeconds }: Pick<MirrorSummary, 'lagRecords' | 'l
 });
 
 const timeOf = (at: number): string => new Date(at).toISOString();
+
+const noteLines = (notes: readonly string[]): string[] => notes.map((note) => printable(`Note: ${note}`));
 
 const PLACES_SHOWN = 5;
 
@@ -80,7 +85,8 @@ export function statusText(status: MirrorStatus): string {
         (one) => `  partition ${one.partition}: ${one.records} records at offsets ${one.from} to ${one.to - 1}`,
       ),
     ]),
-    notes.map((note) => printable(`Note: ${note}`)),
+    noteLines(notes),
+    pastLines(status.lastPromotion),
   );
 }
 
@@ -108,25 +114,37 @@ export function verificationText({ equal, topics, stateDifferences = [], ...stat
   );
 }
 
-export function promotionText({ topics, complete, sourceSeenAt, notes, ...state }: MirrorPromotion): string {
-  if (topics.length === 0) return 'No topic was left to promote.';
-  const missing = topics.flatMap(({ topic, partitions }) =>
-    partitions.flatMap(({ partition, end, sourceEnd, skipped }) =>
-      [
-        skipped && `${skipped.offsets} skipped offsets between ${skipped.from} and ${skipped.to - 1}`,
-        sourceEnd === null ? `any offsets from ${end} on` : sourceEnd > end && `offsets ${end} to ${sourceEnd - 1}`,
-      ].flatMap((what) => (what ? `Missing in ${topic}/${partition}: ${what}` : [])),
-    ),
+export function promotionText({ topics, lastPromotion, ...rest }: MirrorPromotion): string {
+  if (topics.length === 0) return sections(['No topic was left to promote.'], pastLines(lastPromotion));
+  return sections(
+    [`Promoted, and now writable: ${topics.map(({ topic }) => topic).join(', ')}`],
+    missingLines(missingOffsets(topics), rest, 'The source did not answer for every partition'),
+    stateLines(rest),
+    noteLines(rest.notes),
   );
+}
+
+function pastLines(past: PastPromotion | undefined): string[] {
+  if (past === undefined) return [];
+  const { at, stateAt, missing, notCopied, notes } = past;
+  return [
+    `Last promotion: ${timeOf(at)}${stateAt ? `, with the state of ${timeOf(stateAt)}` : ''}`,
+    ...missingLines(missing, past, 'The source was not checked afterwards'),
+    ...stateLines({ notCopied }),
+    ...noteLines(notes),
+  ];
+}
+
+/** @param doubt explains a report that is not complete. */
+function missingLines(
+  missing: readonly string[],
+  { complete, sourceSeenAt, notCopied }: Omit<MirrorPromotion, 'topics'>,
+  doubt: string,
+): string[] {
   const seen =
     sourceSeenAt === null ? 'It has not been seen since a restart' : `It was last seen at ${timeOf(sourceSeenAt)}`;
   const verdict = complete
-    ? missing.length === 0 && (state.notCopied?.length ? 'No record is missing.' : 'Nothing is missing.')
-    : `The source did not answer for every partition. ${seen}; whatever it took after that is missing too.`;
-  return sections(
-    [`Promoted, and now writable: ${topics.map(({ topic }) => topic).join(', ')}`],
-    [...missing, verdict || ''],
-    stateLines(state),
-    notes.map((note) => printable(`Note: ${note}`)),
-  );
+    ? missing.length === 0 && (notCopied?.length ? 'No record is missing.' : 'Nothing is missing.')
+    : `${doubt}. ${seen}; whatever it took after that is missing too.`;
+  return [...missing.map((one) => `Missing in ${one}`), verdict || ''];
 }

@@ -3,6 +3,7 @@
  * producer, whose id may belong to another producer here. Aborted batches and markers become empty batches, so a copy
  * never has an open or aborted transaction.
  */
+
 import {
   BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
@@ -11,22 +12,28 @@ import {
   batchesIn,
   DELETE_HORIZON_FLAG,
   hasValidCrc,
+  isCompressed,
   NO_PRODUCER,
   readAttributes,
   readBaseOffset,
   readCrc,
+  readEpoch,
   readLastOffsetDelta,
   readMagic,
   readMaxTimestamp,
   readNextOffset,
   readProducerId,
   readRecordCount,
+  stampBatch,
   TRANSACTIONAL_FLAG,
 } from '../model/batch.ts';
+import { BatchBuilder } from '../model/batch-builder.ts';
 import { RANGE_OFFSETS_MAX } from '../model/batch-range.ts';
 import { writeInt16, writeInt32 } from '../model/bytes.ts';
 import { isControl, isTransactional } from '../model/control.ts';
 import type { Crc32c } from '../model/crc.ts';
+import { id } from '../model/ids.ts';
+import { Records } from '../model/record.ts';
 
 export interface CopyLimits {
   /** The offset that was fetched. */
@@ -119,6 +126,33 @@ function anonymize(batch: Uint8Array, isEmptied: boolean, crc32c: Crc32c): void 
     writeInt32(batch, 57, 0);
   }
   writeInt32(batch, 17, crc32c(batch.subarray(BATCH_CHECKED_FROM)));
+}
+
+/** Splits uncompressed batches around the records at the offsets. The other records keep their offsets. */
+export function withoutRecords(bytes: Uint8Array, offsets: ReadonlySet<number>, crc32c: Crc32c): Uint8Array {
+  const kept: Uint8Array[] = [];
+  for (const batch of batchesIn(bytes)) {
+    const runs: { readonly base: number; readonly builder: BatchBuilder }[] = [];
+    let isSplit = false;
+    for (
+      const record = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+      !isCompressed(batch) && record.next();
+    ) {
+      isSplit ||= offsets.has(record.offset);
+      if (offsets.has(record.offset)) continue;
+      const last = runs.at(-1);
+      if (!last || last.base + last.builder.count < record.offset)
+        runs.push({ base: record.offset, builder: new BatchBuilder(0) });
+      runs.at(-1)?.builder.add(record.timestamp, record.key, record.value, record.headers);
+    }
+    if (!isSplit) kept.push(batch);
+    for (const { base, builder } of isSplit ? runs : []) {
+      const part = builder.finish(crc32c);
+      stampBatch(part, 0, id(base), readEpoch(batch));
+      kept.push(part);
+    }
+  }
+  return Buffer.concat(kept);
 }
 
 /** The last batch with records that a copy has. Finding it at the source shows that the source is still the same log. */

@@ -95,3 +95,6 @@ export const NO_HOOKS: PluginHooks = { intercepts: [], events: false, addedVersi
 export const matchesTopic = (patterns: readonly string[], topic: string): boolean =>
   patterns.some((one) => (one.endsWith('*') ? topic.startsWith(one.slice(0, -1)) : one === topic)) &&
   !isInternal(topic);
+
+/** Documents with the topic patterns of each plugin that has consumed in this cluster, by its group. */
+export const PLUGIN_CONSUMERS = 'plugin-start/consumers';

@@ -287,6 +287,9 @@ test('a change that destroys messages names them, and needs confirmation', async
   terminal.input.write('n\n');
   t.is(await asking, 1);
   t.regex((await own.run('apply - --prune --yes', ledger(''))).out, /365d -> \(default\).*Made 1 change/s);
+  // As in 0.2.0, a script confirms a deletion with --prune alone.
+  const pruned = await own.run('apply - --prune', 'topics: [{ name: plain }]');
+  t.regex(pruned.out, /^- topic ledger\n.*! destroys its messages.*up to 2.*Made 1 change/s);
 });
 
 test('a file from Windows applies', async (t) => {

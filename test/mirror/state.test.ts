@@ -8,7 +8,7 @@ import { errors } from '../../src/protocols/kafka/faults.ts';
 import { Wire as KafkaWire } from '../support/kafka/wire.ts';
 import { persistent, Wire } from '../support/mqtt-wire.ts';
 import { until } from '../support/until.ts';
-import { caughtUp, site } from './support.ts';
+import { caughtUp, problemOf, recordsIn, site } from './support.ts';
 
 type Site = Awaited<ReturnType<typeof site>>;
 const test = anyTest as TestFn<{ primary: Site; standby: Site }>;
@@ -101,6 +101,8 @@ test.serial('a reverse names the scheduled messages that a forced promotion has 
   const { copied, notCopied } = await standby.mirrors.promote('forced', { force: true });
   t.deepEqual(copied, ['topic reminders (1 delayed message, 1 repeating message)']);
   t.true(notCopied?.every((text) => /not mirrored/.test(text)));
+  for (const again of [standby.mirrors.status('forced'), standby.mirrors.promote('forced')])
+    t.like((await again).lastPromotion, { complete: true, notCopied });
   const back = { from: standby.from, topics: ['reminders'] };
   await t.throwsAsync(primary.mirrors.reverse('back', back), {
     message: /got: topic reminders \(1 delayed message\), topic reminders \(the repeating message missed\)/,
@@ -233,3 +235,84 @@ test.serial('state that is larger than a ring reaches the other shards of a stan
     [true, true, true, true],
   );
 });
+
+test.serial('partition queues keep their topic in a reverse, until the other side has deleted them', async (t) => {
+  const { primary, standby } = t.context;
+  const topics = ['parcels'];
+  const listed = async () =>
+    (await primary.admin.queues.list())
+      .filter(({ name }) => name.startsWith('pack-'))
+      .map((queue) => `${queue.name} ${queue.topics} ${queue.ready}`)
+      .sort();
+  await primary.send('parcels', 'a', 'b');
+  for (const name of ['pack-kept', 'pack-gone']) await primary.admin.queues.declare(name, { topics, from: 'end' });
+  await standby.mirrors.create('parcels', { from: primary.from, topics });
+  await standby.mirrors.promote('parcels', NOW);
+  await primary.mirrors.reverse('parcels', { from: standby.from, topics });
+  t.regex(String(await listed()), /^pack-gone parcels \d,pack-kept parcels \d$/);
+  await primary.admin.queues.declare('pack-own', { topics });
+  await standby.admin.queues.delete('pack-gone');
+  await standby.send('parcels', 'c');
+  const { notes } = await primary.mirrors.promote('parcels', NOW);
+  t.deepEqual(notes, ['queue pack-gone no longer consumes parcels, as at the source']);
+  t.deepEqual(await listed(), ['pack-kept parcels 1', 'pack-own parcels 3']);
+});
+
+test.serial('a reverse sets aside only the delayed messages and ticks that the other side lacks', async (t) => {
+  const { primary, standby } = t.context;
+  const topic = 'alarms';
+  const schedule = (value: string) => primary.client.schedule({ topic, value }, LATER);
+  await schedule('both');
+  await primary.client.schedule({ topic, value: 'tick' }, { name: 'tick', everyMs: 200 });
+  await standby.mirrors.create(topic, { from: primary.from, topics: [topic] });
+  await standby.mirrors.promote(topic, { force: true });
+  await primary.send(topic, 'written');
+  for (const value of ['before', 'after']) await schedule(value);
+  await primary.client.schedule({ topic, value: 'own tick' }, { name: 'own', everyMs: 200 });
+  // Messages that are due at the same time share a batch.
+  const at = Date.now() + 500;
+  for (const { handle } of await primary.admin.scheduled.list({ topic }))
+    await primary.admin.scheduled.reschedule(handle, { at }).catch(({ code }) => t.is(code, 'UNKNOWN_SCHEDULED'));
+  await until(async () => /after.*own tick.*:tick/.test(String(await recordsIn(primary.client, topic))));
+  await primary.admin.repeats.remove(topic, 'own');
+  await until(async () => (await waitingIn(primary, topic)) === 0);
+  const own = (await recordsIn(primary.client, topic)).filter((record) => !/:(both|tick)$/.test(record));
+  const { setAside } = await primary.mirrors.reverse(topic, { from: standby.from, topics: [topic] });
+  t.deepEqual(await recordsIn(primary.client, setAside[0]?.into ?? ''), own);
+  t.is(setAside[0]?.records, own.length);
+  await standby.admin.repeats.remove(topic, 'tick');
+});
+
+test.serial('ticks neither hold up a promotion, nor count as a loss while they wait at the old source', async (t) => {
+  const { primary, standby } = t.context;
+  const topic = 'clock';
+  await primary.client.schedule({ topic, value: 'tick' }, { name: 'tick', everyMs: 100 });
+  await standby.mirrors.create(topic, { from: primary.from, topics: [topic] });
+  t.like(await standby.mirrors.promote(topic, { ...NOW, idleMs: 500 }), { topics: [{ missing: 0 }] });
+  const atCut = await waitingIn(primary, topic);
+  await until('a later tick', async () => (await waitingIn(primary, topic)) !== atCut);
+  t.deepEqual((await primary.mirrors.reverse(topic, { from: standby.from, topics: [topic] })).setAside, []);
+  await standby.admin.repeats.remove(topic, 'tick');
+});
+
+test.serial(
+  'a reverse that has frozen a topic with a late message continues when repeated with --discard',
+  async (t) => {
+    const { primary, standby } = t.context;
+    const topics = ['late-*'];
+    for (const topic of ['late-a', 'late-b']) await primary.send(topic, 'a');
+    await standby.mirrors.create('late', { from: primary.from, topics });
+    await standby.mirrors.promote('late', NOW);
+    await primary.client.schedule({ topic: 'late-b', value: 'missed' }, LATER);
+    await primary.mirrors.reverse('late', { from: standby.from, topics: ['late-a'] });
+    // Like a message that comes just after the command's check, this one is found only after the freeze.
+    await primary.mirrors.alter('late', { topics });
+    t.regex((await problemOf(primary.client, 'late')).message, /late-b \(1 delayed message\)/);
+    t.is(await waitingIn(primary, 'late-b'), 1);
+    const { code, text } = await primary.run('reverse', 'late', '--from', standby.from.join(), '--discard');
+    t.is(code, 0, text);
+    t.regex(text, /late-b +copying/);
+    t.notRegex(text, /Problem/);
+    t.is(await waitingIn(primary, 'late-b'), 0);
+  },
+);

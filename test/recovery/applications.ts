@@ -2,12 +2,15 @@
  * Applications that together use every kind of state. Each runs for several rounds, leaves work unfinished until the
  * last, and returns what its clients have seen. That depends only on the rounds, and not on timing.
  */
+import { deepEqual, equal } from 'node:assert/strict';
 import type { ConfirmChannel, GetMessage } from 'amqplib';
 import kafkajs from 'kafkajs';
 import type { Client, QueueMessage } from '../../src/client/index.ts';
 import { contentsOf } from '../backup/support.ts';
+import { alter, operations, resources } from '../support/kafka/config-requests.ts';
+import { ShareMember } from '../support/kafka/share-member.ts';
 import { persistent } from '../support/mqtt-wire.ts';
-import { bodiesOf, messagesOf } from '../support/rocketmq-wire.ts';
+import { bodiesOf, messagesOf, type Remoting } from '../support/rocketmq-wire.ts';
 import { until } from '../support/until.ts';
 import type { Site } from './site.ts';
 
@@ -25,6 +28,7 @@ export interface Round {
 type Application = (site: Site, round: Round) => Promise<unknown>;
 type Mails = { mail: (id: string) => string };
 
+const [ACCEPT, RELEASE] = [1, 2];
 const DAY_MS = 86_400_000;
 const PARTITIONER = { createPartitioner: kafkajs.Partitioners.DefaultPartitioner };
 
@@ -144,6 +148,38 @@ const native = {
     return [tiered, await valuesIn(client, 'stamps'), JSON.parse(await site.management('GET', 'users/banned')).tags];
   },
 
+  /** The last round begins with a backlog, and sends the dead letters of all rounds through the rule again. */
+  async connector(site, { values, index, isLast }) {
+    await using client = await site.native('admin');
+    const admin = client.admin();
+    const send = (...all: string[]) => client.producer().sendBatch(all.map((value) => ({ topic: 'sales', value })));
+    const sale = (item: string): string => JSON.stringify({ item });
+    const deadLetters = (count: number) => valuesIn(client, 'plugin.connector-totals.dlq', count);
+    await admin.resumeConnector('totals');
+    await send(`no JSON ${index}`, ...values.map(sale));
+    const totals = await until(() => valuesIn(client, 'totals'), {
+      accept: (all) => all.includes(`0:${values.at(-1)}`),
+    });
+    const seen = [totals, await deadLetters(index + 1)];
+    if (isLast)
+      return [seen, await admin.deadLetters.redrive('plugin.connector-totals'), await deadLetters(2 * (index + 1))];
+    await until(async () => (await admin.describeConnector('totals')).lag === 0);
+    if (index === 0) return seen;
+    await admin.pauseConnector('totals');
+    await send(sale('backlog'));
+    return seen;
+  },
+
+  async routes(site, { values }) {
+    await using client = await site.native();
+    await client.producer().sendBatch(values.map((value) => ({ topic: 'parcels', value })));
+    const routed = await until(() => valuesIn(client, 'routed'), {
+      accept: (all) => all.includes(`0:${values.at(-1)}`),
+    });
+    // After a restore, a route repeats the records since its last checkpoint.
+    return site.isRestored ? [...new Set(routed)] : routed;
+  },
+
   async halfMessages(site, { index, isLast }) {
     await using client = await site.native();
     await using producer = client.halfMessages({ group: 'shop', check: () => (isLast ? 'commit' : 'unknown') });
@@ -154,6 +190,17 @@ const native = {
 
 const takeAmqp = (channel: ConfirmChannel, queue: string) =>
   until(`a message in ${queue}`, () => channel.get(queue)) as Promise<GetMessage>;
+
+const ask = (request: () => ReturnType<Remoting['request']>) => until(request, { accept: ({ code }) => code === 0 });
+
+/** Whether the RocketMQ consumer gets the lock on its group's queue. */
+export async function lockOrderly(site: Site, clientId: string, consumerGroup = 'orderly'): Promise<boolean> {
+  using wire = await site.rocketmq();
+  const { body } = await ask(() =>
+    wire.request(41, {}, { consumerGroup, clientId, mqSet: [{ topic: 'orderly', queueId: 0 }] }),
+  );
+  return JSON.parse(String(body)).lockOKMQSet.length > 0;
+}
 
 const otherProtocols = {
   async kafka(site, { values, finishes, index }) {
@@ -178,6 +225,47 @@ const otherProtocols = {
     await using root = await site.native('admin');
     if (index === 0) await root.admin().limitGroup('billing', { messagesPerSecondMax: 5_000 });
     return [got.map(({ value }) => String(value)), await root.admin().limitGroup('billing')];
+  },
+
+  /** Finishes the newest records, so that the unfinished ones lie before and between them. */
+  async shareGroup(site, { values, finishes, index }) {
+    await using client = await site.native();
+    using wire = await site.kafkaWire(1);
+    await client.producer().sendBatch(values.map((value) => ({ topic: 'shared', value })));
+    if (index === 0)
+      await alter(wire, resources.GROUP, 'shared', ['share.auto.offset.reset', operations.SET, 'earliest']);
+    const member = new ShareMember('shared');
+    await until(async () => (await member.heartbeat(wire))?.assignment?.topicPartitions.length);
+    const stored = new Map((await contentsOf(client, 'shared')).map(({ offset, value }) => [offset, value]));
+    const leased = new Map<number, string>();
+    let epoch = 0;
+    await until('the last record', async () => {
+      for (const range of (await member.fetch(wire, epoch++, { maxWaitMs: 500 })) ?? [])
+        for (let offset = range.firstOffset; offset <= range.lastOffset; offset++)
+          if (stored.has(offset)) leased.set(offset, `${stored.get(offset)} #${range.deliveryCount}`);
+      return leased.has(Math.max(...stored.keys()));
+    });
+    for (const [at, offset] of [...leased.keys()].reverse().entries())
+      equal(await member.ackFrom(wire, epoch++, offset, [at < finishes ? ACCEPT : RELEASE]), 0);
+    await member.ack(wire, -1);
+    await member.heartbeat(wire, -1);
+    return [...leased.values()];
+  },
+
+  /** The holder never unlocks, and must get its queue again at once wherever it continues. */
+  async orderly(site, { values, finishes, index }) {
+    using wire = await site.rocketmq();
+    const place = { consumerGroup: 'orderly', topic: 'orderly', queueId: 0 };
+    for (const value of values) await ask(() => wire.send(place.topic, value));
+    const holders = [await lockOrderly(site, 'holder'), await lockOrderly(site, 'rival')];
+    deepEqual(holders, [true, false]);
+    let offset = index === 0 ? 0 : (await ask(() => wire.request(14, place))).fields.count('offset');
+    return await times(finishes, async () => {
+      const response = await ask(() => wire.pull(place.topic, offset, { maxMsgNums: 1 }));
+      offset = response.fields.count('nextBeginOffset');
+      await ask(() => wire.request(15, { ...place, commitOffset: offset }));
+      return bodiesOf(response).join();
+    });
   },
 
   async mqttSessions(site, { values, finishes, index }) {
@@ -250,8 +338,6 @@ const otherProtocols = {
   async rocketmq(site, { values, finishes, index }) {
     using wire = await site.rocketmq();
     const topic = 'rocket';
-    const ask = (request: () => ReturnType<typeof wire.request>) =>
-      until(request, { accept: ({ code }) => code === 0 });
     const place = { consumerGroup: topic, topic, queueId: 0 };
     if (index === 0) {
       await ask(() =>

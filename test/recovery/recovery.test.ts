@@ -2,16 +2,21 @@
  * The same applications run on an untouched site, across a backup and restore, and across a switch to a standby and
  * back. Their clients must see the same everywhere. RECOVERY_SEED selects a seed, and RECOVERY_ONLY some applications.
  */
+
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { temporaryFolder } from '../backup/support.ts';
 import { needs } from '../support/optional.ts';
-import { APPLICATIONS, type Round } from './applications.ts';
+import { until } from '../support/until.ts';
+import { APPLICATIONS, lockOrderly, type Round } from './applications.ts';
 import { defineLocal, defineShared } from './definitions.ts';
 import { type Site, startSite } from './site.ts';
 
 const ROUNDS = 3;
+const LOCK_MS = 60_000;
+/** A coordinator logs acknowledgements within this time. */
+const CHECKPOINT_MS = 200;
 const SEEDS = 20;
 const NAMES = process.env.RECOVERY_ONLY?.split(',') ?? Object.keys(APPLICATIONS);
 
@@ -34,10 +39,13 @@ class Scenario {
   readonly #expected: object[] = [];
   /** For each move, whether the copying begins before the round that precedes it. */
   readonly isEarly: readonly boolean[];
+  /** The round after which the active site is lost. With every third seed, both switches are planned. */
+  readonly forcedRound: number;
 
   constructor(seed: number, nodes: number) {
     const random = new SeededRandom(seed);
     this.#nodes = nodes;
+    this.forcedRound = (seed + 2) % ROUNDS;
     this.#rounds = new Map(Object.keys(APPLICATIONS).map((name) => [name, roundsOf(random)]));
     this.#partitions = 1 + random.below(5);
     this.isEarly = [random.next() < 0.5, random.next() < 0.5];
@@ -95,13 +103,34 @@ async function throughBackups(t: ExecutionContext, scenario: Scenario): Promise<
   for (const [round, isEarly] of scenario.isEarly.entries()) {
     if (isEarly) await site.run(['backup', 'create', '--to', target]);
     await scenario.check(t, site, round);
+    const lockedAt = Date.now();
+    t.true(await lockOrderly(site, 'holder', `round-${round}`));
     await site.run(['backup', 'create', '--to', target]);
     await site.run(['backup', 'prune', '--from', target, '--keep', '1']);
     await site.cluster.stop();
     site = await scenario.start(t);
     await site.run(['backup', 'restore', '--from', target]);
+    site.isRestored = true;
+    const isTaken = await lockOrderly(site, 'rival', `round-${round}`);
+    t.true(!isTaken || Date.now() > lockedAt + LOCK_MS, 'a restored lock holds until it expires');
   }
   await scenario.check(t, site, ROUNDS - 1);
+}
+
+/** Kills the active site once its last state is copied, so that no work repeats. It returns after the promotion. */
+async function promoteAfterLoss(t: ExecutionContext, { cluster }: Site, standby: Site): Promise<void> {
+  await using client = await standby.native('admin');
+  const { mirrors } = client.admin();
+  const quietAt = Date.now() + CHECKPOINT_MS;
+  await until(() => mirrors.status('other'), {
+    accept: ({ lagRecords, stateAt }) => lagRecords === 0 && Number(stateAt) > quietAt,
+  });
+  // This also copies the group offsets once more.
+  t.true((await mirrors.verify('other')).equal);
+  await Promise.all(cluster.nodes.map(({ id }) => cluster.kill(id)));
+  const { complete, topics } = await mirrors.promote('other', { force: true });
+  t.deepEqual([complete, topics.filter(({ missing }) => missing > 0)], [false, []]);
+  await Promise.all(cluster.nodes.map(({ id }) => cluster.restart(id)));
 }
 
 async function throughMirrors(t: ExecutionContext, scenario: Scenario): Promise<void> {
@@ -113,7 +142,8 @@ async function throughMirrors(t: ExecutionContext, scenario: Scenario): Promise<
     if (isEarly) await follow();
     await scenario.check(t, active, round);
     if (!isEarly) await follow();
-    t.regex(await passive.run(['mirror', 'promote', 'other', '--idle', '1ms']), /Nothing is missing/);
+    if (round === scenario.forcedRound) await promoteAfterLoss(t, active, passive);
+    else t.regex(await passive.run(['mirror', 'promote', 'other', '--idle', '1ms']), /Nothing is missing/);
     [active, passive] = [passive, active];
   }
   await scenario.check(t, active, ROUNDS - 1);

@@ -8,15 +8,19 @@ import kafkajs from 'kafkajs';
 import { issue } from '../../runtime/net/certificates.ts';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
+import { saslAuthenticate } from '../../src/protocols/kafka/calls/sasl-authenticate.ts';
+import { saslHandshake } from '../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { basic } from '../support/http.ts';
+import { Wire as KafkaWire } from '../support/kafka/wire.ts';
 import { type ConnectOptions, Wire } from '../support/mqtt-wire.ts';
 import { Remoting } from '../support/rocketmq-wire.ts';
 import { until } from '../support/until.ts';
 
 export const PASSWORD = 'the-password-of-every-user';
+const TOTALS = { from: { topic: 'sales' }, map: 'item', to: { topic: 'totals' } };
 const SERVER_UNAVAILABLE = 0x88;
 
 function certificatesIn(folder: string) {
@@ -38,7 +42,7 @@ export async function startSite(nodes: number, folder: string) {
     nodes,
     settings: (node) => ({
       ...(nodes === 1 && { 'cluster.join': '', 'cluster.advertised': '' }),
-      ...(certificates && { ...certificates.settings, 'tls.except': 'admin,mqtt,amqp' }),
+      ...(certificates && { ...certificates.settings, 'tls.except': 'admin' }),
       'cluster.failureTimeoutMs': 20_000,
       'auth.enabled': true,
       'auth.encryptionKeys': 'a-key-of-at-least-thirty-two-characters',
@@ -53,6 +57,7 @@ export async function startSite(nodes: number, folder: string) {
       'scheduler.checksMax': 10_000,
       'remote.url': pathToFileURL(join(folder, 'store')).href,
       plugins: join(import.meta.dirname, 'plugins/stamps.ts'),
+      connectors: JSON.stringify({ totals: TOTALS }),
       'plugin.deadlineMs': 60_000,
     }),
   });
@@ -69,6 +74,7 @@ export async function startSite(nodes: number, folder: string) {
   };
   return {
     cluster,
+    isRestored: false,
     /** The options with which a mirror follows this site. */
     asSource: [
       ...['--from', cluster.brokers.join(), '--source-user', 'admin', '--acls', '--topics', '*'],
@@ -100,16 +106,30 @@ export async function startSite(nodes: number, folder: string) {
         ssl: tls ?? false,
         sasl: { mechanism: 'plain', username, password: PASSWORD },
       }),
+    /** A connection for the calls that kafkajs lacks. */
+    async kafkaWire(node: number) {
+      const wire = await KafkaWire.connect(Number(cluster.node(node).settings['kafka.port']), '127.0.0.1', tls);
+      await wire.request(saslHandshake, 1, { mechanism: 'PLAIN' });
+      await wire.request(saslAuthenticate, 1, { authBytes: Buffer.from(`\0app\0${PASSWORD}`) });
+      return Object.assign(wire, { [Symbol.dispose]: () => wire.end() });
+    },
     mqtt: (options: ConnectOptions = {}) =>
       until(
         'an MQTT connection',
         () =>
-          Wire.connect(Number(settings['mqtt.port']), { username: 'app', password: Buffer.from(PASSWORD), ...options }),
+          Wire.connect(
+            Number(settings['mqtt.port']),
+            { username: 'app', password: Buffer.from(PASSWORD), ...options },
+            tls,
+          ),
         { accept: ({ connack }) => connack.reasonCode !== SERVER_UNAVAILABLE },
       ),
     async amqp(vhost: string, username = 'app') {
       const port = Number(settings['amqp.port']);
-      const connection = await connectAmqp({ hostname: '127.0.0.1', port, vhost, username, password: PASSWORD });
+      const connection = await connectAmqp(
+        { protocol: tls ? 'amqps' : 'amqp', hostname: '127.0.0.1', port, vhost, username, password: PASSWORD },
+        tls,
+      );
       const channel = await connection.on('error', () => undefined).createConfirmChannel();
       const close = (): Promise<unknown> => Promise.allSettled([channel.close().finally(() => connection.close())]);
       channel.on('error', () => undefined);

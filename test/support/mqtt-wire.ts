@@ -1,8 +1,10 @@
 /** A packet-level MQTT client built on mqtt-packet, and an embedded node to run it against. */
+
 import { strictEqual } from 'node:assert';
 import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { connect, type Socket } from 'node:net';
+import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import {
   generate,
   type IConnackPacket,
@@ -39,11 +41,13 @@ export class Wire {
   readonly #received: Packet[] = [];
   #lastId = 1_000;
 
-  constructor(port: number, protocolVersion = 5) {
+  constructor(port: number, protocolVersion = 5, tls?: ConnectionOptions) {
     const packets = parser({ protocolVersion }).on('packet', (packet) => this.#received.push(packet));
     const changed = (): boolean => this.#events.emit('change');
     this.#format = { protocolVersion };
-    this.socket = connect({ host: '127.0.0.1', port, noDelay: true });
+    this.socket = tls
+      ? connectTls({ host: '127.0.0.1', port, ...tls })
+      : connect({ host: '127.0.0.1', port, noDelay: true });
     this.socket
       .on('data', (chunk: Buffer) => packets.parse(chunk))
       .on('data', changed)
@@ -51,8 +55,12 @@ export class Wire {
       .on('close', changed);
   }
 
-  static async connect(port: number, { protocolVersion = 5, ...options }: ConnectOptions = {}): Promise<Wire> {
-    const wire = new Wire(port, protocolVersion);
+  static async connect(
+    port: number,
+    { protocolVersion = 5, ...options }: ConnectOptions = {},
+    tls?: ConnectionOptions,
+  ): Promise<Wire> {
+    const wire = new Wire(port, protocolVersion, tls);
     const protocolId = protocolVersion === 3 ? 'MQIsdp' : 'MQTT';
     wire.send({ cmd: 'connect', protocolId, protocolVersion, clientId: randomUUID(), clean: true, ...options });
     wire.connack = await wire.next('connack');

@@ -129,6 +129,15 @@ function* dropDeleted({ host, source, mirror, topics, endOf, isFinal }: GroupSyn
   yield* askCoordinator(host, coordinatorOf(group), { call: 'dropOffsets', group, places, mirror: mirror.id });
 }
 
+/** Whether the group has committed offsets of its own in the mirror's copies. */
+export function* hasOwnCommits(host: MirrorHost, { id: mirror }: Mirror, group: string): Task<boolean> {
+  const all = yield* askCoordinator(host, coordinatorOf(group), { call: 'committed', group });
+  const links = (all.call === 'committed' ? all.parts : []).map(({ topic }) => host.metadata.topic(topic)?.mirror);
+  if (!links.some((link) => link?.id === mirror && link.state === 'copying')) return false;
+  const listed = yield* askCoordinator(host, coordinatorOf(group), { call: 'groups', mirror });
+  return listed.call === 'groups' && !listed.mirrored?.some(([name, count]) => name === group && count > 0);
+}
+
 type Answered = CoordinatorResponse & { type: 'answered' };
 
 function* askCoordinator(

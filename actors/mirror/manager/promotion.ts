@@ -3,6 +3,7 @@
 import { SCHEMAS_NAMESPACE } from '../../../src/model/metadata/schemas.ts';
 import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import type { CopiedState, MirrorPromotion, PromotedTopic, Skipped } from '../../../src/model/mirror/reports.ts';
+import { missingOffsets } from '../../../src/model/mirror/reports.ts';
 import { type MirrorOptions, matchesAny, matchesGlob } from '../../../src/model/mirror/spec.ts';
 import { attachmentOf, DEFERRAL_MS } from '../../../src/model/mirror/state.ts';
 import type { Topic } from '../../../src/model/topic.ts';
@@ -14,9 +15,11 @@ import { isSameTopic, Source } from '../kafka/source.ts';
 import type { Plan } from '../state/plan.ts';
 import { some } from './definitions.ts';
 import type { Job } from './jobs.ts';
-import { isPermanent, LISTED_MAX, problemsOf } from './status.ts';
+import { isPermanent, LISTED_MAX, lastPromotionOf, problemsOf, type StoredPromotion } from './status.ts';
 import type { MirrorSync } from './sync.ts';
 import { isRetryable, retrying } from './verification.ts';
+
+type SourceEnds = Map<string, (number | string | undefined)[]>;
 
 /** By default, the source must have taken no record for this long, or its producers are still running. */
 const IDLE_MS = 5_000;
@@ -116,18 +119,35 @@ function* switchOver(
   notes.push(...(sync.findings.get('groups')?.notes ?? []), ...(plan?.notes.slice(0, LISTED_MAX) ?? []));
   const sealed = topics.filter(({ name }) => attachmentOf(host.metadata.documents, 'mode', name) === '"read-only"');
   if (sealed.length > 0) notes.push(`the mode of ${some(sealed.map(({ name }) => name))} is still read-only`);
+  const rest = { sourceSeenAt: sync.seenAt, notes, ...state };
   // A promotion that finishes after a crash has no client to report to.
-  const behind = topics
-    .map((topic) => [topic.name, sync.lags.total(topic).lagRecords])
-    .filter(([, lag]) => lag !== 0)
-    .slice(0, LISTED_MAX);
-  const { stateAt, notCopied } = state;
-  host.context.log.info(
-    { mirror: sync.mirror.name, sourceSeenAt: sync.seenAt, stateAt, notCopied, behind },
-    'promoting a mirror',
-  );
+  yield* record(host, sync, topics, { ...(yield* report(host, sync, topics)), ...rest });
   yield* retrying(host, () => sync.promote(ids, plan), isRetryable);
-  return { ...(yield* report(host, sync, topics)), sourceSeenAt: sync.seenAt, notes, ...state };
+  if (topics.length === 0) return { topics: [], complete: true, ...rest, ...lastPromotionOf(host, sync) };
+  const promotion = { ...(yield* report(host, sync, topics, latestEnds(host, sync, topics))), ...rest };
+  yield* record(host, sync, topics, promotion);
+  return promotion;
+}
+
+const listed = (all: readonly string[]): string[] =>
+  all.length > LISTED_MAX ? [...all.slice(0, LISTED_MAX), `${all.length - LISTED_MAX} more`] : [...all];
+
+/** A report that cannot be stored does not stop the promotion, and is still in the log. */
+function* record(
+  host: MirrorHost,
+  { mirror }: MirrorSync,
+  [topic]: readonly Topic[],
+  promotion: MirrorPromotion,
+): Task {
+  if (topic === undefined) return;
+  const { topics, complete, sourceSeenAt, stateAt = null, notCopied = [], notes } = promotion;
+  const lists = { missing: listed(missingOffsets(topics)), notCopied, notes: listed(notes) };
+  const stored: StoredPromotion = {
+    topic: topic.id,
+    report: { at: Math.floor(host.context.now()), complete, sourceSeenAt, stateAt, ...lists },
+  };
+  host.context.log.info({ mirror: mirror.name, ...stored.report }, 'promoting a mirror');
+  yield* attempt(host.write([{ key: mirrorKeys.promotion(mirror.id), json: JSON.stringify(stored) }]));
 }
 
 export function checkPlan(plan: Plan | null, isForced = false, remedy = FORCE): void {
@@ -142,8 +162,6 @@ export function copiedState(sync: MirrorSync, plan: Plan | null, topics: readonl
   const names = new Set((topics ?? sync.copying).map(({ name }) => `topic ${name}`));
   const settings = sync.findings.get('topics')?.notes.filter((note) => names.has(note.split(':')[0] as string)) ?? [];
   const outdated = sync.findings.get('state')?.problems.map(({ message }) => `the latest state: ${message}`) ?? [];
-  const listed = (all: readonly string[]): string[] =>
-    all.length > LISTED_MAX ? [...all.slice(0, LISTED_MAX), `${all.length - LISTED_MAX} more`] : [...all];
   return {
     stateAt: plan && sync.state.at,
     copied: listed(plan?.copied ?? []),
@@ -223,21 +241,25 @@ function obstacle(
 }
 
 /** Asks the source once more, because a producer may have written after the last check. */
+function* latestEnds(host: MirrorHost, sync: MirrorSync, topics: readonly Topic[]): Task<SourceEnds | undefined> {
+  const source = Source.of(host, sync.mirror);
+  const { outcome } = (yield* host.spawn(sourceEnds(source, topics))(FORCED_WAIT_MS)) ?? {};
+  source.close();
+  return outcome instanceof MirrorError ? undefined : outcome;
+}
+
 function* report(
   host: MirrorHost,
   sync: MirrorSync,
   topics: readonly Topic[],
+  asking?: Task<SourceEnds | undefined>,
 ): Task<{ topics: PromotedTopic[]; complete: boolean }> {
-  const source = Source.of(host, sync.mirror);
-  const asked = host.spawn(sourceEnds(source, topics));
   const ends = yield* host.map(topics, ({ partitions }) =>
     host.map(partitions, (log) =>
       attempt(host.partition<'found'>(log, (request) => ({ type: 'find', request, at: 'end' }))),
     ),
   );
-  const { outcome } = (yield* asked(FORCED_WAIT_MS)) ?? {};
-  source.close();
-  const latest = outcome instanceof MirrorError ? undefined : outcome;
+  const latest = asking && (yield* asking);
   let complete = true;
   const promoted = topics.map(({ id, name, partitions: logs, mirror }, at): PromotedTopic => {
     const partitions = logs.map((log, partition) => {
@@ -259,7 +281,7 @@ function* report(
   return { topics: promoted, complete };
 }
 
-function* sourceEnds(source: Source, topics: readonly Topic[]): Task<Map<string, (number | string | undefined)[]>> {
+function* sourceEnds(source: Source, topics: readonly Topic[]): Task<SourceEnds> {
   const described = yield* source.topics(topics.map(({ name }) => name));
   const places = topics.flatMap(({ name, mirror }) => {
     const found = described.get(name);

@@ -2,6 +2,7 @@
  * Prepares a frozen topic of the old source for its replacement by a copy: the records that the promoted side lacks go
  * to a topic of their own, at the same offsets. Every step can be repeated after a crash.
  */
+
 import { batchDigests } from '../../../src/mirror/digests.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
@@ -12,18 +13,37 @@ import type { Task } from '../../messaging/task.ts';
 import { MirrorError, type MirrorHost } from '../host.ts';
 import type { SourceTopic } from '../kafka/source.ts';
 import { appendRange, readLocal, trimTo } from '../local-log.ts';
+import { AdoptedDeliveries } from '../state/deliveries.ts';
+import type { Replaced } from '../state/losses.ts';
 import { comparePartition, type Inspection, LOCAL_READ_BYTES } from './verification.ts';
 
 type Tail = SetAsideReport['partitions'][number];
+type RangeReader = (
+  partition: number,
+  from: number,
+  to: number,
+  visit: (bytes: Uint8Array, next: number) => Task,
+) => Task;
 
 const setAsideNameOf = ({ name, id }: Topic): string => `${name.slice(0, 200)}.set-aside-${id}`;
 
-export function* setAsideTails(inspection: Inspection, mirror: Mirror, topic: Topic, promoted: SourceTopic): Task {
+export function* setAsideTails(
+  inspection: Inspection,
+  mirror: Mirror,
+  replaced: Replaced,
+  promoted: SourceTopic,
+): Task {
   const { host } = inspection;
+  const { topic } = replaced;
+  const read = readerOf(host, replaced);
   const into = setAsideNameOf(topic);
   const key = mirrorKeys.setAside(mirror.id, into);
   if (readMirrorDocument(host.metadata.documents, key) !== undefined) return;
-  const found = yield* host.map([...topic.partitions.keys()], (index) => tailOf(inspection, topic, promoted, index), 4);
+  const found = yield* host.map(
+    [...topic.partitions.keys()],
+    (index) => tailOf(inspection, topic, promoted, index, read),
+    4,
+  );
   const tails = found.filter(({ records }) => records > 0);
   if (tails.length === 0) return;
   const aside = yield* host.changeTopic({
@@ -37,7 +57,8 @@ export function* setAsideTails(inspection: Inspection, mirror: Mirror, topic: To
   for (const { partition, from, to } of tails) {
     const target = aside.partitions[partition] as PartitionId;
     let start = 0;
-    yield* readRange(host, topic.partitions[partition] as PartitionId, from, to, function* (bytes, end) {
+    yield* read(partition, from, to, function* (bytes, end) {
+      if (bytes.length === 0) return;
       yield* appendRange(host, target, mirror.id, { start, end, bytes });
       start = end;
     });
@@ -50,7 +71,13 @@ export function* setAsideTails(inspection: Inspection, mirror: Mirror, topic: To
 }
 
 /** If no record is known to be shared, the tail is the whole log. */
-function* tailOf(inspection: Inspection, topic: Topic, promoted: SourceTopic, partition: number): Task<Tail> {
+function* tailOf(
+  inspection: Inspection,
+  topic: Topic,
+  promoted: SourceTopic,
+  partition: number,
+  read: RangeReader,
+): Task<Tail> {
   const { host } = inspection;
   const log = topic.partitions[partition] as PartitionId;
   // The confirmation shows that the leader takes no more writes, and that no other node has taken over.
@@ -68,23 +95,23 @@ function* tailOf(inspection: Inspection, topic: Topic, promoted: SourceTopic, pa
   const from = Math.max(begin, shared ?? 0);
   let records = 0;
   // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
-  yield* readRange(host, log, from, end, function* (bytes) {
+  yield* read(partition, from, end, function* (bytes) {
     for (const { count } of batchDigests(bytes)) records += count;
   });
   return { partition, from, to: end, records };
 }
 
-function* readRange(
-  host: MirrorHost,
-  log: PartitionId,
-  from: number,
-  to: number,
-  visit: (bytes: Uint8Array, next: number) => Task,
-): Task {
-  for (let offset = from; offset < to; ) {
-    const { bytes, next } = yield* readLocal(host, log, offset, LOCAL_READ_BYTES);
-    if (next <= offset) throw new MirrorError(fault('UNAVAILABLE', `offset ${offset} cannot be read`));
-    yield* visit(bytes, next);
-    offset = next;
-  }
+/** Leaves out the delayed messages and ticks that the promoted side delivers itself. */
+function readerOf(host: MirrorHost, replaced: Replaced): RangeReader {
+  const adopted = new AdoptedDeliveries(host, replaced);
+  return function* (partition, from, to, visit) {
+    const log = replaced.topic.partitions[partition] as PartitionId;
+    const omit = (stored: Uint8Array) => adopted.offsetsIn(partition, stored);
+    for (let offset = from; offset < to; ) {
+      const { bytes, next } = yield* readLocal(host, log, offset, LOCAL_READ_BYTES, omit);
+      if (next <= offset) throw new MirrorError(fault('UNAVAILABLE', `offset ${offset} cannot be read`));
+      yield* visit(bytes, next);
+      offset = next;
+    }
+  };
 }

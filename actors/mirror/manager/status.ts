@@ -6,7 +6,13 @@ import {
   readMirrorDocument,
   type Stop,
 } from '../../../src/model/mirror/documents.ts';
-import type { MirroredTopic, MirrorProblem, MirrorStatus, MirrorSummary } from '../../../src/model/mirror/reports.ts';
+import type {
+  MirroredTopic,
+  MirrorProblem,
+  MirrorStatus,
+  MirrorSummary,
+  PastPromotion,
+} from '../../../src/model/mirror/reports.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { MirrorHost } from '../host.ts';
 import type { MirrorSync } from './sync.ts';
@@ -65,6 +71,17 @@ function stateAgeOf({ context }: MirrorHost, { mirror, state: { at } }: MirrorSy
   return at === null || mirror.state === 'promoted' ? null : Math.max(0, Math.round(context.now() - at) / 1_000);
 }
 
+/** Part of the data format. `topic` is one of the promoted topics, and shows whether the promotion has taken effect. */
+export interface StoredPromotion {
+  readonly topic: Topic['id'];
+  readonly report: PastPromotion;
+}
+
+export function lastPromotionOf({ metadata }: MirrorHost, { mirror }: MirrorSync): Pick<MirrorStatus, 'lastPromotion'> {
+  const stored = readMirrorDocument<StoredPromotion>(metadata.documents, mirrorKeys.promotion(mirror.id));
+  return stored && metadata.topic(stored.topic)?.mirror?.state !== 'copying' ? { lastPromotion: stored.report } : {};
+}
+
 export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problemsOf(host, sync)): MirrorStatus {
   const { mirror } = sync;
   const stopped = new Set(problems.filter(isPermanent).map(({ topic }) => topic));
@@ -96,6 +113,7 @@ export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problems
     topics,
     problems: problems.slice(0, LISTED_MAX),
     notes: [...sync.stateNotes, ...[...sync.findings.values()].flatMap(({ notes }) => notes)].slice(0, LISTED_MAX),
+    ...lastPromotionOf(host, sync),
     setAside: mirrorDocumentsUnder(host.metadata.documents, mirrorKeys.setAside(mirror.id)).map(({ json }) =>
       JSON.parse(json),
     ),

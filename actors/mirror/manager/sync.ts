@@ -1,4 +1,5 @@
 /** Keeps everything of one mirror but its records in step with the source, and knows what goes wrong. */
+
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
 import { type Mirror, mirrorKeys, mirrorNamed, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
@@ -20,6 +21,7 @@ import { followLogStarts } from './log-starts.ts';
 import { setAsideTails } from './reversal.ts';
 import { SchemaSync } from './schemas.ts';
 import { copyAttachments } from './settings.ts';
+import { restoreSubscriptions, saveSubscriptions } from './subscriptions.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
 
 const ROUND_MS = 2_000;
@@ -174,6 +176,7 @@ export class MirrorSync {
     const failures = [
       yield* this.#step('topics', 'source', this.#copyTopics(described)),
       yield* this.#step('starts', 'source', followLogStarts(this.#host, this.#source, this, described, isFinal)),
+      yield* this.#step('subscriptions', 'storage', this.#restoreSubscriptions()),
       this.mirror.acls ? yield* this.#step('acls', 'acls', this.#copyAcls()) : null,
       yield* this.#step('groups', 'groups', this.#copyGroups(isFinal)),
     ];
@@ -238,7 +241,10 @@ export class MirrorSync {
     const sync = this;
     for (const { topic } of reversals) this.#reversing.add(topic.id);
     // A message may have been scheduled between the check of the command and the freeze.
-    const refused = yield* attempt(checkLosses(this.#host, this.mirror, reversals));
+    const topics = reversals.map(({ topic }) => topic);
+    const refused =
+      (yield* attempt(checkLosses(this.#host, this.mirror, reversals))) ||
+      (yield* attempt(saveSubscriptions(this.#host, this.mirror, topics)));
     if (reversals.length > 0)
       this.refusedLosses = refused instanceof MirrorError && refused.fault.code === 'INVALID_REQUEST' ? refused : null;
     yield* this.#host.map(
@@ -254,7 +260,7 @@ export class MirrorSync {
   }
 
   *#reverse(
-    { topic: { id }, promoted, step }: TopicPlan['reversals'][0],
+    { topic: { id }, promoted, step, adoptedTo }: TopicPlan['reversals'][0],
     refused: MirrorError | null,
   ): Task<Partial<Findings>> {
     if (refused !== null) throw refused;
@@ -266,7 +272,7 @@ export class MirrorSync {
       const denial = host.denial(mirror);
       if (denial !== null) throw denial;
     };
-    yield* setAsideTails({ host, source, proceed }, mirror, topic, promoted);
+    yield* setAsideTails({ host, source, proceed }, mirror, { topic, adoptedTo }, promoted);
     // The settings that this cluster has chosen for the topic stay.
     const isOwn = (name: keyof Topic['settings']) =>
       !step.origin?.hasReturned || TOPIC_SETTINGS[name].mirrored !== 'used';
@@ -283,6 +289,11 @@ export class MirrorSync {
     for (const { id, name, mirror: link } of host.topicsOf(this.mirror))
       if (link?.state === 'aside' && readMirrorDocument(host.metadata.documents, mirrorKeys.setAside(mirror, name)))
         yield* attempt(host.changeTopic({ action: 'link', topic: id, mirror, link: null }));
+  }
+
+  *#restoreSubscriptions(): Task<Partial<Findings>> {
+    if (this.mirror.reverses) yield* restoreSubscriptions(this.#host, this.mirror);
+    return {};
   }
 
   *#copyAcls(): Task<Partial<Findings>> {

@@ -4,7 +4,7 @@ import { supports } from '../../../src/model/features.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { isReadOnly, linkText, type MirrorLink, type TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
-import { MIRROR_TOPICS_MAX, selectsTopic } from '../../../src/model/mirror/spec.ts';
+import { MIRROR_TOPICS_MAX, matchesAny, selectsTopic } from '../../../src/model/mirror/spec.ts';
 import type { TopicFacts } from '../../../src/model/mirror/state.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import { namesOf } from '../../../src/model/topic-defaults.ts';
@@ -12,6 +12,7 @@ import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 import { kafkaIdOf, type SourceSettings, sourceSettings } from '../kafka/administration.ts';
 import { isSameTopic, type Source, type SourceTopic } from '../kafka/source.ts';
+import { hasOwnCommits } from './groups.ts';
 import { type Follow, withFacts } from './settings.ts';
 
 export interface TopicPlan {
@@ -53,9 +54,12 @@ export function* planTopics(
     source,
     selected.map(({ name }) => name),
   );
+  const waiting = yield* waitingPlugins(host, mirror, configs.values());
+  for (const group of waiting)
+    plan.notes.push(`${group} runs at the source, so here it reads the mirrored topics only after their promotion`);
   for (const found of selected) {
     const settings = configs.get(found.name) ?? 'no response';
-    if (typeof settings !== 'string') planTopic(plan, host, mirror, found, settings);
+    if (typeof settings !== 'string') planTopic(plan, host, mirror, found, settings, waiting);
     else plan.problems.push({ cause: 'source', topic: found.name, message: `cannot read its settings: ${settings}` });
   }
   const own = host.topicsOf(mirror);
@@ -70,7 +74,27 @@ export function* planTopics(
   return plan;
 }
 
-function planTopic(plan: TopicPlan, host: MirrorHost, mirror: Mirror, found: SourceTopic, given: SourceSettings): void {
+/** A plugin that both sites run would do its work twice. One that already reads the copies here continues. */
+function* waitingPlugins(host: MirrorHost, mirror: Mirror, all: Iterable<SourceSettings | string>): Task<Set<string>> {
+  const groups = new Set([...all].flatMap((given) => (typeof given !== 'string' && given.facts?.consumers) || []));
+  const known = new Set(host.topicsOf(mirror).flatMap(({ origin }) => origin?.consumers ?? []));
+  for (const group of groups)
+    if (
+      !matchesAny(mirror.groups ?? ['*'], group) ||
+      (!known.has(group) && (yield* hasOwnCommits(host, mirror, group)))
+    )
+      groups.delete(group);
+  return groups;
+}
+
+function planTopic(
+  plan: TopicPlan,
+  host: MirrorHost,
+  mirror: Mirror,
+  found: SourceTopic,
+  given: SourceSettings,
+  waiting: ReadonlySet<string>,
+): void {
   const { name } = found;
   const { settings, configText } = given;
   const link = { name: mirror.name, id: mirror.id, state: 'copying', sourceTopic: found.id } as const;
@@ -84,7 +108,8 @@ function planTopic(plan: TopicPlan, host: MirrorHost, mirror: Mirror, found: Sou
     problem('source', 'it is being recreated');
     return;
   }
-  const step = facts ? withFacts(plain, facts, state === 'copying' ? topic : undefined) : plain;
+  const consumers = facts?.consumers?.filter((group) => waiting.has(group)) ?? [];
+  const step = facts ? withFacts(plain, { ...facts, consumers }, state === 'copying' ? topic : undefined) : plain;
   const isMoot = (meant?: Partial<TopicSettings>): boolean =>
     meant !== undefined && (facts !== undefined || (topic !== undefined && hasSettings(topic, meant)));
   plan.isCallboard ||= given.isCallboard;

@@ -19,6 +19,7 @@ import { schedulerAddress } from '../../scheduler/contract.ts';
 import { freshUuid } from '../../uuid.ts';
 import { MIRRORS_HOME } from '../contract.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
+import { measure } from '../local-log.ts';
 import type { StateCopy } from './copy.ts';
 import { installDefinitions } from './definitions.ts';
 import { Entries } from './entries.ts';
@@ -204,10 +205,13 @@ export class Adopter {
     const adoptedTo = cut?.logs
       .filter(([log]) => !isQueueLog(log) && log !== RELOCATION_LOG)
       .map(([log, , end]) => [log, end] as const);
-    yield* this.#host.map(this.#selected(topics), ({ id: topic, mirror, origin }) => {
+    const host = this.#host;
+    yield* host.map(this.#selected(topics), function* ({ id: topic, partitions, mirror, origin }) {
+      const ends = yield* host.map(origin ? partitions : [], (log) => attempt(measure(host, log)));
+      const copiedTo = ends.map((found) => (found instanceof MirrorError ? 0 : found.end));
       const link = { ...(mirror as MirrorLink), state: 'promoted' } as const;
-      const adopted = origin && adoptedTo && { origin: { ...origin, adoptedTo } };
-      return this.#host.changeTopic({ action: 'link', topic, mirror: link.id, link, ...adopted });
+      const adopted = origin && { origin: { ...origin, copiedTo, ...(adoptedTo && { adoptedTo }) } };
+      yield* host.changeTopic({ action: 'link', topic, mirror: link.id, link, ...adopted });
     });
   }
 }

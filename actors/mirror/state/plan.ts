@@ -1,6 +1,8 @@
 /** Decides which of the source's units a promotion adopts, and which of this cluster's they replace. */
+
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/access/policy.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { MirrorHost } from '../host.ts';
 import { groupBy } from '../kafka/source.ts';
@@ -106,14 +108,22 @@ export class Plan {
     const basis = this.#basisOf(unit);
     const topics = this.#topicsOf(basis.length > 0 ? basis : unit.topics);
     const isSelected = topics.length > 0 && topics.every(({ id }) => this.topics.has(id));
-    const isOutdated = isSelected && unit.kind !== 'parts' && topics.every(({ origin }) => origin?.hasReturned);
+    const predates = ({ name, mirror }: Topic): boolean =>
+      unit.kind !== 'parts' ||
+      readMirrorDocument(
+        this.#host.metadata.documents,
+        mirrorKeys.subscription(mirror?.id ?? '', `${name}/${unit.name}`),
+      ) !== undefined;
+    const isOutdated = isSelected && topics.every((topic) => topic.origin?.hasReturned && predates(topic));
     const isReplaced = this.adopted.has(unit.key) || this.dropped.has(unit.key);
     // Only this cluster's retained store moves to a read-only topic, and the source has made the same moves.
     const isRepetition = unit.kind === 'moves' && isSelected && this.adopted.has(MQTT_UNIT);
     if (isReplaced) for (const log of unit.logs) this.logs.add(log);
-    if (isRepetition || (isOutdated && (isReplaced || unit.kind === 'queue'))) this.#add(this.dropped, unit);
+    if (isRepetition || (isOutdated && (isReplaced || isNamed(unit)))) this.#add(this.dropped, unit);
     if (isOutdated && unit.kind === 'queue' && !isReplaced)
       this.notes.push(`queue ${unit.name} is deleted, because the source no longer has it`);
+    else if (isOutdated && unit.kind === 'parts' && !isReplaced)
+      this.notes.push(`queue ${unit.name} no longer consumes ${topics[0]?.name}, as at the source`);
     else if (isReplaced && !isOutdated && unit.kind !== 'mqtt' && unit.counts.finished > 0)
       this.notes.push(
         `${unit.name} continues with the source's progress; ${counted(unit.counts.finished, 'message')} that were finished here may come again`,

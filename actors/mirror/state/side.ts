@@ -41,8 +41,9 @@ export class Side {
   readonly spans: readonly LogSpan[];
   /** A replay has filled the memory for queues or for scheduled messages. */
   hasOverdrawn = false;
-  /** An estimate of the queue memory that all replays have taken. */
+  /** Estimates of the memory that all replays have taken. */
   queueBytes = 0;
+  scheduleBytes = 0;
   readonly #staged: Topic | undefined;
   readonly #topics = new Map<TopicId, Topic>();
   readonly #logs = new Map<PartitionId, { readonly topic: TopicId; readonly log: PartitionId }>();
@@ -134,7 +135,12 @@ export class Side {
     }
   }
 
-  *withSchedule(log: PartitionId, visit: (schedule: Schedule) => Task): Task {
+  /** @param applied is called after each record of the replay. */
+  *withSchedule(
+    log: PartitionId,
+    visit: (schedule: Schedule) => Task,
+    applied?: (record: ScheduleRecord, schedule: Schedule) => void,
+  ): Task {
     const { schedulerBudget } = this.host.init;
     let schedule = new Schedule(schedulerBudget);
     const release = (): void => schedule.charge.set(0);
@@ -145,10 +151,14 @@ export class Side {
           schedule.charge.set(0);
           schedule = new Schedule(schedulerBudget);
         },
-        apply: (record) => schedule.apply(record),
+        apply(record) {
+          schedule.apply(record);
+          applied?.(record, schedule);
+        },
         decode: decodeScheduleRecord,
       });
       this.hasOverdrawn ||= schedulerBudget.full;
+      this.scheduleBytes += schedule.charge.bytes;
       yield* visit(schedule);
     } finally {
       this.host.releases.delete(release);

@@ -95,11 +95,12 @@ export class Survey {
     this.#side = side;
   }
 
-  /** Assumes that all shards have as much room as this one. */
+  /** Assumes that all shards have as much room as this one. Queues and schedulers take it from the same account. */
   get fitsMemory(): boolean {
-    const { hasOverdrawn, queueBytes, host } = this.#side;
+    const { hasOverdrawn, queueBytes, scheduleBytes, host } = this.#side;
     const shards = host.context.shards * Math.max(1, host.metadata.cluster.members.length);
-    return !hasOverdrawn && queueBytes <= shards * host.init.queueBudget.freeBytes;
+    const [queueRoom, scheduleRoom] = [host.init.queueBudget.freeBytes, host.init.schedulerBudget.freeBytes];
+    return !hasOverdrawn && queueBytes / Math.max(1, queueRoom) + scheduleBytes / Math.max(1, scheduleRoom) <= shards;
   }
 
   #unit(log: PartitionId | undefined, kind: Kind, name: string, topic?: TopicId): Unit {

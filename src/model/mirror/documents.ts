@@ -43,6 +43,9 @@ export const mirrorKeys = {
   cut: (mirror: string): string => `${mirror}/state`,
   definition: (mirror: string, key = ''): string => `${mirror}/state/${key}`,
   setAside: (mirror: string, topic = ''): string => `${mirror}/aside/${topic}`,
+  /** A partition queue that consumed a topic before its reversal, as `TOPIC/QUEUE`. */
+  subscription: (mirror: string, place = ''): string => `${mirror}/subscription/${place}`,
+  promotion: (mirror: string): string => `${mirror}/promotion`,
   /** Marks an ACL rule as the mirror's, which it may remove again. */
   rule: (mirror: string, ruleKey = ''): string => `${mirror}/acl/${ruleKey}`,
 };

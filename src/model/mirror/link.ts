@@ -81,6 +81,10 @@ export interface TopicOrigin {
   readonly firstIds: readonly PartitionId[];
   /** The settings and attachments that follow the source, beside those that always do. */
   readonly followed: readonly string[];
+  /** The groups of the source's plugins that read the topic. The same plugins here wait for the promotion. */
+  readonly consumers?: readonly string[];
+  /** Set by the promotion: where the copied records end in each partition. */
+  readonly copiedTo?: readonly number[];
   /** It replaced a topic whose queues and sessions the source had adopted, so those that are left here are outdated. */
   readonly hasReturned?: boolean;
   /** Set by a promotion that has adopted the source's state: how far it had the logs of the schedulers. */

@@ -84,6 +84,21 @@ export interface MirrorStatus extends MirrorSummary {
   /** What is deliberately not copied, such as a setting that has no equivalent. */
   readonly notes: readonly string[];
   readonly setAside: readonly SetAsideReport[];
+  readonly lastPromotion?: PastPromotion;
+}
+
+/** What a promotion has left behind. It is stored before the topics become writable, so it survives an interruption. */
+export interface PastPromotion {
+  /** Unix ms. */
+  readonly at: number;
+  /** False if the source was not asked at the end, so that more may be missing. */
+  readonly complete: boolean;
+  readonly sourceSeenAt: number | null;
+  readonly stateAt: number | null;
+  /** Descriptions of offsets and of state; at most 200 in each list. */
+  readonly missing: readonly string[];
+  readonly notCopied: readonly string[];
+  readonly notes: readonly string[];
 }
 
 export interface VerifiedTopic {
@@ -132,7 +147,20 @@ export interface PromotedTopic {
   readonly missing: number;
 }
 
+/** Each entry starts with `TOPIC/PARTITION: `. */
+export const missingOffsets = (topics: readonly PromotedTopic[]): string[] =>
+  topics.flatMap(({ topic, partitions }) =>
+    partitions.flatMap(({ partition, end, sourceEnd, skipped }) =>
+      [
+        skipped && `${skipped.offsets} skipped offsets between ${skipped.from} and ${skipped.to - 1}`,
+        sourceEnd === null ? `any offsets from ${end} on` : sourceEnd > end && `offsets ${end} to ${sourceEnd - 1}`,
+      ].flatMap((what) => (what ? `${topic}/${partition}: ${what}` : [])),
+    ),
+  );
+
 export interface MirrorPromotion extends CopiedState {
+  /** Set if no topic was left to promote. */
+  readonly lastPromotion?: PastPromotion;
   readonly topics: readonly PromotedTopic[];
   /** False if the source could not be asked at the end, so that more may be missing. */
   readonly complete: boolean;

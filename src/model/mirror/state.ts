@@ -30,6 +30,8 @@ export function attachmentOf(documents: Documents, kind: Attachment, topic: stri
 
 /** A topic as its cluster describes it to a mirror, with the JSON of its attachments. */
 export interface TopicFacts extends Topic {
+  /** The groups of the plugins and connectors that read it. */
+  readonly consumers?: readonly string[];
   readonly attachments: Readonly<Partial<Record<Attachment, string | undefined>>>;
 }
 

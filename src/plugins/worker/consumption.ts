@@ -1,7 +1,9 @@
 /** Connects a plugin's consumer to the partitions that this node reads for it, and to the ledgers of their progress. */
+
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { coordinatorOf } from '../../group/hash.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
+import { PLUGIN_CONSUMERS } from '../../model/plugins.ts';
 import { ConsumerCursor, type ConsumerTools, Stalls } from './consumer.ts';
 import { type Ledger, openGroupLedger } from './ledger.ts';
 import { SinkCursor } from './sink.ts';
@@ -31,8 +33,18 @@ export class Consumption implements TailedSource {
     this.selection = { patterns, ...(isSingleton && { ledWith: coordinatorOf(group) as PartitionId }) };
   }
 
-  reads(topic: string): boolean {
-    return this.#tools.plan.reads(topic);
+  /** While the same plugin reads the source of a mirrored topic, the mirror brings its offsets, store and output. */
+  reads({ name, mirror, origin }: LedPartition['topic']): boolean {
+    const { plan } = this.#tools;
+    return plan.reads(name) && !(mirror?.state === 'copying' && origin?.consumers?.includes(plan.group));
+  }
+
+  /** Tells the mirrors of this cluster which topics the plugin reads. A failure is retried when a partition is opened. */
+  async register(): Promise<void> {
+    const { broker, plan } = this.#tools;
+    const consumers = new DurableState(broker, PLUGIN_CONSUMERS);
+    if (String(await consumers.get(plan.group)) !== String(plan.patterns))
+      await consumers.set(plan.group, plan.patterns);
   }
 
   /** Frees the stores of the partitions that have moved to another node. */
@@ -49,6 +61,7 @@ export class Consumption implements TailedSource {
   }
 
   async open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor> {
+    await Promise.allSettled([this.register()]);
     return this.cursorOn(partition, await this.#openLedger(partition, restartAt));
   }
 

@@ -159,12 +159,16 @@ export function forwardedSource(broker: Broker, manifest: Manifest): TailedSourc
       checkpoints.update<Checkpoint>(key, (stored) =>
         stored && stored.producerId !== current?.producerId ? stored : next,
       );
-    if (current?.source !== id || restartAt !== null || mayBeReset) {
-      const { offset } = await broker.partition<'found'>(id, { type: 'find', at: 'begin' });
+    // The source of a promoted topic has routed the records that were copied.
+    const copiedTo = topic.settings.engine === 'memory' ? 0 : (topic.origin?.copiedTo?.[index] ?? 0);
+    if (current?.source !== id || current.offset < copiedTo || restartAt !== null || mayBeReset) {
+      const begin = await broker.partition<'found'>(id, { type: 'find', at: 'begin' });
+      const offset = Math.max(begin.offset, copiedTo) as Offset;
       current = await store({ source: id, producerId: (await broker.newProducer()).producerId, offset, counts: {} });
     }
     opened.add(id);
     return new Forwarder(broker, manifest, current, store);
   };
-  return { selection: { patterns: manifest.intercepts }, open };
+  const reads = ({ mirror, origin }: Topic): boolean => mirror?.state !== 'copying' || origin === undefined;
+  return { selection: { patterns: manifest.intercepts }, reads, open };
 }

@@ -119,7 +119,7 @@ export class RunningPlugin {
   async start(stalls: readonly Stall[]): Promise<void> {
     this.consumption?.stalls.restore(stalls);
     // If this fails, opening a partition tries again.
-    await Promise.allSettled([this.consumption?.lastSkippedPartition()]);
+    await Promise.allSettled([this.consumption?.lastSkippedPartition(), this.consumption?.register()]);
     if (await this.actor.start()) await this.singleton?.follow();
   }
 

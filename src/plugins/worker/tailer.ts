@@ -34,7 +34,7 @@ export interface Cursor {
 export interface TailedSource {
   readonly selection: PartitionSelection;
   /** Narrows the selection. */
-  reads?(topic: string): boolean;
+  reads?(topic: LedPartition['topic']): boolean;
   assigned?(partitions: ReadonlySet<PartitionId>): void;
   /** Retention has overtaken the cursor. */
   missed?(partition: LedPartition, from: Offset, to: Offset): void;
@@ -72,7 +72,7 @@ export class Tailer {
     while (!this.#stopped) {
       try {
         const led = await this.#broker.gateway<LedPartition[]>({ type: 'ledPartitions', ...this.#source.selection });
-        return this.#assign(led.filter(({ topic }) => this.#source.reads?.(topic.name) ?? true));
+        return this.#assign(led.filter(({ topic }) => this.#source.reads?.(topic) ?? true));
       } catch {
         await setTimeout(RETRY_MS_MIN);
       }

@@ -43,8 +43,12 @@ export class ShareMember {
   }
 
   /** Gives one acknowledge type to each offset of partition 0, from 0 on. Returns the error code. */
-  async ack(wire: Wire, shareSessionEpoch: number, ...acknowledgeTypes: number[]) {
-    const batch = { firstOffset: 0, lastOffset: acknowledgeTypes.length - 1, acknowledgeTypes };
+  ack(wire: Wire, shareSessionEpoch: number, ...acknowledgeTypes: number[]) {
+    return this.ackFrom(wire, shareSessionEpoch, 0, acknowledgeTypes);
+  }
+
+  async ackFrom(wire: Wire, shareSessionEpoch: number, firstOffset: number, acknowledgeTypes: number[]) {
+    const batch = { firstOffset, lastOffset: firstOffset + acknowledgeTypes.length - 1, acknowledgeTypes };
     const partitions = [{ partitionIndex: 0, acknowledgementBatches: batch.lastOffset < 0 ? [] : [batch] }];
     const topics = [{ topicId: this.#topicId, partitions }];
     const response = await wire.request(shareAcknowledge, 2, { ...this.#member, shareSessionEpoch, topics });

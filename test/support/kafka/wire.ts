@@ -2,7 +2,9 @@
  * A raw Kafka connection that can send any API version, arbitrary bytes and pipelined requests. It uses the broker's
  * codec, which is tested separately in test/protocols/kafka.
  */
+
 import { connect as connectTcp, type Socket } from 'node:net';
+import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import type { Call } from '../../../src/protocols/kafka/codec/call.ts';
 import { API_VERSIONS_KEY } from '../../../src/protocols/kafka/codec/frame.ts';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
@@ -36,8 +38,8 @@ export class Wire {
     );
   }
 
-  static async connect(port: number, host = '127.0.0.1'): Promise<Wire> {
-    const socket = connectTcp({ port, host, noDelay: true });
+  static async connect(port: number, host = '127.0.0.1', tls?: ConnectionOptions): Promise<Wire> {
+    const socket = tls ? connectTls({ port, host, ...tls }) : connectTcp({ port, host, noDelay: true });
     await new Promise<void>((resolve, reject) => {
       socket.once('connect', resolve);
       socket.once('error', reject);

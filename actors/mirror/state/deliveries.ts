@@ -1,0 +1,93 @@
+/**
+ * Recognizes the records that this cluster's schedulers appended although the promoted side had adopted their messages,
+ * and so delivers them too. A batch is traced to its move by its producer sequence. A record in doubt is not recognized.
+ */
+import type { Target } from '../../../src/delivery/schedule/schedule.ts';
+import {
+  BATCH_HEADER_BYTES,
+  batchesIn,
+  isCompressed,
+  readBaseOffset,
+  readBaseSequence,
+  readProducerEpoch,
+  readProducerId,
+} from '../../../src/model/batch.ts';
+import { brokerProducerId } from '../../../src/model/broker-producer.ts';
+import { id, type PartitionId, SCHEDULER_PARTITIONS, type TopicId } from '../../../src/model/ids.ts';
+import { headerText } from '../../../src/model/properties.ts';
+import { Records } from '../../../src/model/record.ts';
+import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
+import type { Task } from '../../messaging/task.ts';
+import { SCHEDULERS } from '../../scheduler/contract.ts';
+import { attempt, MirrorError, type MirrorHost } from '../host.ts';
+import type { Replaced } from './losses.ts';
+import { Side } from './side.ts';
+
+/** One scheduler's part in the topic. */
+interface History {
+  /** The names of the repeating messages at the cut. */
+  readonly repeats: Set<string | undefined>;
+  /** For each move that was unfinished at the cut or began later: which of its messages the cut has. */
+  readonly moves: Map<string, readonly boolean[]>;
+}
+
+export class AdoptedDeliveries {
+  readonly #host: MirrorHost;
+  readonly #topic: TopicId;
+  readonly #ends: ReadonlyMap<PartitionId, number>;
+  readonly #histories = new Map<PartitionId, History>();
+
+  constructor(host: MirrorHost, { topic, adoptedTo }: Replaced) {
+    this.#host = host;
+    this.#topic = topic.id;
+    this.#ends = new Map(adoptedTo);
+  }
+
+  /** @param stored batches that still have their producers. */
+  *offsetsIn(partition: number, stored: Uint8Array): Task<Set<number>> {
+    const offsets = new Set<number>();
+    for (const batch of batchesIn(stored)) {
+      const log = SCHEDULERS.find((one) => brokerProducerId(one) === readProducerId(batch));
+      if (log === undefined || !this.#ends.has(log) || isCompressed(batch)) continue;
+      const history = this.#histories.get(log) ?? (yield* this.#historyOf(log));
+      this.#histories.set(log, history);
+      const move = history.moves.get([partition, readProducerEpoch(batch), readBaseSequence(batch)].join());
+      for (const record = new Records(batch, batch.subarray(BATCH_HEADER_BYTES)); move && record.next(); ) {
+        const isTick = history.repeats.has(headerText(record.headers, REPEAT_HEADER.name));
+        if (isTick || move[record.offset - readBaseOffset(batch)]) offsets.add(record.offset);
+      }
+    }
+    return offsets;
+  }
+
+  *#historyOf(log: PartitionId): Task<History> {
+    const topic = this.#topic;
+    const history: History = { repeats: new Set(), moves: new Map() };
+    const atCut = new Map<number, Pick<Target, 'nextId' | 'epoch' | 'sequence'>>();
+    const past = yield* Side.own(this.#host, new Map([[log, this.#ends.get(log) ?? 0]]));
+    // If the log no longer reaches back to the cut, all its moves are later, and only their payloads tell their age.
+    const failure = yield* attempt(
+      // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
+      past.withSchedule(log, function* (schedule) {
+        for (const repeat of schedule.repeats.all()) if (repeat.topic === topic) history.repeats.add(repeat.name);
+        for (const { id: place, nextId, epoch, sequence } of schedule.targets())
+          if (place.topic === topic) atCut.set(place.partition, { nextId, epoch, sequence });
+      }),
+    );
+    if (failure instanceof MirrorError && failure.fault.retryable) throw failure;
+    const copiedTo = failure instanceof MirrorError ? (this.#ends.get(id(log + SCHEDULER_PARTITIONS)) ?? 0) : 0;
+    yield* (yield* Side.own(this.#host)).withSchedule(
+      log,
+      function* () {},
+      (record, schedule) => {
+        if ((record.type !== 'moveStarted' && record.type !== 'sequenceReset') || record.topic !== topic) return;
+        const { epoch, sequence, moving } = schedule.target(record) as Target;
+        const cut = atCut.get(record.partition) ?? { nextId: 0, epoch: 0, sequence: 0 };
+        if ((epoch - cut.epoch || sequence - cut.sequence) < 0) return;
+        const adopted = moving.map((entry) => entry.id < cut.nextId || entry.offset < copiedTo);
+        history.moves.set([record.partition, epoch, sequence].join(), adopted);
+      },
+    );
+    return history;
+  }
+}
