@@ -33,6 +33,17 @@ function hasAlias(node: Node): boolean {
   return found;
 }
 
+/** A header is text, so `0123`, `1.10` and `True` keep their spelling. */
+function keepHeaderSpellings(connectors: Node): void {
+  visit(connectors, {
+    Pair(_, { key, value }) {
+      for (const header of String(key) === 'headers' && isMap(value) ? value.items : [])
+        if (isScalar(header.value) && ['number', 'boolean'].includes(typeof header.value.value))
+          header.value.value = header.value.source;
+    },
+  });
+}
+
 /** No setting is named `from` or `to`. */
 const isConnector = (node: unknown): boolean => isMap(node) && (node.has('from') || node.has('to'));
 
@@ -43,6 +54,7 @@ export function readSettingsFile(name: string, source: string): SettingsFile {
   const given: Given[] = [];
   const walk = (node: unknown, path: string, at: number | undefined): void => {
     if (path === 'connectors' && isMap(node)) {
+      keepHeaderSpellings(node);
       try {
         given.push({ key: path, value: node.toJS(document), where: where(at) });
       } catch {

@@ -151,7 +151,10 @@ class Reader {
     if (!Object.hasOwn(kinds, name) || others.length > 0) {
       const stray = [name, ...others].find((one) => one !== '' && !Object.hasOwn(kinds, one)) ?? others[0];
       const hint = stray === undefined ? '' : didYouMean(stray, known);
-      this.refuse(stray === undefined ? path : [...path, stray], `expected exactly one of ${known.join(', ')}${hint}`);
+      this.refuse(
+        stray === undefined || mayBeSecret({}, given as Members, stray, true) ? path : [...path, stray],
+        `expected exactly one of ${known.join(', ')}${hint}`,
+      );
       return undefined;
     }
     const kind = await (kinds[name] as () => Promise<Kind>)();

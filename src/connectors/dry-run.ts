@@ -86,7 +86,14 @@ export async function dryRun(
     );
     const side = sink ?? source;
     const target = side?.kind.previewName?.(side.options, message, settings);
-    const { records, refused } = await engine.rule.apply(target === null ? [] : [message], context);
+    const hint: { error?: string } = {};
+    const log = { warn: (text: string) => void Object.assign(hint, { error: secrets.scrub(text) }) };
+    const deletions = sink?.kind.deletes?.(sink.options) === false ? 'none' : 'passed';
+    const { records, refused } = await engine.rule.apply(
+      target === null ? [] : [message],
+      { ...context, log },
+      deletions,
+    );
     try {
       for (const reason of refused.values()) throw new Refusal(reason);
       const outputs = (await outputsOf(engine, records, publisher)).map((output) =>
@@ -97,7 +104,7 @@ export async function dryRun(
           ]),
         ),
       ) as unknown as SampleOutput[];
-      results.push({ outcome: outputs.length > 0 ? 'passed' : 'filtered', outputs });
+      results.push({ outcome: outputs.length > 0 ? 'passed' : 'filtered', outputs, ...hint });
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
       results.push({ outcome: 'refused', outputs: [], error: engine.describe(error) });

@@ -7,7 +7,8 @@ import type { Definition } from './definition.ts';
 import type { ConnectorContext } from './kind.ts';
 import { Expression } from './map/expression.ts';
 import { Sandbox } from './map/sandbox.ts';
-import { inputOf, Rule } from './rule.ts';
+import { inputOf } from './record.ts';
+import { Rule } from './rule.ts';
 
 /** A node that does not answer must not hold up the sender. */
 const TELL_MS_MAX = 1_000;
@@ -35,6 +36,7 @@ export class Engine {
     const { log, now, state, count, gauge, topic, clusterId } = context;
     return {
       clusterId,
+      isCompacted: async (name) => (await context.readTopic(name))?.isCompacted ?? false,
       async tellSources(message) {
         const { plugin } = namesOfConnector('*');
         const sent = (await context.nodes()).map((node) => context.send<unknown>({ plugin, node }, message));

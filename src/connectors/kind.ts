@@ -51,6 +51,8 @@ export type Evaluate = (records: readonly ConnectorRecord[]) => Promise<(string[
 export interface ConnectorContext
   extends Pick<ActorContext, 'log' | 'now' | 'state' | 'count' | 'gauge' | 'clusterId'> {
   readonly findTopic: ActorContext['topic'];
+  /** False also if the topic does not exist. */
+  isCompacted(topic: string): Promise<boolean>;
   /** Passes a message to the `receive` of every connector's source, on all nodes. It may be lost. */
   tellSources(message: unknown): Promise<void>;
   /** Compiles JSONata that sees a record's message as `map` does, and the record as `$result`. */
@@ -87,6 +89,8 @@ export interface ConnectorRecord {
   /** The Avro or Protobuf type of `data` as its first root, also after `map`. An unknown type is a union without branches. */
   readonly layout: Layout | undefined;
   readonly keyLayout: Layout | undefined;
+  /** The result of `tombstoneKey`. */
+  readonly mappedKey?: { readonly json: string } | undefined;
   /**
    * The decoded key as JSON, without Kafka Connect's wrapper. Text other than a JSON object or string becomes a string.
    * For a deletion, it is the result of `tombstoneKey` if there is one. Undefined without a key. @throws Refusal

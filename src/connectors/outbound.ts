@@ -3,7 +3,8 @@ import type { OpenedPartition, ReceivedMessage, SinkContext, SinkWriter } from '
 import type { Engine } from './engine.ts';
 import type { ConnectorRecord, Sink, SinkKind, WriteContext } from './kind.ts';
 import { RedrivenMessage } from './record.ts';
-import type { Deletions } from './rule.ts';
+import { RedriveGuard } from './redrive.ts';
+import { type Deletions, Rule } from './rule.ts';
 
 const STATE_KEY = 'checkpoint';
 
@@ -58,7 +59,7 @@ const storedOf = (message: ReceivedMessage): ReceivedMessage =>
 function deletionsOf({ sink: side, unmatched }: Engine['definition'], sink: Sink): Deletions {
   const deletes = side?.kind.deletes?.(side.options);
   if (deletes === false) return 'none';
-  return unmatched === 'delete' && (deletes || sink.keysOf) ? 'retracted' : 'passed';
+  return side && unmatched === 'delete' && (deletes || sink.keysOf) ? 'retracted' : 'passed';
 }
 
 /** Leaves out the retractions for which the target has no key. */
@@ -93,6 +94,12 @@ export async function openWriter(
 
   const deletions = deletionsOf(engine.definition, sink);
   const tally = new Tally();
+  const redrives = new RedriveGuard(sink, async (messages, context) => {
+    // The dead letters of a source name their target, whose messages have passed the rule already.
+    if (engine.definition.source) return { count: messages.length, records: await Rule.read(messages, context) };
+    const { count, records, unmapped } = await engine.rule.apply(messages, context, deletions);
+    return { count, records: (await recordsFor(sink, records)).concat(unmapped) };
+  });
 
   const run = async (
     messages: readonly ReceivedMessage[] | null,
@@ -132,7 +139,9 @@ export async function openWriter(
     const unread = messages?.[applied.count];
     if (unread !== undefined) writing.stopAt(unread.offset);
     for (const [message, reason] of applied.refused) writing.refuse(message, reason);
-    await (messages === null ? writer.idle?.(writing) : writer.write(records, writing));
+    await (messages === null
+      ? writer.idle?.(writing)
+      : writer.write(await redrives.admit(records, context, writing), writing));
     if (commits === 'transactions' && messages !== null)
       for (const { offset } of await context.commit(next)) tally.change(offset, null);
     if (next < context.next) tally.truncate(next);

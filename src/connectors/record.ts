@@ -5,7 +5,7 @@ import { ownHeadersOf } from '../model/derived-topics.ts';
 import { DEAD_LETTER, headerNumber } from '../model/properties.ts';
 import { Cursor } from '../model/values/cursor.ts';
 import { memberTexts } from '../model/values/json-value.ts';
-import type { Layout } from '../model/values/layout.ts';
+import { type Layout, schemaIdOf } from '../model/values/layout.ts';
 import type { ValueDecoder, ValueSchema } from '../plugins/index.ts';
 import { isRetained } from '../protocols/mqtt/records.ts';
 import { type ConnectorRecord, Refusal } from './kind.ts';
@@ -106,7 +106,8 @@ export class UnchangedRecord implements ConnectorRecord, MapInput {
     const { keys } = this.#decoder;
     try {
       if (keys.layoutOf(key) !== undefined) return keys.json(key);
-      if (keys.schemaOf(key) !== undefined || (isUtf8(key) && !key.includes(0))) return jsonOfKeyText(keys.json(key));
+      if (keys.schemaOf(key)?.id === schemaIdOf(key) || (isUtf8(key) && !key.includes(0)))
+        return jsonOfKeyText(keys.json(key));
       throw new Error('the key is not text and has no registered schema; $keyInteger and $keyBase64 can read it');
     } catch (error) {
       throw new Refusal(`key 0x${key.toString('hex', 0, SHOWN_KEY_BYTES)}: ${(error as Error).message}`);

@@ -1,4 +1,5 @@
 /** Applies a connector's `where`, `map` and `tombstoneKey` to messages. */
+import { OMITTED_HEADER } from '../model/derived-topics.ts';
 import { DEAD_LETTER } from '../model/properties.ts';
 import type { ActorContext, ReceivedMessage, ValueDecoder } from '../plugins/index.ts';
 import { type ConnectorRecord, Refusal } from './kind.ts';
@@ -6,8 +7,6 @@ import { Expression } from './map/expression.ts';
 import type { Sandbox } from './map/sandbox.ts';
 import { keyInputOf, MappedRecord, RedrivenMessage, UnchangedRecord } from './record.ts';
 import { Where } from './where.ts';
-
-export { inputOf } from './record.ts';
 
 /** This many dropped messages are checked for a mistake in `where`. */
 const HINT_CHECKS_MAX = 100;
@@ -98,6 +97,12 @@ export class Rule {
     return applied;
   }
 
+  /** The messages of one topic as records, without the rule. */
+  static async read(messages: readonly ReceivedMessage[], context: RuleContext): Promise<ConnectorRecord[]> {
+    const decoder = await context.decoder(messages[0]?.topic ?? '', []);
+    return messages.map((message) => new UnchangedRecord(message, message.topic, decoder));
+  }
+
   async #filter(given: readonly ReceivedMessage[], context: RuleContext, deletions: Deletions): Promise<Entry[]> {
     if (given[0] === undefined) return [];
     // Schemas belong to a topic, so one call takes the messages of one.
@@ -120,6 +125,8 @@ export class Rule {
 
   #test(source: UnchangedRecord, decoder: ValueDecoder, { log }: RuleContext, deletions: Deletions): Entry['outcome'] {
     const { where } = this.#parts;
+    const omission = source.message instanceof RedrivenMessage && source.message.header(OMITTED_HEADER);
+    if (omission) return omission;
     if (where === undefined) return [source];
     if (source.isDeletion && deletions !== 'none' && source.message.key !== null)
       return where.admitsDeletion(source) ? [source] : droppedOf(source, deletions);

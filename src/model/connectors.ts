@@ -30,7 +30,7 @@ export interface ConnectorProgress {
   /** Messages written per second, over the last 10 s. */
   readonly rate: number;
   readonly written: number;
-  /** Dropped by `where`, or mapped to nothing. */
+  /** Dropped by `where`, mapped to nothing, or skipped, such as an outdated redrive or a loop. */
   readonly filtered: number;
   readonly deadLetters: number;
   /** Deleted from their topic before they were read. */
@@ -87,7 +87,7 @@ export interface SampleOutput {
 export interface SampleResult {
   readonly outcome: 'passed' | 'filtered' | 'refused';
   readonly outputs: readonly SampleOutput[];
-  /** Why the message would become a dead letter. */
+  /** Why the message would become a dead letter, or a likely mistake in the `where` that dropped it. */
   readonly error?: string;
 }
 

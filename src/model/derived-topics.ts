@@ -42,6 +42,9 @@ export function originHeaders(name: string, message: Placed): (readonly [string,
   ]);
 }
 
+/** Marks a dead letter that does not have its whole message, and says why. */
+export const OMITTED_HEADER = 'callboard.omitted';
+
 const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
 /** Goes before the headers that a message has from an earlier time as a dead letter, such as one of a queue. */
 const EARLIER = 'dlq.earlier.';

@@ -90,6 +90,19 @@ export interface KeyedStore {
   entries<T>(): Iterable<[key: string, value: T]>;
 }
 
+/** Reads a topic at any offset. */
+export interface TopicReader {
+  readonly isCompacted: boolean;
+  /** Whether retention may remove its oldest messages. */
+  readonly expires: boolean;
+  readonly partitions: readonly {
+    /** For a time in Unix ms, returns the first offset with at least that timestamp, or -1. A quorum confirms `end`. */
+    find(at: 'begin' | 'end' | number): Promise<number>;
+    /** Reads about 1 MiB of committed messages. */
+    read(offset: number): Promise<{ messages: ReceivedMessage[]; next: number }>;
+  }[];
+}
+
 /** A schema of the registry. */
 export interface ValueSchema {
   readonly id: number;
@@ -168,6 +181,8 @@ export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   publish(message: OutgoingMessage): Promise<Sent>;
   /** Looks a topic up, and creates it if the node allows auto-creation. @throws CallboardError UNKNOWN_TOPIC otherwise. */
   topic(name: string): Promise<TopicInfo>;
+  /** Resolves with undefined if the topic does not exist. */
+  readTopic(name: string): Promise<TopicReader | undefined>;
   /** Loads the schemas that these values of a topic need. */
   decoder(topic: string, values: readonly (Uint8Array | null)[]): Promise<ValueDecoder>;
   /** Adds to a counter on /metrics. A plugin can have 100 metrics. */
@@ -228,6 +243,8 @@ export interface SinkContext<Inbox = never, Options = UntypedOptions> extends Ac
   commit(offset: number): Promise<readonly ReceivedMessage[]>;
   /** Leaves the messages from this offset on for the next call, and undoes their rejections. */
   stopAt(offset: number): void;
+  /** For the retry topic: until this call is committed, no writer on any node gets messages that `topic` does not have yet. */
+  holdBack(topic: string): Promise<void>;
 }
 
 /** The calls of one writer do not overlap. They run beside those of other partitions and the plugin's other handlers. */

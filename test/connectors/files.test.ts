@@ -215,7 +215,8 @@ needs('ci', 'duckdb')(
     });
     const rows = JSON.parse(JSON.stringify(fc.sample(values, { seed: 1, numRuns: 1_000 })));
     const records = (rows as unknown[]).map((row, offset) => ({
-      message: { partition: 0, offset, timestamp: -1, key: null, headers: [] },
+      origin: { partition: 0, offset },
+      message: { timestamp: -1, key: null, headers: [] },
       value: Buffer.from(JSON.stringify(row)),
       schema: { id: 1, type: 'JSON', text: JSON.stringify(schema), references: [] },
     })) as unknown as ConnectorRecord[];

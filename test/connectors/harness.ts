@@ -29,6 +29,16 @@ export function helpersOf(client: Client) {
     /** Waits for this many dead letters. */
     deadLetters: (name: string, count: number): Promise<ReceivedMessage[]> =>
       read(client, `plugin.connector-${name}.dlq`, count),
+    redrive: (name: string) => admin.deadLetters.redrive(`plugin.connector-${name}`),
+    /** Reads what the topic has now. */
+    async readAll(topic: string): Promise<ReceivedMessage[]> {
+      const messages: ReceivedMessage[] = [];
+      await using reader = client.reader({ topic, wait: true });
+      await reader.open();
+      for (const [partition, end] of await reader.ends())
+        while ((reader.positions().get(partition) ?? 0) < end) messages.push(...(await reader.poll({ waitMs: 20 })));
+      return messages;
+    },
     /** Sends objects as JSON, and anything else as it is. */
     send: (topic: string, values: readonly unknown[]) =>
       producer.sendBatch(
@@ -42,7 +52,7 @@ export function helpersOf(client: Client) {
 
 export async function startConnectors(t: ExecutionContext, connectors: Definitions, settings: NodeOptions = {}) {
   const node = await startNode({
-    engine: 'memory',
+    ...(settings.data === undefined && { engine: 'memory' }),
     'topics.partitions': 1,
     'log.level': 'error',
     connectors,
@@ -53,7 +63,16 @@ export async function startConnectors(t: ExecutionContext, connectors: Definitio
     await client.close();
     await node.stop();
   });
-  return { node, ...helpersOf(client) };
+  /** Returns the schema's id. */
+  const register = async (subject: string, schema: unknown, schemaType = 'AVRO'): Promise<number> => {
+    const body = JSON.stringify({ schemaType, schema: typeof schema === 'string' ? schema : JSON.stringify(schema) });
+    const response = await fetch(`http://127.0.0.1:${node.admin.port}/registry/subjects/${subject}/versions`, {
+      method: 'POST',
+      body,
+    });
+    return ((await response.json()) as { id: number }).id;
+  };
+  return { node, register, ...helpersOf(client) };
 }
 
 export async function startConnectorCluster(

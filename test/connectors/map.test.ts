@@ -89,6 +89,22 @@ test.serial('a map yields nothing, one result or several, and sees the message',
   await t.throwsAsync(Expression.compile('{"a":'), { message: /at position 5/ });
 });
 
+test.serial('a number keeps its digits as text, or the message is refused', async (t) => {
+  const id = '1234567890123456789';
+  const value = `{"id":${id},"near":1234567890123456790,"text":"9007199254740993","f":0.1234567890123456,"g":0.10000000000000000001,"h":0.1}`;
+  for (const [text, expected] of Object.entries({
+    '"0" & id & near': `"0${id}1234567890123456790"`,
+    '$substring($string(id), 15)': '"6789"',
+    '$number($string(id))': id,
+    '($ ~> |$|{"a": 1}|).[id, f, g]': `${id},0.1234567890123456,0.10000000000000000001`,
+    '$string([id, f, 0.1 + 0.2])': `"[${id},0.1234567890123456,0.3]"`,
+    '[$map(["1"], $number), ("2").$number(), $formatBase(?, 16)(255)]': '1,2,"ff"',
+  }))
+    t.is(String(await evaluate(text, [value])), expected, text);
+  for (const text of ['$number(text)', '$formatBase(id, 16)', '$formatNumber(id, "0")', '$formatInteger(id, "0")'])
+    t.regex(String(await evaluate(text, [value])), /would change the digits/, text);
+});
+
 needs('ci').serial(
   'a message that makes a map too slow or too large is refused, and its neighbours are not',
   async (t) => {

@@ -1,8 +1,9 @@
 /** Writes to local topics, in one transaction with the offset. */
 import type { ReceivedMessage } from '../../plugins/index.ts';
-import { text } from '../../settings/parsers.ts';
-import { type ConnectorRecord, defineSink, type Evaluate, optional, required, topicName } from '../kind.ts';
+import { boolean, text } from '../../settings/parsers.ts';
+import { type ConnectorContext, type ConnectorRecord, defineSink, optional, required, topicName } from '../kind.ts';
 import { Expression } from '../map/expression.ts';
+import { requiredInputsOf } from '../map/functions.ts';
 
 /** The broker's own headers that describe the message's place in its source topic. */
 const PLACE = /^callboard(-route$|\.ticket)/;
@@ -12,30 +13,74 @@ function headersOf({ message }: ConnectorRecord): ReceivedMessage['headers'] {
   return message.headers.filter(({ key }) => !PLACE.test(key));
 }
 
-/** Returns each record's result as text, undefined if it has none or null, or an error. */
-async function textsOf(evaluate: Evaluate, records: readonly ConnectorRecord[], stopAt: (offset: number) => void) {
-  const texts: (string | undefined | Error)[] = [];
-  while (texts.length < records.length) {
-    for (const outcome of await evaluate(records.slice(texts.length))) {
-      if (typeof outcome === 'string') texts.push(new Error(outcome));
-      else if (outcome.length > 1) texts.push(new Error(`it has ${outcome.length} results; expected one`));
-      else if (outcome[0] === 'null') texts.push(undefined);
-      else texts.push(outcome[0]?.startsWith('"') ? JSON.parse(outcome[0]) : outcome[0]);
-    }
-    const unread = records[texts.length];
-    if (unread === undefined || unread.message === records[0]?.message) continue;
-    // The expression is slow, so the rest is left for the next call.
-    stopAt(unread.message.offset);
-    return texts.slice(0, texts.length - unread.index);
-  }
-  return texts;
+/** An expression's result as text, undefined if it has none or null, or why it has failed. */
+type Text = string | undefined | Error;
+type TextsOf = (records: readonly ConnectorRecord[]) => Promise<Text[]>;
+
+interface Place {
+  readonly topic: string;
+  readonly key: Buffer | string | null;
+}
+
+const textOf = (json = 'null'): Text => (json === 'null' ? undefined : json[0] === '"' ? JSON.parse(json) : json);
+
+/** The function covers the records of at least the first message, and stops between messages if the expression is slow. */
+async function compileTexts(expression: string, context: ConnectorContext): Promise<TextsOf> {
+  const [evaluate, inputs] = await Promise.all([context.compile(expression), requiredInputsOf(expression)]);
+  const needsValue = ['$', 'text', 'base64'].some((name) => inputs.has(name));
+  return async (records) => {
+    const texts: Text[] = [];
+    while (texts.length < records.length && records[texts.length]?.message === records[0]?.message)
+      for (const outcome of await evaluate(records.slice(texts.length))) {
+        const { isDeletion, source } = records[texts.length] as ConnectorRecord;
+        // An expression such as `"id-" & id` has a result without its field, but not that of the deleted record.
+        if ((source.isDeletion && needsValue) || (isDeletion && inputs.has('result'))) texts.push(undefined);
+        else if (typeof outcome === 'string') texts.push(new Error(outcome));
+        else
+          texts.push(
+            outcome.length > 1 ? new Error(`it has ${outcome.length} results; expected one`) : textOf(outcome[0]),
+          );
+      }
+    const unread = records[texts.length]?.message;
+    return unread === undefined
+      ? texts
+      : texts.slice(
+          0,
+          records.findIndex(({ message }) => message === unread),
+        );
+  };
+}
+
+/** Returns, for the first records, where each goes or why it is refused. */
+async function placesOf(
+  all: readonly ConnectorRecord[],
+  name: string,
+  routeOf?: TextsOf,
+  keyOf?: TextsOf,
+): Promise<(Place | string)[]> {
+  const routes = await routeOf?.(all);
+  const keys = await keyOf?.(all.slice(0, routes?.length));
+  return all.slice(0, (keys ?? routes)?.length).map(({ message, isDeletion, mappedKey }, index) => {
+    const [suffix, key] = [routes?.[index], mappedKey ? textOf(mappedKey.json) : keys?.[index]];
+    const topic = routes ? name.slice(0, -1) + suffix : name;
+    if (suffix instanceof Error) return `route: ${suffix.message}`;
+    if (key instanceof Error) return `key: ${key.message}`;
+    if (routes && suffix === undefined)
+      return `route: it has no result${isDeletion ? ' for a tombstone; use $key' : ''}`;
+    if (routes && (suffix === '' || topicName().parse(topic) === undefined))
+      return `route: its result is ${JSON.stringify(suffix?.slice(0, 250))}; expected the end of a topic name`;
+    if (keys && key === undefined && isDeletion && message.key !== null)
+      return 'key: it has no result for a tombstone; use $key or tombstoneKey';
+    return { topic, key: key ?? message.key };
+  });
 }
 
 export const topicSink = defineSink({
-  options: { name: required(topicName(true)), route: optional(text), key: optional(text) },
+  options: { name: required(topicName(true)), route: optional(text), key: optional(text), keyed: optional(boolean) },
   shorthand: 'name',
   commits: 'transactions',
   writes: ({ name }) => [name],
+  takesTombstoneKey: ({ key }) => key !== undefined,
 
   async check({ name, route, key }, refuse) {
     if (name.endsWith('*') && route === undefined) refuse('name', 'ends in *, so it needs route');
@@ -47,35 +92,50 @@ export const topicSink = defineSink({
     }
   },
 
-  async start({ name, route, key }, context) {
+  async start({ name, route, key, keyed }, context) {
     const [routeOf, keyOf] = await Promise.all(
-      [route, key].map((one) => (one === undefined ? one : context.compile(one))),
+      [route, key].map((one) => (one === undefined ? one : compileTexts(one, context))),
     );
+    const isKeyed = async (topic: string): Promise<boolean> => keyed ?? context.isCompacted(topic);
     return {
+      async keysOf(records) {
+        if (keyed === false || (routeOf === undefined && !(await isKeyed(name)))) return [];
+        const keys: (string | undefined)[] = [];
+        const known = new Map<string, boolean>();
+        while (keys.length < records.length)
+          for (const place of await placesOf(records.slice(keys.length), name, routeOf, keyOf)) {
+            const { topic = '', key = null } = typeof place === 'string' ? {} : place;
+            if (!known.has(topic)) known.set(topic, await isKeyed(topic));
+            keys.push(key !== null && known.get(topic) ? `${topic} ${Buffer.from(key).toString('latin1')}` : undefined);
+          }
+        return keys;
+      },
       open: () => ({
-        async write(all, { publish, refuse, stopAt }) {
+        async write(records, { publish, refuse, stopAt }) {
           // A missing topic holds the connector back. One that a message has chosen makes that message a dead letter.
-          if (routeOf === undefined && all.length > 0) await context.findTopic(name);
-          const routes = routeOf && (await textsOf(routeOf, all, stopAt));
-          const keys = keyOf && (await textsOf(keyOf, all.slice(0, routes?.length), stopAt));
-          const count = (keys ?? routes ?? all).length;
-          for (let index = 0; index < count; index++) {
-            const record = all[index] as ConnectorRecord;
-            const { message, value } = record;
-            const suffix = routes?.[index] ?? '';
-            const newKey = keys?.[index] ?? message.key;
-            const topic = routes ? name.slice(0, -1) + suffix : name;
+          if (routeOf === undefined && records.length > 0) await context.findTopic(name);
+          const places = await placesOf(records, name, routeOf, keyOf);
+          for (const [index, record] of records.entries()) {
+            const { message, value, isDeletion } = record;
+            const place = places[index];
+            if (place === undefined) return stopAt(message.offset);
+            if (typeof place === 'string') {
+              refuse(message, place);
+              continue;
+            }
             const timestamp = message.timestamp < 0 ? context.now() : message.timestamp;
-            if (suffix instanceof Error) refuse(message, `route: ${suffix.message}`);
-            else if (newKey instanceof Error) refuse(message, `key: ${newKey.message}`);
-            else if (routes && routes[index] === undefined)
-              refuse(message, `route: it has no result${message.value === null ? ' for a tombstone; use $key' : ''}`);
-            else if (routes && (suffix === '' || topicName().parse(topic) === undefined))
-              refuse(
-                message,
-                `route: its result is ${JSON.stringify(suffix.slice(0, 250))}; expected the end of a topic name`,
-              );
-            else publish({ topic, key: newKey, value, headers: headersOf(record), timestamp }, message);
+            // Compaction would keep the empty message that clears a retained one.
+            const isCleared = isDeletion && value !== null && (await isKeyed(place.topic));
+            publish(
+              {
+                topic: place.topic,
+                key: place.key,
+                value: isCleared ? null : value,
+                headers: headersOf(record),
+                timestamp,
+              },
+              message,
+            );
           }
         },
       }),

@@ -186,7 +186,7 @@ export class Expression {
     const inexact = replaceInexact(`${json}\0${variables}`);
     if (inexact === undefined) return { input: [json, variables], originals: undefined };
     const [data, replaced] = inexact.json.split('\0') as [string, string];
-    return { input: [json && data, replaced], originals: inexact.originals };
+    return { input: [json && data, replaced, [...inexact.originals]], originals: inexact.originals };
   }
 
   #jsonOf(input: MapInput): string | null {

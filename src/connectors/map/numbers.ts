@@ -11,10 +11,14 @@ export type Originals = ReadonlyMap<string, string>;
 const MANY_DIGITS = new RegExp(String.raw`[\d.]`.repeat(16));
 const LARGE_EXPONENT = /\d[eE][+-]?\d\d\d/;
 const NUMBER = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/g;
-const STRING_OR_NUMBER = new RegExp(String.raw`"[^"\\]*(?:\\.[^"\\]*)*"|${NUMBER.source}`, 'g');
+export const STRING_OR_NUMBER = new RegExp(String.raw`"[^"\\]*(?:\\.[^"\\]*)*"|${NUMBER.source}`, 'g');
 const NEIGHBOURS_MAX = 256;
 
 const mayBeInexact = (text: string): boolean => MANY_DIGITS.test(text) || LARGE_EXPONENT.test(text);
+
+/** 17 significant digits identify a double. */
+const isPrintedDouble = (token: string, value: number): boolean =>
+  Math.abs(value) < 2 ** 53 && !/[1-9]\d{16}0*[1-9]/.test(token.replace('.', ''));
 
 const double = new Float64Array(1);
 const bits = new BigInt64Array(double.buffer);
@@ -32,7 +36,7 @@ export function replaceInexact(json: string): { json: string; originals: Origina
     taken ??= new Set(json.match(NUMBER));
     double[0] = Math.max(-Number.MAX_VALUE, Math.min(Number.MAX_VALUE, Number(token)));
     // A fraction that only has trailing digits, such as 0.10000000000000001, is the double that it was printed from.
-    if (/[.eE]/.test(token) && Math.abs(double[0]) < 2 ** 53 && taken.has(String(double[0]))) return token;
+    if (/[.eE]/.test(token) && isPrintedDouble(token, double[0]) && taken.has(String(double[0]))) return token;
     for (let step = 0; taken.has(String(double[0])); step++) {
       if (step === NEIGHBOURS_MAX) throw new Refusal(`map cannot tell apart so many numbers close to ${token}`);
       bits[0] = (bits[0] as bigint) + (Math.abs(double[0]) > 1e308 ? -1n : 1n);
@@ -46,12 +50,5 @@ export function replaceInexact(json: string): { json: string; originals: Origina
   return originals.size === 0 ? undefined : { json: replaced, originals };
 }
 
-/** Also restores a huge integer that the expression has made part of a string. */
 export const restoreInexact = (json: string, originals: Originals): string =>
-  json.replace(STRING_OR_NUMBER, (token) =>
-    token[0] === '"'
-      ? token.replace(/\d{16,}|\d(?:\.\d+)?e\+\d+/g, (part) => originals.get(part) ?? unsigned(originals, part))
-      : (originals.get(token) ?? token),
-  );
-
-const unsigned = (originals: Originals, digits: string): string => originals.get(`-${digits}`)?.slice(1) ?? digits;
+  json.replace(STRING_OR_NUMBER, (token) => originals.get(token) ?? token);

@@ -7,6 +7,7 @@ import { createRequire } from 'node:module';
 import { type Context, createContext, Script } from 'node:vm';
 import { enforceLimits } from '../../../runtime/processes/limits.ts';
 import { processorMs } from '../../schemas/time-limit.ts';
+import { EXACT_TEXT } from './exact-text.ts';
 import type { Outcome, SandboxRequest } from './sandbox.ts';
 
 /** No further input is begun after this time, or after this much output. */
@@ -16,15 +17,17 @@ const STARVED_ATTEMPTS_MAX = 10;
 
 /** Local names, because a lookup on a realm's global object is slow. */
 const BUILT_INS =
-  'Array, Object, Symbol, Promise, String, Number, Math, JSON, Date, RegExp, Error, Map, Set, isNaN, isFinite';
+  'Array, Object, Symbol, Promise, String, Number, Math, Date, RegExp, Error, Map, Set, isNaN, isFinite';
 
 const setUp = new Script(`(() => {
   const { ${BUILT_INS} } = globalThis;
+  ${EXACT_TEXT}
   const module = { exports: {} };
   const exports = module.exports;
   ${readFileSync(createRequire(import.meta.url).resolve('jsonata'), 'utf8')}
   ;
   for (const type of [Array, Object, Promise, String, Number, Function, RegExp]) Object.freeze(type.prototype);
+  void guardFunctions(module.exports);
   const compiled = new Map();
   const onlyData = (_, value) => {
     if (typeof value === 'function' || value?._jsonata_function === true || value?._jsonata_lambda === true)
@@ -32,17 +35,19 @@ const setUp = new Script(`(() => {
     if (typeof value === 'number' && !isFinite(value)) throw new Error('the result has the number ' + value + ' in it');
     return value;
   };
-  const evaluate = async (expression, [json, variables]) => {
+  const evaluate = async (expression, [json, variables, originals]) => {
+    useNumbers(json, originals);
     try {
-      const result = await expression.evaluate(json === null ? undefined : JSON.parse(json), JSON.parse(variables));
+      const result = await expression.evaluate(json === null ? undefined : plainJson.parse(json), plainJson.parse(variables));
       const items = Array.isArray(result) ? Array.from(result) : [result];
-      return items.filter((item) => item !== undefined).map((item) => JSON.stringify(item, onlyData));
+      return items.filter((item) => item !== undefined).map((item) => plainJson.stringify(item, onlyData));
     } catch (error) {
       return String(error.message).slice(0, 1000) + (error.position === undefined ? '' : ' at position ' + error.position);
     }
   };
   globalThis.run = async (text) => {
-    const { expression, inputs, resultCharsMax, resultsMax } = JSON.parse(text);
+    const { expression, inputs, resultCharsMax, resultsMax } = plainJson.parse(text);
+    useNumbers(null);
     if (!compiled.has(expression)) compiled.set(expression, module.exports(expression, { stack: 1000 }));
     const outcomes = (globalThis.outcomes = []);
     const startedAt = Date.now();

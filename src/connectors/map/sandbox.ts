@@ -7,8 +7,12 @@ export const RESULT_CHARS_MAX = 4 * MIB;
 
 /** The JSON of each result, or why there is none. */
 export type Outcome = string[] | string;
-/** The value and the variables as JSON. */
-export type SandboxInput = readonly [json: string | null, variables: string];
+/** The value and the variables as JSON, and the numbers that were replaced in them. */
+export type SandboxInput = readonly [
+  json: string | null,
+  variables: string,
+  originals?: readonly (readonly [string, string])[],
+];
 
 export interface SandboxRequest {
   readonly expression: string;

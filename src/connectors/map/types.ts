@@ -4,6 +4,7 @@ import type { Layout, LayoutField, LayoutType } from '../../model/values/layout.
 type Node = Readonly<Record<'lhs' | 'rhs' | 'condition' | 'then' | 'else' | 'procedure', unknown>> & {
   readonly type: string;
   readonly value?: unknown;
+  readonly stages?: readonly { readonly expr?: Node }[];
   readonly steps: readonly Node[];
   readonly expressions: readonly Node[];
   readonly arguments: readonly Node[];
@@ -77,6 +78,7 @@ class Inference {
     let [type, isSequence] = [input, false];
     for (const step of steps) {
       type = this.of(step, this.itemOf(type), variables);
+      if (step.stages?.some(({ expr }) => expr?.type === 'number')) type = this.itemOf(type);
       isSequence ||= this.itemOf(type) !== this.#required(type);
     }
     return isSequence ? this.#add({ kind: 'array', items: this.itemOf(type) }) : type;

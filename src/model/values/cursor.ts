@@ -49,6 +49,7 @@ const BUILT_ITEMS_MAX = 1_000_000;
 const SHORT_TEXT_BYTES = 24;
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
+const strictDecoder = new TextDecoder('utf-8', { ignoreBOM: true, fatal: true });
 const scratch = new DataView(new ArrayBuffer(8));
 
 export const narrow = (integer: bigint): number | bigint =>
@@ -67,10 +68,13 @@ export class Cursor {
   readonly bytes: Uint8Array;
   at: number;
   #itemsLeft: number;
+  /** A value that is read whole is passed on, so its text must not be repaired. */
+  readonly #isStrict: boolean;
 
   constructor(bytes: Uint8Array, at: number, selection: Selection) {
     this.bytes = bytes;
     this.at = at;
+    this.#isStrict = selection === EVERYTHING;
     this.#itemsLeft =
       selection === EVERYTHING
         ? BUILT_ITEMS_MAX
@@ -129,13 +133,21 @@ export class Cursor {
   }
 
   text(start: number, end: number): string {
-    if (end - start > SHORT_TEXT_BYTES) return decoder.decode(this.bytes.subarray(start, end));
+    if (end - start > SHORT_TEXT_BYTES) return this.#decode(start, end);
     let text = '';
     for (let at = start; at < end; at++) {
       const byte = this.bytes[at] as number;
-      if (byte >= 0x80) return decoder.decode(this.bytes.subarray(start, end));
+      if (byte >= 0x80) return this.#decode(start, end);
       text += String.fromCharCode(byte);
     }
     return text;
+  }
+
+  #decode(start: number, end: number): string {
+    try {
+      return (this.#isStrict ? strictDecoder : decoder).decode(this.bytes.subarray(start, end));
+    } catch {
+      return this.fail('text that is not UTF-8');
+    }
   }
 }

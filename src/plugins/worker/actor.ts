@@ -32,7 +32,18 @@ export interface ActorServices {
   readonly clock: PluginClock;
   readonly api: Pick<
     Context,
-    'options' | 'now' | 'state' | 'log' | 'nodes' | 'clusterId' | 'publish' | 'topic' | 'decoder' | 'count' | 'gauge'
+    | 'options'
+    | 'now'
+    | 'state'
+    | 'log'
+    | 'nodes'
+    | 'clusterId'
+    | 'publish'
+    | 'topic'
+    | 'readTopic'
+    | 'decoder'
+    | 'count'
+    | 'gauge'
   >;
   send(from: ActorAddress, to: ActorAddress<never>, message: unknown): Promise<Delivery>;
   /** Ends the plugin's process. */

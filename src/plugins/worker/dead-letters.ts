@@ -2,7 +2,14 @@
 
 import type { OutgoingMessage } from '../../client/message.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { deadLetterRetention, keepHistory, originHeaders, withoutHistory } from '../../model/derived-topics.ts';
+import {
+  deadLetterRetention,
+  keepHistory,
+  OMITTED_HEADER,
+  originHeaders,
+  withoutHistory,
+} from '../../model/derived-topics.ts';
+import { KIB } from '../../model/limits.ts';
 import { DEAD_LETTER } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
 import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
@@ -11,7 +18,16 @@ import type { ConsumePlan } from './consume-plan.ts';
 
 export type DeadLetterPlan = Pick<ConsumePlan, 'group' | 'retryTopic' | 'deadLetterTopic' | 'sink'>;
 
-/** Also creates the topic. */
+/** Upper bounds of what a batch and a header take beside their content. */
+const [BATCH_OVERHEAD_BYTES, HEADER_OVERHEAD_BYTES] = [128, 10];
+const KEPT_BYTES = KIB;
+
+type Header = readonly [string, string | Uint8Array | null];
+
+const bytesOf = (parts: readonly Header[1][]): number =>
+  parts.reduce((sum, part) => sum + Buffer.byteLength(part ?? ''), 0);
+
+/** A sink's message that the topic cannot hold is truncated, so that it does not stop the others. Also creates the topic. */
 export async function deadLettersOf(
   broker: Broker,
   plan: DeadLetterPlan,
@@ -22,7 +38,7 @@ export async function deadLettersOf(
   const topic = plan.deadLetterTopic;
   const all = [...errors];
   const source = all[0] && (await broker.findTopic(all[0][0].topic));
-  await broker.ensureTopic(topic, 1, {
+  const { settings } = await broker.ensureTopic(topic, 1, {
     cleanup: 'delete',
     batchBytesMax: SCHEDULED_BATCH_BYTES_MAX,
     ...deadLetterRetention(source?.settings),
@@ -32,12 +48,29 @@ export async function deadLettersOf(
     const timestamp = (isBack && message.header(DEAD_LETTER.timestamp)) || message.timestamp;
     const history = { timestamp, reason, error, deliveries };
     const own = plan.sink === undefined || isBack ? message.headers : keepHistory(message.headers);
-    const headers = [
-      ...withoutHistory(own).map(({ key, value }) => [key, value] as const),
+    const added: Header[] = [
       [DEAD_LETTER.queue, plan.group] as const,
       ...originHeaders(plan.group, { ...message, headers: own }),
       ...Object.entries(history).map(([field, value]) => [DEAD_LETTER[field as 'queue'], String(value)] as const),
     ];
-    return { topic, key: message.key, value: message.value, headers };
+    const { key, value } = message;
+    const headers = [...withoutHistory(own).map(({ key, value }): Header => [key, value]), ...added];
+    const bytes = bytesOf([key, value, ...headers.flat()]) + HEADER_OVERHEAD_BYTES * headers.length;
+    if (plan.sink === undefined || bytes + BATCH_OVERHEAD_BYTES <= settings.batchBytesMax)
+      return { topic, key, value, headers };
+    const startOf = (part: Buffer | null) =>
+      part?.subarray(0, Math.min(KEPT_BYTES, settings.batchBytesMax >> 3)) ?? null;
+    return {
+      topic,
+      key: startOf(key),
+      value: startOf(value),
+      headers: [
+        ...added,
+        [
+          OMITTED_HEADER,
+          `the message has ${bytesOf([key, value])} bytes, of which a dead letter keeps only the start`,
+        ] as const,
+      ],
+    };
   });
 }

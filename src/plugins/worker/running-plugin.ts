@@ -29,6 +29,7 @@ import type { SchemaValidator } from './schema-validator.ts';
 import { Singleton } from './singleton.ts';
 import { DurableState } from './state.ts';
 import { Tailer } from './tailer.ts';
+import { topicReaderOf } from './topic-reader.ts';
 
 const REJECTION_LOG_MS = 1_000;
 const METRICS_MAX = 100;
@@ -84,6 +85,7 @@ export class RunningPlugin {
         const { mqttPrefix = '', amqpExchange = '' } = settings;
         return { name: topic, partitions: partitions.length, mqttPrefix, amqpExchange };
       },
+      readTopic: (topic) => topicReaderOf(broker, topic),
       decoder: async (topic, values) => {
         decoders ??= import('./decoders.ts').then(({ Decoders }) => new Decoders(broker));
         return (await decoders).of(topic, values);

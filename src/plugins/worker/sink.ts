@@ -14,6 +14,7 @@ import type { SinkContext, SinkWriter } from '../index.ts';
 import { type ConsumerTools, RECOMMIT_MS, type Stalls } from './consumer.ts';
 import { deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, expect } from './definition.ts';
+import { Holds } from './holds.ts';
 import type { Ledger } from './ledger.ts';
 import { type Draft, draftOf, type Output } from './publisher.ts';
 import { committedMessages, inBatches, offsetAfter, toBuffer } from './records.ts';
@@ -23,6 +24,7 @@ import type { Cursor } from './tailer.ts';
 export type Sink = NonNullable<AnyPlugin['sink']>;
 
 const IDLE_MS = 1_000;
+const HELD_MS = 20;
 const LOOK_BYTES_MAX = 64 * KIB;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** Beyond this, dead letters do not wait for the commit that passes their messages, and so may be repeated. */
@@ -46,6 +48,7 @@ export class SinkCursor implements Cursor {
   readonly #stalls: Stalls;
   readonly #partition: LedPartition;
   readonly #ledger: Ledger;
+  readonly #holds: Holds;
   #session: Session | undefined;
   #retryAt = 0;
   #committedAt: number;
@@ -60,6 +63,7 @@ export class SinkCursor implements Cursor {
     this.#stalls = stalls;
     this.#partition = partition;
     this.#ledger = ledger;
+    this.#holds = new Holds(tools.broker, tools.plan.group, partition.index);
     this.offset = ledger.offset;
     this.#committedAt = tools.clock.now();
   }
@@ -71,6 +75,7 @@ export class SinkCursor implements Cursor {
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
     const { clock } = this.#tools;
+    if (next > this.offset && (await this.#holds.isHeld(this.#partition.topic.name, clock.now()))) return HELD_MS;
     if (clock.now() >= this.#retryAt)
       await this.#ledger.exclusively(async () => {
         const session = this.#session;
@@ -78,9 +83,10 @@ export class SinkCursor implements Cursor {
           // A new writer may choose another offset, so the messages are read again.
           await (session === undefined ? this.#open() : this.#deliver(session, messages, next));
         } catch (error) {
-          if (this.#ledgerFailure === undefined) await this.#holdBack(error, session === undefined);
+          if (this.#ledgerFailure === undefined) await this.#backOff(error, session === undefined);
         }
         if (this.#ledgerFailure !== undefined) throw this.#ledgerFailure.error;
+        await this.#holds.release();
       });
     return Math.max(0, this.#retryAt - clock.now());
   }
@@ -96,6 +102,7 @@ export class SinkCursor implements Cursor {
     const { broker, actor } = this.#tools;
     const { id, topic, index } = this.#partition;
     const { offset, store: committed } = this.#ledger;
+    if (topic.name === this.#tools.plan.retryTopic) await this.#holds.takeOver();
     const find = async (at: 'begin' | 'end'): Promise<Offset> =>
       (await broker.partition<'found'>(id, { type: 'find', at })).offset;
     const [begin, end] = await Promise.all([find('begin'), find('end')]);
@@ -181,6 +188,13 @@ export class SinkCursor implements Cursor {
         this.offset = Math.min(this.offset, offset) as Offset;
         for (const message of session.rejected.keys()) if (message.offset >= offset) session.rejected.delete(message);
       },
+      holdBack: async (topic) => {
+        checkOpen();
+        const { name } = this.#partition.topic;
+        if (name !== this.#tools.plan.retryTopic || topic === name)
+          throw new TypeError('context.holdBack is for the retry topic, and takes another topic');
+        await this.#holds.take(topic, context.now());
+      },
       commit: async (offset) => {
         checkOpen();
         if (this.#sink.commit !== 'manual') throw new TypeError('context.commit needs sink.commit: manual');
@@ -240,7 +254,7 @@ export class SinkCursor implements Cursor {
     return results.filter((_, index) => !rejected.has(sources[index] as ReceivedMessage)) as Output[];
   }
 
-  async #holdBack(error: unknown, isOpening: boolean): Promise<void> {
+  async #backOff(error: unknown, isOpening: boolean): Promise<void> {
     const { plan, clock, api } = this.#tools;
     const { id, topic, index } = this.#partition;
     await this.close();

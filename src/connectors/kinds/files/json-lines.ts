@@ -1,22 +1,7 @@
 /** Files with one JSON object for each record. */
 import { gzipSync } from 'node:zlib';
-import { type ConnectorRecord, Refusal } from '../../kind.ts';
-import { type FileEncoder, headersJson, textOrBase64 } from './envelope.ts';
-
-function member(name: string, bytes: Buffer | null): string {
-  const [text, base64] = textOrBase64(bytes);
-  return base64 === null ? `"${name}":${JSON.stringify(text)}` : `"${name}_base64":"${base64}"`;
-}
-
-function valueMember(record: ConnectorRecord): string {
-  try {
-    // JSON has a line break only between its tokens.
-    return `"value":${record.json().replace(/[\r\n]/g, '')}`;
-  } catch (error) {
-    if (error instanceof Refusal) return member('value', record.value);
-    throw error;
-  }
-}
+import type { ConnectorRecord } from '../../kind.ts';
+import { bytesMember, type FileEncoder, headersJson, placeMembers, valueMember } from './envelope.ts';
 
 export class JsonLinesEncoder implements FileEncoder {
   bytes = 0;
@@ -31,9 +16,7 @@ export class JsonLinesEncoder implements FileEncoder {
 
   prepare(record: ConnectorRecord): () => void {
     const { message } = record;
-    const { partition, offset, timestamp } = message;
-    const place = `"topic":${JSON.stringify(record.topic)},"partition":${partition},"offset":${offset},"timestamp":${timestamp}`;
-    const line = `{${place},${member('key', message.key)},"headers":${headersJson(message)},${valueMember(record)}}\n`;
+    const line = `{${placeMembers(record)},${bytesMember('key', message.key)},"headers":${headersJson(message)},${valueMember(record)}}\n`;
     return () => {
       this.#lines.push(line);
       this.pendingBytes += 300 + line.length;

@@ -10,6 +10,7 @@ import { layoutOfSource } from '../../../schemas/layouts.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';
 import { COLUMNS, type Column, cell, type Extras, type StructColumn, timestampColumn } from './columns.ts';
 import { type FileEncoder, headersJson, textOrBase64 } from './envelope.ts';
+import { decodeMapped } from './mapped-values.ts';
 import { jsonSchemaColumn, layoutColumn } from './schema-columns.ts';
 
 const RECORD_COLUMNS: readonly (readonly [string, Column])[] = [
@@ -20,7 +21,9 @@ const RECORD_COLUMNS: readonly (readonly [string, Column])[] = [
   ['_key_base64', COLUMNS.string],
   ['_headers', COLUMNS.string],
 ];
-const RESERVED = /^_+(partition|offset|timestamp|key|key_base64|headers|extra|value|value_base64)$/i;
+/** The columns of the record, and those that readers make of the folders' names. */
+const RESERVED =
+  /^(_+(partition|offset|timestamp|key|key_base64|headers|extra|value|value_base64)|_*record_(date|hour))$/i;
 const LAYOUTS_KEPT = 16;
 /** Heap estimates for a cell, and for each byte of a value once it is decoded. */
 const CELL_BYTES = 24;
@@ -30,7 +33,7 @@ const DECODED_PER_BYTE = 10;
 interface Shape {
   readonly columns: readonly (readonly [string, Column])[];
   /** @throws Refusal */
-  cells(value: Buffer | null): unknown[];
+  cells(record: ConnectorRecord): unknown[];
 }
 
 const UNTYPED: Shape = {
@@ -38,7 +41,7 @@ const UNTYPED: Shape = {
     ['_value', COLUMNS.string],
     ['_value_base64', COLUMNS.string],
   ],
-  cells: textOrBase64,
+  cells: ({ value }) => textOrBase64(value),
 };
 
 const layouts = new Map<number, Promise<Layout>>();
@@ -57,20 +60,46 @@ function messageTypeOf(value: Buffer, layout: Layout, isFramed: boolean): number
   }
 }
 
-async function shapeOf({ schema, value: first }: ConnectorRecord): Promise<Shape> {
-  if (schema === undefined || first === null) return UNTYPED;
+const renamed = (fields: Iterable<readonly [string, Column]>): Shape['columns'] =>
+  Array.from(fields, ([name, column]) => [RESERVED.test(name) || name === '' ? `_${name}` : name, column] as const);
+
+/** `_value` has the whole result, so a result that does not fit the columns loses nothing by leaving them empty. */
+function mappedShapeOf(layout: Layout): Shape {
+  const column = layoutColumn(layout, layout.roots[0] as number);
+  const { fields } = column as Partial<StructColumn>;
+  if (fields === undefined) return UNTYPED;
+  const rowOf = (record: ConnectorRecord): Record<string, unknown> | null => {
+    try {
+      return cell(column, decodeMapped(record.json(), layout), '', new Map()) as Record<string, unknown> | null;
+    } catch (error) {
+      if (error instanceof Refusal || error instanceof RangeError) return null;
+      throw error;
+    }
+  };
+  return {
+    columns: [...renamed(fields), ...UNTYPED.columns],
+    cells(record) {
+      const row = rowOf(record);
+      return [...Array.from(fields.keys(), (name) => row?.[name] ?? null), ...UNTYPED.cells(record)];
+    },
+  };
+}
+
+async function shapeOf({ schema, value: first, layout: mapped }: ConnectorRecord): Promise<Shape> {
+  if (schema === undefined || first === null) return mapped === undefined ? UNTYPED : mappedShapeOf(mapped);
   const layout = await layoutOf(schema);
   const isFramed = schemaIdOf(first) === schema.id;
   const root = schema.type === 'PROTOBUF' ? messageTypeOf(first, layout, isFramed) : (layout.roots[0] ?? 0);
   const column = schema.type === 'JSON' ? jsonSchemaColumn(linkJsonSchema(schema)) : layoutColumn(layout, root);
   const { fields } = column as Partial<StructColumn>;
   const names = [...(fields?.keys() ?? [])];
-  const columns = [...(fields ?? [['value', column] as const])].map(
-    ([name, one]) => [RESERVED.test(name) ? `_${name}` : name, one] as const,
-  );
+  const columns = renamed(fields ?? [['value', column]]);
   return {
     columns: schema.type === 'JSON' ? [...columns, ['_extra', COLUMNS.json]] : columns,
-    cells(value) {
+    cells(record) {
+      const { value } = record;
+      // This refuses a value that the versions of its subject read differently.
+      if (!isFramed && schema.type === 'AVRO') record.json();
       const decoded = value && readValue(value, EVERYTHING, () => layout, isFramed ? undefined : layout);
       if (decoded instanceof Unreadable)
         throw new Refusal(`the value does not match schema ${schema.id}: ${decoded.message}`);
@@ -112,10 +141,12 @@ class ParquetEncoder implements FileEncoder {
     return this.#output.offset;
   }
 
-  prepare({ message, value }: ConnectorRecord): () => void {
-    const { partition, offset, timestamp, key } = message;
+  prepare(record: ConnectorRecord): () => void {
+    const { message, value } = record;
+    const { partition, offset } = record.origin;
+    const { timestamp, key } = message;
     const headers = headersJson(message);
-    const row = this.#shape.cells(value);
+    const row = this.#shape.cells(record);
     row.push(partition, BigInt(offset), timestamp < 0 ? null : BigInt(timestamp), ...textOrBase64(key), headers);
     const valueBytes = (this.#shape === UNTYPED ? 2 : DECODED_PER_BYTE) * (value?.length ?? 0);
     return () => {

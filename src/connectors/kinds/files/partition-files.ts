@@ -60,6 +60,10 @@ function schemaSuffix(value: Buffer, isProtobuf: boolean): string {
   return `-s${schemaIdOf(value)}${isProtobuf && indexes.length > 0 ? `m${indexes.toString('hex')}` : ''}`;
 }
 
+/** The schema that decides the record's columns. */
+const schemaOf = (record: ConnectorRecord): ConnectorRecord['schema'] =>
+  record.schema ?? (record.layout && record.source.schema);
+
 export class PartitionFiles implements PartitionWriter {
   readonly #host: FilesHost;
   readonly #partition: SinkPartition;
@@ -137,14 +141,16 @@ export class PartitionFiles implements PartitionWriter {
     this.#host.closed(this);
   }
 
-  #endsBefore({ value, schema }: ConnectorRecord): boolean {
+  #endsBefore(record: ConnectorRecord): boolean {
+    const [{ value }, schema] = [record.message, schemaOf(record)];
     if (this.#files.size >= FILES_PER_WINDOW_MAX) return true;
     if (this.#host.format !== 'parquet' || value === null || schemaIdOf(value) === schema?.id) return false;
     return this.#plainSchema !== undefined && this.#plainSchema !== (schema?.id ?? 0);
   }
 
   /** While a plan applies, only the message and the plan decide, whatever has become of the rule or the registry. */
-  #keyOf({ message, topic, value, schema }: ConnectorRecord): string {
+  #keyOf(record: ConnectorRecord): string {
+    const { message, topic } = record;
     const { format } = this.#plan ?? this.#host;
     const hour = Math.min(LAST_HOUR, Math.max(0, Math.floor(message.timestamp / HOUR_MS)));
     if (hour !== this.#hour.number) {
@@ -159,8 +165,9 @@ export class PartitionFiles implements PartitionWriter {
     if (original === null) return keyWith('-null');
     const id = schemaIdOf(original);
     if (id === null) return keyWith('');
+    const schema = schemaOf(record);
     if (this.#plan === undefined)
-      return keyWith(id === schema?.id && value !== null ? schemaSuffix(original, schema.type === 'PROTOBUF') : '');
+      return keyWith(id === schema?.id ? schemaSuffix(original, schema.type === 'PROTOBUF') : '');
     const planned = [true, false].map((isProtobuf) => keyWith(schemaSuffix(original, isProtobuf)));
     return planned.find((key) => this.#plan?.files.some(([one]) => one === key)) ?? keyWith('');
   }
@@ -172,8 +179,8 @@ export class PartitionFiles implements PartitionWriter {
         ? await (await import('./parquet.ts')).parquetEncoder(record)
         : new JsonLinesEncoder(format === 'jsonl.gz');
     if (this.#files.size === 0) this.#startedAt = this.#host.now();
-    if (record.value !== null && schemaIdOf(record.value) !== record.schema?.id)
-      this.#plainSchema = record.schema?.id ?? 0;
+    const [{ value }, schema] = [record.message, schemaOf(record)];
+    if (value !== null && schemaIdOf(value) !== schema?.id) this.#plainSchema = schema?.id ?? 0;
     this.#files.set(key, { encoder, rows: 0 });
   }
 

@@ -112,13 +112,25 @@ function microsOf(value: Decoded): bigint | undefined {
   return Number.isNaN(ms) ? undefined : BigInt(ms) * 1_000n + BigInt(fraction.padEnd(6, '0').slice(0, 6));
 }
 
+/** Also puts a value that the column rounds among the extras. */
+const keepingExact = (column: Column, isRounded: (value: Decoded) => boolean): Column => ({
+  ...column,
+  convert(value, path, extras) {
+    if (isRounded(value)) extras.set(path.slice(1), value);
+    return column.convert(value, path, extras);
+  },
+});
+
 const JSON_SCALARS = new Map<string, Column>([
   ['boolean', COLUMNS.boolean],
   ['integer', COLUMNS.int64],
-  ['number', COLUMNS.double],
+  ['number', keepingExact(COLUMNS.double, (value) => typeof value === 'bigint')],
   ['string', COLUMNS.string],
   ['string date', reading(COLUMNS.date, dayOf)],
-  ['string date-time', reading(timestampColumn('MICROS'), microsOf)],
+  [
+    'string date-time',
+    keepingExact(reading(timestampColumn('MICROS'), microsOf), (value) => /\.\d{6}0*[1-9]/.test(String(value))),
+  ],
 ]);
 
 /** The schemas that a value other than null must all match. */

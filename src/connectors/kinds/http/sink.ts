@@ -1,10 +1,10 @@
 /** Sends records to a web server, at least once. */
 import { KIB, MIB } from '../../../model/limits.ts';
 import { isOptions } from '../../../model/plugins.ts';
-import { bytes, integer, oneOf, type Parser, splitList, text, time } from '../../../settings/parsers.ts';
+import { boolean, bytes, integer, oneOf, type Parser, splitList, text, time } from '../../../settings/parsers.ts';
 import { defineSink, optional, required, secret } from '../../kind.ts';
 import { Endpoint } from './endpoint.ts';
-import { HttpWriter, type Responses } from './writer.ts';
+import { envelopeOf, HttpWriter, type Responses } from './writer.ts';
 
 const BATCH_DEFAULT = 100;
 const OWN_HEADER = /^(content-length|transfer-encoding|connection|idempotency-key|webhook-(id|timestamp|signature))$/;
@@ -19,7 +19,10 @@ const headers: Parser<Readonly<Record<string, string>>> = {
   parse: (given) => {
     const entries = Object.entries(isOptions(given) ? given : { '': '' });
     const isValid = ([name, value]: [string, unknown]): boolean =>
-      /^[\w!#$%&'*+.^`|~-]+$/.test(name) && typeof value !== 'object' && /^[\t -~]*$/.test(String(value));
+      /^[\w!#$%&'*+.^`|~-]+$/.test(name) &&
+      typeof value !== 'object' &&
+      !(typeof value === 'number' && Math.abs(value) >= 2 ** 53) &&
+      /^[\t -~]*$/.test(String(value));
     if (!entries.every(isValid)) return undefined;
     return Object.fromEntries(entries.map(([name, value]) => [name.toLowerCase(), String(value)]));
   },
@@ -39,6 +42,8 @@ export const httpSink = defineSink({
     headers: secret(optional(headers, {})),
     secret: secret(optional(text)),
     format: optional(oneOf('array', 'lines', 'single'), 'array'),
+    envelope: optional(boolean, false),
+    keyed: optional(boolean, false),
     batchMax: optional(integer(1, 5_000)),
     batchBytesMax: optional(bytes(KIB, 4 * MIB)),
     timeoutMs: optional(time(100, 120_000), 10_000),
@@ -46,6 +51,7 @@ export const httpSink = defineSink({
   },
   shorthand: 'url',
   commits: 'checkpoints',
+  deletes: ({ envelope }) => envelope,
 
   check(options, refuse) {
     for (const name of Object.keys(options.headers))
@@ -56,9 +62,10 @@ export const httpSink = defineSink({
       refuse('secret', 'must be base64 after whsec_');
   },
 
-  preview: ({ format }, record) => (format === 'single' ? undefined : record.json()),
+  preview: ({ format, envelope }, record) =>
+    envelope ? envelopeOf(record) : format === 'single' ? undefined : record.json(),
 
-  start({ format, batchMax = BATCH_DEFAULT, batchBytesMax = MIB, method, ...options }, { name }) {
+  start({ format, envelope, keyed, batchMax = BATCH_DEFAULT, batchBytesMax = MIB, method, ...options }, { name }) {
     const endpoint = new Endpoint({ ...options, method: method.toUpperCase() });
     const byPartition = new Map<string, Responses>();
     return {
@@ -66,8 +73,9 @@ export const httpSink = defineSink({
         const place = `${partition.topicId}/${partition.partition}`;
         const responses = byPartition.get(place) ?? new Map();
         byPartition.set(place, responses);
-        return HttpWriter.open(endpoint, { format, batchMax, batchBytesMax }, name, partition, responses);
+        return HttpWriter.open(endpoint, { format, envelope, batchMax, batchBytesMax }, name, partition, responses);
       },
+      keysOf: (records) => (keyed ? records.map(({ message }) => message.key?.toString('latin1')) : []),
       close: () => endpoint.close(),
     };
   },

@@ -12,6 +12,7 @@ import {
   type WriteContext,
 } from '../../kind.ts';
 import { fingerprintOf } from '../../log-mark.ts';
+import { bytesMember, placeMembers, valueMember } from '../files/envelope.ts';
 import type { Endpoint } from './endpoint.ts';
 
 /** After a crash, the requests of about this long are repeated. */
@@ -21,6 +22,7 @@ const CALL_MS_MAX = 2_000;
 
 export interface BodyOptions {
   readonly format: 'array' | 'lines' | 'single';
+  readonly envelope: boolean;
   readonly batchMax: number;
   readonly batchBytesMax: number;
 }
@@ -48,6 +50,15 @@ const [OPEN, COMMA, CLOSE, LINE_FEED] = [...'[,]\n'].map((text) => Buffer.from(t
   Buffer,
   Buffer,
 ];
+
+/** The record with its place, key and headers, as one line of JSON. @throws Refusal */
+export function envelopeOf(record: ConnectorRecord): string {
+  const { message, keyLayout, layout, isDeletion } = record;
+  const key = keyLayout === undefined ? bytesMember('key', message.key) : `"key":${record.keyJson()}`;
+  const headers = message.headers.map((one) => `{"key":${JSON.stringify(one.key)},${bytesMember('value', one.value)}}`);
+  const value = isDeletion || layout !== undefined ? `"value":${record.json()}` : valueMember(record);
+  return `{${placeMembers(record)},${key},"headers":[${headers}],${value}}`;
+}
 
 function contentTypeOf({ record, bytes }: Item): string {
   if (!isUtf8(bytes) || bytes[0] === 0 || bytes.length === 0) return 'application/octet-stream';
@@ -111,6 +122,7 @@ export class HttpWriter implements PartitionWriter {
     const { format } = this.#options;
     return records.flatMap((record): Item | [] => {
       try {
+        if (this.#options.envelope) return { record, bytes: Buffer.from(envelopeOf(record)) };
         if (format === 'single') return { record, bytes: record.value ?? Buffer.alloc(0) };
         // JSON has line ends only between its tokens.
         return {
@@ -189,7 +201,8 @@ export class HttpWriter implements PartitionWriter {
   #bodyOf(items: readonly Item[]): { contentType: string; body: Buffer } {
     const { format } = this.#options;
     const first = items[0] as Item;
-    if (format === 'single') return { contentType: contentTypeOf(first), body: first.bytes };
+    if (format === 'single')
+      return { contentType: this.#options.envelope ? 'application/json' : contentTypeOf(first), body: first.bytes };
     if (format === 'lines')
       return {
         contentType: 'application/x-ndjson',

@@ -1,0 +1,39 @@
+/**
+ * Source text for the sandbox's realm, which keeps the digits of numbers that an expression turns into text or back.
+ * It declares the `JSON` that the library uses for `$string`, `&` and `$clone`. See numbers.ts for the replacements.
+ */
+import { STRING_OR_NUMBER } from './numbers.ts';
+
+export const EXACT_TEXT = `
+  const plainJson = globalThis.JSON;
+  /** The present input's JSON, and its replaced numbers in both directions. */
+  let exact = { json: '', originals: new Map(), doubles: new Map() };
+  const useNumbers = (json, pairs = []) => {
+    exact = { json: json ?? '', originals: new Map(pairs), doubles: new Map(pairs.map(([one, other]) => [other, one])) };
+  };
+  const swap = (text, map) => (map.size === 0 ? text : text?.replace(${STRING_OR_NUMBER}, (token) => map.get(token) ?? token));
+  const isCopied = (value) =>
+    typeof value === 'number' && String(value).length > 16 && (exact.tokens ??= new Set(exact.json.match(${STRING_OR_NUMBER}))).has(String(value));
+  const JSON = {
+    parse: (text) => plainJson.parse(swap(text, exact.doubles)),
+    // The library's replacer rounds fractions to 15 digits.
+    stringify: (data, replace, space) =>
+      swap(plainJson.stringify(data, replace && ((key, value) => (isCopied(value) ? value : replace(key, value))), space), exact.originals),
+  };
+  const guardFunctions = async (compile) => {
+    for (const name of ['number', 'formatNumber', 'formatInteger', 'formatBase']) {
+      const builtIn = await compile('$' + name).evaluate({});
+      const { implementation } = builtIn;
+      builtIn.implementation = function (value, ...rest) {
+        if (name === 'number' && exact.doubles.has(value)) return Number(exact.doubles.get(value));
+        const result = implementation.call(this, value, ...rest);
+        const digits = name === 'number' ? value : (exact.originals.get(String(value)) ?? String(value));
+        const isLong = typeof digits === 'string' && /^-?\\d+$/.test(digits) && !Number.isSafeInteger(Number(digits));
+        if (isLong && String(result) !== digits) throw new Error('$' + name + ' would change the digits of ' + digits);
+        return result;
+      };
+      // The library reads a function's parameters from its length and its source.
+      Object.defineProperties(builtIn.implementation, { length: { value: implementation.length }, toString: { value: () => String(implementation) } });
+    }
+  };
+`;

@@ -1,0 +1,84 @@
+/**
+ * Lets a sink's writer of the retry topic hold back the writers of another topic, on all nodes. Those look for a hold
+ * after they have read their messages, so none delivers a message that was appended after `take` had resolved.
+ */
+import { randomUUID } from 'node:crypto';
+import { type MetadataResponse, metadataCacheAddress } from '../../../actors/metadata-cache/contract.ts';
+import type { DocumentNamespace } from '../../model/state-kinds.ts';
+import type { Broker } from '../broker.ts';
+import { DurableState } from './state.ts';
+
+const KEY = 'holds';
+/** The longest call of a writer. This only ends a hold whose retry partition is never opened again. */
+const HOLD_MS_MAX = 300_000;
+const SPREAD_MS_MAX = 5_000;
+
+interface Hold {
+  readonly owner: string;
+  /** Of the retry topic. */
+  readonly partition: number;
+  readonly topic: string;
+  readonly until: number;
+}
+
+export class Holds {
+  readonly #broker: Broker;
+  readonly #namespace: DocumentNamespace;
+  readonly #state: DurableState;
+  readonly #partition: number;
+  readonly #owner = randomUUID();
+  #isHolding = false;
+
+  constructor(broker: Broker, group: string, partition: number) {
+    this.#broker = broker;
+    this.#namespace = `plugin-start/${group}`;
+    this.#state = new DurableState(broker, this.#namespace);
+    this.#partition = partition;
+  }
+
+  async isHeld(topic: string, now: number): Promise<boolean> {
+    return (await this.#state.get<Hold[]>(KEY))?.some((hold) => hold.topic === topic && now < hold.until) ?? false;
+  }
+
+  /** Resolves once the leaders of the topic know the hold. */
+  async take(topic: string, now: number): Promise<void> {
+    const broker = this.#broker;
+    const hold = { owner: this.#owner, partition: this.#partition, topic, until: now + HOLD_MS_MAX };
+    this.#isHolding = true;
+    await this.#state.update<Hold[]>(KEY, (all = []) => [...all.filter(({ until }) => now < until), hold]);
+    const { partitions = [] } = (await broker.findTopic(topic)) ?? {};
+    for (const node of new Set([broker.node, ...(await Promise.all(partitions.map((id) => broker.leaderOf(id))))]))
+      for (let knownVersion = -1; ; ) {
+        const request = {
+          type: 'readDocuments',
+          namespace: this.#namespace,
+          knownVersion,
+          waitMs: SPREAD_MS_MAX,
+        } as const;
+        const { version, documents }: Extract<MetadataResponse, { type: 'documents' }> = await broker.ask(
+          metadataCacheAddress(node, 0),
+          request,
+        );
+        if (documents.some(({ json }) => json.includes(JSON.stringify(hold)))) break;
+        if (version === knownVersion) throw new Error(`node ${node} has not learned that ${topic} is held back`);
+        knownVersion = version;
+      }
+  }
+
+  async release(): Promise<void> {
+    if (this.#isHolding) await this.#remove(({ owner }) => owner === this.#owner);
+    this.#isHolding = false;
+  }
+
+  /** Ends the holds that an earlier writer of the retry partition has left. */
+  async takeOver(): Promise<void> {
+    const isLeft = ({ partition }: Hold): boolean => partition === this.#partition;
+    if ((await this.#state.get<Hold[]>(KEY))?.some(isLeft)) await this.#remove(isLeft);
+  }
+
+  async #remove(isRemoved: (hold: Hold) => boolean): Promise<void> {
+    await this.#state.update<Hold[] | undefined>(KEY, (all = []) =>
+      all.every(isRemoved) ? undefined : all.filter((hold) => !isRemoved(hold)),
+    );
+  }
+}
