@@ -1,14 +1,20 @@
 /** Passes the messages of a source through the rule to local topics. */
 import { ReceivedMessage } from '../client/received-message.ts';
-import { DEAD_LETTER } from '../model/properties.ts';
+import { OMITTED_HEADER } from '../model/derived-topics.ts';
+import { KIB } from '../model/limits.ts';
+import { matchesTopic } from '../model/plugins.ts';
+import { textHeader } from '../model/properties.ts';
 import type { OutgoingMessage, SingletonContext } from '../plugins/index.ts';
+import type { SingletonInternals } from '../plugins/worker/singleton.ts';
+import { isRetained } from '../protocols/mqtt/records.ts';
 import type { Definition } from './definition.ts';
 import type { Engine } from './engine.ts';
-import type { InboundMessage, SinkKind } from './kind.ts';
+import type { ConnectorContext, ConnectorRecord, InboundMessage, Passed, SinkKind } from './kind.ts';
 
 /** These refuse one message. Any other error, such as a missing topic, would refuse them all. */
 const REFUSALS = ['REJECTED_RECORD', 'INVALID_RECORD', 'BATCH_TOO_LARGE', 'INVALID_TIMESTAMP', 'INVALID_OPTION'];
-const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
+const NOTICE_KEY_BYTES_MAX = KIB;
+const EMPTY = Buffer.alloc(0);
 
 const bytesOf = (payload: OutgoingMessage['value']): Buffer | null => {
   if (payload === null || payload === undefined) return null;
@@ -35,68 +41,113 @@ export function receivedOf(message: InboundMessage, topic: string, now: number, 
   });
 }
 
+/** Stands in for a message that no dead letter can hold. */
+export const noticeOf = (
+  { topic, key, timestamp }: Pick<ReceivedMessage, 'topic' | 'key' | 'timestamp'>,
+  fate: string,
+): ReceivedMessage =>
+  receivedOf(
+    { key: key?.subarray(0, NOTICE_KEY_BYTES_MAX), headers: [textHeader(OMITTED_HEADER, fate)] },
+    topic,
+    timestamp,
+  );
+
+/** Compaction needs a tombstone to delete a key, and MQTT an empty message. */
+function storedValue({ isDeletion, value, message }: ConnectorRecord, isCompacted: boolean): Buffer | null {
+  if (!isDeletion) return value;
+  return !isCompacted && isRetained(message.headers) ? EMPTY : null;
+}
+
 export async function runSource(
   engine: Engine,
   { kind, options, topic }: NonNullable<Definition['source']>,
   context: SingletonContext<never, unknown>,
 ): Promise<void> {
-  const { signal, healthy } = context;
-  const deadLetter = (message: ReceivedMessage, reason: unknown): Promise<void> => {
-    const { topic, key, value, headers } = message;
-    return context.deadLetter({ topic, key, value, headers }, engine.describe(reason));
+  const { signal, healthy, internals } = context as typeof context & { readonly internals: SingletonInternals };
+  const { unmatched, deadLetterTopic } = engine.definition;
+  const shared = engine.contextOf(context);
+  const describe = (reason: unknown): string => engine.describe(reason);
+  const unstored = new WeakSet<ReceivedMessage>();
+  const store = ({ topic, key, value, headers, timestamp }: ReceivedMessage, reason: unknown): Promise<void> =>
+    context.deadLetter({ topic, key, value, headers, timestamp }, describe(reason));
+  const leaveOut = (message: ReceivedMessage, reason: unknown): Promise<void> => {
+    unstored.add(message);
+    context.log.warn(`skipped a message that is too large for a dead letter: ${describe(reason)}`);
+    return store(noticeOf(message, 'the message was too large to be kept'), reason);
   };
-  /** Resolves with the publishes once all have been started, in order. */
-  const begin = async (messages: readonly ReceivedMessage[]): Promise<Promise<unknown>[]> => {
-    const publishes: Promise<unknown>[] = [];
-    for (let rest = messages; rest.length > 0; ) {
-      // Bounds the memory of a map that yields much more than it reads.
-      await Promise.all(publishes.splice(0));
-      const { count, records, filtered, refused } = await engine.rule.apply(rest, context);
-      rest = rest.slice(count);
-      const sent = records.map(({ message, value }) => {
+  const deadLetter = (message: ReceivedMessage, reason: unknown): Promise<void> =>
+    store(message, reason).catch((error) =>
+      error?.code === 'BATCH_TOO_LARGE' ? leaveOut(message, reason) : Promise.reject(error),
+    );
+  const apply = async (messages: readonly ReceivedMessage[]): Promise<Passed> => {
+    const applied = await engine.rule.apply(messages, context, unmatched === 'delete' ? 'retracted' : 'passed');
+    const deletion = applied.records.find(({ isDeletion }) => isDeletion);
+    if (deletion === undefined) return applied;
+    const isCompacted = await shared.isCompacted(deletion.topic);
+    const records = applied.records
+      .filter(({ isRetraction, message }) => !isRetraction || isCompacted || isRetained(message.headers))
+      .map((record) => ({ message: record.message, value: storedValue(record, isCompacted) }));
+    return { ...applied, records };
+  };
+  const publish = async ({ count, records, filtered, refused }: Passed): Promise<void> => {
+    await Promise.all(
+      records.map(({ message, value }) => {
         const { topic, key, headers, timestamp, partition } = message;
         const output = { topic, key, value, headers, timestamp, ...(partition >= 0 && { partition }) };
         return context.publish(output).catch((error) => {
           if (!REFUSALS.includes(error?.code)) throw error;
           refused.set(message, error.message);
         });
-      });
-      const finish = async (): Promise<void> => {
-        await Promise.all(sent);
-        for (const [message, reason] of refused) await deadLetter(message, reason);
-        context.count('written', count - filtered.length - refused.size);
-        context.count('filtered', filtered.length);
-      };
-      publishes.push(finish());
-    }
-    return publishes;
+      }),
+    );
+    for (const [message, reason] of refused) await deadLetter(message, reason);
+    const dropped = filtered.filter((message) => !refused.has(message)).length;
+    context.count('written', count - dropped - refused.size);
+    context.count('filtered', dropped);
   };
-  let begun: Promise<unknown> = Promise.resolve();
-  let finished: Promise<unknown> = Promise.resolve();
-  const deliver = async (given: readonly InboundMessage[]): Promise<void> => {
+  const deliver = async (given: readonly InboundMessage[]): Promise<InboundMessage[]> => {
     const now = context.now();
     const messages = given.map((message) => receivedOf(message, topic ?? '', now));
-    const publishes = begun.then(() => begin(messages));
-    begun = publishes;
-    finished = Promise.all([finished, publishes.then((all) => Promise.all(all))]).then(() => undefined);
-    await finished;
+    for (const [index, { excess }] of given.entries())
+      if (excess) await leaveOut(messages[index] as ReceivedMessage, excess);
+    for (let rest = messages.filter((message) => !unstored.has(message)); rest.length > 0; ) {
+      const passed = await apply(rest);
+      await publish(passed);
+      rest = rest.slice(passed.count);
+    }
+    return given.filter((_, index) => unstored.has(messages[index] as ReceivedMessage));
   };
-  await kind.run(options, { ...engine.contextOf(context), signal, topic, deliver, connected: healthy });
+  const direct = { ...internals, apply, deadLetter, deadLetterTopic, describe };
+  await kind.run(options, { ...shared, signal, topic, deliver, connected: healthy, direct });
 }
+
+/** The records of one call are of one topic. */
+const areCompacted = async ([first]: readonly ConnectorRecord[], context: ConnectorContext): Promise<boolean> =>
+  first !== undefined && context.isCompacted(first.topic);
 
 /** The sink of a source's retry topic, which gets the dead letters that are sent back. */
 export const redeliveryOf = ({ source, writes }: Definition): SinkKind => ({
   options: {},
   commits: 'transactions',
-  start: () => ({
+  start: (_options, context) => ({
+    async keysOf(records) {
+      const isCompacted = await areCompacted(records, context);
+      return records.map(({ message }) =>
+        isCompacted || isRetained(message.headers) ? message.key?.toString('latin1') : undefined,
+      );
+    },
     open: () => ({
-      write(records, { publish }) {
-        for (const { message, value, topic: given } of records) {
+      async write(records, { publish, refuse }) {
+        const isCompacted = await areCompacted(records, context);
+        for (const record of records) {
+          const { message } = record;
+          const { key, headers, timestamp } = message;
           // A client that may write the retry topic also chooses the header that names the topic.
-          const isOwn = writes.some((one) => (one.endsWith('*') ? given.startsWith(one.slice(0, -1)) : given === one));
-          const topic = isOwn ? given : (source?.topic ?? (writes[0] as string));
-          const headers = message.headers.filter(({ key }) => !HISTORY.has(key));
-          publish({ topic, key: message.key, value, headers }, message);
+          const isOwn = matchesTopic(writes, record.topic);
+          const topic = isOwn ? record.topic : (source?.topic ?? (writes[0] as string));
+          if (!isOwn && source?.kind.choosesTopics)
+            refuse(message, `topic ${record.topic} is not among the connector's topics`);
+          else publish({ topic, key, value: storedValue(record, isCompacted), headers, timestamp }, message);
         }
       },
     }),

@@ -2,6 +2,7 @@
 import { checkName, isInternal } from '../model/topic.ts';
 import type { Layout } from '../model/values/layout.ts';
 import type { ActorContext, OpenedPartition, OutgoingMessage, ReceivedMessage, ValueSchema } from '../plugins/index.ts';
+import type { SingletonInternals } from '../plugins/worker/singleton.ts';
 import type { Parser } from '../settings/parsers.ts';
 import type { Settings } from '../settings.ts';
 
@@ -181,7 +182,29 @@ export interface SinkKind<Options = never> extends Kind<Options> {
 }
 
 /** `topic` defaults to the definition's `to.topic`. */
-export type InboundMessage = Omit<OutgoingMessage, 'topic'> & { readonly topic?: string };
+export type InboundMessage = Omit<OutgoingMessage, 'topic'> & {
+  readonly topic?: string;
+  /** Why the message was not read whole. It is then only reported. */
+  readonly excess?: string | undefined;
+};
+
+/** The rule's results, with the values to store. */
+export interface Passed {
+  /** How many of the messages were looked at, which is at least one. */
+  readonly count: number;
+  readonly records: readonly Pick<ConnectorRecord, 'message' | 'value'>[];
+  readonly filtered: readonly ReceivedMessage[];
+  readonly refused: Map<ReceivedMessage, string>;
+}
+
+/** The parts of `deliver`, for a source that appends and counts its records itself. */
+export interface DirectAccess extends SingletonInternals {
+  readonly deadLetterTopic: string;
+  apply(messages: readonly ReceivedMessage[]): Promise<Passed>;
+  deadLetter(message: ReceivedMessage, reason: unknown): Promise<void>;
+  /** The text of an error, without secrets. */
+  describe(reason: unknown): string;
+}
 
 export interface SourceContext extends ConnectorContext {
   /** Aborted when the connector stops or moves to another node. `run` must then disconnect and return. */
@@ -190,15 +213,18 @@ export interface SourceContext extends ConnectorContext {
   readonly topic: string | undefined;
   /**
    * Applies the rule, and resolves once every message is committed, dropped or a dead letter, so that it may be
-   * acknowledged. Calls may overlap and keep their order; the source bounds how many do. If one fails, so do all later ones.
+   * acknowledged. Returns those that were too large even for a dead letter. Calls must not overlap.
    */
-  deliver(messages: readonly InboundMessage[]): Promise<void>;
+  deliver(messages: readonly InboundMessage[]): Promise<InboundMessage[]>;
+  readonly direct: DirectAccess;
   /** Reports that the other side has been reached, which ends the alert and resets the backoff. */
   connected(): void;
 }
 
 /** The `from` of a connector that writes local topics. */
 export interface SourceKind<Options = never> extends Kind<Options> {
+  /** Each message names one of the topics in `writes`, so the definition has no `to`. */
+  readonly choosesTopics?: true;
   /** The topics that it writes if the definition has no `to`. Without this, `to: { topic }` is required. */
   writes?(options: Options, settings: Settings): readonly string[];
   /**
@@ -209,7 +235,7 @@ export interface SourceKind<Options = never> extends Kind<Options> {
   /** Returns a warning if the messages of this sink may come back through the source without being recognized. */
   warnOf?(options: Options, sink: { readonly kind: SinkKind; readonly options: never }): string | undefined;
   /** Gets what any connector or plugin tells the sources, also on the nodes where `run` is not running. */
-  receive?(message: unknown, now: number): void;
+  receive?(options: Options, message: unknown, now: number): void;
 }
 
 export const defineSink = <const Table extends OptionTable>(

@@ -49,7 +49,9 @@ function membersOf(engine: Engine): Members {
           return openWriter(engine, kind.commits, running, partition);
         }),
     },
-    ...(source?.kind.receive && { receive: (message, { now }) => source.kind.receive?.(message, now()) }),
+    ...(source?.kind.receive && {
+      receive: (message, { now }) => source.kind.receive?.(source.options, message, now()),
+    }),
     ...(source && {
       singleton: { backoff, deadLetterTopic, run: (context) => engine.guard(() => runSource(engine, source, context)) },
     }),

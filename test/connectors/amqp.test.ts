@@ -25,12 +25,12 @@ test.after.always(async () => {
 });
 
 async function startShovels(t: ExecutionContext, url: string, connectors: Record<string, object>) {
-  const { client, producer, status } = await startConnectors(t, connectors);
+  const { client, admin, producer, status } = await startConnectors(t, connectors);
   const connection = await connectAmqp(url);
   t.teardown(() => connection.close());
   const send = (topic: string, ...messages: object[]) =>
     Promise.all(messages.map((one) => producer.send({ topic, ...one })));
-  return { client, send, status, channel: await connection.createConfirmChannel() };
+  return { client, admin, send, status, channel: await connection.createConfirmChannel() };
 }
 
 async function take(channel: ConfirmChannel, queue: string, count: number): Promise<GetMessage[]> {
@@ -99,6 +99,66 @@ for (const [peer, need, url] of [
   );
 
   needs(need).serial(
+    `a stream of ${peer} is read from its start, across a pause, and again if it is replaced`,
+    async (t) => {
+      const { client, admin, channel, status } = await startShovels(t, url, {
+        in: { from: { amqp: { url, queue: 'log' } }, to: { topic: 'log' }, backoff: '100ms' },
+      });
+      const all: string[] = [];
+      const steps = [['a', 'b'], ['c'], ['new', 'd', 'e', 'f'], ...(missing('long') ? [] : [['new']])];
+      for (const step of steps) {
+        await admin.pauseConnector('in');
+        await status('in', ({ state }) => state === 'paused');
+        if (step[0] === 'new') await channel.deleteQueue('log');
+        await channel.assertQueue('log', { arguments: { 'x-queue-type': 'stream' } });
+        for (const text of step) channel.sendToQueue('log', Buffer.from(text));
+        await channel.waitForConfirms();
+        await admin.resumeConnector('in');
+        all.push(...step);
+        const stored = await readUntil(client, 'log', ({ length }) => length === all.length);
+        t.deepEqual(
+          stored.map((message) => message.text()),
+          all,
+        );
+      }
+    },
+  );
+
+  needs(need).serial(
+    `header types and 64-bit values survive the way from ${peer}, back and from it again`,
+    async (t) => {
+      const { client, channel } = await startShovels(t, url, {
+        in: { from: { amqp: { url, queue: 'typed' } }, to: { topic: 'first' }, backoff: '100ms' },
+        out: { from: { topic: 'first' }, to: { amqp: { url, queue: 'retyped' } }, backoff: '100ms' },
+        again: { from: { amqp: { url, queue: 'retyped' } }, to: { topic: 'second' }, backoff: '100ms' },
+      });
+      await channel.assertQueue('typed');
+      await channel.assertQueue('retyped', { arguments: { 'x-queue-type': 'quorum' } });
+      const values = {
+        long: 1n - 2n ** 63n,
+        timestamp: 2n ** 63n - 1n,
+        byte: -1,
+        short: -2,
+        int: 3,
+        unsignedint: 2 ** 32 - 1,
+        float: 0.1,
+        double: -0,
+        decimal: { places: 2, digits: 150 },
+      };
+      const typed = Object.fromEntries(
+        Object.entries(values).map(([type, value]) => [`a-${type}`, { '!': type, value }]),
+      );
+      channel.sendToQueue('typed', Buffer.of(), { persistent: true, headers: { ...typed, nested: [typed] } });
+      const [[first], [second]] = [
+        await readUntil(client, 'first', () => true),
+        await readUntil(client, 'second', () => true),
+      ];
+      t.deepEqual([second?.header('a-long'), second?.header('a-timestamp')], [`${values.long}`, `${values.timestamp}`]);
+      t.deepEqual(second?.headers, first?.headers);
+    },
+  );
+
+  needs(need).serial(
     `what ${peer} cannot route or refuses becomes a dead letter, and what it nacks is sent again`,
     async (t) => {
       const { client, channel, send } = await startShovels(t, url, {
@@ -150,6 +210,27 @@ needs('long').serial(
     await send('held', { value: 'x'.repeat(300_000) }, { value: 'next' });
     t.deepEqual(texts(await take(channel, 'held', 1)), ['next']);
     t.regex(`${(await readUntil(client, 'dead', () => true))[0]?.header('dlq.error')}`, /larger than/);
+  },
+);
+
+needs('long').serial(
+  'a message that is too large for a dead letter is rejected, and holds back no other',
+  async (t) => {
+    const { url, control } = rabbitmq as NonNullable<typeof rabbitmq>;
+    await control('eval', 'persistent_term:put(max_message_size, 134217728).');
+    const { client, channel, status } = await startShovels(t, url, {
+      in: { from: { amqp: { url, queue: 'large' } }, to: { topic: 'large' }, backoff: '100ms' },
+    });
+    await channel.assertQueue('rejected');
+    await channel.assertQueue('large', { deadLetterExchange: '', deadLetterRoutingKey: 'rejected' });
+    for (const size of [1, 9e6, 2, 120e6, 3]) channel.sendToQueue('large', Buffer.alloc(size));
+    const stored = await readUntil(client, 'large', ({ length }) => length === 3);
+    t.deepEqual(
+      stored.map(({ value }) => value?.length),
+      [1, 2, 3],
+    );
+    await until(async () => (await channel.checkQueue('rejected')).messageCount === 2);
+    t.like(await status('in', ({ written }) => written === 3), { deadLetters: 2, nodes: [{ restarts: 0 }] });
   },
 );
 

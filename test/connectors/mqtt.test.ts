@@ -3,10 +3,15 @@ import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { generate } from 'mqtt-packet';
 import { Echoes } from '../../src/connectors/kinds/mqtt/loops.ts';
 import { mapName } from '../../src/connectors/kinds/mqtt/options.ts';
+import { withoutOverlaps } from '../../src/connectors/kinds/mqtt/overlaps.ts';
+import { PublishReader } from '../../src/connectors/kinds/mqtt/publish-reader.ts';
+import { filterMatches } from '../../src/model/mqtt/topics.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
+import { LONG } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { PASSWORD } from '../support/secure-node.ts';
 import { until } from '../support/until.ts';
@@ -64,6 +69,106 @@ test('an announced message accounts for one echo, also if it is sent again, and 
   echoes.expect([['c', 'digest']], 0);
   t.false(echoes.take('digest', 61_000));
 });
+
+test('merged filters match every name of the given ones, once', (t) => {
+  const pathsOf = (levels: string[]) => levels.flatMap((one) => [one, ...levels.map((other) => `${one}/${other}`)]);
+  const filters = pathsOf(['a', '$b', '+', '#']).filter((filter) => !filter.startsWith('#/'));
+  const names = [...pathsOf(['a', '$b', 'c']), 'a/a/a'];
+  const wrong = filters
+    .flatMap((a) => filters.flatMap((b) => filters.map((c) => [a, b, c])))
+    .find((given) => {
+      const merged = withoutOverlaps(given);
+      return names.some(
+        (name) =>
+          given.some((one) => filterMatches(one, name)) &&
+          merged.filter((one) => filterMatches(one, name)).length !== 1,
+      );
+    });
+  t.is(wrong, undefined);
+  t.deepEqual(withoutOverlaps(['a/#', 'b/+', 'a/+/c']), ['a/#', 'b/+']);
+});
+
+test('packets are read alike wherever their bytes are split, and large ones are cut', async (t) => {
+  let seed = 1;
+  const below = (max: number): number => {
+    seed = (seed * 48_271) % 2_147_483_647;
+    return seed % max;
+  };
+  for (let run = 0; run < 100; run++) {
+    const messages = Array.from({ length: 6 }, () => {
+      const head = { cmd: 'publish', topic: 't'.repeat(1 + below(200)), qos: below(3), messageId: 7, payload: '' };
+      const pairs = Array.from({ length: 1 + below(4) }, () => [`${below(3)}`, 'é'.repeat(below(3))] as const);
+      const properties = {
+        contentType: 'a',
+        messageExpiryInterval: 38,
+        subscriptionIdentifier: 300,
+        userProperties: pairs.map((pair) => Object.fromEntries([pair])),
+      };
+      const payload = Buffer.alloc([0, 100, 2_000, 70_000][below(4)] as number);
+      const [whole, cut] = [{ ...head, properties, payload }, head].map((packet) =>
+        generate(packet as never, { protocolVersion: 5 }),
+      ) as [Buffer, Buffer];
+      return payload.length > 1_000 ? { whole, passed: cut, pairs: [] } : { whole, passed: whole, pairs };
+    });
+    const reader = new PublishReader(5, 1_000);
+    for (let rest = Buffer.concat(messages.map(({ whole }) => whole)); rest.length > 0; ) {
+      const size = 1 + below(4 ** below(9));
+      reader.write(rest.subarray(0, size));
+      rest = rest.subarray(size);
+    }
+    t.true(Buffer.concat(await reader.end().toArray()).equals(Buffer.concat(messages.map(({ passed }) => passed))));
+    t.deepEqual(
+      reader.details.map(({ userProperties }) => userProperties),
+      messages.map(({ pairs }) => pairs),
+    );
+  }
+});
+
+needs('ci', 'mosquitto').serial(
+  'a message returns to its broker only under another name, with its User Properties in order',
+  async (t) => {
+    const mosquitto = await startMosquitto(t);
+    const url = `mqtt://127.0.0.1:${mosquitto.port}`;
+    const there = await watch(t, mosquitto.port, 'alarms');
+    const pairs = [
+      ['b', '1'],
+      ['10', 'x'],
+      ['a', ''],
+      ['a', '2'],
+      ['__proto__', 'p'],
+      ['length', '3'],
+      ['b', '3'],
+    ];
+    const userProperties = pairs.map((pair) => Object.fromEntries([pair])) as never;
+    await there.client.publishAsync('s/a/temp', 'hot', { qos: 1, retain: true, properties: { userProperties } });
+    const [site, other] = await Promise.all([
+      startConnectors(t, {
+        in: { from: { mqtt: { url, topics: ['s/a/+', 's/+/temp'] } }, to: { topic: 'raw' } },
+        renamed: { from: { topic: 'raw' }, to: { mqtt: { url, name: 'alarms' } } },
+        loop: { from: { topic: 'raw' }, to: { mqtt: { url, localPrefix: 'raw' } } },
+      }),
+      startConnectors(t, { in: { from: { mqtt: { url, topics: 'alarms' } }, to: { topic: 'seen' } } }),
+    ]);
+    const [seen] = await readUntil(other.client, 'seen', () => true);
+    t.deepEqual(
+      seen?.headers.slice(2, -1).map(({ key, value }) => [key, `${value}`]),
+      pairs,
+    );
+    const via = `${seen?.header('callboard-via')}`.split(' ');
+    t.is(new Set(via).size, via.length, 'two sites give one address different ids');
+
+    for (const size of LONG ? [9e6, 16e6, 16e6, 16e6, 200e6] : [9e6, 17e6])
+      await there.client.publishAsync('s/a/firmware', Buffer.alloc(size), { qos: 1 });
+    await there.client.publishAsync('s/a/temp', 'last', { qos: 1 });
+    t.deepEqual(await there.seen('alarms last'), ['alarms hot', 'alarms last']);
+    t.like(await site.status('in', ({ written }) => written >= 2), {
+      written: 2,
+      deadLetters: LONG ? 5 : 2,
+      nodes: [{ restarts: 0 }],
+    });
+    t.like(await site.status('loop', ({ filtered }) => filtered === 2), { written: 0 });
+  },
+);
 
 for (const version of ['5', '3.1.1']) {
   needs('ci', 'mosquitto').serial(

@@ -5,7 +5,7 @@ import { coordinatorOf } from '../../group/hash.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import type { Backoff } from '../../model/queue.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
-import type { SingletonContext, Timer } from '../index.ts';
+import type { OutgoingMessage, SingletonContext, Timer } from '../index.ts';
 import { BACKOFF_DEFAULT, namesOf } from './consume-plan.ts';
 import type { ConsumerTools } from './consumer.ts';
 import { type DeadLetterPlan, deadLettersOf } from './dead-letters.ts';
@@ -15,6 +15,14 @@ import { toBuffer } from './records.ts';
 
 type Declaration = NonNullable<AnyPlugin['singleton']>;
 type Tools = Omit<ConsumerTools, 'plan' | 'keeper'>;
+
+/** What the built-in connectors get beside the public context. */
+export interface SingletonInternals extends Pick<Tools, 'broker' | 'publisher'> {
+  /** Builds dead letters without storing them. */
+  lettersOf(errors: readonly (readonly [ReceivedMessage, string])[]): Promise<OutgoingMessage[]>;
+  /** Reports a problem without ending the run, until the next `healthy`. */
+  stall(reason: string): void;
+}
 
 const CHECK_MS = 250;
 
@@ -91,11 +99,19 @@ export class Singleton {
     api.log.warn(`${reason} (retrying in ${waitMs} ms)`);
   }
 
-  #contextOf(signal: AbortSignal): SingletonContext<unknown, unknown> {
+  #contextOf(signal: AbortSignal): SingletonContext<unknown, unknown> & { readonly internals: SingletonInternals } {
     const { actor, broker, publisher, clock, api } = this.#tools;
     return {
       ...actor.context,
       signal,
+      internals: {
+        broker,
+        publisher,
+        lettersOf: (errors) => deadLettersOf(broker, this.#plan, errors),
+        stall: (reason) => {
+          if (!signal.aborted) this.error = reason;
+        },
+      },
       healthy: () => void (signal.aborted || this.#recover()),
       deadLetter: async (message, error = '') => {
         const { topic, key, value, headers, timestamp } = draftOf(message, clock.now());

@@ -36,10 +36,16 @@ interface Internals {
     readonly frameMax: number;
     readonly unparsed: { readonly bytes: Buffer };
     readonly channels: readonly { readonly buffer: Duplex }[];
-    recvFrame(): { readonly size?: number; readonly fields: object } | false;
+    recvFrame(): { size?: number; readonly fields: object; readonly content?: Buffer } | false;
     sendMethod(channel: number, method: number, fields: object): void;
     sendContent(channel: number, body: Buffer): void;
   };
+}
+
+export interface ContentHeader {
+  /** Of the body, as it was sent. */
+  readonly size: number;
+  readonly properties: Buffer;
 }
 
 export interface Publish {
@@ -61,10 +67,12 @@ export class AmqpConnection {
   readonly model: ChannelModel;
   readonly channel: ConfirmChannel;
   readonly #internals: Internals;
-  readonly #rawProperties = new WeakMap<object, Buffer>();
+  readonly #headers = new WeakMap<object, ContentHeader>();
+  #bytesToSkip = 0;
   #isPaused = false;
 
-  constructor(model: ChannelModel, channel: ConfirmChannel, lifetime: Lifetime) {
+  /** @param bodyBytesMax a larger body is dropped as it arrives, and its message is delivered without one. */
+  constructor(model: ChannelModel, channel: ConfirmChannel, lifetime: Lifetime, bodyBytesMax: number) {
     this.lifetime = lifetime;
     this.model = model;
     this.channel = channel;
@@ -78,12 +86,20 @@ export class AmqpConnection {
     const recvFrame = connection.recvFrame.bind(connection);
     // The method calls itself until the unparsed bytes start with a whole frame.
     connection.recvFrame = () => {
-      if (this.#isPaused) return false;
-      const { bytes } = connection.unparsed;
-      const frame = recvFrame();
-      if (frame && frame.size !== undefined && !this.#rawProperties.has(frame.fields))
-        this.#rawProperties.set(frame.fields, Buffer.from(bytes.subarray(PROPERTIES_AT, 7 + bytes.readUInt32BE(3))));
-      return frame;
+      while (!this.#isPaused) {
+        const { bytes } = connection.unparsed;
+        const frame = recvFrame();
+        if (!frame) break;
+        const { size, fields, content } = frame;
+        if (size !== undefined && !this.#headers.has(fields)) {
+          const properties = Buffer.from(bytes.subarray(PROPERTIES_AT, 7 + bytes.readUInt32BE(3)));
+          this.#headers.set(fields, { size, properties });
+          if (size > bodyBytesMax) [this.#bytesToSkip, frame.size] = [size, 0];
+        }
+        if (content === undefined || this.#bytesToSkip === 0) return frame;
+        this.#bytesToSkip -= content.length;
+      }
+      return false;
     };
   }
 
@@ -96,8 +112,8 @@ export class AmqpConnection {
     };
   }
 
-  rawPropertiesOf({ properties }: Message): Buffer {
-    return this.#rawProperties.get(properties) as Buffer;
+  headerOf({ properties }: Message): ContentHeader {
+    return this.#headers.get(properties) as ContentHeader;
   }
 
   /** Publishes a mandatory message. `then` gets an error if the broker nacks it or the channel closes. */
@@ -132,7 +148,11 @@ export class AmqpConnection {
   }
 }
 
-export async function connectAmqp(options: ConnectionOptions, name: string): Promise<AmqpConnection> {
+export async function connectAmqp(
+  options: ConnectionOptions,
+  name: string,
+  bodyBytesMax = Infinity,
+): Promise<AmqpConnection> {
   const { connect, credentials } = await import('amqplib');
   const url = new URL(options.url);
   if (!url.searchParams.has('heartbeat')) url.searchParams.set('heartbeat', String(HEARTBEAT_SECONDS));
@@ -150,5 +170,5 @@ export async function connectAmqp(options: ConnectionOptions, name: string): Pro
   const lifetime = new Lifetime();
   model.on('error', (error) => lifetime.end(error));
   model.on('close', (error) => lifetime.end(error ?? new Error('the broker closed the connection')));
-  return new AmqpConnection(model, await lifetime.within(model.createConfirmChannel()), lifetime);
+  return new AmqpConnection(model, await lifetime.within(model.createConfirmChannel()), lifetime, bodyBytesMax);
 }

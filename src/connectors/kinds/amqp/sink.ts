@@ -93,7 +93,7 @@ class AmqpLink implements Link {
     void this.#connection.close();
   }
 
-  async send({ message, value }: ConnectorRecord): Promise<void> {
+  async send({ message, value }: ConnectorRecord): Promise<boolean> {
     const { queue, exchange = '', routingKey = queue } = this.#options;
     const key = message.key ?? EMPTY;
     if (this.lifetime.failure !== undefined) throw this.lifetime.failure;
@@ -109,7 +109,7 @@ class AmqpLink implements Link {
       const failure = await this.lifetime.within(confirmed);
       if (failure !== null)
         throw this.lifetime.failure ?? new Error('the broker nacked a message; the queue may be full');
-      if (!this.#unconfirmed.get(publish)) return;
+      if (!this.#unconfirmed.get(publish)) return true;
       if (queue !== undefined) throw new Error(`queue ${queue} does not exist`);
       throw new Refusal(`exchange ${exchange} has no route for the message`);
     } finally {
@@ -142,7 +142,7 @@ class AmqpLink implements Link {
         ? publish
         : [],
     );
-    const returned = similar.length > 1 && contentOf(this.#connection.rawPropertiesOf(message));
+    const returned = similar.length > 1 && contentOf(this.#connection.headerOf(message).properties);
     const same = returned && similar.find(({ properties }) => contentOf(properties) === returned);
     for (const publish of same ? [same] : similar) this.#unconfirmed.set(publish, true);
   }

@@ -16,8 +16,8 @@ export interface Link {
   readonly lifetime: Lifetime;
   /** How many messages may wait for their confirmation. */
   readonly window: number;
-  /** Resolves once the record is confirmed, or needs no sending. Rejects with a Refusal if it can never be. */
-  send(record: ConnectorRecord): Promise<void>;
+  /** Resolves once the record is confirmed, or with false if it is not to be sent. Rejects with a Refusal if it can never be. */
+  send(record: ConnectorRecord): Promise<boolean>;
   /** Settles like `work`, but rejects while the broker holds publishers back. The connection stays open then. */
   unlessBlocked?<T>(work: Promise<T>): Promise<T>;
   close(): void;
@@ -34,8 +34,8 @@ export class Disconnection extends Error {
   }
 }
 
-/** Null stands for a confirmation. */
-type Outcome = Error | null;
+/** Without an error, whether the record was sent. */
+type Outcome = Error | boolean;
 
 /** What is known about the records of a partition's unfinished write, by offset and index. */
 class Progress {
@@ -106,9 +106,10 @@ export class Forwarder implements Sink {
     const awaitAllBut = async (count: number): Promise<void> => {
       while (pending.length > count) {
         const [{ message }, outcome] = pending.shift() as (typeof pending)[number];
-        const failure = await (link.unlessBlocked?.(outcome) ?? outcome);
-        if (failure instanceof Refusal) context.refuse(message, failure);
-        else if (failure !== null) throw failure;
+        const result = await (link.unlessBlocked?.(outcome) ?? outcome);
+        if (result instanceof Refusal) context.refuse(message, result);
+        else if (result === false) context.skip(message);
+        else if (result !== true) throw result;
       }
     };
     for (const record of records) {
@@ -127,9 +128,9 @@ export class Forwarder implements Sink {
   async #send(link: Link, record: ConnectorRecord, id: string, { outcomes, suspects }: Progress): Promise<Outcome> {
     const caused = suspects.get(id);
     try {
-      await link.send(record);
+      const isSent = await link.send(record);
       suspects.delete(id);
-      return null;
+      return isSent;
     } catch (error) {
       if (error instanceof Refusal) return error;
       if (error instanceof Disconnection) {

@@ -1,12 +1,14 @@
 /** Connects to the other MQTT broker, and finds out who it is. A connection is never resumed; the connector makes a new one. */
-import { createHash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
+import type { Duplex, Transform } from 'node:stream';
 import type { IClientOptions, IConnackPacket, MqttClient } from 'mqtt';
 import { CLUSTER_PROPERTY } from '../../../model/mqtt/bridge.ts';
 import type { ConnectorContext } from '../../kind.ts';
 import { Disconnection } from '../brokers/forwarder.ts';
 import { Lifetime } from '../brokers/lifetime.ts';
 import { loginOf, tlsFiles } from '../brokers/options.ts';
+import { shortId } from './loops.ts';
 import type { BridgeOptions } from './options.ts';
 
 const KEEP_ALIVE_SECONDS = 20;
@@ -20,9 +22,9 @@ const UNKNOWN_REASON = /Invalid pub(ack|rec) reason code/;
 /** MQTT 3 can refuse a message only by closing the connection, which may also have other causes. */
 const SILENT_CLOSES_MAX = 5;
 
-export const shortId = (text: string): string => createHash('sha256').update(text).digest('hex').slice(0, 12);
-
 export interface Session {
+  /** This cluster's id in the list of the brokers that a message has passed. */
+  readonly own: string;
   readonly clientId: string;
   /** Seconds for which the broker keeps it. With 0, each connection starts a new one. */
   readonly expiry: number;
@@ -36,14 +38,19 @@ export class Connection {
   readonly version: 4 | 5;
   /** The other broker's id in the list of those that a message has passed. */
   remote: string;
+  /** The id that release 0.2.0 gave a broker other than Callboard. */
+  readonly formerId: string;
   isCallboard = false;
   connack: IConnackPacket | undefined;
 
-  constructor(client: MqttClient, url: URL) {
+  constructor(client: MqttClient, url: URL, own: string) {
     this.client = client;
     this.version = client.options.protocolVersion as 4 | 5;
     const host = url.hostname.toLowerCase().replace(/^(127\.0\.0\.1|\[::1\])$/, 'localhost');
-    this.remote = shortId(`${host}:${url.port || DEFAULT_PORTS[url.protocol]}`);
+    this.formerId = shortId(`${host}:${url.port || DEFAULT_PORTS[url.protocol]}`);
+    // At another site, the same address may be another broker. So may another path of a WebSocket proxy.
+    const path = url.protocol.startsWith('ws') ? url.pathname : '';
+    this.remote = shortId(`${own} ${this.formerId} ${path}`);
     const closed = (): void => this.#end(new Disconnection('the broker closed the connection', SILENT_CLOSES_MAX));
     client.on('close', closed);
     client.on('error', (error: NodeJS.ErrnoException | Error) => {
@@ -63,6 +70,18 @@ export class Connection {
       this.remote = shortId(cluster);
       this.isCallboard = true;
     });
+  }
+
+  /** Passes the broker's bytes through `filter`. Call it before {@link open}. */
+  readThrough(filter: Transform): void {
+    const client = this.client as unknown as { streamBuilder(client: unknown): Duplex };
+    const build = client.streamBuilder;
+    filter.on('error', (error) => this.#end(error));
+    client.streamBuilder = () => {
+      const stream = build(client);
+      stream.pipe(filter);
+      return Object.assign(stream, { pipe: filter.pipe.bind(filter) });
+    };
   }
 
   async open(): Promise<this> {
@@ -112,7 +131,11 @@ async function dial(options: BridgeOptions, session: Session, version: 4 | 5, as
       },
     }),
   };
-  const connection = new Connection(connect(`${url.protocol}//${url.host}${url.pathname}${url.search}`, settings), url);
+  const connection = new Connection(
+    connect(`${url.protocol}//${url.host}${url.pathname}${url.search}`, settings),
+    url,
+    session.own,
+  );
   if (asBridge)
     connection.client.on(
       'packetsend',
@@ -137,7 +160,7 @@ export async function connectBridge(options: BridgeOptions, session: Session, co
     context.log.debug(`the broker declined a feature of the bridge: ${(error as Error).message}`);
     return null;
   };
-  const asked = { clientId: `${session.clientId}-${randomBytes(3).toString('hex')}`, expiry: 0 };
+  const asked = { own: session.own, clientId: `${session.clientId}-${randomBytes(3).toString('hex')}`, expiry: 0 };
   const probe = await dial(options, asked, 5).catch(nullIfRefused);
   await probe?.close();
   if (probe?.isCallboard) return dial(options, session, 5);

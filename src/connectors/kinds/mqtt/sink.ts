@@ -18,8 +18,8 @@ import {
 import { Forwarder, type Link } from '../brokers/forwarder.ts';
 import type { Lifetime } from '../brokers/lifetime.ts';
 import { checkConnection } from '../brokers/options.ts';
-import { type Connection, connectBridge, shortId } from './connection.ts';
-import { type Announcement, brokersPassed, digestOf, withBroker } from './loops.ts';
+import { type Connection, connectBridge } from './connection.ts';
+import { type Announcement, brokersPassed, digestOf, hasBeenAt, shortId, withBroker } from './loops.ts';
 import { BRIDGE_OPTIONS, mapName, topicName } from './options.ts';
 
 const OPTIONS = { ...BRIDGE_OPTIONS, name: optional(topicName), qos: optional(integer(0, 2)) };
@@ -48,25 +48,73 @@ export const mqttSink = defineSink({
     const own = shortId(await context.clusterId());
     const { clientId = `callboard-${own}-${context.name}` } = options;
     const { node } = context.settings;
-    const session = { clientId: node > 1 ? `${clientId}-${node}` : clientId, expiry: 0 };
-    return new Forwarder(
-      async () => new MqttLink(await connectBridge(options, session, context), options, context, own),
-    );
+    const session = { own, clientId: node > 1 ? `${clientId}-${node}` : clientId, expiry: 0 };
+    const names = new Names(options, context);
+    const connect = async (): Promise<Link> =>
+      new MqttLink(await connectBridge(options, session, context), options, context, own, names);
+    const keyOf = async (record: ConnectorRecord): Promise<string | undefined> => {
+      const found = await names.of(record);
+      return found?.isRetained ? found.remote : undefined;
+    };
+    return Object.assign(new Forwarder(connect), {
+      keysOf: (records: readonly ConnectorRecord[]) => Promise.all(records.map(keyOf)),
+    });
   },
 });
 
 function publishProperties(properties: Properties): NonNullable<IClientPublishOptions['properties']> {
   const { payloadFormat, messageExpiry, contentType, responseTopic, correlationData, userProperties = [] } = properties;
-  const byName: Record<string, string[]> = Object.create(null);
-  for (const [name, value] of userProperties) byName[name] = [...(byName[name] ?? []), value];
   return {
     ...(payloadFormat !== undefined && { payloadFormatIndicator: payloadFormat === 1 }),
     ...(messageExpiry !== undefined && { messageExpiryInterval: messageExpiry }),
     ...(contentType !== undefined && { contentType }),
     ...(responseTopic !== undefined && { responseTopic }),
     ...(correlationData !== undefined && { correlationData: Buffer.from(correlationData) }),
-    userProperties: byName,
+    // One object would reorder the names. The library's encoder also takes a list of objects.
+    userProperties: userProperties.map(([name, value]) => ({ [name]: value })) as never,
   };
+}
+
+class Names {
+  readonly #options: Options;
+  readonly #context: ConnectorContext;
+  readonly #prefixes = new Map<string, Promise<string>>();
+
+  constructor(options: Options, context: ConnectorContext) {
+    this.#options = options;
+    this.#context = context;
+  }
+
+  /** A record's names on both sides, or null if the bridge does not cover it. */
+  async of({
+    topic,
+    message,
+  }: ConnectorRecord): Promise<{ local: string; remote: string; isRetained: boolean } | null> {
+    const { localPrefix, remotePrefix, topics, name } = this.#options;
+    const prefix = await this.#prefixOf(topic);
+    const isStore = prefix === RETAINED_TOPIC_MARK;
+    const local = nameOf(isStore ? '' : prefix, message.key);
+    const mapped = local === null ? null : mapName(local, localPrefix, remotePrefix, topics);
+    if (local === null || mapped === null) return null;
+    return { local, remote: name ?? mapped, isRetained: isStore || isRetained(message.headers) };
+  }
+
+  forget(): void {
+    this.#prefixes.clear();
+  }
+
+  /** A topic that MQTT does not know is its own prefix. */
+  #prefixOf(topic: string): Promise<string> {
+    const lookUp = async (): Promise<string> => {
+      const { mqttPrefix } = await this.#context.findTopic(topic).finally(() => this.#prefixes.delete(topic));
+      this.#prefixes.set(topic, found);
+      if (mqttPrefix === DEFAULT_TOPIC_MARK) return '';
+      return isPrefix(mqttPrefix) || mqttPrefix === RETAINED_TOPIC_MARK ? mqttPrefix : topic;
+    };
+    const found: Promise<string> = this.#prefixes.get(topic) ?? lookUp();
+    this.#prefixes.set(topic, found);
+    return found;
+  }
 }
 
 class MqttLink implements Link {
@@ -76,14 +124,16 @@ class MqttLink implements Link {
   readonly #options: Options;
   readonly #context: ConnectorContext;
   readonly #own: string;
-  readonly #prefixes = new Map<string, Promise<string>>();
+  readonly #names: Names;
   /** Each message is published after the one before it. */
   #lastTurn: Promise<unknown> = Promise.resolve();
   #announcing: { readonly entries: Announcement[number][]; readonly done: Promise<unknown> } | undefined;
   #nextPing: Promise<void> | undefined;
   readonly #pings: (() => void)[] = [];
 
-  constructor(connection: Connection, options: Options, context: ConnectorContext, own: string) {
+  constructor(connection: Connection, options: Options, context: ConnectorContext, own: string, names: Names) {
+    names.forget();
+    this.#names = names;
     this.lifetime = connection.lifetime;
     this.#connection = connection;
     this.#options = options;
@@ -98,37 +148,36 @@ class MqttLink implements Link {
     void this.#connection.close();
   }
 
-  async send(record: ConnectorRecord): Promise<void> {
+  async send(record: ConnectorRecord): Promise<boolean> {
     const prepared = this.#prepare(record);
     const turn = Promise.allSettled([prepared, this.#lastTurn]);
     this.#lastTurn = turn.then(() => null);
     await turn;
-    await (await prepared)?.();
+    const publish = await prepared;
+    await publish?.();
+    return publish !== null;
   }
 
   /** Returns the function that publishes the record, or null if the bridge does not cover it. */
   async #prepare(record: ConnectorRecord): Promise<(() => Promise<void>) | null> {
-    const { localPrefix, remotePrefix, topics } = this.#options;
-    const { remote, version, connack } = this.#connection;
-    const { key, headers, offset, partition, topic } = record.message;
-    const prefix = await this.#prefixOf(record.topic);
-    const isStore = prefix === RETAINED_TOPIC_MARK;
-    const local = nameOf(isStore ? '' : prefix, key);
-    const mapped = local === null ? null : mapName(local, localPrefix, remotePrefix, topics);
+    const { remote, formerId, version, connack } = this.#connection;
+    const { headers, offset, partition, topic } = record.message;
+    const names = await this.#names.of(record);
+    if (names === null) return null;
+    const { local, remote: name } = names;
     const now = this.#context.now();
     const properties = propertiesOf(headers, now, () => this.#context.count('headers_omitted'));
     const passed = brokersPassed(properties.userProperties);
-    if (mapped === null || passed.includes(remote) || passed.includes(this.#own) || expiryOf(headers) < now)
-      return null;
-    const name = this.#options.name ?? mapped;
+    const isLoop = passed.includes(this.#own) || hasBeenAt(passed, remote, name) || passed.at(-1) === formerId;
+    if (isLoop || expiryOf(headers) < now) return null;
     if (!isTopicName(name) || utf8Bytes(name) > STRING_BYTES_MAX)
       throw new Refusal('with its prefix replaced, the name is not a valid MQTT topic name');
     const payload = record.value ?? EMPTY;
     const { maximumQoS = 2, retainAvailable = true } = connack?.properties ?? {};
     const published = headerText(headers, HEADER.qos) === undefined ? 1 : qosOf(headers);
     const qos = Math.min(maximumQoS, this.#options.qos ?? published) as Qos;
-    const retain = retainAvailable && (isStore || isRetained(headers));
-    properties.userProperties = withBroker(this.#own, properties.userProperties);
+    const retain = retainAvailable && names.isRetained;
+    properties.userProperties = withBroker(this.#own, local, properties.userProperties);
     if (version === 4)
       await this.#announce(
         `${this.#context.name} ${topic} ${partition} ${offset} ${record.index}`,
@@ -140,19 +189,6 @@ class MqttLink implements Link {
         retain,
         ...(version === 5 && { properties: publishProperties(properties) }),
       });
-  }
-
-  /** A topic that MQTT does not know is its own prefix. */
-  #prefixOf(topic: string): Promise<string> {
-    const lookUp = async (): Promise<string> => {
-      const { mqttPrefix } = await this.#context.findTopic(topic).finally(() => this.#prefixes.delete(topic));
-      this.#prefixes.set(topic, found);
-      if (mqttPrefix === DEFAULT_TOPIC_MARK) return '';
-      return isPrefix(mqttPrefix) || mqttPrefix === RETAINED_TOPIC_MARK ? mqttPrefix : topic;
-    };
-    const found: Promise<string> = this.#prefixes.get(topic) ?? lookUp();
-    this.#prefixes.set(topic, found);
-    return found;
   }
 
   #announce(id: string, digest: string): Promise<unknown> {

@@ -3,16 +3,18 @@ import type { IPublishPacket, MqttClient, Packet } from 'mqtt';
 import { DEFAULT_TOPIC_MARK, isPrefix } from '../../../model/mqtt/mapping.ts';
 import { RETAINED_PARTITION } from '../../../model/mqtt/partitions.ts';
 import type { TopicInfo } from '../../../plugins/index.ts';
-import type { Properties, Qos, UserProperty } from '../../../protocols/mqtt/packets.ts';
+import type { Properties, Qos } from '../../../protocols/mqtt/packets.ts';
 import { headersOf } from '../../../protocols/mqtt/records.ts';
 import { integer, time } from '../../../settings/parsers.ts';
 import { defineSource, type InboundMessage, type OptionsOf, optional, type SourceContext } from '../../kind.ts';
-import { Intake } from '../brokers/intake.ts';
+import { Intake, messageBytesMax } from '../brokers/intake.ts';
 import { checkConnection } from '../brokers/options.ts';
-import { type Connection, connectBridge, shortId } from './connection.ts';
-import { type Announcement, brokersPassed, digestOf, Echoes, withBroker } from './loops.ts';
+import { type Connection, connectBridge } from './connection.ts';
+import { type Announcement, brokersPassed, digestOf, Echoes, shortId, withBroker } from './loops.ts';
 import { BRIDGE_OPTIONS, levelsOf, mapName } from './options.ts';
+import { withoutOverlaps } from './overlaps.ts';
 import { loopWarning } from './pairs.ts';
+import { type PublishDetails, PublishReader } from './publish-reader.ts';
 import { mqttSink } from './sink.ts';
 
 const DAY_MS = 86_400_000;
@@ -24,8 +26,10 @@ const OPTIONS = {
 type Options = OptionsOf<typeof OPTIONS>;
 type Receipt = Pick<IPublishPacket, 'qos' | 'messageId'>;
 
-/** Each connector has a process of its own. */
-const echoes = new Echoes();
+/** By the connector's options, because connectors share their process and each gets its own echo. */
+const allEchoes = new WeakMap<Options, Echoes>();
+const echoesOf = (options: Options): Echoes =>
+  allEchoes.get(options) ?? (allEchoes.set(options, new Echoes()).get(options) as Echoes);
 
 export const mqttSource = defineSource({
   options: OPTIONS,
@@ -35,18 +39,25 @@ export const mqttSource = defineSource({
   previewName: ({ remotePrefix, localPrefix, topics }, { key }) =>
     key === null ? undefined : mapName(key.toString(), remotePrefix, localPrefix, topics),
   warnOf: (options, sink) => (sink.kind === mqttSink ? loopWarning(sink.options, options) : undefined),
-  receive: (message, now) => echoes.expect((message as { mqttEchoes?: Announcement }).mqttEchoes ?? [], now),
+  receive: (options, message, now) =>
+    echoesOf(options).expect((message as { mqttEchoes?: Announcement }).mqttEchoes ?? [], now),
   async run(options, context) {
     const topic = context.topic ?? context.settings['mqtt.topic'];
     const local = { ...(await context.findTopic(topic)), own: shortId(await context.clusterId()) };
+    const bytesMax = await messageBytesMax(context, topic);
     let intake: Intake<Receipt> | undefined;
     const connection = await connectBridge(
       options,
       {
+        own: local.own,
         clientId: options.clientId ?? `callboard-${local.own}-${context.name}`,
         expiry: Math.ceil(options.sessionExpiryMs / 1_000),
         prepare(opening) {
-          intake = receive(opening, context, (packet) => inbound(packet, opening, options, context, local));
+          const reader = new PublishReader(opening.version, bytesMax);
+          opening.readThrough(reader);
+          intake = receive(opening, context, (packet) =>
+            inbound({ ...packet, ...(reader.details.shift() as PublishDetails) }, opening, options, context, local),
+          );
         },
       },
       context,
@@ -62,9 +73,23 @@ export const mqttSource = defineSource({
   },
 });
 
+async function subscribe(connection: Connection, options: Options, context: SourceContext): Promise<void> {
+  const given = options.topics.map((filter) => levelsOf(options.remotePrefix) + filter);
+  const merged = withoutOverlaps(given);
+  await subscribeTo(merged, connection, options, context).catch((error) => {
+    if (merged.every((filter) => given.includes(filter)) || error.cause?.packet?.cmd !== 'suback') throw error;
+    context.log.warn(`${error.message}; a message that matches several of the topics may arrive once for each`);
+    return subscribeTo(given, connection, options, context);
+  });
+}
+
 /** Subscribing again would bring the retained messages again, so the session's subscriptions are remembered. */
-async function subscribe({ client, connack, version }: Connection, options: Options, { state }: SourceContext) {
-  const filters = options.topics.map((filter) => levelsOf(options.remotePrefix) + filter);
+async function subscribeTo(
+  filters: readonly string[],
+  { client, connack, version }: Connection,
+  options: Options,
+  { state }: SourceContext,
+): Promise<void> {
   const qos = Math.min(options.qos, connack?.properties?.maximumQoS ?? 2) as Qos;
   const saved = await state.get<{ filters: string[]; qos: Qos }>('mqttSubscriptions');
   const before = connack?.sessionPresent ? saved : undefined;
@@ -72,11 +97,11 @@ async function subscribe({ client, connack, version }: Connection, options: Opti
   const added = filters.filter((filter) => version === 5 || before?.qos !== qos || !before.filters.includes(filter));
   // A crash before the SUBACK must not leave a new session that counts as subscribed.
   if (before === undefined && saved !== undefined) await state.set('mqttSubscriptions', undefined);
-  if (stale.length > 0) await client.unsubscribeAsync(stale);
   if (added.length > 0)
     await client.subscribeAsync(added, { qos, ...(version === 5 && { rap: true, rh: 1 }) }).catch((error) => {
-      throw new Error(`the broker refused a subscription to ${added.join(', ')}: ${error.message}`);
+      throw new Error(`the broker refused a subscription to ${added.join(', ')}: ${error.message}`, { cause: error });
     });
+  if (stale.length > 0) await client.unsubscribeAsync(stale);
   if (JSON.stringify(before) !== JSON.stringify({ filters, qos }))
     await state.set('mqttSubscriptions', { filters, qos });
 }
@@ -110,7 +135,7 @@ function receive(
   return intake;
 }
 
-function propertiesOf({ properties = {} }: IPublishPacket): Properties {
+function propertiesOf({ properties = {}, userProperties }: IPublishPacket & PublishDetails): Properties {
   const { payloadFormatIndicator, messageExpiryInterval, contentType, responseTopic, correlationData } = properties;
   return {
     ...(payloadFormatIndicator !== undefined && { payloadFormat: Number(payloadFormatIndicator) }),
@@ -118,32 +143,33 @@ function propertiesOf({ properties = {} }: IPublishPacket): Properties {
     ...(contentType !== undefined && { contentType }),
     ...(responseTopic !== undefined && { responseTopic }),
     ...(correlationData !== undefined && { correlationData }),
-    userProperties: Object.entries(properties.userProperties ?? {}).flatMap(([name, values]) =>
-      [values].flat().map((value): UserProperty => [name, value]),
-    ),
+    userProperties,
   };
 }
 
 /** Returns null for a message that came from here, or that the bridge no longer covers. */
 function inbound(
-  packet: IPublishPacket,
+  packet: IPublishPacket & PublishDetails,
   { remote }: Connection,
-  { remotePrefix, localPrefix, topics }: Options,
+  options: Options,
   context: SourceContext,
   { name: topic, mqttPrefix, own }: TopicInfo & { readonly own: string },
 ): InboundMessage | null {
-  const { qos, retain } = packet;
+  const { remotePrefix, localPrefix, topics } = options;
+  const { qos, retain, excess } = packet;
+  const echoes = echoesOf(options);
   const payload = packet.payload as Buffer;
   const name = mapName(packet.topic, remotePrefix, localPrefix, topics);
   const properties = propertiesOf(packet);
   if (name === null || brokersPassed(properties.userProperties).includes(own)) return null;
   if (!echoes.isEmpty && echoes.take(digestOf(remote, packet.topic, payload), context.now())) return null;
-  properties.userProperties = withBroker(remote, properties.userProperties);
+  properties.userProperties = withBroker(remote, packet.topic, properties.userProperties);
   const isUnderPrefix = isPrefix(mqttPrefix) && `${name}/`.startsWith(`${mqttPrefix}/`);
   return {
     topic,
     key: isUnderPrefix ? name.slice(mqttPrefix.length + 1) || null : name,
     value: payload,
+    excess,
     headers: headersOf({ topic: name, payload, qos, retain, properties }, context.now(), null),
     // Retained messages must be in that partition, and the others keep their order with them.
     ...(mqttPrefix === DEFAULT_TOPIC_MARK && { partition: RETAINED_PARTITION }),
