@@ -272,7 +272,7 @@ async function runIn(
       throw error;
     },
   );
-  plugins.start();
+  plugins.start(() => host.connect());
   const stopGuard = guard.follow(logger);
   const ending = new AbortController();
   void followSettings(live, system, ending.signal);

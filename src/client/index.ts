@@ -73,6 +73,14 @@ export type { Deduplication, Message, OutgoingMessage, Payload, Sent, TopicParti
 export type { MirrorAdmin, MirrorCallOptions } from './mirrors.ts';
 export { parseServer } from './network/address.ts';
 export type { Duration } from './options.ts';
+export {
+  type Outbox,
+  type OutboxConnection,
+  type OutboxJobs,
+  type OutboxMessage,
+  type OutboxOptions,
+  outbox,
+} from './outbox.ts';
 export type { Clock, Random, ServerAddress, Socket, SocketHandlers, TlsOptions, Transport } from './ports.ts';
 export type { Position, TimedPosition } from './position.ts';
 export { murmur2, type Partitioner, partitionOfKey } from './producer/partitioner.ts';

@@ -249,6 +249,7 @@ async function readSides(
     const local = to === undefined ? undefined : reader.members(TO_TOPIC, to, [name, 'to']);
     if (source === undefined) return undefined;
     const { kind, options } = source;
+    if (local && kind.choosesTopics) reader.refuse([name, 'to'], 'must be left out, because each row names its topic');
     const topic = local?.values.topic as string | undefined;
     const writes = local ? [topic as string] : (kind.writes?.(options, settings) ?? []);
     if (writes.length === 0) reader.refuse([name], 'needs to: { topic: NAME }');

@@ -13,4 +13,5 @@ export const SINKS: Readonly<Record<string, () => Promise<SinkKind>>> = {
 export const SOURCES: Readonly<Record<string, () => Promise<SourceKind>>> = {
   mqtt: async () => (await import('./kinds/mqtt/source.ts')).mqttSource,
   amqp: async () => (await import('./kinds/amqp/source.ts')).amqpSource,
+  outbox: async () => (await import('./kinds/outbox/source.ts')).outboxSource,
 };

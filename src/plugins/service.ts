@@ -10,6 +10,7 @@ import {
 } from '../../actors/plugins/contract.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import type { System } from '../../runtime/threads/system.ts';
+import type { Client } from '../client/client.ts';
 import type { Authenticator } from '../model/access.ts';
 import { failed } from '../model/faults.ts';
 import type { NodeId } from '../model/ids.ts';
@@ -18,6 +19,7 @@ import type { Settings } from '../settings.ts';
 import { followFile } from './follow-file.ts';
 import { HookTable } from './hook-table.ts';
 import type { PluginHost } from './host/host.ts';
+import type { JobSetup } from './job-setup.ts';
 
 /** The longest timer that Node supports. */
 const POLL_MS = 2 ** 31 - 1;
@@ -33,6 +35,7 @@ export class PluginService {
   #host: PluginHost | undefined;
   #metricsTimer: NodeJS.Timeout | undefined;
   #unfollowFile: (() => void) | undefined;
+  #connect: (() => Promise<Client>) | undefined;
   #stopped = false;
   #started = false;
   #reportedSamples = 0;
@@ -54,8 +57,9 @@ export class PluginService {
     if (this.#settings.connectors !== '') await (await (await this.#loadHost()).connectors()).load();
   }
 
-  /** Call once the shards are running. */
-  start(): void {
+  /** Call once the shards are running. `connect` makes a client with the node's own rights. */
+  start(connect: () => Promise<Client>): void {
+    this.#connect = connect;
     this.#started = true;
     this.#host?.start();
     void this.#poll();
@@ -76,11 +80,15 @@ export class PluginService {
 
   async #loadHost(): Promise<PluginHost> {
     const { PluginHost } = await import('./host/host.ts');
+    const { JOB_SETUP, setUpJobs } = await import('./job-setup.ts');
     if (this.#stopped) throw new Error('the node is stopping');
     this.#host ??= new PluginHost(
       this.#settings,
       this.#hookTable,
-      (to, message) => this.#system.ask(to, message),
+      (to, message) =>
+        to.name === JOB_SETUP.name && this.#connect
+          ? setUpJobs(this.#connect, message as JobSetup)
+          : this.#system.ask(to, message),
       this.#logger,
       this.#connectorFile,
     );

@@ -1,12 +1,14 @@
 /**
  * Measures how fast connectors work off a backlog of 200-byte JSON records, and PostgreSQL's COPY of the same rows.
+ * `outbox` also measures the time from sending COMMIT to the start of a job's handler.
  * Usage: npm run bench:connectors -- [records] [names...]
  */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { connect } from '../../src/client/index.ts';
+import { connect, outbox } from '../../src/client/index.ts';
+import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../src/model/outbox.ts';
 import { TestNode } from '../support/node.ts';
 import { Postgres } from '../support/postgres.ts';
 
@@ -79,4 +81,50 @@ for (const [name, definition] of Object.entries(CONNECTORS)) {
       lag = status.lag;
     }
   });
+}
+
+if (chosen.length === 0 || chosen.includes('outbox')) {
+  const db = cleanup.adopt(await database.connect(), (connection) => connection.end());
+  await db.query(outboxDefinition(outboxTablesOf('callboard_outbox') as OutboxTables));
+  await writeFile(
+    file,
+    JSON.stringify({ connectors: { outbox: { from: { outbox: { url, topics: ['events', 'bulk', 'mails'] } } } } }),
+  );
+  await admin.reloadConnectors();
+  while ((await admin.describeConnector('outbox')).lag === null) await setTimeout(10);
+
+  const times: number[] = [];
+  let started = Promise.withResolvers<number>();
+  void client.jobs('mails').work(() => started.resolve(performance.now()));
+  while (times.length < 300) {
+    started = Promise.withResolvers();
+    await db.query('BEGIN');
+    await outbox(db).jobs('mails').add('mail', rowOf(times.length));
+    await setTimeout(20 + 20 * Math.random());
+    const committedAt = performance.now();
+    await db.query('COMMIT');
+    times.push((await started.promise) - committedAt);
+  }
+  times.sort((one, other) => one - other);
+  console.log(
+    `outbox-latency  median ${times[150]?.toFixed(1)} ms, p99 ${times[297]?.toFixed(1)} ms from commit to worker`,
+  );
+
+  for (const [name, topic, job] of [
+    ['outbox', 'events', null],
+    ['outbox-jobs', 'bulk', 'mail'],
+  ] as const) {
+    const { written: before } = await admin.describeConnector('outbox');
+    await db.query(
+      'INSERT INTO callboard_outbox (topic, job, key, value) SELECT $1, $2, device, to_json(c) FROM copied c',
+      [topic, job],
+    );
+    await measure(name, async () => {
+      for (let written = 0; written < RECORDS; await setTimeout(50)) {
+        const status = await admin.describeConnector('outbox');
+        if (status.lastError !== '' || status.deadLetters > 0) throw new Error(`${name} failed: ${status.lastError}`);
+        written = status.written - before;
+      }
+    });
+  }
 }

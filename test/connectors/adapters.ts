@@ -8,7 +8,8 @@ import { text } from 'node:stream/consumers';
 import { pathToFileURL } from 'node:url';
 import { connect as connectAmqp } from 'amqplib';
 import type { ExecutionContext } from 'ava';
-import type { Client } from '../../src/client/index.ts';
+import { type Client, outbox } from '../../src/client/index.ts';
+import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../src/model/outbox.ts';
 import { startNode } from '../../src/node.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import type { Need } from '../support/optional.ts';
@@ -154,6 +155,24 @@ export const ADAPTERS: readonly Adapter[] = [
       const received = async () =>
         (await server.query('SELECT id, json_strip_nulls(to_json(t))::text FROM t')) as unknown as Pair[];
       return { definition: { from, to: { postgres } }, received, setDown };
+    },
+  },
+  {
+    name: 'outbox',
+    needs: 'postgres',
+    isKeyed: true,
+    refusal: /batchBytesMax/,
+    async start(t) {
+      const server = await Postgres.start();
+      t.teardown(() => server[Symbol.asyncDispose]());
+      const [db, table] = [await server.connect(), 'Public."Out ""Box"""'];
+      await db.query(outboxDefinition(outboxTablesOf(table) as OutboxTables));
+      const { address, setDown } = await startGate(t, server.port);
+      return {
+        definition: { from: { outbox: { url: server.url.replace(/127[\d.:]+/, address), table, topics: 'out' } } },
+        send: ([key, value]) => outbox(db, { table }).send({ topic: 'out', key, value }),
+        setDown,
+      };
     },
   },
   {

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import type { Command } from 'commander';
 import { type ConnectorSample, type ConnectorStatus, SAMPLES_MAX, type SampleResult } from '../../model/connectors.ts';
 import { MIB } from '../../model/limits.ts';
+import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxDefinition, outboxTablesOf } from '../../model/outbox.ts';
 import { printable, printableLines } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
@@ -43,7 +44,21 @@ export function connectorCommand(context: CommandContext): Command {
   }
   return parent
     .addCommand(ofAll('reload', "Apply each node's settings file now, and report what it refuses.", 'reloadConnectors'))
-    .addCommand(testCommand(context));
+    .addCommand(testCommand(context))
+    .addCommand(outboxSqlCommand(context));
+}
+
+function outboxSqlCommand(context: CommandContext): Command {
+  const self = command('outbox-sql', 'Print the SQL that creates the tables of a PostgreSQL outbox. Needs no node.', [
+    'callboard connector outbox-sql',
+    'callboard connector outbox-sql shop.outbox',
+  ]).argument('[table]', "the table's name", OUTBOX_TABLE);
+  return self.action((name: string) => {
+    const tables = outboxTablesOf(name);
+    if (tables === undefined) throw usage(`the table is "${printable(name)}"; expected ${OUTBOX_TABLE_HELP}`);
+    const sql = outboxDefinition(tables);
+    print(context, globalsOf(self, context).json, { sql }, () => sql);
+  });
 }
 
 interface TestFlags {
@@ -114,7 +129,10 @@ function resultLines({ outcome, outputs, error }: SampleResult, index: number): 
     const place = topic === undefined ? '' : ` to ${topic}${key === undefined ? '' : ` with key ${key}`}`;
     return `passed${place}: ${base64 ? '(base64) ' : ''}${value ?? '(tombstone)'}`;
   });
-  const lines = outcome === 'passed' ? texts : [outcome === 'refused' ? `dead letter: ${error}` : 'filtered out'];
+  const lines =
+    outcome === 'passed'
+      ? texts
+      : [outcome === 'refused' ? `dead letter: ${error}` : `filtered out${error ? `: ${error}` : ''}`];
   return lines.map((line) => `${index + 1}  ${printable(line)}`);
 }
 

@@ -191,10 +191,17 @@ export class Connector {
     }
   }
 
+  /** What a source has yet to read, if it knows that and runs on this node. */
+  get #backlog(): number | null {
+    const report = this.#plugin?.state === 'running' ? this.#plugin.lastInstance?.report : undefined;
+    const { value = -1 } = report?.metrics.find(({ name }) => name === 'backlog') ?? {};
+    return report?.runsSingleton && value >= 0 ? value : null;
+  }
+
   /** Of the partitions that this node leads. It needs no plugin, so it also grows while the connector is paused. */
   async #lag(): Promise<number | null> {
     const { definition, name } = this;
-    if (definition?.sink === undefined) return null;
+    if (definition?.sink === undefined) return this.#backlog;
     const { broker } = this.#roster;
     const { reads: topics, deadLetterTopic, start } = definition;
     const plan = planOf({

@@ -43,11 +43,15 @@ function statusOf(reports: readonly ConnectorReport[], live: readonly number[]):
   const mismatches = mismatchesOf(nodes, live);
   const states = [...nodes.map(({ state }) => state), ...(mismatches.length > 0 ? ['mismatched'] : [])];
   const { lastError, lastErrorAt } = nodes.reduce((one, other) => (other.lastErrorAt > one.lastErrorAt ? other : one));
+  // A source runs on one node.
+  const isLagKnown = from.startsWith('topic')
+    ? nodes.length >= live.length && nodes.every(({ lag }) => lag !== null)
+    : nodes.some(({ lag }) => lag !== null);
   const prefix = (node: number): string => (live.length > 1 ? `node ${node}: ` : '');
   return {
     ...{ name, from, to, group: namesOfConnector(name).group, deadLetterTopic },
     state: CONNECTOR_STATES.find((state) => states.includes(state)) ?? 'starting',
-    lag: nodes.length < live.length || nodes.some(({ lag }) => lag === null) ? null : sum('lag'),
+    lag: isLagKnown ? sum('lag') : null,
     ...{ rate: Math.round(10 * sum('rate')) / 10, written: sum('written'), filtered: sum('filtered') },
     ...{ deadLetters: sum('deadLetters'), missed: sum('missed'), lastError, lastErrorAt },
     problems: [...mismatches, ...nodes.flatMap(({ node, problems }) => problems.map((text) => prefix(node) + text))],

@@ -39,7 +39,7 @@ export const messageAt = (records: Records, topic: string, partition: number): R
 
 /** Yields the committed messages of a read, starting at `from`. */
 export function* committedMessages(
-  { bytes, aborted = [] }: Extract<PartitionResponse, { type: 'records' }>,
+  { bytes, aborted = [] }: Pick<Extract<PartitionResponse, { type: 'records' }>, 'bytes' | 'aborted'>,
   topic: string,
   partition: number,
   from: Offset,
