@@ -230,12 +230,13 @@ const otherProtocols = {
   /** Finishes the newest records, so that the unfinished ones lie before and between them. */
   async shareGroup(site, { values, finishes, index }) {
     await using client = await site.native();
-    using wire = await site.kafkaWire(1);
     await client.producer().sendBatch(values.map((value) => ({ topic: 'shared', value })));
+    using wire = await site.kafkaWire('leader', 'shared');
+    using coordinator = await site.kafkaWire('coordinator', 'shared');
     if (index === 0)
       await alter(wire, resources.GROUP, 'shared', ['share.auto.offset.reset', operations.SET, 'earliest']);
     const member = new ShareMember('shared');
-    await until(async () => (await member.heartbeat(wire))?.assignment?.topicPartitions.length);
+    await until(async () => (await member.heartbeat(coordinator))?.assignment?.topicPartitions.length);
     const stored = new Map((await contentsOf(client, 'shared')).map(({ offset, value }) => [offset, value]));
     const leased = new Map<number, string>();
     let epoch = 0;
@@ -248,7 +249,7 @@ const otherProtocols = {
     for (const [at, offset] of [...leased.keys()].reverse().entries())
       equal(await member.ackFrom(wire, epoch++, offset, [at < finishes ? ACCEPT : RELEASE]), 0);
     await member.ack(wire, -1);
-    await member.heartbeat(wire, -1);
+    await member.heartbeat(coordinator, -1);
     return [...leased.values()];
   },
 

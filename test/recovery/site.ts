@@ -8,6 +8,8 @@ import kafkajs from 'kafkajs';
 import { issue } from '../../runtime/net/certificates.ts';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
+import { findCoordinator } from '../../src/protocols/kafka/calls/find-coordinator.ts';
+import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { saslAuthenticate } from '../../src/protocols/kafka/calls/sasl-authenticate.ts';
 import { saslHandshake } from '../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
@@ -72,6 +74,12 @@ export async function startSite(nodes: number, folder: string) {
     CALLBOARD_BACKUP_KEY: 'another-key-of-at-least-32-characters',
     ...(certificates && { CALLBOARD_CA: certificates.caFile }),
   };
+  async function kafkaWireTo(node: number) {
+    const wire = await KafkaWire.connect(Number(cluster.node(node).settings['kafka.port']), '127.0.0.1', tls);
+    await wire.request(saslHandshake, 1, { mechanism: 'PLAIN' });
+    await wire.request(saslAuthenticate, 1, { authBytes: Buffer.from(`\0app\0${PASSWORD}`) });
+    return Object.assign(wire, { [Symbol.dispose]: () => wire.end() });
+  }
   return {
     cluster,
     isRestored: false,
@@ -106,12 +114,14 @@ export async function startSite(nodes: number, folder: string) {
         ssl: tls ?? false,
         sasl: { mechanism: 'plain', username, password: PASSWORD },
       }),
-    /** A connection for the calls that kafkajs lacks. */
-    async kafkaWire(node: number) {
-      const wire = await KafkaWire.connect(Number(cluster.node(node).settings['kafka.port']), '127.0.0.1', tls);
-      await wire.request(saslHandshake, 1, { mechanism: 'PLAIN' });
-      await wire.request(saslAuthenticate, 1, { authBytes: Buffer.from(`\0app\0${PASSWORD}`) });
-      return Object.assign(wire, { [Symbol.dispose]: () => wire.end() });
+    /** For the calls that kafkajs lacks: a connection to the leader of a topic, or to the coordinator of a group. */
+    async kafkaWire(role: 'leader' | 'coordinator', name: string) {
+      using any = await kafkaWireTo(1);
+      const find = async () =>
+        role === 'leader'
+          ? (await any.request(metadata, 1, { topics: [{ name }] } as never))?.topics[0]?.partitions[0]?.leaderId
+          : (await any.request(findCoordinator, 0, { key: name } as never))?.nodeId;
+      return await kafkaWireTo(await until(find, { accept: (node) => Number(node) > 0 }));
     },
     mqtt: (options: ConnectOptions = {}) =>
       until(
