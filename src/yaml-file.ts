@@ -1,5 +1,7 @@
 /** Reads YAML files that people write by hand, and writes ones that read back exactly. */
-import { Document, LineCounter, parseDocument, visit, type YAMLError } from 'yaml';
+
+import { Document, isPair, LineCounter, parseDocument, visit, type YAMLError } from 'yaml';
+import { NOT_UTF8, UNDECODED } from './model/text-file.ts';
 
 export interface YamlFile {
   readonly document: Document;
@@ -27,7 +29,7 @@ function normalize(source: string): string {
 /** Explains characters that would otherwise silently become part of a path or host name. */
 export function suspiciousCharacter(value: unknown): string | undefined {
   if (typeof value !== 'string') return undefined;
-  if (value.includes('\ufffd')) return 'is not valid UTF-8; save the file as UTF-8';
+  if (value.includes('\ufffd')) return NOT_UTF8;
   return /^[“”„‘’]/.test(value) ? `starts with the typographic quote ${value[0]}; use " or '` : undefined;
 }
 
@@ -52,17 +54,26 @@ const describeSyntaxError = ({ code, message }: YAMLError): string => SYNTAX_ERR
 
 export function parseYaml(name: string, source: string): YamlFile {
   const lines = new LineCounter();
-  const document = parseDocument(normalize(source), { lineCounter: lines, prettyErrors: false, merge: true });
+  const text = normalize(source);
+  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true });
   const where = (at: number | undefined): string => `${name}:${at === undefined ? 1 : lines.linePos(at).line}`;
   // An unknown tag is only a warning to the parser, but it would turn the password !abc into an empty one.
   const all = [...document.errors, ...document.warnings.filter(({ code }) => code === 'TAG_RESOLVE_FAILED')];
-  const textLines = all.length === 0 ? [] : normalize(source).split('\n');
+  const textLines = all.length === 0 ? [] : text.split('\n');
   const errors = all.map((error) => {
     const isVariable = error.code === 'UNEXPECTED_TOKEN' || error.code === 'MISSING_CHAR';
     const hint = isVariable && UNQUOTED_VARIABLE.test(textLines[lines.linePos(error.pos[0]).line - 1] ?? '');
     const hasOddSpace = ODD_SEPARATOR.test(textLines[lines.linePos(error.pos[0]).line - 1] ?? '');
     const message = hasOddSpace ? REPLACE_SPACE : hint ? QUOTE_VARIABLE : describeSyntaxError(error);
     return { where: where(error.pos[0]), message: `not YAML: ${message}` };
+  });
+  visit(UNDECODED.test(text) ? document : null, {
+    Scalar(role, { range, value }, path) {
+      const at = range && UNDECODED.test(String(value)) ? text.slice(range[0], range[1]).search(UNDECODED) : -1;
+      const parent = path.at(-1);
+      const subject = role === 'value' && isPair(parent) ? `${parent.key}:` : 'the line';
+      if (range && at >= 0) errors.push({ where: where(range[0] + at), message: `${subject} ${NOT_UTF8}` });
+    },
   });
   return { document, errors: [...new Map(errors.map((one) => [one.where + one.message, one])).values()], where };
 }

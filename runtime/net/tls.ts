@@ -1,17 +1,19 @@
 /** Loads and reloads the certificates of TLS servers. */
+
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { createSecureContext, type Server, TLSSocket } from 'node:tls';
+import { decodePem } from '../../src/model/text-file.ts';
 import type { TlsFiles } from '../ports.ts';
 
 /** Polling also notices the symlink swaps of Kubernetes secrets, which file watchers miss. */
 const RELOAD_POLL_MS = 1_000;
 
 const read = ({ cert, key, ca }: TlsFiles) => ({
-  cert: readFileSync(cert, 'utf8'),
-  key: readFileSync(key, 'utf8'),
-  ca: ca === '' ? undefined : readFileSync(ca, 'utf8'),
+  cert: decodePem(readFileSync(cert)),
+  key: decodePem(readFileSync(key)),
+  ca: ca === '' ? undefined : decodePem(readFileSync(ca)),
 });
 
 /**

@@ -1,7 +1,9 @@
 /** What the HTTP APIs share: limits, headers, the origin check and JSON bodies. They have no socket: server.ts passes requests to them. */
+
 import { type FastifyInstance, fastify } from 'fastify';
-import { JSON_DEPTH_MAX, nestsTooDeep, parseExact } from '../model/json.ts';
+import { JSON_DEPTH_MAX, jsonErrorLine, nestsTooDeep, parseExact } from '../model/json.ts';
 import { MIB } from '../model/limits.ts';
+import { decodeTextFile, lineAt, UNDECODED } from '../model/text-file.ts';
 import type { Core } from './core.ts';
 import { invalid, toApiError } from './errors.ts';
 import { checkSameOrigin } from './same-origin.ts';
@@ -29,12 +31,16 @@ export function baseApp(core: Core, answerTo: (error: Error) => { status: number
   // Every body is JSON, whatever its declared type, so that a plain `curl -d` works.
   const parseJson = app.getDefaultJsonParser('error', 'error');
   app.removeAllContentTypeParsers();
-  app.addContentTypeParser<string>('*', { parseAs: 'string' }, (request, text, done) => {
+  app.addContentTypeParser<Buffer>('*', { parseAs: 'buffer' }, (request, bytes, done) => {
+    const text = decodeTextFile(bytes);
+    const wrongAt = text.search(UNDECODED);
     if (text === '') done(null, undefined);
+    else if (wrongAt >= 0) done(invalid('body', `is not valid UTF-8 in line ${lineAt(text, wrongAt)}`));
     else if (nestsTooDeep(text)) done(invalid('body', `nests more than ${JSON_DEPTH_MAX} levels deep`));
     else
       parseJson(request, text, (error, value) => {
-        if (error) done(invalid('body', 'is not valid JSON'));
+        const line = error && jsonErrorLine(text);
+        if (error) done(invalid('body', `is not valid JSON${line ? ` in line ${line}` : ''}`));
         else
           done(null, Reflect.get(request.routeOptions.config, 'exactNumbers') ? parseExact(text.trimStart()) : value);
       });

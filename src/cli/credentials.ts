@@ -1,7 +1,9 @@
 /** The login and TLS options of client commands. Secrets come from files or the environment, never from arguments. */
+
 import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import type { ConnectOptions } from '../client/index.ts';
+import { decodePem, decodeStrictly } from '../model/text-file.ts';
 import type { Console } from './dependencies.ts';
 import { usage } from './exit.ts';
 import { optionsOf } from './profiles.ts';
@@ -16,25 +18,27 @@ export function withCredentialOptions(root: Command): Command {
     .option('--client-key <file>', 'PEM private key of --client-cert');
 }
 
-/** Drops the byte order mark and the final line breaks that editors add. */
-export const trimSecret = (text: string): string => text.replace(/^\uFEFF|[\r\n]+$/g, '');
+/** Drops the final line breaks that editors add. */
+export const trimSecret = (text: string): string => text.replace(/[\r\n]+$/, '');
 
-function read(file: string): string {
+export function readSecret(file: string, decode = decodeStrictly): string {
   try {
-    return trimSecret(readFileSync(file, 'utf8'));
+    return trimSecret(decode(readFileSync(file)));
   } catch (error) {
-    throw usage(`cannot read ${file} (${(error as NodeJS.ErrnoException).code})`);
+    throw usage(`cannot read ${file} (${(error as NodeJS.ErrnoException).code ?? (error as Error).message})`);
   }
 }
 
 export function credentialsOf(command: Command, { environment }: Console): ConnectOptions {
   const given = optionsOf(command, environment);
   const { ca = environment.CALLBOARD_CA, clientCert: cert, clientKey: key = cert, tokenFile, passwordFile } = given;
-  const files = Object.entries({ ca, cert, key }).flatMap(([name, file]) => (file ? [[name, read(file)]] : []));
+  const files = Object.entries({ ca, cert, key }).flatMap(([name, file]) =>
+    file ? [[name, readSecret(file, decodePem)]] : [],
+  );
   const tls = files.length > 0 && Object.fromEntries(files);
-  if (tokenFile) return { tls, token: () => read(tokenFile) };
+  if (tokenFile) return { tls, token: () => readSecret(tokenFile) };
   const user = given.user ?? environment.CALLBOARD_USER;
-  const password = passwordFile ? read(passwordFile) : environment.CALLBOARD_PASSWORD;
+  const password = passwordFile ? readSecret(passwordFile) : environment.CALLBOARD_PASSWORD;
   if (!user && !password && (cert || environment.CALLBOARD_TOKEN)) return { tls, token: environment.CALLBOARD_TOKEN };
   if ((user || 'admin') === 'admin' && !password && environment.CALLBOARD_ADMIN_PASSWORD)
     return { tls, user: 'admin', password: environment.CALLBOARD_ADMIN_PASSWORD };

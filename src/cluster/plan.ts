@@ -1,4 +1,5 @@
 /** Turns a cluster node's settings and data folder into the plain configuration that its shards receive. */
+
 import { hash, randomInt } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
@@ -11,6 +12,7 @@ import { planMemory } from '../memory.ts';
 import { FEATURE_LEVEL } from '../model/features.ts';
 import { parseHostPort } from '../model/host-port.ts';
 import { id } from '../model/ids.ts';
+import { decodePem } from '../model/text-file.ts';
 import { clusterNames } from '../settings/cluster.ts';
 import { splitList } from '../settings/parsers.ts';
 import type { Settings } from '../settings.ts';
@@ -83,7 +85,7 @@ function readTls(settings: Settings): NatsTransportOptions['tls'] {
   for (const part of ['Cert', 'Key', 'Ca'] as const) {
     const key = `cluster.tls${part}` as const;
     try {
-      if (settings[key] !== '') tls[part.toLowerCase()] = readFileSync(settings[key], 'utf8');
+      if (settings[key] !== '') tls[part.toLowerCase()] = decodePem(readFileSync(settings[key]));
     } catch (error) {
       throw new Error(`cannot read ${key}: ${(error as Error).message}`, { cause: error });
     }

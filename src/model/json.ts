@@ -1,4 +1,5 @@
 /** JSON from clients: a limit on its nesting, and numbers that a double cannot hold. */
+import { lineAt } from './text-file.ts';
 
 /** Code that walks a value recursively, `JSON.stringify` included, is far from the end of the stack at this depth. */
 export const JSON_DEPTH_MAX = 256;
@@ -34,8 +35,52 @@ export function nestsTooDeep(text: string): boolean {
   return false;
 }
 
+const TOKEN = /[ \t\r\n]*(?:(true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)|([[\]{}:,"]))?/y;
+/** The tokens that start a value; `v` is a number or literal. */
+const VALUE = '[{"v';
+
+function isString(token: string): boolean {
+  try {
+    return typeof JSON.parse(token) === 'string';
+  } catch {
+    return false;
+  }
+}
+
+/** The line of the first syntax error, if there is one. The messages of `JSON.parse` often lack it, and quote secrets. */
+export function jsonErrorLine(text: string): number | undefined {
+  const closers: string[] = [];
+  for (let at = 0, allowed = VALUE; ; ) {
+    TOKEN.lastIndex = at;
+    const [all = '', scalar, symbol] = TOKEN.exec(text) ?? [];
+    const start = at + all.length - (scalar ?? symbol ?? '').length;
+    if (start === text.length) return allowed === '' ? undefined : lineAt(text, at);
+    const token = symbol ?? (scalar ? 'v' : '?');
+    at = token === '"' ? endOfString(text, start) : at + all.length;
+    if (!allowed.includes(token) || (token === '"' && !isString(text.slice(start, at)))) return lineAt(text, start);
+    if (token === '{' || token === '[') closers.push(token === '{' ? '}' : ']');
+    else if (token === '}' || token === ']') closers.pop();
+    const closer = closers.at(-1);
+    const member = closer === '}' ? '"' : VALUE;
+    if (token === '{' || token === '[') allowed = member + closer;
+    else if (token === ',') allowed = member;
+    else if (token === ':') allowed = VALUE;
+    else if (token === '"' && !allowed.includes('v')) allowed = ':';
+    else allowed = closer ? `,${closer}` : '';
+  }
+}
+
+/** @throws SyntaxError, which names the line but does not quote it. */
+export function parseJsonFile(text: string): ReturnType<typeof JSON.parse> {
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new SyntaxError(`line ${jsonErrorLine(text)} is not valid JSON`);
+  }
+}
+
 /** Replaces each comment outside strings with a space. An unclosed comment stays, so that parsing fails. */
-export function withoutComments(text: string): string {
+export function withoutComments(text: string, keepsLines = false): string {
   let kept = '';
   let copied = 0;
   for (let at = 0; at < text.length; at++) {
@@ -46,6 +91,7 @@ export function withoutComments(text: string): string {
       if (found < 0 && closing === '*/') break;
       kept += `${text.slice(copied, at)} `;
       copied = found < 0 ? text.length : found + closing.length;
+      if (keepsLines) kept += text.slice(at, copied).replace(/[^\r\n]+/g, '');
       at = copied - 1;
     }
   }

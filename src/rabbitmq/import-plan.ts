@@ -171,6 +171,8 @@ class Planner {
   }
 
   #parameter(entry: Fields, at: string): void {
+    if (entry.text('component') === 'shovel')
+      throw badRequest('define it under "connectors" in the settings file; see docs/guides/bridges.md');
     if (entry.text('component') !== 'operator_policy') throw badRequest('it has no equivalent');
     this.#takePolicy(entry, at, policyOf(entry.text('name'), true, new Fields(entry.table('value'))));
   }

@@ -1,6 +1,6 @@
 /** The rules for changing the schema registry. Each change returns the documents to write. */
 import { isDeepStrictEqual } from 'node:util';
-import { withoutComments } from '../model/json.ts';
+import { jsonErrorLine, withoutComments } from '../model/json.ts';
 import { MIB } from '../model/limits.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { Schema, SchemaBinding, SubjectVersion } from '../model/metadata/schemas.ts';
@@ -45,6 +45,10 @@ export function pinned(registry: Registry, given: Schema): Schema {
     const chars = sourceChars(registry.source(schema));
     if (chars > SOURCE_CHARS_MAX)
       throw new Error(`with its references it has ${chars} characters; the limit is ${SOURCE_CHARS_MAX}`);
+    if (given.schemaType !== 'PROTOBUF' && jsonErrorLine(schema.schema) !== undefined) {
+      const written = given.schemaType === 'AVRO' ? withoutComments(given.schema, true) : given.schema;
+      throw new Error(`line ${jsonErrorLine(written.replace(/^\ufeff/, ''))} is not valid JSON`);
+    }
     return schema;
   } catch (error) {
     throw invalid(given, (error as Error).message);

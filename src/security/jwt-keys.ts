@@ -1,11 +1,14 @@
 /** The public keys that sign tokens, from a JWKS URL or a file. The last good keys stay in use while the source fails. */
+
 import { createPublicKey, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import { type CryptoKey, createLocalJWKSet, errors, type JWSHeaderParameters } from 'jose';
 import type { Logger } from '../../runtime/ports.ts';
+import { parseJsonFile } from '../model/json.ts';
 import { MIB } from '../model/limits.ts';
 import { hideUrlSecrets } from '../model/printable.ts';
+import { decodePem, decodeStrictly } from '../model/text-file.ts';
 import { Refusal } from './refusal.ts';
 
 export type SigningKey = KeyObject | CryptoKey | Uint8Array;
@@ -22,15 +25,15 @@ const WARN_INTERVAL_MS = 30_000;
 const FETCH_MS_MAX = 5_000;
 const JWKS_BYTES_MAX = MIB;
 
-function parseKeys(text: string): KeySet {
+function parseKeys(bytes: Uint8Array): KeySet {
+  const text = decodePem(bytes);
   if (text.includes('-----BEGIN')) {
     const blocks = text.split(/(?=-----BEGIN)/).filter((block) => /^-----BEGIN (?!EC PARAMETERS)/.test(block));
     const keys = blocks.map((block) => createPublicKey(block));
     return async () => keys;
   }
-  // The message of a syntax error would quote the text, which may be a private key.
   if (!text.trimStart().startsWith('{')) throw new Error('the content is neither a JWKS nor PEM');
-  const select = createLocalJWKSet(JSON.parse(text.trim()));
+  const select = createLocalJWKSet(parseJsonFile(decodeStrictly(bytes)));
   return async (header) => {
     const keys: SigningKey[] = [];
     try {
@@ -42,7 +45,7 @@ function parseKeys(text: string): KeySet {
   };
 }
 
-async function download(address: string): Promise<string> {
+async function download(address: string): Promise<Uint8Array> {
   const url = new URL(address);
   const headers = new Headers({ accept: 'application/json, application/jwk-set+json' });
   // fetch refuses a URL with credentials, and quotes it in the error.
@@ -60,7 +63,7 @@ async function download(address: string): Promise<string> {
     chunks.push(chunk);
   }
   if (response.status !== 200) throw new Error(`the server responded with status ${response.status}`);
-  return Buffer.concat(chunks).toString();
+  return Buffer.concat(chunks);
 }
 
 export class JwtKeys {
@@ -81,9 +84,12 @@ export class JwtKeys {
     this.#logger = logger;
     this.#now = now;
     try {
-      if (!this.#isUrl) this.#keys = parseKeys(readFileSync(source, 'utf8'));
+      if (!this.#isUrl) this.#keys = parseKeys(readFileSync(source));
     } catch (error) {
-      throw new Error(`auth.jwtKeys: ${hideUrlSecrets(source)} is not a readable JWKS or PEM file`, { cause: error });
+      const detail = error instanceof SyntaxError ? `: ${error.message}` : '';
+      throw new Error(`auth.jwtKeys: ${hideUrlSecrets(source)} is not a readable JWKS or PEM file${detail}`, {
+        cause: error,
+      });
     }
   }
 
@@ -112,7 +118,7 @@ export class JwtKeys {
   async #load(): Promise<void> {
     if (this.#isFailing && this.#isUrl) await setTimeout(Math.max(0, this.#triedAt + RETRY_MS - this.#now()));
     try {
-      this.#keys = parseKeys(this.#isUrl ? await download(this.#source) : readFileSync(this.#source, 'utf8'));
+      this.#keys = parseKeys(this.#isUrl ? await download(this.#source) : readFileSync(this.#source));
       this.#isFailing = false;
     } catch (error) {
       this.#isFailing = true;

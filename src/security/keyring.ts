@@ -1,7 +1,9 @@
 /** Encrypts the secrets that must be stored in a recoverable form, with AES-256-GCM and the keys of `auth.encryptionKeys`. */
+
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { StoredSecret } from '../access/policy.ts';
+import { decodeTextFile } from '../model/text-file.ts';
 import { type AuthSettings, checkEncryptionKeys, NO_ENCRYPTION } from '../settings/auth.ts';
 import { splitList } from '../settings/parsers.ts';
 import { Refusal } from './refusal.ts';
@@ -26,13 +28,18 @@ const derive = (text: string, purpose: string, bytes: number): Buffer =>
 export function keyringOf(settings: AuthSettings): Keyring {
   const file = settings['auth.encryptionKeysFile'];
   if (file === '') return new Keyring(splitList(settings['auth.encryptionKeys']));
-  let text: string;
+  let bytes: Buffer;
   try {
-    text = readFileSync(file, 'utf8');
+    bytes = readFileSync(file);
   } catch (error) {
     throw new Error(`auth.encryptionKeysFile: ${file} cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }
-  const keys = text.split(/[\s,]+/).filter(Boolean);
+  const keysIn = (text: string): string[] => text.split(/[\s,]+/).filter(Boolean);
+  const [decoded, asUtf8] = [keysIn(decodeTextFile(bytes)), keysIn(bytes.toString())];
+  // 0.2.0 read every file as UTF-8, and secrets may be stored under the keys that it saw.
+  const earlier = checkEncryptionKeys(asUtf8) === null ? asUtf8 : [];
+  const isOneReading = Buffer.from(decoded.join()).equals(Buffer.from(earlier.join()));
+  const keys = isOneReading ? decoded : [...earlier, ...decoded];
   const problem = keys.length === 0 ? 'holds no key' : checkEncryptionKeys(keys);
   if (problem !== null) throw new Error(`auth.encryptionKeysFile: ${file} ${problem}`);
   return new Keyring(keys);

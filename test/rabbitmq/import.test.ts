@@ -76,7 +76,7 @@ test.serial('a dry run and the API report what has no equivalent, and change not
     "binding of 'dice'",
   ])
     t.true(out.includes(part), part);
-  t.regex((await call('POST /definitions', DEFINITIONS)).body.reason, /nothing was imported.*shovel/);
+  t.regex((await call('POST /definitions', DEFINITIONS)).body.reason, /nothing was imported.*shovel.*connectors/);
   t.is((await call(`GET /vhosts/${vhost}`)).status, 404);
 });
 

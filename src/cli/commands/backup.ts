@@ -1,5 +1,5 @@
 /** `callboard backup`: creates, lists, verifies, prunes and restores backups. The command itself reads and writes the target. */
-import { readFileSync } from 'node:fs';
+
 import type { Command } from 'commander';
 import { KEY_CHARS_MIN } from '../../backup/cipher.ts';
 import { createBackup } from '../../backup/create.ts';
@@ -16,6 +16,7 @@ import { printable } from '../../model/printable.ts';
 import { quoteShort } from '../../model/text.ts';
 import { withClient } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { readSecret } from '../credentials.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { bar, Progress, table } from '../output.ts';
 import { parseCount, parseDuration } from '../parse.ts';
@@ -43,12 +44,7 @@ const patterns = (text: string, earlier: readonly string[] = []): string[] => [
 
 /** An empty variable is refused too, because a job that has lost its key must not write a plain backup. */
 function readKey(file: string | undefined, variable: string | undefined): string | undefined {
-  let key: string | undefined;
-  try {
-    key = (file === undefined ? variable : readFileSync(file, 'latin1'))?.trim();
-  } catch (error) {
-    throw usage(`cannot read ${file} (${(error as NodeJS.ErrnoException).code})`);
-  }
+  const key = (file === undefined ? variable : readSecret(file))?.trim();
   if (key === undefined || (key.length >= KEY_CHARS_MIN && /^[ -~]+$/.test(key))) return key;
   throw usage(
     `the key in ${file ?? 'CALLBOARD_BACKUP_KEY'} must be one line of at least ${KEY_CHARS_MIN} ASCII characters`,

@@ -1,8 +1,10 @@
 /** `callboard import rabbitmq`: takes over a definitions file. */
+
 import { readFileSync, statSync } from 'node:fs';
 import type { Command } from 'commander';
-import { nestsTooDeep } from '../../model/json.ts';
+import { nestsTooDeep, parseJsonFile } from '../../model/json.ts';
 import { MIB } from '../../model/limits.ts';
+import { decodeStrictly } from '../../model/text-file.ts';
 import type { DefinitionsPlan, Note } from '../../rabbitmq/import-plan.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
@@ -11,19 +13,11 @@ import { CommandError, EXIT, usage } from '../exit.ts';
 const FILE_BYTES_MAX = 256 * MIB;
 const EXPORT_HINT = 'Write the file with rabbitmqctl export_definitions definitions.json.';
 
-/** PowerShell saves redirected output as UTF-16. */
 function readJson(path: string): unknown {
   if (statSync(path).size > FILE_BYTES_MAX) throw new Error(`it exceeds ${FILE_BYTES_MAX / MIB} MiB`);
-  const bytes = readFileSync(path);
-  const encoding = { fffe: 'utf-16le', feff: 'utf-16be' }[bytes.toString('hex', 0, 2)] ?? 'utf-8';
-  const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  const text = decodeStrictly(readFileSync(path));
   if (nestsTooDeep(text)) throw new Error('it nests too deep');
-  try {
-    return JSON.parse(text);
-  } catch {
-    // The parser's message would quote the file, which has password hashes.
-    throw new Error('it is not valid JSON');
-  }
+  return parseJsonFile(text);
 }
 
 async function readPlan(path: string, vhost: string | undefined): Promise<DefinitionsPlan> {

@@ -1,15 +1,16 @@
 /** `callboard mirror`: creates, watches, verifies, promotes and reverses mirrors. */
-import { readFileSync } from 'node:fs';
+
 import { type Command, Option } from 'commander';
 import { CallboardError } from '../../client/errors.ts';
 import type { MirrorAdmin, MirrorCallOptions } from '../../client/mirrors.ts';
 import { MIRROR_MECHANISMS, type MirrorSpec, parseMirrorOptions } from '../../model/mirror/spec.ts';
 import { printable } from '../../model/printable.ts';
+import { decodePem } from '../../model/text-file.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { CONNECT_MS_MAX, withClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { confirm } from '../confirm.ts';
-import { trimSecret } from '../credentials.ts';
+import { readSecret } from '../credentials.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { listText, promotionText, statusText, verificationText } from '../mirror-text.ts';
 import { Progress } from '../output.ts';
@@ -198,20 +199,14 @@ function withSpecOptions(self: Command, action: 'create' | 'reverse' | 'alter'):
   return action === 'alter' ? self.option('--no-acls', 'stop copying ACL rules') : self;
 }
 
-function read(file: string | undefined): string | undefined {
-  try {
-    return file && trimSecret(readFileSync(file, 'utf8'));
-  } catch (error) {
-    throw usage(`cannot read ${file} (${(error as NodeJS.ErrnoException).code})`);
-  }
-}
+const readPem = (file: string | undefined): string | undefined => file && readSecret(file, decodePem);
 
 function specOf(self: Command, { console: { environment } }: CommandContext): unknown {
   const { from, topics, exclude, groups, acls, discard, rate, ...given } = self.opts();
   const loginOf = (prefix: 'source' | 'schemas') => {
     const [user, file] = [given[`${prefix}User`], given[`${prefix}PasswordFile`]];
     const variable = `CALLBOARD_${prefix.toUpperCase()}_PASSWORD`;
-    const password = read(file) ?? environment[variable];
+    const password = (file && readSecret(file)) ?? environment[variable];
     if (user ? !password : file || (prefix === 'source' && given.sourceMechanism))
       throw usage(`a login needs --${prefix}-user, and --${prefix}-password-file or ${variable}`);
     return user && { user, password };
@@ -221,9 +216,9 @@ function specOf(self: Command, { console: { environment } }: CommandContext): un
     throw usage(`--rate is "${rate}"; expected bytes per second, such as 50MB`);
   if (given.schemasUser && !given.schemas) throw usage('--schemas-user needs --schemas');
   const files = {
-    ca: read(given.sourceCa),
-    cert: read(given.sourceCert),
-    key: read(given.sourceKey ?? given.sourceCert),
+    ca: readPem(given.sourceCa),
+    cert: readPem(given.sourceCert),
+    key: readPem(given.sourceKey ?? given.sourceCert),
   };
   const sasl = loginOf('source');
   return {

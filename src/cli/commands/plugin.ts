@@ -1,9 +1,12 @@
 /** `callboard plugin`: lists, adds, removes, reloads, disables and enables the plugins of all nodes. */
+
 import { readFile } from 'node:fs/promises';
 import type { Command } from 'commander';
+import { jsonErrorLine } from '../../model/json.ts';
 import { MIB } from '../../model/limits.ts';
 import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus, parseOptions } from '../../model/plugins.ts';
 import { printable } from '../../model/printable.ts';
+import { decodeStrictly } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
@@ -55,12 +58,15 @@ export function pluginCommand(context: CommandContext): Command {
 
 async function readOptions(given: string): Promise<object> {
   const json = given.startsWith('@')
-    ? await readFile(given.slice(1), 'utf8').catch((error: Error) => {
-        throw usage(`cannot read --options ${given}: ${error.message}`);
-      })
+    ? await readFile(given.slice(1))
+        .then(decodeStrictly)
+        .catch((error: Error) => {
+          throw usage(`cannot read --options ${given}: ${error.message}`);
+        })
     : given;
   const options = parseOptions(json);
-  if (!options.ok) throw usage(`--${options.fault.message}`);
+  const line = jsonErrorLine(json);
+  if (!options.ok) throw usage(`--${options.fault.message}${line ? `; line ${line} is not valid JSON` : ''}`);
   return options.value;
 }
 

@@ -1,8 +1,10 @@
 /** `callboard user`: adds, changes, lists and deletes accounts. */
+
 import { randomBytes } from 'node:crypto';
 import { addAbortSignal } from 'node:stream';
 import type { Command } from 'commander';
 import type { UserOptions } from '../../client/index.ts';
+import { decodeTextFile, NOT_UTF8, UNDECODED } from '../../model/text-file.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { trimSecret } from '../credentials.ts';
@@ -29,12 +31,15 @@ const withAccountOptions = (target: Command): Command =>
     .option('--admin', 'give the user every right');
 
 async function readLine({ console, signal }: CommandContext): Promise<string> {
+  const chunks: Buffer[] = [];
   let text = '';
-  for await (const chunk of addAbortSignal(signal, console.input).setEncoding('utf8')) {
-    text += chunk;
+  for await (const chunk of addAbortSignal(signal, console.input)) {
+    chunks.push(Buffer.from(chunk));
+    text = decodeTextFile(Buffer.concat(chunks));
     if (text.includes('\n') || text.length > LINE_CHARS_MAX) break;
   }
   if (/\n./.test(text)) throw usage('standard input must hold a single line');
+  if (UNDECODED.test(text)) throw usage(`line 1 of standard input ${NOT_UTF8}`);
   return trimSecret(text);
 }
 

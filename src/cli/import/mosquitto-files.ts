@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { MIB } from '../../model/limits.ts';
-import { decodeTextFile } from '../../model/text-file.ts';
+import { decodeTextFile, NOT_UTF8, UNDECODED } from '../../model/text-file.ts';
 import { usage } from '../exit.ts';
 
 export interface Line {
@@ -33,7 +33,10 @@ export function readLines(path: string): Line[] {
   try {
     const stats = statSync(path);
     if (!stats.isFile() || stats.size > FILE_BYTES_MAX) throw new Error('it must be a file of at most 16 MiB');
-    return linesOf(path, decodeTextFile(readFileSync(path)));
+    const lines = linesOf(path, decodeTextFile(readFileSync(path)));
+    const wrong = lines.find(({ text }) => UNDECODED.test(text));
+    if (wrong !== undefined) throw new Error(`${wrong.at} ${NOT_UTF8}`);
+    return lines;
   } catch (error) {
     throw usage(`cannot read ${path}: ${(error as Error).message}`);
   }

@@ -1,9 +1,11 @@
 /** An object store on HDFS, through the WebHDFS REST API. */
+
 import { readFile } from 'node:fs/promises';
 import { type IncomingMessage, request as plainRequest } from 'node:http';
 import { request as secureRequest } from 'node:https';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
+import { decodeStrictly } from '../../model/text-file.ts';
 import type { RemoteSettings } from '../../settings/remote.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, readBody, type StoreEntry, StoreError } from './store.ts';
 
@@ -45,9 +47,11 @@ async function upload(url: string, bytes: Uint8Array, signal: AbortSignal): Prom
 async function loginOf(settings: RemoteSettings): Promise<Record<string, string>> {
   const { 'remote.tokenFile': file, 'remote.token': token, 'remote.user': user } = settings;
   if (file === '') return token ? { delegation: token } : { ...(user && { 'user.name': user }) };
-  const text = await readFile(file, 'utf8').catch(({ code }: NodeJS.ErrnoException) => {
-    throw new StoreError('rejected', `remote.tokenFile ${file} cannot be read (${code})`);
-  });
+  const text = await readFile(file)
+    .then(decodeStrictly)
+    .catch(({ code, message }: NodeJS.ErrnoException) => {
+      throw new StoreError('rejected', `remote.tokenFile ${file} cannot be read (${code ?? message})`);
+    });
   if (text.trim() === '') throw new StoreError('unavailable', `remote.tokenFile ${file} is empty`);
   return { delegation: text.trim() };
 }

@@ -1,5 +1,7 @@
 /** The options of a connection to another broker. */
+
 import { access, constants, readFile } from 'node:fs/promises';
+import { decodePem } from '../../../model/text-file.ts';
 import { type Parser, text } from '../../../settings/parsers.ts';
 import { type OptionsOf, optional, required, secret } from '../../kind.ts';
 
@@ -44,8 +46,8 @@ export async function checkConnection(options: ConnectionOptions, refuse: Refuse
 /** Read for each connection, so that a renewed certificate needs no reload. */
 export async function tlsFiles({ caFile, certFile, keyFile }: ConnectionOptions) {
   return {
-    ...(caFile && { ca: await readFile(caFile) }),
-    ...(certFile && keyFile && { cert: await readFile(certFile), key: await readFile(keyFile) }),
+    ...(caFile && { ca: decodePem(await readFile(caFile)) }),
+    ...(certFile && keyFile && { cert: decodePem(await readFile(certFile)), key: decodePem(await readFile(keyFile)) }),
   };
 }
 

@@ -2,9 +2,11 @@
  * Opens connections to PostgreSQL. The URL's TLS parameters mean what they mean to libpq and `psql`, whereas the `pg`
  * package takes every `sslmode` but `disable` for `verify-full`.
  */
+
 import { readFile } from 'node:fs/promises';
 import type { ConnectionOptions } from 'node:tls';
 import type { ClientBase, Pool, PoolClient } from 'pg';
+import { decodePem } from '../../../model/text-file.ts';
 import type { Parser } from '../../../settings/parsers.ts';
 
 /** For each `sslmode`, whether its attempts use TLS. `no-verify` is the `pg` package's own. */
@@ -56,7 +58,7 @@ async function readTlsOptions(url: string): Promise<ConnectionOptions> {
   };
   for (const [option, name] of Object.entries(TLS_FILES)) {
     const path = parameterOf(url, name);
-    if (path !== undefined && path !== 'system') Object.assign(options, { [option]: await readFile(path) });
+    if (path !== undefined && path !== 'system') Object.assign(options, { [option]: decodePem(await readFile(path)) });
   }
   // Anyone can get a certificate from a public CA, so only a private one makes the name dispensable.
   if (mode !== 'verify-full' && options.ca !== undefined) options.checkServerIdentity = () => undefined;
