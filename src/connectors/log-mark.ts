@@ -10,9 +10,11 @@ import type { SinkPartition } from './kind.ts';
 export interface LogMark {
   readonly offset: number;
   readonly fingerprint: string;
-  /** The offset at which the write began, which the broker had committed. */
-  readonly from: number;
+  /** A short fingerprint of each message of the last write, for a log from which compaction may remove the last. */
+  readonly all?: string;
 }
+
+const SHORT_DIGITS = 12;
 
 /** 16 hex digits. */
 export function fingerprintOf({ timestamp, key, value, headers }: ReceivedMessage): string {
@@ -22,12 +24,62 @@ export function fingerprintOf({ timestamp, key, value, headers }: ReceivedMessag
   return hash.digest('hex').slice(0, 16);
 }
 
-/** Whether the messages from the committed offset up to `next` are the ones that were read when `mark` was made. */
-export async function isSameLog(partition: SinkPartition, next: number, mark: LogMark | null): Promise<boolean> {
-  const { offset, isCompacted, firstMessage } = partition;
-  if ((await firstMessage(offset, next)) === undefined) return true;
-  if (mark === null || (await firstMessage(mark.offset + 1, next)) !== undefined) return false;
-  const marked = await firstMessage(mark.offset, mark.offset + 1);
-  // Compaction may have removed the message. Then only the one write that a crash can leave uncommitted is trusted.
-  return marked === undefined ? isCompacted && offset >= mark.from : fingerprintOf(marked) === mark.fingerprint;
+const shortPrintOf = (message: ReceivedMessage): string =>
+  ` ${message.offset.toString(36)}:${fingerprintOf(message).slice(0, SHORT_DIGITS)}`;
+
+/** Returns the function that makes the mark for an offset among these messages, or after them. */
+export function markerOf(
+  messages: readonly ReceivedMessage[],
+  marksAll: boolean,
+): (next: number) => LogMark | undefined {
+  const prints = marksAll ? messages.map(shortPrintOf) : undefined;
+  return (next) => {
+    const index = messages.findLastIndex(({ offset }) => offset < next);
+    const last = messages[index];
+    return (
+      last && {
+        offset: last.offset,
+        fingerprint: fingerprintOf(last),
+        ...(prints && { all: prints.slice(0, index).join('') }),
+      }
+    );
+  };
+}
+
+async function lastMessage(
+  { firstMessage }: SinkPartition,
+  from: number,
+  until: number,
+): Promise<ReceivedMessage | undefined> {
+  let last: ReceivedMessage | undefined;
+  for (let [low, high] = [from, until]; low < high; ) {
+    const middle = Math.floor((low + high) / 2);
+    const found = await firstMessage(middle, high);
+    if (found === undefined) high = middle;
+    else [last, low] = [found, found.offset + 1];
+  }
+  return last;
+}
+
+const isMarked = (message: ReceivedMessage, { offset, fingerprint, all = '' }: LogMark): boolean =>
+  message.offset === offset ? fingerprintOf(message) === fingerprint : all.includes(shortPrintOf(message));
+
+/** Whether the log's last message before `next` is one that `mark` knows. */
+export async function hasMarkedMessage(partition: SinkPartition, next: number, mark: LogMark): Promise<boolean> {
+  const last = await lastMessage(partition, 0, next);
+  return last !== undefined && isMarked(last, mark);
+}
+
+/**
+ * Whether the messages from the committed offset up to `next` are the ones that were read when `mark` was made. Logs
+ * that have diverged do not meet again, so the last message decides. It is `unknown` if compaction has removed the proof.
+ */
+export async function compareLog(
+  partition: SinkPartition,
+  next: number,
+  mark: LogMark | null,
+): Promise<'same' | 'different' | 'unknown'> {
+  const last = await lastMessage(partition, partition.offset, next);
+  if (last === undefined || (mark !== null && isMarked(last, mark))) return 'same';
+  return partition.isCompacted && mark !== null && last.offset < mark.offset ? 'unknown' : 'different';
 }

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { ReceivedMessage } from '../../src/client/received-message.ts';
 import type { SinkPartition } from '../../src/connectors/kind.ts';
-import { fingerprintOf, isSameLog } from '../../src/connectors/log-mark.ts';
+import { compareLog, fingerprintOf, markerOf } from '../../src/connectors/log-mark.ts';
 
 const messageOf = (offset: number, text: string, fields: object = {}) =>
   new ReceivedMessage({
@@ -19,22 +19,26 @@ function partitionOf(log: string, offset: number, isCompacted: boolean): SinkPar
 }
 
 // The target has `abc-`, and its last write began at offset 1.
-const MARK = { offset: 2, fingerprint: fingerprintOf(messageOf(2, 'c')), from: 1 };
+const markOf = (marksAll: boolean) => markerOf([messageOf(1, 'b'), messageOf(2, 'c')], marksAll)(4) ?? null;
 
 for (const [title, log, offset, isCompacted, expected] of [
-  ['a log that has grown is the same', 'abc-d', 1, false, true],
-  ['a log is the same after its group was moved back', 'abc-', 0, false, true],
-  ['a log is the same if retention has left nothing to skip', '----d', 1, false, true],
-  ['a log is the same if compaction has removed the end of the last write', 'ab--d', 1, true, true],
-  ['another message at the mark is noticed', 'abx-d', 1, true, false],
-  ['a message in place of a transaction marker is noticed', 'abcxd', 3, false, false],
-  ['a transaction marker in place of the message is noticed', 'ax--d', 1, false, false],
-  ['a compacted log that is several writes behind is not trusted', 'xy--d', 0, true, false],
+  ['a log that has grown is the same', 'abc-d', 1, false, 'same'],
+  ['a log is the same after its group was moved back', 'abc-', 0, false, 'same'],
+  ['a log is the same if retention has left nothing to skip', '----d', 1, false, 'same'],
+  ['a log is the same if compaction has removed the end of the last write', 'ab--d', 1, true, 'same'],
+  ['another message at the mark is noticed', 'abx-d', 1, true, 'different'],
+  ['a message in place of a transaction marker is noticed', 'abcxd', 3, false, 'different'],
+  ['a transaction marker in place of the message is noticed', 'ax--d', 1, false, 'different'],
+  ['a compacted log that is several writes behind is not trusted', 'xy--d', 0, true, 'unknown'],
+  ['a restored log is not trusted if compaction has removed the message at the mark', 'ax--d', 1, true, 'unknown'],
 ] as const)
-  test(title, async (t) => t.is(await isSameLog(partitionOf(log, offset, isCompacted), 4, MARK), expected));
+  test(title, async (t) =>
+    t.is(await compareLog(partitionOf(log, offset, isCompacted), 4, markOf(isCompacted)), expected),
+  );
 
-test('without a mark, no message is skipped', async (t) => {
-  t.false(await isSameLog(partitionOf('ab', 0, false), 2, null));
+test('without a fingerprint of the last message that is left, no message is skipped', async (t) => {
+  t.is(await compareLog(partitionOf('ab', 0, false), 2, null), 'different');
+  t.is(await compareLog(partitionOf('ab--d', 1, true), 4, markOf(false)), 'unknown');
 });
 
 test('every part of a message changes its fingerprint', (t) => {

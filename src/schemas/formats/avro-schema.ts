@@ -64,8 +64,13 @@ const canonicalOf = (json: Attributes, name: string, aliases: readonly string[])
   doc: json.doc ?? undefined,
 });
 
-/** The specification has an invalid logical type ignored. */
-function logicalOf({ logicalType: name, precision, scale = 0 }: Attributes): { logical?: LogicalType } {
+/** The specification has an invalid logical type ignored. Kafka Connect names its own types in `connect.name`. */
+function logicalOf({
+  'connect.name': connectName,
+  logicalType: name = connectName,
+  precision,
+  scale = 0,
+}: Attributes): { logical?: LogicalType } {
   if (name !== 'decimal') return typeof name === 'string' ? { logical: { name } } : {};
   const [digits, fraction] = [Number(precision), Number(scale)];
   const isValid =
@@ -97,7 +102,9 @@ class Parser {
     }
     const [type, canonical] = this.parse(kind, namespace);
     const annotated =
-      'logicalType' in json && this.types.get(type.kind) === type ? { ...type, ...logicalOf(json) } : type;
+      ('logicalType' in json || 'connect.name' in json) && this.types.get(type.kind) === type
+        ? { ...type, ...logicalOf(json) }
+        : type;
     return [annotated, Object.keys(others).length === 0 ? canonical : { ...others, type: canonical }];
   }
 

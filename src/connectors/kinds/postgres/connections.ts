@@ -40,7 +40,7 @@ function modeOf(url: string): string {
 }
 
 export const postgresUrl: Parser<string> = {
-  allowed: `a URL such as postgres://user:password@host:5432/database, with special characters percent-encoded; sslmode is ${MODES}`,
+  allowed: `a URL such as postgres://user:password@host:5432/database, with special characters percent-encoded, and an optional sslmode of ${MODES}`,
   parse: (given) =>
     typeof given === 'string' &&
     /^postgres(ql)?:\/\/[^#]*$/.test(given) &&

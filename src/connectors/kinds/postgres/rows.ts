@@ -1,18 +1,30 @@
 /** Checks records against a table, and groups them into statements. */
-import { isOptions } from '../../../model/plugins.ts';
 import { quoteShort } from '../../../model/text.ts';
-import type { ReceivedMessage } from '../../../plugins/index.ts';
+import type { Layout } from '../../../model/values/layout.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';
+import { type ConversionOptions, Converter } from './conversions.ts';
+import { changeEventOf, mayBeFiller, removeUnchanged } from './debezium.ts';
+import { isJson, jsonOf, type Members, membersOf, textOf } from './json-text.ts';
+import {
+  type Fields,
+  fieldTypeOf,
+  type SourceType,
+  typeOfConnectSchema,
+  typeOfLayout,
+  UNTYPED,
+} from './source-types.ts';
 import type { Column, Table } from './table.ts';
 
-export interface RowOptions {
+export interface RowOptions extends ConversionOptions {
   readonly unknownFields: 'refuse' | 'ignore';
   readonly tombstones: 'refuse' | 'skip' | 'delete';
+  readonly truncates: 'refuse' | 'skip' | 'delete';
 }
 
-interface Shape {
-  /** Null deletes the row. */
-  readonly columns: readonly Column[] | null;
+export interface Shape {
+  /** The method of `Table`. Unlike `write`, `update` needs a row that exists. */
+  readonly action: 'write' | 'update' | 'delete' | 'clear';
+  readonly columns: readonly Column[];
   /** Consecutive rows with the same text can share a statement. */
   readonly group: string;
 }
@@ -20,120 +32,231 @@ interface Shape {
 export interface Row {
   readonly shape: Shape;
   readonly json: string;
+  /** A JSON object with only the key columns. */
+  readonly key: string;
 }
 
 /** The rows of one message, which are all stored or all refused. */
 export interface Unit {
-  readonly message: ReceivedMessage;
+  /** The message's first record. */
+  readonly record: ConnectorRecord;
   readonly rows: Row[];
-  refusal?: string;
+  refusal?: string | undefined;
 }
 
-const DELETION: Shape = { columns: null, group: 'delete' };
-
-export function objectOf(record: ConnectorRecord): Readonly<Record<string, unknown>> {
-  const data = record.data();
-  if (isOptions(data)) return data as Record<string, unknown>;
-  throw new Refusal(`a row must be a JSON object, but the value is ${Array.isArray(data) ? 'an array' : typeof data}`);
+export function objectTextOf(record: ConnectorRecord): string {
+  const json = record.json().trim();
+  if (json[0] === '{' || json === 'null') return json;
+  throw new Refusal(
+    `a row must be a JSON object, but the value is ${json[0] === '[' ? 'an array' : typeof record.data()}`,
+  );
 }
 
+export function shapeOf(table: Table, action: Shape['action'], columns: readonly Column[]): Shape {
+  // In an insert, a column without a default is NULL whether it is named or not.
+  const deciding = table.key.length > 0 ? columns : columns.filter(({ hasDefault }) => hasDefault);
+  return { action, columns, group: JSON.stringify([action, ...deciding.map(({ name }) => name)]) };
+}
+
+/** Kafka Connect's JSON converter puts the schema into each message. */
+const isWrapped = (members: Members): boolean => members.size === 2 && members.has('schema') && members.has('payload');
+
+/** Reads the records of one call. */
 export class RowReader {
   readonly #table: Table;
   readonly #options: RowOptions;
-  readonly #jsonOf: (record: ConnectorRecord) => string;
+  readonly #converter: Converter;
+  readonly #deletion: Shape;
+  /** Each key column's name as JSON, with the punctuation around it. */
+  readonly #keyLabels: readonly string[];
+  /** By layout, or by the text of a Kafka Connect schema. */
+  readonly #types = new Map<Layout | string, SourceType>();
   /** Most records have the fields of the one before. */
   #last: { readonly fields: readonly string[]; readonly shape: Shape } | undefined;
 
-  constructor(table: Table, options: RowOptions, jsonOf: (record: ConnectorRecord) => string) {
-    this.#jsonOf = jsonOf;
+  constructor(table: Table, options: RowOptions) {
     this.#table = table;
     this.#options = options;
+    this.#converter = new Converter(options, table.session);
+    this.#deletion = shapeOf(table, 'delete', table.key);
+    this.#keyLabels = table.key.map(({ name }, index) => `${index > 0 ? ',' : ''}${JSON.stringify(name)}:`);
   }
 
   unitsOf(records: readonly ConnectorRecord[]): Unit[] {
     const units: Unit[] = [];
     for (const record of records) {
-      if (units.at(-1)?.message !== record.message) units.push({ message: record.message, rows: [] });
+      if (units.at(-1)?.record.message !== record.message) units.push({ record, rows: [] });
       const unit = units.at(-1) as Unit;
       try {
-        const row = this.#rowOf(record);
-        if (row !== undefined) unit.rows.push(row);
+        unit.rows.push(...this.#rowsOf(record));
       } catch (error) {
         if (!(error instanceof Refusal)) throw error;
-        unit.refusal ??= error.message;
+        // A message that the rule has dropped has no row to remove if its key is not one of the table.
+        if (!record.isRetraction) unit.refusal ??= error.message;
       }
     }
     return units;
   }
 
-  #rowOf(record: ConnectorRecord): Row | undefined {
-    if (record.data() === null) return this.#deletionOf(record.message);
-    const data = objectOf(record);
-    this.#checkKey(data);
-    const fields = Object.keys(data);
-    const last = this.#last?.fields;
-    if (last?.length !== fields.length || fields.some((field, index) => field !== last[index]))
-      this.#last = { fields, shape: this.#shapeOf(fields) };
-    return { shape: this.#last?.shape as Shape, json: this.#jsonOf(record) };
+  /** Whether the message's key is that of its rows, so that all their versions are in one partition. */
+  isKeyedByMessage({ record, rows }: Unit): boolean {
+    if (record.message.key === null) return false;
+    try {
+      const unquoted = this.#deletionByKey(record.source).key.replaceAll('"', '');
+      return rows.every(({ key }) => key.replaceAll('"', '') === unquoted);
+    } catch (error) {
+      if (error instanceof Refusal) return false;
+      throw error;
+    }
   }
 
-  #checkKey(data: Readonly<Record<string, unknown>>): void {
+  #rowsOf(record: ConnectorRecord): Row[] {
+    const isDebezium = this.#options.format === 'debezium';
+    const json = objectTextOf(record);
+    if (json === 'null') return this.#tombstone(record);
+    let value: Fields = { members: membersOf(json), type: this.#typeOf(record.layout) };
+    if (isWrapped(value.members) && (isDebezium || !this.#table.columns.has('payload'))) {
+      const payload = value.members.get('payload');
+      if (payload === 'null') return this.#tombstone(record);
+      value = { members: membersOf(payload), type: this.#typeOf(value.members.get('schema')) };
+    } else if (!isDebezium) return [this.#row('write', value, json)];
+    return isDebezium ? this.#change(record, value) : [this.#row('write', value)];
+  }
+
+  #change(record: ConnectorRecord, value: Fields): Row[] {
+    const { action, before, after } = changeEventOf(value);
+    if (action === 'clear') {
+      const { truncates } = this.#options;
+      if (truncates === 'refuse') throw new Refusal('the source table was truncated; set truncates to skip or delete');
+      return truncates === 'skip' ? [] : [{ shape: shapeOf(this.#table, action, []), json: '{}', key: '{}' }];
+    }
+    // A table without a primary key gives messages without a key, and must log all its columns.
+    const isLogged =
+      record.message.key === null
+        ? before.members.size > 0
+        : !this.#table.key.some(({ name }) => mayBeFiller(before.members.get(name)));
+    const old = isLogged ? this.#deletionOf(before) : undefined;
+    if (action === 'delete') return [old ?? this.#deletionByKey(record)];
+    const row = this.#row(removeUnchanged(after.members) ? 'update' : 'write', after);
+    return old === undefined || old.key === row.key ? [row] : [old, row];
+  }
+
+  #typeOf(schema: Layout | string | undefined): SourceType {
+    if (schema === undefined) return UNTYPED;
+    const type =
+      this.#types.get(schema) ??
+      (typeof schema === 'string' ? typeOfConnectSchema(JSON.parse(schema)) : typeOfLayout(schema, schema.roots[0]));
+    this.#types.set(schema, type);
+    return type;
+  }
+
+  /** `json` is the text of the members, which is sent as it is if none of them changes. */
+  #row(action: 'write' | 'update', value: Fields, json?: string): Row {
+    const { members } = value;
+    this.#checkKey(members);
+    const fields = [...members.keys()];
+    let last = this.#last;
+    if (
+      last?.shape.action !== action ||
+      last.fields.length !== fields.length ||
+      last.fields.some((field, index) => field !== fields[index])
+    )
+      last = this.#last = { fields, shape: shapeOf(this.#table, action, this.#columnsOf(members)) };
+    const { columns } = last.shape;
+    const isUnchanged = !this.#convert(columns, value) && columns.length === members.size;
+    const text = (isUnchanged && json) || jsonOf(columns.map(({ name }) => [name, members.get(name) as string]));
+    return { shape: last.shape, json: text, key: this.#keyOf(members) };
+  }
+
+  /** Converts in place, and returns whether a member has changed. */
+  #convert(columns: readonly Column[], { members, type }: Fields): boolean {
+    let hasChanged = false;
+    for (const column of columns) {
+      const given = members.get(column.name) as string;
+      const converted = this.#converter.convert(given, column, fieldTypeOf(type, column.name));
+      if (converted === given) continue;
+      members.set(column.name, converted);
+      hasChanged = true;
+    }
+    return hasChanged;
+  }
+
+  #checkKey(members: Members): void {
     for (const { name } of this.#table.key)
-      if (!Object.hasOwn(data, name) || data[name] === null) throw new Refusal(`the key column ${name} has no value`);
+      if ((members.get(name) ?? 'null') === 'null') throw new Refusal(`the key column ${name} has no value`);
   }
 
-  #shapeOf(fields: readonly string[]): Shape {
-    const { columns: all, name, key } = this.#table;
-    const unknown = fields.find((field) => all.get(field)?.isGenerated !== false);
+  #keyOf(members: Members): string {
+    return `${this.#table.key.reduce((text, { name }, index) => text + this.#keyLabels[index] + members.get(name), '{')}}`;
+  }
+
+  #columnsOf(members: Members): Column[] {
+    const { columns: all, writable, name } = this.#table;
+    const unknown = [...members.keys()].find((field) => !all.get(field)?.isWritable);
     if (unknown !== undefined && this.#options.unknownFields === 'refuse')
       throw new Refusal(`table ${name} has no ${all.has(unknown) ? 'writable ' : ''}column ${quoteShort(unknown)}`);
-    const columns = [...all.values()].filter((column) => !column.isGenerated && fields.includes(column.name));
+    const columns = writable.filter((column) => members.has(column.name));
     if (columns.length === 0) throw new Refusal(`no field of the value is a column of ${name}`);
-    // In an insert, a column without a default is NULL whether it is named or not.
-    const deciding = key.length > 0 ? columns : columns.filter(({ hasDefault }) => hasDefault);
-    return { columns, group: JSON.stringify(deciding.map((column) => column.name)) };
+    return columns;
   }
 
-  /** The message's key is the value of the one key column, or a JSON object with all of them. */
-  #deletionOf({ key }: ReceivedMessage): Row | undefined {
+  #tombstone(record: ConnectorRecord): Row[] {
     const { tombstones } = this.#options;
-    if (tombstones === 'skip') return undefined;
     if (tombstones === 'refuse') throw new Refusal('the value is null; set tombstones to skip or delete');
-    if (key === null) throw new Refusal('the tombstone has no key');
-    const text = key.toString();
+    return tombstones === 'skip' ? [] : [this.#deletionByKey(record)];
+  }
+
+  /** The message's key is the value of the one key column, or an object with all of them. */
+  #deletionByKey(record: ConnectorRecord): Row {
+    const json = record.keyJson();
+    if (json === undefined) throw new Refusal('the tombstone has no key');
+    const text =
+      record.keyLayout === undefined && record.message.key?.includes('"payload"') ? String(record.message.key) : '';
+    const wrapper = membersOf(text && isJson(text) ? text.trim() : undefined);
+    const type = this.#typeOf(wrapper.get('payload') === json ? wrapper.get('schema') : record.keyLayout);
     const [only, ...others] = this.#table.key as [Column, ...Column[]];
-    const data = jsonObjectOf(text);
-    if (data === undefined && others.length > 0) throw new Refusal("the tombstone's key is not a JSON object");
-    if (data === undefined) return { shape: DELETION, json: JSON.stringify({ [only.name]: text }) };
-    this.#checkKey(data);
-    return { shape: DELETION, json: text };
+    try {
+      if (json[0] === '{') return this.#deletionOf({ members: membersOf(json), type });
+      if (others.length > 0) throw new Refusal('it is not a JSON object');
+      return this.#deletionOf({ members: new Map([[only.name, json]]), type: { field: () => type } });
+    } catch (error) {
+      if (!(error instanceof Refusal)) throw error;
+      throw new Refusal(
+        `cannot delete by the key ${quoteShort(textOf(json))}, which tombstoneKey can map: ${error.message}`,
+      );
+    }
+  }
+
+  #deletionOf(value: Fields): Row {
+    this.#checkKey(value.members);
+    this.#convert(this.#table.key, value);
+    const key = this.#keyOf(value.members);
+    return { shape: this.#deletion, json: key, key };
   }
 }
 
-function jsonObjectOf(text: string): Record<string, unknown> | undefined {
-  try {
-    return /^\s*\{/.test(text) ? JSON.parse(text) : undefined;
-  } catch {
-    return undefined;
-  }
+export interface Statement extends Pick<Shape, 'action' | 'columns'> {
+  readonly sql: string;
+  /** The rows, as its parameter. */
+  readonly json: string;
 }
 
 /** Yields the statements in the order of the rows. */
-export function* statementsOf(table: Table, units: readonly Unit[]): Generator<[sql: string, rows: string]> {
+export function* statementsOf(table: Table, units: readonly Pick<Unit, 'rows' | 'refusal'>[]): Generator<Statement> {
   const run: string[] = [];
   const shapes = new Set<Shape>();
   let last: Shape | undefined;
-  const finish = (): [string, string] => {
-    const named = new Set([...shapes].flatMap(({ columns }) => columns ?? []));
+  const finish = ({ action }: Shape): Statement => {
+    const columns = [...new Set([...shapes].flatMap((shape) => shape.columns))];
     shapes.clear();
-    return [last === DELETION ? table.delete() : table.write([...named]), `[${run.splice(0).join()}]`];
+    return { action, columns, sql: table[action](columns), json: `[${run.splice(0).join()}]` };
   };
   for (const { rows, refusal } of units)
     for (const { shape, json } of refusal === undefined ? rows : []) {
-      if (last !== undefined && shape.group !== last.group) yield finish();
+      if (last !== undefined && shape.group !== last.group) yield finish(last);
       shapes.add(shape);
       last = shape;
       run.push(json);
     }
-  if (run.length > 0) yield finish();
+  if (last !== undefined) yield finish(last);
 }

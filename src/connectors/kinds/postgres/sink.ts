@@ -1,8 +1,8 @@
 /** Inserts or upserts records as the rows of a PostgreSQL table. */
-import { oneOf, type Parser, time } from '../../../settings/parsers.ts';
+import { integer, oneOf, type Parser, time } from '../../../settings/parsers.ts';
 import { defineSink, optional, required } from '../../kind.ts';
 import { Connections, postgresUrl } from './connections.ts';
-import { objectOf } from './rows.ts';
+import { objectTextOf, type RowOptions } from './rows.ts';
 import { PostgresWriter } from './writer.ts';
 
 /** One for each partition that is read at a time. */
@@ -23,36 +23,49 @@ const columns: Parser<readonly string[]> = {
   },
 };
 
+const treatment = oneOf('refuse', 'skip', 'delete');
+
+const tombstonesOf = (options: {
+  tombstones: RowOptions['tombstones'] | undefined;
+  format: string;
+}): RowOptions['tombstones'] => options.tombstones ?? (options.format === 'debezium' ? 'delete' : 'refuse');
+
 export const postgresSink = defineSink({
   options: {
     url: required(postgresUrl),
     table: required(table),
     upsert: optional(columns, []),
-    tombstones: optional(oneOf('refuse', 'skip', 'delete'), 'refuse'),
+    format: optional(oneOf('rows', 'debezium'), 'rows'),
+    tombstones: optional(treatment),
+    truncates: optional(treatment, 'refuse'),
+    inexact: optional(oneOf('refuse', 'allow'), 'refuse'),
+    redriveDays: optional(integer(0, 3_650), 7),
     unknownFields: optional(oneOf('refuse', 'ignore'), 'refuse'),
     timeoutMs: optional(time(100, 120_000), 30_000),
   },
   // For the dead letters, which are then stored once too.
   commits: 'transactions',
+  deletes: (options) => tombstonesOf(options) === 'delete',
+  takesTombstoneKey: (options) => tombstonesOf(options) === 'delete',
 
-  check({ upsert, tombstones }, refuse) {
+  check({ upsert, tombstones, truncates, format }, refuse) {
     if (tombstones === 'delete' && upsert.length === 0)
       refuse('tombstones', 'delete needs upsert, which names the key');
+    if (format === 'debezium' && upsert.length === 0) refuse('format', 'debezium needs upsert, which names the key');
+    if (format !== 'debezium' && truncates !== 'refuse') refuse('truncates', 'needs format: debezium');
   },
 
-  preview(_, record) {
-    if (record.data() !== null) objectOf(record);
-    return record.json();
-  },
+  preview: (_, record) => objectTextOf(record),
 
-  async start({ url, ...options }, { name, log }) {
+  async start({ url, ...options }, connector) {
     const pool = await Connections.open(url, {
       max: CONNECTIONS_MAX,
       timeoutMs: options.timeoutMs,
-      onLost: ({ message }) => log.debug(`lost a connection: ${message}`),
+      onLost: ({ message }) => connector.log.debug(`lost a connection: ${message}`),
     });
+    const database = { ...options, tombstones: tombstonesOf(options), pool, connector, precedent: {} };
     return {
-      open: (partition) => PostgresWriter.open({ ...options, pool, connector: name }, partition),
+      open: (partition) => PostgresWriter.open(database, partition),
       close: () => pool.close(),
     };
   },

@@ -1,82 +1,249 @@
 /** A target table as the catalog describes it, and the statements that write to it. Rows travel as one JSON parameter. */
 import type { ClientBase } from 'pg';
 
+/** A type without its domains. */
+export interface BaseType {
+  /** As in `pg_type`, such as `int4`. */
+  readonly name: string;
+  /** Encodes a length or precision, or is -1. */
+  readonly modifier: number;
+  /** Of an array, a range and a composite type. */
+  readonly item: BaseType | undefined;
+  readonly bound: BaseType | undefined;
+  readonly fields: ReadonlyMap<string, BaseType> | undefined;
+}
+
 export interface Column {
   readonly name: string;
+  /** As SQL. */
   readonly type: string;
+  readonly base: BaseType;
+  /** It holds JSON, which travels as text, so that the document `null` differs from NULL. */
+  readonly isDocument: boolean;
   /** Leaving it out differs from writing NULL. */
   readonly hasDefault: boolean;
-  readonly isGenerated: boolean;
+  readonly isWritable: boolean;
+}
+
+/** The settings that decide how PostgreSQL reads a value. */
+export interface Session {
+  readonly timeZone: string;
+  readonly moneyScale: number;
+}
+
+interface Relation extends Session {
+  readonly schema: string;
+  readonly relation: string;
+  readonly hasAfterTriggers: boolean;
+}
+
+interface ColumnRow extends Relation, Pick<Column, 'name' | 'type' | 'hasDefault' | 'isWritable'> {
+  readonly oid: number;
+  readonly modifier: number;
+}
+
+interface TypeRow {
+  readonly oid: number;
+  readonly name: string;
+  readonly modifier: number;
+  readonly base: number;
+  readonly item: number | null;
+  readonly bound: number | null;
+  readonly fields: readonly [name: string, oid: number, modifier: number][] | null;
 }
 
 const DESCRIBE = `
   SELECT quote_ident(n.nspname) AS schema, quote_ident(c.relname) AS relation,
-    a.attname AS name, format_type(a.atttypid, a.atttypmod) AS type,
+    current_setting('TimeZone') AS "timeZone", scale(0::money::numeric) AS "moneyScale",
+    EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass($1) AND NOT tgisinternal AND tgtype & 6 = 4) AS "hasAfterTriggers",
+    a.attname AS name, format_type(a.atttypid, a.atttypmod) AS type, t.oid, a.atttypmod AS modifier,
     a.atthasdef OR a.attidentity <> '' OR t.typtype = 'd' OR c.relkind NOT IN ('r', 'p') AS "hasDefault",
-    a.attgenerated <> '' OR a.attidentity = 'a' AS "isGenerated"
+    a.attgenerated = '' AND (a.attidentity <> 'a' OR a.attname = ANY ($2)) AS "isWritable"
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped JOIN pg_type t ON t.oid = a.atttypid
   WHERE c.oid = to_regclass($1) ORDER BY a.attnum`;
 
+const DESCRIBE_TYPES = `
+  SELECT t.oid, typname AS name, typtypmod AS modifier, typbasetype AS base, CASE typcategory WHEN 'A' THEN typelem END AS item,
+    (SELECT rngsubtype FROM pg_range r WHERE t.oid IN (rngtypid, (to_json(r) ->> 'rngmultitypid')::oid)) AS bound,
+    (SELECT json_agg(json_build_array(attname, atttypid::bigint, atttypmod)) FROM pg_attribute
+      WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped) AS fields
+  FROM pg_type t WHERE t.oid = ANY ($1)`;
+
+const CREATED_MEANWHILE = ['42P07', '23505', '42710'];
+
 const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+const namesOf = (columns: readonly Column[]): string => columns.map(({ name }) => quoted(name)).join();
+
+/** Reads these types, and those that they are made of. */
+async function readTypes(client: ClientBase, oids: readonly number[]): Promise<ReadonlyMap<number, TypeRow>> {
+  const types = new Map<number, TypeRow>();
+  for (let wanted: readonly (number | null)[] = oids; wanted.length > 0; ) {
+    const { rows } = await client.query<TypeRow>(DESCRIBE_TYPES, [wanted]);
+    for (const row of rows) types.set(row.oid, row);
+    wanted = rows
+      .flatMap(({ base, item, bound, fields }) => [base, item, bound, ...(fields ?? []).map(([, oid]) => oid)])
+      .filter((oid) => oid && !types.has(oid));
+  }
+  return types;
+}
+
+function baseTypeOf(types: ReadonlyMap<number, TypeRow>, oid: number, modifier: number): BaseType {
+  const { name, base, item, bound, fields, modifier: own } = types.get(oid) as TypeRow;
+  if (base !== 0) return baseTypeOf(types, base, own);
+  return {
+    ...{ name, modifier },
+    item: item ? baseTypeOf(types, item, modifier) : undefined,
+    bound: bound ? baseTypeOf(types, bound, -1) : undefined,
+    fields: fields ? new Map(fields.map(([field, ...type]) => [field, baseTypeOf(types, ...type)])) : undefined,
+  };
+}
+
+/** Creates one of the connector's own tables. `IF NOT EXISTS` would need the right to do so also if it exists. */
+export async function ensureTable(client: ClientBase, name: string, definition: string): Promise<void> {
+  const { rows } = await client.query('SELECT to_regclass($1) AS found', [name]);
+  if (rows[0].found !== null) return;
+  await client.query(`CREATE TABLE ${name} ${definition}`).catch(({ code, message }) => {
+    if (!CREATED_MEANWHILE.includes(code))
+      throw Object.assign(new Error(`cannot create ${name}: ${message}`), { code });
+  });
+}
 
 export class Table {
   /** As SQL. */
   readonly name: string;
   readonly schema: string;
   readonly columns: ReadonlyMap<string, Column>;
+  readonly writable: readonly Column[];
   readonly key: readonly Column[];
+  readonly session: Session;
+  /** Whether a trigger runs after an insert. */
+  readonly hasAfterTriggers: boolean;
 
   static async describe(client: ClientBase, name: string, key: readonly string[]): Promise<Table> {
-    const { rows } = await client.query<Column & { schema: string; relation: string }>(DESCRIBE, [name]);
+    const { rows } = await client.query<ColumnRow>(DESCRIBE, [name, key]);
     if (rows[0] === undefined) throw new Error(`table ${name} does not exist`);
-    const columns = new Map(rows.map((column) => [column.name, column]));
-    const missing = key.find((one) => !columns.has(one));
-    if (missing !== undefined) throw new Error(`table ${name} has no column ${quoted(missing)}, which upsert names`);
-    return new Table(rows[0].schema, rows[0].relation, columns, key);
+    const types = await readTypes(
+      client,
+      rows.map(({ oid }) => oid),
+    );
+    const columns = new Map<string, Column>();
+    for (const row of rows) {
+      const base = baseTypeOf(types, row.oid, row.modifier);
+      columns.set(row.name, { ...row, base, isDocument: /^jsonb?$/.test((base.item ?? base).name) });
+    }
+    for (const one of key) {
+      if (!columns.has(one)) throw new Error(`table ${name} has no column ${quoted(one)}, which upsert names`);
+      if (!columns.get(one)?.isWritable)
+        throw new Error(`upsert names ${quoted(one)}, a generated column of ${name}, which is not writable`);
+    }
+    return new Table(rows[0], columns, key);
   }
 
-  constructor(schema: string, relation: string, columns: ReadonlyMap<string, Column>, key: readonly string[]) {
-    this.name = `${schema}.${relation}`;
-    this.schema = schema;
+  constructor(relation: Relation, columns: ReadonlyMap<string, Column>, key: readonly string[]) {
+    this.name = `${relation.schema}.${relation.relation}`;
+    this.schema = relation.schema;
     this.columns = columns;
+    this.writable = [...columns.values()].filter(({ isWritable }) => isWritable);
     this.key = key.map((name) => columns.get(name) as Column);
+    this.session = relation;
+    this.hasAfterTriggers = relation.hasAfterTriggers;
   }
 
-  /** Of several rows with one key the last wins, because one statement cannot update a row twice. */
+  /** Whether the columns still have their types. */
+  async isCurrent(client: ClientBase): Promise<boolean> {
+    const { rows } = await client.query<ColumnRow>(DESCRIBE, [this.name, []]);
+    return rows.every(({ name, type }) => this.columns.get(name)?.type === type);
+  }
+
+  insert(columns: readonly Column[], rows = rowsOf(columns)): string {
+    return `INSERT INTO ${this.name} (${namesOf(columns)}) OVERRIDING SYSTEM VALUE SELECT ${fieldsOf(columns, columns)} FROM ${rows}`;
+  }
+
   write(columns: readonly Column[]): string {
-    const { key, name } = this;
-    const insert = `INSERT INTO ${name} (${columns.map((column) => quoted(column.name)).join()})`;
-    const values = columns.map((column) => fieldOf(column, columns)).join();
-    if (key.length === 0) return `${insert} SELECT ${values} FROM ${rowsOf(columns)}`;
-    const keys = key.map((column) => fieldOf(column, columns)).join();
-    const changes = columns
-      .filter((column) => !key.includes(column))
-      .map((column) => `${quoted(column.name)} = EXCLUDED.${quoted(column.name)}`);
-    return `${insert} SELECT DISTINCT ON (${keys}) ${values} FROM ${rowsOf(columns)} ORDER BY ${keys}, r.place DESC
-      ON CONFLICT (${key.map((column) => quoted(column.name)).join()})
-      ${changes.length === 0 ? 'DO NOTHING' : `DO UPDATE SET ${changes.join()}`}`;
+    if (this.key.length === 0) return this.insert(columns);
+    const changes = this.#changes(columns, ({ name }) => `EXCLUDED.${quoted(name)}`);
+    const conflict = `ON CONFLICT (${namesOf(this.key)}) ${changes ? `DO UPDATE SET ${changes}` : 'DO NOTHING'}`;
+    if (columns.length === this.writable.length)
+      return `${this.insert(columns, `(${this.#latest(columns)}) r`)} ${conflict}`;
+    // PostgreSQL checks the constraints of a new row before it looks for a conflict, so part of a row is first an update.
+    return this.update(columns, (rest) => `${this.insert(columns, rest)} ${conflict}`);
+  }
+
+  /** Updates the rows that exist. By default, it returns a row for each of the others. */
+  update(columns: readonly Column[], finish = (rest: string) => `SELECT FROM ${rest}`): string {
+    const changes = this.#changes(columns, (column) => fieldOf(column, columns));
+    const found = changes
+      ? `UPDATE ${this.name} t SET ${changes} FROM r WHERE ${this.#matches(columns)} RETURNING r.place`
+      : `SELECT r.place FROM ${this.name} t, r WHERE ${this.#matches(columns)}`;
+    return `WITH r AS (${this.#latest(columns)}), found AS (${found}) ${finish('r WHERE place NOT IN (TABLE found)')}`;
+  }
+
+  delete(): string {
+    return `DELETE FROM ${this.name} t USING ${rowsOf(this.key)} WHERE ${this.#matches(this.key)}`;
+  }
+
+  /** Deletes all rows, unless it is given none. */
+  clear(): string {
+    return `DELETE FROM ${this.name} WHERE json_array_length($1) > 0`;
+  }
+
+  /** Returns a row for each key that the table has. */
+  find(): string {
+    return `SELECT FROM ${this.name} t, ${rowsOf(this.key)} WHERE ${this.#matches(this.key)}`;
+  }
+
+  /** Returns any one row, as the parameter of another statement. */
+  sample(): string {
+    const fields = this.writable.map(({ name }) => `${quoted(name)}::text`);
+    return `SELECT json_agg(r.*)::text AS json FROM (SELECT ${fields.join()} FROM ${this.name} LIMIT 1) r`;
   }
 
   /** Converts the fields to the columns' types, and writes nothing. */
   convert(columns: readonly Column[]): string {
-    return `SELECT ${columns.map((column) => fieldOf(column, columns)).join()} FROM ${rowsOf(columns)}`;
+    return `SELECT ${fieldsOf(columns, columns)} FROM ${rowsOf(columns)}`;
   }
 
-  delete(): string {
-    const matches = this.key.map((column) => `t.${quoted(column.name)} = ${fieldOf(column, this.key)}`);
-    return `DELETE FROM ${this.name} t USING ${rowsOf(this.key)} WHERE ${matches.join(' AND ')}`;
+  /** Returns each row's `place`, from 1, and a `key` text that all spellings of its key share. */
+  keyTexts(): string {
+    const texts = this.key.map((column) => {
+      const field = fieldOf(column, this.key);
+      if (column.base.name === 'citext') return `lower(${field})`;
+      if (column.base.name === 'timestamptz') return `${field} AT TIME ZONE 'UTC'`;
+      return column.base.name === 'numeric'
+        ? `regexp_replace(${field}::text, '[.]0*$|([.].*[1-9])0*$', E'\\\\1')`
+        : `${field}::text`;
+    });
+    return `SELECT place, ROW(${texts.join()})::text AS key FROM ${rowsOf(this.key)}`;
+  }
+
+  /** Of several rows with one key the last wins, because one statement cannot update a row twice. */
+  #latest(columns: readonly Column[]): string {
+    const keys = fieldsOf(this.key, columns);
+    return `SELECT DISTINCT ON (${keys}) * FROM ${rowsOf(columns)} ORDER BY ${keys}, r.place DESC`;
+  }
+
+  #changes(columns: readonly Column[], newValue: (column: Column) => string): string {
+    return columns
+      .flatMap((column) => (this.key.includes(column) ? [] : `${quoted(column.name)} = ${newValue(column)}`))
+      .join();
+  }
+
+  #matches(columns: readonly Column[]): string {
+    return this.key.map((column) => `t.${quoted(column.name)} = ${fieldOf(column, columns)}`).join(' AND ');
   }
 }
 
 function rowsOf(columns: readonly Column[]): string {
-  const fields = columns.map(({ name, type }) => `${quoted(name)} ${type === 'bytea' ? 'text' : type}`);
+  const fields = columns.map(
+    ({ name, type, base, isDocument }) => `${quoted(name)} ${isDocument ? `text${base.item ? '[]' : ''}` : type}`,
+  );
   const aliases = columns.map((_, index) => `c${index}`);
   return `ROWS FROM (json_to_recordset($1) AS (${fields.join()})) WITH ORDINALITY AS r(${aliases.join()}, place)`;
 }
 
-/** JSON has bytes as base64. */
-function fieldOf(column: Column, columns: readonly Column[]): string {
-  const field = `r.c${columns.indexOf(column)}`;
-  return column.type === 'bytea' ? `decode(${field}, 'base64')` : field;
-}
+const fieldOf = (column: Column, columns: readonly Column[]): string =>
+  `r.c${columns.indexOf(column)}${column.isDocument ? `::${column.type}` : ''}`;
+
+const fieldsOf = (wanted: readonly Column[], columns: readonly Column[]): string =>
+  wanted.map((column) => fieldOf(column, columns)).join();

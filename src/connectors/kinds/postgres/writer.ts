@@ -1,89 +1,77 @@
-/**
- * Writes one partition to PostgreSQL exactly once. Each transaction moves the partition's row in the offsets table from
- * the offset that the writer knows to the next, so a repeated batch or a writer that has been replaced changes nothing.
- *
- * The row also has the refusals whose dead letters may not be stored yet. A successor skips the messages that are
- * written, and refuses those again. It skips them only if the row's mark shows that the log is still the same.
- */
-import type { ClientBase, DatabaseError } from 'pg';
-import type { ReceivedMessage } from '../../../plugins/index.ts';
-import type { ConnectorRecord, PartitionWriter, SinkPartition, WriteContext } from '../../kind.ts';
-import { fingerprintOf, isSameLog, type LogMark } from '../../log-mark.ts';
+/** Writes one partition to PostgreSQL exactly once: each transaction has the rows and the partition's progress. */
+import type { ClientBase, DatabaseError, QueryResult } from 'pg';
+import { namesOfConnector } from '../../../model/connectors.ts';
+import {
+  type ConnectorContext,
+  type ConnectorRecord,
+  type PartitionWriter,
+  Refusal,
+  type SinkPartition,
+  type WriteContext,
+} from '../../kind.ts';
+import { type LogMark, markerOf } from '../../log-mark.ts';
+import { Blame, mayBeOfRow, type Precedent } from './blame.ts';
 import type { Connections } from './connections.ts';
-import { conversionOf } from './conversions.ts';
+import { Progress } from './progress.ts';
 import { type RowOptions, RowReader, statementsOf, type Unit } from './rows.ts';
-import { type Column, Table } from './table.ts';
+import { Table } from './table.ts';
+import { isRedriven, type StampedUnit, unknownAge, Versions } from './versions.ts';
 
 /** A change of the table takes effect within this time. */
 const DESCRIBE_MS = 1_000;
 /** An idle writer looks this often whether the database has gone back in time. */
 const VERIFY_MS = 30_000;
+const PRUNE_MS = 600_000;
 /** Bounds the size of the offsets row, and the time of one call. */
 const REFUSALS_MAX = 100;
 const REASON_CHARS_MAX = 500;
-/** SQLSTATE of what a row can cause: bad data, constraints, check options, limits, and exceptions that triggers raise. */
-const ROW_ERROR = /^(22|23|44|54|P0001|21000)/;
-const CREATED_MEANWHILE = ['42P07', '23505', '42710'];
+/** The refusal of a message that the rule has already made a dead letter. */
+const BY_RULE = '';
+const NO_ROW =
+  'the event lacks a large value that has not changed, and the table has no row with it; REPLICA IDENTITY FULL makes Debezium send it';
 
 export interface Database extends RowOptions {
   readonly pool: Connections;
-  readonly connector: string;
+  readonly connector: Pick<ConnectorContext, 'name' | 'log' | 'findTopic'>;
+  readonly precedent: Precedent;
   readonly table: string;
   readonly upsert: readonly string[];
+  readonly redriveDays: number;
   readonly timeoutMs: number;
 }
 
-interface Stored {
-  readonly next: number;
-  readonly refused: Map<number, string>;
-  readonly mark: LogMark | null;
+/** One call of `write`. */
+interface Call {
+  readonly client: ClientBase;
+  readonly context: WriteContext;
+  readonly units: readonly Unit[];
+  /** The versions of its rows are needed even if the connector has no dead letters yet. */
+  readonly needsVersions: boolean;
+  markBefore(next: number): LogMark | undefined;
 }
 
-class RowError extends Error {}
-
-async function ensureOffsets(client: ClientBase, name: string): Promise<void> {
-  // CREATE TABLE IF NOT EXISTS would need the right to create one also if it exists.
-  const { rows } = await client.query('SELECT to_regclass($1) AS found', [name]);
-  if (rows[0].found !== null) return;
-  const columns = `connector text, topic text, topic_id text, partition integer, next_offset bigint NOT NULL,
-    refused json NOT NULL DEFAULT '{}', last_message json, PRIMARY KEY (connector, topic, topic_id, partition)`;
-  await client.query(`CREATE TABLE ${name} (${columns})`).catch((error) => {
-    if (!CREATED_MEANWHILE.includes(error.code)) throw new Error(`cannot create ${name}: ${error.message}`);
-  });
+/** `units` are the ones that were tried, which a redrive may have reduced. */
+interface Failure {
+  readonly error: DatabaseError | Refusal;
+  readonly units: readonly Unit[];
 }
 
-/** PostgreSQL does not say which field it could not convert, so this tries halves of the columns. */
-async function findColumnAtFault(client: ClientBase, table: Table, { rows }: Unit): Promise<Column | undefined> {
-  const json = `[${rows.map((row) => row.json).join()}]`;
-  const fails = (columns: readonly Column[]): Promise<boolean> =>
-    client.query(table.convert(columns), [json]).then(
-      () => false,
-      (error) => ROW_ERROR.test(error.code) || Promise.reject(error),
-    );
-  let columns = [...new Set(rows.flatMap(({ shape }) => shape.columns ?? table.key))];
-  if (columns.length === 0 || !(await fails(columns))) return undefined;
-  while (columns.length > 1) {
-    const half = columns.splice(0, columns.length >> 1);
-    if (await fails(half)) columns = half;
-  }
-  return columns[0];
-}
+const offsetOf = ({ record }: Unit): number => record.message.offset;
 
 export class PostgresWriter implements PartitionWriter {
   readonly #database: Database;
-  readonly #place: readonly unknown[];
   readonly #application: string;
-  readonly #offsets: string;
+  readonly #progress: Progress;
+  /** Inserts cannot be repeated, so they must be recognized whichever of them compaction leaves. */
+  readonly #marksAll: boolean;
   #table: Table;
+  #versions: Versions | undefined;
+  #redriveRefusal: string | undefined;
   #describedAt = performance.now();
   #verifiedAt = performance.now();
-  /** As stored. */
-  #next = 0;
-  #refused = new Map<number, string>();
+  #pruneAt = 0;
   /** The offset at which the present call began. The dead letters before it are stored. */
   #settled = 0;
-  /** Those of the present call. */
-  #messages: readonly ReceivedMessage[] = [];
   offset: number | undefined;
 
   static open(database: Database, partition: SinkPartition): Promise<PostgresWriter> {
@@ -98,164 +86,184 @@ export class PostgresWriter implements PartitionWriter {
     });
   }
 
-  constructor(database: Database, { topic, topicId, partition }: SinkPartition, table: Table) {
+  constructor(database: Database, partition: SinkPartition, table: Table) {
+    const { name } = database.connector;
     this.#database = database;
-    this.#place = [database.connector, topic, topicId, partition];
-    this.#application = `callboard ${topicId}/${partition} ${database.connector}`.slice(0, 63);
-    this.#offsets = `${table.schema}.callboard_offsets`;
+    this.#application = `callboard ${partition.topicId}/${partition.partition} ${name}`.slice(0, 63);
+    this.#progress = new Progress(table.schema, name, partition);
+    this.#marksAll = partition.isCompacted && table.key.length === 0;
     this.#table = table;
   }
 
   async write(records: readonly ConnectorRecord[], context: WriteContext): Promise<void> {
-    this.#messages = context.messages;
     await this.#database.pool.use(async (client) => {
-      if (performance.now() - this.#describedAt > DESCRIBE_MS) {
-        this.#table = await Table.describe(client, this.#database.table, this.#database.upsert);
-        this.#describedAt = performance.now();
-      }
-      for (const offset of this.#refused.keys()) if (offset < this.#settled) this.#refused.delete(offset);
-      const fresh = records.filter(({ message }) => message.offset >= this.#next);
-      const units = new RowReader(this.#table, this.#database, await conversionOf(this.#table, fresh)).unitsOf(fresh);
-      const excess = units.filter(({ refusal }) => refusal !== undefined)[REFUSALS_MAX];
-      if (excess !== undefined) context.stopAt(excess.message.offset);
-      const wanted = excess === undefined ? units : units.slice(0, units.indexOf(excess));
-      if (context.next > this.#next && !(await this.#store(client, wanted, context.next))) context.stopAt(this.#next);
+      await this.#prune(client);
+      const call = await this.#prepare(client, records, context);
+      if (context.next > this.#progress.position.next && !(await this.#store(call, call.units, context.next)))
+        context.stopAt(this.#progress.position.next);
     });
-    for (const { message } of this.#refused.size > 0 ? records : []) {
-      const reason = this.#refused.get(message.offset);
+    const { refused } = this.#progress.position;
+    for (const { message } of refused.size > 0 ? records : []) {
+      const reason = refused.get(message.offset);
       if (reason !== undefined && message.offset < context.next) context.refuse(message, reason);
     }
-    this.#messages = [];
     this.#settled = context.next;
     this.#verifiedAt = performance.now();
   }
 
   async idle(): Promise<void> {
     if (performance.now() - this.#verifiedAt < VERIFY_MS) return;
-    const stored = await this.#database.pool.use((client) => this.#read(client));
-    if (stored?.next !== this.#next) throw this.#movedError();
+    await this.#database.pool.use(async (client) => {
+      await this.#progress.verify(client);
+      await this.#prune(client);
+    });
     this.#verifiedAt = performance.now();
   }
 
-  get #where(): string {
-    return 'WHERE connector = $1 AND topic = $2 AND topic_id = $3 AND partition = $4';
-  }
-
-  async #takeOver(client: ClientBase, partition: SinkPartition): Promise<void> {
-    const { offset } = partition;
+  async #takeOver(client: ClientBase, { offset }: SinkPartition): Promise<void> {
+    const { connector, redriveDays } = this.#database;
     // The transaction of a frozen predecessor would keep its locks.
     await client.query(
       `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
         WHERE application_name = $1 AND usename = current_user AND datname = current_database()`,
       [this.#application],
     );
-    await ensureOffsets(client, this.#offsets);
-    await client.query(`INSERT INTO ${this.#offsets} VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`, [
-      ...this.#place,
-      offset,
-    ]);
-    const stored = await this.#read(client);
-    if (stored === undefined) throw this.#movedError();
-    this.#next = stored.next;
-    this.#refused = stored.refused;
-    if (stored.next > offset) await this.#checkLog(client, partition, stored);
-    this.offset = Math.min(offset, stored.next);
+    await this.#progress.load(client, this.#table);
+    this.offset = Math.min(offset, this.#progress.position.next);
     this.#settled = this.offset;
-  }
-
-  /** The messages up to the stored offset will be skipped, which is wrong if the log has been lost or restored. */
-  async #checkLog(client: ClientBase, opened: SinkPartition, { next, mark }: Stored): Promise<void> {
-    const { topic, partition, offset, end } = opened;
-    // The end is confirmed after the row was read, because a writer that has been replaced would find its successor's
-    // offset beyond the end that it knows.
-    const isPastEnd = next > end && next > (await opened.confirmEnd());
-    if (!isPastEnd && (await isSameLog(opened, next, mark))) return;
-    // Without a message in doubt, continuing neither skips nor repeats one.
-    if (isPastEnd && (await opened.firstMessage(offset, end)) === undefined) {
-      const { rowCount } = await client.query(
-        `UPDATE ${this.#offsets} SET next_offset = $6, refused = '{}', last_message = NULL ${this.#where} AND next_offset = $5`,
-        [...this.#place, next, offset],
-      );
-      if (rowCount !== 1) throw this.#movedError();
-      this.#next = offset;
-      this.#refused = new Map();
-      return;
+    if (this.#table.key.length === 0) return;
+    const versions = await Versions.open(client, this.#table, connector.name, redriveDays);
+    if (versions instanceof Versions) this.#versions = versions;
+    else {
+      this.#redriveRefusal = unknownAge(versions);
+      if (redriveDays > 0) connector.log.warn(`dead letters cannot be redriven: ${versions}`);
     }
-    throw new Error(
-      `${topic}/${partition} no longer has the messages that were written before offset ${next}, as after a restore from a backup. ` +
-        `To continue at offset ${offset}, which may repeat rows, run: DELETE FROM ${this.#offsets} ` +
-        `WHERE connector = '${this.#database.connector}' AND topic = '${topic}' AND partition = ${partition}`,
-    );
   }
 
-  async #read(client: ClientBase): Promise<Stored | undefined> {
-    const { rows } = await client.query(
-      `SELECT next_offset, refused, last_message FROM ${this.#offsets} ${this.#where}`,
-      [...this.#place],
-    );
-    if (rows[0] === undefined) return undefined;
-    const refused = Object.entries<string>(rows[0].refused).map(
-      ([offset, reason]) => [Number(offset), reason] as const,
-    );
-    return { next: Number(rows[0].next_offset), refused: new Map(refused), mark: rows[0].last_message };
+  async #prune(client: ClientBase): Promise<void> {
+    if (performance.now() >= this.#pruneAt && (await this.#versions?.prune(client)))
+      this.#pruneAt = performance.now() + PRUNE_MS;
+  }
+
+  async #prepare(client: ClientBase, records: readonly ConnectorRecord[], context: WriteContext): Promise<Call> {
+    const isStale = performance.now() - this.#describedAt > DESCRIBE_MS;
+    let units = isStale ? undefined : new RowReader(this.#table, this.#database).unitsOf(records);
+    // A record is not refused for a column that has just been added or changed.
+    if (units === undefined || units.some(({ refusal }) => refusal !== undefined)) {
+      this.#table = await Table.describe(client, this.#database.table, this.#database.upsert);
+      this.#describedAt = performance.now();
+      units = new RowReader(this.#table, this.#database).unitsOf(records);
+    }
+    for (const unit of units) {
+      const { record, rows } = unit;
+      if (rows.length === 0 && unit.refusal === undefined) context.skip(record.message);
+      else if (rows.some(({ shape }) => shape.action === 'clear')) await this.#checkTruncate(unit);
+      else if (this.#redriveRefusal !== undefined && isRedriven(record)) unit.refusal ??= this.#redriveRefusal;
+    }
+    if (context.refused.length > 0)
+      units = [...units, ...context.refused.map((record) => ({ record, rows: [], refusal: BY_RULE }))].sort(
+        (one, other) => offsetOf(one) - offsetOf(other),
+      );
+    units = units.filter((unit) => offsetOf(unit) >= this.#progress.position.next);
+    const excess = units.filter(({ refusal }) => refusal)[REFUSALS_MAX];
+    if (excess !== undefined) context.stopAt(offsetOf(excess));
+    const reader = new RowReader(this.#table, this.#database);
+    return {
+      ...{ client, context, units: units.filter((unit) => offsetOf(unit) < context.next) },
+      // Another partition may be about to refuse an earlier version of such a row.
+      needsVersions:
+        this.#versions !== undefined && units.some((unit) => unit.rows.length > 0 && !reader.isKeyedByMessage(unit)),
+      markBefore: markerOf(context.messages, this.#marksAll),
+    };
+  }
+
+  async #checkTruncate(unit: Unit): Promise<void> {
+    const { topic, message } = unit.record;
+    const { name, findTopic } = this.#database.connector;
+    if (message.topic === namesOfConnector(name).retryTopic)
+      unit.refusal = 'a truncate cannot be redriven, because it would delete later rows';
+    else if ((await findTopic(topic)).partitions > 1)
+      unit.refusal = `a truncate needs a topic with one partition, because it could delete later rows of the others`;
   }
 
   /** Halves a failing batch until the message at fault is alone. Returns false if it has stopped before `next`. */
-  async #store(client: ClientBase, units: readonly Unit[], next: number): Promise<boolean> {
-    const failure = await this.#transact(client, units, next).catch((error) =>
-      error instanceof RowError && units.some(({ refusal }) => refusal === undefined) ? error : Promise.reject(error),
-    );
+  async #store(call: Call, units: readonly Unit[], next: number): Promise<boolean> {
+    const failure = await this.#transact(call, units, next);
     if (failure === undefined) return true;
-    if (units.length === 1) return this.#store(client, [{ ...(units[0] as Unit), refusal: failure.message }], next);
+    if (units.length === 1) return this.#store(call, [await this.#setAside(call, failure)], next);
     const [first, second] = [units.slice(0, units.length >> 1), units.slice(units.length >> 1)];
-    if (!(await this.#store(client, first, (second[0] as Unit).message.offset))) return false;
-    return this.#refused.size < 2 * REFUSALS_MAX && this.#store(client, second, next);
+    if (!(await this.#store(call, first, offsetOf(second[0] as Unit)))) return false;
+    return this.#progress.position.refused.size < 2 * REFUSALS_MAX && this.#store(call, second, next);
   }
 
-  async #transact(client: ClientBase, units: readonly Unit[], next: number): Promise<undefined> {
+  /** Returns the unit that takes the place of one that has failed alone. Throws if the database may be to blame. */
+  async #setAside({ client, units: batch }: Call, { error, units }: Failure): Promise<Unit> {
+    const unit = units[0] as Unit;
+    const { record } = unit;
+    if (error instanceof Refusal) return { record, rows: [], refusal: error.message };
+    await client.query(this.#begin(client));
+    const later = batch.filter((other) => offsetOf(other) > offsetOf(unit));
+    const { reason, isOfValue } = await new Blame(client, this.#table, this.#database.precedent).judge(
+      error,
+      unit,
+      later,
+    );
+    await client.query('ROLLBACK');
+    if (isOfValue && !(await this.#table.isCurrent(client))) throw new Error(`table ${this.#table.name} has changed`);
+    return record.isRetraction && isOfValue ? { record, rows: [] } : { record, rows: [], refusal: reason };
+  }
+
+  #begin(client: ClientBase): string {
     const { timeoutMs } = this.#database;
-    const refused = new Map(this.#refused);
-    for (const { message, refusal } of units)
-      if (refusal !== undefined) refused.set(message.offset, refusal.slice(0, REASON_CHARS_MAX).toWellFormed());
-    const last = this.#messages.findLast(({ offset }) => offset < next);
-    const mark: LogMark | undefined = last && {
-      offset: last.offset,
-      fingerprint: fingerprintOf(last),
-      from: this.#settled,
-    };
-    await client.query(
-      `BEGIN; SET LOCAL application_name = ${client.escapeLiteral(this.#application)};
-        SET LOCAL statement_timeout = ${timeoutMs}; SET LOCAL idle_in_transaction_session_timeout = ${timeoutMs}`,
+    return `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL application_name = ${client.escapeLiteral(this.#application)};
+      SET LOCAL statement_timeout = ${timeoutMs}; SET LOCAL idle_in_transaction_session_timeout = ${timeoutMs}`;
+  }
+
+  async #transact(call: Call, given: readonly Unit[], next: number): Promise<Failure | undefined> {
+    const { client, context } = call;
+    const [table, versions, progress] = [this.#table, this.#versions, this.#progress];
+    const isRedrive = given.some(({ record }) => isRedriven(record));
+    const results = (await client.query(
+      `${this.#begin(client)}; ${versions?.lock(isRedrive) ?? 'SELECT'}; SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::bigint AS micros`,
+    )) as unknown as QueryResult[];
+    const hasLetters = results.at(-2)?.rowCount === 1;
+    const first = Math.max(Number(results.at(-1)?.rows[0].micros), progress.position.mark?.stamp ?? 0) + 1;
+    let units = given.map(
+      ({ record, rows, refusal }, index): StampedUnit => ({ record, rows, refusal, stamp: first + index }),
     );
-    const { rowCount } = await client.query(
-      `UPDATE ${this.#offsets} SET next_offset = $6, refused = $7, last_message = coalesce($8, last_message)
-        ${this.#where} AND next_offset = $5`,
-      [...this.#place, this.#next, next, JSON.stringify(Object.fromEntries(refused)), mark ?? null],
-    );
-    if (rowCount !== 1) throw this.#movedError();
     try {
-      for (const [sql, rows] of statementsOf(this.#table, units)) await client.query(sql, [rows]);
+      if (isRedrive && versions !== undefined) units = await versions.reconcile(client, table, units);
+      const refused = new Map([...progress.position.refused].filter(([offset]) => offset >= this.#settled));
+      for (const unit of units)
+        if (unit.refusal) refused.set(offsetOf(unit), unit.refusal.slice(0, REASON_CHARS_MAX).toWellFormed());
+      const mark = call.markBefore(next) ?? progress.position.mark;
+      const position = { next, refused, mark: mark && { ...mark, table: table.name, stamp: first + units.length } };
+      await progress.move(client, position).catch(asOutage);
+      for (const { action, sql, json } of statementsOf(table, units)) {
+        const { rowCount } = await client.query(sql, [json]);
+        if (action === 'update' && rowCount !== 0) throw new Refusal(NO_ROW);
+      }
+      if (hasLetters || call.needsVersions || units.some(({ refusal }) => refusal !== undefined))
+        await versions?.record(client, table, units).catch(asOutage);
       // A deferred constraint fails here.
       await client.query('COMMIT');
+      progress.position = position;
     } catch (error) {
-      const { code = '', message, detail, where } = error as DatabaseError;
-      if (!ROW_ERROR.test(code)) throw error;
+      const hasRows = units.some(({ rows, refusal }) => rows.length > 0 && refusal === undefined);
+      if (!hasRows || !(error instanceof Refusal || mayBeOfRow(error))) throw error;
       await client.query('ROLLBACK');
-      // An error with a context comes from the JSON as a whole or from a trigger.
-      const isOfField = units.length === 1 && code.startsWith('22') && where === undefined;
-      const column = isOfField ? await findColumnAtFault(client, this.#table, units[0] as Unit) : undefined;
-      throw new RowError(
-        `${column ? `column ${column.name}: ` : ''}${message}${detail === undefined ? '' : `: ${detail}`} (SQLSTATE ${code})`,
-      );
+      return { error, units };
     }
-    this.#next = next;
-    this.#refused = refused;
+    for (const { record, rows, refusal } of units) {
+      if (refusal !== undefined) continue;
+      if (rows[0] === undefined) context.skip(record.message);
+      else if (rows[0].shape.action === 'write') this.#database.precedent.row = rows[0];
+    }
     return undefined;
   }
+}
 
-  #movedError(): Error {
-    return new Error(
-      `the offset in ${this.#offsets} is no longer ${this.#next}; continuing from the one that is stored`,
-    );
-  }
+/** An error of the connector's own tables is never a row's. */
+function asOutage({ message }: Error): never {
+  throw new Error(message);
 }

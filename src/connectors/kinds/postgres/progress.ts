@@ -1,0 +1,129 @@
+/**
+ * A partition's row in `callboard_offsets`. Each transaction moves it from the offset that the writer knows to the
+ * next, so a repeated batch or a writer that has been replaced changes nothing.
+ *
+ * The row also has the refusals whose dead letters may not be stored yet. A successor skips the messages that are
+ * written, and refuses those again. It skips them only if the row's mark shows that the log is still the same.
+ */
+import type { ClientBase } from 'pg';
+import type { SinkPartition } from '../../kind.ts';
+import { compareLog, hasMarkedMessage, type LogMark } from '../../log-mark.ts';
+import { ensureTable, type Table } from './table.ts';
+
+export interface Position {
+  readonly next: number;
+  readonly refused: ReadonlyMap<number, string>;
+  /** `stamp` is the highest one that the partition has used: see versions.ts. */
+  readonly mark: (LogMark & { readonly table?: string; readonly stamp?: number }) | null;
+}
+
+const COLUMNS = `(connector text, topic text, topic_id text, partition integer, next_offset bigint NOT NULL,
+  refused json NOT NULL DEFAULT '{}', last_message json, PRIMARY KEY (connector, topic, topic_id, partition))`;
+const WHERE = 'WHERE connector = $1 AND topic = $2 AND partition = $4';
+
+export class Progress {
+  readonly #name: string;
+  readonly #connector: string;
+  readonly #partition: SinkPartition;
+  readonly #place: unknown[];
+  /** As committed. */
+  position: Position = { next: 0, refused: new Map(), mark: null };
+
+  constructor(schema: string, connector: string, partition: SinkPartition) {
+    this.#name = `${schema}.callboard_offsets`;
+    this.#connector = connector;
+    this.#partition = partition;
+    this.#place = [connector, partition.topic, partition.topicId, partition.partition];
+  }
+
+  async load(client: ClientBase, table: Table): Promise<void> {
+    const { offset } = this.#partition;
+    await ensureTable(client, this.#name, COLUMNS);
+    await client.query(`INSERT INTO ${this.#name} VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`, [
+      ...this.#place,
+      offset,
+    ]);
+    const [stored] = await this.#read(client, '=');
+    if (stored === undefined) throw this.#movedError();
+    this.position = stored;
+    const other =
+      (await this.#findCopied(client, table)) ?? (stored.next > offset ? await this.#checkLog(table) : undefined);
+    if (other === undefined) return;
+    await this.move(client, other);
+    this.position = other;
+  }
+
+  /** The caller sets `position` once its transaction is committed. */
+  async move(client: ClientBase, { next, refused, mark }: Position): Promise<void> {
+    const { rowCount } = await client.query(
+      `UPDATE ${this.#name} SET next_offset = $6, refused = $7, last_message = $8 ${WHERE} AND topic_id = $3 AND next_offset = $5`,
+      [...this.#place, this.position.next, next, JSON.stringify(Object.fromEntries(refused)), mark],
+    );
+    if (rowCount !== 1) throw this.#movedError();
+  }
+
+  /** Fails if the database has gone back in time, or another writer has taken over. */
+  async verify(client: ClientBase): Promise<void> {
+    const [stored] = await this.#read(client, '=');
+    if (stored?.next !== this.position.next) throw this.#movedError();
+  }
+
+  /** A promoted mirror has the same log under another topic id, and the offsets that it has copied lag behind. */
+  async #findCopied(client: ClientBase, table: Table): Promise<Position | undefined> {
+    const partition = this.#partition;
+    // A topic that was merely created again has no committed offset.
+    if (partition.offset === 0) return undefined;
+    for (const other of await this.#read(client, '<>')) {
+      const { next, mark } = other;
+      if (next <= this.position.next || mark?.table !== table.name || next > partition.end) continue;
+      if (await hasMarkedMessage(partition, next, mark)) return other;
+    }
+    return undefined;
+  }
+
+  /**
+   * The messages up to the stored offset will be skipped, which is wrong if the log has been lost or restored.
+   * Returns where to continue instead, if that is safe.
+   */
+  async #checkLog(table: Table): Promise<Position | undefined> {
+    const opened = this.#partition;
+    const { topic, partition, offset, end } = opened;
+    const { next, mark } = this.position;
+    const committed = { next: offset, refused: new Map(), mark: null };
+    // The end is confirmed after the row was read, because a writer that has been replaced would find its successor's
+    // offset beyond the end that it knows.
+    if (next > end && next > (await opened.confirmEnd())) {
+      // Without a message in doubt, continuing neither skips nor repeats one.
+      if ((await opened.firstMessage(offset, end)) === undefined) return committed;
+    } else {
+      const log = await compareLog(opened, next, mark);
+      if (log === 'same') return undefined;
+      // Upserts that are repeated in their order end in the same state.
+      if (log === 'unknown' && table.key.length > 0) return committed;
+    }
+    throw new Error(
+      `${topic}/${partition} no longer has the messages that were written before offset ${next}, as after a restore from a backup. ` +
+        `To continue at offset ${offset}, which may repeat rows, run: DELETE FROM ${this.#name} ` +
+        `WHERE connector = '${this.#connector}' AND topic = '${topic}' AND partition = ${partition}`,
+    );
+  }
+
+  /** Reads the row of this topic id, or those of the others. */
+  async #read(client: ClientBase, comparison: '=' | '<>'): Promise<Position[]> {
+    const { rows } = await client.query(
+      `SELECT next_offset, refused, last_message FROM ${this.#name} ${WHERE} AND topic_id ${comparison} $3 ORDER BY 1 DESC`,
+      this.#place,
+    );
+    return rows.map((row) => ({
+      next: Number(row.next_offset),
+      refused: new Map(Object.entries<string>(row.refused).map(([offset, reason]) => [Number(offset), reason])),
+      mark: row.last_message,
+    }));
+  }
+
+  #movedError(): Error {
+    return new Error(
+      `the offset in ${this.#name} is no longer ${this.position.next}; continuing from the one that is stored`,
+    );
+  }
+}
