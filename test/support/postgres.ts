@@ -48,6 +48,16 @@ export class Postgres {
     await until('PostgreSQL', () => this.query('SELECT 1'), { retryErrors: true });
   }
 
+  /** Writes files of the data folder, and has the server read its settings again. */
+  async configure(files: Readonly<Record<string, string>>): Promise<void> {
+    for (const [name, text] of Object.entries(files)) {
+      const path = join(this.#folder, 'data', name);
+      await writeFile(path, text, { mode: 0o600 });
+      if (owner.uid) await chown(path, NOBODY, NOBODY);
+    }
+    this.#child?.kill('SIGHUP');
+  }
+
   /** Ends the server without a shutdown checkpoint. */
   async crash(): Promise<void> {
     const child = this.#child;

@@ -6,18 +6,22 @@
  */
 import { randomInt } from 'node:crypto';
 import type { ClientBase, DatabaseError, QueryResult } from 'pg';
-import { type Row, type Statement, statementsOf, type Unit } from './rows.ts';
+import { type Row, type Statement, shapeOf, statementsOf, type Unit } from './rows.ts';
 import type { Column, Table } from './table.ts';
 
 /** Connections, transactions, logins, deadlocks, resources, locks, timeouts, I/O, corruption, and a used-up sequence. */
 const OUTAGE = /^(08|25|28|3D|40|53|55P03|57|58|72|F0|XX00[12]|2200H)/;
 /** Constraints, check options and limits. */
 const CONSTRAINT = /^(21|23|44|54)/;
-/** What code raises that works, but objects to its input. */
-const OBJECTION = /^(2[123]|44|54|P0)/;
+/** What a function raises that names a missing object, lacks a right, or is otherwise wrong in itself. */
+const BROKEN_CODE = /^(0A|2F|3[89F]|42|55)/;
 const UNIQUE_VIOLATION = '23505';
 /** Bounds the trials for one error. Each retry draws other rows. */
 const WITNESSES_MAX = 30;
+const SAMPLES = 5;
+/** The bits of `tgtype` are 2 for BEFORE and 4 for INSERT. */
+const AFTER_INSERT_TRIGGERS = `SELECT FROM pg_trigger WHERE NOT tgisinternal AND tgtype & 6 = 4
+  AND tgrelid IN (SELECT $1::regclass UNION SELECT inhrelid FROM pg_inherits WHERE inhparent = $1::regclass)`;
 
 /** The last row that a connector has written on this node. */
 export interface Precedent {
@@ -66,7 +70,7 @@ export class Blame {
       if (reason !== undefined) return { reason, isOfValue: true };
     }
     const others = later.flatMap(({ rows, refusal }) => (refusal === undefined ? rows : []));
-    if (!(await this.#findWitness(error, unit.rows, others)))
+    if (!(await this.#findWitness(error, unit.rows.at(-1) as Row, others)))
       throw new Error(`${reasonOf(error)}; the message becomes a dead letter once the table accepts another row`);
     // The database may have been repaired just before the witness was tried.
     const again = await this.#try(statements);
@@ -101,7 +105,8 @@ export class Blame {
     let columns = [...all];
     const error = columns.length > 0 && (await convert(columns));
     // The function of a domain's check may be broken, like a trigger.
-    if (!(error instanceof Error) || (error.where !== undefined && !OBJECTION.test(error.code ?? ''))) return undefined;
+    if (!(error instanceof Error) || (error.where !== undefined && BROKEN_CODE.test(error.code ?? '')))
+      return undefined;
     while (columns.length > 1) {
       const half = columns.splice(0, columns.length >> 1);
       if ((await convert(half)) instanceof Error) columns = half;
@@ -113,37 +118,38 @@ export class Blame {
     return this.#table.key.length > 0 && (await this.#select({ sql: this.#table.find(), json: `[${key}]` })).length > 0;
   }
 
-  /** Inserts, updates and deletions have their own triggers, so a witness does what the suspect does. */
-  async #findWitness(error: DatabaseError, suspects: readonly Row[], others: readonly Row[]): Promise<boolean> {
-    const suspect = suspects.at(-1) as Row;
+  /** Inserts, updates and deletions have their own triggers and policies, so a witness does what the suspect does. */
+  async #findWitness(error: DatabaseError, suspect: Row, others: readonly Row[]): Promise<boolean> {
+    const table = this.#table;
     const isDeletion = ({ shape }: Row): boolean => shape.action === 'delete' || shape.action === 'clear';
     const isInsert = !isDeletion(suspect) && !(await this.#exists(suspect));
-    // A rule such as "a paid order cannot change" may reject every update that is at hand, and yet it works.
-    const isDeliberate =
-      isRaised(error) || OBJECTION.test(error.code ?? '') || error.routine === 'ExecWithCheckOptions';
-    const rows = others.filter((row) => !isDeletion(row) || (isDeletion(suspect) && row.shape.action === 'delete'));
+    const rows = others.filter((row) => !isDeletion(row));
     const drawn =
       rows.length > WITNESSES_MAX
         ? Array.from({ length: WITNESSES_MAX }, () => rows[randomInt(rows.length)] as Row)
         : rows;
-    const { row: precedent } = this.#precedent;
-    // Writing a row again changes nothing, which many update triggers ignore.
-    if (precedent !== undefined && (isInsert || isDeliberate || isDeletion(suspect))) drawn.unshift(precedent);
-    for (const row of drawn) {
+    // Writing a stored row again changes nothing, so it may bypass the broken part of an update trigger.
+    const takesStored =
+      isInsert ||
+      isDeletion(suspect) ||
+      isRaised(error) ||
+      !BROKEN_CODE.test(error.code ?? '') ||
+      error.where === undefined;
+    const passes = async (row: Row): Promise<boolean> => {
       // The precedent may be older than the table's description.
-      const columns = this.#table.writable.filter(({ name }) =>
-        row.shape.columns.some((column) => column.name === name),
-      );
-      const json = `[${row.json}]`;
-      if (isInsert) {
-        if (await this.#canInsert(columns, json)) return true;
-      } else if ((isDeliberate && !isDeletion(row)) || (await this.#exists(row))) {
-        const sql = isDeletion(isDeliberate ? row : suspect) ? this.#table.delete() : this.#table.write(columns);
-        if (!((await this.#try([{ sql, json }])) instanceof Error)) return true;
-      }
-    }
-    const [sample] = isInsert || isDeliberate ? await this.#select({ sql: this.#table.sample() }) : [];
-    return Boolean(sample?.json) && this.#canInsert(this.#table.writable, sample.json);
+      const columns = table.writable.filter(({ name }) => row.shape.columns.some((column) => column.name === name));
+      const write = { sql: table.write(columns), json: `[${row.json}]` };
+      if (isInsert) return this.#canInsert(columns, write.json);
+      const exists = await this.#exists(row);
+      const trial = [...(exists ? [] : [write]), isDeletion(suspect) ? { ...write, sql: table.delete() } : write];
+      return (exists || takesStored) && !((await this.#try(trial)) instanceof Error);
+    };
+    if (takesStored && this.#precedent.row !== undefined) drawn.unshift(this.#precedent.row);
+    for (const row of drawn) if (await passes(row)) return true;
+    const shape = shapeOf(table, 'write', table.writable);
+    for (const { json } of takesStored ? await this.#select({ sql: table.sample(SAMPLES) }) : [])
+      if (await passes({ shape, json, key: json })) return true;
+    return isInsert && (await this.#select({ sql: table.reinsert() })).length > 0;
   }
 
   async #canInsert(columns: readonly Column[], json: string): Promise<boolean> {
@@ -153,7 +159,7 @@ export class Blame {
     if (!(result instanceof Error)) return true;
     if (result.code !== UNIQUE_VIOLATION || result.where !== undefined) return false;
     // A row that reaches the unique index has passed the policies, and the triggers that run before it.
-    if (!table.hasAfterTriggers) return true;
+    if ((await this.#client.query(AFTER_INSERT_TRIGGERS, [table.name])).rowCount === 0) return true;
     return table.key.length > 0 && !((await this.#try([{ sql: table.delete(), json }, insert])) instanceof Error);
   }
 }

@@ -5,7 +5,7 @@
 import { quoteShort } from '../../../model/text.ts';
 import { Refusal } from '../../kind.ts';
 import { isJson, jsonOf, membersOf, partsOf, textOf } from './json-text.ts';
-import { decimalOf, exceedsFloat, exceedsScale, wholeNumberOf } from './numbers.ts';
+import { decimalOf, exceedsFloat, exceedsScale, withoutExponent } from './numbers.ts';
 import { fieldTypeOf, type SourceType, UNTYPED } from './source-types.ts';
 import type { BaseType, Column, Session } from './table.ts';
 import { lossOf, timeOf, withEra } from './times.ts';
@@ -91,7 +91,7 @@ export class Converter {
       case 'int2':
       case 'int4':
       case 'int8':
-        return (/[.eE]/.test(json) && wholeNumberOf(textOf(json))) || json;
+        return /[.eE]/.test(json) ? JSON.stringify(withoutExponent(textOf(json))) : json;
       case 'float4':
       case 'float8':
         return this.#checked(
@@ -101,8 +101,10 @@ export class Converter {
       case 'numeric':
         // The scale is a signed number of 11 bits.
         return modifier < 0 ? json : this.#scaled(json, textOf(json), ((modifier - HEADER_BYTES) << 21) >> 21);
-      case 'money':
-        return this.#scaled(json, textOf(json).replace(/[^\d.]/g, ''), this.#session.moneyScale);
+      case 'money': {
+        const text = withoutExponent(textOf(json));
+        return this.#scaled(JSON.stringify(text), text.replace(/[^\d.]/g, ''), this.#session.moneyScale);
+      }
       case 'varchar': {
         const text = modifier < 0 ? '' : textOf(json);
         return this.#checked(json, text.endsWith(' ') && [...text].length > modifier - HEADER_BYTES && 'is too long');

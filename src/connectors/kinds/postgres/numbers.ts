@@ -27,11 +27,14 @@ export function exceedsScale(text: string, scale: number): boolean {
   return number !== undefined && number.digits !== '' && -number.exponent > scale;
 }
 
-/** Writes `12.0` and `1e3` as PostgreSQL's integer types want them. */
-export function wholeNumberOf(text: string): string | undefined {
+/** Writes `1e3` and `12.0` as the integer types and `money` want them. Any other text is returned as it is. */
+export function withoutExponent(text: string): string {
   const number = digitsOf(text);
-  if (number === undefined || number.exponent < 0 || number.exponent > BIGINT_DIGITS) return undefined;
-  return `${text.trim()[0] === '-' ? '-' : ''}${number.digits || 0}${'0'.repeat(number.exponent)}`;
+  if (number === undefined || Math.max(number.digits.length, Math.abs(number.exponent)) > BIGINT_DIGITS) return text;
+  const unscaled = BigInt(number.digits) * (text.trim()[0] === '-' ? -1n : 1n);
+  return number.exponent < 0
+    ? withPoint(unscaled, -number.exponent)
+    : String(unscaled * 10n ** BigInt(number.exponent));
 }
 
 /** Whether the nearest float, printed with as many digits as the number has, is another number. */

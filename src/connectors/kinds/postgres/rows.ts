@@ -44,6 +44,12 @@ export interface Unit {
   refusal?: string | undefined;
 }
 
+/** Every message that a rule drops may have a key of another kind, and PostgreSQL would refuse them one at a time. */
+const KEY_SYNTAX = new Map([
+  ...['int2', 'int4', 'int8'].map((name) => [name, /^\s*[+-]?\d+\s*$/] as const),
+  ['uuid', /^\{?([\da-f]{4}-?){8}\}?$/i],
+]);
+
 export function objectTextOf(record: ConnectorRecord): string {
   const json = record.json().trim();
   if (json[0] === '{' || json === 'null') return json;
@@ -230,6 +236,9 @@ export class RowReader {
   #deletionOf(value: Fields): Row {
     this.#checkKey(value.members);
     this.#convert(this.#table.key, value);
+    for (const { name, base, type } of this.#table.key)
+      if (KEY_SYNTAX.get(base.name)?.test(textOf(value.members.get(name) as string)) === false)
+        throw new Refusal(`column ${name}: invalid input syntax for type ${type}`);
     const key = this.#keyOf(value.members);
     return { shape: this.#deletion, json: key, key };
   }

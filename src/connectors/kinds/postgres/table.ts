@@ -34,7 +34,6 @@ export interface Session {
 interface Relation extends Session {
   readonly schema: string;
   readonly relation: string;
-  readonly hasAfterTriggers: boolean;
 }
 
 interface ColumnRow extends Relation, Pick<Column, 'name' | 'type' | 'hasDefault' | 'isWritable'> {
@@ -55,7 +54,6 @@ interface TypeRow {
 const DESCRIBE = `
   SELECT quote_ident(n.nspname) AS schema, quote_ident(c.relname) AS relation,
     current_setting('TimeZone') AS "timeZone", scale(0::money::numeric) AS "moneyScale",
-    EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass($1) AND NOT tgisinternal AND tgtype & 6 = 4) AS "hasAfterTriggers",
     a.attname AS name, format_type(a.atttypid, a.atttypmod) AS type, t.oid, a.atttypmod AS modifier,
     a.atthasdef OR a.attidentity <> '' OR t.typtype = 'd' OR c.relkind NOT IN ('r', 'p') AS "hasDefault",
     a.attgenerated = '' AND (a.attidentity <> 'a' OR a.attname = ANY ($2)) AS "isWritable"
@@ -117,8 +115,6 @@ export class Table {
   readonly writable: readonly Column[];
   readonly key: readonly Column[];
   readonly session: Session;
-  /** Whether a trigger runs after an insert. */
-  readonly hasAfterTriggers: boolean;
 
   static async describe(client: ClientBase, name: string, key: readonly string[]): Promise<Table> {
     const { rows } = await client.query<ColumnRow>(DESCRIBE, [name, key]);
@@ -147,7 +143,6 @@ export class Table {
     this.writable = [...columns.values()].filter(({ isWritable }) => isWritable);
     this.key = key.map((name) => columns.get(name) as Column);
     this.session = relation;
-    this.hasAfterTriggers = relation.hasAfterTriggers;
   }
 
   /** Whether the columns still have their types. */
@@ -193,10 +188,24 @@ export class Table {
     return `SELECT FROM ${this.name} t, ${rowsOf(this.key)} WHERE ${this.#matches(this.key)}`;
   }
 
-  /** Returns any one row, as the parameter of another statement. */
-  sample(): string {
+  /** Returns the `place` of each key that is neither in the table nor among the first `$2` rows. */
+  absent(): string {
+    const first = `min(place) OVER (PARTITION BY ${fieldsOf(this.key, this.key)})`;
+    return `SELECT place::int FROM (SELECT *, ${first} AS first FROM ${rowsOf(this.key)}) r
+      WHERE first > $2 AND NOT EXISTS (SELECT FROM ${this.name} t WHERE ${this.#matches(this.key)})`;
+  }
+
+  /** Returns any rows as JSON. */
+  sample(count: number): string {
     const fields = this.writable.map(({ name }) => `${quoted(name)}::text`);
-    return `SELECT json_agg(r.*)::text AS json FROM (SELECT ${fields.join()} FROM ${this.name} LIMIT 1) r`;
+    return `SELECT row_to_json(r.*)::text AS json FROM (SELECT ${fields.join()} FROM ${this.name} LIMIT ${count}) r`;
+  }
+
+  /** Deletes any one row and inserts it again. Returns a row unless the table is empty. */
+  reinsert(): string {
+    const names = namesOf(this.writable);
+    return `WITH old AS (DELETE FROM ${this.name} WHERE ctid = (SELECT ctid FROM ${this.name} LIMIT 1) RETURNING ${names})
+      INSERT INTO ${this.name} (${names}) OVERRIDING SYSTEM VALUE TABLE old RETURNING 1`;
   }
 
   /** Converts the fields to the columns' types, and writes nothing. */

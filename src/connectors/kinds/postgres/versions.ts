@@ -231,4 +231,4 @@ export class Versions {
 }
 
 export const unknownAge = (cause: string): string =>
-  `the message may be older than its row, so publish it to its topic again if it is still current: ${cause}`;
+  `the message may be older than its row, so redrive it with --to its topic if it is still current: ${cause}`;

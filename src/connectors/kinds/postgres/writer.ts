@@ -22,7 +22,9 @@ const DESCRIBE_MS = 1_000;
 /** An idle writer looks this often whether the database has gone back in time. */
 const VERIFY_MS = 30_000;
 const PRUNE_MS = 600_000;
-/** Bounds the size of the offsets row, and the time of one call. */
+/** A call that is searching for bad rows leaves the rest for the next one after this time. */
+const CALL_MS = 10_000;
+/** Bounds the size of the offsets row. */
 const REFUSALS_MAX = 100;
 const REASON_CHARS_MAX = 500;
 /** The refusal of a message that the rule has already made a dead letter. */
@@ -47,6 +49,7 @@ interface Call {
   readonly units: readonly Unit[];
   /** The versions of its rows are needed even if the connector has no dead letters yet. */
   readonly needsVersions: boolean;
+  readonly deadline: number;
   markBefore(next: number): LogMark | undefined;
 }
 
@@ -57,6 +60,17 @@ interface Failure {
 }
 
 const offsetOf = ({ record }: Unit): number => record.message.offset;
+
+/** Most messages that a rule drops have no row to remove, and their deletions would split the batch into many statements. */
+async function withoutIdleRetractions(client: ClientBase, table: Table, units: readonly Unit[]): Promise<readonly Unit[]> {
+  const retractions = units.filter(({ record, rows, refusal }) => record.isRetraction && rows.length === 1 && !refusal);
+  if (retractions.length < 2) return units;
+  const others = units.flatMap(({ record, rows, refusal }) => (record.isRetraction || refusal ? [] : rows));
+  const keys = [...others, ...retractions.flatMap(({ rows }) => rows)].map(({ key }) => key);
+  const { rows } = await client.query(table.absent(), [`[${keys.join()}]`, others.length]);
+  const idle = new Set(rows.map(({ place }) => retractions[place - others.length - 1]));
+  return units.filter((unit) => !idle.has(unit));
+}
 
 export class PostgresWriter implements PartitionWriter {
   readonly #database: Database;
@@ -173,6 +187,7 @@ export class PostgresWriter implements PartitionWriter {
       // Another partition may be about to refuse an earlier version of such a row.
       needsVersions:
         this.#versions !== undefined && units.some((unit) => unit.rows.length > 0 && !reader.isKeyedByMessage(unit)),
+      deadline: performance.now() + CALL_MS,
       markBefore: markerOf(context.messages, this.#marksAll),
     };
   }
@@ -193,7 +208,8 @@ export class PostgresWriter implements PartitionWriter {
     if (units.length === 1) return this.#store(call, [await this.#setAside(call, failure)], next);
     const [first, second] = [units.slice(0, units.length >> 1), units.slice(units.length >> 1)];
     if (!(await this.#store(call, first, offsetOf(second[0] as Unit)))) return false;
-    return this.#progress.position.refused.size < 2 * REFUSALS_MAX && this.#store(call, second, next);
+    const mayGoOn = this.#progress.position.refused.size < 2 * REFUSALS_MAX && performance.now() < call.deadline;
+    return mayGoOn && this.#store(call, second, next);
   }
 
   /** Returns the unit that takes the place of one that has failed alone. Throws if the database may be to blame. */
@@ -239,7 +255,7 @@ export class PostgresWriter implements PartitionWriter {
       const mark = call.markBefore(next) ?? progress.position.mark;
       const position = { next, refused, mark: mark && { ...mark, table: table.name, stamp: first + units.length } };
       await progress.move(client, position).catch(asOutage);
-      for (const { action, sql, json } of statementsOf(table, units)) {
+      for (const { action, sql, json } of statementsOf(table, await withoutIdleRetractions(client, table, units))) {
         const { rowCount } = await client.query(sql, [json]);
         if (action === 'update' && rowCount !== 0) throw new Refusal(NO_ROW);
       }

@@ -1,26 +1,9 @@
 /** The PostgreSQL connector against a real server. */
-import test, { type ExecutionContext } from 'ava';
 import avro from 'avsc';
-import { apiClient } from '../support/http.ts';
-import { missing, needs } from '../support/optional.ts';
-import { PG_PASSWORD, Postgres } from '../support/postgres.ts';
-import { until } from '../support/until.ts';
-import { startConnectors } from './harness.ts';
-
-const withServer = needs('ci', 'postgres').serial;
-const server = (missing('ci', 'postgres') === null ? await Postgres.start() : undefined) as Postgres;
-test.after.always(() => server?.[Symbol.asyncDispose]());
-
-/** The connector and its topic are both named `name`. */
-const start = (t: ExecutionContext, name: string, options: object, rule: object = {}) =>
-  startConnectors(t, {
-    [name]: {
-      from: { topic: name },
-      backoff: '50ms',
-      ...rule,
-      to: { postgres: { url: server.url, table: name, ...options } },
-    },
-  });
+import { apiClient } from '../../support/http.ts';
+import { PG_PASSWORD } from '../../support/postgres.ts';
+import { until } from '../../support/until.ts';
+import { server, start, withServer } from './fixture.ts';
 
 withServer('rows are stored in order, and each refused one becomes one dead letter with the reason', async (t) => {
   await server.query(`CREATE SCHEMA "Plant 1"; CREATE TABLE "Plant 1"."Log; --" (n serial, id bigint UNIQUE DEFERRABLE INITIALLY DEFERRED,

@@ -1,0 +1,156 @@
+/** Which errors make a dead letter, what a redrive may change, and how connections use TLS. */
+import { execFileSync } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { Connections, postgresUrl } from '../../../src/connectors/kinds/postgres/connections.ts';
+import { needs } from '../../support/optional.ts';
+import { until } from '../../support/until.ts';
+import { folderFor } from '../peers.ts';
+import { server, start, withServer } from './fixture.ts';
+
+const trigger = (table: string, when: string, body: string): string =>
+  `CREATE OR REPLACE FUNCTION ${table}_check() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN ${body}; RETURN coalesce(new, old); END $$;
+    CREATE TRIGGER checks ${when} ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_check()`;
+const urlOf = (user: string): string => `postgres://${user}:secret-word@127.0.0.1:${server.port}/postgres`;
+const createUser = (user: string, table: string): string =>
+  `CREATE USER ${user} PASSWORD 'secret-word'; GRANT pg_read_all_data TO ${user}; GRANT ALL ON SCHEMA ${user} TO ${user}; GRANT ALL ON ${table} TO ${user}`;
+
+withServer('an error of one row makes a dead letter, whatever its code', async (t) => {
+  const codes = ['P0002', '42501', '42P01', '0A000', 'XX000', '53100', '40001', 'U0001'];
+  await server.query(`CREATE SCHEMA clerk; CREATE TABLE clerk.picky (id int PRIMARY KEY, code text); ${createUser('clerk', 'clerk.picky')};
+    ALTER TABLE clerk.picky ENABLE ROW LEVEL SECURITY; CREATE POLICY positive ON clerk.picky USING (id > 0);
+    ${trigger('clerk.picky', 'AFTER INSERT', "IF new.code IS NOT NULL THEN RAISE 'no' USING ERRCODE = new.code; END IF")}`);
+  const { send, counted, reasons, admin } = await start(t, 'picky', { url: urlOf('clerk') });
+  await send('picky', [...codes.map((code) => ({ id: 9, code })), { id: 1 }]);
+  await counted(codes.length + 1);
+  // A bad row that is alone, in a connector that has just started.
+  await admin.pauseConnector('picky');
+  await send('picky', [{ id: -1 }]);
+  await admin.resumeConnector('picky');
+  t.deepEqual(
+    (await reasons(codes.length + 1)).map((reason) => reason.slice(-6, -1)),
+    [...codes, '42501'],
+  );
+  t.deepEqual(await server.query('SELECT id FROM clerk.picky'), [[1]]);
+});
+
+withServer('an error of all rows makes no dead letter', async (t) => {
+  const table = 'porter.frail';
+  await server.query(
+    `CREATE SCHEMA porter; CREATE TABLE ${table} (id int PRIMARY KEY, n int); ${createUser('porter', table)}`,
+  );
+  const { producer, status, counted } = await start(t, 'frail', {
+    url: `${urlOf('porter')}?lock_timeout=50`,
+    upsert: 'id',
+    tombstones: 'delete',
+  });
+  const drop = `DROP TRIGGER checks ON ${table}`;
+  const faults = [
+    [trigger(table, 'BEFORE INSERT OR UPDATE', "RAISE 'maintenance'"), drop, /maintenance/],
+    [trigger(table, 'AFTER INSERT', 'PERFORM 1 / 0'), drop, /division by zero/],
+    [trigger(table, 'BEFORE UPDATE', 'new.changed_at = now()'), drop, /changed_at/],
+    [trigger(table, 'AFTER DELETE', 'INSERT INTO audit VALUES (1)'), drop, /audit/],
+    [trigger(table, 'AFTER UPDATE', "RAISE 'no updates'"), drop, /no updates/],
+    [trigger(table, 'BEFORE DELETE', "RAISE 'no deletions'"), drop, /no deletions/],
+    [trigger(table, 'BEFORE INSERT', 'RAISE disk_full'), drop, /disk_full/],
+    [`REVOKE DELETE ON ${table} FROM porter`, `GRANT ALL ON ${table} TO porter`, /permission denied/],
+    [`ALTER TABLE ${table} ENABLE ROW LEVEL SECURITY`, `ALTER TABLE ${table} DISABLE ROW LEVEL SECURITY`, /row-level/],
+    [`BEGIN; LOCK ${table}`, 'COMMIT', /lock timeout/],
+  ] as const;
+  const owner = await server.connect();
+  t.teardown(() => owner.end());
+  /** An insert, an update and a deletion. */
+  const change = (n: number) =>
+    producer.sendBatch(
+      [n + 2, n + 1, n].map((id) => ({
+        topic: 'frail',
+        key: String(id),
+        value: id === n ? null : JSON.stringify({ id, n }),
+      })),
+    );
+  await change(-1);
+  await counted(3);
+  for (const [n, [fault, repair, reason]] of faults.entries()) {
+    await owner.query(fault);
+    await change(n);
+    await status('frail', ({ problems, deadLetters }) => deadLetters > 0 || reason.test(problems.join()));
+    await owner.query(repair);
+    t.is((await counted(3 * n + 6)).deadLetters, 0, fault);
+    t.deepEqual(await server.query(`TABLE ${table} ORDER BY id`), [
+      [n + 1, n],
+      [n + 2, n],
+    ]);
+  }
+});
+
+withServer(
+  'a redrive yields to later versions in any partition, and is refused once those are forgotten',
+  async (t) => {
+    await server.query('CREATE TABLE orders (id numeric PRIMARY KEY, status varchar(4), note text)');
+    const { admin, producer, counted, redrive, reasons } = await start(t, 'orders', { upsert: 'id' });
+    await admin.createTopic('orders', { partitions: 2 });
+    const now = Date.now();
+    const send = (partition: number, age: number, row: object) =>
+      producer.send({ topic: 'orders', partition, timestamp: now - age, value: JSON.stringify(row) });
+    // The later version is written before the earlier one is refused.
+    await send(1, 0, { id: '10.0', status: 'paid' });
+    await counted(1);
+    await send(0, 1, { id: 10, status: 'awaiting', note: 'kept' });
+    await send(0, 1, { id: 1, status: 'awaiting payment' });
+    await counted(3);
+    await server.query('ALTER TABLE orders ALTER status TYPE varchar(8)');
+    await redrive();
+    await counted(5);
+    t.deepEqual(await server.query('TABLE orders'), [['10.0', 'paid', 'kept']]);
+
+    await admin.pauseConnector('orders');
+    await server.query(
+      'ALTER TABLE orders ALTER status TYPE text; UPDATE callboard_versions SET expires = expires - 9',
+    );
+    await redrive();
+    await admin.resumeConnector('orders');
+    t.regex((await reasons(4)).at(-1) ?? '', /may be older than its row.*redriveDays/);
+    t.deepEqual(await server.query('TABLE callboard_versions'), []);
+  },
+);
+
+needs('ci', 'postgres', 'openssl').serial('each sslmode connects as it does in libpq', async (t) => {
+  const folder = await folderFor(t);
+  const [own, other] = ['own', 'other'].map((name) => {
+    const file = join(folder, name);
+    const request = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=localhost'.split(' ');
+    execFileSync('openssl', [...request, '-out', file, '-keyout', `${file}.key`], { stdio: 'ignore' });
+    return file;
+  });
+  const attempt = async (query: string): Promise<string> => {
+    const pool = await Connections.open(`${server.url}?${query}`, {
+      max: 1,
+      timeoutMs: 30_000,
+      onLost: () => undefined,
+    });
+    return pool
+      .use((client) => client.query('SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()'))
+      .then(
+        ({ rows }) => (rows[0].ssl ? 'tls' : 'plain'),
+        ({ message }) => (/sslmode is/.test(message) ? 'fails' : message),
+      )
+      .finally(() => pool.close());
+  };
+  const modes = ['disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-full'];
+  const outcomes = async (more = '') =>
+    (await Promise.all(modes.map((mode) => attempt(`sslmode=${mode}${more}`)))).join(' ');
+  t.is(postgresUrl.parse(`${server.url}?sslmode=required`), undefined);
+  t.is(await outcomes(), 'plain plain plain fails fails fails');
+  await server.configure({
+    'server.crt': await readFile(`${own}`, 'utf8'),
+    'server.key': await readFile(`${own}.key`, 'utf8'),
+    'postgresql.auto.conf': 'ssl = on',
+  });
+  await until(async () => (await attempt('')) === 'tls');
+  t.is(await outcomes(), 'plain plain tls tls fails fails');
+  t.is(await outcomes(`&sslrootcert=${own}`), 'plain plain tls tls tls fails');
+  t.is(await outcomes(`&sslrootcert=${other}`), 'plain plain plain fails fails fails');
+  await server.configure({ 'pg_hba.conf': 'hostssl all all 127.0.0.1/32 scram-sha-256' });
+  await until(async () => (await attempt('sslmode=disable')) === 'fails');
+  t.is(await outcomes(`&sslrootcert=${own}&host=localhost`), 'fails tls tls tls tls tls');
+});

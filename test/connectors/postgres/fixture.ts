@@ -1,0 +1,49 @@
+/** One PostgreSQL server for a test file, and connectors that write to it. */
+import test, { type ExecutionContext } from 'ava';
+import avro from 'avsc';
+import { apiClient } from '../../support/http.ts';
+import { missing, needs } from '../../support/optional.ts';
+import { Postgres } from '../../support/postgres.ts';
+import { startConnectors } from '../harness.ts';
+
+export const withServer = needs('ci', 'postgres').serial;
+export const server = (missing('ci', 'postgres') === null ? await Postgres.start() : undefined) as Postgres;
+test.after.always(() => server?.[Symbol.asyncDispose]());
+
+/** The connector, its topic and its table are all named `name`. */
+export async function start(t: ExecutionContext, name: string, options: object, rule: object = {}) {
+  const started = await startConnectors(t, {
+    [name]: {
+      from: { topic: name },
+      backoff: '50ms',
+      ...rule,
+      to: { postgres: { url: server.url, table: name, ...options } },
+    },
+  });
+  const api = apiClient(`http://127.0.0.1:${started.node.admin.port}`);
+  /** Returns the start of a value in Confluent's wire format. */
+  const register = async (subject: string, schema: string, schemaType = 'AVRO'): Promise<Buffer> =>
+    Buffer.of(0, 0, 0, 0, (await api(`POST /../../registry/subjects/${subject}/versions`, { schema, schemaType })).id);
+  return {
+    ...started,
+    register,
+    async avroEncoder(subject: string, schema: object): Promise<(value: unknown) => Buffer> {
+      const [frame, type] = [
+        await register(subject, JSON.stringify(schema)),
+        avro.Type.forSchema(schema as avro.Schema),
+      ];
+      return (value) => Buffer.concat([frame, type.toBuffer(value)]);
+    },
+    redrive: () => api(`POST /dead-letters/plugin.connector-${name}/redrive`, { limit: 1_000 }),
+    /** Waits until this many messages are accounted for. */
+    counted: (count: number) =>
+      started.status(name, ({ written, filtered, deadLetters }) => written + filtered + deadLetters >= count),
+    reasons: async (count: number) =>
+      (await started.deadLetters(name, count)).map((letter) => letter.header('dlq.error') ?? ''),
+  };
+}
+
+export const avroRecord = (name: string, fields: Readonly<Record<string, unknown>>): object => ({
+  ...{ type: 'record', name },
+  fields: Object.entries(fields).map(([field, type]) => ({ name: field, type })),
+});
