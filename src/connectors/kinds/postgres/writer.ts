@@ -62,7 +62,11 @@ interface Failure {
 const offsetOf = ({ record }: Unit): number => record.message.offset;
 
 /** Most messages that a rule drops have no row to remove, and their deletions would split the batch into many statements. */
-async function withoutIdleRetractions(client: ClientBase, table: Table, units: readonly Unit[]): Promise<readonly Unit[]> {
+async function withoutIdleRetractions(
+  client: ClientBase,
+  table: Table,
+  units: readonly Unit[],
+): Promise<readonly Unit[]> {
   const retractions = units.filter(({ record, rows, refusal }) => record.isRetraction && rows.length === 1 && !refusal);
   if (retractions.length < 2) return units;
   const others = units.flatMap(({ record, rows, refusal }) => (record.isRetraction || refusal ? [] : rows));
