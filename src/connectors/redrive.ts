@@ -5,6 +5,7 @@
  *
  * Within a partition, the offset says which message is later, and between partitions the timestamp.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { ReceivedMessage, SinkContext, TopicReader } from '../plugins/index.ts';
 import type { ConnectorRecord, Sink, WriteContext } from './kind.ts';
 
@@ -19,7 +20,7 @@ export type Replay = (
 ) => Promise<{ count: number; records: readonly ConnectorRecord[] }>;
 
 /** A redriven record that has a key. */
-interface Candidate extends Pick<ReceivedMessage, 'partition' | 'offset' | 'timestamp'> {
+interface Candidate extends Pick<ReceivedMessage, 'partition' | 'offset' | 'timestamp' | 'value'> {
   readonly isDeletion: boolean;
   /** Whether the log still has a message at its offset. */
   isInLog: boolean;
@@ -58,6 +59,7 @@ class Search {
         partition,
         offset,
         timestamp: record.message.timestamp,
+        value: record.message.value,
         isDeletion,
         isInLog: false,
         isOutdated: false,
@@ -94,8 +96,12 @@ class Search {
     return Math.max(begin, known ?? (byTime < 0 ? start : Math.min(start, byTime)));
   }
 
-  sawMessage({ partition, offset }: ReceivedMessage): void {
-    for (const candidate of this.#byOffset.get(offset) ?? []) candidate.isInLog ||= candidate.partition === partition;
+  sawMessage({ partition, offset, value }: ReceivedMessage): void {
+    for (const candidate of this.#byOffset.get(offset) ?? []) {
+      if (candidate.partition !== partition) continue;
+      candidate.isInLog = true;
+      if (!isDeepStrictEqual(value, candidate.value)) candidate.doubt = 'its topic has been replaced';
+    }
   }
 
   sawVersion(key: string, { partition, offset, timestamp }: ReceivedMessage): void {

@@ -25,7 +25,7 @@ export const DEAD_LETTER = {
   topic: 'dlq.topic',
   partition: 'dlq.partition',
   offset: 'dlq.offset',
-  /** The message's own timestamp. Only the dead letters of plugins and connectors have it. */
+  /** The message's own timestamp. Only the dead letters of connectors, sinks and singletons have it. */
   timestamp: 'dlq.timestamp',
   reason: 'dlq.reason',
   error: 'dlq.error',

@@ -59,15 +59,7 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
     lake: { from: { topic: topics }, to: to('parquet'), deadLetterTopic: 'dead' },
     lines: { from: { topic: topics }, to: to('jsonl.gz') },
   };
-  const { node, client, producer, status } = await startConnectors(t, connectors);
-  const register = async (topic: string, schemaType: string, schema: unknown): Promise<number> => {
-    const body = JSON.stringify({ schemaType, schema: typeof schema === 'string' ? schema : JSON.stringify(schema) });
-    const response = await fetch(`http://127.0.0.1:${node.admin.port}/registry/subjects/${topic}-value/versions`, {
-      method: 'POST',
-      body,
-    });
-    return ((await response.json()) as { id: number }).id;
-  };
+  const { client, producer, status, register } = await startConnectors(t, connectors);
   const send = (topic: string, value: Buffer | string | null, more = {}) =>
     producer.send({ topic, value, timestamp: TIME, ...more });
 
@@ -85,10 +77,10 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
   for (const [id, fields] of [ORDER, { ...ORDER, note: ['null', 'string'] }].entries()) {
     const schema = recordOf('Order', fields);
     const value = avsc.Type.forSchema(schema as avsc.Schema).toBuffer({ ...order, id, note: 'new' });
-    await send('orders', framed(await register('orders', 'AVRO', schema), value), { key: 'k', headers: { h: 'v' } });
+    await send('orders', framed(await register('orders-value', schema), value), { key: 'k', headers: { h: 'v' } });
   }
   await send('orders', null, { key: Buffer.of(255), timestamp: TIME + 3_600_000 });
-  const events = await register('events', 'PROTOBUF', PROTO);
+  const events = await register('events-value', PROTO, 'PROTOBUF');
   const writer = protobuf.Writer.create().uint32(8).uint64('18446744073709551615');
   const event = writer
     .uint32(26)
@@ -96,12 +88,12 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
     .uint32(8)
     .int64(TIME / 1_000)
     .uint32(16)
-    .int32(5_000)
+    .int32(5_001)
     .ldelim()
     .finish();
   await send('events', framed(events, Buffer.of(0), event));
   await send('events', framed(events, Buffer.of(2, 2), Buffer.of(10, 2, 1, 4)));
-  await register('readings', 'JSON', JSON_SCHEMA);
+  await register('readings-value', JSON_SCHEMA, 'JSON');
   await send('readings', '{"temp":"warm"}');
   await send(
     'readings',
@@ -155,9 +147,15 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
   });
   t.like(second, { id: 1, note: 'new' });
   t.like(tombstone, { id: null, _key_base64: '/w==', record_hour: '08' });
-  t.deepEqual(await query('id::TEXT AS id, kind, "at", n', 'events'), [
-    { id: '18446744073709551615', kind: 'A', at: '2031-05-06 07:08:09.000005+00', n: null },
-    { id: null, kind: null, at: null, n: [-1, 2] },
+  t.deepEqual(await query('id::TEXT AS id, kind, "at", n, _extra', 'events'), [
+    {
+      id: '18446744073709551615',
+      kind: 'A',
+      at: '2031-05-06 07:08:09.000005+00',
+      n: null,
+      _extra: `{"at":{"seconds":${TIME / 1_000},"nanos":5001}}`,
+    },
+    { id: null, kind: null, at: null, n: [-1, 2], _extra: null },
   ]);
   t.deepEqual(await query('temp, count::TEXT AS count, "at", place, _extra', 'readings'), [
     {

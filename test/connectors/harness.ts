@@ -52,7 +52,7 @@ export function helpersOf(client: Client) {
 
 export async function startConnectors(t: ExecutionContext, connectors: Definitions, settings: NodeOptions = {}) {
   const node = await startNode({
-    ...(settings.data === undefined && { engine: 'memory' }),
+    engine: 'memory',
     'topics.partitions': 1,
     'log.level': 'error',
     connectors,

@@ -18,7 +18,10 @@ import { startConnectorCluster, startConnectors } from './harness.ts';
 async function fateOf(log: string, { isDeletion = false, appendedBeforeHold = '' } = {}): Promise<string> {
   let [keys, fate] = [log, ''];
   const read = async (offset: number) => ({
-    messages: keys[offset] === '-' ? [] : [receivedOf({ key: keys[offset], partition: 0 }, 'in', 0, offset)],
+    messages:
+      keys[offset] === '-'
+        ? []
+        : [receivedOf({ key: keys[offset], value: keys[offset], partition: 0 }, 'in', 0, offset)],
     next: offset + 1,
   });
   const find = async (at: unknown) => (at === 'end' ? keys.length : keys.lastIndexOf('_') + 1);
@@ -29,7 +32,7 @@ async function fateOf(log: string, { isDeletion = false, appendedBeforeHold = ''
     records: messages.map((message) => ({ message }) as ConnectorRecord),
   }));
   const record = {
-    message: receivedOf({ key: 'a' }, 'retry', 0, 0),
+    message: receivedOf({ key: 'a', value: 'a' }, 'retry', 0, 0),
     topic: 'in',
     origin: { partition: 0, offset: 1 },
     source: { isDeletion },
@@ -47,6 +50,7 @@ async function fateOf(log: string, { isDeletion = false, appendedBeforeHold = ''
 test('the log decides whether a redriven record is outdated, also after compaction and retention', async (t) => {
   const fates = {
     aab: 'written',
+    abb: 'refused',
     baba: 'skipped',
     '-ab': 'written',
     'b-b': 'skipped',

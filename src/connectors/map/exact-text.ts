@@ -7,9 +7,11 @@ import { STRING_OR_NUMBER } from './numbers.ts';
 export const EXACT_TEXT = `
   const plainJson = globalThis.JSON;
   /** The present input's JSON, and its replaced numbers in both directions. */
-  let exact = { json: '', originals: new Map(), doubles: new Map() };
-  const useNumbers = (json, pairs = []) => {
-    exact = { json: json ?? '', originals: new Map(pairs), doubles: new Map(pairs.map(([one, other]) => [other, one])) };
+  const NONE = new Map();
+  let exact = { json: '', originals: NONE, doubles: NONE };
+  const useNumbers = (json, pairs) => {
+    exact = { json: json ?? '', originals: pairs ? new Map(pairs) : NONE, doubles: NONE };
+    if (pairs) exact.doubles = new Map(pairs.map(([double, original]) => [original, double]));
   };
   const swap = (text, map) => (map.size === 0 ? text : text?.replace(${STRING_OR_NUMBER}, (token) => map.get(token) ?? token));
   const isCopied = (value) =>

@@ -4,7 +4,7 @@ import type { Layout } from '../../model/values/layout.ts';
 import { type ConnectorRecord, Refusal } from '../kind.ts';
 import { compileDirect, type Direct, UNUSUAL } from './direct.ts';
 import { findUnknownFunction } from './functions.ts';
-import { type Originals, replaceInexact, restoreInexact } from './numbers.ts';
+import { mayBeInexact, type Originals, replaceInexact, restoreInexact } from './numbers.ts';
 import { type Outcome, RESULT_CHARS_MAX, type Sandbox, type SandboxInput } from './sandbox.ts';
 import { inferLayout } from './types.ts';
 
@@ -183,7 +183,8 @@ export class Expression {
     ];
     const variables = `{${members.flatMap(([name, text]) => (text === undefined ? [] : `"${name}":${text}`))}}`;
     // Both texts share their replacements. JSON cannot contain the separator.
-    const inexact = replaceInexact(`${json}\0${variables}`);
+    const inexact =
+      mayBeInexact(json ?? '') || mayBeInexact(variables) ? replaceInexact(`${json}\0${variables}`) : undefined;
     if (inexact === undefined) return { input: [json, variables], originals: undefined };
     const [data, replaced] = inexact.json.split('\0') as [string, string];
     return { input: [json && data, replaced, [...inexact.originals]], originals: inexact.originals };

@@ -14,7 +14,7 @@ const NUMBER = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/g;
 export const STRING_OR_NUMBER = new RegExp(String.raw`"[^"\\]*(?:\\.[^"\\]*)*"|${NUMBER.source}`, 'g');
 const NEIGHBOURS_MAX = 256;
 
-const mayBeInexact = (text: string): boolean => MANY_DIGITS.test(text) || LARGE_EXPONENT.test(text);
+export const mayBeInexact = (text: string): boolean => MANY_DIGITS.test(text) || LARGE_EXPONENT.test(text);
 
 /** 17 significant digits identify a double. */
 const isPrintedDouble = (token: string, value: number): boolean =>

@@ -46,7 +46,8 @@ export async function deadLettersOf(
   return all.map(([message, error]): OutgoingMessage => {
     const isBack = message.topic === plan.retryTopic;
     const timestamp = (isBack && message.header(DEAD_LETTER.timestamp)) || message.timestamp;
-    const history = { timestamp, reason, error, deliveries };
+    const isOfConsumer = plan.sink === undefined && message.partition >= 0;
+    const history = { ...(!isOfConsumer && { timestamp }), reason, error, deliveries };
     const own = plan.sink === undefined || isBack ? message.headers : keepHistory(message.headers);
     const added: Header[] = [
       [DEAD_LETTER.queue, plan.group] as const,

@@ -24,6 +24,7 @@ export function cell(column: Column, value: Decoded | undefined, path: string, e
 /** Integers and decimals keep all their digits, and bytes become base64. */
 export function jsonText(value: Decoded): string {
   if (typeof value === 'bigint') return String(value);
+  if (typeof value === 'number' && !Number.isFinite(value)) return `"${value}"`;
   if (value instanceof Decimal) return `${value.unscaled}e-${value.scale}`;
   if (value instanceof Uint8Array) return `"${Buffer.from(value).toString('base64')}"`;
   if (Array.isArray(value)) return `[${value.map(jsonText)}]`;

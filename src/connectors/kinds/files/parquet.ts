@@ -95,7 +95,7 @@ async function shapeOf({ schema, value: first, layout: mapped }: ConnectorRecord
   const names = [...(fields?.keys() ?? [])];
   const columns = renamed(fields ?? [['value', column]]);
   return {
-    columns: schema.type === 'JSON' ? [...columns, ['_extra', COLUMNS.json]] : columns,
+    columns: schema.type !== 'AVRO' ? [...columns, ['_extra', COLUMNS.json]] : columns,
     cells(record) {
       const { value } = record;
       // This refuses a value that the versions of its subject read differently.
@@ -106,7 +106,7 @@ async function shapeOf({ schema, value: first, layout: mapped }: ConnectorRecord
       const extras: Extras = new Map();
       const converted = cell(column, decoded as Decoded, '', extras) as Record<string, unknown> | null;
       const cells: unknown[] = fields ? names.map((name) => converted?.[name] ?? null) : [converted];
-      if (schema.type === 'JSON') cells.push(cell(COLUMNS.json, extras.size > 0 ? extras : null, '', extras));
+      if (schema.type !== 'AVRO') cells.push(cell(COLUMNS.json, extras.size > 0 ? extras : null, '', extras));
       return cells;
     },
   };

@@ -50,12 +50,26 @@ const LOGICAL = new Map<string, Column>([
   ]),
 ]);
 
-const PROTOBUF_TIMESTAMP = reading(timestampColumn('MICROS'), (value) => {
+/** Also puts a value that the column rounds among the extras. */
+const keepingExact = (column: Column, isRounded: (value: Decoded) => boolean): Column => ({
+  ...column,
+  convert(value, path, extras) {
+    if (isRounded(value)) extras.set(path.slice(1), value);
+    return column.convert(value, path, extras);
+  },
+});
+
+const PROTOBUF_MICROS = reading(timestampColumn('MICROS'), (value) => {
   const [seconds, nanos] = ['seconds', 'nanos'].map((name) =>
     BigInt((value instanceof Map ? (value.get(name) ?? 0) : 0) as number),
   );
   return (seconds as bigint) * 1_000_000n + (nanos as bigint) / 1_000n;
 });
+
+const PROTOBUF_TIMESTAMP = keepingExact(
+  PROTOBUF_MICROS,
+  (value) => value instanceof Map && Number(value.get('nanos') ?? 0) % 1_000 !== 0,
+);
 
 /** Stops at a type that contains itself, and at the limits. */
 function bounded<T>(build: (type: T, inner: (type: T) => Column) => Column): (type: T) => Column {
@@ -111,15 +125,6 @@ function microsOf(value: Decoded): bigint | undefined {
   const ms = dayOf(day) === undefined ? Number.NaN : Date.parse(`${day}T${time}${zone.toUpperCase()}`);
   return Number.isNaN(ms) ? undefined : BigInt(ms) * 1_000n + BigInt(fraction.padEnd(6, '0').slice(0, 6));
 }
-
-/** Also puts a value that the column rounds among the extras. */
-const keepingExact = (column: Column, isRounded: (value: Decoded) => boolean): Column => ({
-  ...column,
-  convert(value, path, extras) {
-    if (isRounded(value)) extras.set(path.slice(1), value);
-    return column.convert(value, path, extras);
-  },
-});
 
 const JSON_SCALARS = new Map<string, Column>([
   ['boolean', COLUMNS.boolean],
