@@ -81,6 +81,7 @@ export async function runSource(
     );
   const apply = async (messages: readonly ReceivedMessage[]): Promise<Passed> => {
     const applied = await engine.rule.apply(messages, context, unmatched === 'delete' ? 'retracted' : 'passed');
+    if (applied.records[0] !== undefined) await internals.awaitRelease(applied.records[0].topic);
     const deletion = applied.records.find(({ isDeletion }) => isDeletion);
     if (deletion === undefined) return applied;
     const isCompacted = await shared.isCompacted(deletion.topic);

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { ReceivedMessage } from '../client/received-message.ts';
 import { ownHeadersOf } from '../model/derived-topics.ts';
-import { DEAD_LETTER, headerNumber } from '../model/properties.ts';
+import { DEAD_LETTER } from '../model/properties.ts';
 import { Cursor } from '../model/values/cursor.ts';
 import { memberTexts } from '../model/values/json-value.ts';
 import { type Layout, schemaIdOf } from '../model/values/layout.ts';
@@ -21,8 +21,8 @@ export class RedrivenMessage extends ReceivedMessage {
 
   constructor(letter: ReceivedMessage) {
     const own = (field: 'partition' | 'offset' | 'timestamp'): number => {
-      const number = headerNumber(letter.headers, DEAD_LETTER[field]);
-      return Number.isSafeInteger(number) ? (number as number) : letter[field];
+      const text = letter.header(DEAD_LETTER[field]) ?? '';
+      return /^-?\d{1,16}$/.test(text) ? Number(text) : letter[field];
     };
     super({ ...letter, timestamp: own('timestamp'), headers: ownHeadersOf(letter.headers) });
     this.letter = letter;

@@ -11,6 +11,8 @@ import { DurableState } from './state.ts';
 const KEY = 'holds';
 /** The longest call of a writer. This only ends a hold whose retry partition is never opened again. */
 const HOLD_MS_MAX = 300_000;
+/** A writer that is held back looks again after this time. */
+export const HELD_MS = 20;
 const SPREAD_MS_MAX = 5_000;
 
 interface Hold {

@@ -1,4 +1,5 @@
 /** Runs a plugin's `singleton` while this node leads the log of the plugin's group, and again after each failure. */
+import { setTimeout } from 'node:timers/promises';
 import { errorText } from '../../client/queue/content.ts';
 import { ReceivedMessage } from '../../client/received-message.ts';
 import { coordinatorOf } from '../../group/hash.ts';
@@ -10,6 +11,7 @@ import { BACKOFF_DEFAULT, namesOf } from './consume-plan.ts';
 import type { ConsumerTools } from './consumer.ts';
 import { type DeadLetterPlan, deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, backoffOf } from './definition.ts';
+import { HELD_MS, Holds } from './holds.ts';
 import { draftOf } from './publisher.ts';
 import { toBuffer } from './records.ts';
 
@@ -18,6 +20,8 @@ type Tools = Omit<ConsumerTools, 'plan' | 'keeper'>;
 
 /** What the built-in connectors get beside the public context. */
 export interface SingletonInternals extends Pick<Tools, 'broker' | 'publisher'> {
+  /** Resolves once no redrive holds the topic back. */
+  awaitRelease(topic: string): Promise<void>;
   /** Builds dead letters without storing them. */
   lettersOf(errors: readonly (readonly [ReceivedMessage, string])[]): Promise<OutgoingMessage[]>;
   /** Reports a problem without ending the run, until the next `healthy`. */
@@ -101,12 +105,16 @@ export class Singleton {
 
   #contextOf(signal: AbortSignal): SingletonContext<unknown, unknown> & { readonly internals: SingletonInternals } {
     const { actor, broker, publisher, clock, api } = this.#tools;
+    const holds = new Holds(broker, this.#plan.group, -1);
     return {
       ...actor.context,
       signal,
       internals: {
         broker,
         publisher,
+        async awaitRelease(topic) {
+          while (await holds.isHeld(topic, clock.now())) await setTimeout(HELD_MS, undefined, { signal });
+        },
         lettersOf: (errors) => deadLettersOf(broker, this.#plan, errors),
         stall: (reason) => {
           if (!signal.aborted) this.error = reason;

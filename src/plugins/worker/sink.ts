@@ -14,7 +14,7 @@ import type { SinkContext, SinkWriter } from '../index.ts';
 import { type ConsumerTools, RECOMMIT_MS, type Stalls } from './consumer.ts';
 import { deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, expect } from './definition.ts';
-import { Holds } from './holds.ts';
+import { HELD_MS, Holds } from './holds.ts';
 import type { Ledger } from './ledger.ts';
 import { type Draft, draftOf, type Output } from './publisher.ts';
 import { committedMessages, inBatches, offsetAfter, toBuffer } from './records.ts';
@@ -24,7 +24,6 @@ import type { Cursor } from './tailer.ts';
 export type Sink = NonNullable<AnyPlugin['sink']>;
 
 const IDLE_MS = 1_000;
-const HELD_MS = 20;
 const LOOK_BYTES_MAX = 64 * KIB;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** Beyond this, dead letters do not wait for the commit that passes their messages, and so may be repeated. */
