@@ -18,8 +18,8 @@ export function withCredentialOptions(root: Command): Command {
     .option('--client-key <file>', 'PEM private key of --client-cert');
 }
 
-/** Drops the final line breaks that editors add. */
-export const trimSecret = (text: string): string => text.replace(/[\r\n]+$/, '');
+/** Drops the final line break and the blank lines that editors add. */
+export const trimSecret = (text: string): string => text.replace(/[\r\n]\s*$/, '');
 
 export function readSecret(file: string, decode = decodeStrictly): string {
   try {

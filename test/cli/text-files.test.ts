@@ -36,7 +36,7 @@ function saved(t: ExecutionContext, bytes: Buffer | string, name = 'file'): stri
 }
 
 test('secrets, keys and certificates are read from UTF-8 and UTF-16', async (t) => {
-  for (const bytes of encodings('Küche\ufffd🟿\r\n')) t.is(readSecret(saved(t, bytes)), 'Küche\ufffd🟿');
+  for (const bytes of encodings('Küche\ufffd🟿\r\n \r\n')) t.is(readSecret(saved(t, bytes)), 'Küche\ufffd🟿');
   const { cert, key } = issue('node');
   for (const bytes of [...encodings(cert.replaceAll('\n', '\r\n')), latin1(`Küche\n${cert}`)]) {
     const file = saved(t, bytes);
@@ -82,6 +82,7 @@ test('commands and the admin API name the line of another encoding, and of inval
     ['import rabbitmq FILE --dry-run', broken, /line 2 is not valid JSON/],
     ['plugin add a.ts --options @FILE', foreign, /line 2 is not valid UTF-8/],
     ['plugin add a.ts --options @FILE', broken, /line 2 is not valid JSON/],
+    ['connector test a --file FILE', foreign, /line 2 is not valid UTF-8/],
     ['topic list --user a --password-file FILE', 'secret ü', /line 1 is not valid UTF-8/],
     ['user add a --password-stdin', 'secret ü', /line 1 .*is not valid UTF-8/],
   ] as const) {

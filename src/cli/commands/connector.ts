@@ -1,10 +1,12 @@
 /** `callboard connector`: lists, describes, pauses, resumes, reloads and tests the connectors of all nodes. */
+
 import { readFile } from 'node:fs/promises';
 import type { Command } from 'commander';
 import { type ConnectorSample, type ConnectorStatus, SAMPLES_MAX, type SampleResult } from '../../model/connectors.ts';
 import { MIB } from '../../model/limits.ts';
 import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxDefinition, outboxTablesOf } from '../../model/outbox.ts';
 import { printable, printableLines } from '../../model/printable.ts';
+import { decodeStrictly } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
@@ -115,13 +117,12 @@ async function readLines(file: string | undefined, { console: { input } }: Comma
       if (bytes > SAMPLE_BYTES_MAX) throw new Error(`they have more than ${SAMPLE_BYTES_MAX} bytes`);
       chunks.push(Buffer.from(chunk));
     }
+    return decodeStrictly(Buffer.concat(chunks))
+      .split(/\r\n?|\n/)
+      .filter((line) => line !== '');
   } catch (error) {
     throw usage(`cannot read the samples: ${(error as Error).message}`);
   }
-  return Buffer.concat(chunks)
-    .toString()
-    .split(/\r?\n/)
-    .filter((line) => line !== '');
 }
 
 function resultLines({ outcome, outputs, error }: SampleResult, index: number): string[] {
