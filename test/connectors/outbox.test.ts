@@ -8,6 +8,7 @@ import { Connections } from '../../src/connectors/kinds/postgres/connections.ts'
 import { type BatchProducer, readProducerId, stampProducer } from '../../src/model/batch.ts';
 import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../src/model/outbox.ts';
 import { buildBatch } from '../../src/plugins/worker/records.ts';
+import { caughtUp as mirrored, recordsIn, site } from '../mirror/support.ts';
 import { missing, needs } from '../support/optional.ts';
 import { read } from '../support/plugins.ts';
 import { Postgres } from '../support/postgres.ts';
@@ -209,3 +210,37 @@ serial('only the latest claim can take rows, and only as it has read them', asyn
   t.deepEqual(await next.stagedTopics(), []);
   t.true(await next.stage(await roundOf(next)));
 });
+
+needs('long', 'postgres').serial(
+  'a promoted mirror takes the outbox over, and drops the batch that it has copied',
+  async (t) => {
+    await database.query(RECREATE);
+    const db = await connectDatabase(t);
+    const options = { connectors: { box: definitionOf() } };
+    const east = await site(options);
+    t.teardown(east.stop);
+    await db.query(`CREATE FUNCTION veto() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+    CREATE TRIGGER veto BEFORE DELETE ON callboard_outbox_batches FOR EACH ROW EXECUTE FUNCTION veto()`);
+    await outbox(db).send({ topic: 'shop.a', value: 'copied' });
+    await read(east.client, 'shop.a', 1);
+    const west = await site(options);
+    t.teardown(west.stop);
+    t.like(await west.run('create', 'standby', '--from', `${east.from}`), { code: 0 });
+    await read(west.client, 'shop.a', 1);
+    await mirrored(west.client, 'standby');
+    await east.admin.pauseConnector('box');
+    await db.query('DROP TRIGGER veto ON callboard_outbox_batches');
+    await outbox(db).send({ topic: 'shop.a', value: 'waiting' });
+    t.like(await west.run('promote', 'standby', '--force'), { code: 0 });
+    const records = await until('the takeover', () => recordsIn(west.client, 'shop.a'), {
+      accept: ({ length }) => length > 1,
+      timeoutMs: 90_000,
+    });
+    t.deepEqual(
+      records.map((record) => record.split(':')[1]),
+      ['copied', 'waiting'],
+    );
+    await east.admin.resumeConnector('box');
+    await until(async () => /belongs to/.test((await east.admin.describeConnector('box')).lastError));
+  },
+);

@@ -108,7 +108,7 @@ export class Relay {
     }
     for (const [outcome, by] of Object.entries(plan.counts)) count(outcome, by);
     const [first] = setAside;
-    if (first) log.warn(`row ${first[0].id} stays in the outbox, with ${setAside.size - 1} others: ${first[1]}`);
+    if (first) log.warn(`refused rows stay in the outbox, such as row ${first[0].id}: ${first[1]}`);
     await this.#send(batches);
     if (removed.length + setAside.size === rows.length) return undefined;
     const done = new Set(removed);

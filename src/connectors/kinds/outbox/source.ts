@@ -34,12 +34,16 @@ export const outboxSource = defineSource({
   async run({ url, table, topics, pollMs, timeoutMs }, context) {
     const [{ Relay }, { Tables }] = await Promise.all([import('./relay.ts'), import('./tables.ts')]);
     const onLost = ({ message }: Error): void => context.log.debug(`lost a connection: ${message}`);
-    const pool = await Connections.open(url, { max: CONNECTIONS_MAX, timeoutMs, onLost });
+    // Otherwise each retry would leave one more statement that waits for a lock.
+    const limited = `${url}${url.includes('?') ? '&' : '?'}statement_timeout=${timeoutMs}`;
+    const pool = await Connections.open(limited, { max: CONNECTIONS_MAX, timeoutMs, onLost });
     try {
       const tables = new Tables(pool, table);
-      const all = await context.direct.broker.topics();
-      const isStandby = all.some((topic) => matchesTopic(topics, topic.name) && writeRefusal(topic) !== null);
-      await tables.claim(await context.clusterId(), context.name, !isStandby);
+      const own = (await context.direct.broker.topics()).filter(({ name }) => matchesTopic(topics, name));
+      const refusals = own.flatMap((topic) => writeRefusal(topic) ?? []);
+      // A standby site must leave the rows to the primary, even if it finds the table first.
+      if (own.length > 0 && refusals.length === own.length) throw new Error(refusals[0]?.message);
+      await tables.claim(await context.clusterId(), context.name, refusals.length === 0);
       await new Relay(context, tables, topics).run(pollMs);
     } finally {
       context.gauge('backlog', -1);

@@ -1,6 +1,6 @@
 /**
- * The statements on an outbox's tables. Each is a transaction of its own and leaves no session state, so a frozen node
- * holds no lock, and a pooler may sit in between.
+ * The statements on an outbox's tables. Each is a transaction of its own, so a frozen node holds no lock
+ * that its successor needs.
  */
 import { randomUUID } from 'node:crypto';
 import type { QueryResult, QueryResultRow } from 'pg';
