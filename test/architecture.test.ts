@@ -130,6 +130,17 @@ const importRules: readonly ImportRule[] = [
     why: 'the connector host is part of the plugin host',
   },
   {
+    from: /^src\/connectors\/(?:kinds\/outbox\/|inbound\.ts$|kind\.ts$)/,
+    ours: [
+      'src/connectors/(?!host/)',
+      'src/plugins/(index|broker|job-setup|worker/(publisher|records|singleton))\\.ts$',
+      'src/(model/|settings|protocols/mqtt/|client/(checksum|errors|received-message|jobs/record))',
+      'actors/queue-coordinator/contract\\.ts$',
+    ],
+    others: ['node:', 'pg'],
+    why: 'the outbox numbers its own batches and adds jobs, which the public plugin API does not offer',
+  },
+  {
     from: /^src\/connectors\//,
     ours: [
       'src/connectors/(?!host/)',

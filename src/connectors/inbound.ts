@@ -1,19 +1,16 @@
 /** Passes the messages of a source through the rule to local topics. */
 import { ReceivedMessage } from '../client/received-message.ts';
-import { OMITTED_HEADER } from '../model/derived-topics.ts';
-import { KIB } from '../model/limits.ts';
 import { matchesTopic } from '../model/plugins.ts';
-import { textHeader } from '../model/properties.ts';
 import type { OutgoingMessage, SingletonContext } from '../plugins/index.ts';
 import type { SingletonInternals } from '../plugins/worker/singleton.ts';
 import { isRetained } from '../protocols/mqtt/records.ts';
 import type { Definition } from './definition.ts';
 import type { Engine } from './engine.ts';
 import type { ConnectorContext, ConnectorRecord, InboundMessage, Passed, SinkKind } from './kind.ts';
+import { noticeOf } from './notice.ts';
 
 /** These refuse one message. Any other error, such as a missing topic, would refuse them all. */
 const REFUSALS = ['REJECTED_RECORD', 'INVALID_RECORD', 'BATCH_TOO_LARGE', 'INVALID_TIMESTAMP', 'INVALID_OPTION'];
-const NOTICE_KEY_BYTES_MAX = KIB;
 const EMPTY = Buffer.alloc(0);
 
 const bytesOf = (payload: OutgoingMessage['value']): Buffer | null => {
@@ -40,17 +37,6 @@ export function receivedOf(message: InboundMessage, topic: string, now: number, 
     }),
   });
 }
-
-/** Stands in for a message that no dead letter can hold. */
-export const noticeOf = (
-  { topic, key, timestamp }: Pick<ReceivedMessage, 'topic' | 'key' | 'timestamp'>,
-  fate: string,
-): ReceivedMessage =>
-  receivedOf(
-    { key: key?.subarray(0, NOTICE_KEY_BYTES_MAX), headers: [textHeader(OMITTED_HEADER, fate)] },
-    topic,
-    timestamp,
-  );
 
 /** Compaction needs a tombstone to delete a key, and MQTT an empty message. */
 function storedValue({ isDeletion, value, message }: ConnectorRecord, isCompacted: boolean): Buffer | null {

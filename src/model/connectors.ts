@@ -25,7 +25,7 @@ export function namesOfConnector(name: string) {
 /** The counts are of messages, since the nodes started. */
 export interface ConnectorProgress {
   readonly state: ConnectorState;
-  /** Offsets that are not committed yet. Null if that is not known, as for a connector that reads another system. */
+  /** Offsets that are not committed yet, or the rows that wait in an outbox. Null if unknown, as for an incoming bridge. */
   readonly lag: number | null;
   /** Messages written per second, over the last 10 s. */
   readonly rate: number;

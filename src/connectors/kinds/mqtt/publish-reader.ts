@@ -11,7 +11,7 @@ const [SUBSCRIPTION_ID, USER_PROPERTY] = [0x0b, 0x26];
 const FIXED_BYTES: Readonly<Record<number, number>> = { 1: 1, 2: 4, 35: 2 };
 /** The fixed header, the longest name and a packet id. */
 const HEAD_BYTES_MAX = 5 + 2 + 65_535 + 2;
-const USER_PROPERTIES_MAX = 50_000;
+const PAIRS_MAX = 50_000;
 
 export interface PublishDetails {
   readonly userProperties: UserProperty[];
@@ -41,7 +41,7 @@ function userPropertiesAt(packet: Buffer, start: number): UserProperty[] {
     at = from + packet.readUInt16BE(at);
     return packet.toString('utf8', from, at);
   };
-  for (const end = at + length; at < end && properties.length <= USER_PROPERTIES_MAX; ) {
+  for (const end = at + length; at < end && properties.length <= PAIRS_MAX; ) {
     const id = packet.readUInt8(at++);
     if (id === USER_PROPERTY) properties.push([text(), text()]);
     else if (id === SUBSCRIPTION_ID) at = varintAt(packet, at)?.[1] ?? end;
@@ -100,13 +100,13 @@ export class PublishReader extends Transform {
     if (first >> 4 !== PUBLISH) return packet;
     const end = start + 2 + packet.readUInt16BE(start) + ((first & 0b110) === 0 ? 0 : 2);
     const userProperties = this.#hasProperties && !isTooLong ? userPropertiesAt(packet, end) : [];
-    if (!isTooLong && userProperties.length <= USER_PROPERTIES_MAX) {
+    if (!isTooLong && userProperties.length <= PAIRS_MAX) {
       this.details.push({ userProperties });
       return packet;
     }
     const excess = isTooLong
       ? `the message has ${length} bytes; the limit is ${this.#bytesMax}`
-      : `the message has more than ${USER_PROPERTIES_MAX} User Properties`;
+      : `the message has more than ${PAIRS_MAX} User Properties`;
     this.details.push({ userProperties: [], excess });
     const body = Buffer.concat([packet.subarray(start, end), Buffer.alloc(Number(this.#hasProperties))]);
     return Buffer.concat([Buffer.of(first, ...varintOf(body.length)), body]);
