@@ -6,11 +6,12 @@ import type { AddressInfo } from 'node:net';
 import test from 'ava';
 import { Sandbox } from '../../src/connectors/map/sandbox.ts';
 import { MIB } from '../../src/model/limits.ts';
+import { needs } from '../support/optional.ts';
 import { read } from '../support/plugins.ts';
 import { until } from '../support/until.ts';
 import { startConnectors } from './harness.ts';
 
-const onLinux = process.platform === 'linux' ? test.serial : test.serial.skip;
+const onLinux = needs('linux', 'ci').serial;
 
 /** The processes of connectors that this one has started. */
 function workers() {

@@ -1,13 +1,29 @@
 /** The processes that evaluate JSONata. Connectors take turns, and a further process starts if one has to wait too long. */
 import { startWorkerProcess, type WorkerProcess } from '../../../runtime/processes/worker-process.ts';
 import { MIB } from '../../model/limits.ts';
-import type { Outcome, SandboxRequest } from './sandbox.ts';
 
 const PROCESS_URL = new URL(`./sandbox-process${import.meta.url.slice(-3)}`, import.meta.url);
 export const MEMORY_BYTES = 384 * MIB;
 const WAIT_MS_MAX = 250;
 /** One process stays longer, so that occasional messages do not each start one. */
 const IDLE_MS = { spare: 2_000, last: 60_000 };
+
+/** The JSON of each result, or why there is none. */
+export type Outcome = string[] | string;
+/** The value and the variables as JSON, and the numbers that were replaced in them. */
+export type SandboxInput = readonly [
+  json: string | null,
+  variables: string,
+  originals?: readonly (readonly [string, string])[],
+];
+
+export interface SandboxRequest {
+  readonly expression: string;
+  readonly inputs: readonly SandboxInput[];
+  readonly deadlineMs: number;
+  readonly resultCharsMax: number;
+  readonly resultsMax: number;
+}
 
 interface Job {
   readonly user: object;

@@ -8,7 +8,7 @@ import { type Context, createContext, Script } from 'node:vm';
 import { enforceLimits } from '../../../runtime/processes/limits.ts';
 import { processorMs } from '../../schemas/time-limit.ts';
 import { EXACT_TEXT } from './exact-text.ts';
-import type { Outcome, SandboxRequest } from './sandbox.ts';
+import type { Outcome, SandboxRequest } from './sandbox-pool.ts';
 
 /** No further input is begun after this time, or after this much output. */
 const SLICE_MS = 50;

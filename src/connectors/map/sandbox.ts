@@ -1,26 +1,11 @@
 /** Evaluates JSONata in a process with a memory limit and no environment, which starts when it is first needed. */
 import { MIB } from '../../model/limits.ts';
-import { MEMORY_BYTES, SandboxPool } from './sandbox-pool.ts';
+import { MEMORY_BYTES, type Outcome, type SandboxInput, SandboxPool } from './sandbox-pool.ts';
 
 const RESULTS_MAX = 10_000;
 export const RESULT_CHARS_MAX = 4 * MIB;
 
-/** The JSON of each result, or why there is none. */
-export type Outcome = string[] | string;
-/** The value and the variables as JSON, and the numbers that were replaced in them. */
-export type SandboxInput = readonly [
-  json: string | null,
-  variables: string,
-  originals?: readonly (readonly [string, string])[],
-];
-
-export interface SandboxRequest {
-  readonly expression: string;
-  readonly inputs: readonly SandboxInput[];
-  readonly deadlineMs: number;
-  readonly resultCharsMax: number;
-  readonly resultsMax: number;
-}
+export type { Outcome, SandboxInput };
 
 const pool = new SandboxPool();
 
