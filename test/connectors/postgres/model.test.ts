@@ -8,7 +8,7 @@ import { sized } from '../../support/long.ts';
 import { avroRecord, server, start, withServer } from './fixture.ts';
 
 const [FIRST = 1, LAST = FIRST] = (process.env.POSTGRES_SEEDS ?? `1-${sized(3, 36)}`).split('-').map(Number);
-const [ROUNDS, CHANGES_PER_ROUND, KEYS] = [5, 50, 25];
+const [ROUNDS, CHANGES_PER_ROUND, KEYS] = [sized(2, 5), 50, 25];
 /** Doubles cannot tell the keys apart. */
 const KEY_BASE = 2n ** 62n;
 const COLUMNS = ['region', 'status', 'price', 'at', 'raw'] as const;

@@ -38,6 +38,9 @@ const letterOf = ({ record }: Unit): string =>
   `${sourceOf(record)}/${record.origin.offset}/${record.message.timestamp}`;
 const columnsOf = ({ action, columns }: Shape): string[] | null =>
   action === 'delete' || action === 'clear' ? null : columns.map(({ name }) => name);
+/** The highest timestamp that a producer can send is beyond `bigint` once it has been rounded to a double. */
+const timeOf = ({ message }: ConnectorRecord): number =>
+  Math.max(-1, Math.min(message.timestamp, Number.MAX_SAFE_INTEGER));
 const hashOf = (sql: string): string => `hashtextextended((${sql}) COLLATE "C", 0)`;
 
 const isLater = (one: Version, other: Version): boolean =>
@@ -127,7 +130,7 @@ export class Versions {
         };
       const left = unit.rows.flatMap((row) => {
         const history = histories.get(row) ?? [];
-        const own = { source: sourceOf(record), columns: columnsOf(row.shape), stamp, time: record.message.timestamp };
+        const own = { source: sourceOf(record), columns: columnsOf(row.shape), stamp, time: timeOf(record) };
         const remainder = remainderOf(
           table,
           row,
@@ -200,7 +203,7 @@ export class Versions {
         if (last?.shape !== shape || last.source !== source) changes.push(JSON.stringify([source, columnsOf(shape)]));
         last = { shape, source };
         keys.push(key);
-        numbers.push(`{${changes.length - 1},${stamp},${record.message.timestamp}}`);
+        numbers.push(`{${changes.length - 1},${stamp},${timeOf(record)}}`);
       }
     if (keys.length === 0) return;
     const places = isTruncate ? 'SELECT generate_series(1, json_array_length($1)) AS place' : table.keyTexts();
