@@ -131,6 +131,8 @@ export class Lifecycle {
   /** Waits for the pending moves, because the connection's next message must not overtake its QoS 2 messages. */
   resume(command: ResumeCommand, from: Address, respond: Respond<Resumed>): void {
     const { host } = this.#environment;
+    // The sources wait for routing, which must therefore not wait for this connection any longer.
+    host.arrivals.forget(from);
     this.#sources.whenReady((unready) => {
       if (unready === null) host.whenMoved(() => this.#resume(command, from, respond));
       else respond(refusal(unready));
@@ -185,7 +187,6 @@ export class Lifecycle {
     respond: Respond<Resumed>,
   ): void {
     const session = this.#store.sessions.get(connect.clientId);
-    this.#environment.host.arrivals.forget(from);
     if (session?.peer?.id === id && history && session.link?.outbox.agreesWith(history)) {
       respond(ok({ mappings: this.#sources.mappings }));
       session.link.outbox.proceed(history, acks);
