@@ -95,6 +95,7 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
   await send('events', framed(events, Buffer.of(2, 2), Buffer.of(10, 2, 1, 4)));
   await register('readings-value', JSON_SCHEMA, 'JSON');
   await send('readings', '{"temp":"warm"}');
+  await send('readings', '{"temp":90071992547409.93}');
   await send(
     'readings',
     '{"temp":3,\n"count":9007199254740993,"at":"2031-05-06T09:08:09.000001+02:00","place":{"name":"a","x":1},"y":[]}',
@@ -159,6 +160,13 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
   ]);
   t.deepEqual(await query('temp, count::TEXT AS count, "at", place, _extra', 'readings'), [
     {
+      temp: 90071992547409.94,
+      count: null,
+      at: null,
+      place: null,
+      _extra: JSON.stringify({ $: '{"temp":90071992547409.93}' }),
+    },
+    {
       temp: 3,
       count: '9007199254740993',
       at: '2031-05-06 07:08:09.000001+00',
@@ -175,7 +183,7 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
   const lines = await duckdb(
     `SELECT json FROM read_ndjson_objects('${folder}/jsonl.gz/*/*/*/*') ORDER BY json->>'topic', json->>'offset'`,
   );
-  t.is(lines.length, 9);
+  t.is(lines.length, 10);
   t.like(lines[2]?.json, {
     topic: 'orders',
     offset: 0,

@@ -20,6 +20,20 @@ export const mayBeInexact = (text: string): boolean => MANY_DIGITS.test(text) ||
 const isPrintedDouble = (token: string, value: number): boolean =>
   Math.abs(value) < 2 ** 53 && !/[1-9]\d{16}0*[1-9]/.test(token.replace('.', ''));
 
+function significantDigits(number: string): string {
+  const digits = number.replace(/[eE].*|\D/g, '');
+  let end = digits.length;
+  while (digits[end - 1] === '0') end--;
+  return digits.slice(Math.max(0, digits.search(/[1-9]/)), end);
+}
+
+/** Whether the JSON has a number, other than an integer of up to 20 digits, that changes when it is read as a double. */
+export const hasRoundedFraction = (json: string): boolean =>
+  mayBeInexact(json) &&
+  (json.match(STRING_OR_NUMBER) ?? []).some(
+    (token) => !/^("|-?\d{1,20}$)/.test(token) && significantDigits(token) !== significantDigits(String(Number(token))),
+  );
+
 const double = new Float64Array(1);
 const bits = new BigInt64Array(double.buffer);
 

@@ -8,6 +8,7 @@ import type { ValueSchema } from '../../../plugins/index.ts';
 import { linkJsonSchema } from '../../../schemas/formats/json-schema.ts';
 import { layoutOfSource } from '../../../schemas/layouts.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';
+import { hasRoundedFraction } from '../../map/numbers.ts';
 import { COLUMNS, type Column, cell, type Extras, type StructColumn, timestampColumn } from './columns.ts';
 import { type FileEncoder, headersJson, textOrBase64 } from './envelope.ts';
 import { decodeMapped } from './mapped-values.ts';
@@ -105,6 +106,8 @@ async function shapeOf({ schema, value: first, layout: mapped }: ConnectorRecord
         throw new Refusal(`the value does not match schema ${schema.id}: ${decoded.message}`);
       const extras: Extras = new Map();
       const converted = cell(column, decoded as Decoded, '', extras) as Record<string, unknown> | null;
+      const json = schema.type === 'JSON' && value?.toString('utf8', isFramed ? FRAME_BYTES : 0);
+      if (json && hasRoundedFraction(json)) extras.set('$', json);
       const cells: unknown[] = fields ? names.map((name) => converted?.[name] ?? null) : [converted];
       if (schema.type !== 'AVRO') cells.push(cell(COLUMNS.json, extras.size > 0 ? extras : null, '', extras));
       return cells;
