@@ -67,7 +67,6 @@ export async function runSource(
     );
   const apply = async (messages: readonly ReceivedMessage[]): Promise<Passed> => {
     const applied = await engine.rule.apply(messages, context, unmatched === 'delete' ? 'retracted' : 'passed');
-    if (applied.records[0] !== undefined) await internals.awaitRelease(applied.records[0].topic);
     const deletion = applied.records.find(({ isDeletion }) => isDeletion);
     if (deletion === undefined) return applied;
     const isCompacted = await shared.isCompacted(deletion.topic);
@@ -99,7 +98,7 @@ export async function runSource(
       if (excess) await leaveOut(messages[index] as ReceivedMessage, excess);
     for (let rest = messages.filter((message) => !unstored.has(message)); rest.length > 0; ) {
       const passed = await apply(rest);
-      await publish(passed);
+      await internals.whenReleased((rest[0] as ReceivedMessage).topic, () => publish(passed));
       rest = rest.slice(passed.count);
     }
     return given.filter((_, index) => unstored.has(messages[index] as ReceivedMessage));

@@ -5,15 +5,12 @@
  *
  * Within a partition, the offset says which message is later, and between partitions the timestamp.
  */
-import { setTimeout } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { ReceivedMessage, SinkContext, TopicReader } from '../plugins/index.ts';
 import type { ConnectorRecord, Sink, WriteContext } from './kind.ts';
 
 /** A longer search continues in the next call, so that other partitions get their turn. */
 const CALL_MS_MAX = 500;
-/** A source looks for a hold before it publishes, so the messages that are under way get this long to arrive. */
-const SOURCE_DRAIN_MS = 500;
 
 type Context = SinkContext<never, unknown>;
 /** Returns what the target gets of the first `count` messages. */
@@ -151,7 +148,6 @@ export class RedriveGuard {
     }
     if (topic !== undefined && !search.isSettled) {
       await context.holdBack(first.topic);
-      if (first.origin.partition < 0) await setTimeout(SOURCE_DRAIN_MS);
       await this.#scan(search, topic, context, Number.POSITIVE_INFINITY);
     }
     return this.#decide(

@@ -20,6 +20,8 @@ export interface ConsumePlan extends Required<Pick<Consume, 'handle' | 'from' | 
   readonly isSingleton: boolean;
   /** Set if the plugin has a sink, in which case `handle` is not called. */
   readonly sink?: AnyPlugin['sink'];
+  /** The plugin has a `singleton` beside its sink. */
+  readonly hasSingleton?: boolean;
   readonly hasStore: boolean;
   readonly isTransactional: boolean;
   /** A plugin without a retry policy may rely on a restart to repair itself, such as to connect again. */
@@ -36,11 +38,15 @@ export function namesOf(name: string, deadLetterTopic?: string) {
 }
 
 /** Undefined if the plugin has neither `consume` nor `sink`. */
-export function planOf({ name, consume, sink }: AnyPlugin): ConsumePlan | undefined {
+export function planOf({ name, consume, sink, singleton }: AnyPlugin): ConsumePlan | undefined {
   if (sink === undefined) return consume && consumePlanOf(name, consume);
   const { backoff = BACKOFF_DEFAULT, commit = 'offset' } = sink;
   const retry = { deliveriesMax: -1, backoff };
-  return { ...consumePlanOf(name, { ...sink, retry, store: commit !== 'offset', handle: () => undefined }), sink };
+  return {
+    ...consumePlanOf(name, { ...sink, retry, store: commit !== 'offset', handle: () => undefined }),
+    sink,
+    hasSingleton: singleton !== undefined,
+  };
 }
 
 function consumePlanOf(name: string, consume: Consume): ConsumePlan {

@@ -20,8 +20,8 @@ type Tools = Omit<ConsumerTools, 'plan' | 'keeper'>;
 
 /** What the built-in connectors get beside the public context. */
 export interface SingletonInternals extends Pick<Tools, 'broker' | 'publisher'> {
-  /** Resolves once no redrive holds the topic back. */
-  awaitRelease(topic: string): Promise<void>;
+  /** Writes once no redrive holds the topic back. A redrive that begins meanwhile waits for the write. */
+  whenReleased(topic: string, write: () => Promise<unknown>): Promise<void>;
   /** Builds dead letters without storing them. */
   lettersOf(errors: readonly (readonly [ReceivedMessage, string])[]): Promise<OutgoingMessage[]>;
   /** Reports a problem without ending the run, until the next `healthy`. */
@@ -34,6 +34,7 @@ export class Singleton {
   readonly #declaration: Declaration;
   readonly #plan: DeadLetterPlan;
   readonly #tools: Tools;
+  readonly #holds: Holds;
   #run: { readonly stopping: AbortController; readonly ended: Promise<void> } | undefined;
   #timer: Timer | undefined;
   #failures = 0;
@@ -46,6 +47,7 @@ export class Singleton {
     this.#declaration = declaration;
     this.#plan = namesOf(name, declaration.deadLetterTopic);
     this.#tools = tools;
+    this.#holds = new Holds(tools.broker, this.#plan.group, -1);
   }
 
   get isRunning(): boolean {
@@ -66,6 +68,8 @@ export class Singleton {
       const stopping = new AbortController();
       this.#run = { stopping, ended: this.#runOnce(stopping).finally(() => (this.#run = undefined)) };
     }
+    // After a failure, the next check tries again.
+    if (leads) void Promise.allSettled([this.#holds.confirm()]);
     this.#timer = clock.after(CHECK_MS, () => void this.follow());
   }
 
@@ -105,15 +109,15 @@ export class Singleton {
 
   #contextOf(signal: AbortSignal): SingletonContext<unknown, unknown> & { readonly internals: SingletonInternals } {
     const { actor, broker, publisher, clock, api } = this.#tools;
-    const holds = new Holds(broker, this.#plan.group, -1);
     return {
       ...actor.context,
       signal,
       internals: {
         broker,
         publisher,
-        async awaitRelease(topic) {
-          while (await holds.isHeld(topic, clock.now())) await setTimeout(HELD_MS, undefined, { signal });
+        whenReleased: async (topic, write) => {
+          while (!(await this.#holds.tryWrite(topic, clock.now(), write)))
+            await setTimeout(HELD_MS, undefined, { signal });
         },
         lettersOf: (errors) => deadLettersOf(broker, this.#plan, errors),
         stall: (reason) => {

@@ -192,7 +192,7 @@ export class SinkCursor implements Cursor {
         const { name } = this.#partition.topic;
         if (name !== this.#tools.plan.retryTopic || topic === name)
           throw new TypeError('context.holdBack is for the retry topic, and takes another topic');
-        await this.#holds.take(topic, context.now());
+        await this.#holds.take(topic, context.now(), this.#tools.plan.hasSingleton === true);
       },
       commit: async (offset) => {
         checkOpen();

@@ -128,7 +128,9 @@ export class Targets {
       if (next !== undefined && next < readBaseSequence(bytes)) await this.#renumber(log, batch);
     }
     try {
-      await this.#broker.partition(log, { type: 'append', acks: 'all', bytes });
+      await this.#context.direct.whenReleased(name, () =>
+        this.#broker.partition(log, { type: 'append', acks: 'all', bytes }),
+      );
     } catch (error) {
       // A partition recognizes only a producer's last few batches.
       const next = faultOf(error).code === 'OUT_OF_ORDER_SEQUENCE' ? await this.#nextSequence(log, bytes) : undefined;
