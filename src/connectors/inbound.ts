@@ -1,5 +1,6 @@
 /** Passes the messages of a source through the rule to local topics. */
 import { ReceivedMessage } from '../client/received-message.ts';
+import { JOB } from '../model/job.ts';
 import { matchesTopic } from '../model/plugins.ts';
 import type { OutgoingMessage, SingletonContext } from '../plugins/index.ts';
 import type { SingletonInternals } from '../plugins/worker/singleton.ts';
@@ -133,6 +134,9 @@ export const redeliveryOf = ({ source, writes }: Definition): SinkKind => ({
           const topic = isOwn ? record.topic : (source?.topic ?? (writes[0] as string));
           if (!isOwn && source?.kind.choosesTopics)
             refuse(message, `topic ${record.topic} is not among the connector's topics`);
+          // The dead letter of a delayed job has the time at which it is due.
+          else if (source?.kind.choosesTopics && timestamp > context.now() && message.header(JOB.name) !== undefined)
+            refuse(message, `the job is due at ${new Date(timestamp).toJSON()}; redrive it after that`);
           else publish({ topic, key, value: storedValue(record, isCompacted), headers, timestamp }, message);
         }
       },

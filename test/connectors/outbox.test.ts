@@ -1,4 +1,5 @@
 /** The outbox on one node, against PostgreSQL. */
+import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { crc32c } from '../../src/client/checksum.ts';
 import { outbox, type ReceivedMessage } from '../../src/client/index.ts';
@@ -209,6 +210,19 @@ serial('only the latest claim can take rows, and only as it has read them', asyn
   t.false(await next.stage(round));
   t.deepEqual(await next.stagedTopics(), []);
   t.true(await next.stage(await roundOf(next)));
+});
+
+serial('a delayed job that an interceptor has rejected does not run early through a redrive', async (t) => {
+  const plugins = fileURLToPath(new URL('../plugins/fixtures/refuser.ts', import.meta.url));
+  const { db, client, admin, deadLetters, redrive } = await start(t, { plugins });
+  await outbox(db).jobs('mails').add('reminder', {}, { delayMs: '1h' });
+  const [letter] = await deadLetters('box', 1);
+  t.regex(String(letter?.header('dlq.error')), /no mails today/);
+  await redrive('box');
+  await until('the second dead letter', async () =>
+    (await admin.deadLetters.list('plugin.connector-box')).some(({ error }) => /the job is due at/.test(error)),
+  );
+  t.like(await client.jobs('mails').counts(), { waiting: 0 });
 });
 
 needs('long', 'postgres').serial(
