@@ -100,7 +100,7 @@ export function decideChange(
     case 'create':
       return create(catalog, change, defaults, now);
     case 'alter':
-      return alter(catalog, change, defaults);
+      return alter(catalog, change, defaults, now);
     case 'remove':
       return remove(catalog, change.name);
     default:
@@ -283,7 +283,7 @@ function checkExchange(catalog: Catalog, name: string, settings: TopicSettings):
   return null;
 }
 
-function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result<CatalogDecision> {
+function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults, now: number): Result<CatalogDecision> {
   const before = catalog.topic(change.name);
   if (before === undefined) return failed('UNKNOWN_TOPIC', `topic ${quoteShort(change.name)} does not exist`);
   const settings = checkTopicSettings(withImplied(change.settings));
@@ -318,6 +318,7 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
     ...unchanged,
     ...mergeConfigText(configText, change.configText, [...byDefault, ...namesOf(settings.value)]),
     ...(change.mappedBy && { mappedBy: change.mappedBy }),
+    ...(count > had && { grownAt: id<Timestamp>(now) }),
     partitions: [...before.partitions, ...freshPartitions(catalog, count - had, idsToSkip(catalog, before))],
     settings: all,
     own,

@@ -150,6 +150,8 @@ export async function openWriter(
 
   return {
     offset: writer.offset,
+    // Files have no order across partitions, and commit too rarely to be waited for.
+    keepsKeyOrder: commits !== 'checkpoints' || sink.keysOf !== undefined,
     write: (messages, context) => engine.guard(() => run(messages, context)),
     ...(writer.idle && { idle: (context) => engine.guard(() => run(null, context)) }),
     close: () => engine.guard(() => writer.close?.()),

@@ -118,6 +118,11 @@ export interface Topic {
    * @hidden
    */
   readonly mappedFrom?: Readonly<{ version: number; mqtt?: readonly number[]; amqp?: readonly number[] }>;
+  /**
+   * When it last gained partitions. It is not sent to clients.
+   * @hidden
+   */
+  readonly grownAt?: Timestamp;
   /** Set if a mirror writes the topic, or once did. */
   readonly mirror?: MirrorLink;
   /**

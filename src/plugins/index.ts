@@ -251,6 +251,8 @@ export interface SinkContext<Inbox = never, Options = UntypedOptions> extends Ac
 export interface SinkWriter<Inbox = never, Options = UntypedOptions> {
   /** Where to start instead of the committed offset, for a target that stores offsets itself. */
   readonly offset?: number | undefined;
+  /** After the topic has grown, a key's messages wait until its earlier ones in other partitions are committed. */
+  readonly keepsKeyOrder?: boolean;
   /** `messages` is empty if only transaction markers or aborted messages were read. */
   write(messages: readonly ReceivedMessage[], context: SinkContext<Inbox, Options>): unknown;
   /** Called about every second while no messages arrive. */

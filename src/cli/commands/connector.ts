@@ -166,7 +166,7 @@ function describeText(status: ConnectorStatus): string {
   const facts = {
     ...{ connector: name, state, from: from || '-', to: to || '-', lag: lag ?? '-', rate: `${rate}/s` },
     messages: `${written} written, ${filtered} filtered out${missed > 0 ? `, ${missed} deleted before they were read` : ''}`,
-    'dead letters': `${deadLetters}, in ${status.deadLetterTopic}`,
+    'dead letters': `${deadLetters} since the nodes started, in ${status.deadLetterTopic}`,
     group: status.group,
     'last error': lastError === '' ? '-' : `${new Date(lastErrorAt).toISOString()} ${lastError}`,
   };

@@ -5,6 +5,7 @@ import { coordinatorOf } from '../../group/hash.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { PLUGIN_CONSUMERS } from '../../model/plugins.ts';
 import { ConsumerCursor, type ConsumerTools, Stalls } from './consumer.ts';
+import { KeyOrder } from './key-order.ts';
 import { type Ledger, openGroupLedger } from './ledger.ts';
 import { SinkCursor } from './sink.ts';
 import { DurableState } from './state.ts';
@@ -20,6 +21,7 @@ export class Consumption implements TailedSource {
   readonly stalls: Stalls;
   readonly selection: TailedSource['selection'];
   readonly #tools: ConsumerTools;
+  readonly #keyOrder: KeyOrder;
   readonly #transactionMs: number;
   /** By partition. A singleton has one, under the key null. */
   readonly #tasks = new Map<PartitionId | null, Task>();
@@ -28,6 +30,7 @@ export class Consumption implements TailedSource {
     const { patterns, isSingleton, group } = tools.plan;
     this.#tools = tools;
     this.#transactionMs = transactionMs;
+    this.#keyOrder = new KeyOrder(tools.broker, group);
     this.stalls = new Stalls(tools.keeper);
     // A singleton runs beside its group's coordinator, and so fails over with it.
     this.selection = { patterns, ...(isSingleton && { ledWith: coordinatorOf(group) as PartitionId }) };
@@ -49,6 +52,7 @@ export class Consumption implements TailedSource {
 
   /** Frees the stores of the partitions that have moved to another node. */
   assigned(partitions: ReadonlySet<PartitionId>): void {
+    this.#keyOrder.forget();
     for (const id of this.#tasks.keys())
       if (id === null ? partitions.size === 0 : !partitions.has(id)) this.#tasks.delete(id);
     for (const { partition } of this.stalls.all) if (!partitions.has(partition)) this.stalls.end(partition);
@@ -67,7 +71,7 @@ export class Consumption implements TailedSource {
 
   cursorOn(partition: LedPartition, ledger: Ledger): Cursor {
     const { sink } = this.#tools.plan;
-    if (sink !== undefined) return new SinkCursor(this.#tools, sink, this.stalls, partition, ledger);
+    if (sink !== undefined) return new SinkCursor(this.#tools, sink, this.stalls, partition, ledger, this.#keyOrder);
     return new ConsumerCursor(this.#tools, this.stalls, partition, ledger);
   }
 

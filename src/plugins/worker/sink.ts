@@ -15,6 +15,7 @@ import { type ConsumerTools, RECOMMIT_MS, type Stalls } from './consumer.ts';
 import { deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, expect } from './definition.ts';
 import { HELD_MS, Holds } from './holds.ts';
+import type { KeyOrder } from './key-order.ts';
 import type { Ledger } from './ledger.ts';
 import { type Draft, draftOf, type Output } from './publisher.ts';
 import { committedMessages, inBatches, offsetAfter, toBuffer } from './records.ts';
@@ -24,6 +25,7 @@ import type { Cursor } from './tailer.ts';
 export type Sink = NonNullable<AnyPlugin['sink']>;
 
 const IDLE_MS = 1_000;
+const KEY_WAIT_MS = { min: 20, max: 500 };
 const LOOK_BYTES_MAX = 64 * KIB;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** Beyond this, dead letters do not wait for the commit that passes their messages, and so may be repeated. */
@@ -48,15 +50,25 @@ export class SinkCursor implements Cursor {
   readonly #partition: LedPartition;
   readonly #ledger: Ledger;
   readonly #holds: Holds;
+  readonly #keyOrder: KeyOrder;
   #session: Session | undefined;
   #retryAt = 0;
+  #keyWaitMs = 0;
   #committedAt: number;
   #failedToOpen = false;
   /** The ledger cannot be used after a failed commit, whatever the writer makes of the error. */
   #ledgerFailure: { readonly error: unknown } | undefined;
   offset: Offset;
 
-  constructor(tools: ConsumerTools, sink: Sink, stalls: Stalls, partition: LedPartition, ledger: Ledger) {
+  constructor(
+    tools: ConsumerTools,
+    sink: Sink,
+    stalls: Stalls,
+    partition: LedPartition,
+    ledger: Ledger,
+    keyOrder: KeyOrder,
+  ) {
+    this.#keyOrder = keyOrder;
     this.#tools = tools;
     this.#sink = sink;
     this.#stalls = stalls;
@@ -140,13 +152,26 @@ export class SinkCursor implements Cursor {
     return undefined;
   }
 
-  async #deliver(session: Session, messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
-    const { plan, actor } = this.#tools;
+  async #deliver(session: Session, messages: Iterable<ReceivedMessage>, readEnd: Offset): Promise<void> {
+    const { plan, actor, clock } = this.#tools;
     const isManual = this.#sink.commit === 'manual';
     const { writer } = session;
     const from = this.offset;
+    // A writer that holds uncommitted messages must go on, because other partitions may wait for those.
+    const isOrdered = writer.keepsKeyOrder === true && readEnd > from && from <= this.#ledger.offset;
+    const mustWait = isOrdered ? await this.#keyOrder.mustWait(this.#partition, clock.now()) : undefined;
+    let next: number = readEnd;
+    function* due(): Generator<ReceivedMessage> {
+      for (const message of messages) {
+        if (mustWait?.(message)) {
+          next = message.offset;
+          return;
+        }
+        yield message;
+      }
+    }
     // Looks one batch ahead, so that the last one also covers the transaction markers after it.
-    const batches = inBatches(messages, () => plan.batchMax);
+    const batches = inBatches(mustWait ? due() : messages, () => plan.batchMax);
     let batch: readonly ReceivedMessage[] = batches.next().value ?? [];
     do {
       const following = batches.next().value;
@@ -159,6 +184,9 @@ export class SinkCursor implements Cursor {
       await this.#commit(session, isManual ? this.#ledger.offset : this.offset, !isManual);
       batch = (this.offset === end && following) || [];
     } while (batch.length > 0);
+    const isWaiting = next === from && readEnd > from;
+    this.#keyWaitMs = isWaiting ? Math.min(2 * this.#keyWaitMs || KEY_WAIT_MS.min, KEY_WAIT_MS.max) : 0;
+    if (isWaiting) this.#retryAt = clock.now() + this.#keyWaitMs;
   }
 
   #contextOf(context: Parameters<Sink['open']>[1], session: Session, from: Offset): SinkContext<unknown, unknown> {

@@ -99,7 +99,7 @@ const settings = struct<TopicSettings>({
 
 /** Responses also carry `own` and `configText`, which clients ignore. */
 export const topic: Shape<Topic> = struct<
-  Omit<Topic, 'own' | 'configText' | 'createdBy' | 'claimed' | 'mappedBy' | 'mappedFrom' | 'origin'>
+  Omit<Topic, 'own' | 'configText' | 'createdBy' | 'claimed' | 'mappedBy' | 'mappedFrom' | 'grownAt' | 'origin'>
 >({
   id: natural(),
   name: anyString,

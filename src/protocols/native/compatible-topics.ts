@@ -8,7 +8,15 @@ import type { Reply } from '../../requests/request.ts';
 
 /** Also leaves out the recorded users, which only an administrator may see, and the start offsets of mappings. */
 function compatible(stored: Topic): Topic {
-  const { createdBy: _, claimed: __, mappedBy: ___, mappedFrom: ____, origin: _origin, ...topic } = stored;
+  const {
+    createdBy: _,
+    claimed: __,
+    mappedBy: ___,
+    mappedFrom: ____,
+    grownAt: _grownAt,
+    origin: _origin,
+    ...topic
+  } = stored;
   if (topic.settings.engine === 'remote')
     return compatible({ ...topic, remoteEngine: true, settings: { ...topic.settings, engine: 'local', tiered: true } });
   if (topic.settings.cleanup !== 'none') return topic;
