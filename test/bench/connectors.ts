@@ -22,6 +22,13 @@ function rowOf(id: number) {
   return { ...row, note: 'x'.repeat(200 - JSON.stringify(row).length) };
 }
 
+/** Of five changes, one is a deletion and two have only some of the columns. */
+function changeOf(row: ReturnType<typeof rowOf>) {
+  const id = row.id % 20_011;
+  const value = [{ ...row, id }, { temp: row.temp, id }, null, { ...row, id }, { id, note: row.note }][row.id % 5];
+  return { topic: 'changes', key: String(id), value: value ? JSON.stringify(value) : null };
+}
+
 /** The processor time of a process and its descendants in µs. Only Linux tells. */
 async function processorMicros(pid: number | string): Promise<number> {
   const read = (file: string) => readFile(`/proc/${pid}/${file}`, 'utf8').catch(() => '');
@@ -43,12 +50,16 @@ const folder = await mkdtemp(join(tmpdir(), 'callboard-bench-'));
 cleanup.defer(() => rm(folder, { recursive: true }));
 const database = cleanup.use(await Postgres.start());
 await database.query(`CREATE TABLE copied ${COLUMNS}; CREATE TABLE inserted ${COLUMNS};
-  CREATE TABLE upserted ${COLUMNS}; ALTER TABLE upserted ADD PRIMARY KEY (id)`);
+  CREATE TABLE upserted ${COLUMNS}; ALTER TABLE upserted ADD PRIMARY KEY (id); CREATE TABLE changed (LIKE upserted INCLUDING ALL)`);
 const { url } = database;
 const where = '$.temp > 30';
 const CONNECTORS: Record<string, object> = {
   postgres: { to: { postgres: { url, table: 'inserted' } } },
   'postgres-upsert': { to: { postgres: { url, table: 'upserted', upsert: 'id' } } },
+  'postgres-mixed': {
+    from: { topic: 'changes' },
+    to: { postgres: { url, table: 'changed', upsert: 'id', tombstones: 'delete' } },
+  },
   topic: { to: { topic: 'copies' } },
   'topic-rule': { where, map: '{ "device": device, "celsius": temp }', to: { topic: 'alarms' } },
   'topic-sandbox': { where, map: '{ "device": device, "celsius": $round(temp) }', to: { topic: 'rounded' } },
@@ -65,6 +76,7 @@ for (let from = 0; from < RECORDS; from += 10_000) {
   const rows = Array.from({ length: Math.min(10_000, RECORDS - from) }, (_, index) => rowOf(from + index));
   lines.push(rows.map((row) => `${Object.values(row).join('\t')}\n`).join(''));
   await producer.sendBatch(rows.map((row) => ({ topic: 'readings', key: row.device, value: JSON.stringify(row) })));
+  if (chosen.length === 0 || chosen.includes('postgres-mixed')) await producer.sendBatch(rows.map(changeOf));
 }
 await writeFile(join(folder, 'rows.tsv'), lines.splice(0));
 await measure('COPY', () => database.psql(`\\copy copied FROM '${join(folder, 'rows.tsv')}'`));

@@ -6,11 +6,8 @@ import { Connections, postgresUrl } from '../../../src/connectors/kinds/postgres
 import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
 import { folderFor } from '../peers.ts';
-import { server, start, withServer } from './fixture.ts';
+import { server, start, trigger, withServer } from './fixture.ts';
 
-const trigger = (table: string, when: string, body: string): string =>
-  `CREATE OR REPLACE FUNCTION ${table}_check() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN ${body}; RETURN coalesce(new, old); END $$;
-    CREATE TRIGGER checks ${when} ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_check()`;
 const urlOf = (user: string): string => `postgres://${user}:secret-word@127.0.0.1:${server.port}/postgres`;
 const createUser = (user: string, table: string): string =>
   `CREATE USER ${user} PASSWORD 'secret-word'; GRANT pg_read_all_data TO ${user}; GRANT ALL ON SCHEMA ${user} TO ${user}; GRANT ALL ON ${table} TO ${user}`;
@@ -34,6 +31,48 @@ withServer('an error of one row makes a dead letter, whatever its code', async (
   t.deepEqual(await server.query('SELECT id FROM clerk.picky'), [[1]]);
 });
 
+withServer('a forbidden operation makes dead letters, and a dropped one counts as filtered', async (t) => {
+  const table = 'keeper.ledger';
+  await server.query(
+    `CREATE SCHEMA keeper; CREATE TABLE ${table} (id int PRIMARY KEY, n int); ${createUser('keeper', table)}`,
+  );
+  const { producer, counted } = await start(t, 'ledger', { url: urlOf('keeper'), upsert: 'id', tombstones: 'delete' });
+  const send = (...changes: [number, number?][]) =>
+    producer.sendBatch(
+      changes.map(([id, n]) => ({ topic: 'ledger', key: String(id), value: n ? JSON.stringify({ id, n }) : null })),
+    );
+  await server.query(
+    `${trigger(table, 'BEFORE INSERT OR UPDATE OR DELETE', "IF tg_op <> 'INSERT' THEN RAISE 'append only'; ELSIF new.n = 7 THEN RETURN NULL; END IF")}`,
+  );
+  await send([1, 1], [2, 7], [1], [3, 1], [1, 2], [4, 1]);
+  t.like(await counted(6), { written: 3, filtered: 1, deadLetters: 2 });
+  await server.query(`DROP TRIGGER checks ON ${table}; ALTER TABLE ${table} ENABLE ROW LEVEL SECURITY;
+    CREATE POLICY reads ON ${table} FOR SELECT USING (true); CREATE POLICY adds ON ${table} FOR INSERT WITH CHECK (true)`);
+  await send([1], [9], [3, 2], [5, 1]);
+  t.like(await counted(10), { written: 5, filtered: 2, deadLetters: 3 });
+  t.deepEqual(
+    await server.query(`TABLE ${table} ORDER BY id`),
+    [1, 3, 4, 5].map((id) => [id, 1]),
+  );
+});
+
+withServer('a unique value that passes from row to row makes no dead letter', async (t) => {
+  await server.query(
+    'CREATE TABLE seats (id int PRIMARY KEY, seat int UNIQUE, beside int REFERENCES seats); INSERT INTO seats VALUES (1, 1, 3), (2, 2, NULL), (3, 3, NULL)',
+  );
+  const { producer, counted } = await start(t, 'seats', { upsert: 'id', tombstones: 'delete' });
+  const changes = [{ id: 1, seat: 9, beside: 2 }, 3, { id: 2, seat: 1 }, 8, { id: 1, seat: 2 }];
+  await producer.sendBatch(
+    changes.map((change) => ({
+      topic: 'seats',
+      partition: 0,
+      ...(typeof change === 'number' ? { key: String(change), value: null } : { value: JSON.stringify(change) }),
+    })),
+  );
+  t.like(await counted(5), { written: 5 });
+  t.deepEqual(await server.query('SELECT seat FROM seats ORDER BY id'), [[2], [1]]);
+});
+
 withServer('an error of all rows makes no dead letter', async (t) => {
   const table = 'porter.frail';
   await server.query(
@@ -50,8 +89,7 @@ withServer('an error of all rows makes no dead letter', async (t) => {
     [trigger(table, 'AFTER INSERT', 'PERFORM 1 / 0'), drop, /division by zero/],
     [trigger(table, 'BEFORE UPDATE', 'new.changed_at = now()'), drop, /changed_at/],
     [trigger(table, 'AFTER DELETE', 'INSERT INTO audit VALUES (1)'), drop, /audit/],
-    [trigger(table, 'AFTER UPDATE', "RAISE 'no updates'"), drop, /no updates/],
-    [trigger(table, 'BEFORE DELETE', "RAISE 'no deletions'"), drop, /no deletions/],
+    [trigger(table, 'BEFORE DELETE', 'RAISE io_error'), drop, /io_error/],
     [trigger(table, 'BEFORE INSERT', 'RAISE disk_full'), drop, /disk_full/],
     [`REVOKE DELETE ON ${table} FROM porter`, `GRANT ALL ON ${table} TO porter`, /permission denied/],
     [`ALTER TABLE ${table} ENABLE ROW LEVEL SECURITY`, `ALTER TABLE ${table} DISABLE ROW LEVEL SECURITY`, /row-level/],

@@ -47,3 +47,7 @@ export const avroRecord = (name: string, fields: Readonly<Record<string, unknown
   ...{ type: 'record', name },
   fields: Object.entries(fields).map(([field, type]) => ({ name: field, type })),
 });
+
+export const trigger = (table: string, when: string, body: string): string =>
+  `CREATE OR REPLACE FUNCTION ${table}_check() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN ${body}; RETURN coalesce(new, old); END $$;
+    CREATE TRIGGER checks ${when} ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_check()`;

@@ -6,7 +6,8 @@
  */
 import { randomInt } from 'node:crypto';
 import type { ClientBase, DatabaseError, QueryResult } from 'pg';
-import { type Row, type Statement, shapeOf, statementsOf, type Unit } from './rows.ts';
+import { type Row, shapeOf, type Unit } from './rows.ts';
+import { runsOf, type Statement, statementOf } from './statements.ts';
 import type { Column, Table } from './table.ts';
 
 /** Connections, transactions, logins, deadlocks, resources, locks, timeouts, I/O, corruption, and a used-up sequence. */
@@ -29,6 +30,12 @@ export interface Precedent {
 }
 
 const isRaised = ({ routine }: DatabaseError): boolean => routine === 'exec_stmt_raise';
+
+/** A trigger's RAISE or a row-level policy, as opposed to code that has failed. */
+const isDeliberate = (error: DatabaseError): boolean =>
+  isRaised(error)
+    ? !OUTAGE.test(error.code ?? '')
+    : error.routine === 'ExecWithCheckOptions' && error.where === undefined;
 
 export function mayBeOfRow(error: unknown): error is DatabaseError {
   const { code = '', severity } = error as DatabaseError;
@@ -61,7 +68,7 @@ export class Blame {
     // An error with a context comes from a function, or from the JSON as a whole.
     if (CONSTRAINT.test(error.code ?? '') && error.where === undefined) return { reason: reasonOf(error) };
     await this.#client.query('SAVEPOINT trial');
-    const statements = [...statementsOf(this.#table, [unit])];
+    const statements = runsOf(unit.rows).map((rows) => statementOf(this.#table, rows));
     // A missing right or column fails a statement also without rows.
     const general = await this.#try(statements.map(({ sql }) => ({ sql, json: '[]' })));
     if (general instanceof Error) throw general;
@@ -118,7 +125,10 @@ export class Blame {
     return this.#table.key.length > 0 && (await this.#select({ sql: this.#table.find(), json: `[${key}]` })).length > 0;
   }
 
-  /** Inserts, updates and deletions have their own triggers and policies, so a witness does what the suspect does. */
+  /**
+   * Inserts, updates and deletions have their own triggers and policies, so a witness does what the suspect does.
+   * A table may forbid a whole operation on purpose, though, and then any insert or update is a witness.
+   */
   async #findWitness(error: DatabaseError, suspect: Row, others: readonly Row[]): Promise<boolean> {
     const table = this.#table;
     const isDeletion = ({ shape }: Row): boolean => shape.action === 'delete' || shape.action === 'clear';
@@ -135,12 +145,17 @@ export class Blame {
       isRaised(error) ||
       !BROKEN_CODE.test(error.code ?? '') ||
       error.where === undefined;
+    const takesAny = isDeliberate(error);
     const passes = async (row: Row): Promise<boolean> => {
       // The precedent may be older than the table's description.
       const columns = table.writable.filter(({ name }) => row.shape.columns.some((column) => column.name === name));
       const write = { sql: table.write(columns), json: `[${row.json}]` };
-      if (isInsert) return this.#canInsert(columns, write.json);
+      if ((isInsert || takesAny) && (await this.#canInsert(columns, write.json))) return true;
+      if (isInsert && !takesAny) return false;
       const exists = await this.#exists(row);
+      const isUpdate = exists && columns.length > table.key.length;
+      if (takesAny && isUpdate && (await this.#changesRow(write))) return true;
+      if (isInsert) return false;
       const trial = [...(exists ? [] : [write]), isDeletion(suspect) ? { ...write, sql: table.delete() } : write];
       return (exists || takesStored) && !((await this.#try(trial)) instanceof Error);
     };
@@ -150,6 +165,11 @@ export class Blame {
     for (const { json } of takesStored ? await this.#select({ sql: table.sample(SAMPLES) }) : [])
       if (await passes({ shape, json, key: json })) return true;
     return isInsert && (await this.#select({ sql: table.reinsert() })).length > 0;
+  }
+
+  async #changesRow(write: Pick<Statement, 'sql' | 'json'>): Promise<boolean> {
+    const result = await this.#try([write]);
+    return !(result instanceof Error) && !(this.#table.traits.mayDrop && result?.rowCount === 0);
   }
 
   async #canInsert(columns: readonly Column[], json: string): Promise<boolean> {

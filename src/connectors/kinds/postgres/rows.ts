@@ -1,4 +1,4 @@
-/** Checks records against a table, and groups them into statements. */
+/** Checks records against a table, and turns them into rows. */
 import { quoteShort } from '../../../model/text.ts';
 import type { Layout } from '../../../model/values/layout.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';
@@ -27,6 +27,8 @@ export interface Shape {
   readonly columns: readonly Column[];
   /** Consecutive rows with the same text can share a statement. */
   readonly group: string;
+  /** Like `group`, but only with the columns that have a default. */
+  readonly family: string;
 }
 
 export interface Row {
@@ -59,9 +61,10 @@ export function objectTextOf(record: ConnectorRecord): string {
 }
 
 export function shapeOf(table: Table, action: Shape['action'], columns: readonly Column[]): Shape {
+  const label = (named: readonly Column[]): string => JSON.stringify([action, ...named.map(({ name }) => name)]);
   // In an insert, a column without a default is NULL whether it is named or not.
-  const deciding = table.key.length > 0 ? columns : columns.filter(({ hasDefault }) => hasDefault);
-  return { action, columns, group: JSON.stringify([action, ...deciding.map(({ name }) => name)]) };
+  const family = label(columns.filter(({ hasDefault }) => hasDefault));
+  return { action, columns, family, group: table.key.length > 0 ? label(columns) : family };
 }
 
 /** Kafka Connect's JSON converter puts the schema into each message. */
@@ -242,30 +245,4 @@ export class RowReader {
     const key = this.#keyOf(value.members);
     return { shape: this.#deletion, json: key, key };
   }
-}
-
-export interface Statement extends Pick<Shape, 'action' | 'columns'> {
-  readonly sql: string;
-  /** The rows, as its parameter. */
-  readonly json: string;
-}
-
-/** Yields the statements in the order of the rows. */
-export function* statementsOf(table: Table, units: readonly Pick<Unit, 'rows' | 'refusal'>[]): Generator<Statement> {
-  const run: string[] = [];
-  const shapes = new Set<Shape>();
-  let last: Shape | undefined;
-  const finish = ({ action }: Shape): Statement => {
-    const columns = [...new Set([...shapes].flatMap((shape) => shape.columns))];
-    shapes.clear();
-    return { action, columns, sql: table[action](columns), json: `[${run.splice(0).join()}]` };
-  };
-  for (const { rows, refusal } of units)
-    for (const { shape, json } of refusal === undefined ? rows : []) {
-      if (last !== undefined && shape.group !== last.group) yield finish(last);
-      shapes.add(shape);
-      last = shape;
-      run.push(json);
-    }
-  if (last !== undefined) yield finish(last);
 }

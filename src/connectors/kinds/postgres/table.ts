@@ -23,6 +23,8 @@ export interface Column {
   /** Leaving it out differs from writing NULL. */
   readonly hasDefault: boolean;
   readonly isWritable: boolean;
+  /** The COLLATE clause, if different texts may be equal under it. */
+  readonly collation: string | null;
 }
 
 /** The settings that decide how PostgreSQL reads a value. */
@@ -31,12 +33,23 @@ export interface Session {
   readonly moneyScale: number;
 }
 
+interface Traits {
+  /** Triggers, policies or rules see its changes, so an insert and a deletion do not cancel out. */
+  readonly isObserved: boolean;
+  /** A trigger or a policy may drop a change without an error. */
+  readonly mayDrop: boolean;
+  /** A trigger fires for `UPDATE OF` a column, even if that keeps its value. */
+  readonly hasColumnTriggers: boolean;
+  /** Through foreign keys, a change of one row may change another. */
+  readonly cascadesToItself: boolean;
+}
+
 interface Relation extends Session {
   readonly schema: string;
   readonly relation: string;
 }
 
-interface ColumnRow extends Relation, Pick<Column, 'name' | 'type' | 'hasDefault' | 'isWritable'> {
+interface ColumnRow extends Relation, Pick<Column, 'name' | 'type' | 'hasDefault' | 'isWritable' | 'collation'> {
   readonly oid: number;
   readonly modifier: number;
 }
@@ -56,6 +69,8 @@ const DESCRIBE = `
     current_setting('TimeZone') AS "timeZone", scale(0::money::numeric) AS "moneyScale",
     a.attname AS name, format_type(a.atttypid, a.atttypmod) AS type, t.oid, a.atttypmod AS modifier,
     a.atthasdef OR a.attidentity <> '' OR t.typtype = 'd' OR c.relkind NOT IN ('r', 'p') AS "hasDefault",
+    (SELECT format('COLLATE %s.%I', collnamespace::regnamespace, collname) FROM pg_collation
+      WHERE oid = a.attcollation AND NOT collisdeterministic) AS collation,
     a.attgenerated = '' AND (a.attidentity <> 'a' OR a.attname = ANY ($2)) AS "isWritable"
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped JOIN pg_type t ON t.oid = a.atttypid
@@ -67,6 +82,21 @@ const DESCRIBE_TYPES = `
     (SELECT json_agg(json_build_array(attname, atttypid::bigint, atttypmod)) FROM pg_attribute
       WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped) AS fields
   FROM pg_type t WHERE t.oid = ANY ($1)`;
+
+/** The bits of `tgtype` are 1 for FOR EACH ROW, 2 for BEFORE and 64 for INSTEAD OF. */
+const DESCRIBE_TRAITS = `
+  WITH RECURSIVE parts(id) AS (SELECT $1::regclass::oid UNION SELECT inhrelid FROM pg_inherits, parts WHERE inhparent = id),
+    triggers AS (SELECT tgtype, tgattr FROM pg_trigger WHERE tgrelid = ANY (ARRAY(TABLE parts)) AND NOT tgisinternal AND tgenabled <> 'D'),
+    cascades AS (SELECT conrelid, confrelid FROM pg_constraint WHERE confdeltype IN ('c', 'n', 'd') OR confupdtype IN ('c', 'n', 'd')),
+    reached(id) AS (SELECT conrelid FROM cascades WHERE confrelid = $1::regclass UNION SELECT conrelid FROM cascades, reached WHERE confrelid = id)
+  SELECT relhasrules OR row_security_active(oid) OR EXISTS (TABLE triggers) AS "isObserved",
+    (relkind = 'v' OR NOT relhasrules) AND (row_security_active(oid) OR EXISTS (SELECT FROM triggers WHERE tgtype & 67 IN (3, 65))) AS "mayDrop",
+    EXISTS (SELECT FROM triggers WHERE tgattr::text <> '') AS "hasColumnTriggers",
+    relkind = 'v' OR oid IN (TABLE reached) AS "cascadesToItself"
+  FROM pg_class WHERE oid = $1::regclass`;
+
+/** The planner expects 100 rows of any JSON, and would scan a table of thousands to find a single one. */
+const ROW_LIMIT = 'LIMIT json_array_length($1)';
 
 const CREATED_MEANWHILE = ['42P07', '23505', '42710'];
 
@@ -115,6 +145,7 @@ export class Table {
   readonly writable: readonly Column[];
   readonly key: readonly Column[];
   readonly session: Session;
+  readonly traits: Traits;
 
   static async describe(client: ClientBase, name: string, key: readonly string[]): Promise<Table> {
     const { rows } = await client.query<ColumnRow>(DESCRIBE, [name, key]);
@@ -133,10 +164,11 @@ export class Table {
       if (!columns.get(one)?.isWritable)
         throw new Error(`upsert names ${quoted(one)}, a generated column of ${name}, which is not writable`);
     }
-    return new Table(rows[0], columns, key);
+    return new Table(rows[0], columns, key, (await client.query(DESCRIBE_TRAITS, [name])).rows[0]);
   }
 
-  constructor(relation: Relation, columns: ReadonlyMap<string, Column>, key: readonly string[]) {
+  constructor(relation: Relation, columns: ReadonlyMap<string, Column>, key: readonly string[], traits: Traits) {
+    this.traits = traits;
     this.name = `${relation.schema}.${relation.relation}`;
     this.schema = relation.schema;
     this.columns = columns;
@@ -162,20 +194,41 @@ export class Table {
     if (columns.length === this.writable.length)
       return `${this.insert(columns, `(${this.#latest(columns)}) r`)} ${conflict}`;
     // PostgreSQL checks the constraints of a new row before it looks for a conflict, so part of a row is first an update.
-    return this.update(columns, (rest) => `${this.insert(columns, rest)} ${conflict}`);
+    return this.update(columns, (rest) => this.#insertRest(columns, rest, conflict));
+  }
+
+  #insertRest(columns: readonly Column[], rest: string, conflict = ''): string {
+    if (!this.traits.mayDrop) return `${this.insert(columns, rest)} ${conflict}`;
+    // An update that was dropped is not tried as an insert, and the row count covers both.
+    const isNew = `NOT EXISTS (SELECT FROM ${this.name} t WHERE ${this.#matches(columns)})`;
+    return `, added AS (${this.insert(columns, `${rest} AND ${isNew}`)} ${conflict} RETURNING 1)
+      SELECT FROM found UNION ALL SELECT FROM added`;
+  }
+
+  /** Like `write` or `update`, for rows with different keys and columns. `mask` has a bit for each column of each row. */
+  patch(columns: readonly Column[], mask: string, inserts: boolean): string {
+    const newValue = (column: Column): string =>
+      `CASE get_bit((TABLE mask), (r.place::int - 1) * ${columns.length} + ${columns.indexOf(column)})
+        WHEN 1 THEN ${fieldOf(column, columns)} ELSE t.${quoted(column.name)} END`;
+    const update = this.update(columns, inserts ? (rest) => this.#insertRest(columns, rest) : undefined, newValue);
+    return update.replace('WITH', `WITH mask AS (SELECT B'${mask}'),`);
   }
 
   /** Updates the rows that exist. By default, it returns a row for each of the others. */
-  update(columns: readonly Column[], finish = (rest: string) => `SELECT FROM ${rest}`): string {
-    const changes = this.#changes(columns, (column) => fieldOf(column, columns));
+  update(
+    columns: readonly Column[],
+    finish = (rest: string) => `SELECT FROM ${rest}`,
+    newValue = (column: Column) => fieldOf(column, columns),
+  ): string {
+    const changes = this.#changes(columns, newValue);
     const found = changes
       ? `UPDATE ${this.name} t SET ${changes} FROM r WHERE ${this.#matches(columns)} RETURNING r.place`
       : `SELECT r.place FROM ${this.name} t, r WHERE ${this.#matches(columns)}`;
-    return `WITH r AS (${this.#latest(columns)}), found AS (${found}) ${finish('r WHERE place NOT IN (TABLE found)')}`;
+    return `WITH r AS (${this.#latest(columns)} ${ROW_LIMIT}), found AS (${found}) ${finish('r WHERE place NOT IN (TABLE found)')}`;
   }
 
   delete(): string {
-    return `DELETE FROM ${this.name} t USING ${rowsOf(this.key)} WHERE ${this.#matches(this.key)}`;
+    return `DELETE FROM ${this.name} t USING (SELECT * FROM ${rowsOf(this.key)} ${ROW_LIMIT}) r WHERE ${this.#matches(this.key)}`;
   }
 
   /** Deletes all rows, unless it is given none. */
@@ -185,14 +238,28 @@ export class Table {
 
   /** Returns a row for each key that the table has. */
   find(): string {
-    return `SELECT FROM ${this.name} t, ${rowsOf(this.key)} WHERE ${this.#matches(this.key)}`;
+    return `SELECT FROM ${this.name} t, (SELECT * FROM ${rowsOf(this.key)} ${ROW_LIMIT}) r WHERE ${this.#matches(this.key)}`;
   }
 
   /** Returns the `place` of each key that is neither in the table nor among the first `$2` rows. */
   absent(): string {
-    const first = `min(place) OVER (PARTITION BY ${fieldsOf(this.key, this.key)})`;
+    const first = `min(place) OVER (PARTITION BY ${this.#keys(this.key)})`;
     return `SELECT place::int FROM (SELECT *, ${first} AS first FROM ${rowsOf(this.key)}) r
       WHERE first > $2 AND NOT EXISTS (SELECT FROM ${this.name} t WHERE ${this.#matches(this.key)})`;
+  }
+
+  /** Returns `numbers`, which has for each row the place of the first with an equal key. */
+  keyNumbers(): string {
+    return `SELECT json_agg(first ORDER BY place) AS numbers
+      FROM (SELECT place, min(place) OVER (PARTITION BY ${this.#keys(this.key)}) AS first FROM ${rowsOf(this.key)}) r`;
+  }
+
+  /** Counts the keys whose last row is not in the table with these values. */
+  countDiffering(columns: readonly Column[]): string {
+    const values = columns.filter((column) => !this.key.includes(column));
+    const stored = values.map(({ name }) => `t.${quoted(name)}`).join();
+    return `SELECT count(*) FROM (${this.#latest(columns)} ${ROW_LIMIT}) r WHERE NOT EXISTS (SELECT FROM ${this.name} t
+      WHERE ${this.#matches(columns)} AND ROW(${stored})::text = ROW(${fieldsOf(values, columns)})::text)`;
   }
 
   /** Returns any rows as JSON. */
@@ -228,8 +295,12 @@ export class Table {
 
   /** Of several rows with one key the last wins, because one statement cannot update a row twice. */
   #latest(columns: readonly Column[]): string {
-    const keys = fieldsOf(this.key, columns);
+    const keys = this.#keys(columns);
     return `SELECT DISTINCT ON (${keys}) * FROM ${rowsOf(columns)} ORDER BY ${keys}, r.place DESC`;
+  }
+
+  #keys(columns: readonly Column[]): string {
+    return this.key.map((column) => `${fieldOf(column, columns)} ${column.collation ?? ''}`).join();
   }
 
   #changes(columns: readonly Column[], newValue: (column: Column) => string): string {

@@ -10,6 +10,7 @@
  */
 import type { ClientBase } from 'pg';
 import type { ConnectorRecord } from '../../kind.ts';
+import { jsonOf, membersOf } from './json-text.ts';
 import { type Row, type Shape, shapeOf, type Unit } from './rows.ts';
 import { ensureTable, type Table } from './table.ts';
 
@@ -52,7 +53,10 @@ function remainderOf(table: Table, row: Row, later: readonly Version[]): Row | u
   const left = row.shape.columns.filter(({ name }) =>
     later.every(({ columns }) => columns !== null && !columns.includes(name)),
   );
-  return left.length === 0 ? undefined : { ...row, shape: shapeOf(table, row.shape.action, [...table.key, ...left]) };
+  if (left.length === 0) return undefined;
+  const columns = [...table.key, ...left];
+  const json = jsonOf([...membersOf(row.json)].filter(([field]) => columns.some(({ name }) => name === field)));
+  return { shape: shapeOf(table, row.shape.action, columns), json, key: row.key };
 }
 
 export class Versions {

@@ -10,10 +10,11 @@ import {
   type WriteContext,
 } from '../../kind.ts';
 import { type LogMark, markerOf } from '../../log-mark.ts';
+import { Batch } from './batch.ts';
 import { Blame, mayBeOfRow, type Precedent } from './blame.ts';
 import type { Connections } from './connections.ts';
 import { Progress } from './progress.ts';
-import { type RowOptions, RowReader, statementsOf, type Unit } from './rows.ts';
+import { type RowOptions, RowReader, type Unit } from './rows.ts';
 import { Table } from './table.ts';
 import { isRedriven, type StampedUnit, unknownAge, Versions } from './versions.ts';
 
@@ -29,8 +30,6 @@ const REFUSALS_MAX = 100;
 const REASON_CHARS_MAX = 500;
 /** The refusal of a message that the rule has already made a dead letter. */
 const BY_RULE = '';
-const NO_ROW =
-  'the event lacks a large value that has not changed, and the table has no row with it; REPLICA IDENTITY FULL makes Debezium send it';
 
 export interface Database extends RowOptions {
   readonly pool: Connections;
@@ -259,15 +258,13 @@ export class PostgresWriter implements PartitionWriter {
       const mark = call.markBefore(next) ?? progress.position.mark;
       const position = { next, refused, mark: mark && { ...mark, table: table.name, stamp: first + units.length } };
       await progress.move(client, position).catch(asOutage);
-      for (const { action, sql, json } of statementsOf(table, await withoutIdleRetractions(client, table, units))) {
-        const { rowCount } = await client.query(sql, [json]);
-        if (action === 'update' && rowCount !== 0) throw new Refusal(NO_ROW);
-      }
+      const dropped = await new Batch(client, table, await withoutIdleRetractions(client, table, units)).apply();
       if (hasLetters || call.needsVersions || units.some(({ refusal }) => refusal !== undefined))
         await versions?.record(client, table, units).catch(asOutage);
       // A deferred constraint fails here.
       await client.query('COMMIT');
       progress.position = position;
+      for (const { record } of dropped) context.skip(record.message);
     } catch (error) {
       const hasRows = units.some(({ rows, refusal }) => rows.length > 0 && refusal === undefined);
       if (!hasRows || !(error instanceof Refusal || mayBeOfRow(error))) throw error;

@@ -1,0 +1,109 @@
+/** Applies the rows of one transaction to the table, and finds those that a trigger or a policy has silently dropped. */
+import type { ClientBase } from 'pg';
+import { Refusal } from '../../kind.ts';
+import type { Row, Unit } from './rows.ts';
+import {
+  allChangesOf,
+  arrayOf,
+  columnsOf,
+  isUniform,
+  type Keys,
+  netChangesOf,
+  runsOf,
+  statementOf,
+} from './statements.ts';
+import type { Table } from './table.ts';
+
+/** Regrouping takes up to this many statements itself. */
+const RUNS_MAX = 4;
+const NO_ROW =
+  'the event lacks a large value that has not changed, and the table has no row with it; REPLICA IDENTITY FULL makes Debezium send it';
+/** Rises with each row that the transaction writes to any table. */
+const WRITES = `SELECT sum(pg_stat_get_xact_tuples_inserted(oid) + pg_stat_get_xact_tuples_updated(oid)) AS count
+  FROM pg_class WHERE relkind = 'r'`;
+
+export class Batch {
+  readonly #client: ClientBase;
+  readonly #table: Table;
+  readonly #units: readonly Unit[];
+  readonly #rows: Row[] = [];
+
+  constructor(client: ClientBase, table: Table, units: readonly Unit[]) {
+    this.#client = client;
+    this.#table = table;
+    this.#units = units;
+    for (const { rows, refusal } of units) if (refusal === undefined) for (const row of rows) this.#rows.push(row);
+  }
+
+  /** Returns as many units as the table is known to have dropped. PostgreSQL does not tell which ones they were. */
+  async apply(): Promise<Unit[]> {
+    const { key, traits } = this.#table;
+    const runs = runsOf(this.#rows);
+    if (!traits.mayDrop && (key.length === 0 || runs.length <= RUNS_MAX)) {
+      for (const run of runs) await this.#write(run);
+      return [];
+    }
+    if (key.length === 0) return this.#writeCounting(runs);
+    const keys = await this.#numberKeys();
+    // A truncate has no key, and nothing may pass it.
+    const parts = traits.cascadesToItself || keys.size < this.#rows.length ? runs : [this.#rows];
+    if (traits.mayDrop) await this.#client.query('SAVEPOINT batch');
+    if (await this.#writeNetChanges(parts, keys)) return [];
+    // A version that was dropped must not take the place of the one before it.
+    await this.#client.query('ROLLBACK TO batch');
+    return this.#writeCounting(parts.flatMap((part) => allChangesOf(part, keys)));
+  }
+
+  async #numberKeys(): Promise<Keys> {
+    const keyed = this.#rows.filter(({ shape }) => shape.action !== 'clear');
+    const { rows } = await this.#client.query(this.#table.keyNumbers(), [`[${keyed.map(({ key }) => key).join()}]`]);
+    return new Map(keyed.map((row, index) => [row, rows[0].numbers[index]]));
+  }
+
+  /** Returns false as soon as a row may have been dropped. */
+  async #writeNetChanges(parts: readonly Row[][], keys: Keys): Promise<boolean> {
+    for (const part of parts) {
+      const { groups, replaced } = netChangesOf(this.#table, part, keys);
+      // A value of the wrong type makes a dead letter, whatever follows it.
+      for (const rows of replaced)
+        if (rows[0]?.shape.action !== 'clear')
+          await this.#count(`SELECT count(v.*) FROM (${this.#table.convert(columnsOf(rows))}) v`, arrayOf(rows));
+      for (const rows of groups) if ((await this.#write(rows)).missing > 0) return false;
+    }
+    return true;
+  }
+
+  async #writeCounting(groups: readonly Row[][]): Promise<Unit[]> {
+    const dropped = new Set<Row>();
+    const whole = new Set(this.#units.flatMap(({ rows }) => (rows.length === 1 ? rows : [])));
+    for (const rows of groups) {
+      const before = await this.#count(WRITES);
+      const { written, missing } = await this.#write(rows);
+      if (missing === 0) continue;
+      // A trigger may have written the missing rows elsewhere.
+      const kept = rows.length - missing + Math.max(0, (await this.#count(WRITES)) - before - written);
+      for (const row of kept === 0 ? rows : rows.filter((one) => whole.has(one)).slice(kept)) dropped.add(row);
+    }
+    return this.#units.filter(({ rows }) => rows.length > 0 && rows.every((row) => dropped.has(row)));
+  }
+
+  /** Counts the rows that it has inserted or updated, and the changes that the table lacks afterwards. */
+  async #write(rows: readonly Row[]): Promise<{ written: number; missing: number }> {
+    const table = this.#table;
+    const { action, columns, sql, json } = statementOf(table, rows);
+    const countFound = (): Promise<number> => this.#count(`SELECT count(*) FROM (${table.find()}) f`, json);
+    const rowCount = (await this.#client.query(sql, [json])).rowCount ?? 0;
+    if (action === 'update' && rowCount > 0 && (!table.traits.mayDrop || (await countFound()) < rows.length))
+      throw new Refusal(NO_ROW);
+    const written = action === 'update' ? rows.length - rowCount : rowCount;
+    const missing = rows.length - written;
+    if (!table.traits.mayDrop || action === 'clear' || missing <= 0) return { written, missing: 0 };
+    if (action === 'delete') return { written: 0, missing: Math.min(missing, await countFound()) };
+    if (table.key.length === 0 || !isUniform(rows)) return { written, missing };
+    return { written, missing: Math.min(missing, await this.#count(table.countDiffering(columns), json)) };
+  }
+
+  async #count(sql: string, ...values: string[]): Promise<number> {
+    return Number((await this.#client.query(sql, values)).rows[0].count);
+  }
+}
