@@ -101,6 +101,8 @@ export interface ConnectorRecord {
   data(): unknown;
   /** Like `data`, as JSON text, in which numbers keep all their digits. @throws Refusal */
   json(): string;
+  /** Frees the decoded value, which is decoded again if it is needed. */
+  release?(): void;
 }
 
 /** `topicId` has only digits and `-`. */

@@ -88,6 +88,8 @@ export class Converter {
     if (name === 'bytea') return `"\\\\x${bytesOf(given).toString('hex')}"`;
     const json = withDecimal(given, type, source);
     switch (name) {
+      case 'text':
+        return json;
       case 'int2':
       case 'int4':
       case 'int8':

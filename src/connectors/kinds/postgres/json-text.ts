@@ -37,11 +37,15 @@ export function textOf(json: string): string {
   return json.includes('\\') ? JSON.parse(json) : json.slice(1, -1);
 }
 
-/** A value that is not an object has no members. */
-export function membersOf(json = 'null'): Members {
+/** A value that is not an object has no members. A name that is `expected` at its place need not be hashed again. */
+export function membersOf(json = 'null', expected: readonly string[] = []): Members {
   const parts = json[0] === '{' ? partsOf(json) : [];
   const members: Members = new Map();
-  for (let at = 0; at < parts.length; at += 2) members.set(textOf(parts[at] as string), parts[at + 1] as string);
+  for (let at = 0; at < parts.length; at += 2) {
+    const name = textOf(parts[at] as string);
+    const known = expected[at >> 1];
+    members.set(name === known ? known : name, parts[at + 1] as string);
+  }
   return members;
 }
 

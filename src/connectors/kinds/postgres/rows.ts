@@ -42,7 +42,7 @@ export interface Row {
 export interface Unit {
   /** The message's first record. */
   readonly record: ConnectorRecord;
-  readonly rows: Row[];
+  rows: Row[];
   refusal?: string | undefined;
 }
 
@@ -70,6 +70,12 @@ export function shapeOf(table: Table, action: Shape['action'], columns: readonly
 /** Kafka Connect's JSON converter puts the schema into each message. */
 const isWrapped = (members: Members): boolean => members.size === 2 && members.has('schema') && members.has('payload');
 
+/** The names of a record's fields, in their order, and the shape that they give its row. */
+interface Form {
+  readonly fields: readonly string[];
+  readonly shape: Shape;
+}
+
 /** Reads the records of one call. */
 export class RowReader {
   readonly #table: Table;
@@ -81,7 +87,8 @@ export class RowReader {
   /** By layout, or by the text of a Kafka Connect schema. */
   readonly #types = new Map<Layout | string, SourceType>();
   /** Most records have the fields of the one before. */
-  #last: { readonly fields: readonly string[]; readonly shape: Shape } | undefined;
+  #last: Form | undefined;
+  readonly #forms = new Map<string, Form>();
 
   constructor(table: Table, options: RowOptions) {
     this.#table = table;
@@ -97,12 +104,15 @@ export class RowReader {
       if (units.at(-1)?.record.message !== record.message) units.push({ record, rows: [] });
       const unit = units.at(-1) as Unit;
       try {
-        unit.rows.push(...this.#rowsOf(record));
+        // Pushing to an empty array would reserve room for many rows.
+        if (unit.rows.length === 0) unit.rows = this.#rowsOf(record);
+        else unit.rows.push(...this.#rowsOf(record));
       } catch (error) {
         if (!(error instanceof Refusal)) throw error;
         // A message that the rule has dropped has no row to remove if its key is not one of the table.
         if (!record.isRetraction) unit.refusal ??= error.message;
       }
+      record.release?.();
     }
     return units;
   }
@@ -123,7 +133,7 @@ export class RowReader {
     const isDebezium = this.#options.format === 'debezium';
     const json = objectTextOf(record);
     if (json === 'null') return this.#tombstone(record);
-    let value: Fields = { members: membersOf(json), type: this.#typeOf(record.layout) };
+    let value: Fields = { members: membersOf(json, this.#last?.fields), type: this.#typeOf(record.layout) };
     if (isWrapped(value.members) && (isDebezium || !this.#table.columns.has('payload'))) {
       const payload = value.members.get('payload');
       if (payload === 'null') return this.#tombstone(record);
@@ -170,11 +180,21 @@ export class RowReader {
       last.fields.length !== fields.length ||
       last.fields.some((field, index) => field !== fields[index])
     )
-      last = this.#last = { fields, shape: shapeOf(this.#table, action, this.#columnsOf(members)) };
+      last = this.#last = this.#formOf(action, fields, members);
     const { columns } = last.shape;
     const isUnchanged = !this.#convert(columns, value) && columns.length === members.size;
     const text = (isUnchanged && json) || jsonOf(columns.map(({ name }) => [name, members.get(name) as string]));
     return { shape: last.shape, json: text, key: this.#keyOf(members) };
+  }
+
+  #formOf(action: Shape['action'], fields: readonly string[], members: Members): Form {
+    const label = action + JSON.stringify(fields);
+    const form = this.#forms.get(label) ?? {
+      fields: fields.map((field) => this.#table.columns.get(field)?.name ?? field),
+      shape: shapeOf(this.#table, action, this.#columnsOf(members)),
+    };
+    this.#forms.set(label, form);
+    return form;
   }
 
   /** Converts in place, and returns whether a member has changed. */
@@ -196,6 +216,7 @@ export class RowReader {
   }
 
   #keyOf(members: Members): string {
+    if (this.#table.key.length === 0) return '{}';
     return `${this.#table.key.reduce((text, { name }, index) => text + this.#keyLabels[index] + members.get(name), '{')}}`;
   }
 

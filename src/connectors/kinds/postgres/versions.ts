@@ -199,15 +199,15 @@ export class Versions {
     const [keys, changes]: [string[], string[]] = [[], []];
     /** For each row: the number of its change, its stamp and its time. */
     const numbers: string[] = [];
-    let last: { readonly shape: Shape; readonly source: string } | undefined;
+    const known = new Map<Shape, { readonly source: string; readonly change: number }>();
     for (const { record, rows, stamp } of units)
       for (const { shape, key } of rows) {
         if ((shape.action === 'clear') !== isTruncate) continue;
         const source = sourceOf(record);
-        if (last?.shape !== shape || last.source !== source) changes.push(JSON.stringify([source, columnsOf(shape)]));
-        last = { shape, source };
+        if (known.get(shape)?.source !== source)
+          known.set(shape, { source, change: changes.push(JSON.stringify([source, columnsOf(shape)])) - 1 });
         keys.push(key);
-        numbers.push(`{${changes.length - 1},${stamp},${timeOf(record)}}`);
+        numbers.push(`{${known.get(shape)?.change},${stamp},${timeOf(record)}}`);
       }
     if (keys.length === 0) return;
     const places = isTruncate ? 'SELECT generate_series(1, json_array_length($1)) AS place' : table.keyTexts();
