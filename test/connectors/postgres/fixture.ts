@@ -7,7 +7,11 @@ import { Postgres } from '../../support/postgres.ts';
 import { startConnectors } from '../harness.ts';
 
 export const withServer = needs('ci', 'postgres').serial;
-export const server = (missing('ci', 'postgres') === null ? await Postgres.start() : undefined) as Postgres;
+export let server: Postgres;
+// AVA runs no hook of a file whose tests are all skipped, so a server that started on import would never be stopped.
+test.before(async () => {
+  if (missing('ci', 'postgres') === null) server = await Postgres.start();
+});
 test.after.always(() => server?.[Symbol.asyncDispose]());
 
 /** The connector, its topic and its table are all named `name`. */
