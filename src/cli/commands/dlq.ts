@@ -60,7 +60,7 @@ function list(name: string, options: SelectOptions & { limit: string }): AdminWo
     const letters = await admin.deadLetters.list(name, { search: options.search, limit, ...limits });
     const rows = letters.map(({ id, origin, reason, deliveries, error, message }) => ({
       id,
-      origin: cell(`${origin.topic}/${origin.partition}@${origin.offset}`),
+      origin: cell(origin.offset < 0 ? origin.topic || '-' : `${origin.topic}/${origin.partition}@${origin.offset}`),
       reason: cell(reason),
       deliveries,
       error: cell(error),
