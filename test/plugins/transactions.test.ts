@@ -67,11 +67,13 @@ async function owner(definition: AnyPlugin, partition: LedPartition, ask: Ask) {
       crash: (error) => void Promise.reject(error),
     },
   );
-  await plugin.start([]);
+  // The start makes requests too, at which the process may crash.
+  const starting = plugin.start([]);
   const open = () => plugin.consumption?.open(partition, null);
   let cursor: Awaited<ReturnType<typeof open>>;
   return async (end: number): Promise<void> => {
     try {
+      await starting;
       cursor ??= await open();
       while (cursor !== undefined && cursor.offset < end) {
         const { offset } = cursor;
