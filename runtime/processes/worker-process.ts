@@ -30,7 +30,7 @@ export function startWorkerProcess<In, Out extends object>(
   receive: (message: In) => void,
   { isSealed = false, worksInBulk = false, sharesMax = 1 }: ProcessOptions = {},
 ): WorkerProcess<Out> {
-  const semiSpaceMib = worksInBulk && memoryBytes >= 512 * MIB ? 32 : 8;
+  const semiSpaceMib = worksInBulk && memoryBytes >= 512 * MIB ? 16 : 8;
   const output = isSealed ? 'ignore' : 2;
   const child = fork(fileURLToPath(module), [String(memoryBytes)], {
     // V8 must collect garbage well before the process reaches its limit.
