@@ -22,6 +22,8 @@ import { Transactions } from '../../src/transaction/transactions.ts';
 
 setFlagsFromString('--expose-gc');
 setFlagsFromString('--no-flush-bytecode');
+// These compilers allocate on the heap from other threads, at times that depend on the machine's load.
+for (const compiler of ['turbofan', 'maglev', 'sparkplug']) setFlagsFromString(`--no-${compiler}`);
 const collect = runInNewContext('gc') as () => void;
 
 function usedBytes(): number {
