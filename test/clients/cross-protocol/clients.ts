@@ -34,6 +34,8 @@ export interface ClientOptions {
   /** The message is acknowledged once the result has resolved. */
   onMessage(message: Message): unknown;
   onError(error: Error): void;
+  /** RocketMQ delivers such a message again once its invisible time has passed. */
+  onAckFailed?(id: string): void;
 }
 
 const RETRY_MS = 200;
@@ -232,7 +234,14 @@ async function rocketmq(given: ClientOptions): Promise<ProtocolClient> {
         const messages = await consumer.receive(256, given.isWorker ? JOB_MS_MAX : timeoutMs);
         for (const { messageGroup, body, properties } of messages)
           await onMessage({ key: String(messageGroup), payload: body, headers: Object.fromEntries(properties) });
-        await Promise.all(messages.map((message) => consumer.ack(message)));
+        await Promise.all(
+          messages.map((message) =>
+            consumer.ack(message).catch((error) => {
+              given.onAckFailed?.(String(message.properties.get('id')));
+              throw error;
+            }),
+          ),
+        );
       } catch (error) {
         onError(error as Error);
         await sleep(RETRY_MS);

@@ -41,6 +41,8 @@ export class Peer {
   lastError = 'none';
   /** Set while the client's own node restarts. */
   isExcused = false;
+  /** The messages that it could not acknowledge while it was excused. Each may come once more, also in a later step. */
+  readonly unacknowledged = new Set<string>();
   /** What the client noticed while it was not excused. */
   readonly incidents: { readonly id: string; readonly text: string }[] = [];
 
@@ -52,7 +54,7 @@ export class Peer {
 
   receive(id: string): void {
     const anomaly = this.received.add(id);
-    if (anomaly !== null) this.notice(`${id} was ${anomaly}`, id);
+    if (anomaly !== null && !this.unacknowledged.delete(id)) this.notice(`${id} was ${anomaly}`, id);
   }
 
   notice(what: string, id = ''): void {
@@ -96,6 +98,10 @@ export class Load {
           timeoutMs: this.#options.timeoutMs,
           onMessage: (message) => this.#receive(peer, message),
           onError: (error) => this.#recordError(peer, error),
+          onAckFailed: (id) => {
+            this.errors.push(`${new Date().toISOString()} ${peer.name}: could not acknowledge ${id}`);
+            if (peer.isExcused) peer.unacknowledged.add(id);
+          },
         });
         return { peer, client };
       }),
