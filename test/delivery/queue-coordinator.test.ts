@@ -78,7 +78,7 @@ for (const kind of ['partition', 'indexed'] as const) {
       .read('work.dlq')
       .map(({ headers }) => Object.values(DEAD_LETTER).map((name) => headerText(headers, name)));
     t.deepEqual(histories, [
-      ['work', 'orders', '0', '0', 'delivery-limit', 'no stock', '3', '1 no stock\n2 no stock\n3 no stock'],
+      ['work', 'orders', '0', '0', undefined, 'delivery-limit', 'no stock', '3', '1 no stock\n2 no stock\n3 no stock'],
     ]);
     const letters = node.declare('partition', node.topic('work.dlq'));
     const peek = () => node.call({ call: 'peekQueue', queue: letters, from: 0, messagesMax: 10 }).messages.length;
