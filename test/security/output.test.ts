@@ -7,6 +7,7 @@ import { table } from '../../src/cli/output.ts';
 import { plain } from '../../src/cli/record.ts';
 import { effectiveSettings, resolveSettings, type Sources, thisMachine } from '../../src/config.ts';
 import { hideUrlSecrets } from '../../src/model/printable.ts';
+import { decodeStrictly } from '../../src/model/text-file.ts';
 import { readSettingsFile } from '../../src/settings-file.ts';
 
 const HOSTILE = 'a\n12:00:00.000 ERROR forged\r\u001b[2J\u009b2J\u007f\u2028\u202e';
@@ -63,5 +64,6 @@ test('no YAML error quotes an unquoted secret', (t) => {
 });
 
 test('the line breaks at the end of a secret file are not part of the secret', (t) => {
-  for (const end of ['', '\n', '\n\n', '\r\n\r\n', '\r']) t.is(trimSecret(`\uFEFF pass word ${end}`), ' pass word ');
+  for (const end of ['', '\n', '\n\n', '\r\n\r\n', '\r'])
+    t.is(trimSecret(decodeStrictly(Buffer.from(`\uFEFF pass word ${end}`))), ' pass word ');
 });
