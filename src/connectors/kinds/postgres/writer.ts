@@ -113,12 +113,19 @@ export class PostgresWriter implements PartitionWriter {
   }
 
   async write(records: readonly ConnectorRecord[], context: WriteContext): Promise<void> {
-    await this.#database.pool.use(async (client) => {
-      await this.#prune(client);
-      const call = await this.#prepare(client, records, context);
-      if (context.next > this.#progress.position.next && !(await this.#store(call, call.units, context.next)))
-        context.stopAt(this.#progress.position.next);
-    });
+    const before = this.#progress.position.next;
+    try {
+      await this.#database.pool.use(async (client) => {
+        await this.#prune(client);
+        const call = await this.#prepare(client, records, context);
+        if (context.next > before && !(await this.#store(call, call.units, context.next)))
+          context.stopAt(this.#progress.position.next);
+      });
+    } catch (error) {
+      // Only this call knows which of the stored messages were skipped. The next one meets the error again.
+      if (this.#progress.position.next === before) throw error;
+      context.stopAt(this.#progress.position.next);
+    }
     const { refused } = this.#progress.position;
     for (const { message } of refused.size > 0 ? records : []) {
       const reason = refused.get(message.offset);
