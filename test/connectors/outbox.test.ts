@@ -101,8 +101,8 @@ serial('committed rows arrive unchanged, past an open transaction and in a recre
   await put('after');
   await drained();
   await db.query(RECREATE);
-  await put('anew');
-  t.deepEqual(texts(await read(client, 'shop.a', 5)).slice(2), ['slow', 'after', 'anew']);
+  await put('recreated');
+  t.deepEqual(texts(await read(client, 'shop.a', 5)).slice(2), ['slow', 'after', 'recreated']);
   t.like(await caughtUp('box'), { deadLetters: 0, from: 'outbox' });
 });
 

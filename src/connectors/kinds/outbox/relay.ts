@@ -186,7 +186,7 @@ export class Relay {
     return this.#context.direct.describe(`the rows for ${topic} wait: ${Object(error).message}`);
   }
 
-  /** A topic that cannot be planned is held anew after each retry. */
+  /** Skips a repeat of the last warning, because an unavailable topic fails again at each retry. */
   #warn(problem: string): void {
     if (problem !== this.#lastWarning) this.#context.log.warn(problem);
     this.#lastWarning = problem;
