@@ -5,6 +5,7 @@ import { thisMachine } from '../../src/config.ts';
 import { rules } from '../../src/settings.ts';
 import type { Rounds } from './compare.ts';
 import { allSeries, LEVELS, type Level, type Series } from './series.ts';
+import type { Comparison } from './small/compare.ts';
 
 export const HELP = `Usage: npm run bench -- [options]
 Without options: all targets and a sample of the grid, in about 25 minutes.
@@ -17,7 +18,8 @@ Without options: all targets and a sample of the grid, in about 25 minutes.
   --seconds N      measured time of a run (default 3 for targets, 1 for others; quick 1); latency takes 2 to 4 times as long
   --shards N       broker shards (default: the node's default, and 2 for start-up and memory)
   --scaling        compare 1 and 2 shards; on by default for targets, except with --quick or --against
-  --against ROOT   use the broker of another checkout as the baseline
+  --against ROOT   compare with another checkout: one short workload per protocol, in under five minutes (needs Go);
+                   with an option other than --runs, --seconds or --data, it is the baseline of the series instead
   --warm GB        size of the disk warm-up write (default 8; quick 0)
   --log GB         log size for the restart measurement (default 10)
   --data FOLDER    parent of the data folders (default the system's temporary folder)
@@ -25,7 +27,8 @@ Without options: all targets and a sample of the grid, in about 25 minutes.
   --markdown FILE  pastes the tables between the marks of FILE: <!-- bench:summary -->, <!-- bench:figures -->
   --from FILE      takes the figures of an earlier --json instead of measuring`;
 
-const { values } = parseArgs({
+const { values, tokens } = parseArgs({
+  tokens: true,
   options: {
     quick: { type: 'boolean', default: false },
     full: { type: 'boolean', default: false },
@@ -72,6 +75,22 @@ export const options = {
   isHelp: values.help,
   isList: values.list,
 } as const;
+
+const SHORT_OPTIONS = ['against', 'runs', 'seconds', 'data'];
+
+/** Null unless the command line asks for the short comparison with another checkout. */
+export const shortComparison: Comparison | null =
+  values.against !== undefined && tokens.every((token) => token.kind === 'option' && SHORT_OPTIONS.includes(token.name))
+    ? {
+        workloads: ['kafka', 'mqtt', 'amqp', 'rocketmq', 'native', 'batches'],
+        against: [values.against],
+        withPeers: false,
+        runs: amount('runs', 5, 1),
+        seconds: amount('seconds', 1.5, 0.1),
+        warmSeconds: 4,
+        data: values.data,
+      }
+    : null;
 
 export const isWanted = (name: string): boolean => only.length === 0 || only.some((text) => name.includes(text));
 

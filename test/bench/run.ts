@@ -7,12 +7,13 @@ import { join } from 'node:path';
 import { compare, plannedSeconds } from './compare.ts';
 import { allFootprints, type Footprint } from './footprint.ts';
 import { fdatasyncTimes, machineText, needDisk, warmDisk } from './machine.ts';
-import { chosenSeries, HELP, isWanted, options, roundsOf } from './options.ts';
+import { chosenSeries, HELP, isWanted, options, roundsOf, shortComparison } from './options.ts';
 import { checkMarks, pasteInto } from './paste.ts';
 import { Progress } from './progress.ts';
 import { type Figures, figuresText, summaryText } from './report.ts';
 import type { Series } from './series.ts';
 import { ServerPool } from './server-pool.ts';
+import { compareWorkloads } from './small/compare.ts';
 import { percentiles } from './stats.ts';
 
 /** Disk space for one run of the fastest series. Each run deletes its topic. */
@@ -142,6 +143,7 @@ async function measure(): Promise<void> {
 
 if (options.isHelp) console.log(HELP);
 else if (options.isList) for (const { name } of chosenSeries()) console.log(name);
+else if (shortComparison !== null) await compareWorkloads(shortComparison);
 else {
   if (options.markdown !== undefined) checkMarks(options.markdown, ['summary', 'figures']);
   if (options.from === undefined) await measure();

@@ -75,7 +75,7 @@ export async function startMosquitto(t: ExecutionContext, ...lines: string[]): P
 }
 
 /** Installs conda-forge's build on first use. */
-export async function startRabbitmq(folder: string) {
+export async function startRabbitmq(folder: string, erlangFlags = '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none') {
   const prefix = join(homedir(), '.cache', 'callboard-bench', 'rabbitmq');
   if (!existsSync(prefix))
     await run('micromamba', [
@@ -101,7 +101,7 @@ export async function startRabbitmq(folder: string) {
     ...{ ERL_EPMD_ADDRESS: '127.0.0.1', ERL_EPMD_PORT: `${port + 1}`, RABBITMQ_DIST_PORT: `${port + 2}` },
     ...{ RABBITMQ_NODENAME: 'peer@localhost', RABBITMQ_MNESIA_BASE: folder, RABBITMQ_LOG_BASE: folder },
     ...{ RABBITMQ_CONFIG_FILE: join(folder, 'rabbitmq.conf'), RABBITMQ_ENABLED_PLUGINS_FILE: join(folder, 'plugins') },
-    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none',
+    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: erlangFlags,
   };
   const mapper = await new Server(port + 1, ['epmd'], env).start();
   const server = await new Server(port, ['rabbitmq-server'], env).start();

@@ -8,11 +8,10 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs, promisify } from 'node:util';
-import kafkajs from 'kafkajs';
 import { install, installPerformance } from '../kafka/tools.ts';
 import { short, showSpread, spread, table } from '../stats.ts';
 import { cpuSecondsOf, memoryMib } from '../usage.ts';
-import { type BenchCluster, callboard, kafka } from './clusters.ts';
+import { type BenchCluster, callboard, createTopic, kafka } from './clusters.ts';
 
 const IDLE_SECONDS = 10;
 const { values } = parseArgs({
@@ -28,19 +27,6 @@ const toolsFolder = join(homedir(), '.cache', 'callboard-bench');
 const loadGenerator = installPerformance(toolsFolder, console.error);
 const execute = promisify(execFile);
 const cpuOf = (pids: number[]) => pids.reduce((sum, pid) => sum + cpuSecondsOf(pid), 0);
-
-async function createTopic({ brokers }: BenchCluster, topic: string, numPartitions: number) {
-  const admin = new kafkajs.Kafka({ brokers, logLevel: 0, retry: { retries: 200, maxRetryTime: 500 } }).admin();
-  await admin.connect();
-  while ((await admin.describeCluster()).brokers.length < 3) await sleep(200);
-  const configEntries = [{ name: 'min.insync.replicas', value: '2' }];
-  await admin.createTopics({
-    topics: [{ topic, numPartitions, replicationFactor: 3, configEntries }],
-    waitForLeaders: false,
-    timeout: 30_000,
-  });
-  await admin.disconnect();
-}
 
 async function produce(cluster: BenchCluster) {
   // Kafka leaves its data in the page cache, and writing that back would slow the next run.
@@ -67,7 +53,7 @@ async function produce(cluster: BenchCluster) {
 }
 
 async function ackGaps(cluster: BenchCluster) {
-  await createTopic(cluster, 'gap', 1);
+  await createTopic(cluster.brokers, 'gap', 1);
   const gaps: number[] = [];
   while (gaps.length < (cluster.restart ? Number(values.rounds) : 1)) {
     const args = [
@@ -86,7 +72,7 @@ async function ackGaps(cluster: BenchCluster) {
 async function idle(transport: string) {
   const cluster = await callboard(transport);
   try {
-    await createTopic(cluster, 'idle', 10_000);
+    await createTopic(cluster.brokers, 'idle', 10_000);
     await sleep(IDLE_SECONDS * 1_000);
     const pids = cluster.pids().slice(0, 3);
     const before = cpuOf(pids);
@@ -106,7 +92,7 @@ try {
       cluster: await (name === 'kafka' ? kafka(install(toolsFolder, console.error)) : callboard(name)),
       runs: [],
     });
-  for (const { cluster } of entries) await createTopic(cluster, 'load', 6);
+  for (const { cluster } of entries) await createTopic(cluster.brokers, 'load', 6);
   for (let round = 1 - Number(values['warm-ups']); round <= Number(values.rounds); round++) {
     for (const { cluster, runs } of entries) {
       const result = await produce(cluster);

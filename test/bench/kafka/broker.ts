@@ -44,11 +44,20 @@ export interface BrokerOptions {
   readonly nodeFlags: readonly string[];
   /** Further flags for `callboard start`. */
   readonly flags?: readonly string[];
+  /** The root of another checkout to run. */
+  readonly checkout?: string | undefined;
   /** Callboard requires a login, and {@link ACCOUNT} may write to every topic. */
   readonly hasAccounts?: boolean | undefined;
 }
 
 export const ACCOUNT = { user: 'sender', password: 'a-benchmark-password' } as const;
+
+export async function addAccount(server: string): Promise<void> {
+  const { user, password } = ACCOUNT;
+  await using client = await connect({ server, user: 'admin', password });
+  await client.access().addUser(user, { password });
+  await client.access().addRules([{ user, action: 'write', type: 'topic', name: '*' }]);
+}
 
 export class Broker extends ServerProcess<BrokerName> {
   readonly #options: BrokerOptions;
@@ -78,16 +87,8 @@ export class Broker extends ServerProcess<BrokerName> {
     const [program, args] = await this.#command();
     const answers = (): Promise<boolean> => this.#hasLeaders(topic);
     const startMs = await this.run({ program, args, cwd: this.folder, answers, pollMs: POLL_MS });
-    if (this.hasAccounts) await this.#addAccount();
+    if (this.hasAccounts) await addAccount(`127.0.0.1:${this.#nativePort}`);
     return startMs;
-  }
-
-  async #addAccount(): Promise<void> {
-    const { user, password } = ACCOUNT;
-    const client = await connect({ server: `127.0.0.1:${this.#nativePort}`, user: 'admin', password });
-    await client.access().addUser(user, { password });
-    await client.access().addRules([{ user, action: 'write', type: 'topic', name: '*' }]);
-    await client.close();
   }
 
   async #connect(): Promise<Wire> {
@@ -113,7 +114,9 @@ export class Broker extends ServerProcess<BrokerName> {
 
   #callboard(): [string, string[]] {
     const ports = ['--kafka-port', String(this.port), '--native-port', String(this.#nativePort), '--admin-port', '0'];
-    const args = [BIN, 'start', '--data', join(this.folder, 'data'), ...ports, '--log-level', 'warn'];
+    const { checkout } = this.#options;
+    const bin = checkout === undefined ? BIN : join(checkout, 'bin', 'callboard.js');
+    const args = [bin, 'start', '--data', join(this.folder, 'data'), ...ports, '--log-level', 'warn'];
     if (this.hasAccounts) args.push('--auth-enabled', `--admin-password=${ACCOUNT.password}`);
     const { tls } = this.#options;
     if (tls)

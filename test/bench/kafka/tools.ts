@@ -34,8 +34,7 @@ export function install(into: string, say: (text: string) => void): Tools {
   const performance = installPerformance(folder, say);
   const latency = join(folder, 'latency');
   run('go', ['build', '-o', latency, '.'], { cwd: import.meta.dirname });
-  const senders = join(folder, 'senders');
-  run('go', ['build', '-o', senders, './senders'], { cwd: import.meta.dirname });
+  const senders = installSenders(folder);
   const logging = join(folder, 'log4j2.properties');
   writeFileSync(logging, LOGGING);
   return {
@@ -47,6 +46,13 @@ export function install(into: string, say: (text: string) => void): Tools {
     senders,
     logging,
   };
+}
+
+/** @returns the path of the synchronous senders. */
+export function installSenders(folder: string): string {
+  const senders = join(folder, 'senders');
+  run('go', ['build', '-o', senders, './senders'], { cwd: import.meta.dirname });
+  return senders;
 }
 
 /** @returns the path of rdkafka_performance. */

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,7 +25,7 @@ func (w *fetchWatcher) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, _ kgo.Broker
 
 // readAlong joins a new group at the end of the topics, which commits every five seconds. It returns once the consumer is
 // fetching. The channel is closed when it has received that many records.
-func readAlong(broker string, topics []string, records int64) <-chan struct{} {
+func readAlong(broker string, topics []string, records int64, received *atomic.Int64) <-chan struct{} {
 	watcher := &fetchWatcher{fetched: make(chan struct{})}
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(broker),
@@ -38,10 +39,10 @@ func readAlong(broker string, topics []string, records int64) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for records > 0 {
+		for received.Load() < records {
 			fetches := client.PollFetches(context.Background())
 			check(fetches.Err())
-			records -= int64(fetches.NumRecords())
+			received.Add(int64(fetches.NumRecords()))
 		}
 	}()
 	<-watcher.fetched

@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"io"
 	"log"
+	"math"
 	"math/rand"
 	"net"
 	"strings"
@@ -20,7 +21,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-const produceVersion = 7
+const (
+	produceVersion = 7
+	retriesMax     = 100
+
+	unknownPartition   = 3
+	notLeader          = 6
+	coordinatorLoading = 14
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -50,7 +58,7 @@ func encodeRequest(topic string, partition int, batch []byte) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("senders")).AppendRequest(nil, &request, 1)
 }
 
-// call sends one request in version 0, or 1 for the SASL handshake, and reads its response.
+// call sends one request in a version without tagged fields, and reads its response.
 func call(connection net.Conn, request kmsg.Request) kmsg.Response {
 	_, err := connection.Write(kmsg.NewRequestFormatter().AppendRequest(nil, request, 1))
 	check(err)
@@ -86,6 +94,10 @@ type producer struct {
 
 func newProducer(connection net.Conn, partitions int) *producer {
 	response := call(connection, &kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1}).(*kmsg.InitProducerIDResponse)
+	if response.ErrorCode == coordinatorLoading {
+		time.Sleep(100 * time.Millisecond)
+		return newProducer(connection, partitions)
+	}
 	checkCode(response.ErrorCode)
 	return &producer{id: response.ProducerID, sequences: make([]int32, partitions)}
 }
@@ -105,8 +117,10 @@ func (p *producer) stamp(request []byte, partition, batchBytes int) []byte {
 func send(connection net.Conn, next func() []byte, remaining *atomic.Int64) {
 	reader, buffer := bufio.NewReader(connection), make([]byte, 1024)
 	response := kmsg.ProduceResponse{Version: produceVersion}
-	for remaining.Add(-1) >= 0 {
-		_, err := connection.Write(next())
+	for retries := 0; remaining.Add(-1) >= 0; {
+		frame := next()
+	again:
+		_, err := connection.Write(frame)
 		check(err)
 		_, err = io.ReadFull(reader, buffer[:8])
 		check(err)
@@ -114,12 +128,19 @@ func send(connection net.Conn, next func() []byte, remaining *atomic.Int64) {
 		_, err = io.ReadFull(reader, body)
 		check(err)
 		check(response.UnsafeReadFrom(body))
-		checkCode(response.Topics[0].Partitions[0].ErrorCode)
+		code := response.Topics[0].Partitions[0].ErrorCode
+		// Kafka opens a new topic's partitions some time after it has announced them.
+		if (code == unknownPartition || code == notLeader) && retries < retriesMax {
+			retries++
+			time.Sleep(200 * time.Millisecond)
+			goto again
+		}
+		checkCode(code)
 	}
 }
 
 func main() {
-	broker := flag.String("broker", "", "host:port")
+	broker := flag.String("broker", "", "host:port; with those of a cluster, each sender keeps to the partitions that one of them leads")
 	topics := flag.String("topics", "", "comma-separated names")
 	partitions := flag.Int("partitions", 1, "partitions of each topic")
 	senders := flag.Int("senders", 400, "connections")
@@ -129,7 +150,20 @@ func main() {
 	password := flag.String("password", "", "the user's password")
 	idempotent := flag.Bool("idempotent", false, "gives each sender a producer id")
 	consume := flag.Bool("consume", false, "a consumer group reads along, and the run ends when it has every record")
+	duration := flag.Duration("duration", 0, "instead of -records: prints the count of messages before and after this time")
 	flag.Parse()
+	if *duration > 0 {
+		*records = math.MaxInt64
+	}
+	brokers := strings.Split(*broker, ",")
+	dial := func(address string) net.Conn {
+		connection, err := net.Dial("tcp", address)
+		check(err)
+		if *user != "" {
+			logIn(connection, *user, *password)
+		}
+		return connection
+	}
 
 	batch := encodeBatch(*size)
 	var requests [][]byte
@@ -138,16 +172,19 @@ func main() {
 			requests = append(requests, encodeRequest(topic, partition, batch))
 		}
 	}
-	var remaining atomic.Int64
+	led := map[string][][]byte{*broker: requests}
+	if len(brokers) > 1 {
+		for index, leader := range leaders(dial(brokers[0]), strings.Split(*topics, ","), *partitions) {
+			led[leader] = append(led[leader], requests[index])
+		}
+	}
+	var remaining, received atomic.Int64
 	remaining.Store(*records)
 	var running sync.WaitGroup
 	start := make(chan struct{})
 	for i := 0; i < *senders; i++ {
-		connection, err := net.Dial("tcp", *broker)
-		check(err)
-		if *user != "" {
-			logIn(connection, *user, *password)
-		}
+		address := brokers[i%len(brokers)]
+		connection, requests := dial(address), led[address]
 		next := func() []byte { return requests[rand.Intn(len(requests))] }
 		if *idempotent {
 			own := newProducer(connection, len(requests))
@@ -165,10 +202,21 @@ func main() {
 	}
 	var consumed <-chan struct{}
 	if *consume {
-		consumed = readAlong(*broker, strings.Split(*topics, ","), *records)
+		consumed = readAlong(*broker, strings.Split(*topics, ","), *records, &received)
 	}
 	begin := time.Now()
 	close(start)
+	if *duration > 0 {
+		for _, pause := range []time.Duration{500 * time.Millisecond, *duration} {
+			time.Sleep(pause)
+			if *consume {
+				fmt.Println(received.Load())
+			} else {
+				fmt.Println(*records - remaining.Load())
+			}
+		}
+		return
+	}
 	running.Wait()
 	if consumed != nil {
 		<-consumed

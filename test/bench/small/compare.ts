@@ -1,0 +1,130 @@
+/** Alternates each workload between this checkout and its baselines: the protocol's usual broker, or other checkouts. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { homedir, tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { install, installSenders, run, type Tools } from '../kafka/tools.ts';
+import { showSpread, spread, table } from '../stats.ts';
+import { cpuSecondsOf } from '../usage.ts';
+import * as loads from './loads.ts';
+import * as servers from './servers.ts';
+
+interface Workload {
+  readonly about: string;
+  readonly load: loads.Load;
+  readonly own?: typeof servers.callboard;
+  readonly peer?: servers.StartServer;
+  /** A JVM needs this long to reach its speed. */
+  readonly peerWarmSeconds?: number;
+}
+
+export const WORKLOADS: Readonly<Record<string, Workload>> = {
+  kafka: {
+    about: '400 synchronous senders of 1 KiB, 200 partitions',
+    load: loads.kafkaSenders({ partitions: 200 }),
+    peer: servers.kafka,
+    peerWarmSeconds: 45,
+  },
+  group: {
+    about: 'the same, counted at a consumer group',
+    load: loads.kafkaSenders({ partitions: 200, consume: true }),
+    peer: servers.kafka,
+    peerWarmSeconds: 60,
+  },
+  replicas: {
+    about: 'the same senders on three replicas, with accounts and idempotence',
+    load: loads.kafkaSenders({ partitions: 200 }),
+    own: servers.callboardCluster,
+    peer: servers.kafkaCluster,
+    peerWarmSeconds: 150,
+  },
+  mqtt: { about: '500 devices at QoS 1, 10 subscribers', load: loads.mqttDevices, peer: servers.mosquitto },
+  amqp: {
+    about: '200 publishers that wait for each confirm and delivery, 10 queues',
+    load: loads.amqpPublishers({ publishers: 200, queues: 10, unconfirmed: 1, undelivered: 1 }),
+    peer: servers.rabbitmq,
+  },
+  steady: {
+    about: '1,000 transient AMQP messages per second, without confirms',
+    load: loads.amqpPublishers({ rate: 1_000 }),
+    peer: servers.rabbitmq,
+  },
+  rocketmq: { about: '64 waiting senders of 1 KiB on one connection', load: loads.rocketmqSenders },
+  native: { about: '64 waiting callers of one producer, 1 KiB', load: loads.nativeSenders },
+  batches: {
+    about: '8 Kafka senders of 500 kB, 6 partitions',
+    load: loads.kafkaSenders({ partitions: 6, senders: 8, size: 500_000 }),
+  },
+};
+
+export interface Comparison {
+  readonly workloads: readonly string[];
+  /** Roots of other checkouts. */
+  readonly against: readonly string[];
+  readonly withPeers: boolean;
+  readonly runs: number;
+  readonly seconds: number;
+  readonly warmSeconds: number;
+  /** Parent of the data folders. */
+  readonly data?: string;
+}
+
+type Result = Readonly<Record<'rate' | 'cpuMicros', number>>;
+
+async function measure({ pids }: servers.Server, load: loads.Run, seconds: number): Promise<Result> {
+  const samples: Record<'messages' | 'ms' | 'cpu', number>[] = [];
+  await load(seconds, (messages) => {
+    samples.push({ messages, ms: performance.now(), cpu: pids.reduce((sum, pid) => sum + cpuSecondsOf(pid), 0) });
+  });
+  const [first, last] = samples;
+  if (!first || !last || last.messages <= first.messages) throw new Error('the load completed no message');
+  const messages = last.messages - first.messages;
+  return { rate: (1e3 * messages) / (last.ms - first.ms), cpuMicros: (1e6 * (last.cpu - first.cpu)) / messages };
+}
+
+async function rowsOf(name: string, site: servers.Site, comparison: Comparison): Promise<string[][]> {
+  const { load, own = servers.callboard, peer, peerWarmSeconds = 0 } = WORKLOADS[name] as Workload;
+  const { against, withPeers, runs, seconds, warmSeconds } = comparison;
+  const others = against.map((root) => () => own(site, resolve(root)));
+  await using cleanup = new AsyncDisposableStack();
+  const sides = [];
+  for (const start of [own, ...others, ...(withPeers && peer ? [peer] : [])]) {
+    const server = cleanup.adopt(await start(site), async ({ stop }) => void (await stop()));
+    const side = { server, load: await load(server, site), results: [] as Result[] };
+    // In two parts, because closing connections makes a compiler discard some of its code.
+    const warmUp = Math.max(warmSeconds, start === peer ? peerWarmSeconds : 0);
+    for (const part of [warmUp / 2, warmUp / 2]) await side.load(part, () => {});
+    sides.push(side);
+  }
+  for (let round = 0; round < runs; round++)
+    for (const side of sides) {
+      // Kafka leaves its data in the page cache, and writing that back would slow the next run.
+      run('sync', ['--file-system', site.below]);
+      side.results.push(await measure(side.server, side.load, seconds));
+    }
+  const ours = sides[0]?.results ?? [];
+  return sides.map(({ server, results }) => [
+    name,
+    server.name,
+    ...(['rate', 'cpuMicros'] as const).flatMap((figure) => {
+      const ratios = results.map((result, round) => (ours[round] as Result)[figure] / result[figure]);
+      return [
+        showSpread(spread(results.map((one) => one[figure]))),
+        results === ours ? '' : showSpread(spread(ratios)),
+      ];
+    }),
+  ]);
+}
+
+/** Prints a table, whose ratios are this checkout's figure divided by the row's, round by round. */
+export async function compareWorkloads(comparison: Comparison): Promise<void> {
+  const unknown = comparison.workloads.find((name) => !Object.hasOwn(WORKLOADS, name));
+  if (unknown !== undefined) throw new Error(`--only takes ${Object.keys(WORKLOADS).join(', ')}; got ${unknown}`);
+  const folder = join(homedir(), '.cache', 'callboard-bench');
+  const tools = comparison.withPeers ? install(folder, console.error) : ({ senders: installSenders(folder) } as Tools);
+  const below = mkdtempSync(join(comparison.data ?? tmpdir(), 'bench-small-'));
+  process.once('exit', () => rmSync(below, { recursive: true, force: true, maxRetries: 5, retryDelay: 100 }));
+  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(130));
+  console.log(table(['Workload', 'Server', 'Messages/s', 'Ratio', 'CPU µs per message', 'Ratio'], []));
+  for (const name of comparison.workloads)
+    for (const row of await rowsOf(name, { tools, below }, comparison)) console.log(`| ${row.join(' | ')} |`);
+}

@@ -1,0 +1,100 @@
+/** Loads of a fixed duration. Each reports its count of completed messages twice: once it is steady, and at its end. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connect } from '../../../src/client/index.ts';
+import { LoadGenerator } from '../../support/mqtt-load.ts';
+import { frameOf, javaSendHeader, Remoting } from '../../support/rocketmq-wire.ts';
+import { createTopic } from '../cluster/clusters.ts';
+import { ACCOUNT } from '../kafka/broker.ts';
+import { run } from '../kafka/tools.ts';
+import type { Server, Site } from './servers.ts';
+
+export type Run = (seconds: number, report: (messages: number) => void) => Promise<void>;
+/** Prepares a server for its runs. */
+export type Load = (server: Server, site: Site) => Promise<Run>;
+
+const SETTLE_MS = 500;
+const VALUE = Buffer.alloc(1_024, 'x');
+
+/** Runs one of the Go generators, which print the two counts. */
+const generator =
+  (program: string, flags: object): Run =>
+  async (seconds, report) => {
+    const args = Object.entries({ ...flags, duration: `${seconds}s` }).map(([name, value]) => `-${name}=${value}`);
+    const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+    const exited = once(child, 'exit');
+    for await (const line of createInterface(child.stdout)) report(Number(line));
+    if ((await exited)[0] !== 0) throw new Error(`${program} ${args.join(' ')} failed`);
+  };
+
+/** Each caller waits for its last call before it makes the next. */
+async function inLoops(callers: number, call: () => Promise<unknown>, ...[seconds, report]: Parameters<Run>) {
+  let [messages, isOver] = [0, false];
+  const loop = async (): Promise<void> => {
+    for (; !isOver; messages++) await call();
+  };
+  const clock = async (): Promise<void> => {
+    for (const ms of [SETTLE_MS, 1_000 * seconds]) await sleep(ms).then(() => report(messages));
+    isOver = true;
+  };
+  await Promise.all([clock(), ...Array.from({ length: callers }, loop)]);
+}
+
+/** @param flags those of kafka/senders/main.go. On a cluster, the senders log in and are idempotent. */
+export const kafkaSenders =
+  (flags: { partitions: number; [name: string]: unknown }): Load =>
+  async ({ brokers = [] }, { tools }) => {
+    const hasAccounts = brokers.length > 1;
+    await createTopic(brokers, 'bench', flags.partitions, { hasAccounts });
+    const login = hasAccounts ? { ...ACCOUNT, idempotent: true } : {};
+    return generator(tools.senders, { broker: brokers.join(), topics: 'bench', ...login, ...flags });
+  };
+
+/** @param flags those of amqp/main.go. */
+export const amqpPublishers =
+  (flags: object): Load =>
+  async ({ ports }, { below }) => {
+    const program = join(below, 'amqp-generator');
+    run('go', ['build', '-o', program, '.'], { cwd: join(import.meta.dirname, '..', 'amqp') });
+    return generator(program, { ...flags, port: ports?.amqp });
+  };
+
+export const mqttDevices: Load =
+  async ({ ports }) =>
+  async (seconds, report) => {
+    const load = { publishers: 500, subscribers: 10, qos: 1, window: 1 } as const;
+    const devices = await LoadGenerator.connect(ports?.mqtt as number, load);
+    devices.allow(Number.POSITIVE_INFINITY);
+    try {
+      for (const ms of [SETTLE_MS, 1_000 * seconds])
+        await devices.orFail(sleep(ms)).then(() => report(devices.completed));
+    } finally {
+      devices.close();
+    }
+  };
+
+export const nativeSenders: Load = async ({ brokers = [], ports }) => {
+  await createTopic(brokers, 'bench', 6);
+  return async (...measurement) => {
+    await using client = await connect({ server: `127.0.0.1:${ports?.native}` });
+    await using producer = client.producer();
+    await inLoops(64, () => producer.send({ topic: 'bench', value: VALUE }), ...measurement);
+  };
+};
+
+export const rocketmqSenders: Load = async ({ brokers = [], ports }) => {
+  await createTopic(brokers, 'bench', 4);
+  return async (...measurement) => {
+    const wire = await Remoting.open(ports?.rocketmq as number);
+    let opaque = 0;
+    const send = async (): Promise<void> => {
+      wire.socket.write(frameOf(javaSendHeader('bench', ++opaque % 4, opaque), VALUE));
+      const { code } = await wire.response(opaque);
+      if (code !== 0) throw new Error(`a send failed with code ${code}`);
+    };
+    await inLoops(64, send, ...measurement).finally(() => wire.socket.destroy());
+  };
+};

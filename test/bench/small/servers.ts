@@ -1,0 +1,77 @@
+/** The servers that are compared on small messages, each on free loopback ports. Peers keep their default durability. */
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
+import { freePorts } from '../../../src/testing/free-ports.ts';
+import { Server as Program, startRabbitmq } from '../../connectors/peers.ts';
+import * as clusters from '../cluster/clusters.ts';
+import { Broker } from '../kafka/broker.ts';
+import type { Tools } from '../kafka/tools.ts';
+
+export interface Server {
+  readonly name: string;
+  readonly pids: readonly number[];
+  /** Addresses for Kafka clients. */
+  readonly brokers?: readonly string[];
+  readonly ports?: Readonly<Partial<Record<'native' | 'mqtt' | 'amqp' | 'rocketmq', number>>>;
+  stop(): Promise<unknown>;
+}
+
+export interface Site {
+  readonly tools: Tools;
+  /** Parent of the data folders. */
+  readonly below: string;
+}
+
+export type StartServer = (site: Site) => Promise<Server>;
+
+/** @param checkout the root of another checkout, with its packages installed. */
+export async function callboard(site: Site, checkout?: string): Promise<Server> {
+  const first = await freePorts(4);
+  const ports = { native: first, mqtt: first + 1, amqp: first + 2, rocketmq: first + 3 };
+  const flags = Object.entries(ports).map(([protocol, port]) => `--${protocol}-port=${port}`);
+  const broker = new Broker('callboard', { ...site, nodeFlags: [], flags, checkout });
+  await broker.start();
+  const name = checkout ?? 'Callboard';
+  return { name, pids: [broker.pid], brokers: [broker.address], ports, stop: () => broker.dispose() };
+}
+
+export const kafka: StartServer = async (site) => {
+  const broker = new Broker('kafka', { ...site, nodeFlags: [] });
+  await broker.start();
+  return { name: 'Kafka', pids: [broker.pid], brokers: [broker.address], stop: () => broker.dispose() };
+};
+
+export async function callboardCluster(_site: Site, checkout?: string): Promise<Server> {
+  const cluster = await clusters.callboard('embedded', { hasAccounts: true, checkout });
+  return { ...cluster, name: checkout ?? 'Callboard', pids: cluster.pids() };
+}
+
+export const kafkaCluster: StartServer = async ({ tools }) => {
+  const cluster = await clusters.kafka(tools, { hasAccounts: true });
+  return { ...cluster, pids: cluster.pids() };
+};
+
+/** Without the last two settings, Mosquitto would wait for Nagle's timer and for each subscriber's window of 20. */
+export const mosquitto: StartServer = async ({ below }) => {
+  const [folder, port] = [mkdtempSync(join(below, 'mosquitto-')), await freePorts()];
+  const settings = [
+    `user ${userInfo().username}`,
+    `pid_file ${join(folder, 'pid')}`,
+    `listener ${port} 127.0.0.1`,
+    'allow_anonymous true',
+    'set_tcp_nodelay true',
+    'max_inflight_messages 1000',
+  ];
+  writeFileSync(join(folder, 'conf'), `${settings.join('\n')}\n`);
+  const program = await new Program(port, ['mosquitto', '-c', join(folder, 'conf')]).start();
+  return { name: 'Mosquitto', pids: [pidIn(folder, 'pid')], ports: { mqtt: port }, stop: () => program.stop() };
+};
+
+export const rabbitmq: StartServer = async ({ below }) => {
+  const folder = mkdtempSync(join(below, 'rabbitmq-'));
+  const { server, stop } = await startRabbitmq(folder, '');
+  return { name: 'RabbitMQ', pids: [pidIn(folder, 'peer@localhost.pid')], ports: { amqp: server.port }, stop };
+};
+
+const pidIn = (folder: string, file: string): number => Number(readFileSync(join(folder, file), 'utf8'));
