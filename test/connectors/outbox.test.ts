@@ -10,11 +10,13 @@ import { type BatchProducer, readProducerId, stampProducer } from '../../src/mod
 import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../src/model/outbox.ts';
 import { buildBatch } from '../../src/plugins/worker/records.ts';
 import { caughtUp as mirrored, recordsIn, site } from '../mirror/support.ts';
+import { callboard } from '../support/node.ts';
 import { missing, needs } from '../support/optional.ts';
 import { read } from '../support/plugins.ts';
 import { Postgres } from '../support/postgres.ts';
 import { until } from '../support/until.ts';
 import { startConnectors } from './harness.ts';
+import { folderFor } from './peers.ts';
 
 const database = (
   missing('ci') === null && missing('postgres') === null ? await Postgres.start() : undefined
@@ -153,6 +155,52 @@ serial('a bad row is a dead letter or stays in the table, and arrives once it is
   });
   await status('box', ({ deadLetters }) => deadLetters === 13);
   t.deepEqual(texts(await read(client, 'shop.a', 2)), ['good', 'headers']);
+});
+
+serial('a job whose data is not JSON stays in the table', async (t) => {
+  const { client, db, drained } = await start(t);
+  await db.query(`INSERT INTO callboard_outbox (topic, job, value_bytes) SELECT 'mails', 'mail', unnest(
+    ARRAY['{"to":', '', decode('22ff22', 'hex'), '{"to":1}', NULL])`);
+  await drained();
+  t.deepEqual(
+    await database.query('SELECT id::int, error FROM callboard_outbox ORDER BY id'),
+    [1, 2, 3].map((id) => [id, "a job's value must be JSON in UTF-8"]),
+  );
+  t.like(await client.jobs('mails').counts(), { waiting: 2 });
+});
+
+serial('statements time out also on a connection that a pooler has left without a timeout', async (t) => {
+  await database.query(`${RECREATE} INSERT INTO callboard_outbox (topic) VALUES ('a')`);
+  const pool = await Connections.open(database.url, { max: 1, timeoutMs: 10_000, onLost: () => {} });
+  t.teardown(() => pool.close());
+  const [patient, hasty] = [new Tables(pool, TABLES, 10_000), new Tables(pool, TABLES, 100)];
+  const cursor = { id: 0n, snapshot: await patient.snapshot() };
+  t.is((await patient.read(cursor, [])).rows.length, 1);
+  await (await connectDatabase(t)).query('BEGIN; LOCK callboard_outbox');
+  await t.throwsAsync(hasty.read(cursor, []), { code: '57014' });
+  await t.throwsAsync(hasty.survey([]), { code: '57014' });
+});
+
+needs('long', 'postgres').serial('a restored broker stores each staged batch and each waiting row once', async (t) => {
+  const [lost, target] = [await start(t), await folderFor(t)];
+  const backup = async ({ native }: typeof lost.node, ...args: string[]) =>
+    t.like(await callboard(['backup', ...args, target], { server: `${native.host}:${native.port}` }), { code: 0 });
+  await lost.db.query(`CREATE FUNCTION stay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+    CREATE TRIGGER stay BEFORE DELETE ON callboard_outbox_batches FOR EACH ROW EXECUTE FUNCTION stay()`);
+  await lost.put('saved');
+  await read(lost.client, 'shop.a', 1);
+  await backup(lost.node, 'create', '--to');
+  await lost.put('staged');
+  await read(lost.client, 'shop.a', 2);
+  await lost.admin.pauseConnector('box');
+  await lost.put('waiting');
+  const restored = await startConnectors(t, { box: definitionOf() });
+  await backup(restored.node, 'restore', '--from');
+  const others = ['0', '1', '2'];
+  for (const value of others) await restored.producer.send({ topic: 'shop.a', value });
+  await lost.db.query('DROP TRIGGER stay ON callboard_outbox_batches; DELETE FROM callboard_outbox_owner');
+  await lost.drained();
+  t.deepEqual(texts(await restored.readAll('shop.a')), ['saved', ...others, 'staged', 'waiting']);
 });
 
 serial('batches that are sent again are stored once, and a stuck topic holds back only its own rows', async (t) => {

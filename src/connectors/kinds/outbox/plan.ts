@@ -1,4 +1,5 @@
 /** Decides what becomes of each row of one round: records, a dead letter, or nothing yet. */
+import { isUtf8 } from 'node:buffer';
 import { CallboardError } from '../../../client/errors.ts';
 import type { ReceivedMessage } from '../../../client/received-message.ts';
 import type { Fault } from '../../../model/faults.ts';
@@ -8,6 +9,7 @@ import { matchesTopic } from '../../../model/plugins.ts';
 import { type Draft, draftOf, type Output } from '../../../plugins/worker/publisher.ts';
 import type { SourceContext } from '../../kind.ts';
 import { noticeOf } from '../../notice.ts';
+import { isJson } from '../postgres/json-text.ts';
 import { isDelayed, messageOf } from './rows.ts';
 import type { Row } from './tables.ts';
 import { checkWritable, DELAYED, type Planned, type Targets } from './targets.ts';
@@ -78,11 +80,14 @@ export class Plan {
     const { count, records, refused, filtered } = await apply(all.map(({ message }) => message));
     const entries = all.slice(0, count);
     const outputs = new Map(records.map(({ message }) => [message, [] as Output[]]));
-    await this.#checkJobs(
-      topic,
-      entries.filter(({ row, message }) => row.job !== null && outputs.has(message)),
-      refused,
-    );
+    const jobs = entries.filter(({ row, message }) => row.job !== null && outputs.has(message));
+    await this.#checkJobs(topic, jobs, refused);
+    const jobMessages = new Set(jobs.map(({ message }) => message));
+    for (const record of records) {
+      const value = jobMessages.has(record.message) ? record.value : null;
+      if (value !== null && !(isUtf8(value) && isJson(value.toString().replace(/^\uFEFF/, ''))))
+        refused.set(record.message, "a job's value must be JSON in UTF-8");
+    }
     const passed = records.filter(({ message }) => !refused.has(message));
     const drafts = passed.map(
       ({ message: { key, headers, timestamp }, value }): Draft => ({ topic, key, value, headers, timestamp }),

@@ -18,6 +18,19 @@ const topics: Parser<readonly string[]> = {
   },
 };
 
+/** A pooler such as PgBouncer refuses the startup parameter, or ignores it. */
+async function hasTimeout(pool: Connections, timeoutMs: number): Promise<boolean> {
+  try {
+    const { rows } = await pool.use((client) =>
+      client.query("SELECT setting FROM pg_settings WHERE name = 'statement_timeout'"),
+    );
+    return Number(rows[0].setting) === timeoutMs;
+  } catch (error) {
+    if (/statement_timeout/.test((error as Error).message)) return false;
+    throw error;
+  }
+}
+
 export const outboxSource = defineSource({
   options: {
     url: required(postgresUrl),
@@ -34,11 +47,13 @@ export const outboxSource = defineSource({
   async run({ url, table, topics, pollMs, timeoutMs }, context) {
     const [{ Relay }, { Tables }] = await Promise.all([import('./relay.ts'), import('./tables.ts')]);
     const onLost = ({ message }: Error): void => context.log.debug(`lost a connection: ${message}`);
+    const open = (address: string) => Connections.open(address, { max: CONNECTIONS_MAX, timeoutMs, onLost });
     // Otherwise each retry would leave one more statement that waits for a lock.
-    const limited = `${url}${url.includes('?') ? '&' : '?'}statement_timeout=${timeoutMs}`;
-    const pool = await Connections.open(limited, { max: CONNECTIONS_MAX, timeoutMs, onLost });
+    let pool = await open(`${url}${url.includes('?') ? '&' : '?'}statement_timeout=${timeoutMs}`);
     try {
-      const tables = new Tables(pool, table);
+      const isLimited = await hasTimeout(pool, timeoutMs);
+      if (!isLimited) pool = await pool.close().then(() => open(url));
+      const tables = new Tables(pool, table, isLimited ? undefined : timeoutMs);
       const own = (await context.direct.broker.topics()).filter(({ name }) => matchesTopic(topics, name));
       const refusals = own.flatMap((topic) => writeRefusal(topic) ?? []);
       // A standby site must leave the rows to the primary, even if it finds the table first.

@@ -1,9 +1,9 @@
 /**
  * The statements on an outbox's tables. Each is a transaction of its own, so a frozen node holds no lock
- * that its successor needs.
+ * that its successor needs. Behind a pooler, it may hold one until the timeout.
  */
 import { randomUUID } from 'node:crypto';
-import type { QueryResult, QueryResultRow } from 'pg';
+import type { ClientBase, QueryResult, QueryResultRow } from 'pg';
 import { MIB } from '../../../model/limits.ts';
 import { OUTBOX_ROW_BYTES_MAX, type OutboxTables } from '../../../model/outbox.ts';
 import type { Connections } from '../postgres/connections.ts';
@@ -64,8 +64,11 @@ export class Tables {
   readonly #names: OutboxTables;
   readonly #token = randomUUID();
   #encoding = 'UTF8';
+  readonly #timeoutMs: number | undefined;
 
-  constructor(pool: Connections, names: OutboxTables) {
+  /** @param timeoutMs is set for each transaction, for connections that lack a timeout of their own. */
+  constructor(pool: Connections, names: OutboxTables, timeoutMs?: number) {
+    this.#timeoutMs = timeoutMs;
     this.#pool = pool;
     this.#names = names;
   }
@@ -229,12 +232,23 @@ export class Tables {
   }
 
   async #query(text: string, values?: unknown[]): Promise<QueryResultRow[]> {
-    return (await this.#queryAll(text, values))[0] ?? [];
+    return (await this.#queryAll(text, values)).at(-1) ?? [];
+  }
+
+  async #run(client: ClientBase, text: string, values?: unknown[]): Promise<QueryResult> {
+    const ms = this.#timeoutMs;
+    if (ms === undefined) return client.query(text, values);
+    const limits = `SET LOCAL statement_timeout = ${ms}; SET LOCAL idle_in_transaction_session_timeout = ${ms}`;
+    if (values === undefined) return client.query(`${limits}; ${text}`);
+    await client.query(`BEGIN; ${limits}`);
+    const result = await client.query(text, values);
+    await client.query('COMMIT');
+    return result;
   }
 
   async #queryAll(text: string, values?: unknown[]): Promise<QueryResultRow[][]> {
     try {
-      const results: QueryResult | QueryResult[] = await this.#pool.use((client) => client.query(text, values));
+      const results: QueryResult | QueryResult[] = await this.#pool.use((client) => this.#run(client, text, values));
       return [results].flat().map(({ rows }) => rows);
     } catch (error) {
       if (![UNDEFINED_TABLE, UNDEFINED_COLUMN].includes(Object(error).code)) throw error;
