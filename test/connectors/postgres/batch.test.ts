@@ -17,7 +17,7 @@ async function apply(name: string, batches: readonly Change[][], key = ['id']) {
       const row = typeof change === 'string' ? { id: change } : change;
       const columns = table.writable.filter((column) => column.name in row);
       const shape = shapeOf(table, row === change ? 'write' : 'delete', columns);
-      return { rows: [{ shape, json: JSON.stringify(row), key: JSON.stringify({ id: row.id }) }] } as Unit;
+      return { record: {}, rows: [{ shape, json: JSON.stringify(row), key: JSON.stringify({ id: row.id }) }] } as Unit;
     };
     await client.query('BEGIN');
     const query = mock.method(client, 'query');
@@ -61,10 +61,10 @@ withServer('deletions that cascade within the table keep their places', async (t
   t.deepEqual((await apply('tree', [['9', { id: 2, parent: null }, '1', { id: 3 }, '3']])).rows, [[2, null, 'kept']]);
 });
 
-withServer('a row is dropped only if it is neither stored already nor routed elsewhere', async (t) => {
+withServer('a row is dropped only if it is neither stored already nor routed to a child table', async (t) => {
   const body =
-    'IF new.n = 8 THEN INSERT INTO annex VALUES (new.id); END IF; IF new.n > 6 OR new = old THEN RETURN NULL; END IF';
-  await server.query(`CREATE TABLE annex (id int); CREATE TABLE sieve (id int PRIMARY KEY, n int, note text NOT NULL);
+    'IF new.n = 8 THEN INSERT INTO annex VALUES (new.*); END IF; IF new.n > 6 OR new = old THEN RETURN NULL; END IF';
+  await server.query(`CREATE TABLE sieve (id int PRIMARY KEY, n int, note text NOT NULL); CREATE TABLE annex () INHERITS (sieve);
     ${trigger('sieve', 'BEFORE INSERT OR UPDATE', body)}`);
   const row = (id: number, n: number) => ({ id, n, note: '' });
   t.like(await apply('sieve', [[row(1, 1), row(2, 7), row(3, 8)]], []), { dropped: 1 });

@@ -6,11 +6,7 @@ import { Connections, postgresUrl } from '../../../src/connectors/kinds/postgres
 import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
 import { folderFor } from '../peers.ts';
-import { server, start, trigger, withServer } from './fixture.ts';
-
-const urlOf = (user: string): string => `postgres://${user}:secret-word@127.0.0.1:${server.port}/postgres`;
-const createUser = (user: string, table: string): string =>
-  `CREATE USER ${user} PASSWORD 'secret-word'; GRANT pg_read_all_data TO ${user}; GRANT ALL ON SCHEMA ${user} TO ${user}; GRANT ALL ON ${table} TO ${user}`;
+import { createUser, server, start, trigger, urlOf, withServer } from './fixture.ts';
 
 withServer('an error of one row makes a dead letter, whatever its code', async (t) => {
   const codes = ['P0002', '42501', '42P01', '0A000', 'XX000', '53100', '40001', 'U0001'];
@@ -54,6 +50,90 @@ withServer('a forbidden operation makes dead letters, and a dropped one counts a
     await server.query(`TABLE ${table} ORDER BY id`),
     [1, 3, 4, 5].map((id) => [id, 1]),
   );
+});
+
+withServer('a locked or slow row becomes a dead letter, and a locked or slow table is an outage', async (t) => {
+  await server.query(`CREATE TABLE sides (id int); CREATE TABLE slow (id int PRIMARY KEY, n int); INSERT INTO slow SELECT generate_series(1, 9), 0;
+    ${trigger('slow', 'BEFORE INSERT OR UPDATE', 'IF new.n = 7 THEN PERFORM pg_sleep(9); ELSIF new.n = 8 THEN INSERT INTO sides VALUES (1); END IF')}`);
+  const { send, counted, status, reasons } = await start(t, 'slow', { upsert: 'id', timeoutMs: 200 });
+  const owner = await server.connect();
+  t.teardown(() => owner.end());
+  await owner.query('BEGIN; SELECT FROM slow WHERE id = 1 FOR UPDATE');
+  await send('slow', [
+    { id: 1, n: 1 },
+    { id: 10, n: 7 },
+    { id: 2, n: 7 },
+    { id: 3, n: 1 },
+  ]);
+  t.like(await counted(4), { written: 1, deadLetters: 3 });
+  t.regex((await reasons(3)).join('|'), /timeout.*locking tuple.*\|.*timeout.*pg_sleep.*\|.*timeout.*pg_sleep/s);
+  await owner.query('COMMIT');
+  const overload = `CREATE FUNCTION crawl() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.25); RETURN new; END';
+    CREATE TRIGGER crawl BEFORE INSERT ON slow FOR EACH ROW EXECUTE FUNCTION crawl()`;
+  for (const [index, fault] of ['BEGIN; LOCK sides', 'BEGIN; SELECT FROM slow FOR UPDATE', overload].entries()) {
+    await status('slow', ({ state }) => state === 'running');
+    await owner.query(fault);
+    await send('slow', [
+      { id: 4 + index, n: 8 },
+      { id: 20 + index, n: 1 },
+    ]);
+    await status('slow', ({ problems, deadLetters }) => deadLetters > 3 || /timeout/.test(problems.join()));
+    await owner.query('COMMIT; DROP TRIGGER IF EXISTS crawl ON slow');
+    t.is((await counted(6 + 2 * index)).deadLetters, 3, fault);
+  }
+});
+
+withServer('a broken update trigger that passes unchanged rows makes no dead letter', async (t) => {
+  await server.query(`CREATE TABLE trail (id int, who text NOT NULL); CREATE TABLE audited (id int PRIMARY KEY, n int, note text);
+    INSERT INTO audited VALUES (1, 0), (2, 0)`);
+  const { send, counted, status } = await start(t, 'audited', { upsert: 'id' });
+  const faults = [
+    ['UPDATE', 'IF new.n <> old.n THEN new.changed_at = now(); END IF', /changed_at/, 'a'],
+    ['UPDATE', 'IF new IS DISTINCT FROM old THEN INSERT INTO trail VALUES (1); END IF', /who/, 'a'],
+    ['UPDATE', 'IF new.n <> old.n THEN PERFORM (new.n || chr(120))::int; END IF', /invalid input/, 'b'],
+    ['UPDATE OF n', 'PERFORM 1 / 0', /division/, 'c'],
+  ] as const;
+  for (const [index, [event, body, reason, note]] of faults.entries()) {
+    await server.query(trigger('audited', `BEFORE ${event}`, body));
+    await send('audited', [
+      { id: 1, n: index + 1 },
+      { id: 2, n: 0, note },
+      { id: 2, note },
+    ]);
+    await status('audited', ({ problems, deadLetters }) => deadLetters > 0 || reason.test(problems.join()));
+    await server.query('DROP TRIGGER checks ON audited');
+    t.is((await counted(3 * index + 3)).deadLetters, 0, body);
+  }
+  // An error that depends on the value is the row's, and a record without the column does not fire the trigger.
+  await server.query(trigger('audited', 'BEFORE UPDATE OF n', "PERFORM 1 / (new.n - 9); new.note = 'fired'"));
+  await send('audited', [
+    { id: 1, n: 9 },
+    { id: 2, note: 'quiet' },
+  ]);
+  t.like(await counted(14), { deadLetters: 1 });
+  t.is(`${await server.query('TABLE audited ORDER BY id')}`, '1,4,,2,0,quiet');
+});
+
+withServer('a hidden deletion, a logged drop and a drop by a rule count as filtered', async (t) => {
+  const table = 'tenant.shy';
+  await server.query(`CREATE SCHEMA tenant; CREATE TABLE ${table} (id int PRIMARY KEY); CREATE TABLE tenant.drops (id int);
+    ${createUser('tenant', `${table}, tenant.drops`)}; INSERT INTO ${table} VALUES (-1), (1), (2), (3);
+    ALTER TABLE ${table} ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON ${table} USING (id > 0);
+    ${trigger(table, 'BEFORE INSERT', 'INSERT INTO tenant.drops VALUES (1); IF new.id = 7 THEN RETURN NULL; END IF')}`);
+  const { put, counted, admin } = await start(
+    t,
+    'shy',
+    { url: urlOf('tenant'), upsert: 'id', tombstones: 'delete' },
+    { where: '$.id <> 3' },
+  );
+  await put(['3', { id: 3 }], ['-1'], ['1'], ['7', { id: 7 }], ['8', { id: 8 }]);
+  t.like(await counted(5), { written: 2, filtered: 3 });
+  await admin.pauseConnector('shy');
+  await server.query(`DROP TRIGGER checks ON ${table}; ALTER TABLE ${table} DISABLE ROW LEVEL SECURITY;
+    CREATE RULE keep AS ON DELETE TO ${table} DO INSTEAD NOTHING`);
+  await admin.resumeConnector('shy');
+  await put(['2']);
+  t.like(await counted(6), { written: 2, filtered: 4 });
 });
 
 withServer('a unique value that passes from row to row makes no dead letter', async (t) => {

@@ -31,6 +31,11 @@ export async function start(t: ExecutionContext, name: string, options: object, 
   return {
     ...started,
     register,
+    /** Sends each row under its message key, and a tombstone for a key alone. */
+    put: (...changes: [key: string, row?: object][]) =>
+      started.producer.sendBatch(
+        changes.map(([key, row]) => ({ topic: name, key, value: row ? JSON.stringify(row) : null })),
+      ),
     async avroEncoder(subject: string, schema: object): Promise<(value: unknown) => Buffer> {
       const [frame, type] = [
         await register(subject, JSON.stringify(schema)),
@@ -46,6 +51,10 @@ export async function start(t: ExecutionContext, name: string, options: object, 
       (await started.deadLetters(name, count)).map((letter) => letter.header('dlq.error') ?? ''),
   };
 }
+
+export const urlOf = (user: string): string => `postgres://${user}:secret-word@127.0.0.1:${server.port}/postgres`;
+export const createUser = (user: string, table: string): string =>
+  `CREATE USER ${user} PASSWORD 'secret-word'; GRANT pg_read_all_data TO ${user}; GRANT ALL ON SCHEMA ${user} TO ${user}; GRANT ALL ON ${table} TO ${user}`;
 
 export const avroRecord = (name: string, fields: Readonly<Record<string, unknown>>): object => ({
   ...{ type: 'record', name },

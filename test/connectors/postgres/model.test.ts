@@ -193,7 +193,10 @@ for (let seed = FIRST; seed <= LAST; seed++) {
         },
       );
       const { admin, producer, counted, status, redrive, reasons } = started;
-      await admin.createTopic(name, { partitions: 3 });
+      await admin.createTopic(name, {
+        partitions: 3,
+        ...(seed % 4 > 1 && { settings: { engine: 'local', cleanup: 'compact' } }),
+      });
       const encoder = await encoderOf(started);
       const send = (changes: readonly Change[]) =>
         producer.sendBatch(

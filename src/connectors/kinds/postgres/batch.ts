@@ -18,9 +18,9 @@ import type { Table } from './table.ts';
 const RUNS_MAX = 4;
 const NO_ROW =
   'the event lacks a large value that has not changed, and the table has no row with it; REPLICA IDENTITY FULL makes Debezium send it';
-/** Rises with each row that the transaction writes to any table. */
-const WRITES = `SELECT sum(pg_stat_get_xact_tuples_inserted(oid) + pg_stat_get_xact_tuples_updated(oid)) AS count
-  FROM pg_class WHERE relkind = 'r'`;
+/** Rises with each row that the transaction inserts into a table or one that inherits from it. */
+const INSERTS = `WITH RECURSIVE parts(id) AS (SELECT $1::regclass::oid UNION SELECT inhrelid FROM pg_inherits, parts WHERE inhparent = id)
+  SELECT sum(pg_stat_get_xact_tuples_inserted(id)) AS count FROM parts`;
 
 export class Batch {
   readonly #client: ClientBase;
@@ -68,39 +68,48 @@ export class Batch {
       for (const rows of replaced)
         if (rows[0]?.shape.action !== 'clear')
           await this.#count(`SELECT count(v.*) FROM (${this.#table.convert(columnsOf(rows))}) v`, arrayOf(rows));
-      for (const rows of groups) if ((await this.#write(rows)).missing > 0) return false;
+      for (const rows of groups) if ((await this.#write(rows)) > 0) return false;
     }
     return true;
   }
 
   async #writeCounting(groups: readonly Row[][]): Promise<Unit[]> {
     const dropped = new Set<Row>();
-    const whole = new Set(this.#units.flatMap(({ rows }) => (rows.length === 1 ? rows : [])));
-    for (const rows of groups) {
-      const before = await this.#count(WRITES);
-      const { written, missing } = await this.#write(rows);
-      if (missing === 0) continue;
-      // A trigger may have written the missing rows elsewhere.
-      const kept = rows.length - missing + Math.max(0, (await this.#count(WRITES)) - before - written);
-      for (const row of kept === 0 ? rows : rows.filter((one) => whole.has(one)).slice(kept)) dropped.add(row);
-    }
+    /** It makes no difference to the counts which of these rows were dropped. */
+    const alike = new Set(
+      this.#units.flatMap(({ record, rows }) => (rows.length === 1 && !record.isRetraction ? rows : [])),
+    );
+    const write = async (rows: readonly Row[]): Promise<void> => {
+      const maySplit = rows.length > 1 && !rows.every((row) => alike.has(row));
+      if (maySplit) await this.#client.query('SAVEPOINT part');
+      const missing = await this.#write(rows);
+      const splits = maySplit && missing > 0 && missing < rows.length;
+      if (maySplit) await this.#client.query(`${splits ? 'ROLLBACK TO part;' : ''} RELEASE part`);
+      if (splits) for (const half of [rows.slice(0, rows.length >> 1), rows.slice(rows.length >> 1)]) await write(half);
+      else for (const row of rows.slice(0, missing)) dropped.add(row);
+    };
+    for (const rows of groups) await write(rows);
     return this.#units.filter(({ rows }) => rows.length > 0 && rows.every((row) => dropped.has(row)));
   }
 
-  /** Counts the rows that it has inserted or updated, and the changes that the table lacks afterwards. */
-  async #write(rows: readonly Row[]): Promise<{ written: number; missing: number }> {
+  /** Counts the changes that the table lacks afterwards. */
+  async #write(rows: readonly Row[]): Promise<number> {
     const table = this.#table;
     const { action, columns, sql, json } = statementOf(table, rows);
     const countFound = (): Promise<number> => this.#count(`SELECT count(*) FROM (${table.find()}) f`, json);
+    const before = table.traits.mayDrop && table.key.length === 0 ? await this.#count(INSERTS, table.name) : 0;
     const rowCount = (await this.#client.query(sql, [json])).rowCount ?? 0;
     if (action === 'update' && rowCount > 0 && (!table.traits.mayDrop || (await countFound()) < rows.length))
       throw new Refusal(NO_ROW);
-    const written = action === 'update' ? rows.length - rowCount : rowCount;
-    const missing = rows.length - written;
-    if (!table.traits.mayDrop || action === 'clear' || missing <= 0) return { written, missing: 0 };
-    if (action === 'delete') return { written: 0, missing: Math.min(missing, await countFound()) };
-    if (table.key.length === 0 || !isUniform(rows)) return { written, missing };
-    return { written, missing: Math.min(missing, await this.#count(table.countDiffering(columns), json)) };
+    if (!table.traits.mayDrop) return 0;
+    if (action === 'clear') return rows.length * (await this.#count(`SELECT count(*) FROM (${table.sample(1)}) s`));
+    const missing = action === 'update' ? rowCount : rows.length - rowCount;
+    if (missing <= 0) return 0;
+    if (action === 'delete') return table.traits.mayHide ? missing : Math.min(missing, await countFound());
+    // A trigger may have routed the rows to child tables.
+    if (table.key.length === 0)
+      return Math.max(0, Math.min(missing, rows.length + before - (await this.#count(INSERTS, table.name))));
+    return isUniform(rows) ? Math.min(missing, await this.#count(table.countDiffering(columns), json)) : missing;
   }
 
   async #count(sql: string, ...values: string[]): Promise<number> {

@@ -10,11 +10,22 @@ import type { SinkPartition } from '../../kind.ts';
 import { compareLog, hasMarkedMessage, type LogMark } from '../../log-mark.ts';
 import { ensureTable, type Table } from './table.ts';
 
+/** In microseconds of the database's clock: see versions.ts. A writer that notes no versions leaves out the last two. */
+export interface Stamps {
+  /** The highest stamp that the partition has used. */
+  readonly stamp?: number;
+  /** Since when it notes the version of each row that it writes. */
+  readonly notedSince?: number;
+  /** Whether it has written rows before that. */
+  readonly hasGap?: boolean;
+}
+
+export const NOW_MICROS = '(extract(epoch FROM clock_timestamp()) * 1e6)::bigint';
+
 export interface Position {
   readonly next: number;
   readonly refused: ReadonlyMap<number, string>;
-  /** `stamp` is the highest one that the partition has used: see versions.ts. */
-  readonly mark: (LogMark & { readonly table?: string; readonly stamp?: number }) | null;
+  readonly mark: (LogMark & Stamps & { readonly table?: string }) | null;
 }
 
 const COLUMNS = `(connector text, topic text, topic_id text, partition integer, next_offset bigint NOT NULL,
@@ -36,9 +47,17 @@ export class Progress {
     this.#place = [connector, partition.topic, partition.topicId, partition.partition];
   }
 
-  async load(client: ClientBase, table: Table): Promise<void> {
+  async load(client: ClientBase, table: Table, notesVersions: boolean): Promise<void> {
     const { offset } = this.#partition;
     await ensureTable(client, this.#name, COLUMNS);
+    // This covers all partitions, because some may never be opened again.
+    if (notesVersions)
+      await client.query(
+        `UPDATE ${this.#name} SET last_message = last_message::jsonb || jsonb_build_object('notedSince', ${NOW_MICROS}, 'hasGap', true)
+          WHERE ctid = ANY (ARRAY(SELECT ctid FROM ${this.#name} WHERE connector = $1 AND last_message IS NOT NULL
+            AND last_message ->> 'notedSince' IS NULL FOR UPDATE SKIP LOCKED))`,
+        [this.#connector],
+      );
     await client.query(`INSERT INTO ${this.#name} VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`, [
       ...this.#place,
       offset,
@@ -66,6 +85,15 @@ export class Progress {
   async verify(client: ClientBase): Promise<void> {
     const [stored] = await this.#read(client, '=');
     if (stored?.next !== this.position.next) throw this.#movedError();
+  }
+
+  /** Reads the stamps of all the connector's partitions, and holds their writers back until the transaction ends. */
+  async lockAll(client: ClientBase): Promise<(Stamps & { readonly source: string })[]> {
+    const { rows } = await client.query(
+      `SELECT topic || '/' || partition AS source, last_message AS mark FROM ${this.#name} WHERE connector = $1 FOR SHARE`,
+      [this.#connector],
+    );
+    return rows.flatMap(({ source, mark }) => (mark === null ? [] : { ...mark, source }));
   }
 
   /** A promoted mirror has the same log under another topic id, and the offsets that it has copied lag behind. */

@@ -44,6 +44,10 @@ export interface Unit {
   readonly record: ConnectorRecord;
   rows: Row[];
   refusal?: string | undefined;
+  /** A hash of the message's key, if its rows replace those of the earlier message with that key: see keys.ts. */
+  identity?: string | undefined;
+  /** Why the key of a tombstone names no row. It is refused unless its identity has rows. */
+  keyRefusal?: string | undefined;
 }
 
 /** Every message that a rule drops may have a key of another kind, and PostgreSQL would refuse them one at a time. */
@@ -115,18 +119,6 @@ export class RowReader {
       record.release?.();
     }
     return units;
-  }
-
-  /** Whether the message's key is that of its rows, so that all their versions are in one partition. */
-  isKeyedByMessage({ record, rows }: Unit): boolean {
-    if (record.message.key === null) return false;
-    try {
-      const unquoted = this.#deletionByKey(record.source).key.replaceAll('"', '');
-      return rows.every(({ key }) => key.replaceAll('"', '') === unquoted);
-    } catch (error) {
-      if (error instanceof Refusal) return false;
-      throw error;
-    }
   }
 
   #rowsOf(record: ConnectorRecord): Row[] {

@@ -5,6 +5,8 @@ import type { ClientBase } from 'pg';
 export interface BaseType {
   /** As in `pg_type`, such as `int4`. */
   readonly name: string;
+  /** As SQL. */
+  readonly schema: string;
   /** Encodes a length or precision, or is -1. */
   readonly modifier: number;
   /** Of an array, a range and a composite type. */
@@ -36,8 +38,13 @@ export interface Session {
 interface Traits {
   /** Triggers, policies or rules see its changes, so an insert and a deletion do not cancel out. */
   readonly isObserved: boolean;
-  /** A trigger or a policy may drop a change without an error. */
+  /** A trigger, a rule or a policy may drop a change without an error. */
   readonly mayDrop: boolean;
+  /** A policy or a view may hide rows, which then look like absent ones. */
+  readonly mayHide: boolean;
+  /** It is a view whose inserts a trigger carries out, so it has no unique index for ON CONFLICT. */
+  readonly insertsByTrigger: boolean;
+  readonly takesInserts: boolean;
   /** A trigger fires for `UPDATE OF` a column, even if that keeps its value. */
   readonly hasColumnTriggers: boolean;
   /** Through foreign keys, a change of one row may change another. */
@@ -57,6 +64,7 @@ interface ColumnRow extends Relation, Pick<Column, 'name' | 'type' | 'hasDefault
 interface TypeRow {
   readonly oid: number;
   readonly name: string;
+  readonly schema: string;
   readonly modifier: number;
   readonly base: number;
   readonly item: number | null;
@@ -64,33 +72,45 @@ interface TypeRow {
   readonly fields: readonly [name: string, oid: number, modifier: number][] | null;
 }
 
+/** Results of `pg_relation_is_updatable`, as bits. */
+const [INSERT_EVENT, ALL_EVENTS] = [8, 28];
+
 const DESCRIBE = `
   SELECT quote_ident(n.nspname) AS schema, quote_ident(c.relname) AS relation,
     current_setting('TimeZone') AS "timeZone", scale(0::money::numeric) AS "moneyScale",
     a.attname AS name, format_type(a.atttypid, a.atttypmod) AS type, t.oid, a.atttypmod AS modifier,
     a.atthasdef OR a.attidentity <> '' OR t.typtype = 'd' OR c.relkind NOT IN ('r', 'p') AS "hasDefault",
     (SELECT format('COLLATE %s.%I', collnamespace::regnamespace, collname) FROM pg_collation
-      WHERE oid = a.attcollation AND NOT collisdeterministic) AS collation,
-    a.attgenerated = '' AND (a.attidentity <> 'a' OR a.attname = ANY ($2)) AS "isWritable"
+      WHERE NOT collisdeterministic AND oid IN (SELECT a.attcollation UNION SELECT u.id
+        FROM pg_index, unnest(indkey::int2[], indcollation::oid[]) u(number, id)
+        WHERE indrelid = c.oid AND indisunique AND indpred IS NULL AND u.number = a.attnum AND indnkeyatts = cardinality($2::name[]))
+      LIMIT 1) AS collation,
+    a.attgenerated = '' AND (a.attidentity <> 'a' OR a.attname = ANY ($2)) AND CASE WHEN c.relkind <> 'v' OR c.relhastriggers THEN true
+      ELSE pg_relation_is_updatable(c.oid, false) <> ${ALL_EVENTS} OR pg_column_is_updatable(c.oid, a.attnum, false) END AS "isWritable"
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped JOIN pg_type t ON t.oid = a.atttypid
   WHERE c.oid = to_regclass($1) ORDER BY a.attnum`;
 
 const DESCRIBE_TYPES = `
-  SELECT t.oid, typname AS name, typtypmod AS modifier, typbasetype AS base, CASE typcategory WHEN 'A' THEN typelem END AS item,
+  SELECT t.oid, typname AS name, typnamespace::regnamespace::text AS schema,
+    typtypmod AS modifier, typbasetype AS base, CASE typcategory WHEN 'A' THEN typelem END AS item,
     (SELECT rngsubtype FROM pg_range r WHERE t.oid IN (rngtypid, (to_json(r) ->> 'rngmultitypid')::oid)) AS bound,
     (SELECT json_agg(json_build_array(attname, atttypid::bigint, atttypmod)) FROM pg_attribute
       WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped) AS fields
   FROM pg_type t WHERE t.oid = ANY ($1)`;
 
-/** The bits of `tgtype` are 1 for FOR EACH ROW, 2 for BEFORE and 64 for INSTEAD OF. */
+/** The bits of `tgtype` are 1 for FOR EACH ROW, 2 for BEFORE, 4 for INSERT and 64 for INSTEAD OF. */
 const DESCRIBE_TRAITS = `
   WITH RECURSIVE parts(id) AS (SELECT $1::regclass::oid UNION SELECT inhrelid FROM pg_inherits, parts WHERE inhparent = id),
     triggers AS (SELECT tgtype, tgattr FROM pg_trigger WHERE tgrelid = ANY (ARRAY(TABLE parts)) AND NOT tgisinternal AND tgenabled <> 'D'),
     cascades AS (SELECT conrelid, confrelid FROM pg_constraint WHERE confdeltype IN ('c', 'n', 'd') OR confupdtype IN ('c', 'n', 'd')),
     reached(id) AS (SELECT conrelid FROM cascades WHERE confrelid = $1::regclass UNION SELECT conrelid FROM cascades, reached WHERE confrelid = id)
   SELECT relhasrules OR row_security_active(oid) OR EXISTS (TABLE triggers) AS "isObserved",
-    (relkind = 'v' OR NOT relhasrules) AND (row_security_active(oid) OR EXISTS (SELECT FROM triggers WHERE tgtype & 67 IN (3, 65))) AS "mayDrop",
+    relhasrules OR row_security_active(oid) OR EXISTS (SELECT FROM triggers WHERE tgtype & 3 = 3) AS "mayDrop",
+    relkind = 'v' OR row_security_active(oid) AND (SELECT bool_and(polpermissive) AND bool_or(polroles = '{0}' AND pg_get_expr(polqual, polrelid) = 'true')
+      FROM pg_policy WHERE polrelid = $1::regclass AND polcmd IN ('r', '*')) IS NOT TRUE AS "mayHide",
+    EXISTS (SELECT FROM triggers WHERE tgtype & 68 = 68) AS "insertsByTrigger",
+    CASE WHEN relkind IN ('r', 'p') THEN true ELSE pg_relation_is_updatable(oid, true) & ${INSERT_EVENT} > 0 END AS "takesInserts",
     EXISTS (SELECT FROM triggers WHERE tgattr::text <> '') AS "hasColumnTriggers",
     relkind = 'v' OR oid IN (TABLE reached) AS "cascadesToItself"
   FROM pg_class WHERE oid = $1::regclass`;
@@ -99,6 +119,15 @@ const DESCRIBE_TRAITS = `
 const ROW_LIMIT = 'LIMIT json_array_length($1)';
 
 const CREATED_MEANWHILE = ['42P07', '23505', '42710'];
+const INSUFFICIENT_PRIVILEGE = '42501';
+
+export const hashOf = (sql: string): string => `hashtextextended((${sql}) COLLATE "C", 0)`;
+
+/** Returns the text of an error that says a right is missing, and throws any other. */
+export function lackedRight(error: unknown): string {
+  if (Object(error).code !== INSUFFICIENT_PRIVILEGE) throw error;
+  return (error as Error).message;
+}
 
 const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 const namesOf = (columns: readonly Column[]): string => columns.map(({ name }) => quoted(name)).join();
@@ -117,10 +146,10 @@ async function readTypes(client: ClientBase, oids: readonly number[]): Promise<R
 }
 
 function baseTypeOf(types: ReadonlyMap<number, TypeRow>, oid: number, modifier: number): BaseType {
-  const { name, base, item, bound, fields, modifier: own } = types.get(oid) as TypeRow;
+  const { name, schema, base, item, bound, fields, modifier: own } = types.get(oid) as TypeRow;
   if (base !== 0) return baseTypeOf(types, base, own);
   return {
-    ...{ name, modifier },
+    ...{ name, schema, modifier },
     item: item ? baseTypeOf(types, item, modifier) : undefined,
     bound: bound ? baseTypeOf(types, bound, -1) : undefined,
     fields: fields ? new Map(fields.map(([field, ...type]) => [field, baseTypeOf(types, ...type)])) : undefined,
@@ -164,7 +193,10 @@ export class Table {
       if (!columns.get(one)?.isWritable)
         throw new Error(`upsert names ${quoted(one)}, a generated column of ${name}, which is not writable`);
     }
-    return new Table(rows[0], columns, key, (await client.query(DESCRIBE_TRAITS, [name])).rows[0]);
+    const traits: Traits = (await client.query(DESCRIBE_TRAITS, [name])).rows[0];
+    if (!traits.takesInserts)
+      throw new Error(`${name} takes no inserts; name a table, an updatable view, or a view with INSTEAD OF triggers`);
+    return new Table(rows[0], columns, key, traits);
   }
 
   constructor(relation: Relation, columns: ReadonlyMap<string, Column>, key: readonly string[], traits: Traits) {
@@ -189,6 +221,7 @@ export class Table {
 
   write(columns: readonly Column[]): string {
     if (this.key.length === 0) return this.insert(columns);
+    if (this.traits.insertsByTrigger) return this.update(columns, (rest) => this.#insertRest(columns, rest));
     const changes = this.#changes(columns, ({ name }) => `EXCLUDED.${quoted(name)}`);
     const conflict = `ON CONFLICT (${namesOf(this.key)}) ${changes ? `DO UPDATE SET ${changes}` : 'DO NOTHING'}`;
     if (columns.length === this.writable.length)
@@ -262,6 +295,14 @@ export class Table {
       WHERE ${this.#matches(columns)} AND ROW(${stored})::text = ROW(${fieldsOf(values, columns)})::text)`;
   }
 
+  /** Returns `differs`, which says for each column whether the stored row has another value. */
+  compare(columns: readonly Column[]): string {
+    const tests = columns.map(
+      (column) => `t.${quoted(column.name)}::text COLLATE "C" IS DISTINCT FROM ${fieldOf(column, columns)}::text`,
+    );
+    return `SELECT ARRAY[${tests.join()}] AS differs FROM ${this.name} t, (SELECT * FROM ${rowsOf(columns)} LIMIT 1) r WHERE ${this.#matches(columns)}`;
+  }
+
   /** Returns any rows as JSON. */
   sample(count: number): string {
     const fields = this.writable.map(({ name }) => `${quoted(name)}::text`);
@@ -284,6 +325,7 @@ export class Table {
   keyTexts(): string {
     const texts = this.key.map((column) => {
       const field = fieldOf(column, this.key);
+      if (column.collation !== null) return `hashtextextended(${field}::text ${column.collation}, 0)`;
       if (column.base.name === 'citext') return `lower(${field})`;
       if (column.base.name === 'timestamptz') return `${field} AT TIME ZONE 'UTC'`;
       return column.base.name === 'numeric'
@@ -304,13 +346,20 @@ export class Table {
   }
 
   #changes(columns: readonly Column[], newValue: (column: Column) => string): string {
-    return columns
-      .flatMap((column) => (this.key.includes(column) ? [] : `${quoted(column.name)} = ${newValue(column)}`))
-      .join();
+    // A key that has several spellings takes the latest.
+    const isFixed = (column: Column): boolean =>
+      this.key.includes(column) && column.collation === null && column.base.name !== 'citext';
+    return columns.flatMap((column) => (isFixed(column) ? [] : `${quoted(column.name)} = ${newValue(column)}`)).join();
   }
 
   #matches(columns: readonly Column[]): string {
-    return this.key.map((column) => `t.${quoted(column.name)} = ${fieldOf(column, columns)}`).join(' AND ');
+    // Outside the search path, citext would be compared as text.
+    const equals = ({ base }: Column): string => (base.name === 'citext' ? `OPERATOR(${base.schema}.=)` : '=');
+    return this.key
+      .map(
+        (column) => `t.${quoted(column.name)} ${equals(column)} ${fieldOf(column, columns)} ${column.collation ?? ''}`,
+      )
+      .join(' AND ');
   }
 }
 

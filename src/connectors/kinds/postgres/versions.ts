@@ -1,20 +1,22 @@
 /**
- * Keeps a redriven record from undoing later changes of its row. The table `callboard_versions` has two kinds of entry:
+ * Keeps a redriven record from undoing later changes of its row. The table `callboard_versions` has three kinds of entry:
  *
  * - For a key and a variant (a source partition and a set of columns, or a deletion): when it was last written.
+ * - For a unit's identity and a source partition: when it was last written.
  * - For a dead letter: when it was refused. It has the connector's own key, and its origin as the variant.
  *
  * A stamp orders the messages of one partition. Offsets could not, because a restored log reuses them. Across
  * partitions, the messages' timestamps decide. Entries expire, those of dead letters first, so a dead letter that still
- * has its entry finds all later changes.
+ * has its entry finds all later changes of its partition. `callboard_offsets` tells which changes have no entries.
  */
 import type { ClientBase } from 'pg';
 import type { ConnectorRecord } from '../../kind.ts';
 import { jsonOf, membersOf } from './json-text.ts';
+import type { Stamps } from './progress.ts';
 import { type Row, type Shape, shapeOf, type Unit } from './rows.ts';
-import { ensureTable, type Table } from './table.ts';
+import { ensureTable, hashOf, lackedRight, type Table } from './table.ts';
 
-const INSUFFICIENT_PRIVILEGE = '42501';
+const DAY_MICROS = 86_400e6;
 const PRUNED_ROWS_MAX = 20_000;
 const TODAY = "(now() AT TIME ZONE 'UTC')::date";
 
@@ -30,7 +32,11 @@ interface Version {
 /** A unit with its place in the order of its source partition. */
 export interface StampedUnit extends Unit {
   readonly stamp: number;
+  /** It is redriven, and a later message with its identity has been written. */
+  readonly isSuperseded?: boolean;
 }
+
+type Source = Stamps & Pick<Version, 'source'>;
 
 export const isRedriven = ({ topic, message }: ConnectorRecord): boolean => topic !== message.topic;
 
@@ -42,7 +48,6 @@ const columnsOf = ({ action, columns }: Shape): string[] | null =>
 /** The highest timestamp that a producer can send is beyond `bigint` once it has been rounded to a double. */
 const timeOf = ({ message }: ConnectorRecord): number =>
   Math.max(-1, Math.min(message.timestamp, Number.MAX_SAFE_INTEGER));
-const hashOf = (sql: string): string => `hashtextextended((${sql}) COLLATE "C", 0)`;
 
 const isLater = (one: Version, other: Version): boolean =>
   one.source === other.source || one.time === other.time ? one.stamp > other.stamp : one.time > other.time;
@@ -89,9 +94,7 @@ export class Versions {
       );
       return days === 0 ? 'redriveDays is 0' : versions;
     } catch (error) {
-      const { code, message } = error as NodeJS.ErrnoException;
-      if (code === INSUFFICIENT_PRIVILEGE) return message;
-      throw error;
+      return lackedRight(error);
     }
   }
 
@@ -103,14 +106,18 @@ export class Versions {
     this.#truncate = hashOf(`${scope} || '*'`);
   }
 
-  /** Begins a transaction's work. A redrive excludes all other writers. The last result has a row if there are dead letters. */
+  /** Begins a transaction's work. A redrive excludes all other writers. */
   lock(isRedrive: boolean): string {
-    return `SELECT pg_advisory_xact_lock${isRedrive ? '' : '_shared'}(${this.#letters});
-      SELECT FROM ${this.#name} WHERE key = ${this.#letters} ORDER BY variant LIMIT 1`;
+    return `SELECT pg_advisory_xact_lock${isRedrive ? '' : '_shared'}(${this.#letters})`;
   }
 
   /** Gives redriven units their first stamps back, and removes from them what later messages have changed. */
-  async reconcile(client: ClientBase, table: Table, units: readonly StampedUnit[]): Promise<StampedUnit[]> {
+  async reconcile(
+    client: ClientBase,
+    table: Table,
+    units: readonly StampedUnit[],
+    sources: readonly Source[],
+  ): Promise<StampedUnit[]> {
     const { rows: letters } = await client.query(
       `SELECT letter, stamp FROM unnest($1::text[]) letter
         JOIN ${this.#name} ON key = ${this.#letters} AND variant = ${hashOf('letter')} AND expires >= ${TODAY}`,
@@ -123,8 +130,9 @@ export class Versions {
       table,
       rows.filter(({ shape }) => shape.action !== 'clear'),
     );
+    const identities = await this.#readIdentities(client, units);
     return units.map((unit) => {
-      if (unit.refusal !== undefined || unit.rows.length === 0) return unit;
+      if (unit.refusal !== undefined || (unit.rows.length === 0 && unit.identity === undefined)) return unit;
       const { record } = unit;
       const stamp = isRedriven(record) ? stamps.get(letterOf(unit)) : unit.stamp;
       if (stamp === undefined)
@@ -132,19 +140,48 @@ export class Versions {
           ...unit,
           refusal: unknownAge(`${this.#name} has no refusal of it from the last ${this.#days} days (redriveDays)`),
         };
+      const version = { source: sourceOf(record), columns: null, stamp, time: timeOf(record) };
+      const doubt = isRedriven(record) ? this.#doubtAbout(version, unit, sources) : undefined;
       const left = unit.rows.flatMap((row) => {
         const history = histories.get(row) ?? [];
-        const own = { source: sourceOf(record), columns: columnsOf(row.shape), stamp, time: timeOf(record) };
+        const own = { ...version, columns: columnsOf(row.shape) };
         const remainder = remainderOf(
           table,
           row,
           history.filter((version) => isLater(version, own)),
         );
-        if (remainder !== undefined) history.push(own);
+        if (remainder !== undefined && doubt === undefined) history.push(own);
         return remainder ?? [];
       });
-      return { record, stamp, rows: left };
+      const others = identities.get(unit.identity) ?? [];
+      const isSuperseded = others.some((other) => isLater(other, version));
+      if (doubt !== undefined && (left.length > 0 || (unit.identity !== undefined && !isSuperseded)))
+        return { ...unit, refusal: unknownAge(doubt) };
+      others.push(version);
+      return { ...unit, stamp, rows: left, isSuperseded };
     });
+  }
+
+  /** Says why a later version may lack its entry. A message is taken to be written after the time that it has. */
+  #doubtAbout(own: Version, { record, stamp: now }: StampedUnit, sources: readonly Source[]): string | undefined {
+    const expired = now - (this.#days + 1) * DAY_MICROS;
+    for (const { source, notedSince, hasGap, stamp = 0 } of sources) {
+      const from = source === own.source ? own.stamp : Math.min(own.stamp, 1_000 * own.time);
+      if (notedSince === undefined || (hasGap && from < notedSince))
+        return `rows of ${source} were written without their versions, as by release 0.2.0 or with redriveDays 0`;
+      if (!source.startsWith(`${record.message.topic}/`) && Math.max(from, notedSince) < Math.min(expired, stamp))
+        return `the versions that ${source} wrote after its timestamp have expired (redriveDays)`;
+    }
+    return undefined;
+  }
+
+  async #readIdentities(client: ClientBase, units: readonly Unit[]): Promise<Map<string | undefined, Version[]>> {
+    const { rows } = await client.query(
+      `SELECT identity, ARRAY(SELECT json_build_object('source', change, 'stamp', stamp, 'time', message_time)
+        FROM ${this.#name} WHERE key = ${hashOf('identity')}) AS versions FROM unnest($1::text[]) identity`,
+      [units.flatMap(({ identity }) => identity ?? [])],
+    );
+    return new Map(rows.map(({ identity, versions }) => [identity, versions]));
   }
 
   /** Rows with the same key share their list. */
@@ -177,6 +214,15 @@ export class Versions {
     const redriven = written.filter(({ record }) => isRedriven(record));
     await this.#recordRows(client, table, written, false);
     await this.#recordRows(client, table, written, true);
+    const identities = written.flatMap(({ identity, record, stamp }) =>
+      identity === undefined ? [] : { identity, source: sourceOf(record), stamp, time: timeOf(record) },
+    );
+    if (identities.length > 0)
+      await client.query(
+        this.#upsert(`SELECT ${hashOf('identity')}, ${hashOf('source')}, max(stamp), max(time), ${TODAY} + ${this.#days + 1}, source
+          FROM json_to_recordset($1) AS u(identity text, source text, stamp bigint, time bigint) GROUP BY identity, source`),
+        [JSON.stringify(identities)],
+      );
     if (refused.length > 0)
       await client.query(
         this.#upsert(`SELECT ${this.#letters}, ${hashOf('letter')}, stamp, NULL, ${TODAY} + ${this.#days}, letter

@@ -1,4 +1,5 @@
 /** Writes one partition to PostgreSQL exactly once: each transaction has the rows and the partition's progress. */
+import { createHash } from 'node:crypto';
 import type { ClientBase, DatabaseError, QueryResult } from 'pg';
 import { namesOfConnector } from '../../../model/connectors.ts';
 import {
@@ -11,9 +12,10 @@ import {
 } from '../../kind.ts';
 import { type LogMark, markerOf } from '../../log-mark.ts';
 import { Batch } from './batch.ts';
-import { Blame, mayBeOfRow, type Precedent } from './blame.ts';
+import { Blame, isTimeout, mayBeOfRow, type Precedent } from './blame.ts';
 import type { Connections } from './connections.ts';
-import { Progress } from './progress.ts';
+import { RowKeys } from './keys.ts';
+import { NOW_MICROS, Progress } from './progress.ts';
 import { type RowOptions, RowReader, type Unit } from './rows.ts';
 import { Table } from './table.ts';
 import { isRedriven, type StampedUnit, unknownAge, Versions } from './versions.ts';
@@ -33,7 +35,7 @@ const BY_RULE = '';
 
 export interface Database extends RowOptions {
   readonly pool: Connections;
-  readonly connector: Pick<ConnectorContext, 'name' | 'log' | 'findTopic'>;
+  readonly connector: Pick<ConnectorContext, 'name' | 'log' | 'findTopic' | 'isCompacted'>;
   readonly precedent: Precedent;
   readonly table: string;
   readonly upsert: readonly string[];
@@ -46,8 +48,6 @@ interface Call {
   readonly client: ClientBase;
   readonly context: WriteContext;
   readonly units: readonly Unit[];
-  /** The versions of its rows are needed even if the connector has no dead letters yet. */
-  readonly needsVersions: boolean;
   readonly deadline: number;
   markBefore(next: number): LogMark | undefined;
 }
@@ -83,6 +83,10 @@ export class PostgresWriter implements PartitionWriter {
   readonly #marksAll: boolean;
   #table: Table;
   #versions: Versions | undefined;
+  /** Opened for the first message of a compacted topic. A text says why it cannot be. */
+  #keys: RowKeys | string | undefined;
+  /** A batch that ends at this offset has timed out. Halving it would take a timeout for each step. */
+  #singlyUntil = 0;
   #redriveRefusal: string | undefined;
   #describedAt = performance.now();
   #verifiedAt = performance.now();
@@ -145,17 +149,20 @@ export class PostgresWriter implements PartitionWriter {
   }
 
   async #takeOver(client: ClientBase, { offset }: SinkPartition): Promise<void> {
-    const { connector, redriveDays } = this.#database;
     // The transaction of a frozen predecessor would keep its locks.
     await client.query(
       `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
         WHERE application_name = $1 AND usename = current_user AND datname = current_database()`,
       [this.#application],
     );
-    await this.#progress.load(client, this.#table);
+    if (this.#table.key.length > 0) await this.#openVersions(client);
+    await this.#progress.load(client, this.#table, this.#versions !== undefined);
     this.offset = Math.min(offset, this.#progress.position.next);
     this.#settled = this.offset;
-    if (this.#table.key.length === 0) return;
+  }
+
+  async #openVersions(client: ClientBase): Promise<void> {
+    const { connector, redriveDays } = this.#database;
     const versions = await Versions.open(client, this.#table, connector.name, redriveDays);
     if (versions instanceof Versions) this.#versions = versions;
     else {
@@ -178,9 +185,10 @@ export class PostgresWriter implements PartitionWriter {
       this.#describedAt = performance.now();
       units = new RowReader(this.#table, this.#database).unitsOf(records);
     }
+    await this.#identify(client, units);
     for (const unit of units) {
       const { record, rows } = unit;
-      if (rows.length === 0 && unit.refusal === undefined) context.skip(record.message);
+      if (rows.length === 0 && unit.refusal === undefined && unit.identity === undefined) context.skip(record.message);
       else if (rows.some(({ shape }) => shape.action === 'clear')) await this.#checkTruncate(unit);
       else if (this.#redriveRefusal !== undefined && isRedriven(record)) unit.refusal ??= this.#redriveRefusal;
     }
@@ -191,15 +199,30 @@ export class PostgresWriter implements PartitionWriter {
     units = units.filter((unit) => offsetOf(unit) >= this.#progress.position.next);
     const excess = units.filter(({ refusal }) => refusal)[REFUSALS_MAX];
     if (excess !== undefined) context.stopAt(offsetOf(excess));
-    const reader = new RowReader(this.#table, this.#database);
     return {
       ...{ client, context, units: units.filter((unit) => offsetOf(unit) < context.next) },
-      // Another partition may be about to refuse an earlier version of such a row.
-      needsVersions:
-        this.#versions !== undefined && units.some((unit) => unit.rows.length > 0 && !reader.isKeyedByMessage(unit)),
       deadline: performance.now() + CALL_MS,
       markBefore: markerOf(context.messages, this.#marksAll),
     };
+  }
+
+  /** Only in a compacted topic does a message replace another. Elsewhere, its key may just choose the partition. */
+  async #identify(client: ClientBase, units: readonly Unit[]): Promise<void> {
+    const { connector, tombstones, upsert } = this.#database;
+    const topic = units[0]?.record.topic;
+    if (topic === undefined || tombstones !== 'delete' || !(await connector.isCompacted(topic))) return;
+    if (this.#keys === undefined) {
+      this.#keys = await RowKeys.open(client, this.#table, connector.name);
+      if (typeof this.#keys === 'string') connector.log.warn(`rows under former keys are not deleted: ${this.#keys}`);
+    }
+    if (typeof this.#keys === 'string') return;
+    const scope = JSON.stringify([connector.name, this.#table.name, upsert, topic]);
+    for (const unit of units) {
+      const { message, source } = unit.record;
+      if (message.key === null || unit.rows.some(({ shape }) => shape.action === 'clear')) continue;
+      unit.identity = createHash('sha256').update(scope).update(message.key).digest('hex').slice(0, 32);
+      if (source.isDeletion) [unit.keyRefusal, unit.refusal] = [unit.refusal, undefined];
+    }
   }
 
   async #checkTruncate(unit: Unit): Promise<void> {
@@ -213,13 +236,21 @@ export class PostgresWriter implements PartitionWriter {
 
   /** Halves a failing batch until the message at fault is alone. Returns false if it has stopped before `next`. */
   async #store(call: Call, units: readonly Unit[], next: number): Promise<boolean> {
-    const failure = await this.#transact(call, units, next);
-    if (failure === undefined) return true;
-    if (units.length === 1) return this.#store(call, [await this.#setAside(call, failure)], next);
+    const isSingly = units.length > 1 && offsetOf(units[0] as Unit) < this.#singlyUntil;
+    const mayGoOn = (): boolean =>
+      this.#progress.position.refused.size < 2 * REFUSALS_MAX && performance.now() < call.deadline;
+    if (!isSingly) {
+      const failure = await this.#transact(call, units, next);
+      if (failure === undefined) return true;
+      if (units.length === 1) return this.#store(call, [await this.#setAside(call, failure)], next);
+      if (isTimeout(failure.error)) {
+        this.#singlyUntil = next;
+        if (!mayGoOn()) return false;
+      }
+    }
     const [first, second] = [units.slice(0, units.length >> 1), units.slice(units.length >> 1)];
     if (!(await this.#store(call, first, offsetOf(second[0] as Unit)))) return false;
-    const mayGoOn = this.#progress.position.refused.size < 2 * REFUSALS_MAX && performance.now() < call.deadline;
-    return mayGoOn && this.#store(call, second, next);
+    return mayGoOn() && this.#store(call, second, next);
   }
 
   /** Returns the unit that takes the place of one that has failed alone. Throws if the database may be to blame. */
@@ -229,11 +260,7 @@ export class PostgresWriter implements PartitionWriter {
     if (error instanceof Refusal) return { record, rows: [], refusal: error.message };
     await client.query(this.#begin(client));
     const later = batch.filter((other) => offsetOf(other) > offsetOf(unit));
-    const { reason, isOfValue } = await new Blame(client, this.#table, this.#database.precedent).judge(
-      error,
-      unit,
-      later,
-    );
+    const { reason, isOfValue } = await new Blame(client, this.#table, this.#database).judge(error, unit, later);
     await client.query('ROLLBACK');
     if (isOfValue && !(await this.#table.isCurrent(client))) throw new Error(`table ${this.#table.name} has changed`);
     return record.isRetraction && isOfValue ? { record, rows: [] } : { record, rows: [], refusal: reason };
@@ -250,26 +277,39 @@ export class PostgresWriter implements PartitionWriter {
     const [table, versions, progress] = [this.#table, this.#versions, this.#progress];
     const isRedrive = given.some(({ record }) => isRedriven(record));
     const results = (await client.query(
-      `${this.#begin(client)}; ${versions?.lock(isRedrive) ?? 'SELECT'}; SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::bigint AS micros`,
+      `${this.#begin(client)}; ${versions?.lock(isRedrive) ?? 'SELECT'}; SELECT ${NOW_MICROS} AS micros`,
     )) as unknown as QueryResult[];
-    const hasLetters = results.at(-2)?.rowCount === 1;
     const first = Math.max(Number(results.at(-1)?.rows[0].micros), progress.position.mark?.stamp ?? 0) + 1;
     let units = given.map(
-      ({ record, rows, refusal }, index): StampedUnit => ({ record, rows, refusal, stamp: first + index }),
+      ({ record, rows, refusal, identity, keyRefusal }, index): StampedUnit => ({
+        record,
+        rows,
+        refusal,
+        identity,
+        keyRefusal,
+        stamp: first + index,
+      }),
     );
     try {
-      if (isRedrive && versions !== undefined) units = await versions.reconcile(client, table, units);
+      if (isRedrive && versions !== undefined)
+        units = await versions.reconcile(client, table, units, await progress.lockAll(client).catch(asOutage));
+      if (this.#keys instanceof RowKeys) units = await this.#keys.follow(client, table, units);
       const refused = new Map([...progress.position.refused].filter(([offset]) => offset >= this.#settled));
       for (const unit of units)
         if (unit.refusal) refused.set(offsetOf(unit), unit.refusal.slice(0, REASON_CHARS_MAX).toWellFormed());
-      const mark = call.markBefore(next) ?? progress.position.mark;
-      const position = { next, refused, mark: mark && { ...mark, table: table.name, stamp: first + units.length } };
+      const last = progress.position.mark;
+      const mark = call.markBefore(next) ?? last;
+      const noted = versions && { notedSince: last?.notedSince ?? first, hasGap: last?.hasGap ?? last !== null };
+      const position = {
+        next,
+        refused,
+        mark: mark && { ...mark, ...noted, table: table.name, stamp: first + units.length },
+      };
       await progress.move(client, position).catch(asOutage);
       const dropped = await new Batch(client, table, await withoutIdleRetractions(client, table, units)).apply();
-      if (hasLetters || call.needsVersions || units.some(({ refusal }) => refusal !== undefined))
-        await versions?.record(client, table, units).catch(asOutage);
-      // A deferred constraint fails here.
-      await client.query('COMMIT');
+      await versions?.record(client, table, units).catch(asOutage);
+      // COMMIT itself would run deferred triggers without the statement timeout.
+      await client.query('SET CONSTRAINTS ALL IMMEDIATE; COMMIT');
       progress.position = position;
       for (const { record } of dropped) context.skip(record.message);
     } catch (error) {

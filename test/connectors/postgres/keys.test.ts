@@ -1,0 +1,116 @@
+/** Which row a record belongs to: keys that change or have several spellings, views, and the order of a redrive. */
+import { server, start, withServer } from './fixture.ts';
+
+const KEYED = { upsert: 'id', tombstones: 'delete' };
+const stored = async (table: string) => (await server.query(`TABLE ${table} ORDER BY 1`)).join(' ');
+
+withServer('a message of a compacted topic removes the rows that only its predecessor had', async (t) => {
+  await server.query('CREATE TABLE moved (id int PRIMARY KEY, n int CONSTRAINT small CHECK (n < 9))');
+  const { admin, put, counted, redrive, reasons } = await start(t, 'moved', KEYED, {
+    where: '$.n > 0',
+    map: 'ids.{ "id": $, "n": $$.n }',
+  });
+  await admin.createTopic('moved', { settings: { engine: 'local', cleanup: 'compact' } });
+  const rows = (n: number, ...ids: unknown[]) => ({ n, ids });
+  await put(['a', rows(1, 1)], ['a', rows(1, 2)], ['b', rows(1, 3, 4)], ['c', rows(1, 5)], ['6', rows(1, 5)]);
+  await counted(5);
+  t.is(await stored('moved'), '2,1 3,1 4,1 5,1');
+  // A refused version removes nothing, and row 5 still has a message.
+  await put(['a', rows(9, 7)], ['b', rows(2, '04')], ['c', rows(2, 6)], ['c', rows(9, 8)], ['b', rows(1, 'x')]);
+  await counted(10);
+  t.is(await stored('moved'), '2,1 4,2 5,1 6,2');
+  await put(['a', rows(3, 9)], ['b', rows(0)], ['6'], ['6', rows(0)], ['unknown']);
+  t.regex(`${(await reasons(4))[3]}`, /cannot delete by the key/);
+  t.is(await stored('moved'), '6,2 9,3');
+  await server.query('ALTER TABLE moved DROP CONSTRAINT small');
+  await redrive();
+  await counted(19);
+  t.is(await stored('moved'), '8,9 9,3');
+  await put(['a'], ['c']);
+  await counted(21);
+  t.deepEqual([await stored('moved'), await stored('callboard_keys')], ['', '']);
+});
+
+withServer('a redrive yields to another partition, and is refused if rows were written without versions', async (t) => {
+  await server.query('CREATE TABLE aged (id int PRIMARY KEY, status varchar(4))');
+  const { admin, producer, counted, redrive, reasons } = await start(t, 'aged', KEYED);
+  await admin.createTopic('aged', { partitions: 2 });
+  const send = (partition: number, age: number, id: number, status: string) =>
+    producer.send({
+      topic: 'aged',
+      partition,
+      timestamp: Date.now() - age,
+      key: '1',
+      value: JSON.stringify({ id, status }),
+    });
+  await send(1, 0, 1, 'paid');
+  await counted(1);
+  await send(0, 600_000, 1, 'awaiting');
+  await send(0, 0, 2, 'awaiting');
+  await counted(3);
+  // Release 0.2.0 writes a row and a mark, and no version.
+  await server.query(`ALTER TABLE aged ALTER status TYPE varchar(8); INSERT INTO aged VALUES (2, 'paid');
+    UPDATE callboard_offsets SET last_message = last_message::jsonb - '{stamp,table,notedSince,hasGap}'::text[]
+    WHERE connector = 'aged' AND partition = 0`);
+  await redrive();
+  t.like(await counted(5), { written: 1, filtered: 1, deadLetters: 3 });
+  t.regex(`${(await reasons(3))[2]}`, /--to its topic.*aged\/0.*0\.2\.0/);
+  // A later dead letter is in no doubt. Its message key replaces nothing, because the topic is not compacted.
+  await send(1, 0, 3, 'cancelled');
+  await counted(6);
+  await server.query('ALTER TABLE aged ALTER status TYPE text');
+  await redrive();
+  await counted(8);
+  t.is(await stored('aged'), '1,paid 2,paid 3,cancelled');
+});
+
+const COLLATION =
+  "CREATE COLLATION IF NOT EXISTS caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false)";
+for (const [name, setup, type, index] of [
+  ['citext', 'CREATE SCHEMA aside; CREATE EXTENSION citext SCHEMA aside', 'aside.citext', 'id'],
+  ['collated', COLLATION, 'text COLLATE caseless', 'id'],
+  ['indexed', COLLATION, 'text', 'id COLLATE caseless'],
+] as const)
+  withServer(`all spellings of a case-insensitive key are one row: ${name}`, async (t) => {
+    await server.query(`${setup}; CREATE TABLE ${name} (id ${type}, n int CONSTRAINT small CHECK (n < 9), m int);
+      CREATE UNIQUE INDEX ON ${name} (${index})`);
+    const { put, counted, redrive } = await start(t, name, KEYED);
+    await put(['ada', { id: 'ada', n: 1, m: 1 }], ['Ada', { id: 'Ada', n: 9 }], ['bob', { id: 'bob' }]);
+    await counted(3);
+    await put(['aDa', { id: 'aDa', n: 2 }], ['ADA', { id: 'ADA', n: 3 }], ['BOB']);
+    await counted(6);
+    await server.query(`ALTER TABLE ${name} DROP CONSTRAINT small`);
+    await redrive();
+    t.like(await counted(7), { written: 5, filtered: 1 });
+    t.is(await stored(name), 'ADA,3,1');
+  });
+
+for (const [name, triggers] of [
+  ['updatable', ''],
+  [
+    'triggered',
+    `CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+      IF new.twice = 7 THEN RAISE 'twice is computed'; END IF; DELETE FROM triggered_rows WHERE id = old.id;
+      INSERT INTO triggered_rows SELECT new.id, new.n WHERE tg_op <> 'DELETE'; RETURN coalesce(new, old); END $$;
+    CREATE TRIGGER pass INSTEAD OF INSERT OR UPDATE OR DELETE ON triggered FOR EACH ROW EXECUTE FUNCTION pass()`,
+  ],
+] as const)
+  withServer(`a view takes upserts and deletions: ${name}`, async (t) => {
+    await server.query(`CREATE TABLE ${name}_rows (id int PRIMARY KEY, n int CHECK (n < 9));
+      INSERT INTO ${name}_rows VALUES (-1, 0), (1, 0), (2, 0);
+      CREATE MATERIALIZED VIEW ${name} AS TABLE ${name}_rows`);
+    const { put, counted, status } = await start(t, name, KEYED);
+    await put(
+      ['1', { id: 1, n: 1 }],
+      ['2'],
+      ['-1'],
+      ['3', { id: 3, n: 9 }],
+      ['4', { id: 4, twice: 7 }],
+      ['5', { id: 5, n: 5 }],
+    );
+    await status(name, ({ problems }) => /takes no inserts/.test(problems.join()));
+    await server.query(`DROP MATERIALIZED VIEW ${name};
+      CREATE VIEW ${name} AS SELECT *, 2 * n AS twice FROM ${name}_rows WHERE id > 0; ${triggers}`);
+    t.like(await counted(6), { written: 3, filtered: 1, deadLetters: 2 });
+    t.is(await stored(`${name}_rows`), '-1,0 1,1 5,5');
+  });
