@@ -31,6 +31,19 @@ withServer('a message of a compacted topic removes the rows that only its predec
   t.deepEqual([await stored('moved'), await stored('callboard_keys')], ['', '']);
 });
 
+for (const [name, options, cleanup, rows] of [
+  ['followed', { formerKeys: 'delete', tombstones: 'skip' }, 'delete', '2'],
+  ['unfollowed', { formerKeys: 'keep' }, 'compact', '1 2'],
+] as const)
+  withServer(`formerKeys: ${options.formerKeys} overrides the topic's default`, async (t) => {
+    await server.query(`CREATE TABLE ${name} (id int PRIMARY KEY)`);
+    const { admin, put, counted } = await start(t, name, { ...KEYED, ...options });
+    await admin.createTopic(name, { settings: { engine: 'local', cleanup } });
+    await put(['7', { id: 1 }], ['7', { id: 2 }], ['7']);
+    await counted(3);
+    t.is(await stored(name), rows);
+  });
+
 withServer('a redrive yields to another partition, and is refused if rows were written without versions', async (t) => {
   await server.query('CREATE TABLE aged (id int PRIMARY KEY, status varchar(4))');
   const { admin, producer, counted, redrive, reasons } = await start(t, 'aged', KEYED);

@@ -37,6 +37,7 @@ export const postgresSink = defineSink({
     upsert: optional(columns, []),
     format: optional(oneOf('rows', 'debezium'), 'rows'),
     tombstones: optional(treatment),
+    formerKeys: optional(oneOf('delete', 'keep')),
     truncates: optional(treatment, 'refuse'),
     inexact: optional(oneOf('refuse', 'allow'), 'refuse'),
     redriveDays: optional(integer(0, 3_650), 7),
@@ -48,7 +49,9 @@ export const postgresSink = defineSink({
   deletes: (options) => tombstonesOf(options) === 'delete',
   takesTombstoneKey: (options) => tombstonesOf(options) === 'delete',
 
-  check({ upsert, tombstones, truncates, format }, refuse) {
+  check({ upsert, tombstones, truncates, format, formerKeys }, refuse) {
+    if (formerKeys === 'delete' && upsert.length === 0)
+      refuse('formerKeys', 'delete needs upsert, which names the key');
     if (tombstones === 'delete' && upsert.length === 0)
       refuse('tombstones', 'delete needs upsert, which names the key');
     if (format === 'debezium' && upsert.length === 0) refuse('format', 'debezium needs upsert, which names the key');

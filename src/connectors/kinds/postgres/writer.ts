@@ -39,6 +39,7 @@ export interface Database extends RowOptions {
   readonly precedent: Precedent;
   readonly table: string;
   readonly upsert: readonly string[];
+  readonly formerKeys: 'delete' | 'keep' | undefined;
   readonly redriveDays: number;
   readonly timeoutMs: number;
 }
@@ -83,7 +84,7 @@ export class PostgresWriter implements PartitionWriter {
   readonly #marksAll: boolean;
   #table: Table;
   #versions: Versions | undefined;
-  /** Opened for the first message of a compacted topic. A text says why it cannot be. */
+  /** Opened for the first message that replaces its predecessor. A text says why it cannot be. */
   #keys: RowKeys | string | undefined;
   /** A batch that ends at this offset has timed out. Halving it would take a timeout for each step. */
   #singlyUntil = 0;
@@ -206,13 +207,20 @@ export class PostgresWriter implements PartitionWriter {
     };
   }
 
-  /** Only in a compacted topic does a message replace another. Elsewhere, its key may just choose the partition. */
+  /** Unless a topic is compacted, a key may only choose the partition. Debezium's events name a former key themselves. */
+  async #followsKeys(topic: string): Promise<boolean> {
+    const { connector, formerKeys, tombstones, format } = this.#database;
+    if (formerKeys !== undefined) return formerKeys === 'delete';
+    return tombstones === 'delete' && format !== 'debezium' && connector.isCompacted(topic);
+  }
+
   async #identify(client: ClientBase, units: readonly Unit[]): Promise<void> {
-    const { connector, tombstones, upsert } = this.#database;
+    const { connector, formerKeys, tombstones, upsert } = this.#database;
     const topic = units[0]?.record.topic;
-    if (topic === undefined || tombstones !== 'delete' || !(await connector.isCompacted(topic))) return;
+    if (topic === undefined || !(await this.#followsKeys(topic))) return;
     if (this.#keys === undefined) {
       this.#keys = await RowKeys.open(client, this.#table, connector.name);
+      if (typeof this.#keys === 'string' && formerKeys === 'delete') throw new Error(this.#keys);
       if (typeof this.#keys === 'string') connector.log.warn(`rows under former keys are not deleted: ${this.#keys}`);
     }
     if (typeof this.#keys === 'string') return;
@@ -220,6 +228,7 @@ export class PostgresWriter implements PartitionWriter {
     for (const unit of units) {
       const { message, source } = unit.record;
       if (message.key === null || unit.rows.some(({ shape }) => shape.action === 'clear')) continue;
+      if (tombstones !== 'delete' && unit.rows.length === 0) continue;
       unit.identity = createHash('sha256').update(scope).update(message.key).digest('hex').slice(0, 32);
       if (source.isDeletion) [unit.keyRefusal, unit.refusal] = [unit.refusal, undefined];
     }
