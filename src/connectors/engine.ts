@@ -44,7 +44,7 @@ export class Engine {
       },
       ...{ name: this.definition.name, settings: this.#settings, log, now, state, count, gauge, findTopic: topic },
       compile: async (text) => {
-        const expression = await Expression.compile(text, true);
+        const expression = await Expression.compile(text, { takesAnyValue: true, isKey: true });
         return (records) => expression.evaluate(records.map(inputOf), this.#sandbox);
       },
     };

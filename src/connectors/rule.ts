@@ -66,7 +66,10 @@ export class Rule {
       tombstoneKey:
         tombstoneKey === undefined
           ? undefined
-          : await Expression.compile(tombstoneKey, /\$key(Integer|Base64)/.test(tombstoneKey)),
+          : await Expression.compile(tombstoneKey, {
+              isKey: true,
+              takesAnyValue: /\$key(Integer|Base64)/.test(tombstoneKey),
+            }),
     };
     return new Rule(parts, sandbox, retryTopic);
   }

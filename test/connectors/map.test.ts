@@ -105,6 +105,84 @@ test.serial('a number keeps its digits as text, or the message is refused', asyn
     t.regex(String(await evaluate(text, [value])), /would change the digits/, text);
 });
 
+const SPELLINGS = '1.10 1.1 1.100 -0.0 -0 0 0.0 1 1.0 2E0 1e+2 0.0000001 -2.50'.split(' ');
+const LONG = '9007199254740993 0.10000000000000001 0.1 1e400 1.0000000000000000000 100000000000000000000000'.split(' ');
+
+/** The text of an object. */
+const objectsOf = (names: string[], numbers: string[]) =>
+  fc.letrec<{ object: string; value: string }>((tie) => ({
+    value: fc.oneof(
+      { maxDepth: 2 },
+      fc.constantFrom(...numbers, '"1.0 \\" }"', 'null', 'true'),
+      fc.array(tie('value'), { maxLength: 3 }).map((items) => `[${items}]`),
+      tie('object'),
+    ),
+    object: fc
+      .uniqueArray(fc.tuple(fc.constantFrom(...names), tie('value')), {
+        selector: ([name]) => name,
+        minLength: 1,
+        maxLength: 3,
+      })
+      .map((members) => `{${members.map(([name, value]) => `"${name}":${value}`)}}`),
+  })).object;
+
+test.serial('a copied value keeps its digits and the order of its members', async (t) => {
+  const values = fc.sample(objectsOf(['b', '10', '2', '__proto__'], [...SPELLINGS, ...LONG]), {
+    seed: 67,
+    numRuns: 150,
+  });
+  for (const text of [
+    ...['$', '[$][0]', '$merge($spread($))', '$ ~> |$|{}|', '$sift(function($v) { true })', '$distinct([$, $])'],
+    ...['$merge($each(function($v, $k) { {$k: $v} }))', 'function($v)<o:o> { $v }($)'],
+  ])
+    t.deepEqual((await evaluate(text, values)).flat(), values, text);
+  for (const number of [...SPELLINGS, ...LONG])
+    for (const text of ['a', '[a][0]', 'x ?? a', '$max(a)', '$lookup($, "a")', 'function($v)<n:n> { $v }(a)'])
+      t.deepEqual(
+        await evaluate(`{"z": ${text}, "1": 0.1}`, [`{"a": ${number}}`]),
+        [[`{"z":${number},"1":0.1}`]],
+        text,
+      );
+  t.is(
+    String(await evaluate('[$sort(a), a[$ > 1], a^(>$)[0], a[0] * 1]', ['{"a":[2.0,1.0,1]}'])),
+    '1.0,1,2.0,2.0,2.0,2',
+  );
+  const embedded = '{"b":1.10,"1":9007199254740993}';
+  t.deepEqual(await evaluate('$eval(a)', [JSON.stringify({ a: embedded })]), [[embedded]]);
+});
+
+test.serial('computing with spelled numbers gives the results of the library', async (t) => {
+  const values = fc.sample(objectsOf(['a', 'b', 'c'], SPELLINGS), { seed: 67, numRuns: 40 });
+  values.push('{"a":[2.0,0.0,1.10,1.1],"b":1.0}', '{"a":1.0,"b":1}', '{"a":{"c":1.0},"b":{"c":1}}', '0.0');
+  const calls = 'sum max min average count boolean not type number abs round sort distinct reverse keys spread merge';
+  const texts = [
+    ...fc.sample(expression, { seed: 67, numRuns: 60 }).filter((text) => !/&|string/.test(text)),
+    ...calls.split(' ').flatMap((call) => [`$${call}(a)`, `a.$${call}()`, `$map(a, $${call})`]),
+    ...['-a', 'a = b', 'b in a', 'a[$$.b]', 'a[1.0]', 'a[$]', 'a^($)', '[0..b]', 'a ?: b', '**', 'a.*', 'a.(%.b < $)'],
+    ...['$filter(a, function($v) { $v })', '$reduce(a, function($x, $y) { $x + $y })', '$power(?, 2.0)(b)'],
+    ...['$eval("a + 1.0")', 'a ~> $sum', '$zip(a, b)', '$type(b) = "number" ? b & $string(b)', '$ ? 1 : 2'],
+    '$sort(a, function($x, $y) { $x < $y })',
+  ];
+  for (const text of texts) {
+    const plain = values.map((value) => JSON.stringify(JSON.parse(value)));
+    const outcomes = [await evaluate(text, values), await evaluate(text.replace('.0', ''), plain)];
+    const [spelled, expected] = outcomes.map((all) =>
+      all.map((one) => (typeof one === 'string' ? 'refused' : JSON.stringify(JSON.parse(`[${one}]`)))),
+    );
+    t.deepEqual(spelled, expected, text);
+  }
+});
+
+test.serial('a long literal is copied and compared exactly', async (t) => {
+  for (const literal of ['9007199254740993', '-1234567890123456789', '0.12345678901234567890123', '1.50'])
+    t.deepEqual(await evaluate(`{"a": ${literal}}`, ['{}']), [[`{"a":${literal}}`]]);
+  for (const literal of [2n ** 53n + 1n, -(10n ** 18n), 1234567890123456789n]) {
+    const ids = [-2n, -1n, 0n, 1n, 2n].map((step) => `{"id":${literal + step}}`);
+    for (const [operator, expected] of Object.entries({ '=': '00100', '<': '11000', '>=': '00111', in: '00100' }))
+      t.is((await evaluate(`id ${operator} ${literal} ? 1 : 0`, ids)).join(''), expected, `${operator} ${literal}`);
+  }
+});
+
 needs('ci').serial(
   'a message that makes a map too slow or too large is refused, and its neighbours are not',
   async (t) => {

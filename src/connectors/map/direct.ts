@@ -3,10 +3,15 @@
  * linear in the expression, and gives up on anything unusual, such as an array on a path, or an operand of another type.
  */
 import type { ExprNode } from 'jsonata';
+import { spelling } from './spelling.ts';
+
+const { unwrap } = spelling;
 
 export interface Scope {
   /** The value, which is an object. */
   readonly data: object;
+  /** The data is that of spelling.ts. */
+  readonly isSpelled?: boolean;
   variable(name: string): unknown;
 }
 
@@ -56,6 +61,10 @@ const FUNCTIONS = new Map<unknown, (value: unknown) => unknown>([
 
 const isScalar = (value: unknown): boolean => ['string', 'number', 'boolean'].includes(typeof value) || value === null;
 
+/** These may replace long numbers, whose digits decide their order. */
+const areClose = (left: number, right: number): boolean =>
+  left !== right && Math.abs(left - right) <= Math.abs(left) * 1e-12;
+
 function operationOf(operator: string): ((left: unknown, right: unknown) => unknown) | undefined {
   const [calculate, compare] = [ARITHMETIC[operator], ORDER[operator]];
   if (calculate)
@@ -65,7 +74,8 @@ function operationOf(operator: string): ((left: unknown, right: unknown) => unkn
     };
   if (compare)
     return (left, right) =>
-      typeof left === typeof right && (typeof left === 'number' || typeof left === 'string')
+      typeof left === typeof right &&
+      (typeof left === 'number' ? !areClose(left, right as number) : typeof left === 'string')
         ? compare(left as never, right as never)
         : UNUSUAL;
   if (operator === '=' || operator === '!=')
@@ -106,8 +116,9 @@ function compileObject(pairs: readonly (readonly [Node, Node])[], variables: rea
   const isPlain = ([key]: readonly [Node, Node]): boolean =>
     key.type === 'string' && compileDirect(key, variables) !== undefined && !/^_/.test(key.value);
   if (!pairs.every(isPlain) || members.includes(undefined) || new Set(names).size < names.length) return undefined;
+  const hasIntegerName = names.some((name) => /^\d+$/.test(name));
   return (scope) => {
-    const result: Record<string, unknown> = {};
+    const result = hasIntegerName && scope.isSpelled ? spelling.orderedObject() : {};
     for (let index = 0; index < names.length; index++) {
       const value = (members[index] as Direct)(scope);
       if (value === UNUSUAL) return value;
@@ -139,7 +150,7 @@ export function compileDirect(given: unknown, variables: readonly string[]): Dir
       return value === '{' ? compileObject(node.lhs as [Node, Node][], variables) : undefined;
     case 'binary': {
       const [left, right, operate] = [compile(node.lhs), compile(node.rhs), operationOf(value)];
-      return left && right && operate && ((scope) => operate(left(scope), right(scope)));
+      return left && right && operate && ((scope) => operate(unwrap(left(scope)), unwrap(right(scope))));
     }
     case 'condition': {
       const [test, yes] = [compile(node.condition), compile(node.then)];
@@ -155,7 +166,7 @@ export function compileDirect(given: unknown, variables: readonly string[]): Dir
       const isNamed = procedure?.type === 'variable' && Object.keys(procedure).every((key) => MEMBERS.has(key));
       const apply = isNamed && others.length === 0 ? FUNCTIONS.get(procedure.value) : undefined;
       const argument = first && compile(first);
-      return apply && argument && ((scope) => apply(argument(scope)));
+      return apply && argument && ((scope) => apply(unwrap(argument(scope))));
     }
     default:
       return undefined;

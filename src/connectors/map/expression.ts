@@ -4,8 +4,9 @@ import type { Layout } from '../../model/values/layout.ts';
 import { type ConnectorRecord, Refusal } from '../kind.ts';
 import { compileDirect, type Direct, UNUSUAL } from './direct.ts';
 import { findUnknownFunction } from './functions.ts';
-import { mayBeInexact, type Originals, replaceInexact, restoreInexact } from './numbers.ts';
+import { hasRespelledNumber, mayBeInexact, type Originals, replaceInexact, restoreInexact } from './numbers.ts';
 import { type Outcome, RESULT_CHARS_MAX, type Sandbox, type SandboxInput } from './sandbox.ts';
+import { spelling } from './spelling.ts';
 import { inferLayout } from './types.ts';
 
 export const EXPRESSION_CHARS_MAX = 16_384;
@@ -49,13 +50,12 @@ const VARIABLES: Readonly<Record<string, (input: MapInput) => unknown>> = {
   timestamp: ({ message }) => message.timestamp,
   key: ({ message }) => textOf(message.key, 'the key is not UTF-8 text; use $keyData, $keyInteger or $keyBase64'),
   keyBase64: ({ message }) => message.key?.toString('base64'),
-  headers: ({ message }) =>
-    Object.fromEntries(
-      message.headers.map(({ key, value }) => [
-        key,
-        value && (isUtf8(value) ? value.toString() : { base64: value.toString('base64') }),
-      ]),
-    ),
+  headers({ message: { headers } }) {
+    const values = headers.some(({ key }) => /^\d+$/.test(key)) ? spelling.orderedObject() : Object.create(null);
+    for (const { key, value } of headers)
+      values[key] = value && (isUtf8(value) ? value.toString() : { base64: value.toString('base64') });
+    return values;
+  },
   text: ({ message }) => textOf(message.value, 'the value is not UTF-8 text; use $base64'),
   base64: ({ message }) => message.value?.toString('base64'),
 };
@@ -63,6 +63,12 @@ const VARIABLES: Readonly<Record<string, (input: MapInput) => unknown>> = {
 interface Prepared {
   readonly input: SandboxInput;
   readonly originals: Originals | undefined;
+}
+
+interface Use {
+  readonly takesAnyValue?: boolean;
+  /** The result is a key or a name, in which `1.0` and `1` must be the same. */
+  readonly isKey?: boolean;
 }
 
 export class Expression {
@@ -75,14 +81,19 @@ export class Expression {
   readonly #layouts = new WeakMap<Layout, Layout | undefined>();
   /** The value need not be JSON. */
   readonly #takesAnyValue: boolean;
+  readonly #isKey: boolean;
+  /** The number literals, which share their replacements with each input. */
+  readonly #literals: string;
+  /** The expression itself has something that `JSON.stringify` would respell. */
+  readonly #isSpelled: boolean;
 
   /** @throws SyntaxError with the position. */
-  static async compile(text: string, takesAnyValue = false): Promise<Expression> {
+  static async compile(text: string, use: Use = {}): Promise<Expression> {
     const { default: jsonata } = await import('jsonata');
     if (text.length > EXPRESSION_CHARS_MAX)
       throw new SyntaxError(`it has ${text.length} characters; the limit is ${EXPRESSION_CHARS_MAX}`);
     try {
-      return new Expression(text, jsonata(text).ast(), takesAnyValue);
+      return new Expression(text, jsonata(text).ast(), use);
     } catch (error) {
       const { message, position } = error as { message: string; position?: number };
       throw new SyntaxError(`${message}${position === undefined ? '' : ` at position ${position}`}`);
@@ -97,11 +108,19 @@ export class Expression {
     return unknown && `JSONata has no function $${unknown}`;
   }
 
-  constructor(text: string, ast: unknown, takesAnyValue: boolean) {
+  constructor(text: string, ast: unknown, { takesAnyValue = false, isKey = false }: Use) {
     const names = (name: string): boolean => new RegExp(`\\$${name}\\b`).test(text);
     this.#text = text;
     this.#ast = ast;
-    this.#direct = compileDirect(ast, Object.keys(VARIABLES));
+    const literals = spelling.literalsOf(ast, text);
+    const odd = literals.filter(([{ value }, literal]) => String(value) !== literal);
+    this.#isKey = isKey;
+    this.#literals = literals.map(([{ value }, literal]) => (mayBeInexact(literal) ? literal : value)).join();
+    this.#isSpelled = odd.length > 0 || spelling.hasIntegerName(text) || names('eval');
+    for (const [node, literal] of odd) node.value = spelling.numberOf(literal);
+    this.#direct = odd.some(([, literal]) => mayBeInexact(literal))
+      ? undefined
+      : compileDirect(ast, Object.keys(VARIABLES));
     this.#variables = Object.keys(VARIABLES).filter(names);
     this.#jsonVariables = Object.keys(JSON_VARIABLES).filter(names);
     this.#takesAnyValue = takesAnyValue || names('text') || names('base64');
@@ -140,7 +159,7 @@ export class Expression {
           waiting.map(({ input }) => input),
         );
         for (const [at, { index, originals }] of waiting.splice(0, results.length).entries()) {
-          outcomes[index] = restored(results[at] as Outcome, originals);
+          outcomes[index] = this.#restored(results[at] as Outcome, originals);
           chars += charsOf(outcomes[index]);
         }
         if (chars > CALL_CHARS_MAX || performance.now() > endAt) return outcomes.slice(0, waiting[0]?.index);
@@ -154,16 +173,20 @@ export class Expression {
     try {
       const json = this.#jsonOf(input);
       if (this.#direct !== undefined && json !== null) {
-        const inexact = replaceInexact(json);
-        const data = inexact ? JSON.parse(inexact.json) : input.data();
+        const isLong = mayBeInexact(json);
+        const inexact = isLong ? replaceInexact(`${json}\0${this.#literals}`) : undefined;
+        const replaced = inexact?.json.split('\0')[0] ?? json;
+        const isOdd = spelling.mayBeRespelled(json) || (isLong && hasRespelledNumber(replaced));
+        const isSpelled = !this.#isKey && (isOdd || this.#isSpelled);
+        const data = isSpelled && isOdd ? spelling.parse(replaced) : inexact ? JSON.parse(replaced) : input.data();
         // A result is at most the message repeated for each operand.
         const size = json.length + (input.message.key?.length ?? 0);
         const isSmall = size * this.#text.length < 16 * RESULT_CHARS_MAX;
         const isObject = typeof data === 'object' && data !== null && !Array.isArray(data);
         const variable = (name: string): unknown => VARIABLES[name]?.(input);
-        const result = isObject && isSmall ? this.#direct({ data, variable }) : UNUSUAL;
-        const texts = result === UNUSUAL ? undefined : textsOf(result);
-        if (texts && charsOf(texts) <= RESULT_CHARS_MAX) return restored(texts, inexact?.originals);
+        const result = isObject && isSmall ? this.#direct({ data, variable, isSpelled }) : UNUSUAL;
+        const texts = result === UNUSUAL ? undefined : textsOf(result, isSpelled);
+        if (texts && charsOf(texts) <= RESULT_CHARS_MAX) return this.#restored(texts, inexact?.originals);
       }
       return this.#prepare(json, input);
     } catch (error) {
@@ -182,12 +205,25 @@ export class Expression {
       ]),
     ];
     const variables = `{${members.flatMap(([name, text]) => (text === undefined ? [] : `"${name}":${text}`))}}`;
-    // Both texts share their replacements. JSON cannot contain the separator.
-    const inexact =
-      mayBeInexact(json ?? '') || mayBeInexact(variables) ? replaceInexact(`${json}\0${variables}`) : undefined;
-    if (inexact === undefined) return { input: [json, variables], originals: undefined };
+    // The texts share their replacements. JSON cannot contain the separator.
+    const all = `${json}\0${variables}\0${this.#literals}`;
+    const inexact = replaceInexact(all);
+    const isSpelled =
+      this.#isSpelled ||
+      inexact !== undefined ||
+      spelling.mayBeRespelled(all) ||
+      (mayBeInexact(all) && hasRespelledNumber(all));
+    if (inexact === undefined) return { input: [json, variables, isSpelled], originals: undefined };
     const [data, replaced] = inexact.json.split('\0') as [string, string];
-    return { input: [json && data, replaced, [...inexact.originals]], originals: inexact.originals };
+    return { input: [json && data, replaced, isSpelled, [...inexact.originals]], originals: inexact.originals };
+  }
+
+  #restored(outcome: Outcome, originals: Originals | undefined): Outcome {
+    if (typeof outcome === 'string') return outcome;
+    const texts = this.#isKey
+      ? outcome.map((json) => (json[0] === '"' ? json : JSON.stringify(JSON.parse(json))))
+      : outcome;
+    return originals === undefined ? texts : texts.map((json) => restoreInexact(json, originals));
   }
 
   #jsonOf(input: MapInput): string | null {
@@ -201,9 +237,9 @@ export class Expression {
 }
 
 /** An array is left to the sandbox, which limits the number of results. */
-function textsOf(result: unknown): string[] | undefined {
+function textsOf(result: unknown, isSpelled: boolean): string[] | undefined {
   if (result === undefined) return [];
-  return Array.isArray(result) ? undefined : [JSON.stringify(result)];
+  return Array.isArray(result) ? undefined : [isSpelled ? spelling.stringify(result) : JSON.stringify(result)];
 }
 
 function charsOf(outcome: Outcome): number {
@@ -211,8 +247,3 @@ function charsOf(outcome: Outcome): number {
   if (typeof outcome !== 'string') for (const json of outcome) chars += 100 + json.length;
   return chars;
 }
-
-const restored = (outcome: Outcome, originals: Originals | undefined): Outcome =>
-  originals === undefined || typeof outcome === 'string'
-    ? outcome
-    : outcome.map((json) => restoreInexact(json, originals));

@@ -34,6 +34,9 @@ export const hasRoundedFraction = (json: string): boolean =>
     (token) => !/^("|-?\d{1,20}$)/.test(token) && significantDigits(token) !== significantDigits(String(Number(token))),
   );
 
+export const hasRespelledNumber = (json: string): boolean =>
+  (json.match(STRING_OR_NUMBER) ?? []).some((token) => token[0] !== '"' && String(Number(token)) !== token);
+
 const double = new Float64Array(1);
 const bits = new BigInt64Array(double.buffer);
 

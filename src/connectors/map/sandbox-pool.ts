@@ -10,10 +10,11 @@ const IDLE_MS = { spare: 2_000, last: 60_000 };
 
 /** The JSON of each result, or why there is none. */
 export type Outcome = string[] | string;
-/** The value and the variables as JSON, and the numbers that were replaced in them. */
+/** The value and the variables as JSON, whether they need spelling.ts, and the numbers that were replaced in them. */
 export type SandboxInput = readonly [
   json: string | null,
   variables: string,
+  isSpelled: boolean,
   originals?: readonly (readonly [string, string])[],
 ];
 

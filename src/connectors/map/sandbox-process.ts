@@ -9,6 +9,7 @@ import { enforceLimits } from '../../../runtime/processes/limits.ts';
 import { processorMs } from '../../schemas/time-limit.ts';
 import { EXACT_TEXT } from './exact-text.ts';
 import type { Outcome, SandboxRequest } from './sandbox-pool.ts';
+import { SPELLED_EVALUATION } from './spelled-evaluation.ts';
 
 /** No further input is begun after this time, or after this much output. */
 const SLICE_MS = 50;
@@ -22,38 +23,47 @@ const BUILT_INS =
 const setUp = new Script(`(() => {
   const { ${BUILT_INS} } = globalThis;
   ${EXACT_TEXT}
+  ${SPELLED_EVALUATION}
   const module = { exports: {} };
   const exports = module.exports;
   ${readFileSync(createRequire(import.meta.url).resolve('jsonata'), 'utf8')}
   ;
   for (const type of [Array, Object, Promise, String, Number, Function, RegExp]) Object.freeze(type.prototype);
   void guardFunctions(module.exports);
-  const compiled = new Map();
+  const compiled = [new Map(), new Map()];
   const onlyData = (_, value) => {
     if (typeof value === 'function' || value?._jsonata_function === true || value?._jsonata_lambda === true)
       throw new Error('the result has a function in it');
     if (typeof value === 'number' && !isFinite(value)) throw new Error('the result has the number ' + value + ' in it');
     return value;
   };
-  const evaluate = async (expression, [json, variables, originals]) => {
-    useNumbers(json, originals);
+  const compile = async (text, isSpelled) => {
+    useNumbers(null);
+    // An adapted tree is up to four times as deep.
+    const expression = module.exports(text, { stack: isSpelled ? 4000 : 1000 });
+    if (isSpelled) adaptTree(expression.ast(), text);
+    if (isSpelled) await adaptFunctions(text);
+    compiled[Number(isSpelled)].set(text, expression);
+    return expression;
+  };
+  const evaluate = async (text, [json, variables, isSpelled, originals]) => {
+    const expression = compiled[Number(isSpelled)].get(text) ?? (await compile(text, isSpelled));
+    useNumbers(json, originals, isSpelled, isSpelled && (text.includes('$eval') || [json ?? '', variables, text].some(spelling.hasIntegerName)));
     try {
-      const result = await expression.evaluate(json === null ? undefined : plainJson.parse(json), plainJson.parse(variables));
+      const result = await expression.evaluate(json === null ? undefined : parse(json), parse(variables));
       const items = Array.isArray(result) ? Array.from(result) : [result];
-      return items.filter((item) => item !== undefined).map((item) => plainJson.stringify(item, onlyData));
+      return items.filter((item) => item !== undefined).map((item) => stringify(item, onlyData));
     } catch (error) {
       return String(error.message).slice(0, 1000) + (error.position === undefined ? '' : ' at position ' + error.position);
     }
   };
   globalThis.run = async (text) => {
     const { expression, inputs, resultCharsMax, resultsMax } = plainJson.parse(text);
-    useNumbers(null);
-    if (!compiled.has(expression)) compiled.set(expression, module.exports(expression, { stack: 1000 }));
     const outcomes = (globalThis.outcomes = []);
     const startedAt = Date.now();
     let total = 0;
     for (const input of inputs) {
-      const outcome = await evaluate(compiled.get(expression), input);
+      const outcome = await evaluate(expression, input);
       const chars = typeof outcome === 'string' ? 0 : outcome.reduce((sum, json) => sum + json.length, 0);
       if (chars > resultCharsMax) outcomes.push('the result has ' + chars + ' characters; the limit is ' + resultCharsMax);
       else if (chars > 0 && outcome.length > resultsMax)
