@@ -10,11 +10,12 @@ export interface Properties {
   /** Returns the text of a message's header. */
   (name: string): string | null;
   /** Present if the filter names fields of the value. */
-  field?: (path: readonly Step[]) => Value;
+  field?: (path: readonly Step[], asDigits?: boolean) => Value;
   /** It is not known whether a missing header or field is NULL. */
   isPartial?: boolean;
 }
-export type Operand = (properties: Properties) => Value;
+/** With `asDigits`, a decimal number is returned as its text. */
+export type Operand = (properties: Properties, asDigits?: boolean) => Value;
 export type Condition = (properties: Properties) => boolean | null;
 
 const NUMBER_CHARS_MAX = 64;

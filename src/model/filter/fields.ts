@@ -20,13 +20,15 @@ export function fieldsOf(
   layoutOf: LayoutOf | undefined,
   onUnreadable?: (reason: string) => void,
 ) {
-  let root: Decoded | Unreadable | undefined;
-  return (path: readonly Step[]): Value => {
-    if (root === undefined) root = value ? readValue(value, selection, layoutOf) : null;
+  const roots: (Decoded | Unreadable)[] = [];
+  return (path: readonly Step[], asDigits = false): Value => {
+    const at = Number(asDigits);
+    if (roots[at] === undefined) roots[at] = value ? readValue(value, selection, layoutOf, undefined, asDigits) : null;
+    const root = roots[at];
     if (root instanceof Unreadable) onUnreadable?.(root.message);
     let found = root instanceof Unreadable ? null : root;
     for (const step of path) found = found instanceof Map ? (found.get(step) ?? null) : null;
-    if (found instanceof Decimal) return found.toNumber();
+    if (found instanceof Decimal) return asDigits ? `${found.unscaled}e-${found.scale}` : found.toNumber();
     return typeof found === 'object' && found !== null ? OPAQUE : found;
   };
 }

@@ -28,6 +28,7 @@ import {
   toNumber,
   type Value,
 } from './conditions.ts';
+import { compareLong, isInLong, isLong } from './long-numbers.ts';
 import { FilterSyntaxError, readToken, type Token } from './tokens.ts';
 
 /** These limits bound the stack, the work per message and the memory of a compiled filter. */
@@ -50,8 +51,10 @@ const asCondition =
 
 const negative =
   (operand: Operand): Operand =>
-  (properties) => {
-    const number = toNumber(operand(properties));
+  (properties, asDigits) => {
+    const value = operand(properties, asDigits);
+    if (asDigits && typeof value === 'string') return value[0] === '-' ? value.slice(1) : value.replace(/^\+?/, '-');
+    const number = toNumber(value);
     return number === null ? null : -number;
   };
 
@@ -73,6 +76,8 @@ class Parser {
   #members = 0;
   #searches = 0;
   #previous = '';
+  /** The operands that are long number literals. */
+  readonly #long = new Set<Operand>();
   readonly #headers = new Map<string, boolean>();
   readonly #paths: (readonly Step[])[] = [];
 
@@ -114,7 +119,7 @@ class Parser {
     const isText = this.#isText;
     const left = this.#operand(depth);
     const equality = this.#acceptFrom(EQUALITIES);
-    if (equality !== undefined) return compare(left, equality, this.#operand(depth));
+    if (equality !== undefined) return this.#compare(left, equality, this.#operand(depth));
     const symbol = this.#keyword;
     if (isOrdering(symbol)) {
       this.#advance();
@@ -131,7 +136,7 @@ class Parser {
   }
 
   #test(left: Operand, depth: number): Condition {
-    if (this.#accept('IN')) return isIn(left, this.#list());
+    if (this.#accept('IN')) return this.#list(left);
     if (this.#accept('BETWEEN')) {
       const low = this.#ordering(left, '>=', depth);
       this.#require('AND');
@@ -145,7 +150,11 @@ class Parser {
 
   #ordering(left: Operand, symbol: keyof typeof ORDERINGS, depth: number, isText = false): Condition {
     const test = (isText || this.#isText ? TEXT_ORDERINGS : ORDERINGS)[symbol];
-    return compare(left, test, this.#operand(depth));
+    return this.#compare(left, test, this.#operand(depth));
+  }
+
+  #compare(...[left, test, right]: Parameters<typeof compare>): Condition {
+    return (this.#long.has(left) || this.#long.has(right) ? compareLong : compare)(left, test, right);
   }
 
   /** Whether the current token is a string that is not a number. */
@@ -153,20 +162,25 @@ class Parser {
     return this.#token.type === 'string' && toNumber(this.#token.text) === null;
   }
 
-  #list(): Value[] {
+  #list(left: Operand): Condition {
     this.#require('(');
     const type = this.#token.type === 'number' ? 'number' : 'string';
-    const members = this.#separated(',', () =>
-      ++this.#members > MEMBERS_MAX ? this.#fail(`more than ${MEMBERS_MAX} list values`) : this.#literal(type),
-    );
+    const texts: string[] = [];
+    const members = this.#separated(',', () => {
+      texts.push(this.#token.text);
+      return ++this.#members > MEMBERS_MAX ? this.#fail(`more than ${MEMBERS_MAX} list values`) : this.#literal(type);
+    });
     this.#require(')');
-    return members;
+    return type === 'number' && texts.some(isLong) ? isInLong(left, texts) : isIn(left, members);
   }
 
   #operand(depth: number): Operand {
     if (depth > DEPTH_MAX) this.#fail(`more than ${DEPTH_MAX} levels of nesting`);
     if (this.#accept('+')) return this.#operand(depth + 1);
-    if (this.#accept('-')) return negative(this.#operand(depth + 1));
+    if (this.#accept('-')) {
+      const inner = this.#operand(depth + 1);
+      return this.#marked(negative(inner), this.#long.has(inner));
+    }
     if (this.#accept('(')) {
       const inner = this.#or(depth + 1);
       this.#require(')');
@@ -175,6 +189,7 @@ class Parser {
     const { type, text, path } = this.#token;
     if (path !== undefined) return this.#field(path, text);
     const value = type === 'string' || type === 'number' ? this.#literal(type) : this.#acceptFrom(CONSTANTS);
+    if (type === 'number') return this.#marked((_, asDigits) => (asDigits ? text : (value as Value)), isLong(text));
     if (value !== undefined) return () => value;
     if (type === 'symbol' || type === 'end' || RESERVED.has(this.#keyword)) this.#expected('a name or a value');
     this.#headers.set(text, type === 'name' && /[=<>]$/.test(this.#previous));
@@ -182,11 +197,16 @@ class Parser {
     return (properties) => properties(text);
   }
 
+  #marked(operand: Operand, isLongLiteral: boolean): Operand {
+    if (isLongLiteral) this.#long.add(operand);
+    return operand;
+  }
+
   /** Earlier releases read `$.a` as a header's name, so that header stands in for a missing field. */
   #field(path: readonly Step[], text: string): Operand {
     if (this.#paths.push(path) > FIELDS_MAX) this.#fail(`more than ${FIELDS_MAX} fields`);
     this.#advance();
-    return (properties) => properties.field?.(path) ?? properties(text);
+    return (properties, asDigits) => properties.field?.(path, asDigits) ?? properties(text);
   }
 
   #literal(type: 'string' | 'number'): Value {

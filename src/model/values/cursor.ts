@@ -67,6 +67,8 @@ export function shortestFloat(float: number): number {
 export class Cursor {
   readonly bytes: Uint8Array;
   at: number;
+  /** A JSON number is read as its text. */
+  keepsDigits = false;
   #itemsLeft: number;
   /** A value that is read whole is passed on, so its text must not be repaired. */
   readonly #isStrict: boolean;

@@ -131,6 +131,7 @@ function readNumber(cursor: Cursor, isWanted: boolean): Decoded {
   }
   if (!isWanted) return null;
   const text = cursor.text(start, cursor.at);
+  if (cursor.keepsDigits) return text;
   const isLong = cursor.at === integerEnd && text.length > 15 && text.length <= INTEGER_CHARS_MAX;
   return isLong ? narrow(BigInt(text)) : Number(text);
 }

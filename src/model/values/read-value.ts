@@ -15,6 +15,7 @@ export function readValue(
   selection: Selection,
   layoutOf?: LayoutOf,
   plain?: Layout,
+  keepsDigits = false,
 ): Decoded | Unreadable {
   if (value.length > READABLE_BYTES_MAX)
     return new Unreadable(`the value has ${value.length} bytes; the limit is ${READABLE_BYTES_MAX}`);
@@ -22,6 +23,7 @@ export function readValue(
   const layout = id === null ? plain : layoutOf?.(id);
   if (id !== null && !layout) return new Unreadable(`schema ${id} is not in the registry`);
   const cursor = new Cursor(value, id === null ? 0 : FRAME_BYTES, selection);
+  cursor.keepsDigits = keepsDigits;
   try {
     if (layout?.format === 'AVRO') return readAvro(cursor, layout, selection);
     return layout?.format === 'PROTOBUF' ? readProtobuf(cursor, layout, selection) : readJson(cursor, selection);
