@@ -66,10 +66,11 @@ async function valuesArriveUnchanged({ send, counted, holds }: World): Promise<v
   const exact = [
     row('long', '9007199254740993'),
     row('fraction', '0.12345678901234567890123'),
+    row('zeros', '1.10'),
     row('text', 1, ',"text":"é😀\\n\\"\\\\"'),
   ];
   await send(...exact, ['marked', `\ufeff${row('marked', 1)[1]}`], row('padded', '1234567890123456789', ',"pad":-20'));
-  await counted({ written: 5 });
+  await counted({ written: 6 });
   await holds(...exact, row('marked', 1), row('padded', '1234567890123456789', ',"text":"01234567890123456789"'));
 }
 

@@ -14,7 +14,7 @@ export type Outcome = string[] | string;
 export type SandboxInput = readonly [
   json: string | null,
   variables: string,
-  isSpelled: boolean,
+  isSpelled?: boolean,
   originals?: readonly (readonly [string, string])[],
 ];
 

@@ -46,7 +46,7 @@ const setUp = new Script(`(() => {
     compiled[Number(isSpelled)].set(text, expression);
     return expression;
   };
-  const evaluate = async (text, [json, variables, isSpelled, originals]) => {
+  const evaluate = async (text, [json, variables, isSpelled = false, originals]) => {
     const expression = compiled[Number(isSpelled)].get(text) ?? (await compile(text, isSpelled));
     useNumbers(json, originals, isSpelled, isSpelled && (text.includes('$eval') || [json ?? '', variables, text].some(spelling.hasIntegerName)));
     try {

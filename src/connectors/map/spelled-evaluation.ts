@@ -87,7 +87,7 @@ export const SPELLED_EVALUATION = `
     sort: (run, items, test) => (test ? testing : selecting)(run, items, test),
     string: (run, value, ...rest) => run(unwrap(value), ...rest),
     // The library shows the tree of the text only to its hook for debuggers.
-    async eval(run, text, ...rest) {
+    eval: async function (run, text, ...rest) {
       await adaptFunctions(text ?? '');
       const { environment } = this;
       let hook = (ast) => {

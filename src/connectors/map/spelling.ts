@@ -9,7 +9,8 @@ type Replacer = (name: string, value: unknown) => unknown;
 
 /** The sandbox's realm runs this function's source, so it uses nothing else of this module. */
 export function createSpelling(stringOrNumber: RegExp) {
-  const { JSON, Object } = globalThis;
+  // The realm replaces both for the library.
+  const plainJson = globalThis.JSON;
   const { create } = Object;
   const TOKEN = new RegExp(`${stringOrNumber.source}|true|false|null|[[\\]{}]`, 'g');
   const ODD_NUMBER = /(?:^|[:,[\s])(?:-0(?!\.)|-?\d+(?:[eE]|\.(?:0{6}|\d*(?:0(?!\w)|[eE]))))/;
@@ -70,8 +71,8 @@ export function createSpelling(stringOrNumber: RegExp) {
   }
 
   function itemOf(token: string, first: string): unknown {
-    if (first === '"') return token.includes('\\') ? JSON.parse(token) : token.slice(1, -1);
-    return first === '[' ? [] : first > '9' ? JSON.parse(token) : numberOf(token);
+    if (first === '"') return token.includes('\\') ? plainJson.parse(token) : token.slice(1, -1);
+    return first === '[' ? [] : first > '9' ? plainJson.parse(token) : numberOf(token);
   }
 
   function stringify(data: unknown, replace?: Replacer, space?: number): string {
@@ -82,7 +83,7 @@ export function createSpelling(stringOrNumber: RegExp) {
       return result;
     }
     let next = 0;
-    const json = JSON.stringify(data, collect, space);
+    const json = plainJson.stringify(data, collect, space);
     return json?.replace(stringOrNumber, (token) => (token[0] === '"' ? token : String(numbers[next++])));
   }
 
