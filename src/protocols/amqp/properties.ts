@@ -67,7 +67,7 @@ const PROPERTIES = (
 
 const FLAGS = new Map(PROPERTIES.map(({ key, flag }) => [key, flag]));
 const TABLE_FLAG = FLAGS.get(HEADER.types) as number;
-const RESERVED: ReadonlySet<string> = new Set([...FLAGS.keys(), PROPERTY.expiresAt]);
+export const RESERVED: ReadonlySet<string> = new Set([...FLAGS.keys(), PROPERTY.expiresAt]);
 const EMPTY_TABLE: Headers = [textHeader(HEADER.types, '{}')];
 export const REPUBLISHED: Headers = [textHeader(HEADER.republished, 'true')];
 const OCTETS = Array.from({ length: 256 }, (_, value) => Buffer.from(String(value)));
@@ -136,7 +136,7 @@ function typesOf(headers: Headers): Record<string, unknown> {
  * The `headers` property of a record. Repeated names form an array.
  * @param omit called for each entry that does not fit. Only the records of other protocols have such entries.
  */
-export function tableOf(headers: Headers, omit?: () => void): Table {
+export function tableOf(headers: Headers, omit?: (name: string) => void): Table {
   const types = typesOf(headers);
   const table: Table = new Map();
   const repeated = new Map<string, Field[]>();
@@ -151,7 +151,7 @@ export function tableOf(headers: Headers, omit?: () => void): Table {
     const size = 1 + nameBytes + fieldBytes(field);
     const kind = ADDED_BY_BROKER.test(name) ? 'added' : 'own';
     if (nameBytes > SHORT_STRING_BYTES_MAX || size > room[kind]) {
-      omit?.();
+      omit?.(key);
       continue;
     }
     room[kind] -= size;
@@ -184,8 +184,8 @@ export function withExpiration(headers: Headers, timestamp: number): Headers {
   return [...headers, textHeader(HEADER.expiration, Math.max(0, expiresAt - timestamp))];
 }
 
-/** Returns the number of headers that AMQP cannot carry. */
-export function writeProperties(writer: Writer, headers: Headers): number {
+/** Returns the number of headers that AMQP cannot carry, and calls `omit` for each. */
+export function writeProperties(writer: Writer, headers: Headers, omit?: (name: string) => void): number {
   let flags = 0;
   let omitted = 0;
   let hasEntries = false;
@@ -201,10 +201,11 @@ export function writeProperties(writer: Writer, headers: Headers): number {
   for (let left = flags; left !== 0; ) {
     const { key, kind, flag } = PROPERTIES[Math.clz32(left) - 16] as (typeof PROPERTIES)[number];
     left &= ~flag;
-    if (kind === 'table') omitted += writeTable(writer, hasEntries ? headers : null);
+    if (kind === 'table') omitted += writeTable(writer, hasEntries ? headers : null, omit);
     else if (!writeProperty(writer, kind, lastValue(headers, key))) {
       flags &= ~flag;
       omitted++;
+      omit?.(key);
     }
   }
   writer.setShort(flagsAt, flags);
@@ -218,9 +219,14 @@ function lastValue(headers: Headers, key: string): Uint8Array | null | undefined
 }
 
 /** Returns the number of entries that do not fit. */
-function writeTable(writer: Writer, headers: Headers | null): number {
+function writeTable(writer: Writer, headers: Headers | null, omit?: (name: string) => void): number {
   let omitted = 0;
-  const table = headers && tableOf(headers, () => omitted++);
+  const table =
+    headers &&
+    tableOf(headers, (name) => {
+      omitted++;
+      omit?.(name);
+    });
   table?.delete('BCC');
   writer.longstr(table === null ? EMPTY : tableField(table).bytes);
   return omitted;

@@ -16,7 +16,7 @@ export const HEADER = {
   source: 'mqtt.source',
 } as const;
 
-const RESERVED: ReadonlySet<string> = new Set([
+export const RESERVED: ReadonlySet<string> = new Set([
   PROPERTY.contentType,
   PROPERTY.correlationId,
   PROPERTY.replyTo,
@@ -74,7 +74,11 @@ const isString = (text: string | null): text is string =>
   text !== null && !DISALLOWED_CHARACTER.test(text) && utf8Bytes(text) <= STRING_BYTES_MAX;
 
 /** @param omitted called for each header that MQTT cannot express. */
-export function propertiesOf(headers: readonly RecordHeader[], now: number, omitted: () => void): Properties {
+export function propertiesOf(
+  headers: readonly RecordHeader[],
+  now: number,
+  omitted: (name: string) => void,
+): Properties {
   const properties: Properties = {};
   if (isPlain(headers)) return properties;
   const format = digitOf(headers, HEADER.payloadFormat);
@@ -82,7 +86,7 @@ export function propertiesOf(headers: readonly RecordHeader[], now: number, omit
   const remainingMs = expiryOf(headers) - now;
   if (Number.isFinite(remainingMs))
     properties.messageExpiry = Math.min(0xffff_ffff, Math.max(0, Math.ceil(remainingMs / 1_000)));
-  for (const { key, value } of headers) if (value === null || !addProperty(properties, key, value)) omitted();
+  for (const { key, value } of headers) if (value === null || !addProperty(properties, key, value)) omitted(key);
   return properties;
 }
 

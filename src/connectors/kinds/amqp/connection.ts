@@ -55,10 +55,9 @@ export interface Publish {
   readonly properties: Uint8Array;
 }
 
-export function encodeProperties(headers: readonly RecordHeader[], omitted: (count: number) => void): Uint8Array {
+export function encodeProperties(headers: readonly RecordHeader[], omit: (name: string) => void): Uint8Array {
   const writer = new Writer();
-  const count = writeProperties(writer, headers);
-  if (count > 0) omitted(count);
+  writeProperties(writer, headers, omit);
   return writer.take();
 }
 

@@ -1,9 +1,9 @@
 /** Publishes records to a queue or an exchange of another AMQP broker. The offset passes a record once it is confirmed. */
 import { isUtf8 } from 'node:buffer';
 import type { Message } from 'amqplib';
-import { headerNumber, headerText, PROPERTY, textHeader } from '../../../model/properties.ts';
+import { headerText, PROPERTY, textHeader } from '../../../model/properties.ts';
 import type { RecordHeader } from '../../../model/record.ts';
-import { HEADER, readProperties, withExpiration } from '../../../protocols/amqp/properties.ts';
+import { HEADER, RESERVED, readProperties, withExpiration } from '../../../protocols/amqp/properties.ts';
 import { Reader } from '../../../protocols/amqp/wire.ts';
 import { boolean } from '../../../settings/parsers.ts';
 import {
@@ -15,6 +15,7 @@ import {
   Refusal,
 } from '../../kind.ts';
 import { Forwarder, type Link } from '../brokers/forwarder.ts';
+import { checkFields, dropHeaders, headersWithout, refuseHeader } from '../brokers/headers.ts';
 import { Lifetime } from '../brokers/lifetime.ts';
 import { checkConnection, connectionOptions, loginOf } from '../brokers/options.ts';
 import { type AmqpConnection, connectAmqp, encodeProperties, type Publish, shortName } from './connection.ts';
@@ -25,10 +26,14 @@ const OPTIONS = {
   exchange: optional(shortName),
   routingKey: optional(shortName),
   keepUserId: optional(boolean, false),
+  dropHeaders,
 };
 type Options = OptionsOf<typeof OPTIONS>;
 
 const PERSISTENT = textHeader(PROPERTY.deliveryMode, 2);
+const PROPERTY_LIMITS =
+  'an AMQP property has up to 255 bytes; timestamp is a whole number, and priority and delivery-mode are 0 to 255';
+const TABLE_LIMITS = 'AMQP carries names of up to 255 bytes, and 127 KiB of headers together';
 const EMPTY = Buffer.alloc(0);
 
 export const amqpSink = defineSink({
@@ -99,9 +104,11 @@ class AmqpLink implements Link {
     if (this.lifetime.failure !== undefined) throw this.lifetime.failure;
     if (routingKey === undefined && (key.length > 255 || !isUtf8(key)))
       throw new Refusal('the key cannot be a routing key, which is UTF-8 text of at most 255 bytes');
-    const properties = encodeProperties(this.#headersOf(message), (count) =>
-      this.#context.count('headers_omitted', count),
+    const headers = this.#renamed(headersWithout(this.#options.dropHeaders, message.headers));
+    const properties = encodeProperties(headers, (name) =>
+      refuseHeader(name, RESERVED.has(name) ? PROPERTY_LIMITS : TABLE_LIMITS),
     );
+    checkFields(headers, RESERVED);
     const publish = { exchange, routingKey: routingKey ?? key.toString(), body: value ?? EMPTY, properties };
     const confirmed = new Promise<Error | null>((resolve) => this.#connection.publish(publish, resolve));
     this.#unconfirmed.set(publish, false);
@@ -118,7 +125,7 @@ class AmqpLink implements Link {
   }
 
   /** Renames the headers that would make the broker refuse the message, or route it to further queues. */
-  #headersOf({ headers }: ConnectorRecord['message']): readonly RecordHeader[] {
+  #renamed(headers: readonly RecordHeader[]): readonly RecordHeader[] {
     const { keepUserId, queue, routingKey = queue } = this.#options;
     const isForeign = !keepUserId && headerText(headers, PROPERTY.userId) !== this.#user;
     const renamed = headers.map(({ key, value }) => {
@@ -131,7 +138,7 @@ class AmqpLink implements Link {
         key: HEADER.types,
         value: Buffer.from(String(renamed[types]?.value).replace('"CC":', '"x-original-CC":')),
       };
-    const withMode = headerNumber(headers, PROPERTY.deliveryMode) === undefined ? [...renamed, PERSISTENT] : renamed;
+    const withMode = headers.some(({ key }) => key === PROPERTY.deliveryMode) ? renamed : [...renamed, PERSISTENT];
     return withExpiration(withMode, this.#context.now());
   }
 

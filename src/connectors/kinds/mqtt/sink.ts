@@ -5,7 +5,15 @@ import { isTopicName } from '../../../model/mqtt/topics.ts';
 import { headerText } from '../../../model/properties.ts';
 import { utf8Bytes } from '../../../model/text.ts';
 import { type Properties, type Qos, STRING_BYTES_MAX } from '../../../protocols/mqtt/packets.ts';
-import { expiryOf, HEADER, isRetained, nameOf, propertiesOf, qosOf } from '../../../protocols/mqtt/records.ts';
+import {
+  expiryOf,
+  HEADER,
+  isRetained,
+  nameOf,
+  propertiesOf,
+  qosOf,
+  RESERVED,
+} from '../../../protocols/mqtt/records.ts';
 import { integer } from '../../../settings/parsers.ts';
 import {
   type ConnectorContext,
@@ -16,13 +24,14 @@ import {
   Refusal,
 } from '../../kind.ts';
 import { Forwarder, type Link } from '../brokers/forwarder.ts';
+import { checkFields, dropHeaders, headersWithout, refuseHeader } from '../brokers/headers.ts';
 import type { Lifetime } from '../brokers/lifetime.ts';
 import { checkConnection } from '../brokers/options.ts';
 import { type Connection, connectBridge } from './connection.ts';
 import { type Announcement, brokersPassed, digestOf, hasBeenAt, shortId, withBroker } from './loops.ts';
 import { BRIDGE_OPTIONS, mapName, topicName } from './options.ts';
 
-const OPTIONS = { ...BRIDGE_OPTIONS, name: optional(topicName), qos: optional(integer(0, 2)) };
+const OPTIONS = { ...BRIDGE_OPTIONS, name: optional(topicName), qos: optional(integer(0, 2)), dropHeaders };
 type Options = OptionsOf<typeof OPTIONS>;
 
 const WINDOW_MAX = 256;
@@ -30,6 +39,8 @@ const WINDOW_MAX = 256;
 const MQTT_3_WINDOW = 20;
 /** Not authorized, invalid name and invalid payload. After other reasons, such as a full quota, a retry can succeed. */
 const FINAL_REASONS = new Set([0x87, 0x90, 0x99]);
+const HEADER_LIMITS =
+  'MQTT carries only UTF-8 text of up to 65,535 bytes without control characters, and a topic name in reply-to';
 const EMPTY = Buffer.alloc(0);
 
 export const mqttSink = defineSink({
@@ -89,14 +100,15 @@ class Names {
   async of({
     topic,
     message,
-  }: ConnectorRecord): Promise<{ local: string; remote: string; isRetained: boolean } | null> {
+  }: ConnectorRecord): Promise<{ local: string; remote: string; isRetained: boolean; lacksKey: boolean } | null> {
     const { localPrefix, remotePrefix, topics, name } = this.#options;
     const prefix = await this.#prefixOf(topic);
     const isStore = prefix === RETAINED_TOPIC_MARK;
     const local = nameOf(isStore ? '' : prefix, message.key);
     const mapped = local === null ? null : mapName(local, localPrefix, remotePrefix, topics);
     if (local === null || mapped === null) return null;
-    return { local, remote: name ?? mapped, isRetained: isStore || isRetained(message.headers) };
+    const lacksKey = name === undefined && message.key !== null && local === prefix;
+    return { local, lacksKey, remote: name ?? mapped, isRetained: isStore || isRetained(message.headers) };
   }
 
   forget(): void {
@@ -166,12 +178,23 @@ class MqttLink implements Link {
     if (names === null) return null;
     const { local, remote: name } = names;
     const now = this.#context.now();
-    const properties = propertiesOf(headers, now, () => this.#context.count('headers_omitted'));
+    const sent = headersWithout(this.#options.dropHeaders, headers);
+    const omitted: string[] = [];
+    const properties = propertiesOf(sent, now, (header) => omitted.push(header));
     const passed = brokersPassed(properties.userProperties);
     const isLoop = passed.includes(this.#own) || hasBeenAt(passed, remote, name) || passed.at(-1) === formerId;
     if (isLoop || expiryOf(headers) < now) return null;
     if (!isTopicName(name) || utf8Bytes(name) > STRING_BYTES_MAX)
       throw new Refusal('with its prefix replaced, the name is not a valid MQTT topic name');
+    // MQTT 3.1.1 has no headers, so choosing it drops them all.
+    if (this.#options.version === '5') {
+      for (const header of omitted) refuseHeader(header, HEADER_LIMITS);
+      checkFields(sent, RESERVED);
+    }
+    if (names.isRetained && names.lacksKey)
+      throw new Refusal(
+        'the key cannot be part of an MQTT name, so the message would replace the retained value of other keys',
+      );
     const payload = record.value ?? EMPTY;
     const { maximumQoS = 2, retainAvailable = true } = connack?.properties ?? {};
     const published = headerText(headers, HEADER.qos) === undefined ? 1 : qosOf(headers);
