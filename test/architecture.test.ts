@@ -133,12 +133,12 @@ const importRules: readonly ImportRule[] = [
     from: /^src\/connectors\/(?:kinds\/outbox\/|inbound\.ts$|kind\.ts$)/,
     ours: [
       'src/connectors/(?!host/)',
-      'src/plugins/(index|broker|job-setup|worker/(publisher|records|singleton))\\.ts$',
+      'src/plugins/(index|broker|job-setup|worker/(publisher|records|singleton|sink))\\.ts$',
       'src/(model/|settings|protocols/mqtt/|client/(checksum|errors|received-message|jobs/record))',
       'actors/queue-coordinator/contract\\.ts$',
     ],
     others: ['node:', 'pg'],
-    why: 'the outbox numbers its own batches and adds jobs, which the public plugin API does not offer',
+    why: 'the outbox numbers its own batches and adds jobs, and topic deletes former keys; the public plugin API offers neither',
   },
   {
     from: /^src\/connectors\//,

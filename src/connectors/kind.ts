@@ -3,8 +3,11 @@ import { checkName, isInternal } from '../model/topic.ts';
 import type { Layout } from '../model/values/layout.ts';
 import type { ActorContext, OpenedPartition, OutgoingMessage, ReceivedMessage, ValueSchema } from '../plugins/index.ts';
 import type { SingletonInternals } from '../plugins/worker/singleton.ts';
+import type { SinkInternals, Version } from '../plugins/worker/sink.ts';
 import type { Parser } from '../settings/parsers.ts';
 import type { Settings } from '../settings.ts';
+
+export type { SinkInternals, Version };
 
 type Awaitable<T> = T | Promise<T>;
 
@@ -131,6 +134,8 @@ export interface WriteContext {
   checkpoint(offset: number, state?: unknown): Promise<void>;
   /** For `commits: 'transactions'`. If the topic refuses the output, `source` becomes a dead letter. */
   publish(output: OutgoingMessage, source: ReceivedMessage): void;
+  /** Instead of `publish`: also deletes what earlier versions have written under other keys. A dry run lacks it. */
+  publishVersions?(targets: Parameters<SinkInternals['stageVersions']>[0], versions: readonly Version[]): Promise<void>;
 }
 
 /**
@@ -157,6 +162,8 @@ export interface Sink {
    * Only a record with such a key can be a retraction, or be skipped as outdated when it is redriven.
    */
   keysOf?(records: readonly ConnectorRecord[]): Awaitable<readonly (string | undefined)[]>;
+  /** Whether a message of this topic replaces all records of its key's earlier versions, whatever their keys are. */
+  followsKeys?(topic: string): Promise<boolean>;
   close?(): Awaitable<void>;
 }
 

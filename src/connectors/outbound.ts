@@ -1,7 +1,7 @@
 /** Passes a partition's messages through the rule to the writer of a sink. */
 import type { OpenedPartition, ReceivedMessage, SinkContext, SinkWriter } from '../plugins/index.ts';
 import type { Engine } from './engine.ts';
-import type { ConnectorRecord, Sink, SinkKind, WriteContext } from './kind.ts';
+import type { ConnectorRecord, Sink, SinkInternals, SinkKind, WriteContext } from './kind.ts';
 import { RedrivenMessage } from './record.ts';
 import { RedriveGuard } from './redrive.ts';
 import { type Deletions, Rule } from './rule.ts';
@@ -66,6 +66,7 @@ function deletionsOf({ sink: side, unmatched }: Engine['definition'], sink: Sink
 async function recordsFor(sink: Sink, records: ConnectorRecord[]): Promise<ConnectorRecord[]> {
   const retractions = records.filter(({ isRetraction }) => isRetraction);
   if (sink.keysOf === undefined || retractions.length === 0) return records;
+  if (await sink.followsKeys?.((records[0] as ConnectorRecord).topic)) return records;
   const keys = await sink.keysOf(retractions);
   let index = 0;
   return records.filter(({ isRetraction }) => !isRetraction || keys[index++] !== undefined);
@@ -130,6 +131,12 @@ export async function openWriter(
         context.reject(storedOf(message), engine.describe(reason));
       },
       publish: (output, source) => context.stage(output, storedOf(source)),
+      publishVersions: (targets, versions) =>
+        (context as typeof context & { internals: SinkInternals }).internals.stageVersions(
+          targets,
+          versions.map((version) => ({ ...version, source: storedOf(version.source) })),
+          () => writing.stopAt(messages?.[0]?.offset ?? next),
+        ),
       async checkpoint(offset, state) {
         opened.store.set(STATE_KEY, state === undefined ? undefined : ({ topicId, state } satisfies Checkpoint));
         await context.commit(offset);

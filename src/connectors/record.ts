@@ -176,6 +176,9 @@ export class MappedRecord implements ConnectorRecord {
   }
 }
 
+export const retractionOf = (source: ConnectorRecord): ConnectorRecord =>
+  Object.assign(new MappedRecord(source), { isRetraction: true });
+
 /** The input of an expression that is evaluated for a record: its message, and the record as `$result`. */
 export function inputOf(record: ConnectorRecord): MapInput {
   const { source, message, topic, origin } = record;

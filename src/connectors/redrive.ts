@@ -8,6 +8,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ReceivedMessage, SinkContext, TopicReader } from '../plugins/index.ts';
 import type { ConnectorRecord, Sink, WriteContext } from './kind.ts';
+import { retractionOf } from './record.ts';
 
 /** A longer search continues in the next call, so that other partitions get their turn. */
 const CALL_MS_MAX = 500;
@@ -25,6 +26,8 @@ interface Candidate extends Pick<ReceivedMessage, 'partition' | 'offset' | 'time
   /** Whether the log still has a message at its offset. */
   isInLog: boolean;
   isOutdated: boolean;
+  /** For a record with a source key and a target key: whether the target key has a later version. */
+  isTaken: boolean | undefined;
   /** Why a later version cannot be ruled out. */
   doubt?: string;
 }
@@ -47,12 +50,12 @@ class Search {
   readonly #byKey = new Map<string, Candidate[]>();
   readonly #byOffset = new Map<number, Candidate[]>();
 
-  constructor(records: readonly ConnectorRecord[], keys: readonly (string | undefined)[], until: number) {
+  constructor(records: readonly ConnectorRecord[], keys: readonly string[][], until: number) {
     this.until = until;
     this.#ids = new Set(records.map(idOf));
     for (const [index, record] of records.entries()) {
-      const key = keys[index];
-      if (key === undefined) continue;
+      const own = keys[index] ?? [];
+      if (own.length === 0) continue;
       const { partition, offset } = record.origin;
       const { isDeletion } = record.source;
       const candidate = {
@@ -63,9 +66,10 @@ class Search {
         isDeletion,
         isInLog: false,
         isOutdated: false,
+        isTaken: own.length > 1 ? false : undefined,
       };
       this.candidates.set(idOf(record), candidate);
-      addTo(this.#byKey, key, candidate);
+      for (const key of own) addTo(this.#byKey, key, candidate);
       addTo(this.#byOffset, offset, candidate);
     }
   }
@@ -108,7 +112,8 @@ class Search {
     const candidates = this.#byKey.get(key);
     if (candidates === undefined) return;
     for (const one of candidates) {
-      one.isOutdated = one.partition === partition ? offset > one.offset : timestamp > one.timestamp;
+      const isLater = one.partition === partition ? offset > one.offset : timestamp > one.timestamp;
+      one[one.isTaken !== undefined && key.startsWith('target') ? 'isTaken' : 'isOutdated'] ||= isLater;
       // A message from another system has no offset.
       if (one.partition < 0 && timestamp === one.timestamp)
         one.doubt = 'its topic has a version with the same timestamp';
@@ -179,9 +184,13 @@ export class RedriveGuard {
       );
       return false;
     });
-    const written = new Set(current.map(({ message }) => message));
+    const isTaken = (record: ConnectorRecord): boolean => search.candidates.get(idOf(record))?.isTaken === true;
+    const written = new Set(current.filter((record) => !isTaken(record)).map(({ message }) => message));
     for (const { message } of records) if (!written.has(message)) writing.skip(message);
-    return current.filter(({ message }) => !refused.has(message));
+    // A record whose new key is taken still leaves its former one.
+    return current
+      .filter(({ message }) => !refused.has(message))
+      .map((record) => (isTaken(record) ? retractionOf(record.source) : record));
   }
 
   /** Reads up to the present end of each partition. Returns false if the time was not enough. */
@@ -199,8 +208,8 @@ export class RedriveGuard {
         if (next <= offset) break;
         const { count, records } = await this.#replay(messages, context);
         for (const message of messages) search.sawMessage(message);
-        for (const [index, key] of (await this.#keysOf(records, topic)).entries())
-          if (key !== undefined) search.sawVersion(key, (records[index] as ConnectorRecord).message);
+        for (const [index, keys] of (await this.#keysOf(records, topic)).entries())
+          for (const key of keys) search.sawVersion(key, (records[index] as ConnectorRecord).message);
         offset = messages[count]?.offset ?? next;
         search.positions.set(partition, offset);
         isFarBehind = offset < end;
@@ -210,11 +219,13 @@ export class RedriveGuard {
   }
 
   /** A compacted topic is keyed whatever its target is. */
-  async #keysOf(records: readonly ConnectorRecord[], topic: TopicReader | undefined): Promise<(string | undefined)[]> {
+  async #keysOf(records: readonly ConnectorRecord[], topic: TopicReader | undefined): Promise<string[][]> {
     const keys = await this.#sink.keysOf?.(records);
+    const isFollowed = records[0] && (await this.#sink.followsKeys?.(records[0].topic));
     return records.map(({ message: { key } }, index) => {
-      if (keys?.[index] !== undefined) return `target ${keys[index]}`;
-      return topic?.isCompacted && key !== null ? `source ${key.toString('latin1')}` : undefined;
+      const own = keys?.[index] === undefined ? [] : [`target ${keys[index]}`];
+      const hasSourceKey = key !== null && (isFollowed || (topic?.isCompacted && own.length === 0));
+      return hasSourceKey ? [...own, `source ${key.toString('latin1')}`] : own;
     });
   }
 }

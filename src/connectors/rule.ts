@@ -5,7 +5,7 @@ import type { ActorContext, ReceivedMessage, ValueDecoder } from '../plugins/ind
 import { type ConnectorRecord, Refusal } from './kind.ts';
 import { Expression } from './map/expression.ts';
 import type { Sandbox } from './map/sandbox.ts';
-import { keyInputOf, MappedRecord, RedrivenMessage, UnchangedRecord } from './record.ts';
+import { keyInputOf, MappedRecord, RedrivenMessage, retractionOf, UnchangedRecord } from './record.ts';
 import { Where } from './where.ts';
 
 /** This many dropped messages are checked for a mistake in `where`. */
@@ -49,9 +49,7 @@ interface Entry {
 }
 
 const droppedOf = (source: ConnectorRecord, deletions: Deletions): ConnectorRecord[] =>
-  deletions === 'retracted' && source.message.key !== null
-    ? [Object.assign(new MappedRecord(source), { isRetraction: true })]
-    : [];
+  deletions === 'retracted' && source.message.key !== null ? [retractionOf(source)] : [];
 
 export class Rule {
   readonly #parts: Parts;

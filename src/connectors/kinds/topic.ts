@@ -1,12 +1,22 @@
 /** Writes to local topics, in one transaction with the offset. */
+import { createHash } from 'node:crypto';
 import type { ReceivedMessage } from '../../plugins/index.ts';
-import { boolean, text } from '../../settings/parsers.ts';
-import { type ConnectorContext, type ConnectorRecord, defineSink, optional, required, topicName } from '../kind.ts';
+import { boolean, oneOf, text } from '../../settings/parsers.ts';
+import {
+  type ConnectorContext,
+  type ConnectorRecord,
+  defineSink,
+  optional,
+  required,
+  topicName,
+  type Version,
+  type WriteContext,
+} from '../kind.ts';
 import { Expression } from '../map/expression.ts';
 import { requiredInputsOf } from '../map/functions.ts';
 
 /** The broker's own headers that describe the message's place in its source topic. */
-const PLACE = /^callboard(-route$|\.ticket)/;
+const PLACE = /^callboard(-route$|\.key-owner$|\.ticket)/;
 
 function headersOf({ message }: ConnectorRecord): ReceivedMessage['headers'] {
   if (message.headers.length === 0) return message.headers;
@@ -21,6 +31,9 @@ interface Place {
   readonly topic: string;
   readonly key: Buffer | string | null;
 }
+
+/** The flag says that a deletion's topic is keyed. */
+type Placed = readonly [ConnectorRecord, Place | string, boolean];
 
 const textOf = (json = 'null'): Text => (json === 'null' ? undefined : json[0] === '"' ? JSON.parse(json) : json);
 
@@ -75,14 +88,33 @@ async function placesOf(
   });
 }
 
+/** A message without a key has no other versions. */
+function ownerOf(connector: string, { topic, origin, message: { key } }: ConnectorRecord): string {
+  const hash = createHash('sha256').update(
+    `${connector} ${topic} ${key === null ? `${origin.partition}/${origin.offset}` : ''} `,
+  );
+  return hash
+    .update(key ?? '')
+    .digest()
+    .toString('base64url', 0, 12);
+}
+
 export const topicSink = defineSink({
-  options: { name: required(topicName(true)), route: optional(text), key: optional(text), keyed: optional(boolean) },
+  options: {
+    name: required(topicName(true)),
+    route: optional(text),
+    key: optional(text),
+    keyed: optional(boolean),
+    formerKeys: optional(oneOf('delete', 'keep')),
+  },
   shorthand: 'name',
   commits: 'transactions',
   writes: ({ name }) => [name],
   takesTombstoneKey: ({ key }) => key !== undefined,
 
-  async check({ name, route, key }, refuse) {
+  async check({ name, route, key, keyed, formerKeys }, refuse) {
+    if (formerKeys === 'delete' && (keyed === false || (route ?? key) === undefined))
+      refuse('formerKeys', 'delete needs a keyed target with key or route');
     if (name.endsWith('*') && route === undefined) refuse('name', 'ends in *, so it needs route');
     if (!name.endsWith('*') && route !== undefined)
       refuse('route', 'needs a name that is a prefix followed by *, such as alarms.*');
@@ -92,12 +124,48 @@ export const topicSink = defineSink({
     }
   },
 
-  async start({ name, route, key, keyed }, context) {
+  async start({ name, route, key, keyed, formerKeys }, context) {
     const [routeOf, keyOf] = await Promise.all(
       [route, key].map((one) => (one === undefined ? one : compileTexts(one, context))),
     );
     const isKeyed = async (topic: string): Promise<boolean> => keyed ?? context.isCompacted(topic);
+    const followsKeys = async (topic: string): Promise<boolean> => {
+      if ((route ?? key) === undefined || keyed === false || formerKeys === 'keep') return false;
+      return (formerKeys === 'delete' || (await context.isCompacted(topic))) && (route !== undefined || isKeyed(name));
+    };
+    const stampOf = (record: ConnectorRecord) => ({
+      headers: headersOf(record),
+      timestamp: record.message.timestamp < 0 ? context.now() : record.message.timestamp,
+    });
+    // Compaction would keep the empty message that clears a retained one.
+    const outputOf = (record: ConnectorRecord, { topic, key }: Place, isKeyedTopic: boolean) => ({
+      topic,
+      key,
+      value: record.isDeletion && isKeyedTopic ? null : record.value,
+      ...stampOf(record),
+    });
+    const versionsOf = (placed: readonly Placed[], { refuse, skip }: WriteContext): Version[] => {
+      const versions: Version[] = [];
+      for (const [record, place, isKeyedTopic] of placed) {
+        const { message, isRetraction, isDeletion } = record;
+        // A deletion needs no place of its own if the key's earlier records are known.
+        const onEmpty = () => (typeof place === 'string' && !isRetraction ? refuse(message, place) : skip(message));
+        if (versions.at(-1)?.source !== message)
+          versions.push({
+            source: message,
+            owner: ownerOf(context.name, record),
+            outputs: [],
+            tombstone: stampOf(record),
+            onEmpty,
+          });
+        if (typeof place === 'string') {
+          if (!isDeletion) refuse(message, place);
+        } else if (isKeyedTopic || !isRetraction) versions.at(-1)?.outputs.push(outputOf(record, place, isKeyedTopic));
+      }
+      return versions;
+    };
     return {
+      followsKeys,
       async keysOf(records) {
         if (keyed === false || (routeOf === undefined && !(await isKeyed(name)))) return [];
         const keys: (string | undefined)[] = [];
@@ -111,32 +179,25 @@ export const topicSink = defineSink({
         return keys;
       },
       open: () => ({
-        async write(records, { publish, refuse, stopAt }) {
+        async write(records, writing) {
           // A missing topic holds the connector back. One that a message has chosen makes that message a dead letter.
           if (routeOf === undefined && records.length > 0) await context.findTopic(name);
           const places = await placesOf(records, name, routeOf, keyOf);
-          for (const [index, record] of records.entries()) {
-            const { message, value, isDeletion } = record;
-            const place = places[index];
-            if (place === undefined) return stopAt(message.offset);
-            if (typeof place === 'string') {
-              refuse(message, place);
-              continue;
-            }
-            const timestamp = message.timestamp < 0 ? context.now() : message.timestamp;
-            // Compaction would keep the empty message that clears a retained one.
-            const isCleared = isDeletion && value !== null && (await isKeyed(place.topic));
-            publish(
-              {
-                topic: place.topic,
-                key: place.key,
-                value: isCleared ? null : value,
-                headers: headersOf(record),
-                timestamp,
-              },
-              message,
-            );
+          const unread = records[places.length];
+          if (unread !== undefined) writing.stopAt(unread.message.offset);
+          const placed: Placed[] = [];
+          const known = new Map<string, boolean>();
+          for (const [index, place] of places.entries()) {
+            const record = records[index] as ConnectorRecord;
+            const topic = record.isDeletion && typeof place !== 'string' ? place.topic : '';
+            if (topic && !known.has(topic)) known.set(topic, await isKeyed(topic));
+            placed.push([record, place, known.get(topic) ?? false]);
           }
+          if (writing.publishVersions && records[0] && (await followsKeys(records[0].topic)))
+            return writing.publishVersions({ name, keyed }, versionsOf(placed, writing));
+          for (const [record, place, isKeyedTopic] of placed)
+            if (typeof place === 'string') writing.refuse(record.message, place);
+            else writing.publish(outputOf(record, place, isKeyedTopic), record.message);
         },
       }),
     };

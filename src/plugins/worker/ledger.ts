@@ -7,6 +7,8 @@ import type { ConsumePlan } from './consume-plan.ts';
 import type { Output } from './publisher.ts';
 import type { StoreChanges, StoredValues } from './store.ts';
 
+export type Confirm = () => Promise<boolean>;
+
 /** After an error, a new ledger must be opened. */
 export interface Ledger {
   /** The committed offset. */
@@ -17,7 +19,8 @@ export interface Ledger {
   readonly isTransactional: boolean;
   /** Partitions that share a store take turns. */
   exclusively(work: () => Promise<void>): Promise<void>;
-  commit(offset: Offset, changes: StoreChanges, outputs: readonly Output[]): Promise<void>;
+  /** @param confirm called when the outputs are in their logs. False aborts the transaction, and keeps the offset. */
+  commit(offset: Offset, changes: StoreChanges, outputs: readonly Output[], confirm?: Confirm): Promise<void>;
 }
 
 /** Returns the offset at which to continue, and whether it is committed. */

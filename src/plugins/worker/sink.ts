@@ -16,7 +16,8 @@ import { deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, expect } from './definition.ts';
 import { HELD_MS, Holds } from './holds.ts';
 import type { KeyOrder } from './key-order.ts';
-import type { Ledger } from './ledger.ts';
+import { KeyOwners, type Targets, withOwner } from './key-owners.ts';
+import type { Confirm, Ledger } from './ledger.ts';
 import { type Draft, draftOf, type Output } from './publisher.ts';
 import { committedMessages, inBatches, offsetAfter, toBuffer } from './records.ts';
 import { StoreView } from './store.ts';
@@ -32,6 +33,29 @@ const RETRY_AFTER_MS_MAX = 3_600_000;
 const REJECTED_BYTES_MAX = 4 * MIB;
 const REJECTED_OVERHEAD_BYTES = 512;
 
+const CONFLICT_WAIT_MS = { min: 20, max: 2_000 };
+
+/** All that a message's key has in keyed topics from this message on. */
+export interface Version {
+  readonly source: ReceivedMessage;
+  /** Identifies the key in up to 32 characters. */
+  readonly owner: string;
+  readonly outputs: OutgoingMessage[];
+  /** The time and headers of the tombstones for the key's earlier records. */
+  readonly tombstone: Pick<OutgoingMessage, 'timestamp' | 'headers'>;
+  /** Called if there is nothing to write or delete. */
+  onEmpty(): void;
+}
+
+/** What the built-in connectors get beside the public context. */
+export interface SinkInternals {
+  /** Stages the outputs and tombstones. `postpone` must stop at the call's first message, which is then delivered again. */
+  stageVersions(targets: Targets, versions: readonly Version[], postpone: () => void): Promise<void>;
+}
+
+/** The partitions of a sink share them. */
+const keyOwners = new WeakMap<Sink, KeyOwners>();
+
 /** What one writer has done since its last commit. */
 interface Session {
   readonly writer: SinkWriter<unknown, unknown>;
@@ -40,6 +64,7 @@ interface Session {
   /** The message that each draft was published for. */
   readonly sources: (ReceivedMessage | undefined)[];
   readonly rejected: Map<ReceivedMessage, string>;
+  confirm?: Confirm | undefined;
 }
 
 export class SinkCursor implements Cursor {
@@ -54,6 +79,7 @@ export class SinkCursor implements Cursor {
   #session: Session | undefined;
   #retryAt = 0;
   #keyWaitMs = 0;
+  #conflictWaitMs = 0;
   #committedAt: number;
   #failedToOpen = false;
   /** The ledger cannot be used after a failed commit, whatever the writer makes of the error. */
@@ -189,7 +215,11 @@ export class SinkCursor implements Cursor {
     if (isWaiting) this.#retryAt = clock.now() + this.#keyWaitMs;
   }
 
-  #contextOf(context: Parameters<Sink['open']>[1], session: Session, from: Offset): SinkContext<unknown, unknown> {
+  #contextOf(
+    context: Parameters<Sink['open']>[1],
+    session: Session,
+    from: Offset,
+  ): SinkContext<unknown, unknown> & { readonly internals: SinkInternals } {
     const { isTransactional } = this.#ledger;
     const next = this.offset;
     const now = context.now();
@@ -199,6 +229,7 @@ export class SinkCursor implements Cursor {
     return {
       ...context,
       next,
+      internals: { stageVersions: (...given) => this.#stageVersions(session, ...given) },
       reject(message, error = '') {
         checkOpen();
         if (!session.rejected.has(message)) session.rejected.set(message, errorText(error));
@@ -236,10 +267,52 @@ export class SinkCursor implements Cursor {
     };
   }
 
+  async #stageVersions(
+    session: Session,
+    targets: Targets,
+    versions: readonly Version[],
+    postpone: () => void,
+  ): Promise<void> {
+    const { broker, publisher, clock, api } = this.#tools;
+    const owners = keyOwners.get(this.#sink) ?? new KeyOwners(broker, (problem) => api.log.warn(problem));
+    keyOwners.set(this.#sink, owners);
+    const draft = (message: OutgoingMessage): Draft => draftOf(message, clock.now(), toBuffer);
+    const drafted = versions.map((version) => ({ version, drafts: version.outputs.map(draft) }));
+    // A version that its topic refuses must not count for the later ones.
+    const all = drafted.flatMap(({ version, drafts }) => drafts.map((one) => withOwner(one, version.owner)));
+    const sources = drafted.flatMap(({ version, drafts }) => drafts.map(() => version.source));
+    for (const [index, result] of (await publisher.prepareEach(all, this.#partition.index)).entries())
+      if ('code' in result) session.rejected.set(sources[index] as ReceivedMessage, errorText(result.message));
+    const changes = await owners.plan(targets, (planned) => {
+      for (const { version, drafts } of drafted) {
+        if (session.rejected.has(version.source)) continue;
+        const staged = planned.replace(version.owner, drafts, (topic, key) =>
+          draft({ ...version.tombstone, topic, key, value: null }),
+        );
+        if (staged.length === 0) version.onEmpty();
+        for (const one of staged) {
+          session.drafts.push(one);
+          session.sources.push(version.source);
+        }
+      }
+    });
+    if (changes === undefined) return postpone();
+    session.confirm = async () => {
+      const isSafe = await changes.areSafe();
+      this.#conflictWaitMs = isSafe
+        ? 0
+        : Math.min(2 * this.#conflictWaitMs || CONFLICT_WAIT_MS.min, CONFLICT_WAIT_MS.max);
+      this.#retryAt = clock.now() + Math.floor(Math.random() * this.#conflictWaitMs);
+      if (!isSafe) postpone();
+      return isSafe;
+    };
+  }
+
   /** @param takesChanges false if the writer has not asked for this commit, which then only does what cannot wait. */
   async #commit(session: Session, offset: Offset, takesChanges: boolean): Promise<ReceivedMessage[]> {
     const { broker, plan, publisher, clock, api } = this.#tools;
-    const { rejected, store } = session;
+    const { rejected, store, confirm } = session;
+    session.confirm = undefined;
     const ledger = this.#ledger;
     const outputs = takesChanges ? await this.#takeOutputs(session) : [];
     const changes = new Map(takesChanges ? store?.changes : []);
@@ -255,10 +328,11 @@ export class SinkCursor implements Cursor {
       for (const output of await publisher.prepare(letters.map((letter) => draftOf(letter, clock.now()))))
         outputs.push(output);
     else await Promise.all(letters.map((letter) => publisher.publish(letter)));
-    await ledger.commit(offset, changes, outputs).catch((error) => {
+    await ledger.commit(offset, changes, outputs, confirm).catch((error) => {
       this.#ledgerFailure = { error };
       throw error;
     });
+    if (confirm && ledger.offset !== offset) return [];
     this.#committedAt = clock.now();
     if (takesChanges) store?.changes.clear();
     for (const [message] of dead) rejected.delete(message);

@@ -18,7 +18,7 @@ import type { Topic, TopicSettings } from '../../model/topic.ts';
 import type { Writer } from '../../transaction/decide.ts';
 import type { Broker } from '../broker.ts';
 import { type ConsumePlan, stateTopicOf } from './consume-plan.ts';
-import { findStart, type Ledger } from './ledger.ts';
+import { type Confirm, findStart, type Ledger } from './ledger.ts';
 import type { Output } from './publisher.ts';
 import { buildBatch, committedMessages, runsOf, type TimedContent } from './records.ts';
 import { applyChanges, type StoreChanges, type StoredValues } from './store.ts';
@@ -82,12 +82,17 @@ export class Task {
               throw new CallboardError('UNAVAILABLE', 'its transactional id was opened again');
             await work();
           }),
-        commit: async (offset: Offset, changes: StoreChanges, outputs: readonly Output[]): Promise<void> => {
+        commit: async (
+          offset: Offset,
+          changes: StoreChanges,
+          outputs: readonly Output[],
+          confirm?: Confirm,
+        ): Promise<void> => {
           // The outcome of a failed commit is unknown until a new session has read it.
           this.#session = null;
-          await this.#commit(session, partition, offset, changes, outputs);
+          const isCommitted = await this.#commit(session, partition, offset, changes, outputs, confirm);
           this.#session = session;
-          ledger.offset = offset;
+          if (isCommitted) ledger.offset = offset;
         },
       };
       session.ledgers.set(partition.id, ledger);
@@ -143,7 +148,8 @@ export class Task {
     offset: Offset,
     changes: StoreChanges,
     outputs: readonly Output[],
-  ): Promise<void> {
+    confirm: Confirm | undefined,
+  ): Promise<boolean> {
     const { broker, plan } = this.#tools;
     const { writer } = session;
     const transaction = this.#transaction;
@@ -166,10 +172,12 @@ export class Task {
       stageOffset(),
       ...[...byLog].map(([log, records]) => this.#append(writer, (records[0] as Output).target, log, records)),
     ]);
-    session.writer = await broker.transact({ call: 'end', transaction, ...writer, commit: true, protocol: 2 });
-    if (state === undefined || stateEnd === undefined) return;
+    const commit = (await confirm?.()) ?? true;
+    session.writer = await broker.transact({ call: 'end', transaction, ...writer, commit, protocol: 2 });
+    if (!commit || state === undefined || stateEnd === undefined) return commit;
     applyChanges(state.values, changes);
     state.readTo = stateEnd;
+    return true;
   }
 
   /** Each transaction has its own epoch (KIP-890), so its sequences start at 0. Returns the offset after the records. */
