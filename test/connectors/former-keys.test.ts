@@ -1,5 +1,7 @@
 /** A keyed topic loses the record under a source key's former key, and no other. */
+import test from 'ava';
 import fc from 'fast-check';
+import { OWNER_CHARS, OwnerTable } from '../../src/plugins/worker/owner-table.ts';
 import { framed } from '../filters/framed.ts';
 import { LONG } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
@@ -15,6 +17,24 @@ async function stateOf({ readAll }: ReturnType<typeof helpersOf>, ...topics: str
   for (const topic of topics) for (const one of await readAll(topic)) state.set(`${topic} ${one.key}`, one.text());
   return Object.fromEntries([...state].filter(([, value]) => value !== null));
 }
+
+test('the table of owners agrees with a map, reuses its room, and refuses only new places', (t) => {
+  const [table, model] = [new OwnerTable(1_024), new Map<string, string | undefined>()];
+  const owners = [...'abcde'].map((letter) => letter.repeat(OWNER_CHARS));
+  const places = fc.nat(40).map((number) => `t ÿ${number}`);
+  let refused = 0;
+  for (const [place, owner] of fc.sample(fc.tuple(places, fc.constantFrom(undefined, ...owners)), {
+    seed: 67,
+    numRuns: 1_000,
+  })) {
+    if (table.set(place, owner)) model.set(place, owner);
+    else t.is(model.get(place), undefined, `refusal ${++refused}`);
+    t.is(table.ownerOf(place), model.get(place));
+    for (const one of owners)
+      t.deepEqual(table.placesOf(one).sort(), [...model.keys()].filter((key) => model.get(key) === one).sort());
+  }
+  t.true(refused > 0 && refused < 500);
+});
 
 needs('ci')('random changes of keys and routes leave the state of a model, also after a restart', async (t) => {
   const rule = { ...ruleTo({ name: 'out.*', route: 'site', key: '$result.id' }), where: '$.n >= 0', map: 'items' };

@@ -1,5 +1,6 @@
 /** Writes to local topics, in one transaction with the offset. */
 import { createHash } from 'node:crypto';
+import { MIB } from '../../model/limits.ts';
 import type { ReceivedMessage } from '../../plugins/index.ts';
 import { boolean, oneOf, text } from '../../settings/parsers.ts';
 import {
@@ -17,6 +18,7 @@ import { requiredInputsOf } from '../map/functions.ts';
 
 /** The broker's own headers that describe the message's place in its source topic. */
 const PLACE = /^callboard(-route$|\.key-owner$|\.ticket)/;
+const KEYS_MIB_MAX = 2_047;
 
 function headersOf({ message }: ConnectorRecord): ReceivedMessage['headers'] {
   if (message.headers.length === 0) return message.headers;
@@ -129,6 +131,7 @@ export const topicSink = defineSink({
       [route, key].map((one) => (one === undefined ? one : compileTexts(one, context))),
     );
     const isKeyed = async (topic: string): Promise<boolean> => keyed ?? context.isCompacted(topic);
+    const bytesMax = MIB * Math.min(KEYS_MIB_MAX, Math.ceil(context.settings['plugin.memory'] / 4 / MIB));
     const followsKeys = async (topic: string): Promise<boolean> => {
       if ((route ?? key) === undefined || keyed === false || formerKeys === 'keep') return false;
       return (formerKeys === 'delete' || (await context.isCompacted(topic))) && (route !== undefined || isKeyed(name));
@@ -194,7 +197,7 @@ export const topicSink = defineSink({
             placed.push([record, place, known.get(topic) ?? false]);
           }
           if (writing.publishVersions && records[0] && (await followsKeys(records[0].topic)))
-            return writing.publishVersions({ name, keyed }, versionsOf(placed, writing));
+            return writing.publishVersions({ name, keyed, bytesMax }, versionsOf(placed, writing));
           for (const [record, place, isKeyedTopic] of placed)
             if (typeof place === 'string') writing.refuse(record.message, place);
             else writing.publish(outputOf(record, place, isKeyedTopic), record.message);

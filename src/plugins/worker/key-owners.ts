@@ -13,13 +13,12 @@ import { MIB } from '../../model/limits.ts';
 import { textHeader } from '../../model/properties.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { Broker } from '../broker.ts';
+import { OWNER_CHARS, OwnerTable } from './owner-table.ts';
 import type { Draft } from './publisher.ts';
 import { committedMessages } from './records.ts';
 
 const OWNER_HEADER = 'callboard.key-owner';
-const OWNER_CHARS_MAX = 32;
-const BYTES_MAX = 256 * MIB;
-const ENTRY_OVERHEAD_BYTES = 240;
+const VALID_OWNER = new RegExp(`^[\\w-]{${OWNER_CHARS}}$`);
 /** A longer read continues in the next call, so that other partitions get their turn. */
 const CALL_MS_MAX = 500;
 const OPEN_TRANSACTION_WAIT_MS = 5;
@@ -29,9 +28,11 @@ export interface Targets {
   readonly name: string;
   /** Default: whether a topic is compacted. */
   readonly keyed: boolean | undefined;
+  /** The memory for their keys, in whole MiB. */
+  readonly bytesMax: number;
 }
 
-/** A topic and a key, as a flat string. */
+/** A topic and a key, as Latin-1. */
 type Place = string;
 
 const placeOf = (topic: string, key: Uint8Array): Place =>
@@ -51,16 +52,17 @@ const endOf = async (broker: Broker, id: PartitionId): Promise<Offset> =>
 export class KeyOwners {
   readonly #broker: Broker;
   readonly #warn: (problem: string) => void;
-  readonly #owners = new Map<Place, string>();
-  readonly #places = new Map<string, Place[]>();
+  readonly #bytesMax: number;
   readonly #logs = new Map<PartitionId, Log>();
-  #bytesLeft = BYTES_MAX;
+  #table: OwnerTable;
   #hasWarned = false;
   #tail: Promise<unknown> = Promise.resolve();
 
-  constructor(broker: Broker, warn: (problem: string) => void) {
+  constructor(broker: Broker, bytesMax: number, warn: (problem: string) => void) {
     this.#broker = broker;
     this.#warn = warn;
+    this.#bytesMax = bytesMax;
+    this.#table = new OwnerTable(bytesMax);
   }
 
   /** Reads the targets to their ends, and lets `fill` add the versions. Returns undefined if the time was not enough. */
@@ -72,7 +74,7 @@ export class KeyOwners {
       const ends = await Promise.all(logs.map(({ id }) => endOf(this.#broker, id)));
       for (const [index, log] of logs.entries())
         if (!(await this.#read(log, ends[index] as Offset, endAt))) return undefined;
-      const changes = new KeyChanges(this.#broker, structuredClone(logs), this.#owners, this.#places);
+      const changes = new KeyChanges(this.#broker, structuredClone(logs), this.#table);
       fill(changes);
       return changes;
     });
@@ -91,10 +93,11 @@ export class KeyOwners {
     for (const topic of topics)
       if (keyed ?? topic.settings.cleanup.includes('compact'))
         for (const id of topic.partitions) current.set(id, topic.name);
-    const gone = new Set<string>();
-    for (const { id, topic } of this.#logs.values()) if (!current.has(id) && this.#logs.delete(id)) gone.add(topic);
-    if (gone.size > 0)
-      for (const place of this.#owners.keys()) if (gone.has(topicOf(place))) this.#set(place, undefined);
+    // The keys of a deleted topic must not be deleted again, which would create it.
+    if ([...this.#logs.keys()].some((id) => !current.has(id))) {
+      this.#logs.clear();
+      this.#table = new OwnerTable(this.#bytesMax);
+    }
     for (const [id, topic] of current) if (!this.#logs.has(id)) this.#logs.set(id, { id, topic, next: 0 as Offset });
   }
 
@@ -115,34 +118,18 @@ export class KeyOwners {
   }
 
   #set(place: Place, owner: string | undefined): void {
-    const former = this.#owners.get(place);
-    if (former === owner) return;
-    const bytes = ENTRY_OVERHEAD_BYTES + place.length;
-    if (former !== undefined) {
-      const places = this.#places.get(former) as Place[];
-      places.splice(places.indexOf(place), 1);
-      if (places.length === 0) this.#places.delete(former);
-      this.#owners.delete(place);
-      this.#bytesLeft += bytes;
-    }
-    if (owner === undefined) return;
-    if (bytes <= this.#bytesLeft) {
-      this.#bytesLeft -= bytes;
-      this.#owners.set(place, owner);
-      if (this.#places.get(owner)?.push(place) === undefined) this.#places.set(owner, [place]);
-    } else if (!this.#hasWarned) {
-      this.#hasWarned = true;
-      this.#warn(
-        `the target has more than ${this.#owners.size} keys; further ones stay when their source maps to another key`,
-      );
-    }
+    if (this.#table.set(place, owner) || this.#hasWarned) return;
+    this.#hasWarned = true;
+    this.#warn(
+      `the target's keys need more than ${this.#bytesMax / MIB} MiB, so further ones are not deleted as former keys; raise plugin.memory`,
+    );
   }
 }
 
 /** Any client may write the header. */
 function ownerOf(message: ReceivedMessage): string | undefined {
   const owner = message.header(OWNER_HEADER);
-  return owner && owner.length <= OWNER_CHARS_MAX ? owner : undefined;
+  return owner && VALID_OWNER.test(owner) ? owner : undefined;
 }
 
 export const withOwner = (draft: Draft, owner: string): Draft => ({
@@ -155,23 +142,16 @@ export class KeyChanges {
   readonly #broker: Broker;
   readonly #logs: readonly Log[];
   readonly #topics: ReadonlySet<string>;
-  readonly #committedOwners: ReadonlyMap<Place, string>;
-  readonly #committedPlaces: ReadonlyMap<string, readonly Place[]>;
+  readonly #committed: OwnerTable;
   readonly #owners = new Map<Place, string | undefined>();
   readonly #places = new Map<string, ReadonlySet<Place>>();
   readonly #deleted = new Set<Place>();
 
-  constructor(
-    broker: Broker,
-    logs: readonly Log[],
-    owners: ReadonlyMap<Place, string>,
-    places: ReadonlyMap<string, readonly Place[]>,
-  ) {
+  constructor(broker: Broker, logs: readonly Log[], committed: OwnerTable) {
     this.#broker = broker;
     this.#logs = logs;
     this.#topics = new Set(logs.map(({ topic }) => topic));
-    this.#committedOwners = owners;
-    this.#committedPlaces = places;
+    this.#committed = committed;
   }
 
   /** Returns what makes `drafts` the owner's only records. It leaves out a tombstone for another owner's record. */
@@ -184,7 +164,7 @@ export class KeyChanges {
       current.add(place);
       return this.#write(place, draft, owner);
     });
-    const tombstones = [...(this.#places.get(owner) ?? this.#committedPlaces.get(owner) ?? [])]
+    const tombstones = [...(this.#places.get(owner) ?? this.#committed.placesOf(owner))]
       .filter((place) => !current.has(place) && this.#ownerOf(place) === owner)
       .map((place) => {
         const topic = topicOf(place);
@@ -224,7 +204,7 @@ export class KeyChanges {
   }
 
   #ownerOf(place: Place): string | undefined {
-    return (this.#owners.has(place) ? this.#owners : this.#committedOwners).get(place);
+    return this.#owners.has(place) ? this.#owners.get(place) : this.#committed.ownerOf(place);
   }
 
   #write(place: Place, draft: Draft, owner: string): Draft {

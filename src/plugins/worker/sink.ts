@@ -38,7 +38,7 @@ const CONFLICT_WAIT_MS = { min: 20, max: 2_000 };
 /** All that a message's key has in keyed topics from this message on. */
 export interface Version {
   readonly source: ReceivedMessage;
-  /** Identifies the key in up to 32 characters. */
+  /** Identifies the key in 16 characters of base64url. */
   readonly owner: string;
   readonly outputs: OutgoingMessage[];
   /** The time and headers of the tombstones for the key's earlier records. */
@@ -274,7 +274,8 @@ export class SinkCursor implements Cursor {
     postpone: () => void,
   ): Promise<void> {
     const { broker, publisher, clock, api } = this.#tools;
-    const owners = keyOwners.get(this.#sink) ?? new KeyOwners(broker, (problem) => api.log.warn(problem));
+    const owners =
+      keyOwners.get(this.#sink) ?? new KeyOwners(broker, targets.bytesMax, (problem) => api.log.warn(problem));
     keyOwners.set(this.#sink, owners);
     const draft = (message: OutgoingMessage): Draft => draftOf(message, clock.now(), toBuffer);
     const drafted = versions.map((version) => ({ version, drafts: version.outputs.map(draft) }));
