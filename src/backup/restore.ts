@@ -95,7 +95,7 @@ export async function restoreBackup(
   );
 
   job.progress.begin('loading accounts, schemas and other metadata');
-  const pages = pagesOf(await withNewRouters(job, documentsOf(metadata)));
+  const pages = pagesOf(await withNewRouters(job, documentsOf(metadata), logs));
   await load(pages.slice(0, -1));
   notes.push(...(await step('finish', { bytes: pages.at(-1) as Uint8Array })).notes);
   job.progress.begin('ending open transactions');
@@ -142,13 +142,21 @@ function documentsOf(metadata: readonly PortableRecord[]): PortableRecord[] {
 
 /**
  * The cut may have more of a plugin route's target than of its source. Under its old producer id, the route would take the
- * source's next records for duplicates.
+ * source's next records for duplicates, so it gets a new one from the source's end on.
  */
-async function withNewRouters(job: Job, records: readonly PortableRecord[]): Promise<PortableRecord[]> {
+async function withNewRouters(
+  job: Job,
+  records: readonly PortableRecord[],
+  logs: ReadonlyMap<number, BackedUpLog>,
+): Promise<PortableRecord[]> {
   return inParallel(records, job.signal, async (record) => {
     if (record.type !== 'documents' || !record.namespace.startsWith('plugin-routes/')) return record;
     const { producerId } = await call(job, { call: 'producer' });
-    const renewed = (json: string): string => JSON.stringify({ ...JSON.parse(json), producerId, counts: {} });
+    const renewed = (json: string): string => {
+      const checkpoint = JSON.parse(json);
+      const renewal = { offset: logs.get(checkpoint.source)?.end ?? 0, producerId };
+      return JSON.stringify({ ...checkpoint, renewals: [...(checkpoint.renewals ?? []), renewal] });
+    };
     return { ...record, written: record.written.map((document) => ({ ...document, json: renewed(document.json) })) };
   });
 }

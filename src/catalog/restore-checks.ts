@@ -42,6 +42,7 @@ export const isTopic = (topic: Topic): boolean =>
   topic.id > 0 &&
   checkName('topic', topic.name).ok &&
   isCount(topic.createdAt) &&
+  isCount(topic.grownAt ?? 0) &&
   isCount(topic.version) &&
   areSettings(topic.settings) &&
   [topic.mappedFrom?.mqtt, topic.mappedFrom?.amqp].every(

@@ -67,7 +67,7 @@ export function decideTopicRestore(
   if (!named.ok) return named;
   if (step.records.length !== 1 || !isTopic(source))
     return failed('INVALID_REQUEST', 'the raw bytes must be the record of one topic');
-  const { name } = source;
+  const { name, grownAt } = source;
   const origin = `${step.id}/${source.id}`;
   const notes: string[] = [];
   const all = withoutConsumers(name, fitTopic(catalog, defaults, source, notes), notes);
@@ -100,7 +100,7 @@ export function decideTopicRestore(
   const { documents } = catalog.shared;
   const marker = documents.decide(FORMATS_DOCUMENTS, [markerOf('mirrors')]);
   if (!marker.ok) return marker;
-  const topic = { ...created.value.topic, mirror: restoreLink(step.id) };
+  const topic = { ...created.value.topic, mirror: restoreLink(step.id), ...(grownAt && { grownAt }) };
   const markers = isInUse(documents, FEATURES.mirrors) ? [] : [marker.value];
   return ok({ records: [...markers, { type: 'topic', topic }], notes, into: logsOf(topic) });
 }

@@ -4,11 +4,14 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
+import { createBackup } from '../../src/backup/create.ts';
 import { type Job, JobProgress } from '../../src/backup/job.ts';
 import type { Manifest } from '../../src/backup/manifest.ts';
 import { openTarget, type Target } from '../../src/backup/target.ts';
+import { readMetadata, topicsOf } from '../../src/backup/verify.ts';
 import { cli } from '../../src/cli/index.ts';
 import { type Client, connect } from '../../src/client/index.ts';
+import type { Topic } from '../../src/model/topic.ts';
 import { type NodeOptions, startNode } from '../../src/node.ts';
 import type { Request } from '../../src/requests/request.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
@@ -96,4 +99,14 @@ export async function newestIn(target: Target): Promise<Manifest> {
   const newest = await target.newest(({ state }) => state === 'complete');
   if (newest?.state !== 'complete') throw new Error('the target has no backup');
   return newest.manifest;
+}
+
+/** A topic's whole record, of which clients see only a part. */
+export async function backedUpTopic(t: ExecutionContext, client: Client, name: string): Promise<Topic> {
+  const target = await targetOf(temporaryFolder(t));
+  const { manifest } = await createBackup(
+    target,
+    jobOf(client, () => undefined),
+  );
+  return topicsOf(await readMetadata(target, manifest)).find((topic) => topic.name === name) as Topic;
 }

@@ -173,11 +173,9 @@ const native = {
   async routes(site, { values }) {
     await using client = await site.native();
     await client.producer().sendBatch(values.map((value) => ({ topic: 'parcels', value })));
-    const routed = await until(() => valuesIn(client, 'routed'), {
+    return await until(() => valuesIn(client, 'routed'), {
       accept: (all) => all.includes(`0:${values.at(-1)}`),
     });
-    // After a restore, a route repeats the records since its last checkpoint.
-    return site.isRestored ? [...new Set(routed)] : routed;
   },
 
   async halfMessages(site, { index, isLast }) {

@@ -110,7 +110,6 @@ async function throughBackups(t: ExecutionContext, scenario: Scenario): Promise<
     await site.cluster.stop();
     site = await scenario.start(t);
     await site.run(['backup', 'restore', '--from', target]);
-    site.isRestored = true;
     const isTaken = await lockOrderly(site, 'rival', `round-${round}`);
     t.true(!isTaken || Date.now() > lockedAt + LOCK_MS, 'a restored lock holds until it expires');
   }

@@ -82,7 +82,6 @@ export async function startSite(nodes: number, folder: string) {
   }
   return {
     cluster,
-    isRestored: false,
     /** The options with which a mirror follows this site. */
     asSource: [
       ...['--from', cluster.brokers.join(), '--source-user', 'admin', '--acls', '--topics', '*'],

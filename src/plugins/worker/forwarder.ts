@@ -34,6 +34,15 @@ interface Checkpoint {
   readonly offset: Offset;
   /** How many records before `offset` were routed to each partition. */
   readonly counts: Readonly<Record<PartitionId, number>>;
+  /** Added by each restore: the records from this offset on are counted anew, under this producer id. */
+  readonly renewals?: readonly Pick<Checkpoint, 'offset' | 'producerId'>[];
+}
+
+/** Keeps the stored checkpoint if another forwarder has changed the producer id since `before`. Returns the one in force. */
+type Store = (next: Checkpoint, before: Checkpoint | undefined) => Promise<Checkpoint>;
+
+function* below(messages: Iterable<ReceivedMessage>, end: Offset): Generator<ReceivedMessage> {
+  for (const message of messages) if (message.offset < end) yield message;
 }
 
 interface Routed {
@@ -44,19 +53,14 @@ interface Routed {
 class Forwarder implements Cursor {
   readonly #broker: Broker;
   readonly #manifest: Manifest;
-  readonly #store: (checkpoint: Checkpoint) => Promise<unknown>;
+  readonly #store: Store;
   /** How many records each target had when this forwarder first used it. */
   readonly #storedCounts = new Map<PartitionId, number>();
   #position: Checkpoint;
   #saved: Checkpoint;
   #savedAt = performance.now();
 
-  constructor(
-    broker: Broker,
-    manifest: Manifest,
-    checkpoint: Checkpoint,
-    store: (checkpoint: Checkpoint) => Promise<unknown>,
-  ) {
+  constructor(broker: Broker, manifest: Manifest, checkpoint: Checkpoint, store: Store) {
     this.#broker = broker;
     this.#manifest = manifest;
     this.#store = store;
@@ -69,6 +73,18 @@ class Forwarder implements Cursor {
   }
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
+    const [renewal, ...renewals] = this.#position.renewals ?? [];
+    if (renewal === undefined || next < renewal.offset) await this.#forward(messages, next);
+    else {
+      await this.#forward(below(messages, renewal.offset), renewal.offset);
+      this.#position = { ...this.#position, ...renewal, counts: {}, renewals };
+      this.#storedCounts.clear();
+      await this.#save();
+    }
+    return 0;
+  }
+
+  async #forward(messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
     for (const round of inBatches(messages, () => ROUND_MESSAGES_MAX)) {
       const targets = [...(await this.#groupByTarget(round))];
       const counts = { ...this.#position.counts };
@@ -80,12 +96,11 @@ class Forwarder implements Cursor {
     }
     if (next > this.offset) this.#position = { ...this.#position, offset: next };
     if (performance.now() - this.#savedAt > CHECKPOINT_MS) await this.#save();
-    return 0;
   }
 
   async #save(): Promise<void> {
     if (this.#saved === this.#position) return;
-    await this.#store(this.#position);
+    await this.#store(this.#position, this.#saved);
     this.#saved = this.#position;
     this.#savedAt = performance.now();
   }
@@ -141,7 +156,8 @@ class Forwarder implements Cursor {
     const ahead = (last + 1 - (first % SEQUENCES) + SEQUENCES) % SEQUENCES;
     if (ahead < SEQUENCES / 2) return first + ahead;
     // The target lost acknowledged records, as interval durability allows, and would refuse every later sequence.
-    await this.#store({ ...this.#position, producerId: (await this.#broker.newProducer()).producerId, counts: {} });
+    const { producerId } = await this.#broker.newProducer();
+    await this.#store({ ...this.#position, producerId, counts: {} }, this.#saved);
     throw new Error('a route target lost records; continuing with a new producer id');
   }
 }
@@ -150,21 +166,24 @@ export function forwardedSource(broker: Broker, manifest: Manifest): TailedSourc
   const checkpoints = new DurableState(broker, `plugin-routes/${manifest.name}`, CHECKPOINTS_CHARS_MAX);
   const opened = new Set<PartitionId>();
   const open = async ({ id, topic, index }: LedPartition, restartAt: Offset | null): Promise<Cursor> => {
-    // An in-memory log may have restarted at offset 0 since another process wrote the checkpoint.
-    const mayBeReset = topic.settings.engine === 'memory' && !opened.has(id);
     const key = `${topic.name}/${index}`;
     let current = await checkpoints.get<Checkpoint>(key);
-    // Keeps the stored checkpoint if another forwarder has changed the producer id.
-    const store = async (next: Checkpoint): Promise<Checkpoint> =>
+    const restoredTo = current?.renewals?.at(-1)?.offset;
+    const isRestored =
+      restoredTo !== undefined && (await broker.partition<'described'>(id, { type: 'describe' })).end >= restoredTo;
+    // An in-memory log may have restarted at offset 0 since another process wrote the checkpoint.
+    const mayBeReset = topic.settings.engine === 'memory' && !opened.has(id) && !isRestored;
+    const store: Store = (next, before) =>
       checkpoints.update<Checkpoint>(key, (stored) =>
-        stored && stored.producerId !== current?.producerId ? stored : next,
+        stored && stored.producerId !== before?.producerId ? stored : next,
       );
     // The source of a promoted topic has routed the records that were copied.
     const copiedTo = topic.settings.engine === 'memory' ? 0 : (topic.origin?.copiedTo?.[index] ?? 0);
     if (current?.source !== id || current.offset < copiedTo || restartAt !== null || mayBeReset) {
       const begin = await broker.partition<'found'>(id, { type: 'find', at: 'begin' });
       const offset = Math.max(begin.offset, copiedTo) as Offset;
-      current = await store({ source: id, producerId: (await broker.newProducer()).producerId, offset, counts: {} });
+      const { producerId } = await broker.newProducer();
+      current = await store({ source: id, producerId, offset, counts: {} }, current);
     }
     opened.add(id);
     return new Forwarder(broker, manifest, current, store);
