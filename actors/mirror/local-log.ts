@@ -1,6 +1,8 @@
 /** Reads and appends to a local partition on behalf of a mirror. */
+
 import { toCopyable, withoutRecords } from '../../src/mirror/batches.ts';
 import type { BatchRange } from '../../src/model/batch-range.ts';
+import { committedIn } from '../../src/model/committed-batches.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import type { Task } from '../messaging/task.ts';
@@ -22,13 +24,13 @@ const STALLS_MAX = 500;
 export const measure = (host: MirrorHost, log: PartitionId, offset = Number.MAX_SAFE_INTEGER) =>
   host.partition<'measured'>(log, (request) => ({ type: 'measure', request, offset: offset as Offset }));
 
-/** @param omit selects the offsets of uncompressed records to leave out, from the batches as they are stored. */
+/** @param omit selects the offsets of uncompressed records to leave out, from the committed batches as they are stored. */
 export function* readLocal(
   host: MirrorHost,
   log: PartitionId,
   from: number,
   bytesMax: number,
-  omit?: (stored: Uint8Array) => Task<ReadonlySet<number>>,
+  omit?: (stored: readonly Uint8Array[]) => Task<ReadonlySet<number>>,
 ): Task<LogRead> {
   const offset = from as Offset;
   const read = yield* attempt(
@@ -41,7 +43,7 @@ export function* readLocal(
   }
   const fetched = new Uint8Array(read.bytes);
   read.lease?.release();
-  const omitted = omit && (yield* omit(fetched));
+  const omitted = omit && (yield* omit([...committedIn(fetched, read.aborted ?? [])]));
   const limits = { from, batchBytesMax: Number.POSITIVE_INFINITY };
   const { bytes, next, obstacle } = toCopyable(fetched, read.aborted ?? [], limits, host.crc32c);
   if (obstacle !== null) throw new MirrorError(fault('DATA_DAMAGED', obstacle.message));

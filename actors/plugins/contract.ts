@@ -29,8 +29,8 @@ export interface InterceptCall {
 /** → the status of the plugins. The host repeats the call on every node with `local` set. */
 export interface ManageCall {
   readonly kind: 'manage';
-  /** `check` loads a file without starting it → its manifest. */
-  readonly action: PluginAction | 'check';
+  /** `check` loads a file without starting it → its manifest. `names` → those of the plugins, with the connectors'. */
+  readonly action: PluginAction | 'check' | 'names';
   readonly name: string;
   readonly local?: true;
   readonly file?: string | undefined;
@@ -128,7 +128,7 @@ export type PluginGatewayRequest =
       /** → the cluster's id, or that of a standalone node. */
       | { readonly type: 'clusterId' }
       /** → `NodeId[]` */
-      | { readonly type: 'liveNodes' }
+      | { readonly type: 'liveNodes' | 'allNodes' }
       /** → `NodeId`; this node if there is no leader. */
       | { readonly type: 'findLeader'; readonly partition: PartitionId }
       /** → whether this node leads the partition. */

@@ -131,9 +131,10 @@ class PluginGateway implements Actor<Inbox> {
       case 'clusterId':
         this.#respond(caller, ok(this.#facts.cluster));
         break;
+      case 'allNodes':
       case 'liveNodes': {
-        const live = metadata.cluster.members.filter(({ alive }) => alive).map(({ id }) => id);
-        this.#respond(caller, ok([...new Set([...live, metadata.node])]));
+        const members = metadata.cluster.members.filter(({ alive }) => alive || message.type === 'allNodes');
+        this.#respond(caller, ok([...new Set([...members.map(({ id }) => id), metadata.node])]));
         break;
       }
       case 'findLeader':

@@ -342,21 +342,32 @@ export class QueueCalls {
     }
   }
 
-  #reset(queue: Queue, { to }: RequestOf<'resetQueue'>, caller: Caller): void {
+  #reset(queue: Queue, { to, unfinished }: RequestOf<'resetQueue'>, caller: Caller): void {
     const { respond, commit } = caller;
     const engine = this.#engine;
-    this.#findStart(queue.ref as PartitionQueueRef, to, (start) => {
+    const ref = queue.ref as PartitionQueueRef;
+    this.#findStart(ref, to, (start) => {
       if (!start.ok) return respond(start.fault);
       this.#catchUp(queue, caller, (end) => {
         if (engine.full) return respond(engine.init.queueBudget.refusal('QUEUE_FULL'));
+        // A request that arrives after the promotion would replace the adopted progress.
+        if (unfinished && engine.client.metadata.topic(ref.topic)?.mirror?.state !== 'copying')
+          return respond(fault('INVALID_REQUEST', `topic ${ref.topic} no longer follows a mirror`));
+        const [log, next] = start.value;
+        const kept = unfinished?.filter((offset) => offset < next) ?? [];
         this.consumers.cancelAcquires(queue);
         this.consumers.withholdUnsent(queue);
         engine.delete(queue);
         const fresh = engine.declare(queue.ref, queue.settings, {
-          start: start.value,
+          start: [log, kept[0] ?? next],
           runAs: queue.runAs,
           evenIfFull: true,
         });
+        for (const [index, offset] of kept.entries()) {
+          const last = (kept[index + 1] ?? next) - 1;
+          if (fresh.ok && last > offset) fresh.value.window.skip(offset + 1, last);
+        }
+        if (fresh.ok && kept.length > 0) fresh.value.wake();
         commit(fresh.ok ? { call: 'resetQueue', report: this.#report(fresh.value, end) } : fresh.fault);
       });
     });

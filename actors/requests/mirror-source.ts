@@ -15,9 +15,10 @@ import {
   DEFINITIONS,
   type Deferral,
   type LogSpan,
+  POSITION,
   type TopicFacts,
 } from '../../src/model/mirror/state.ts';
-import { matchesTopic, PLUGIN_CONSUMERS } from '../../src/model/plugins.ts';
+import { matchesTopic, PLUGIN_CONSUMERS, pluginOfGroup, STREAM_POSITION } from '../../src/model/plugins.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import type { LogId } from '../../src/requests/backups.ts';
 import type { MirrorSourceReply, MirrorSourceRequest } from '../../src/requests/mirrors.ts';
@@ -90,15 +91,23 @@ function* cut(context: RequestContext, known: string): Handler {
   const logs = yield* spansOf(context);
   if (!logs.ok) return logs;
   const kinds = Object.entries(DEFINITIONS);
-  const version = kinds.map(([, [namespace]]) => documents.version(namespace)).join();
-  const definitions =
-    version !== known &&
-    kinds.flatMap(([kind, [namespace, prefix]]) =>
+  const positions = documents.list(PLUGIN_CONSUMERS).flatMap(({ key }) => {
+    const position = documents.get(`plugin-state/${pluginOfGroup(key)}`, STREAM_POSITION);
+    return position ? { ...position, key: POSITION + pluginOfGroup(key) } : [];
+  });
+  const version = [
+    ...kinds.map(([, [namespace]]) => documents.version(namespace)),
+    ...positions.map((one) => one.version),
+  ].join();
+  const definitions = version !== known && [
+    ...positions.map(({ key, json }) => [key, json] as const),
+    ...kinds.flatMap(([kind, [namespace, prefix]]) =>
       documents
         .list(namespace)
         .filter(({ key }) => key.startsWith(prefix))
         .map(({ key, json }) => [`${kind}/${key.slice(prefix.length)}`, json] as const),
-    );
+    ),
+  ];
   const markers = documents.list(FORMATS_DOCUMENTS).map(({ key }) => key);
   return ok({ cut: { logs: logs.value, markers, version, ...(definitions && { definitions }) } });
 }

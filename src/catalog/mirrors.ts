@@ -1,6 +1,6 @@
 /** The catalog's decisions about mirrored topics: the changes that a mirror makes, and those that it keeps clients from. */
 import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
-import type { TopicId } from '../model/ids.ts';
+import type { Timestamp, TopicId } from '../model/ids.ts';
 import { nextVersion } from '../model/mapping-starts.ts';
 import { mirrorNamed } from '../model/mirror/documents.ts';
 import { isReadOnly, isStateTopic, type MirrorLink, type TopicOrigin } from '../model/mirror/link.ts';
@@ -33,6 +33,8 @@ export type MirrorStep =
       readonly storage?: Partial<TopicSettings>;
       readonly origin?: TopicOrigin;
       readonly mappedBy?: Principal;
+      /** For a new copy. One that grows here notes that itself. */
+      readonly grownAt?: Timestamp;
     }
   /** Changes the state of a topic's link. Null removes the link. */
   | {
@@ -76,7 +78,16 @@ function isRunning({ shared }: Catalog, { name, id }: MirrorLink): boolean {
 
 function follow(
   catalog: Catalog,
-  { link, replaces, storage = {}, inherited = [], origin, action: _, ...given }: MirrorStep & { action: 'follow' },
+  {
+    link,
+    replaces,
+    storage = {},
+    inherited = [],
+    origin,
+    grownAt,
+    action: _,
+    ...given
+  }: MirrorStep & { action: 'follow' },
   defaults: TopicDefaults,
   now: number,
 ): Result<CatalogDecision> {
@@ -99,7 +110,7 @@ function follow(
   const create = { type: 'create', onDemand: false, replaces: isReplaced, isOwn, ...change, settings } as const;
   const created = decideChange(catalog, create, defaults, now);
   if (!created.ok) return created;
-  const topic = { ...created.value.topic, mirror: link, ...(origin && { origin }) };
+  const topic = { ...created.value.topic, mirror: link, ...(origin && { origin }), ...(grownAt && { grownAt }) };
   const gone = before === undefined ? [] : [{ type: 'topicGone', id: before.id } as const];
   return ok({ records: [...gone, { type: 'topic', topic }], topic });
 }

@@ -96,5 +96,10 @@ export const matchesTopic = (patterns: readonly string[], topic: string): boolea
   patterns.some((one) => (one.endsWith('*') ? topic.startsWith(one.slice(0, -1)) : one === topic)) &&
   !isInternal(topic);
 
-/** Documents with the topic patterns of each plugin that has consumed in this cluster, by its group. */
+/** Documents with the topic patterns of each plugin that consumes in this cluster, by its group. */
 export const PLUGIN_CONSUMERS = 'plugin-start/consumers';
+
+export const pluginOfGroup = (group: string): string => group.slice('plugin.'.length);
+
+/** The key, in a shovel's state, of its position in a stream. A mirror promotes it with the position's `topic`. */
+export const STREAM_POSITION = 'amqpStream';

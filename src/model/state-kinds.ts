@@ -173,6 +173,7 @@ export const STATE_KINDS = {
     ...OF_SITE,
     ...UNDECLARED,
   },
+  position: { title: 'Positions of shovels in streams', ...PROMOTED, ...UNDECLARED },
   mirror: { title: 'Mirrors and their credentials', documents: [['mirrors', '']], ...OF_SITE, ...UNDECLARED },
   use: {
     title: "The broker's marks of the formats and coordinators in use",

@@ -14,7 +14,8 @@ import type { Client } from '../client/client.ts';
 import type { Authenticator } from '../model/access.ts';
 import { failed } from '../model/faults.ts';
 import type { NodeId } from '../model/ids.ts';
-import { ADDED_PLUGINS } from '../model/plugins.ts';
+import { ADDED_PLUGINS, PLUGIN_CONSUMERS } from '../model/plugins.ts';
+import type { DocumentNamespace } from '../model/state-kinds.ts';
 import type { Settings } from '../settings.ts';
 import { followFile } from './follow-file.ts';
 import { HookTable } from './hook-table.ts';
@@ -63,7 +64,9 @@ export class PluginService {
     this.#started = true;
     this.#host?.start();
     void this.#poll();
-    void this.#awaitAddedPlugins();
+    void this.#loadHostOnUse(ADDED_PLUGINS);
+    // The last plugin may have been removed from the settings, and left its registration.
+    void this.#loadHostOnUse(PLUGIN_CONSUMERS);
     if (this.#connectorFile !== undefined)
       this.#unfollowFile = followFile(this.#connectorFile, FILE_POLL_MS, (content) => this.#reloadConnectors(content));
   }
@@ -97,12 +100,12 @@ export class PluginService {
     return this.#host;
   }
 
-  async #awaitAddedPlugins(): Promise<void> {
+  async #loadHostOnUse(namespace: DocumentNamespace): Promise<void> {
     const cache = metadataCacheAddress(this.#settings.node as NodeId, 0);
     const read = {
       type: 'readDocuments',
       request: 0,
-      namespace: ADDED_PLUGINS,
+      namespace,
       knownVersion: 0,
       waitMs: POLL_MS - 1,
     } as const;

@@ -132,8 +132,11 @@ export type SingleQueueRequest =
   | Call<'deleteQueue'>
   /** Drops all messages that are not leased. */
   | Call<'purgeQueue'>
-  /** Restarts a partition queue at another offset and voids its leases. */
-  | (Call<'resetQueue'> & { readonly to: OffsetAt | number })
+  /**
+   * Restarts a partition queue at another offset and voids its leases.
+   * Only a mirror gives `unfinished`: the ascending offsets before `to` that stay.
+   */
+  | (Call<'resetQueue'> & { readonly to: OffsetAt | number; readonly unfinished?: readonly number[] })
   | (Call<'unparkQueue'> & { readonly action: 'retry' | 'dead-letter' })
   /** Lists unfinished messages from a position on, without leasing them. An empty list marks the end. */
   | (Call<'peekQueue'> & { readonly from: number; readonly messagesMax: number })

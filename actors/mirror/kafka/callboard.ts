@@ -41,8 +41,19 @@ const isCount = (value: number): boolean => Number.isSafeInteger(value) && value
 const isText = (value: string): boolean => typeof value === 'string';
 const isJson = (text = ''): boolean => isText(text) && JSON.parse(text) !== null;
 
-const isTopic = ({ id, partitions, origin, own = [], consumers = [], settings, attachments }: TopicFacts): boolean =>
+const isTopic = ({
+  id,
+  partitions,
+  origin,
+  grownAt,
+  own = [],
+  consumers = [],
+  settings,
+  attachments,
+}: TopicFacts): boolean =>
   [id, ...partitions, ...(origin ? origin.firstIds : []), ...(origin?.adoptedTo?.flat() ?? [])].every(isCount) &&
+  [grownAt ?? 0, ...(origin?.copiedTo ?? [])].every(isCount) &&
+  [...(origin?.adopted?.repeats ?? []), ...(origin?.adopted?.queues ?? [])].every(isText) &&
   [...own, ...consumers, settings.engine].every(isText) &&
   Object.values(attachments).every((json) => isJson(json));
 

@@ -15,15 +15,12 @@ import type { SourceTopic } from '../kafka/source.ts';
 import { appendRange, readLocal, trimTo } from '../local-log.ts';
 import { AdoptedDeliveries } from '../state/deliveries.ts';
 import type { Replaced } from '../state/losses.ts';
+import { DerivedRecords } from './derived-records.ts';
 import { comparePartition, type Inspection, LOCAL_READ_BYTES } from './verification.ts';
 
 type Tail = SetAsideReport['partitions'][number];
-type RangeReader = (
-  partition: number,
-  from: number,
-  to: number,
-  visit: (bytes: Uint8Array, next: number) => Task,
-) => Task;
+type Range = Omit<Tail, 'records'>;
+type Omission = (partition: number, stored: readonly Uint8Array[]) => Task<ReadonlySet<number>>;
 
 const setAsideNameOf = ({ name, id }: Topic): string => `${name.slice(0, 200)}.set-aside-${id}`;
 
@@ -35,16 +32,26 @@ export function* setAsideTails(
 ): Task {
   const { host } = inspection;
   const { topic } = replaced;
-  const read = readerOf(host, replaced);
   const into = setAsideNameOf(topic);
   const key = mirrorKeys.setAside(mirror.id, into);
   if (readMirrorDocument(host.metadata.documents, key) !== undefined) return;
-  const found = yield* host.map(
+  const ranges = yield* host.map(
     [...topic.partitions.keys()],
-    (index) => tailOf(inspection, topic, promoted, index, read),
+    (index) => tailOf(inspection, topic, promoted, index),
     4,
   );
-  const tails = found.filter(({ records }) => records > 0);
+  const deliveries = new AdoptedDeliveries(host, replaced);
+  const derived = new DerivedRecords(inspection, replaced);
+  for (const range of ranges) yield* read(host, topic, range, (_, stored) => derived.collect(stored));
+  yield* derived.findTwins(promoted, ranges);
+  const omit: Omission = function* (partition, stored) {
+    return new Set([...(yield* deliveries.offsetsIn(partition, stored)), ...(yield* derived.offsetsIn(stored))]);
+  };
+  const tails: Tail[] = [];
+  for (const range of ranges) {
+    const records = yield* read(host, topic, range, omit);
+    if (records > 0) tails.push({ ...range, records });
+  }
   if (tails.length === 0) return;
   const aside = yield* host.changeTopic({
     action: 'follow',
@@ -54,15 +61,17 @@ export function* setAsideTails(
     settings: { cleanup: 'delete', retentionMs: -1, retentionBytes: -1, batchBytesMax: topic.settings.batchBytesMax },
     configText: {},
   });
-  for (const { partition, from, to } of tails) {
+  derived.rewind();
+  for (const range of ranges) {
+    const { partition, from } = range;
     const target = aside.partitions[partition] as PartitionId;
     let start = 0;
-    yield* read(partition, from, to, function* (bytes, end) {
+    yield* read(host, topic, range, omit, function* (bytes, end) {
       if (bytes.length === 0) return;
       yield* appendRange(host, target, mirror.id, { start, end, bytes });
       start = end;
     });
-    yield* trimTo(host, target, mirror.id, from);
+    if (start > 0) yield* trimTo(host, target, mirror.id, from);
   }
   const records = tails.reduce((sum, tail) => sum + tail.records, 0);
   const report: SetAsideReport = { topic: topic.name, into, records, partitions: tails };
@@ -71,13 +80,7 @@ export function* setAsideTails(
 }
 
 /** If no record is known to be shared, the tail is the whole log. */
-function* tailOf(
-  inspection: Inspection,
-  topic: Topic,
-  promoted: SourceTopic,
-  partition: number,
-  read: RangeReader,
-): Task<Tail> {
+function* tailOf(inspection: Inspection, topic: Topic, promoted: SourceTopic, partition: number): Task<Range> {
   const { host } = inspection;
   const log = topic.partitions[partition] as PartitionId;
   // The confirmation shows that the leader takes no more writes, and that no other node has taken over.
@@ -92,26 +95,25 @@ function* tailOf(
     );
   const place = promoted.partitions[partition];
   const shared = place && (yield* comparePartition(inspection, topic, place)).matchedTo;
-  const from = Math.max(begin, shared ?? 0);
-  let records = 0;
-  // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
-  yield* read(partition, from, end, function* (bytes) {
-    for (const { count } of batchDigests(bytes)) records += count;
-  });
-  return { partition, from, to: end, records };
+  return { partition, from: Math.max(begin, shared ?? 0), to: end };
 }
 
-/** Leaves out the delayed messages and ticks that the promoted side delivers itself. */
-function readerOf(host: MirrorHost, replaced: Replaced): RangeReader {
-  const adopted = new AdoptedDeliveries(host, replaced);
-  return function* (partition, from, to, visit) {
-    const log = replaced.topic.partitions[partition] as PartitionId;
-    const omit = (stored: Uint8Array) => adopted.offsetsIn(partition, stored);
-    for (let offset = from; offset < to; ) {
-      const { bytes, next } = yield* readLocal(host, log, offset, LOCAL_READ_BYTES, omit);
-      if (next <= offset) throw new MirrorError(fault('UNAVAILABLE', `offset ${offset} cannot be read`));
-      yield* visit(bytes, next);
-      offset = next;
-    }
-  };
+/** Returns the number of records that are not omitted. */
+function* read(
+  host: MirrorHost,
+  topic: Topic,
+  { partition, from, to }: Range,
+  omit: Omission,
+  visit?: (bytes: Uint8Array, next: number) => Task,
+): Task<number> {
+  const log = topic.partitions[partition] as PartitionId;
+  let records = 0;
+  for (let offset = from; offset < to; ) {
+    const { bytes, next } = yield* readLocal(host, log, offset, LOCAL_READ_BYTES, (stored) => omit(partition, stored));
+    if (next <= offset) throw new MirrorError(fault('UNAVAILABLE', `offset ${offset} cannot be read`));
+    for (const { count } of batchDigests(bytes)) records += count;
+    if (visit) yield* visit(bytes, next);
+    offset = next;
+  }
+  return records;
 }

@@ -25,7 +25,7 @@ const STORAGE = namesThatAre('initially');
 
 /** A setting follows the source from the time that the source uses it. Until then, it may be set here. */
 export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefined): Follow {
-  const { settings, attachments, mappedBy, own = [], consumers = [] } = facts;
+  const { settings, attachments, mappedBy, grownAt, own = [], consumers = [] } = facts;
   const wasFollowed = (name: string): boolean => copy?.origin?.followed.includes(name) ?? false;
   // A mapping implies keepUnconsumed, unless that is given too.
   const isMapped = isPrefix(settings.mqttPrefix ?? '') || mapsExchange(settings);
@@ -54,6 +54,7 @@ export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefin
       consumers,
     },
     ...(mappedBy && { mappedBy }),
+    ...(grownAt && { grownAt }),
   };
 }
 

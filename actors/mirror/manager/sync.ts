@@ -6,6 +6,7 @@ import { type Mirror, mirrorKeys, mirrorNamed, readMirrorDocument } from '../../
 import { MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import type { MirrorCause, MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { selectsTopic } from '../../../src/model/mirror/spec.ts';
+import { adoptionOf } from '../../../src/model/mirror/state.ts';
 import { TOPIC_SETTINGS, type Topic } from '../../../src/model/topic.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
@@ -21,12 +22,14 @@ import { followLogStarts } from './log-starts.ts';
 import { setAsideTails } from './reversal.ts';
 import { SchemaSync } from './schemas.ts';
 import { copyAttachments } from './settings.ts';
-import { restoreSubscriptions, saveSubscriptions } from './subscriptions.ts';
+import { CopiedProgress, restoreSubscriptions, saveSubscriptions } from './subscriptions.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
 
 const ROUND_MS = 2_000;
 /** A large source gets longer pauses, of this many times the duration of a round. */
 const REST_FACTOR = 4;
+/** The progress of queues is only for display, and takes a replay of their logs. */
+const PROGRESS_REST_FACTOR = 20;
 const REST_MS_MAX = 30_000;
 const SCHEMAS_MS = 10_000;
 /** A fetcher repeats its problems every second. */
@@ -96,6 +99,11 @@ export class MirrorSync {
     host.spawn(this.#repeat(ROUND_MS, () => this.copyState()));
     host.spawn(this.#repeat(ROUND_MS, () => this.finishPromotion()));
     host.spawn(this.#repeat(SCHEMAS_MS, () => this.copySchemas()));
+    const progress = new CopiedProgress(host);
+    if (mirror.reverses)
+      host.spawn(
+        this.#repeat(ROUND_MS, () => this.#promotions.run(this.#showProgress(progress)), PROGRESS_REST_FACTOR),
+      );
   }
 
   get copying(): Topic[] {
@@ -125,13 +133,13 @@ export class MirrorSync {
     this.#source.close();
   }
 
-  *#repeat(everyMs: number, make: () => Task<unknown>): Task {
+  *#repeat(everyMs: number, make: () => Task<unknown>, restFactor = REST_FACTOR): Task {
     const { context } = this.#host;
     for (yield* this.#host.sleep(1); !this.#isClosed; ) {
       const startedAt = context.monotonic();
       yield* attempt(make());
       const isReachable = !this.findings.get('source')?.problems.length;
-      const restMs = isReachable ? Math.min(REST_MS_MAX, REST_FACTOR * (context.monotonic() - startedAt)) : 0;
+      const restMs = isReachable ? Math.min(REST_MS_MAX, restFactor * (context.monotonic() - startedAt)) : 0;
       yield* this.#host.sleep(Math.max(everyMs, restMs));
     }
   }
@@ -260,7 +268,7 @@ export class MirrorSync {
   }
 
   *#reverse(
-    { topic: { id }, promoted, step, adoptedTo }: TopicPlan['reversals'][0],
+    { topic: { id }, promoted, step, adoptedTo, adopted }: TopicPlan['reversals'][0],
     refused: MirrorError | null,
   ): Task<Partial<Findings>> {
     if (refused !== null) throw refused;
@@ -272,7 +280,7 @@ export class MirrorSync {
       const denial = host.denial(mirror);
       if (denial !== null) throw denial;
     };
-    yield* setAsideTails({ host, source, proceed }, mirror, { topic, adoptedTo }, promoted);
+    yield* setAsideTails({ host, source, proceed }, mirror, { topic, adoptedTo, adopted }, promoted);
     // The settings that this cluster has chosen for the topic stay.
     const isOwn = (name: keyof Topic['settings']) =>
       !step.origin?.hasReturned || TOPIC_SETTINGS[name].mirrored !== 'used';
@@ -294,6 +302,13 @@ export class MirrorSync {
   *#restoreSubscriptions(): Task<Partial<Findings>> {
     if (this.mirror.reverses) yield* restoreSubscriptions(this.#host, this.mirror);
     return {};
+  }
+
+  *#showProgress(progress: CopiedProgress): Task {
+    const { mirror, state } = this;
+    // A promotion suspends the coordinators.
+    if (mirror.state === 'copying' && this.#host.denial(mirror) === null && !adoptionOf(this.#host.metadata.documents))
+      yield* state.reading(progress.apply(mirror, state, this.copying));
   }
 
   *#copyAcls(): Task<Partial<Findings>> {

@@ -23,6 +23,7 @@ export interface TopicPlan {
     readonly promoted: SourceTopic;
     readonly step: Follow;
     readonly adoptedTo: TopicOrigin['adoptedTo'];
+    readonly adopted: TopicOrigin['adopted'];
   }[];
   readonly facts: TopicFacts[];
   isCallboard: boolean;
@@ -124,10 +125,16 @@ function planTopic(
   } else if (state === null || state === 'reversing') {
     const sourceTopic = kafkaIdOf(host.cluster, topic.id);
     const isPromoted = given.link === linkText({ state: 'promoted', sourceTopic });
-    const adoptedTo = facts?.origin?.adoptedTo;
+    const { adoptedTo, adopted } = facts?.origin ?? {};
     const returned = adoptedTo && step.origin && { origin: { ...step.origin, hasReturned: true } };
     if (isPromoted && mirror.reverses && (state !== null || !isReadOnly(topic.mirror)))
-      plan.reversals.push({ topic, promoted: found, adoptedTo, step: { ...step, ...returned, replaces: topic.id } });
+      plan.reversals.push({
+        topic,
+        promoted: found,
+        adoptedTo,
+        adopted,
+        step: { ...step, ...returned, replaces: topic.id },
+      });
     else if (given.link?.endsWith(sourceTopic))
       problem(
         'conflict',

@@ -37,7 +37,7 @@ export function* retrying<T>(host: MirrorHost, make: () => Task<T>, mayRetry = (
 
 export const isRetryable = ({ fault }: MirrorError): boolean => fault.retryable;
 
-class SourceLog {
+export class SourceLog {
   readonly name = 'the source';
   readonly #inspection: Inspection;
   #place: SourcePartition;

@@ -21,7 +21,7 @@ import { MIRRORS_HOME } from '../contract.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { measure } from '../local-log.ts';
 import type { StateCopy } from './copy.ts';
-import { installDefinitions } from './definitions.ts';
+import { installDefinitions, installPositions } from './definitions.ts';
 import { Entries } from './entries.ts';
 import { Plan } from './plan.ts';
 import { QueueMerge } from './queues.ts';
@@ -133,8 +133,8 @@ export class Adopter {
     if (topics === null) yield* this.#owner.end();
     const cut = this.#owner.state.saved;
     if (cut === undefined && !isInstalled) throw damage('the copied state was deleted');
-    if (cut !== undefined && !isInstalled) yield* this.#install(adoption, cut);
-    yield* this.#makeWritable(topics, cut);
+    const plan = cut !== undefined && !isInstalled ? yield* this.#install(adoption, cut) : undefined;
+    yield* this.#makeWritable(topics, cut, plan);
     yield* this.#store(adoption, null);
   }
 
@@ -158,7 +158,7 @@ export class Adopter {
     return { ...adoption, ends };
   }
 
-  *#install(begun: Adoption, cut: SavedCut): Task {
+  *#install(begun: Adoption, cut: SavedCut): Task<Plan> {
     const host = this.#host;
     const { state, mirror } = this.#owner;
     const adoption = yield* this.#suspend(begun);
@@ -192,7 +192,10 @@ export class Adopter {
       own,
     );
     yield* installDefinitions(host, mirror, plan, state.definitions);
+    const reached = topics.filter(({ id }) => !cut.behind?.includes(id));
+    yield* installPositions(host, reached, state.definitions);
     yield* this.#store(adoption, { ...adoption, isInstalled: true });
+    return plan;
   }
 
   *#write({ logs, token }: Adoption, plan: Plan, source: Entries, own: Side): Task {
@@ -201,17 +204,21 @@ export class Adopter {
     yield* installSchedules(source.side, own, schedulers, token);
   }
 
-  *#makeWritable(topics: Adoption['topics'], cut: SavedCut | undefined): Task {
+  *#makeWritable(topics: Adoption['topics'], cut: SavedCut | undefined, plan?: Plan): Task {
     const adoptedTo = cut?.logs
       .filter(([log]) => !isQueueLog(log) && log !== RELOCATION_LOG)
       .map(([log, , end]) => [log, end] as const);
     const host = this.#host;
-    yield* host.map(this.#selected(topics), function* ({ id: topic, partitions, mirror, origin }) {
+    yield* host.map(this.#selected(topics), function* (copy) {
+      const { id: topic, partitions, mirror, origin } = copy;
       const ends = yield* host.map(origin ? partitions : [], (log) => attempt(measure(host, log)));
       const copiedTo = ends.map((found) => (found instanceof MirrorError ? 0 : found.end));
       const link = { ...(mirror as MirrorLink), state: 'promoted' } as const;
-      const adopted = origin && { origin: { ...origin, copiedTo, ...(adoptedTo && { adoptedTo }) } };
-      yield* host.changeTopic({ action: 'link', topic, mirror: link.id, link, ...adopted });
+      const adopted = !cut?.behind?.includes(topic) && plan?.writersOf(copy);
+      const promoted = origin && {
+        origin: { ...origin, copiedTo, ...(adoptedTo && { adoptedTo }), ...(adopted && { adopted }) },
+      };
+      yield* host.changeTopic({ action: 'link', topic, mirror: link.id, link, ...promoted });
     });
   }
 }

@@ -149,7 +149,7 @@ export class StateCopy {
     }
     const { saved } = this;
     const changed = cut.logs.filter((span) => !saved?.logs.some((known) => known.join() === span.join()));
-    if (changed.length === 0 && saved?.version === cut.version) {
+    if (changed.length === 0 && saved?.version === cut.version && !this.#mayCatchUp(saved)) {
       this.#confirmedAt = at;
       return;
     }
@@ -159,6 +159,13 @@ export class StateCopy {
       yield* host.map(changed, (span) => this.#copyLog(source, topic, span), LOGS_AT_ONCE);
     }
     this.#pending = { cut, at, waived: new Set(), goals: yield* this.#owner.sourceEnds(), goalsAt: host.context.now() };
+  }
+
+  /** An unchanged cut is saved again once the copies that were behind it have caught up. */
+  #mayCatchUp({ behind = [] }: SavedCut): boolean {
+    if (behind.length === 0) return false;
+    const stopped = this.#owner.stoppedTopics();
+    return behind.some((topic) => !stopped.has(this.#host.metadata.topic(topic)?.name ?? ''));
   }
 
   /** Any other topic must be waited for: a message that the saved cut holds may have moved into its missing records. */
@@ -238,12 +245,13 @@ export class StateCopy {
     const [host, pending] = [this.#host, this.#pending];
     if (pending === null) return;
     const { goals } = pending;
-    for (const log of only?.flatMap(({ partitions }) => partitions) ?? [...goals.keys()]) {
+    const awaited = new Set(only?.flatMap(({ partitions }) => partitions) ?? goals.keys());
+    for (const log of new Set([...awaited, ...goals.keys()])) {
       const goal = goals.get(log);
       const isCopying = goal !== undefined && host.client.topics.ownerOf(log)?.topic.mirror?.state === 'copying';
       const reached = isCopying && (yield* attempt(measure(host, log)));
       if (!reached || (!(reached instanceof MirrorError) && reached.end >= goal)) goals.delete(log);
-      else if (!pending.waived.has(log)) return;
+      else if (awaited.has(log) && !pending.waived.has(log)) return;
     }
     const { id, state } = this.#owner.mirror;
     if (state === 'copying' && adoptionOf(host.metadata.documents)?.mirror !== id) yield* this.#save(pending);
@@ -261,9 +269,13 @@ export class StateCopy {
     this.#savedAt = goalsAt;
     this.#behind = new Set([...waived].filter((log) => goals.has(log)));
     if (topic === undefined && cut.logs.length > 0) throw sourceError('the topic of the state was deleted');
+    const behind = [...new Set([...goals.keys()].flatMap((log) => host.client.topics.ownerOf(log)?.topic.id ?? []))];
     yield* host.write([
       ...changed.map((key) => ({ key: mirrorKeys.definition(id, key), json: after.get(key) ?? null })),
-      { key: mirrorKeys.cut(id), json: JSON.stringify({ ...cut, at, topic: topic?.id ?? null } satisfies SavedCut) },
+      {
+        key: mirrorKeys.cut(id),
+        json: JSON.stringify({ ...cut, at, topic: topic?.id ?? null, behind } satisfies SavedCut),
+      },
     ]);
     for (const [log, begin] of cut.logs)
       if (this.#readers === 0 && begin > (saved?.logs.find(([known]) => known === log)?.[1] ?? 0))

@@ -1,9 +1,12 @@
-/** Puts the copied definitions of queues, virtual hosts and groups into effect. */
+/** Puts the copied definitions of queues, virtual hosts and groups, and the positions of shovels, into effect. */
+
 import { PLAIN_VHOST } from '../../../src/model/amqp/management.ts';
 import { findVhost } from '../../../src/model/amqp/vhosts.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { matchesAny, selectsTopic } from '../../../src/model/mirror/spec.ts';
-import { DEFINITIONS } from '../../../src/model/mirror/state.ts';
+import { DEFINITIONS, POSITION } from '../../../src/model/mirror/state.ts';
+import { STREAM_POSITION } from '../../../src/model/plugins.ts';
+import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 import type { Plan } from './plan.ts';
@@ -46,4 +49,12 @@ export function* installDefinitions(host: MirrorHost, mirror: Mirror, plan: Plan
     });
     yield* host.write(writes, namespace);
   }
+}
+
+/** @param topics those that have all records from before the cut. In another, the shovel would skip messages. */
+export function* installPositions(host: MirrorHost, topics: readonly Topic[], copied: Map<string, string>): Task {
+  const names = new Set(topics.map(({ name }) => name));
+  for (const [key, json] of copied)
+    if (key.startsWith(POSITION) && names.has(JSON.parse(json).topic))
+      yield* host.write([{ key: STREAM_POSITION, json }], `plugin-state/${key.slice(POSITION.length)}`);
 }

@@ -1,11 +1,11 @@
 /**
  * Recognizes the records that this cluster's schedulers appended although the promoted side had adopted their messages,
- * and so delivers them too. A batch is traced to its move by its producer sequence. A record in doubt is not recognized.
+ * and so delivers them too. A batch is traced to its move by its producer sequence. Where compaction has removed the
+ * move, the promoted side's summary decides. A record in doubt is not recognized.
  */
 import type { Target } from '../../../src/delivery/schedule/schedule.ts';
 import {
   BATCH_HEADER_BYTES,
-  batchesIn,
   isCompressed,
   readBaseOffset,
   readBaseSequence,
@@ -36,28 +36,54 @@ export class AdoptedDeliveries {
   readonly #topic: TopicId;
   readonly #ends: ReadonlyMap<PartitionId, number>;
   readonly #histories = new Map<PartitionId, History>();
+  readonly #adopted: Replaced['adopted'];
+  #scheduled: number | undefined;
 
-  constructor(host: MirrorHost, { topic, adoptedTo }: Replaced) {
+  constructor(host: MirrorHost, { topic, adoptedTo, adopted }: Replaced) {
+    this.#adopted = adopted;
     this.#host = host;
     this.#topic = topic.id;
     this.#ends = new Map(adoptedTo);
   }
 
   /** @param stored batches that still have their producers. */
-  *offsetsIn(partition: number, stored: Uint8Array): Task<Set<number>> {
+  *offsetsIn(partition: number, stored: readonly Uint8Array[]): Task<Set<number>> {
     const offsets = new Set<number>();
-    for (const batch of batchesIn(stored)) {
+    for (const batch of stored) {
       const log = SCHEDULERS.find((one) => brokerProducerId(one) === readProducerId(batch));
       if (log === undefined || !this.#ends.has(log) || isCompressed(batch)) continue;
       const history = this.#histories.get(log) ?? (yield* this.#historyOf(log));
       this.#histories.set(log, history);
       const move = history.moves.get([partition, readProducerEpoch(batch), readBaseSequence(batch)].join());
-      for (const record = new Records(batch, batch.subarray(BATCH_HEADER_BYTES)); move && record.next(); ) {
-        const isTick = history.repeats.has(headerText(record.headers, REPEAT_HEADER.name));
-        if (isTick || move[record.offset - readBaseOffset(batch)]) offsets.add(record.offset);
+      for (const record = new Records(batch, batch.subarray(BATCH_HEADER_BYTES)); record.next(); ) {
+        const repeat = headerText(record.headers, REPEAT_HEADER.name);
+        const isTraced = move && (history.repeats.has(repeat) || move[record.offset - readBaseOffset(batch)]);
+        if (isTraced || (yield* this.#isInSummary(repeat))) offsets.add(record.offset);
       }
     }
     return offsets;
+  }
+
+  /** If no client has scheduled a message for the topic since the cut, the promoted side has all its delayed messages. */
+  *#isInSummary(repeat: string | undefined): Task<boolean> {
+    if (this.#adopted === undefined) return false;
+    if (repeat !== undefined) return this.#adopted.repeats.includes(repeat);
+    this.#scheduled ??= yield* this.#countScheduled();
+    return this.#scheduled === this.#adopted.scheduled;
+  }
+
+  *#countScheduled(): Task<number> {
+    const topic = this.#topic;
+    const side = yield* Side.own(this.#host);
+    let count = 0;
+    for (const log of side.schedulerLogs) {
+      // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
+      yield* side.withSchedule(log, function* (schedule) {
+        for (const target of schedule.targets()) if (target.id.topic === topic) count += target.nextId;
+        for (const repeat of schedule.repeats.all()) if (repeat.topic === topic) count -= repeat.ticks;
+      });
+    }
+    return count;
   }
 
   *#historyOf(log: PartitionId): Task<History> {

@@ -13,6 +13,7 @@ import { counted, Survey, titleOf } from './survey.ts';
 export interface Replaced {
   readonly topic: Topic;
   readonly adoptedTo: TopicOrigin['adoptedTo'];
+  readonly adopted: TopicOrigin['adopted'];
 }
 
 export function* lossesOf(host: MirrorHost, replaced: readonly Replaced[]): Task<string[]> {
@@ -20,7 +21,7 @@ export function* lossesOf(host: MirrorHost, replaced: readonly Replaced[]): Task
   for (const together of groupBy(replaced, ({ adoptedTo }) => JSON.stringify(adoptedTo)).values()) {
     const topics = together.map(({ topic }) => topic);
     const adoptedTo = together[0]?.adoptedTo;
-    losses.push(...(yield* adoptedTo ? scheduledSince(host, topics, new Map(adoptedTo)) : allOf(host, topics)));
+    losses.push(...(yield* adoptedTo ? scheduledSince(host, together, new Map(adoptedTo)) : allOf(host, topics)));
   }
   return losses;
 }
@@ -37,17 +38,20 @@ function* allOf(host: MirrorHost, topics: readonly Topic[]): Task<string[]> {
 }
 
 /** Payloads are appended in order, so those from the copied end on are the later ones. */
-function* scheduledSince(host: MirrorHost, topics: Topic[], ends: ReadonlyMap<PartitionId, number>): Task<string[]> {
+function* scheduledSince(host: MirrorHost, topics: Replaced[], ends: ReadonlyMap<PartitionId, number>): Task<string[]> {
   const present = yield* Side.own(host);
   const past = yield* Side.own(host, new Map(present.schedulerLogs.map((log) => [log, ends.get(log) ?? 0])));
-  const names = new Map(topics.map((topic) => [topic.id, topic.name]));
+  const names = new Map(topics.map(({ topic }) => [topic.id, topic.name]));
+  const known = new Map(topics.map(({ topic, adopted }) => [topic.id, adopted?.repeats]));
   const delayed = new Map<string, number>();
   const repeats = new Set<string>();
   const repeatsOf = (schedule: Schedule): string[] =>
     schedule.repeats
       .all()
       .flatMap(({ topic, name }) =>
-        names.has(topic) ? `topic ${names.get(topic)} (the repeating message ${name})` : [],
+        names.has(topic) && !known.get(topic)?.includes(name)
+          ? `topic ${names.get(topic)} (the repeating message ${name})`
+          : [],
       );
   for (const log of present.schedulerLogs) {
     const copiedTo = ends.get(id(log + SCHEDULER_PARTITIONS)) ?? 0;
@@ -71,7 +75,7 @@ function* scheduledSince(host: MirrorHost, topics: Topic[], ends: ReadonlyMap<Pa
       }
     });
     if (repeats.size === 0) continue;
-    // If the log no longer reaches back to the cut, all its repeating messages are named.
+    // If the log no longer reaches back to the cut, all the remaining ones are named.
     const failure = yield* attempt(
       // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
       past.withSchedule(log, function* (schedule) {

@@ -3,10 +3,14 @@
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/access/policy.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
+import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { MirrorHost } from '../host.ts';
 import { groupBy } from '../kafka/source.ts';
-import { counted, MQTT_UNIT, type Survey, titleOf, type Unit } from './survey.ts';
+import { counted, MQTT_UNIT, type Survey, scheduleUnit, titleOf, type Unit } from './survey.ts';
+
+/** Bounds each list of writers, which is part of a topic's record. */
+const WRITERS_MAX = 100;
 
 const isNamed = ({ kind }: Unit): boolean => kind === 'queue' || kind === 'parts';
 
@@ -28,6 +32,7 @@ export class Plan {
   readonly notes: string[] = [];
   readonly #host: MirrorHost;
   readonly #ownQueues: ReadonlyMap<string, Unit[]>;
+  readonly #byDeadLetterTopic: ReadonlyMap<string | undefined, Unit[]>;
 
   constructor(host: MirrorHost, theirs: Survey, own: Survey, topics: readonly Topic[], isWhole: boolean) {
     this.#host = host;
@@ -38,6 +43,7 @@ export class Plan {
     this.#ownQueues = groupBy([...own.units.values()].filter(isNamed), ({ name }) => name);
     for (const unit of theirs.units.values()) this.#decide(unit);
     for (const unit of own.units.values()) this.#decideOwn(unit);
+    this.#byDeadLetterTopic = groupBy([...this.adopted.values()], ({ deadLetterTopic }) => deadLetterTopic);
     this.#checkUsers();
     if (this.adopted.size > 0 && !theirs.fitsMemory)
       this.conflicts.push("the source's queues and delayed messages may not fit in this cluster's memory");
@@ -53,6 +59,17 @@ export class Plan {
     return [...this.adopted.values()]
       .filter((unit) => useOf(unit) > useOf(adopted.get(unit.key)))
       .map((unit) => titleOf(unit) || unit.name);
+  }
+
+  /** Undefined if no adopted unit writes to the topic. */
+  writersOf(topic: Topic): TopicOrigin['adopted'] {
+    const schedule = this.adopted.get(scheduleUnit(topic));
+    const queues = (this.#byDeadLetterTopic.get(topic.name) ?? []).flatMap((unit) =>
+      this.#topicsOf(unit.topics).flatMap(({ id, name }) => (this.topics.has(id) ? `${name}/${unit.name}` : [])),
+    );
+    if (schedule === undefined && queues.length === 0) return undefined;
+    const repeats = [...(schedule?.members ?? [])].slice(0, WRITERS_MAX);
+    return { scheduled: schedule?.counts.scheduled ?? 0, repeats, queues: queues.slice(0, WRITERS_MAX) };
   }
 
   /** Whether a queue of this name goes on with parts that it had before. */

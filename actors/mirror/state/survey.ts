@@ -1,10 +1,12 @@
 /** Divides a cluster's state into units, each of which a promotion adopts whole or not at all. */
+
 import type { Queue } from '../../../src/delivery/queue.ts';
 import type { Schedule } from '../../../src/delivery/schedule/schedule.ts';
 import type { Delegation, Principal } from '../../../src/model/access.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { resultsTopicOf } from '../../../src/model/job.ts';
 import { coordinatorOfPartition, coordinatorOfScope, type QueueRef, RELOCATION_LOG } from '../../../src/model/queue.ts';
+import type { Topic } from '../../../src/model/topic.ts';
 import { bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import { unpack } from '../../../src/routing/retained-index.ts';
 import { AMQP_EXTENSION } from '../../amqp/contract.ts';
@@ -30,6 +32,7 @@ export interface Unit {
   isPartial: boolean;
   /** The topics in which a job queue keeps its outcomes. */
   outcomes: readonly string[];
+  deadLetterTopic?: string;
   /** The local state logs to which it belongs. */
   readonly logs: Set<PartitionId>;
   /** See {@link topologyKeyOf}. For a schedule, the names of its repeating messages. */
@@ -43,6 +46,7 @@ const RECORDS_PER_TURN = 2_000;
 
 export const MQTT_UNIT = 'mqtt//';
 export const vhostUnit = (name: string): string => `vhost//${name}`;
+export const scheduleUnit = ({ id, name }: Topic): string => keyOf('schedule', name, id);
 export const movesUnit = (topic: TopicId | undefined): string => `moves/${topic ?? ''}/`;
 
 function identify(side: Side, ref: QueueRef): [Kind, string, TopicId | undefined] {
@@ -152,6 +156,7 @@ export class Survey {
     unit.counts.messages += window.length;
     unit.counts.finished += totals.acked;
     if (runAs !== undefined) unit.users.set(runAs.user, runAs);
+    if (queue.extension === undefined) unit.deadLetterTopic = settings.deadLetterTopic;
     if (settings.jobs) unit.outcomes = [resultsTopicOf(ref.name), settings.deadLetterTopic];
     if ('topic' in ref) this.#use(unit, ref.topic);
     if (unit.kind !== 'queue') return;

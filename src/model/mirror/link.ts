@@ -89,6 +89,15 @@ export interface TopicOrigin {
   readonly hasReturned?: boolean;
   /** Set by a promotion that has adopted the source's state: how far it had the logs of the schedulers. */
   readonly adoptedTo?: readonly (readonly [PartitionId, number])[];
+  /** Set with it if the copy had reached that state: what goes on writing to the topic here. The lists may be cut short. */
+  readonly adopted?: {
+    /** How many messages clients had ever scheduled for it. */
+    readonly scheduled: number;
+    /** The names of its repeating messages. */
+    readonly repeats: readonly string[];
+    /** The queues whose dead letters it takes, as `TOPIC/QUEUE`. */
+    readonly queues: readonly string[];
+  };
 }
 
 /** The hidden topic in which a mirror keeps the source's state has this name, followed by the mirror's id. */

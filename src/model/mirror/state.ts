@@ -18,6 +18,9 @@ export const COPIED_LOGS: readonly PartitionId[] = Array.from(
 /** The namespace and key prefix of each kind of document that takes effect with a promotion. */
 export const DEFINITIONS = mirroredDocuments('at promotion');
 
+/** Among the definitions of a cut, precedes the name of a shovel's plugin. */
+export const POSITION = 'position/';
+
 /** The same for the documents that are named after a topic. They take effect at once. */
 export const TOPIC_ATTACHMENTS = mirroredDocuments('with its topic');
 export type Attachment = keyof typeof TOPIC_ATTACHMENTS;
@@ -55,6 +58,8 @@ export interface SavedCut extends Omit<StateCut, 'definitions'> {
   readonly at: number;
   /** The topic that has the logs. Null if there are none. */
   readonly topic: TopicId | null;
+  /** The copies that lacked records from before the cut when it was saved. */
+  readonly behind?: readonly TopicId[];
 }
 
 /** The source relocates waiting messages before it deletes their records, so such a copy needs a later cut first. */

@@ -4,7 +4,14 @@ import type { ManageCall } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
-import { ADDED_PLUGINS, PLUGINS_MAX, type PluginStatus, parseOptions } from '../../model/plugins.ts';
+import {
+  ADDED_PLUGINS,
+  PLUGIN_CONSUMERS,
+  PLUGINS_MAX,
+  type PluginStatus,
+  parseOptions,
+  pluginOfGroup,
+} from '../../model/plugins.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { Manifest } from '../worker-protocol.ts';
 import type { AddedPlugin } from './added-plugins.ts';
@@ -14,12 +21,17 @@ import { loadInstance } from './supervisor.ts';
 
 type Step = Omit<ManageCall, 'kind' | 'local'>;
 
+const CHECK_RETRY_MS = 10_000;
+
 const invalid = (message: string): CallboardError => new CallboardError('INVALID_PLUGIN', message);
 
 export class PluginAdministration {
   readonly #roster: Roster;
   readonly #services: HostServices;
   readonly #broker: Broker;
+  /** This node's plugins when the registrations were last checked. */
+  #checkedNames: string | undefined;
+  #checkAt = 0;
 
   constructor(roster: Roster, services: HostServices) {
     this.#roster = roster;
@@ -33,6 +45,29 @@ export class PluginAdministration {
         failed('INVALID_PLUGIN', `node ${this.#broker.node}: ${error.message}`),
       );
     return this.#applyEverywhere(call).then(ok, (error) => ({ ok: false, fault: faultOf(error) }));
+  }
+
+  /**
+   * Deletes the registrations of consumers that no node has any more. Called every second, and acts when this node's
+   * plugins have changed. A node that is down may have the plugin, so all must answer.
+   */
+  async unregisterRemoved(): Promise<void> {
+    const { names } = this.#roster;
+    if (names.join() === this.#checkedNames || performance.now() < this.#checkAt) return;
+    this.#checkAt = Number.POSITIVE_INFINITY;
+    try {
+      const { documents } = await this.#broker.readDocuments(PLUGIN_CONSUMERS);
+      const absent = documents.filter(({ key }) => !names.includes(pluginOfGroup(key)));
+      const all = absent.length === 0 ? [] : await this.#broadcast<string>({ action: 'names', name: '' }, 'allNodes');
+      for (const { key, version: ifVersion } of absent)
+        if (!all.includes(pluginOfGroup(key)))
+          await this.#broker.writeDocuments(PLUGIN_CONSUMERS, [{ key, json: null, ifVersion }]);
+      this.#checkedNames = names.join();
+      this.#checkAt = 0;
+    } catch (error) {
+      this.#services.logger.debug({ error: String(error) }, 'cannot unregister the removed plugins');
+      this.#checkAt = performance.now() + CHECK_RETRY_MS;
+    }
   }
 
   async #applyEverywhere(call: ManageCall): Promise<PluginStatus[]> {
@@ -112,9 +147,9 @@ export class PluginAdministration {
   }
 
   /** @throws with the errors of all nodes that fail. */
-  async #broadcast<T = PluginStatus>(step: Step): Promise<T[]> {
+  async #broadcast<T = PluginStatus>(step: Step, to: 'liveNodes' | 'allNodes' = 'liveNodes'): Promise<T[]> {
     const request = { type: 'pluginCall', call: { kind: 'manage', ...step, local: true } } as const;
-    const nodes = await this.#broker.gateway<NodeId[]>({ type: 'liveNodes' });
+    const nodes = await this.#broker.gateway<NodeId[]>({ type: to });
     const results = await Promise.allSettled(nodes.map((node) => this.#broker.gateway<T[]>(request, node)));
     const faults = results.flatMap((result) => (result.status === 'rejected' ? faultOf(result.reason) : []));
     if (faults[0])
@@ -129,9 +164,9 @@ export class PluginAdministration {
       instance.kill('it was only checked');
       return [manifest];
     }
-    if (action === 'list') {
+    if (action === 'list' || action === 'names') {
       await roster.reach((await this.#broker.readDocuments(ADDED_PLUGINS, roster.addedVersion)).version);
-      return roster.all.map(({ status }) => status);
+      return action === 'names' ? roster.names : roster.all.map(({ status }) => status);
     }
     await roster.reach(version);
     const plugin = roster.named(name);

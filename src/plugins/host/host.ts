@@ -121,7 +121,9 @@ export class PluginHost {
     return null;
   }
 
+  /** Called every second. */
   report(): PluginReport {
+    void this.#administration.unregisterRemoved();
     const plugins = this.#roster.all.concat(this.#validator ?? []);
     const samples = plugins.flatMap(({ status, isFailing, metrics, bypassed }): Sample[] => [
       ['plugin_up', [status.name], Number(status.state === 'running')],

@@ -51,6 +51,11 @@ export class Roster {
     return [...this.configured, ...[...this.#added.values()].map(({ plugin }) => plugin)];
   }
 
+  /** Includes the plugins of connectors. */
+  get names(): string[] {
+    return [...this.all, ...this.attached].map(({ manifest }) => manifest.name);
+  }
+
   named(name: string): PluginSupervisor | undefined {
     return this.all.find(({ manifest }) => manifest.name === name);
   }

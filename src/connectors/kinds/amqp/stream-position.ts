@@ -2,13 +2,14 @@
  * Remembers how far a stream queue has been read, which its broker does not. A run starts with the last message that was
  * stored, and finding it again shows that the stream is still the same.
  */
+
 import { createHash } from 'node:crypto';
 import type { Message } from 'amqplib';
+import { STREAM_POSITION } from '../../../model/plugins.ts';
 import type { SourceContext } from '../../kind.ts';
 import type { Lifetime } from '../brokers/lifetime.ts';
 
 const OFFSET = 'x-stream-offset';
-const STATE_KEY = 'amqpStream';
 /** The position is in the cluster's metadata, which is no place for a write per batch. */
 const SAVE_MS = 1_000;
 /** A stream that ends before the requested offset stays silent. */
@@ -16,6 +17,8 @@ const SILENT_MS_MAX = 10_000;
 
 interface Position {
   readonly queue: string;
+  /** Has the messages up to the offset. */
+  readonly topic: string | undefined;
   readonly offset: number;
   readonly fingerprint: string;
 }
@@ -31,7 +34,7 @@ export class StreamPosition {
   #timer: NodeJS.Timeout | undefined;
 
   static async load(context: SourceContext, queue: string, lifetime: Lifetime): Promise<StreamPosition> {
-    const saved = await context.state.get<Position>(STATE_KEY);
+    const saved = await context.state.get<Position>(STREAM_POSITION);
     return new StreamPosition(context, queue, lifetime, saved?.queue === queue ? saved : undefined);
   }
 
@@ -88,7 +91,7 @@ export class StreamPosition {
     const offset = properties.headers?.[OFFSET];
     if (!Number.isSafeInteger(offset)) return undefined;
     const hash = createHash('sha256').update(`${properties.messageId} ${properties.timestamp} `).update(content);
-    return { queue: this.#queue, offset, fingerprint: hash.digest('hex').slice(0, 16) };
+    return { queue: this.#queue, topic: this.#context.topic, offset, fingerprint: hash.digest('hex').slice(0, 16) };
   }
 
   #startOver(): void {
@@ -98,7 +101,8 @@ export class StreamPosition {
 
   #save(): Promise<void> {
     const position = this.#current;
-    if (position !== this.#saved) this.#saving = this.#saving.then(() => this.#context.state.set(STATE_KEY, position));
+    if (position !== this.#saved)
+      this.#saving = this.#saving.then(() => this.#context.state.set(STREAM_POSITION, position));
     this.#saved = position;
     return this.#saving;
   }
