@@ -1,8 +1,10 @@
 /** An outgoing bridge sends all headers of a message, or makes it a dead letter. */
+import { connect } from 'amqplib';
 import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
-import { ADAPTERS } from './adapters.ts';
+import { ADAPTERS, type Pair } from './adapters.ts';
 import { startConnectors } from './harness.ts';
+import { folderFor, startMosquitto, startRabbitmq, watch } from './peers.ts';
 
 type Header = [string, string | Buffer | null];
 
@@ -25,9 +27,26 @@ const OWN: Header[] = [
   ['rocketmq.flag', BINARY],
 ];
 
-for (const { name, needs: need, start } of ADAPTERS.filter(({ name }) => name in UNFIT))
+const RABBITMQ: (typeof ADAPTERS)[number] = {
+  name: 'amqp out to RabbitMQ',
+  needs: 'long',
+  isKeyed: false,
+  async start(t) {
+    const { url, stop } = await startRabbitmq(folderFor(t));
+    const connection = await connect(url);
+    t.teardown(() => connection.close().finally(stop));
+    const channel = await connection.createChannel();
+    const pairs: Pair[] = [];
+    await channel.assertQueue('q');
+    await channel.bindQueue('q', 'amq.fanout', '');
+    await channel.consume('q', (one) => one && pairs.push([one.fields.routingKey, `${one.content}`]), { noAck: true });
+    return { definition: { to: { amqp: { url, exchange: 'amq.fanout' } } }, received: () => pairs };
+  },
+};
+
+for (const { name, needs: need, start } of [...ADAPTERS.filter(({ name }) => name in UNFIT), RABBITMQ])
   needs('ci', need)(`${name} refuses a header that it cannot carry, unless the definition drops it`, async (t) => {
-    const [peer, unfit, kind] = [await start(t), UNFIT[name] as Header[][], name.slice(0, 4)];
+    const [peer, unfit, kind] = [await start(t), UNFIT[name.slice(0, 8)] as Header[][], name.slice(0, 4)];
     const given = (peer.definition as { to: Record<string, string | object> }).to[kind];
     const sink = (options: object) => ({
       from: { topic: 'in' },
@@ -51,3 +70,19 @@ for (const { name, needs: need, start } of ADAPTERS.filter(({ name }) => name in
     await send('a#b', []);
     t.regex((await deadLetters('dropping', 1))[0]?.header('dlq.error') ?? '', /retained value of other keys/);
   });
+
+needs('ci', 'mosquitto')('a key that cannot be part of an MQTT name travels as a user property', async (t) => {
+  const { port } = await startMosquitto(t);
+  const { packets } = await watch(t, port);
+  const { producer } = await startConnectors(t, {
+    c: { from: { topic: 'in' }, to: { mqtt: `mqtt://127.0.0.1:${port}` } },
+  });
+  await producer.sendBatch(['a', 'a#b', BINARY, '#'.repeat(70_000)].map((key) => ({ topic: 'in', key, value: 'v' })));
+  await until(() => packets.length === 4);
+  t.deepEqual(
+    packets.map(({ topic, properties }) =>
+      [topic, ...Object.entries(properties?.userProperties ?? {}).slice(0, -1)].join(),
+    ),
+    ['in/a', 'in,callboard-key,a#b', 'in,callboard-key-base64,AP8=', 'in'],
+  );
+});

@@ -86,6 +86,12 @@ function publishProperties(properties: Properties): NonNullable<IClientPublishOp
   };
 }
 
+/** Carries a key that cannot be part of a name, unless it is too long for a property. */
+function keyProperties(key: Buffer): Properties['userProperties'] {
+  const carry = (name: string, value: Buffer) => propertiesOf([{ key: name, value }], 0, () => {}).userProperties;
+  return carry('callboard-key', key) ?? carry('callboard-key-base64', Buffer.from(key.toString('base64')));
+}
+
 class Names {
   readonly #options: Options;
   readonly #context: ConnectorContext;
@@ -173,7 +179,7 @@ class MqttLink implements Link {
   /** Returns the function that publishes the record, or null if the bridge does not cover it. */
   async #prepare(record: ConnectorRecord): Promise<(() => Promise<void>) | null> {
     const { remote, formerId, version, connack } = this.#connection;
-    const { headers, offset, partition, topic } = record.message;
+    const { headers, offset, partition, topic, key } = record.message;
     const names = await this.#names.of(record);
     if (names === null) return null;
     const { local, remote: name } = names;
@@ -200,7 +206,8 @@ class MqttLink implements Link {
     const published = headerText(headers, HEADER.qos) === undefined ? 1 : qosOf(headers);
     const qos = Math.min(maximumQoS, this.#options.qos ?? published) as Qos;
     const retain = retainAvailable && names.isRetained;
-    properties.userProperties = withBroker(this.#own, local, properties.userProperties);
+    const ofKey = (names.lacksKey && key && keyProperties(key)) || [];
+    properties.userProperties = withBroker(this.#own, local, [...(properties.userProperties ?? []), ...ofKey]);
     if (version === 4)
       await this.#announce(
         `${this.#context.name} ${topic} ${partition} ${offset} ${record.index}`,
