@@ -121,3 +121,74 @@ needs('ci')('a key that another partition takes at the same moment is not delete
   }
   t.like(await world.status('c', ({ written }) => written >= 8 * count), { written: 8 * count, deadLetters: 0 });
 });
+
+needs('ci')('after the target has grown, tombstones reach their records and spare a shared key', async (t) => {
+  const node = await startConnectors(t, { c: ruleTo({ name: 'out', key: 'id' }) }, SETTINGS);
+  await node.admin.createTopic('out', { partitions: 2, ...COMPACT });
+  await node.admin.createTopic('in', COMPACT);
+  const twelve = (prefix: string) => Array.from({ length: 12 }, (_, index) => `${prefix}${index}`);
+  const put = async (ids: Record<string, string>) => {
+    for (const [by, prefix] of Object.entries(ids))
+      await node.producer.sendBatch(
+        twelve(prefix).map((id, index) => ({ topic: 'in', key: by + index, value: JSON.stringify({ id, by }) })),
+      );
+    await node.caughtUp('c');
+  };
+  await put({ a: 'shared', c: 'once', d: 'twice' });
+  await node.admin.alterTopic('out', { partitions: 3 });
+  await put({ b: 'shared', d: 'twice' });
+  await node.admin.pauseConnector('c');
+  await node.admin.resumeConnector('c');
+  t.false((await node.readAll('out')).some(({ value }) => value === null));
+  await put({ a: 'a', c: 'c', d: 'd' });
+  const latest = [...new Map((await node.readAll('out')).map((one) => [`${one.partition} ${one.key}`, one])).values()];
+  const keys = (isDeleted: boolean) =>
+    [...new Set(latest.filter(({ value }) => (value === null) === isDeleted).map(({ key }) => `${key}`))].sort();
+  t.deepEqual(
+    [keys(true), keys(false)],
+    [['once', 'twice'].flatMap(twelve).sort(), ['shared', ...'acd'].flatMap(twelve).sort()],
+  );
+});
+
+needs('long').serial(
+  'too many keys hold back formerKeys: delete, and are a problem in the status by default',
+  async (t) => {
+    const target = { name: 'out', key: 'id' };
+    const { admin, producer, status } = await startConnectors(
+      t,
+      { strict: ruleTo({ ...target, formerKeys: 'delete' }), lenient: ruleTo(target) },
+      SETTINGS,
+    );
+    for (const name of ['out', 'in']) await admin.createTopic(name, COMPACT);
+    const headers = { 'callboard.key-owner': 'a'.repeat(OWNER_CHARS) };
+    for (let n = 0; n < 260; n++)
+      await producer.send({ topic: 'out', key: `${n}`.padEnd(500_000), value: '', headers });
+    await producer.send({ topic: 'in', key: 'k', value: '{"id":1}' });
+    const strict = await status('strict', ({ problems, written }) => written + problems.length);
+    t.like(strict, { state: 'retrying', written: 0, deadLetters: 0 });
+    t.regex(strict.problems.join(), /128 MiB.*plugin\.memory/);
+    t.regex((await status('lenient', ({ written }) => written)).problems.join(), /former keys.*plugin\.memory/);
+  },
+);
+
+needs('long').serial('moving keys leave the state of a model although a node is killed', async (t) => {
+  const world = await startConnectorCluster(t, { c: ruleTo({ name: 'out', key: 'id' }) });
+  for (const name of ['out', 'in']) await world.admin.createTopic(name, { partitions: 3, ...COMPACT });
+  const model = new Map<string, string | null>();
+  for (let round = 0; round < 12; round++) {
+    const messages = fc
+      .sample(fc.tuple(fc.nat(2_000), fc.nat(5)), { seed: round, numRuns: 2_000 })
+      .map(([key, id]) => ({
+        topic: 'in',
+        key: `${key}`,
+        value: id === 0 ? null : JSON.stringify({ id: `${key}-${id}`, round }),
+      }));
+    await world.producer.sendBatch(messages);
+    for (const { key, value } of messages) model.set(key, value);
+    if (round === 0) await world.caughtUp('c');
+    if (round === 4) await world.cluster.kill(2);
+    if (round === 8) await world.cluster.restart(2);
+  }
+  await world.caughtUp('c');
+  t.deepEqual(Object.values(await stateOf(world, 'out')).sort(), [...model.values()].filter(Boolean).sort());
+});

@@ -20,6 +20,12 @@ const PLUGIN_FILE = fileURLToPath(new URL(`../plugin${import.meta.url.slice(-3)}
 const RATE_MS = 10_000;
 /** The plugin's counters. */
 const COUNTERS = { written: 'written', filtered: 'filtered', deadLetters: 'dead_letters', missed: 'missed_messages' };
+/** The gauges with which a connector that keeps running reports a problem. */
+const WARNINGS: Readonly<Record<string, string>> = {
+  keys_exceed_memory: 'some former keys are not deleted, because the target has too many keys; raise plugin.memory',
+  keys_lack_rights:
+    'former keys are not deleted; grant the rights on callboard_keys, then pause and resume the connector',
+};
 
 export function pluginSourceOf(
   roster: Roster,
@@ -142,6 +148,7 @@ export class Connector {
     // The lag is unknown while a leader or the group's coordinator is changing.
     const lag = withLag ? await this.#lag().catch(() => null) : null;
     this.#count();
+    const warnings = this.#plugin?.lastInstance?.report.metrics.flatMap((metric) => WARNINGS[metric.name] ?? []) ?? [];
     const [oldest = { at: 0, written: this.#totals.written }] = this.#history;
     const rate = ((this.#totals.written - oldest.written) * 1_000) / Math.max(1_000, performance.now() - oldest.at);
     return {
@@ -152,7 +159,7 @@ export class Connector {
       status: {
         ...{ node: this.#settings.node, state: this.#state, lag, rate: Math.round(rate * 10) / 10, ...this.#totals },
         ...{ lastError: this.#lastError.text, lastErrorAt: this.#lastError.at, restarts, memoryBytes },
-        problems: [...this.#failures, ...this.#refusals].map((text) => secrets.scrub(text)),
+        problems: [...this.#failures, ...this.#refusals, ...warnings].map((text) => secrets.scrub(text)),
         partitions: definition?.source
           ? Number(this.#plugin?.state === 'running' && this.#plugin.lastInstance?.report.runsSingleton === true)
           : partitions,

@@ -132,6 +132,11 @@ export const topicSink = defineSink({
     );
     const isKeyed = async (topic: string): Promise<boolean> => keyed ?? context.isCompacted(topic);
     const bytesMax = MIB * Math.min(KEYS_MIB_MAX, Math.ceil(context.settings['plugin.memory'] / 4 / MIB));
+    const onFull = (): void => {
+      if (formerKeys === 'delete')
+        throw new Error(`formerKeys: the target's keys need more than ${bytesMax / MIB} MiB; raise plugin.memory`);
+      context.gauge('keys_exceed_memory', 1);
+    };
     const followsKeys = async (topic: string): Promise<boolean> => {
       if ((route ?? key) === undefined || keyed === false || formerKeys === 'keep') return false;
       return (formerKeys === 'delete' || (await context.isCompacted(topic))) && (route !== undefined || isKeyed(name));
@@ -197,7 +202,7 @@ export const topicSink = defineSink({
             placed.push([record, place, known.get(topic) ?? false]);
           }
           if (writing.publishVersions && records[0] && (await followsKeys(records[0].topic)))
-            return writing.publishVersions({ name, keyed, bytesMax }, versionsOf(placed, writing));
+            return writing.publishVersions({ name, keyed, bytesMax, onFull }, versionsOf(placed, writing));
           for (const [record, place, isKeyedTopic] of placed)
             if (typeof place === 'string') writing.refuse(record.message, place);
             else writing.publish(outputOf(record, place, isKeyedTopic), record.message);

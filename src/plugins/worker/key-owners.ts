@@ -5,10 +5,13 @@
  *
  * Another writer may take a key between the decision to delete it and the tombstone. The transaction therefore reads
  * the log up to its tombstones before it commits, and is aborted and repeated in that case.
+ *
+ * Once a topic has gained partitions, a key can have a record in several. Their order is unknown, so the key is deleted
+ * only if they have the same owner.
  */
 import { setTimeout } from 'node:timers/promises';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import type { Offset, PartitionId } from '../../model/ids.ts';
+import type { Offset, PartitionId, PartitionIndex } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { textHeader } from '../../model/properties.ts';
 import type { Topic } from '../../model/topic.ts';
@@ -30,6 +33,8 @@ export interface Targets {
   readonly keyed: boolean | undefined;
   /** The memory for their keys, in whole MiB. */
   readonly bytesMax: number;
+  /** Called before each write once that memory has run out. It may throw to prevent the write. */
+  onFull(): void;
 }
 
 /** A topic and a key, as Latin-1. */
@@ -38,10 +43,13 @@ type Place = string;
 const placeOf = (topic: string, key: Uint8Array): Place =>
   Buffer.concat([Buffer.from(`${topic} `), key]).toString('latin1');
 const topicOf = (place: Place): string => place.slice(0, place.indexOf(' '));
+/** A place in one partition, which is what has an owner. */
+const slotOf = (place: Place, partition = 0): string => `${place} ${partition}`;
 
 interface Log {
   readonly id: PartitionId;
   readonly topic: string;
+  readonly partition: PartitionIndex;
   /** The owners of all committed records before this offset are known. */
   next: Offset;
 }
@@ -51,16 +59,14 @@ const endOf = async (broker: Broker, id: PartitionId): Promise<Offset> =>
 
 export class KeyOwners {
   readonly #broker: Broker;
-  readonly #warn: (problem: string) => void;
   readonly #bytesMax: number;
   readonly #logs = new Map<PartitionId, Log>();
   #table: OwnerTable;
-  #hasWarned = false;
+  #isFull = false;
   #tail: Promise<unknown> = Promise.resolve();
 
-  constructor(broker: Broker, bytesMax: number, warn: (problem: string) => void) {
+  constructor(broker: Broker, bytesMax: number) {
     this.#broker = broker;
-    this.#warn = warn;
     this.#bytesMax = bytesMax;
     this.#table = new OwnerTable(bytesMax);
   }
@@ -74,6 +80,7 @@ export class KeyOwners {
       const ends = await Promise.all(logs.map(({ id }) => endOf(this.#broker, id)));
       for (const [index, log] of logs.entries())
         if (!(await this.#read(log, ends[index] as Offset, endAt))) return undefined;
+      if (this.#isFull) targets.onFull();
       const changes = new KeyChanges(this.#broker, structuredClone(logs), this.#table);
       fill(changes);
       return changes;
@@ -89,16 +96,18 @@ export class KeyOwners {
     const topics: readonly Topic[] = name.endsWith('*')
       ? (await this.#broker.topics()).filter((topic) => topic.name.startsWith(name.slice(0, -1)))
       : [await this.#broker.topic(name)];
-    const current = new Map<PartitionId, string>();
+    const current = new Map<PartitionId, Log>();
     for (const topic of topics)
       if (keyed ?? topic.settings.cleanup.includes('compact'))
-        for (const id of topic.partitions) current.set(id, topic.name);
+        for (const [index, id] of topic.partitions.entries())
+          current.set(id, { id, topic: topic.name, partition: index as PartitionIndex, next: 0 as Offset });
     // The keys of a deleted topic must not be deleted again, which would create it.
     if ([...this.#logs.keys()].some((id) => !current.has(id))) {
       this.#logs.clear();
+      this.#isFull = false;
       this.#table = new OwnerTable(this.#bytesMax);
     }
-    for (const [id, topic] of current) if (!this.#logs.has(id)) this.#logs.set(id, { id, topic, next: 0 as Offset });
+    for (const [id, log] of current) if (!this.#logs.has(id)) this.#logs.set(id, log);
   }
 
   async #read(log: Log, end: Offset, endAt: number): Promise<boolean> {
@@ -107,22 +116,16 @@ export class KeyOwners {
     log.next = Math.max(log.next, begin.offset) as Offset;
     while (log.next < end) {
       const read = await this.#broker.partition<'records'>(log.id, { type: 'read', offset: log.next, bytesMax: MIB });
-      for (const message of committedMessages(read, log.topic, 0, log.next))
-        if (message.key !== null)
-          this.#set(placeOf(log.topic, message.key), message.value === null ? undefined : ownerOf(message));
+      for (const message of committedMessages(read, log.topic, 0, log.next)) {
+        if (message.key === null) continue;
+        const slot = slotOf(placeOf(log.topic, message.key), log.partition);
+        if (!this.#table.set(slot, message.value === null ? undefined : ownerOf(message))) this.#isFull = true;
+      }
       if (read.next > log.next) log.next = read.next;
       else await setTimeout(OPEN_TRANSACTION_WAIT_MS);
       if (log.next < end && performance.now() > endAt) return false;
     }
     return true;
-  }
-
-  #set(place: Place, owner: string | undefined): void {
-    if (this.#table.set(place, owner) || this.#hasWarned) return;
-    this.#hasWarned = true;
-    this.#warn(
-      `the target's keys need more than ${this.#bytesMax / MIB} MiB, so further ones are not deleted as former keys; raise plugin.memory`,
-    );
   }
 }
 
@@ -141,16 +144,17 @@ export const withOwner = (draft: Draft, owner: string): Draft => ({
 export class KeyChanges {
   readonly #broker: Broker;
   readonly #logs: readonly Log[];
-  readonly #topics: ReadonlySet<string>;
+  readonly #partitions = new Map<string, PartitionIndex[]>();
   readonly #committed: OwnerTable;
-  readonly #owners = new Map<Place, string | undefined>();
+  readonly #owners = new Map<string, string | undefined>();
   readonly #places = new Map<string, ReadonlySet<Place>>();
   readonly #deleted = new Set<Place>();
 
   constructor(broker: Broker, logs: readonly Log[], committed: OwnerTable) {
     this.#broker = broker;
     this.#logs = logs;
-    this.#topics = new Set(logs.map(({ topic }) => topic));
+    for (const { topic, partition } of logs)
+      if (!this.#partitions.get(topic)?.push(partition)) this.#partitions.set(topic, [partition]);
     this.#committed = committed;
   }
 
@@ -158,17 +162,18 @@ export class KeyChanges {
   replace(owner: string, drafts: readonly Draft[], tombstoneOf: (topic: string, key: Buffer) => Draft): Draft[] {
     const current = new Set<Place>();
     const kept = drafts.flatMap((draft) => {
-      if (draft.key === null || !this.#topics.has(draft.topic)) return draft;
+      if (draft.key === null || !this.#partitions.has(draft.topic)) return draft;
       const place = placeOf(draft.topic, draft.key);
-      if (draft.value === null && (this.#ownerOf(place) ?? owner) !== owner) return [];
       current.add(place);
-      return this.#write(place, draft, owner);
+      return draft.value === null ? this.#delete(place, draft, owner) : this.#write(place, draft, owner);
     });
-    const tombstones = [...(this.#places.get(owner) ?? this.#committed.placesOf(owner))]
-      .filter((place) => !current.has(place) && this.#ownerOf(place) === owner)
-      .map((place) => {
+    const former =
+      this.#places.get(owner) ?? this.#committed.placesOf(owner).map((slot) => slot.slice(0, slot.lastIndexOf(' ')));
+    const tombstones = [...former]
+      .filter((place) => !current.has(place))
+      .flatMap((place) => {
         const topic = topicOf(place);
-        return this.#write(place, tombstoneOf(topic, Buffer.from(place.slice(topic.length + 1), 'latin1')), owner);
+        return this.#delete(place, tombstoneOf(topic, Buffer.from(place.slice(topic.length + 1), 'latin1')), owner);
       });
     this.#places.set(owner, current);
     return [...tombstones, ...kept];
@@ -181,7 +186,7 @@ export class KeyChanges {
     return true;
   }
 
-  async #hasConflict({ id, topic, next }: Log): Promise<boolean> {
+  async #hasConflict({ id, topic, partition, next }: Log): Promise<boolean> {
     const taken = new Set<Place>();
     for (let [offset, end] = [next, await endOf(this.#broker, id)]; offset < end; ) {
       const read = await this.#broker.partition<'records'>(id, {
@@ -200,15 +205,24 @@ export class KeyChanges {
       }
       offset = read.next;
     }
-    return false;
+    // A record in another partition than the tombstone has no order with it.
+    return [...taken].some((place) => !this.#owners.has(slotOf(place, partition)));
   }
 
-  #ownerOf(place: Place): string | undefined {
-    return this.#owners.has(place) ? this.#owners.get(place) : this.#committed.ownerOf(place);
+  /** Returns the tombstone for each partition that has the key, and for the one that it names. */
+  #delete(place: Place, tombstone: Draft, owner: string): Draft[] {
+    const partitions: PartitionIndex[] = [];
+    for (const partition of this.#partitions.get(tombstone.topic) ?? []) {
+      const slot = slotOf(place, partition);
+      const found = this.#owners.has(slot) ? this.#owners.get(slot) : this.#committed.ownerOf(slot);
+      if (found !== undefined && found !== owner) return [];
+      if (found === owner || partition === tombstone.partition) partitions.push(partition);
+    }
+    return partitions.map((partition) => this.#write(place, { ...tombstone, partition }, owner));
   }
 
   #write(place: Place, draft: Draft, owner: string): Draft {
-    this.#owners.set(place, draft.value === null ? undefined : owner);
+    this.#owners.set(slotOf(place, draft.partition), draft.value === null ? undefined : owner);
     if (draft.value === null) this.#deleted.add(place);
     return withOwner(draft, owner);
   }

@@ -273,17 +273,18 @@ export class SinkCursor implements Cursor {
     versions: readonly Version[],
     postpone: () => void,
   ): Promise<void> {
-    const { broker, publisher, clock, api } = this.#tools;
-    const owners =
-      keyOwners.get(this.#sink) ?? new KeyOwners(broker, targets.bytesMax, (problem) => api.log.warn(problem));
+    const { broker, publisher, clock } = this.#tools;
+    const owners = keyOwners.get(this.#sink) ?? new KeyOwners(broker, targets.bytesMax);
     keyOwners.set(this.#sink, owners);
     const draft = (message: OutgoingMessage): Draft => draftOf(message, clock.now(), toBuffer);
     const drafted = versions.map((version) => ({ version, drafts: version.outputs.map(draft) }));
     // A version that its topic refuses must not count for the later ones.
     const all = drafted.flatMap(({ version, drafts }) => drafts.map((one) => withOwner(one, version.owner)));
+    const unplaced = drafted.flatMap(({ drafts }) => drafts);
     const sources = drafted.flatMap(({ version, drafts }) => drafts.map(() => version.source));
     for (const [index, result] of (await publisher.prepareEach(all, this.#partition.index)).entries())
       if ('code' in result) session.rejected.set(sources[index] as ReceivedMessage, errorText(result.message));
+      else Object.assign(unplaced[index] as Draft, { partition: result.partition });
     const changes = await owners.plan(targets, (planned) => {
       for (const { version, drafts } of drafted) {
         if (session.rejected.has(version.source)) continue;

@@ -1,5 +1,5 @@
 /** Which row a record belongs to: keys that change or have several spellings, views, and the order of a redrive. */
-import { server, start, withServer } from './fixture.ts';
+import { createUser, server, start, urlOf, withServer } from './fixture.ts';
 
 const KEYED = { upsert: 'id', tombstones: 'delete' };
 const stored = async (table: string) => (await server.query(`TABLE ${table} ORDER BY 1`)).join(' ');
@@ -96,6 +96,13 @@ for (const [name, setup, type, index] of [
     await redrive();
     t.like(await counted(7), { written: 5, filtered: 1 });
     t.is(await stored(name), 'ADA,3,1');
+    // Only the column m of this dead letter is still current.
+    await server.query(`ALTER TABLE ${name} ADD CONSTRAINT small CHECK (n < 9)`);
+    await put(['ada', { id: 'ada', n: 9, m: 2 }], ['AdA', { id: 'AdA', n: 4 }]);
+    await counted(9);
+    await redrive();
+    await counted(10);
+    t.is(await stored(name), 'AdA,4,2');
   });
 
 for (const [name, triggers] of [
@@ -126,4 +133,24 @@ for (const [name, triggers] of [
       CREATE VIEW ${name} AS SELECT *, 2 * n AS twice FROM ${name}_rows WHERE id > 0; ${triggers}`);
     t.like(await counted(6), { written: 3, filtered: 1, deadLetters: 2 });
     t.is(await stored(`${name}_rows`), '-1,0 1,1 5,5');
+  });
+
+for (const [name, options] of [
+  ['strict', { formerKeys: 'delete' }],
+  ['lenient', {}],
+] as const)
+  withServer(`missing rights on callboard_keys show in the status: ${name}`, async (t) => {
+    const table = `${name}.${name}`;
+    await server.query(`CREATE SCHEMA ${name}; CREATE TABLE ${table} (id int PRIMARY KEY); ${createUser(name, table)};
+      CREATE TABLE ${name}.callboard_keys (message_hash uuid, row_hash bigint, row_key text, connector text)`);
+    const { admin, put, counted, status } = await start(t, name, { ...KEYED, ...options, url: urlOf(name) });
+    await admin.createTopic(name, { settings: { engine: 'local', cleanup: 'compact' } });
+    await put(['a', { id: 1 }], ['a', { id: 2 }]);
+    t.regex(
+      (await status(name, ({ problems, written }) => written + problems.length)).problems.join(),
+      /callboard_keys/,
+    );
+    await server.query(`GRANT ALL ON ${name}.callboard_keys TO ${name}`);
+    await counted(2);
+    t.is(await stored(table), name === 'strict' ? '2' : '1 2');
   });

@@ -130,6 +130,7 @@ export function lackedRight(error: unknown): string {
 }
 
 const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+export const hasSpellings = ({ collation, base }: Column): boolean => collation !== null || base.name === 'citext';
 const namesOf = (columns: readonly Column[]): string => columns.map(({ name }) => quoted(name)).join();
 
 /** Reads these types, and those that they are made of. */
@@ -270,8 +271,14 @@ export class Table {
   }
 
   /** Returns a row for each key that the table has. */
-  find(): string {
-    return `SELECT FROM ${this.name} t, (SELECT * FROM ${rowsOf(this.key)} ${ROW_LIMIT}) r WHERE ${this.#matches(this.key)}`;
+  find(fields = ''): string {
+    return `SELECT ${fields} FROM ${this.name} t, (SELECT * FROM ${rowsOf(this.key)} ${ROW_LIMIT}) r WHERE ${this.#matches(this.key)}`;
+  }
+
+  /** Returns the `place` of each key that the table has, and as JSON its stored `spelling`. */
+  spellings(): string {
+    const fields = this.key.filter(hasSpellings).map(({ name }) => `t.${quoted(name)}`);
+    return this.find(`r.place, (SELECT row_to_json(s.*)::text FROM (SELECT ${fields.join()}) s) AS spelling`);
   }
 
   /** Returns the `place` of each key that is neither in the table nor among the first `$2` rows. */
@@ -347,8 +354,7 @@ export class Table {
 
   #changes(columns: readonly Column[], newValue: (column: Column) => string): string {
     // A key that has several spellings takes the latest.
-    const isFixed = (column: Column): boolean =>
-      this.key.includes(column) && column.collation === null && column.base.name !== 'citext';
+    const isFixed = (column: Column): boolean => this.key.includes(column) && !hasSpellings(column);
     return columns.flatMap((column) => (isFixed(column) ? [] : `${quoted(column.name)} = ${newValue(column)}`)).join();
   }
 

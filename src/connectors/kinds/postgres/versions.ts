@@ -14,7 +14,7 @@ import type { ConnectorRecord } from '../../kind.ts';
 import { jsonOf, membersOf } from './json-text.ts';
 import type { Stamps } from './progress.ts';
 import { type Row, type Shape, shapeOf, type Unit } from './rows.ts';
-import { ensureTable, hashOf, lackedRight, type Table } from './table.ts';
+import { ensureTable, hashOf, hasSpellings, lackedRight, type Table } from './table.ts';
 
 const DAY_MICROS = 86_400e6;
 const PRUNED_ROWS_MAX = 20_000;
@@ -53,14 +53,18 @@ const isLater = (one: Version, other: Version): boolean =>
   one.source === other.source || one.time === other.time ? one.stamp > other.stamp : one.time > other.time;
 
 /** What the later versions of its key have left of a row. */
-function remainderOf(table: Table, row: Row, later: readonly Version[]): Row | undefined {
+function remainderOf(table: Table, row: Row, later: readonly Version[], spelling = row.key): Row | undefined {
   if (later.length === 0) return row;
   const left = row.shape.columns.filter(({ name }) =>
     later.every(({ columns }) => columns !== null && !columns.includes(name)),
   );
   if (left.length === 0) return undefined;
   const columns = [...table.key, ...left];
-  const json = jsonOf([...membersOf(row.json)].filter(([field]) => columns.some(({ name }) => name === field)));
+  const json = jsonOf(
+    [...new Map([...membersOf(row.json), ...membersOf(spelling)])].filter(([field]) =>
+      columns.some(({ name }) => name === field),
+    ),
+  );
   return { shape: shapeOf(table, row.shape.action, columns), json, key: row.key };
 }
 
@@ -130,6 +134,13 @@ export class Versions {
       table,
       rows.filter(({ shape }) => shape.action !== 'clear'),
     );
+    // Part of an older row must keep the latest spelling of its key.
+    const spellings = new Map<Version[] | undefined, string>();
+    if (table.key.some(hasSpellings)) {
+      const keyed = [...histories.keys()];
+      const stored = await client.query(table.spellings(), [`[${keyed.map(({ key }) => key).join()}]`]);
+      for (const { place, spelling } of stored.rows) spellings.set(histories.get(keyed[place - 1] as Row), spelling);
+    }
     const identities = await this.#readIdentities(client, units);
     return units.map((unit) => {
       if (unit.refusal !== undefined || (unit.rows.length === 0 && unit.identity === undefined)) return unit;
@@ -149,7 +160,9 @@ export class Versions {
           table,
           row,
           history.filter((version) => isLater(version, own)),
+          spellings.get(history),
         );
+        if (remainder === row && doubt === undefined) spellings.set(history, row.key);
         if (remainder !== undefined && doubt === undefined) history.push(own);
         return remainder ?? [];
       });

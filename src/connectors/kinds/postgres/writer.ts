@@ -35,7 +35,7 @@ const BY_RULE = '';
 
 export interface Database extends RowOptions {
   readonly pool: Connections;
-  readonly connector: Pick<ConnectorContext, 'name' | 'log' | 'findTopic' | 'isCompacted'>;
+  readonly connector: Pick<ConnectorContext, 'name' | 'log' | 'gauge' | 'findTopic' | 'isCompacted'>;
   readonly precedent: Precedent;
   readonly table: string;
   readonly upsert: readonly string[];
@@ -220,10 +220,10 @@ export class PostgresWriter implements PartitionWriter {
     if (topic === undefined || !(await this.#followsKeys(topic))) return;
     if (this.#keys === undefined) {
       this.#keys = await RowKeys.open(client, this.#table, connector.name);
-      if (typeof this.#keys === 'string' && formerKeys === 'delete') throw new Error(this.#keys);
+      if (typeof this.#keys === 'string' && formerKeys === 'delete') throw new Error(`formerKeys: ${this.#keys}`);
       if (typeof this.#keys === 'string') connector.log.warn(`rows under former keys are not deleted: ${this.#keys}`);
     }
-    if (typeof this.#keys === 'string') return;
+    if (typeof this.#keys === 'string') return connector.gauge('keys_lack_rights', 1);
     const scope = JSON.stringify([connector.name, this.#table.name, upsert, topic]);
     for (const unit of units) {
       const { message, source } = unit.record;
