@@ -19,7 +19,10 @@ export function readUint32(bytes: Uint8Array, at: number): number {
 
 /** Exact for safe integers. Larger values are rounded, which `Number.isSafeInteger` detects. */
 export function readInt64(bytes: Uint8Array, at: number): number {
-  return readInt32(bytes, at) * TWO_32 + readUint32(bytes, at + 4);
+  const high = readInt32(bytes, at);
+  const low = readInt32(bytes, at + 4);
+  // The product is a boxed number even if it is small, and V8 then boxes every field that it is ever stored in.
+  return high === low >> 31 ? low : high * TWO_32 + (low >>> 0);
 }
 
 export function writeInt16(bytes: Uint8Array, at: number, value: number): void {

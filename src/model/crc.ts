@@ -6,17 +6,25 @@
  */
 export type Crc32c = (bytes: Uint8Array, seed?: number) => number;
 
-/** The remainder of each byte value. */
-const TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
-  let remainder = byte;
-  for (let bit = 0; bit < 8; bit++) remainder = (remainder >>> 1) ^ (remainder & 1 ? 0x82f63b78 : 0);
+/** Four tables: the remainder of each byte value that is followed by none to three zero bytes. */
+const TABLE = Int32Array.from({ length: 4 * 256 }, (_, index) => {
+  let remainder = index & 0xff;
+  for (let bits = 8 + 8 * (index >> 8); bits > 0; bits--)
+    remainder = (remainder >>> 1) ^ (remainder & 1 ? 0x82f63b78 : 0);
   return remainder;
 });
+const lookUp = (zeros: number, byte: number): number => TABLE[256 * zeros + (byte & 0xff)] as number;
 
 /** The {@link Crc32c} of a range, as a signed number. For a few dozen bytes this is faster than a native call. */
 export function shortCrc32c(bytes: Uint8Array, from: number, to: number, seed: number): number {
   let remainder = ~seed;
-  for (let at = from; at < to; at++)
-    remainder = (remainder >>> 8) ^ (TABLE[(remainder ^ (bytes[at] as number)) & 0xff] as number);
+  let at = from;
+  for (; at + 4 <= to; at += 4)
+    remainder =
+      lookUp(3, remainder ^ (bytes[at] as number)) ^
+      lookUp(2, (remainder >>> 8) ^ (bytes[at + 1] as number)) ^
+      lookUp(1, (remainder >>> 16) ^ (bytes[at + 2] as number)) ^
+      lookUp(0, (remainder >>> 24) ^ (bytes[at + 3] as number));
+  for (; at < to; at++) remainder = (remainder >>> 8) ^ lookUp(0, remainder ^ (bytes[at] as number));
   return ~remainder;
 }
