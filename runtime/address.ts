@@ -24,9 +24,12 @@ function shardInKey(key: string): number {
 export class Placements {
   readonly kinds = new Map<string, Kind>();
   readonly #shards: number;
+  readonly #isOfPeer: boolean;
   readonly #cache = new Map<string, Placement | null>();
 
-  constructor(tree: Tree, shards: number) {
+  /** @param isOfPeer the names are those of another node's actors, with its suffix. */
+  constructor(tree: Tree, shards: number, isOfPeer = false) {
+    this.#isOfPeer = isOfPeer;
     this.#shards = shards;
     this.#registerKinds(tree);
   }
@@ -35,7 +38,7 @@ export class Placements {
   find(name: string): Placement | null {
     const known = this.#cache.get(name);
     if (known !== undefined) return known;
-    const place = this.#locate(name);
+    const place = this.#locate(this.#isOfPeer ? localName(name) : name);
     if (this.#cache.size >= CACHE_ENTRIES_MAX) this.#cache.clear();
     this.#cache.set(name, place);
     return place;

@@ -2,7 +2,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { Address, Message, PeerStatus } from '../actor.ts';
-import { localName, onNode, Placements } from '../address.ts';
+import { onNode, Placements } from '../address.ts';
 import type { Remote, RemoteHost } from '../kernel/remote.ts';
 import type { TimerHandle } from '../ports.ts';
 import { type Envelope, EnvelopeWriter, readEnvelope } from '../transport/envelope.ts';
@@ -21,6 +21,8 @@ import { ReceiveBuffers } from './receive-buffers.ts';
 import { LENGTH_BYTES, type LinkOwner, RemoteLink } from './remote-link.ts';
 
 const PEERS_MAX = 128;
+/** For each node. */
+const NAMES_KEPT_MAX = 1_024;
 /** Session id of the hello that discovers a peer's node id and shard count. No link uses it. */
 const DISCOVERY_SESSION = -1;
 
@@ -52,6 +54,7 @@ export class RemoteRouter implements Remote {
   readonly #placements: Placements;
   readonly #aliasOfName: ReadonlyMap<string, string>;
   readonly #nameOfAlias: ReadonlyMap<string, string>;
+  readonly #namesHere = new Map<NodeId, Map<string, string>>();
   readonly #writer = new EnvelopeWriter(null, 0);
   readonly #peers = new Map<number, Peer>();
   readonly #unflushed = new Set<RemoteLink>();
@@ -170,7 +173,7 @@ export class RemoteRouter implements Remote {
 
   #linkTo(remote: Address, local: Address): RemoteLink | undefined {
     const peer = this.#peers.get(remote.node);
-    const placement = peer?.placements.find(localName(remote.name));
+    const placement = peer?.placements.find(remote.name);
     if (peer === undefined || !placement) return undefined;
     const isControl = placement.kind.control && this.#placements.find(local.name)?.kind.control;
     return isControl ? peer.control : peer.data[placement.shard];
@@ -235,7 +238,7 @@ export class RemoteRouter implements Remote {
       new RemoteLink(this.#owner, node, { name: hello.name, shard, channel }, this.#heartbeatMs(channel));
     const data = Array.from({ length: hello.shards }, (_, shard) => link(shard, 'data'));
     const control = this.#host.shard === 0 ? link(0, 'control') : undefined;
-    const placements = new Placements(this.#host.tree, hello.shards);
+    const placements = new Placements(this.#host.tree, hello.shards, true);
     const peer = { node: node as NodeId, hello, placements, data, control, links: control ? [control, ...data] : data };
     this.#peers.set(node, peer);
     return peer;
@@ -259,6 +262,7 @@ export class RemoteRouter implements Remote {
   #remove(peer: Peer): void {
     for (const link of peer.links) link.reset('the peer was replaced');
     this.#peers.delete(peer.node);
+    this.#namesHere.delete(peer.node);
   }
 
   #deliver(link: RemoteLink, record: Uint8Array): boolean {
@@ -270,6 +274,19 @@ export class RemoteRouter implements Remote {
     return true;
   }
 
+  /** Applies {@link onNode} and the aliases. The names are cached, because each new string must be hashed for its first lookup. */
+  #asSeenHere(address: Address): Address {
+    const { node, incarnation } = address;
+    let name = this.#namesHere.get(node)?.get(address.name);
+    if (name === undefined) {
+      const names = this.#namesHere.get(node) ?? new Map<string, string>();
+      name = renamed(onNode(this.#host.node, address), this.#nameOfAlias).name;
+      if (names.size >= NAMES_KEPT_MAX) names.clear();
+      this.#namesHere.set(node, names.set(address.name, name));
+    }
+    return { node, name, incarnation };
+  }
+
   #decode(link: RemoteLink, record: Uint8Array): Envelope | null {
     const { node } = this.#host;
     try {
@@ -277,11 +294,11 @@ export class RemoteRouter implements Remote {
       const { kind, target, sender, message } = readEnvelope(record, 0, record.length, null);
       if (kind > DOWN || typeof message?.type !== 'string' || target.node !== node || sender.node !== link.node)
         return null;
-      const from = onNode(node, sender);
+      const from = this.#asSeenHere(sender);
       const { bytes } = message;
       if (bytes) Object.assign(message, { bytes: new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length) });
       if (kind === DOWN) Object.assign(message, { address: from });
-      return { kind, target: renamed(onNode(node, target), this.#nameOfAlias), sender: from, message };
+      return { kind, target: this.#asSeenHere(target), sender: from, message };
     } catch {
       return null;
     }
