@@ -71,6 +71,11 @@ export interface Drain extends Message {
 
 export interface Actor<In extends Message = Message> {
   receive(message: In, from: Address): void;
+  /**
+   * Handles a message of {@link Context.call} in place of `receive`, while its sender waits. It must be short. Returns whether
+   * {@link afterTurn} has to follow.
+   */
+  takeCall?(message: In, from: Address): boolean;
   /** Called after each run of messages, for work that is cheaper in batches. May do anything that `receive` may. */
   afterTurn?(): void;
   /** Called after a stop or a crash, to free resources that the kernel does not track. Must not send requests. */
@@ -111,6 +116,18 @@ export interface Context<In extends Message = Message> {
    * an incarnation that has ended becomes a dead letter.
    */
   reply<Answer extends Message>(to: Address<never>, message: Answer): void;
+  /**
+   * Like {@link send}, but an idle actor of this shard that has {@link Actor.takeCall} handles the message at once, which saves
+   * its mailbox and its turn. A call overtakes no message, except the replies of a kind that {@link Kind.gathers}, and never
+   * enters an actor that is running. If the receiver throws, only the receiver crashes.
+   */
+  call<To extends Message>(to: Address<To>, message: To): Sent;
+  /** The same for {@link reply}. */
+  callBack<Answer extends Message>(to: Address<never>, message: Answer): void;
+  /** Returns an equal address that is faster to send to, for one that is kept and used often. */
+  bind<To extends Message>(address: Address<To>): Address<To>;
+  /** Schedules {@link Actor.afterTurn} without a message. */
+  wake(): void;
   /** After `send` returned `full`, delivers `message` to this actor when a retry may succeed. */
   whenWritable(to: Address<never>, message: In): void;
   /** Delivers `message` to this actor after at least `ms`. The timer is cancelled when the actor ends. */
@@ -214,7 +231,7 @@ export interface ActorNetwork<In extends Message> {
   close(listening: Listening, toMessage: (error: null) => In): void;
   /**
    * Takes ownership of the socket and starts reading. The handlers run in the socket's callback, outside `receive`.
-   * They must copy the chunk, and may call `lease`, pause the socket, `send` and {@link deliver} a message. If they throw, the
+   * They must copy the chunk, and may call `lease`, pause the socket, `send`, `call`, `wake` and {@link deliver}. If they throw, the
    * actor crashes.
    */
   attach(socket: Socket, handlers: SocketHandlers): void;

@@ -32,6 +32,8 @@ export interface IoOwner {
   complete(make: () => Message): void;
   /** Runs actor code from an I/O callback. If it throws, the actor crashes. */
   runGuarded(run: () => void): void;
+  /** The same for a read, without a closure. */
+  receiveData(handlers: SocketHandlers, chunk: Uint8Array): void;
   deliver(message: Message): Sent;
 }
 
@@ -153,7 +155,7 @@ class AcceptedSocket implements SocketHandlers {
   data(chunk: Uint8Array): void {
     const handlers = this.#handlers;
     // A socket without handlers was rejected, so its data is discarded.
-    if (handlers !== null) this.#call(() => handlers.data(chunk));
+    if (handlers !== null) this.#owner.receiveData(handlers, chunk);
   }
 
   closed(reason: string): void {

@@ -13,6 +13,7 @@ import { asArenaLease } from '../memory/arena-lease.ts';
 import type { TimerHandle } from '../ports.ts';
 import { ActorContext } from './context.ts';
 import type { Host, KernelCell, KernelContext } from './host.ts';
+import { LocalAddress } from './local-address.ts';
 import { Mailbox } from './mailbox.ts';
 import type { ResourceCounts } from './resource-tracker.ts';
 import { CrashHistory } from './supervision.ts';
@@ -40,6 +41,8 @@ export class Cell implements KernelCell {
   readonly mailbox: Mailbox;
   /** The address of the current incarnation, or of the next one during a restart. */
   address: Address;
+  /** See `Router.bind`. */
+  anyIncarnation: Address | null = null;
   parent: Cell | null;
   children: Set<Cell> | null = null;
   watchers: Watchers | null = null;
@@ -48,14 +51,20 @@ export class Cell implements KernelCell {
   /** True while the cell is in the shard's run queue. */
   queued = false;
   readonly #host: Host;
-  readonly #key: string;
-  #init: unknown;
   #state: State = 'fresh';
   #context: ActorContext | null = null;
   #actor: Actor<never> | null = null;
+  /** The actor's method, which would be slow to look up among the many kinds of actors. */
+  #takeCall: Actor['takeCall'] = undefined;
   #stopReason: Down['reason'] | null = null;
   /** See `Context.inSteps`. */
   #work: Iterator<void> | null = null;
+  /** The actor's code is on the stack. */
+  #isRunning = false;
+  /** `afterTurn` is due, even without a message. */
+  #isWoken = false;
+  readonly #key: string;
+  #init: unknown;
   #loading = false;
   #crashes: CrashHistory | null = null;
   /** Earliest restart time (monotonic, ms), or null if no restart is planned. */
@@ -74,7 +83,7 @@ export class Cell implements KernelCell {
     this.parent = parent;
     this.#init = init;
     this.mailbox = new Mailbox(kind.mailboxMax);
-    this.address = { node: host.node, name, incarnation: host.nextIncarnation() };
+    this.address = new LocalAddress(host.node, name, host.nextIncarnation());
   }
 
   get context(): ActorContext | null {
@@ -91,6 +100,10 @@ export class Cell implements KernelCell {
   /** True if the mailbox is being processed; false while the actor stops or waits to restart. */
   get active(): boolean {
     return this.#state === 'running' || this.#state === 'fresh';
+  }
+
+  get isGone(): boolean {
+    return this.#state === 'gone';
   }
 
   /** For a cell that is gone: true if the actor had to finish draining but crashed instead. */
@@ -114,15 +127,43 @@ export class Cell implements KernelCell {
     if (this.active) this.#host.ready(this);
   }
 
-  /** Handles up to `messagesMax` messages and returns how many it handled. */
+  wake(): void {
+    this.#isWoken = true;
+    this.#host.ready(this);
+  }
+
+  /** See `Context.call`. Returns false if the message has to take the mailbox. */
+  call(message: Message, from: Address): boolean {
+    const takeCall = this.#takeCall;
+    if (takeCall === undefined || this.#isRunning || this.#work !== null || this.#host.dead) return false;
+    // An actor that has messages is in the run queue.
+    if (this.queued && (this.kind.gathers ? this.mailbox.hasRequests : this.mailbox.length > 0)) return false;
+    const { lease } = message;
+    if (lease !== undefined) asArenaLease(lease).moveTo((this.#context as ActorContext).resources);
+    this.#isRunning = true;
+    try {
+      if (takeCall.call(this.#actor, message, from) || this.#work !== null) this.wake();
+    } catch (error) {
+      this.crashed(asError(error), message.type);
+    }
+    if (this.#stopReason !== null) this.#end(this.#stopReason, null);
+    this.#isRunning = false;
+    return true;
+  }
+
+  /** Handles up to `messagesMax` messages and returns how many it handled. A turn without any counts as one. */
   run(messagesMax: number): number {
+    this.#isRunning = true;
     if (this.#state === 'fresh') this.#start();
     let handled = this.#work === null ? 0 : this.#step(this.#work);
     while (handled < messagesMax && this.#state === 'running' && this.#work === null && this.mailbox.take()) {
       handled += 1;
       this.#handle(this.mailbox.message as Message, this.mailbox.sender as Address);
     }
+    if (this.#isWoken) handled ||= 1;
+    this.#isWoken = false;
     if (handled > 0 && this.#state === 'running' && this.#work === null) this.#afterTurn();
+    this.#isRunning = false;
     if (this.#state === 'running' && (this.mailbox.length > 0 || this.#work !== null)) this.#host.ready(this);
     if (this.blockedSenders !== null && this.mailbox.halfEmpty) this.#wakeBlockedSenders();
     return handled;
@@ -166,13 +207,16 @@ export class Cell implements KernelCell {
   }
 
   /** Runs actor code from an I/O callback, unless that incarnation has ended. */
-  runGuarded(context: KernelContext, run: () => void): void {
+  runGuarded<A, B>(context: KernelContext, run: (a: A, b: B) => void, a: A, b: B): void {
     if (this.#context !== context || this.#host.dead) return;
+    const wasRunning = this.#isRunning;
+    this.#isRunning = true;
     try {
-      run();
+      run(a, b);
     } catch (error) {
       this.crashed(asError(error), 'outside of a message');
     }
+    this.#isRunning = wasRunning;
   }
 
   #wakeBlockedSenders(): void {
@@ -198,6 +242,7 @@ export class Cell implements KernelCell {
     this.#context = context;
     try {
       this.#actor = this.kind.make(context as never, this.#key, this.#init);
+      this.#takeCall = (this.#actor as Actor).takeCall;
     } catch (error) {
       this.crashed(asError(error), 'start');
     }
@@ -296,11 +341,12 @@ export class Cell implements KernelCell {
     this.#endedByCrash = reason === 'crashed';
     if (!this.#endedByCrash) this.#drainRestarts = 0;
     this.#actor = null;
+    this.#takeCall = undefined;
     this.#work = null;
     this.#context = null;
     this.#stopReason = null;
     this.#restartAt = restartAt;
-    this.address = { ...ended, incarnation: this.#host.nextIncarnation() };
+    this.address = new LocalAddress(ended.node, this.name, this.#host.nextIncarnation());
     this.#drop(ended, reason);
     for (const child of this.children ?? []) child.terminate();
     if (context !== null) this.#host.router.forget(context);
@@ -340,6 +386,8 @@ export class Cell implements KernelCell {
   #remove(): void {
     this.#backoffTimer?.cancel();
     this.#state = 'gone';
+    // Addresses may keep the cell.
+    this.#init = undefined;
     this.#drop(this.address, 'gone');
     this.#host.router.notifyWatchers(this, this.address, 'stopped');
     this.parent?.children?.delete(this);

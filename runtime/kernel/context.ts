@@ -1,6 +1,6 @@
 /** Implements `Context` for one incarnation of an actor. It cannot be used after that incarnation ends. */
 
-import { assert } from '../../src/model/assert.ts';
+import { AssertionError } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type {
   ActorDisk,
@@ -14,10 +14,12 @@ import type {
   Sent,
   Timer,
 } from '../actor.ts';
-import type { Logger, Ports, Random } from '../ports.ts';
+import type { Logger, Ports, Random, SocketHandlers } from '../ports.ts';
 import { type IoOwner, TrackedDisk, TrackedNetwork } from './actor-io.ts';
 import type { Host, KernelCell, KernelContext, Watch } from './host.ts';
 import { ResourceTracker } from './resource-tracker.ts';
+
+const passData = (handlers: SocketHandlers, chunk: Uint8Array): void => handlers.data(chunk);
 
 export class ActorContext implements KernelContext, IoOwner {
   readonly self: Address;
@@ -83,6 +85,27 @@ export class ActorContext implements KernelContext, IoOwner {
   reply(to: Address, message: Message): void {
     this.#assertAlive();
     this.#host.router.reply(to, message, this.self);
+  }
+
+  call<To extends Message>(to: Address<To>, message: To): Sent {
+    this.#assertAlive();
+    const { router } = this.#host;
+    return router.call(to as Address, message, this.self) ? 'sent' : router.send(to as Address, message, this.self);
+  }
+
+  callBack(to: Address, message: Message): void {
+    this.#assertAlive();
+    const { router } = this.#host;
+    if (!router.call(to, message, this.self)) router.reply(to, message, this.self);
+  }
+
+  bind<To extends Message>(address: Address<To>): Address<To> {
+    return this.#host.router.bind(address as Address);
+  }
+
+  wake(): void {
+    this.#assertAlive();
+    this.#cell.wake();
   }
 
   whenWritable(to: Address, message: Message): void {
@@ -172,7 +195,11 @@ export class ActorContext implements KernelContext, IoOwner {
   }
 
   runGuarded(run: () => void): void {
-    this.#cell.runGuarded(this, run);
+    this.#cell.runGuarded(this, run, undefined, undefined);
+  }
+
+  receiveData(handlers: SocketHandlers, chunk: Uint8Array): void {
+    this.#cell.runGuarded(this, passData, handlers, chunk);
   }
 
   deliver(message: Message): Sent {
@@ -181,7 +208,7 @@ export class ActorContext implements KernelContext, IoOwner {
   }
 
   #assertAlive(): void {
-    assert(!this.resources.ended, `${this.self.name}: this incarnation has ended`);
+    if (this.resources.ended) throw new AssertionError(`${this.self.name}: this incarnation has ended`);
   }
 }
 

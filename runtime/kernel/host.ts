@@ -21,7 +21,8 @@ export interface KernelContext extends Context<Message> {
 /** The cell operations that a context needs. Implemented in cell.ts. */
 export interface KernelCell {
   enqueueReply(message: Message, from: Address): void;
-  runGuarded(context: KernelContext, run: () => void): void;
+  runGuarded<A, B>(context: KernelContext, run: (a: A, b: B) => void, a: A, b: B): void;
+  wake(): void;
   inSteps(context: KernelContext, work: Iterator<void>): void;
   stopSoon(context: KernelContext, reason: Down['reason']): void;
 }
@@ -30,6 +31,9 @@ export interface KernelCell {
 export interface KernelRouter {
   send(to: Address, message: Message, from: Address): Sent;
   reply(to: Address, message: Message, from: Address): void;
+  /** Returns false if the receiver cannot handle the message at once. */
+  call(to: Address, message: Message, from: Address): boolean;
+  bind(address: Address): Address;
   whenWritable(to: Address, context: KernelContext, message: Message): void;
   deadLetter(message: Message, to: Address, from: Address, reason: string): void;
   watch(context: KernelContext, target: Address): void;

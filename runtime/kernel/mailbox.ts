@@ -77,6 +77,10 @@ export class Mailbox {
     return this.#requestCount + this.#replyCount;
   }
 
+  get hasRequests(): boolean {
+    return this.#requestCount > 0;
+  }
+
   get full(): boolean {
     return this.#requestCount >= this.#requestsMax;
   }

@@ -1,6 +1,6 @@
 /**
  * Routes a shard's messages to local mailboxes or to links to other shards. Also manages watches and reports
- * undeliverable messages as dead letters. It only enqueues; the shard runs the receivers.
+ * undeliverable messages as dead letters.
  */
 
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
@@ -13,6 +13,7 @@ import type { Envelope } from '../transport/envelope.ts';
 import { DOWN, type Link, REPLY, REQUEST, UNWATCH, WATCH } from '../transport/link.ts';
 import type { Cell } from './cell.ts';
 import type { KernelContext, KernelRouter, Watch } from './host.ts';
+import { LocalAddress } from './local-address.ts';
 import type { Remote } from './remote.ts';
 import { type Watcher, Watchers } from './watchers.ts';
 
@@ -56,7 +57,7 @@ export class Router implements KernelRouter {
 
   send(to: Address, message: Message, from: Address): Sent {
     if (to.node !== this.#options.node) return this.#sendRemote(REQUEST, to, message, from);
-    const cell = this.cells.get(to.name);
+    const cell = LocalAddress.find(this.cells, to);
     if (cell !== undefined) return this.#sendLocal(cell, to, message, from);
     const placement = this.#options.places.find(to.name);
     const link = placement === null ? null : this.#options.links[placement.shard];
@@ -72,7 +73,7 @@ export class Router implements KernelRouter {
       this.#sendRemote(REPLY, to, message, from);
       return;
     }
-    const cell = this.cells.get(to.name);
+    const cell = LocalAddress.find(this.cells, to);
     const placement = cell === undefined ? this.#options.places.find(to.name) : null;
     const link = placement === null ? null : this.#options.links[placement.shard];
     if (!link) {
@@ -82,6 +83,21 @@ export class Router implements KernelRouter {
     // The link may queue the reply, so the lease must survive a crash of the sender.
     if (message.lease !== undefined) asArenaLease(message.lease).moveTo(null);
     if (!link.reply(REPLY, to, from, message)) this.deadLetter(message, to, from, 'shard away');
+  }
+
+  call(to: Address, message: Message, from: Address): boolean {
+    const cell = to.node === this.#options.node ? LocalAddress.find(this.cells, to) : undefined;
+    return cell !== undefined && isAddressedBy(cell, to) && cell.call(message, from);
+  }
+
+  /** The senders to an actor that exists share one address, which therefore stays in the CPU's cache. */
+  bind(address: Address): Address {
+    const { node, name, incarnation } = address;
+    if (node !== this.#options.node) return address;
+    const cell = incarnation === 0 ? this.cells.get(name) : undefined;
+    if (cell === undefined) return new LocalAddress(node, name, incarnation);
+    cell.anyIncarnation ??= new LocalAddress(node, cell.name, 0);
+    return cell.anyIncarnation;
   }
 
   whenWritable(to: Address, context: KernelContext, message: Message): void {

@@ -3,7 +3,7 @@
  * and flushes the links. The shard then sleeps until it has local work or another shard rings its doorbell. The same
  * code runs in a worker thread, the caller's thread and the simulator.
  *
- * I/O callbacks only enqueue messages; `receive` always runs inside a turn.
+ * `receive` always runs inside a turn. A socket's callback may make calls, and other I/O callbacks only enqueue messages.
  */
 
 import { assert } from '../../src/model/assert.ts';
@@ -224,12 +224,13 @@ export class Shard implements Host {
 
   /** Arms the doorbell before the final check for work, so that no wake-up is lost. */
   #sleep(): void {
+    if (this.#ready.length + this.#gathering.length > 0) this.#schedule();
     if (this.#scheduled) return;
     this.#asleep = true;
     this.#parts.bell.arm(this.#wake);
     this.arena.collect();
     this.router.wakeBlockedSenders();
-    if (this.#ready.length + this.#gathering.length > 0 || this.#links.some((link) => link?.busy)) this.#schedule();
+    if (this.#links.some((link) => link?.busy)) this.#schedule();
   }
 
   /** The doorbell callback is already asynchronous, so it runs the turn directly. */
@@ -251,7 +252,7 @@ export class Shard implements Host {
     cell.queued = true;
     if (cell.kind.gathers === true) this.#gathering.push(cell);
     else this.#ready.push(cell);
-    this.#schedule();
+    if (!this.#inTurn) this.#schedule();
   }
 
   starts(kind: Kind): boolean {

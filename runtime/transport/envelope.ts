@@ -17,11 +17,12 @@ import { assert } from '../../src/model/assert.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { id, type NodeId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
+import { readAscii } from '../../src/model/recent-text.ts';
+import { writeUtf8 } from '../../src/model/text.ts';
 import type { Address, Lease, Message } from '../actor.ts';
 import type { ArenaLease } from '../memory/arena-lease.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import type { LeaseDescriptor } from '../memory/arena-memory.ts';
-import { readName, writeName } from './actor-names.ts';
 
 const NO_BODY = 0;
 const INLINE = 1;
@@ -194,6 +195,10 @@ export class EnvelopeWriter {
     view.setUint32(at + 12, place.offset, true);
   }
 }
+
+/** The broker generates the names of actors, and they are always ASCII. */
+const writeName = (into: Uint8Array, at: number, name: string): number => writeUtf8(into, at, name, name.length);
+const readName = (from: Uint8Array, at: number, length: number): string => readAscii(from, at, length) ?? '';
 
 /** A loop is several times as fast as rest destructuring. */
 function withoutBody(message: Message): object {

@@ -44,15 +44,23 @@ export class Tap {
   #actor(context: Context<never>, actor: Actor<never>): Actor<never> {
     const { digest } = this;
     const { name, incarnation } = context.self;
+    const note = (message: Message, from: Address): void => {
+      digest.text(name);
+      digest.number(incarnation);
+      digest.text(from.name);
+      digest.value(message);
+      this.#events.message(name, message);
+    };
+    const takeCall = (message: Message, from: Address): boolean => {
+      note(message, from);
+      return (actor as Required<Actor>).takeCall(message, from);
+    };
     const tapped: Actor = {
       receive: (message: Message, from: Address) => {
-        digest.text(name);
-        digest.number(incarnation);
-        digest.text(from.name);
-        digest.value(message);
-        this.#events.message(name, message);
+        note(message, from);
         (actor as Actor).receive(message, from);
       },
+      ...(actor.takeCall && { takeCall }),
       afterTurn: () => actor.afterTurn?.(),
       inspect: () => actor.inspect?.(),
       stopped: () => actor.stopped?.(),
