@@ -69,6 +69,11 @@ class Batcher implements Actor {
     else this.#client.receive(message);
   }
 
+  takeCall(message: Message, from: Address): boolean {
+    this.receive(message, from);
+    return true;
+  }
+
   afterTurn(): void {
     if (this.#client.topics.loaded && !this.#lookingUp && this.#waiting.length > 0) this.#admitWaiting();
     if (this.#unflushed.size > 0) {

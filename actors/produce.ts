@@ -45,6 +45,9 @@ type Inbox =
   | JobDone
   | Continuation;
 
+/** The stage lets the shard's other actors run after admitting this many requests and replying to as many. */
+const REQUESTS_PER_TURN = 64;
+
 class ProduceStage implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #services: RequestServices;
@@ -58,6 +61,10 @@ class ProduceStage implements Actor<Inbox> {
   readonly #relays: Relays;
   /** Each source's requests that wait for a lookup, an interceptor or a job, or behind one that does. Oldest first. */
   readonly #parked = new Map<ProduceSource, Submission[]>();
+  /** Requests are admitted together in a turn. Doing it between the reads of their sockets is slower. */
+  readonly #arrivals: Submission[] = [];
+  /** The requests that have their outcome. The replies wait for a turn, so that the journal can first start its next write. */
+  readonly #completed: Submission[] = [];
   /** Taken from the heap budget. */
   #reservedBytes = 0;
 
@@ -83,7 +90,7 @@ class ProduceStage implements Actor<Inbox> {
   receive(message: Inbox, from: Address): void {
     switch (message.type) {
       case 'produce':
-        this.#accept(message, from);
+        this.#arrivals.push(new Submission(message, from, this.#finished));
         break;
       case 'appended':
         this.#dispatcher.take(message.request)?.appended(message.baseOffset, message.begin);
@@ -128,9 +135,17 @@ class ProduceStage implements Actor<Inbox> {
     }
   }
 
+  takeCall(message: Inbox, from: Address): boolean {
+    this.receive(message, from);
+    return true;
+  }
+
   afterTurn(): void {
+    if (this.#arrivals.length > 0) this.#acceptSome();
     this.#dispatcher.flush();
     this.#relays.flush();
+    if (this.#completed.length > 0) this.#replyToSome();
+    if (this.#arrivals.length + this.#completed.length > 0) this.#context.wake();
     if (this.#parked.size > 0 && !this.#tracker.idle)
       this.#timer.within(Math.max(1, Math.ceil(this.#tracker.nextDeadline - this.#context.monotonic())));
   }
@@ -144,7 +159,14 @@ class ProduceStage implements Actor<Inbox> {
     return { parked, inFlight: this.#dispatcher.inFlight };
   }
 
-  #accept(message: Produce, from: Address): void {
+  #acceptSome(): void {
+    const monotonic = this.#context.monotonic();
+    const now = this.#context.now();
+    for (const submission of this.#arrivals.splice(0, REQUESTS_PER_TURN)) this.#accept(submission, monotonic, now);
+  }
+
+  #accept(submission: Submission, monotonic: number, now: number): void {
+    const { message, from } = submission;
     if (message.source.isClosed) {
       message.lease?.release();
       return;
@@ -161,13 +183,13 @@ class ProduceStage implements Actor<Inbox> {
       return;
     }
     this.#reservedBytes += bytes;
-    const submission = new Submission(message, from, this.#context.monotonic(), this.#finished);
+    submission.open(monotonic);
     this.#admission.locate(submission);
     const parked = this.#parked.size === 0 ? undefined : this.#parked.get(message.source);
     if (parked !== undefined) {
       parked.push(submission);
       this.#resume(message.source);
-    } else if (!this.#advance(submission, true)) this.#parked.set(message.source, [submission]);
+    } else if (!this.#advance(submission, true, now)) this.#parked.set(message.source, [submission]);
   }
 
   /** Keeps the order of a source's requests for each topic, so that a slow plugin delays no other topic. */
@@ -175,7 +197,7 @@ class ProduceStage implements Actor<Inbox> {
     const held = new Set<TopicKey>();
     const left = (this.#parked.get(source) ?? []).filter((submission) => {
       const isFirst = !submission.slots.some(({ key }) => held.has(key));
-      if (this.#advance(submission, isFirst)) return false;
+      if (this.#advance(submission, isFirst, this.#context.now())) return false;
       for (const { key } of submission.slots) held.add(key);
       return true;
     });
@@ -188,14 +210,14 @@ class ProduceStage implements Actor<Inbox> {
    * @param isFirst no earlier request holds it back. Otherwise only its interceptors start, so that one source cannot fill
    * the job queue.
    */
-  #advance(submission: Submission, isFirst: boolean): boolean {
+  #advance(submission: Submission, isFirst: boolean, now: number): boolean {
     if (submission.waits === 0 && submission.step === 'screen') {
       submission.step = 'validate';
       this.#admission.screen(submission);
     }
     if (isFirst && submission.waits === 0 && submission.step === 'validate') {
       submission.step = 'dispatch';
-      this.#admission.validate(submission);
+      this.#admission.validate(submission, now);
     }
     if (!isFirst || submission.waits > 0) return false;
     this.#admission.recheck(submission);
@@ -222,15 +244,20 @@ class ProduceStage implements Actor<Inbox> {
     this.#dispatcher.send(slot, this.#metadata.leaderOf(log) ?? this.#context.node);
   }
 
-  readonly #finished = ({ from, message, slots, reply }: Submission): void => {
-    const bytes = heapBytesOf(slots.length);
+  readonly #finished = (submission: Submission): void => {
+    const bytes = heapBytesOf(submission.slots.length);
     this.#reservedBytes -= bytes;
     this.#services.heapBudget.release(bytes);
-    this.#reply(from, message, reply);
+    this.#completed.push(submission);
   };
 
+  #replyToSome(): void {
+    for (const { from, message, reply } of this.#completed.splice(0, REQUESTS_PER_TURN))
+      this.#reply(from, message, reply);
+  }
+
   #reply(to: Address, produce: Produce, reply: Produced['reply']): void {
-    this.#context.reply<Produced>(to, { type: 'produced', request: produce.request, produce, reply });
+    this.#context.callBack<Produced>(to, { type: 'produced', request: produce.request, produce, reply });
   }
 }
 

@@ -73,7 +73,7 @@ export class ConnectionProduces {
     this.#context = context;
     this.#meter = services.meter;
     this.#owner = owner;
-    this.#stage = produceAddress(context.node, context.shard);
+    this.#stage = context.bind(produceAddress(context.node, context.shard));
     this.#source = new ProduceSource(session.redirects ? 'redirected' : 'forwarded', owner);
     this.#isSerial = session.isSerial;
     context.watch(this.#stage);
@@ -83,7 +83,7 @@ export class ConnectionProduces {
   submit(call: ProduceCall, frameBytes: number, lease: Lease | undefined, principal: Principal | undefined): void {
     const pending = this.#begin(call, frameBytes, lease);
     pending.principal = principal;
-    this.#context.send(this.#stage, pending);
+    this.#context.call(this.#stage, pending);
   }
 
   /** Like {@link submit}, for a request that must not be stored. */

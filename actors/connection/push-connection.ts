@@ -74,7 +74,6 @@ type Inbox =
   | BatcherWritable
   | Drain
   | OutOfService
-  | { readonly type: 'readable' }
   | { readonly type: 'written'; readonly error: DiskError | null }
   | { readonly type: 'tick' };
 
@@ -86,7 +85,6 @@ const UNSENT_BYTES_MAX = 2 * MIB;
 /** A handler may hold back output once this much is unsent, so it gets a turn when that has been written. */
 const BACKLOG_BYTES = 16 * KIB;
 const NEVER = Number.POSITIVE_INFINITY;
-const READABLE: Inbox = { type: 'readable' };
 const TICK: Inbox = { type: 'tick' };
 
 const isSmall = (views: readonly Uint8Array[]): views is readonly [Uint8Array] =>
@@ -127,8 +125,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.#idleAt = context.monotonic() + HELLO_MS_MAX;
     this.#loginEndsAt = context.monotonic() + LOGIN_MS_MAX;
     if (protocol.lacksGreeting && !services.security.enabled) this.established(IDLE_MS_MAX);
-    // If the mailbox is full, a turn is due anyway.
-    this.#reader = new PushReader(socket, frameBudget, () => context.network.deliver(READABLE));
+    this.#reader = new PushReader(socket, frameBudget, () => context.wake());
     this.#handler = protocol.createHandler(this);
     context.network.attach(socket, this.#reader);
     this.#arm(context.monotonic());
@@ -229,8 +226,6 @@ export class PushConnection implements Actor<Inbox>, Writer {
 
   receive(message: Inbox, from: Address): void {
     switch (message.type) {
-      case 'readable':
-        break;
       case 'published':
         if (!this.#publishes?.answered(message)) this.#pass(message, from);
         break;
@@ -275,7 +270,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     if (this.open) this.#read(now);
     const wasPaused = this.#handler.paused;
     this.#handler.afterTurn();
-    if (wasPaused && !this.#handler.paused) this.context.network.deliver(READABLE);
+    if (wasPaused && !this.#handler.paused) this.context.wake();
     if (this.#lone !== null) this.#writer.sendTransient(this.socket, this.#lone);
     this.#lone = null;
     if (this.#writer.bytes > 0) this.#flush();
@@ -287,7 +282,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     const hadBacklog = this.#writer.bytes >= BACKLOG_BYTES;
     if (this.#writer.tryFlush(this.socket)) {
       this.#requests?.written();
-      if (hadBacklog) this.context.network.deliver(READABLE);
+      if (hadBacklog) this.context.wake();
     }
     this.#writer.flush();
   }

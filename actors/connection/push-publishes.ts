@@ -43,7 +43,7 @@ export class PushPublishes {
   constructor(context: Context, meter: ProtocolMeter | undefined) {
     this.#context = context;
     this.#meter = meter;
-    this.#batcher = batcherAddress(context.node, context.shard);
+    this.#batcher = context.bind(batcherAddress(context.node, context.shard));
   }
 
   /** When {@link PushPublishes.tick} is next due, in monotonic ms. */
@@ -65,7 +65,7 @@ export class PushPublishes {
   /** Sends the waiting requests in order, as far as the batcher's mailbox has room. */
   send(): void {
     this.#context.watch(this.#batcher);
-    while (this.#unsent !== null && this.#context.send(this.#batcher, this.#unsent.request) === 'sent')
+    while (this.#unsent !== null && this.#context.call(this.#batcher, this.#unsent.request) === 'sent')
       this.#unsent = this.#unsent.next;
     if (this.#unsent !== null) this.#context.whenWritable(this.#batcher, WRITABLE);
   }

@@ -3,6 +3,7 @@
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { UnindexedBudget } from '../../src/log/budgets.ts';
 import type { Extent } from '../../src/log/format/pack.ts';
+import type { Store } from '../../src/log/journal/effect.ts';
 import type { ExtentEnds, ExtentQuery } from '../../src/log/journal/pack-set.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
@@ -39,19 +40,8 @@ export type PackRequest =
 /** Sent by the shard's partitions, except `refuse` (by the janitor) and `released` (by other shards' journals). */
 export type JournalRequest =
   | PackRequest
-  /**
-   * Journals a batch; `bytes` is absent if the batch is written directly to its segment. `era` is the partition's write
-   * epoch. → `stored`, or `storeFailed` for the whole epoch.
-   */
-  | {
-      readonly type: 'store';
-      readonly partition: PartitionId;
-      readonly era: number;
-      readonly entry: Uint8Array;
-      readonly bytes?: Uint8Array | undefined;
-      readonly lease?: Lease | undefined;
-      readonly flushIntervalMs: number;
-    }
+  /** Journals a batch → `stored`, or `storeFailed` for the whole write epoch. */
+  | ({ readonly type: 'store' } & Store<Address>)
   /** Replays the partition's batches → any number of `tail`, each acknowledged by `tailTaken`, then `recovered`. */
   | { readonly type: 'recover'; readonly partition: PartitionId }
   | { readonly type: 'tailTaken'; readonly partition: PartitionId }

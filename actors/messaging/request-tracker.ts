@@ -51,6 +51,8 @@ const FREE_PEERS = 8;
 const MISSES_MAX = 16 * IDLE_PEERS_MAX;
 
 export class RequestTracker {
+  /** Raises the limit on idle peers, for an owner that keeps returning to this many. */
+  regularPeers = 0;
   readonly #context: Context<RequestTrackerMessage>;
   readonly #peers = new Map<string, Peer>();
   readonly #open = new NumberMap<Open>();
@@ -190,7 +192,7 @@ export class RequestTracker {
   }
 
   #post(peer: Peer, message: Message, answered: boolean, left?: () => void): void {
-    if (peer.held.length === 0 && this.#context.send(peer.address, message) === 'sent') {
+    if (peer.held.length === 0 && this.#context.call(peer.address, message) === 'sent') {
       if (!answered) this.#leave(peer);
       left?.();
       return;
@@ -239,7 +241,7 @@ export class RequestTracker {
   #peer(address: Address): Peer {
     let peer = this.#peers.get(address.name);
     if (peer === undefined) {
-      peer = { address, held: [], watched: false, kept: false, open: 0 };
+      peer = { address: this.#context.bind(address), held: [], watched: false, kept: false, open: 0 };
       this.#peers.set(address.name, peer);
     } else if (peer.open === 0) this.#idlePeers--;
     peer.open++;
@@ -257,7 +259,7 @@ export class RequestTracker {
   }
 
   #reserve(): boolean {
-    if (this.#keptPeers >= IDLE_PEERS_MAX) return false;
+    if (this.#keptPeers >= IDLE_PEERS_MAX + this.regularPeers) return false;
     if (this.#keptPeers >= FREE_PEERS && this.#budget?.take(IDLE_WATCH_BYTES) === false) return false;
     this.#keptPeers++;
     return true;

@@ -163,7 +163,7 @@ export type PartitionResponse =
       /** Offset after the last returned batch, or the requested offset if the result is empty. */
       readonly next: Offset;
       readonly bytes: Uint8Array;
-      readonly lease?: Lease;
+      readonly lease?: Lease | undefined;
       /** From partition 0 of an ordered topic that has several. */
       readonly ticket?: Ticket;
     }

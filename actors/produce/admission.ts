@@ -135,10 +135,9 @@ export class Admission {
   }
 
   /** Checks the batches and applies their topics' settings. Compressed batches are opened on a job thread. */
-  validate(submission: Submission): void {
+  validate(submission: Submission, now: number): void {
     const { slots, message } = submission;
     const isOwn = message.source.kind === 'broker';
-    const now = this.#tools.context.now();
     let audited: Slot[] | null = null;
     for (const slot of slots) {
       if (!isOwn) slot.fault ??= this.#check(slot.bytes, slot.topic);

@@ -128,7 +128,7 @@ export class Dispatcher {
       isRelay ? produceAddress(node, log % shards) : onNode(self, partitionAddress(node, log))
     ) as Address;
     const route = this.#routes.get(address.name) ?? {
-      address,
+      address: this.#context.bind(address),
       isRelay,
       log,
       queue: [],
@@ -185,7 +185,7 @@ export class Dispatcher {
       transaction,
       follows,
     };
-    if (this.#context.send(route.address, message) === 'full') return false;
+    if (this.#context.call(route.address, message) === 'full') return false;
     this.#track(route, append);
     return true;
   }

@@ -15,12 +15,14 @@ type Outcome = ProduceReply['parts'][number];
 
 export const NO_LOG = -1 as PartitionId;
 
+const NO_SLOTS: readonly Slot[] = [];
+
 export class Submission {
   readonly message: Produce;
   readonly from: Address;
-  readonly slots: readonly Slot[];
+  slots = NO_SLOTS;
   /** Monotonic ms. A client without acks hears of no timeout, so its batches wait as long as any may. */
-  readonly deadline: number;
+  deadline = 0;
   /** What happens next, once nothing is awaited. */
   step: 'screen' | 'validate' | 'dispatch' = 'screen';
   /** Number of lookups, interceptor calls and jobs that are running. */
@@ -30,19 +32,22 @@ export class Submission {
   /** Set if the request fails as a whole. */
   refusal: Fault | null = null;
   readonly #finished: (submission: Submission) => void;
-  #unsettled: number;
+  #unsettled = 0;
 
-  /** Takes ownership of the message's lease. The request must have at least one part. */
-  constructor(message: Produce, from: Address, monotonic: number, finished: (submission: Submission) => void) {
-    const { ask, lease } = message;
+  constructor(message: Produce, from: Address, finished: (submission: Submission) => void) {
+    this.message = message;
+    this.from = from;
+    this.#finished = finished;
+  }
+
+  /** Passes the message's lease to the slots. The request must have at least one part. */
+  open(monotonic: number): void {
+    const { ask, lease } = this.message;
     const slots = new Array<Slot>(ask.parts.length);
     for (let index = 0; index < slots.length; index++)
       slots[index] = new Slot(this, ask.parts[index] as Part, index === 0 ? lease : lease?.retain());
-    this.message = message;
-    this.from = from;
     this.slots = slots;
     this.deadline = monotonic + (ask.acks === 'none' ? WAIT_MS_MAX : ask.timeoutMs);
-    this.#finished = finished;
     this.#unsettled = slots.length;
   }
 

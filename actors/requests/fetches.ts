@@ -73,7 +73,7 @@ export class Fetches {
   readonly #readsWaiting: { readonly session: OpenSession; readonly read: Read }[] = [];
   /** Bytes reserved for in-flight reads, plus records that are not yet part of a response. */
   #bytesHeld = 0;
-  /** Partitions that returned records since the output queue was last empty, by id. */
+  /** Partitions that returned records, and have more, since the output queue was last empty. By id. */
   readonly #pendingHints = new NumberMap<FetchPartition>();
   readonly #sessions = new Map<number, OpenSession>();
   #lastSession = 0;
@@ -96,6 +96,7 @@ export class Fetches {
       done({ call: 'fetch', session: session.number, parts: [] }, NO_HOLDS);
       return;
     }
+    this.#context.tracker.regularPeers = session.machine.size;
     const token = ++this.#token;
     const until = this.#context.monotonic() + request.waitMs;
     const alarm = this.#context.tracker.alarm(until, () => this.#step(session, () => session.machine.expire(token)));
@@ -303,7 +304,7 @@ export class Fetches {
             session.machine.failed(of, denied);
           } else if (session.machine.records(of, response, response.lease)) {
             this.#bytesHeld += response.bytes.length;
-            this.#queueHint(of);
+            if (response.next < response.end) this.#queueHint(of);
           }
         });
         this.readOn();

@@ -174,15 +174,21 @@ function badRecord(index: number, what: string): Fault {
 
 /** Timestamp bounds as deltas from the base timestamp. Deltas are small integers, which V8 does not allocate. */
 interface Times {
-  readonly least: number;
-  readonly most: number;
+  least: number;
+  most: number;
   /** Largest delta seen so far. */
   newest: number;
 }
 
+/** Shared like the reader. */
+const sharedTimes: Times = { least: 0, most: 0, newest: 0 };
+
 function timesOf(bytes: Uint8Array): Times {
   const base = readBaseTimestamp(bytes);
-  return { least: TIMESTAMP_MIN - base, most: Number.MAX_SAFE_INTEGER - base, newest: Number.NEGATIVE_INFINITY };
+  sharedTimes.least = TIMESTAMP_MIN - base;
+  sharedTimes.most = Number.MAX_SAFE_INTEGER - base;
+  sharedTimes.newest = Number.NEGATIVE_INFINITY;
+  return sharedTimes;
 }
 
 /** Validates the record that ends at `reader.end`. Returns the problem, or null. */

@@ -30,10 +30,10 @@ needs('ci')('a small produce request costs few messages and little memory', asyn
       if (response?.responses[0]?.partitionResponses[0]?.errorCode !== 0) throw new Error(JSON.stringify(response));
     }
   };
-  const bound = { messages: 6.5, bytes: 7_500 };
+  const bound = { messages: 0.5, bytes: 4_500 };
   const cost = await costOf(node, SENDERS * REQUESTS_EACH, bound, () => Promise.all(wires.map(send)));
   t.log(cost);
-  // To the stage, the partition and the journal and back. The rest depends on how many requests share a disk write.
-  t.true(cost.messages > 4 && cost.messages < bound.messages);
+  // A request passes the actors of its shard by calls. The messages are those of the disk writes, which requests share.
+  t.true(cost.messages > 0 && cost.messages < bound.messages);
   t.true(cost.bytes > 500 && cost.bytes < bound.bytes);
 });

@@ -27,7 +27,6 @@ import type { Codecs } from '../../../src/model/batch-policy.ts';
 import { endOfEpoch, epochAt, epochRefusal } from '../../../src/model/epoch-history.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
-import type { Ticket } from '../../../src/model/message.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse, ReplicaProgress } from '../contract.ts';
@@ -36,6 +35,7 @@ import { PartitionReader } from './reader.ts';
 import { Sequencer } from './sequencer.ts';
 
 type Request<Type extends PartitionRequest['type']> = PartitionRequest & { readonly type: Type };
+type Records = Extract<PartitionResponse, { readonly type: 'records' }>;
 
 /** A location whose batches need no packs. */
 export type Readable = Exclude<Located, { readonly kind: 'packed' }>;
@@ -191,10 +191,11 @@ export class ReadHandler {
     const { firstOffset: begin, highWatermark: end } = this.#log;
     const aborted = uncommitted ? NONE_ABORTED : (remoteAborted ?? this.#transactions.aborted(offset, read.next));
     const ticket = this.#sequencer?.issueIfWide();
-    let result: typeof read & { aborted?: readonly Aborted[]; ticket?: Ticket } = read;
-    if (aborted.length > 0) result = { ...result, aborted };
-    if (ticket !== undefined) result = { ...result, ticket };
-    this.#reply(from, { type: 'records', request, begin, end, stable: this.#stable, ...result });
+    const { bytes, next, lease } = read;
+    let response: Records = { type: 'records', request, begin, end, stable: this.#stable, next, bytes, lease };
+    if (aborted.length > 0) response = { ...response, aborted };
+    if (ticket !== undefined) response = { ...response, ticket };
+    this.#reply(from, response);
   }
 
   #readSegment(segment: Segment, message: Request<'read'>, from: Address): void {
@@ -277,7 +278,8 @@ export class ReadHandler {
       if (message.offset < (message.uncommitted ? committed : stable)) this.#fire(message, from);
       else this.#watchers[kept++] = watcher;
     }
-    this.#watchers.length = kept;
+    // Unlike a new length, this keeps the array's storage for the next watch.
+    while (this.#watchers.length > kept) this.#watchers.pop();
   }
 
   // ---- lookups

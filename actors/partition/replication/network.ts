@@ -91,7 +91,7 @@ export class PartitionNetwork implements ReplicaNetwork {
   #route(node: NodeId): Route {
     const known = this.#routes.get(node);
     if (known !== undefined) return known;
-    const replicator = replicatorAddress(this.node, this.#context.shard, node);
+    const replicator = this.#context.bind(replicatorAddress(this.node, this.#context.shard, node));
     const replica = onNode(this.node, replicaAddress(node, this.#partition));
     const route = { replicator, replica, isWaiting: false, hasTurn: false };
     this.#context.watch(replicator);

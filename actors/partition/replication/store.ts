@@ -120,7 +120,7 @@ export class PartitionStore implements ReplicaStore {
         this.#wait(placed === TAIL_BLOCK_NEEDED);
         break;
       }
-      producers.append(placed.value.chunk.batchAt(placed.value.index));
+      producers.append(placed.chunk.memory.bytes, placed.entry.position - placed.chunk.start);
     }
     appends.store();
     this.#parts.maintenance.used();

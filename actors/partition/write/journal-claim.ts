@@ -41,8 +41,11 @@ export class JournalClaim {
 
   /** Once the requested flush is complete, snapshots producer state if that is due, notifies the journal and calls `then`. */
   settle(log: PartitionLog, flushing: Flushing, writer: PartitionWriter, then: () => void): void {
+    if (this.wanted > 0 && !this.busy && flushing.reached(this.wanted)) this.#complete(log, flushing, writer, then);
+  }
+
+  #complete(log: PartitionLog, flushing: Flushing, writer: PartitionWriter, then: () => void): void {
     const upTo = this.wanted;
-    if (upTo === 0 || this.busy || !flushing.reached(upTo)) return;
     // The journal allows no cache when memory is low. The last chunk may be large, so it is freed too.
     if (log.cacheBytesMax === 0) log.releaseIdleMemory(true);
     else log.evict(log.cacheBytesMax);
@@ -84,6 +87,6 @@ export class JournalClaim {
 
   #send(message: JournalRequest): void {
     const { node, shard } = this.#context;
-    this.#context.send(journalAddress(node, shard), message);
+    this.#context.call(journalAddress(node, shard), message);
   }
 }

@@ -14,14 +14,14 @@ export interface Store<Client> {
   /** Null for a batch that goes to its segment directly. */
   readonly body: Uint8Array | null;
   /** The lease that keeps `body` valid. */
-  readonly memory: Memory | null;
+  readonly lease: Memory | undefined;
   /** Maximum delay before the fsync; 0 syncs with the write. */
   readonly flushIntervalMs: number;
   readonly client: Client;
 }
 
 export function release<Client>(request: Store<Client>): void {
-  request.memory?.release();
+  request.lease?.release();
 }
 
 export type JournalEffect<Client> =

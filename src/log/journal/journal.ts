@@ -295,8 +295,7 @@ export class Journal<Client> {
   /** Marks all written groups as durable and notifies their partitions. */
   #settle(): void {
     this.#durableNumber = this.#number - 1;
-    for (const { client, partition, era: writeEpoch, upTo } of this.#unsynced.settle())
-      this.outbox.push({ kind: 'stored', client, partition, era: writeEpoch, upTo, durable: true });
+    for (const stored of this.#unsynced.settle()) this.outbox.push(stored);
     this.files.synced();
   }
 

@@ -8,7 +8,10 @@ import { readEntryNext } from '../format/entry.ts';
 import type { Store } from './effect.ts';
 
 export type BatchOwner<Client> = Pick<Store<Client>, 'client' | 'partition' | 'era'>;
+/** Also serves as the effect that reports the batches as durable. */
 export interface Written<Client> extends BatchOwner<Client> {
+  readonly kind: 'stored';
+  readonly durable: true;
   /** End offset of the written batches. */
   upTo: Offset;
   /** End offset of the acknowledged batches, or 0. */
@@ -43,7 +46,8 @@ export class JournalUnsynced<Client> {
     const upTo = readEntryNext(entry, 0);
     const noted = this.#written.get(partition);
     if (noted?.era === era) noted.upTo = upTo;
-    else this.#written.set(partition, { client, partition, era, upTo, acked: 0 as Offset });
+    else
+      this.#written.set(partition, { kind: 'stored', durable: true, client, partition, era, upTo, acked: 0 as Offset });
   }
 
   /** Marks a written group as acknowledged before its fsync, and returns the partitions to notify. */
@@ -62,7 +66,7 @@ export class JournalUnsynced<Client> {
   settle(): readonly Written<Client>[] {
     const settled = this.#written.values();
     this.#written.clear();
-    for (const { partition, upTo } of settled) this.clearLost(partition, upTo);
+    if (this.anyLost) for (const { partition, upTo } of settled) this.clearLost(partition, upTo);
     return settled;
   }
 
@@ -95,7 +99,7 @@ export class JournalUnsynced<Client> {
    * Whether the partition has lost data pending. Rejecting one of its batches would discard the resubmitted ones too.
    */
   hasLostData(partition: PartitionId): boolean {
-    return this.#lost.has(partition);
+    return this.anyLost && this.#lost.has(partition);
   }
 
   /**
@@ -109,7 +113,7 @@ export class JournalUnsynced<Client> {
 
   /** Records a submitted batch and returns whether it is a resubmission of lost data. */
   returned({ partition, entry }: Store<Client>): boolean {
-    if (!this.#awaited.has(partition)) return false;
+    if (!this.isAwaiting || !this.#awaited.has(partition)) return false;
     if (readEntryNext(entry, 0) >= (this.#lost.get(partition) ?? 0)) this.#awaited.delete(partition);
     return true;
   }

@@ -20,6 +20,8 @@ export class DirectBatches {
   #unwritten: DirectBatch[] = [];
   #unsynced: DirectBatch[] = [];
   #largeInARow = 0;
+  /** Both lists are empty. Small batches then need not look at them. */
+  isEmpty = true;
 
   /**
    * Decides whether the next batch bypasses the journal. A direct write must first write the segment's backlog. Clients
@@ -39,11 +41,12 @@ export class DirectBatches {
   /** @param endsAt the batch's end position in the segment. */
   add(base: Offset, segment: Segment, endsAt: number): void {
     this.#unwritten.push({ base, segment, endsAt });
+    this.isEmpty = false;
   }
 
   /** The next segment that needs a write, or null. */
   get next(): Segment | null {
-    return this.#unwritten[0]?.segment ?? null;
+    return this.isEmpty ? null : (this.#unwritten[0]?.segment ?? null);
   }
 
   /** The next segment that needs an fsync, or null. */
@@ -53,12 +56,12 @@ export class DirectBatches {
 
   /** Base offset of the first unwritten batch, or null. */
   get writtenTo(): Offset | null {
-    return this.#unwritten[0]?.base ?? null;
+    return this.isEmpty ? null : (this.#unwritten[0]?.base ?? null);
   }
 
   /** Base offset of the first batch that is not fsynced, or null. */
   get syncedTo(): Offset | null {
-    return this.#unsynced[0]?.base ?? this.writtenTo;
+    return this.isEmpty ? null : (this.#unsynced[0]?.base ?? this.writtenTo);
   }
 
   /** Updates the lists after a segment write or fsync. */
@@ -74,6 +77,7 @@ export class DirectBatches {
       this.#unsynced.shift();
       first = this.#unsynced[0];
     }
+    this.#noteEmpty();
   }
 
   /** Marks all unsynced batches as unwritten. */
@@ -86,5 +90,10 @@ export class DirectBatches {
   truncate(offset: Offset): void {
     this.#unwritten = this.#unwritten.filter(({ base }) => base < offset);
     this.#unsynced = this.#unsynced.filter(({ base }) => base < offset);
+    this.#noteEmpty();
+  }
+
+  #noteEmpty(): void {
+    this.isEmpty = this.#unwritten.length + this.#unsynced.length === 0;
   }
 }

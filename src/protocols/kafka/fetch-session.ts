@@ -8,6 +8,7 @@ import { batchEnd, readNextOffset } from '../../model/batch.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { FETCH_BYTES_MAX } from '../../model/limits.ts';
+import { PartitionMap } from '../../model/partition-map.ts';
 import type { FetchReply, FetchRequest } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { LEADER_EPOCH, namedEpoch } from './broker-constants.ts';
@@ -62,10 +63,10 @@ export class SessionPartition {
 }
 
 export class KafkaFetchSession {
-  /** All partitions in the client's session, keyed by {@link keyOf}. */
-  #partitions = new Map<string, SessionPartition>();
+  /** All partitions in the client's session, by {@link labelOf}. */
+  #partitions = new PartitionMap<string, SessionPartition>();
   /** Partitions in the internal session, keyed by topic id and index. */
-  readonly #active = new Map<string, SessionPartition>();
+  readonly #active = new PartitionMap<TopicId, SessionPartition>();
   /** Partitions whose internal position may differ from the client's. */
   readonly #dirty = new Set<SessionPartition>();
   /** Partitions rejected in this request; they are validated again in the next. */
@@ -90,7 +91,7 @@ export class KafkaFetchSession {
   }
 
   get isEmpty(): boolean {
-    return this.#partitions.size === 0;
+    return this.#partitions.isEmpty;
   }
 
   /**
@@ -101,7 +102,7 @@ export class KafkaFetchSession {
     const { sessionId, sessionEpoch } = request;
     if (sessionEpoch === FINAL_EPOCH || sessionEpoch === INITIAL_EPOCH) {
       this.#replace(request, byId);
-      const opens = sessionEpoch === INITIAL_EPOCH && this.#partitions.size > 0;
+      const opens = sessionEpoch === INITIAL_EPOCH && !this.isEmpty;
       this.#session = opens ? ++this.#sessionsOpened : 0;
       this.#epoch = 1;
       this.#byId = byId;
@@ -131,14 +132,14 @@ export class KafkaFetchSession {
   request(fetch: Pick<FetchRequest, 'bytesMin' | 'bytesMax' | 'waitMs' | 'uncommitted'>, whole: boolean): FetchRequest {
     const add: FetchRequest['add'][number][] = [];
     for (const entry of this.#dirty) {
-      const { place } = entry;
-      if (place === undefined || entry.inSync) continue;
+      const place = entry.inSync ? undefined : entry.place;
+      if (place === undefined) continue;
       const leaderEpoch = namedEpoch(entry.leaderEpoch);
       add.push({ ...place, offset: id<Offset>(entry.offset), bytesMax: entry.bytesMax, leaderEpoch });
       entry.next = entry.offset;
       entry.followedBytesMax = entry.bytesMax;
       entry.followedEpoch = entry.leaderEpoch;
-      this.#active.set(keyOfPlace(place), entry);
+      this.#active.set(place.topic, place.partition, entry);
     }
     this.#dirty.clear();
     for (const entry of this.#refused.splice(0)) this.#dirty.add(entry);
@@ -193,13 +194,13 @@ export class KafkaFetchSession {
   }
 
   at(place: TopicIdPartition): SessionPartition | undefined {
-    return this.#active.get(keyOfPlace(place));
+    return this.#active.get(place.topic, place.partition);
   }
 
   /** Records that the internal session dropped the partition after an error. */
   #failed(entry: SessionPartition, topicGone: boolean): void {
     const { place } = entry;
-    if (place !== undefined) this.#active.delete(keyOfPlace(place));
+    if (place !== undefined) this.#active.delete(place.topic, place.partition);
     entry.next = -1;
     if (topicGone) entry.number = undefined;
     this.#dirty.add(entry);
@@ -209,42 +210,44 @@ export class KafkaFetchSession {
     const { place } = entry;
     if (entry.next < 0 || place === undefined) return;
     entry.next = -1;
-    this.#active.delete(keyOfPlace(place));
+    this.#active.delete(place.topic, place.partition);
     this.#drop.push(place);
   }
 
   #replace(request: KafkaFetch, byId: boolean): void {
-    const before = byId === this.#byId ? this.#partitions : new Map<string, SessionPartition>();
+    const before = byId === this.#byId ? this.#partitions : new PartitionMap<string, SessionPartition>();
     if (byId !== this.#byId) for (const entry of this.#partitions.values()) this.#deactivate(entry);
-    this.#partitions = new Map();
+    this.#partitions = new PartitionMap();
     this.#dirty.clear();
     for (const topic of request.topics)
       for (const requested of topic.partitions) this.#upsert(nameOf(topic), requested, before);
-    for (const [key, entry] of before) if (!this.#partitions.has(key)) this.#deactivate(entry);
+    for (const entry of before.values())
+      if (this.#partitions.get(labelOf(entry.topic), entry.partition) === undefined) this.#deactivate(entry);
   }
 
   #change({ topics, forgottenTopicsData }: KafkaFetch): void {
     for (const topic of forgottenTopicsData)
       for (const partition of topic.partitions) {
-        const key = keyOf(nameOf(topic), partition);
-        const entry = this.#partitions.get(key);
+        const label = labelOf(nameOf(topic));
+        const entry = this.#partitions.get(label, partition);
         if (entry === undefined) continue;
         this.#deactivate(entry);
         this.#dirty.delete(entry);
-        this.#partitions.delete(key);
+        this.#partitions.delete(label, partition);
       }
     for (const topic of topics)
       for (const requested of topic.partitions) this.#upsert(nameOf(topic), requested, this.#partitions);
   }
 
-  #upsert(topic: TopicRef, requested: RequestEntry, before: ReadonlyMap<string, SessionPartition>): void {
-    const key = keyOf(topic, requested.partition);
-    const entry = before.get(key) ?? new SessionPartition(topic, requested.partition);
+  #upsert(topic: TopicRef, requested: RequestEntry, before: PartitionMap<string, SessionPartition>): void {
+    const known = before.get(labelOf(topic), requested.partition);
+    const entry = known ?? new SessionPartition(topic, requested.partition);
     entry.offset = requested.fetchOffset;
     entry.bytesMax = Math.min(Math.max(requested.partitionMaxBytes, 1), FETCH_BYTES_MAX);
     entry.leaderEpoch = requested.currentLeaderEpoch;
     entry.lastFetchedEpoch = requested.lastFetchedEpoch;
-    this.#partitions.set(key, entry);
+    if (known === undefined || before !== this.#partitions)
+      this.#partitions.set(labelOf(topic), entry.partition, entry);
     this.#dirty.add(entry);
   }
 
@@ -259,8 +262,7 @@ const nameOf = (topic: { readonly topic: string; readonly topicId: string }): To
   id: topic.topicId,
 });
 /** A request sets either the name or the id; the other has its default value. */
-const keyOf = ({ name, id: digits }: TopicRef, partition: number): string => `${name}/${digits}/${partition}`;
-const keyOfPlace = ({ topic, partition }: TopicIdPartition): string => `${topic}/${partition}`;
+export const labelOf = ({ name, id: digits }: TopicRef): string => name || digits;
 
 /** Returns the offset after the last batch in `bytes`. */
 function nextOffsetAfter(bytes: Uint8Array): Offset {

@@ -1,101 +1,126 @@
 /**
- * Reads Produce requests and writes successful responses without the general codec, whose shared closures make every field
- * access a table lookup in V8. The declaration in calls/produce.ts defines the format, and a property test compares the two.
+ * Reads Produce requests and writes successful responses without the general codec, which builds several objects for each
+ * batch. The declaration in calls/produce.ts defines the format, and a property test compares the two.
  */
-import { type ProduceRequest, type ProduceResponse, produce } from './calls/produce.ts';
-import { NO_UUID, type Reader } from './codec/reader.ts';
-import type { Codec } from './codec/types.ts';
+import type { PartitionIndex } from '../../model/ids.ts';
+import type { ProduceReply, TopicKey } from '../../requests/request.ts';
+import { produce } from './calls/produce.ts';
+import { HEAD_BYTES, type Head } from './codec/frame.ts';
+import { Reader } from './codec/reader.ts';
 import type { Writer } from './codec/writer.ts';
-
-type Topic = ProduceRequest['topicData'][number];
-type Batch = Topic['partitionData'][number];
-type Entry = ProduceResponse['responses'][number]['partitionResponses'][number];
 
 export const FIRST_BY_ID = 13;
 
-class ProduceCodec implements Codec<ProduceRequest, ProduceResponse> {
-  readonly minBytes = 0;
-  readonly #version: number;
-  readonly #isFlexible: boolean;
-
-  constructor(version: number) {
-    this.#version = version;
-    this.#isFlexible = version >= produce.flexible;
-  }
-
-  read(reader: Reader): ProduceRequest {
-    const isFlexible = this.#isFlexible;
-    const idLength = this.#version >= 3 ? reader.stringLength(isFlexible) : -1;
-    const transactionalId = idLength === -1 ? null : reader.text(idLength);
-    const acks = reader.int16();
-    const timeoutMs = reader.int32();
-    const topicData = new Array<Topic>(this.#count(reader, isFlexible ? (this.#version >= FIRST_BY_ID ? 18 : 3) : 6));
-    for (let index = 0; index < topicData.length; index++) topicData[index] = this.#readTopic(reader);
-    if (isFlexible) reader.skipTagged();
-    return { transactionalId, acks, timeoutMs, topicData };
-  }
-
-  #readTopic(reader: Reader): Topic {
-    const isFlexible = this.#isFlexible;
-    const isById = this.#version >= FIRST_BY_ID;
-    const name = isById ? '' : reader.text(reader.stringLength(isFlexible));
-    const topicId = isById ? reader.uuid() : NO_UUID;
-    const partitionData = new Array<Batch>(this.#count(reader, isFlexible ? 6 : 8));
-    for (let at = 0; at < partitionData.length; at++) {
-      const index = reader.int32();
-      const length = reader.length(isFlexible);
-      partitionData[at] = { index, records: length === -1 ? null : reader.view(length) };
-      if (isFlexible) reader.skipTagged();
-    }
-    if (isFlexible) reader.skipTagged();
-    return { name, topicId, partitionData };
-  }
-
-  /** @param least the smallest size of an element. */
-  #count(reader: Reader, least: number): number {
-    const count = reader.count(this.#isFlexible, least);
-    return count < 0 ? reader.fail() : count;
-  }
-
-  write(writer: Writer, response: ProduceResponse): void {
-    const isFlexible = this.#isFlexible;
-    const { responses, throttleTimeMs = 0 } = response;
-    if (!responses.every(hasNoError)) {
-      produce.response.at(this.#version).write(writer, response);
-      return;
-    }
-    writer.length(isFlexible, responses.length);
-    for (const { name, topicId, partitionResponses } of responses) {
-      if (this.#version >= FIRST_BY_ID) writer.uuid(topicId);
-      else writer.string(isFlexible, name);
-      writer.length(isFlexible, partitionResponses.length);
-      for (const entry of partitionResponses) this.#writeStored(writer, entry);
-      if (isFlexible) writer.varint(0);
-    }
-    if (this.#version >= 1) writer.int32(throttleTimeMs);
-    if (isFlexible) writer.varint(0);
-  }
-
-  #writeStored(writer: Writer, { index, baseOffset, logAppendTimeMs = -1, logStartOffset = -1 }: Entry): void {
-    writer.int32(index);
-    writer.int16(0);
-    writer.int64(baseOffset);
-    if (this.#version >= 2) writer.int64(logAppendTimeMs);
-    if (this.#version >= 5) writer.int64(logStartOffset);
-    if (this.#version < 8) return;
-    // No record errors, no error message and no tagged fields.
-    writer.length(this.#isFlexible, 0);
-    writer.stringLength(this.#isFlexible, -1);
-    if (this.#isFlexible) writer.varint(0);
-  }
+export interface SentBatch {
+  /** The topic's name, or its UUID from version {@link FIRST_BY_ID} on. */
+  readonly label: string;
+  /** The label, until the caller has resolved a UUID. */
+  topic: TopicKey;
+  readonly partition: PartitionIndex;
+  /** A view of the frame. Null records are read as empty. */
+  readonly batch: Uint8Array;
 }
 
-const isStored = ({ errorCode }: Entry): boolean => errorCode === 0;
-const hasNoError = ({ partitionResponses }: ProduceResponse['responses'][number]): boolean =>
-  partitionResponses.every(isStored);
+export interface ProduceFrame extends Head {
+  readonly client: string;
+  readonly transactionalId: string | null;
+  readonly acks: number;
+  readonly timeoutMs: number;
+  /** Those of all topics, in request order. */
+  readonly batches: readonly SentBatch[];
+}
 
-const codecs = Array.from({ length: produce.versions[1] + 1 }, (_, version) => new ProduceCodec(version));
-const at = (version: number): ProduceCodec => codecs[version] as ProduceCodec;
+export type StoredPart = Extract<ProduceReply['parts'][number], { readonly baseOffset: number }>;
 
-/** Produce as the broker needs it: it only reads requests and writes responses. */
-export const servedProduce = { ...produce, request: { at }, response: { at } } as unknown as typeof produce;
+/** Returns null for a malformed request. */
+export function readProduce({ key, version, correlation }: Head, frame: Uint8Array): ProduceFrame | null {
+  const isFlexible = version >= produce.flexible;
+  const reader = new Reader(frame, HEAD_BYTES);
+  const client = reader.text(Math.max(0, reader.stringLength(false)));
+  if (isFlexible) reader.skipTagged();
+  const idLength = version >= 3 ? reader.stringLength(isFlexible) : -1;
+  const transactionalId = idLength === -1 ? null : reader.text(idLength);
+  const acks = reader.int16();
+  const timeoutMs = reader.int32();
+  const batches = readBatches(reader, isFlexible, version >= FIRST_BY_ID);
+  if (isFlexible) reader.skipTagged();
+  return reader.failed ? null : { key, version, correlation, client, transactionalId, acks, timeoutMs, batches };
+}
+
+function readBatches(reader: Reader, isFlexible: boolean, isById: boolean): SentBatch[] {
+  let batches: SentBatch[] | null = null;
+  for (let topics = readCount(reader, isFlexible, isById ? 18 : isFlexible ? 3 : 6); topics > 0; topics--) {
+    const label = isById ? reader.uuid() : reader.text(reader.stringLength(isFlexible));
+    for (let left = readCount(reader, isFlexible, isFlexible ? 6 : 8); left > 0; left--) {
+      const sent = readBatch(reader, isFlexible, label);
+      // A literal, because the first push to an empty array reserves room for 17 elements.
+      if (batches === null) batches = [sent];
+      else batches.push(sent);
+    }
+    if (isFlexible) reader.skipTagged();
+  }
+  return batches ?? [];
+}
+
+function readBatch(reader: Reader, isFlexible: boolean, label: string): SentBatch {
+  const partition = reader.int32() as PartitionIndex;
+  const length = reader.length(isFlexible);
+  const batch = reader.view(length === -1 ? 0 : length);
+  if (isFlexible) reader.skipTagged();
+  return { label, topic: label, partition, batch };
+}
+
+/** @param least the smallest size of an element. */
+function readCount(reader: Reader, isFlexible: boolean, least: number): number {
+  const count = reader.count(isFlexible, least);
+  return count < 0 ? reader.fail() : count;
+}
+
+/** The end of the run of batches that belong to the same topic as the one at `from`. */
+function endOfTopic(batches: readonly SentBatch[], from: number): number {
+  let end = from + 1;
+  while (end < batches.length && batches[end]?.label === batches[from]?.label) end++;
+  return end;
+}
+
+/** Encodes the response to a request whose batches were all stored, as `parts`. */
+export function writeStored(
+  writer: Writer,
+  { version, correlation, batches }: ProduceFrame,
+  parts: readonly StoredPart[],
+  throttleMs: number,
+): readonly Uint8Array[] {
+  const isFlexible = version >= produce.flexible;
+  writer.begin();
+  writer.int32(correlation);
+  if (isFlexible) writer.varint(0);
+  let topics = 0;
+  for (let at = 0; at < batches.length; at = endOfTopic(batches, at)) topics++;
+  writer.length(isFlexible, topics);
+  for (let at = 0; at < batches.length; ) {
+    const { label } = batches[at] as SentBatch;
+    const end = endOfTopic(batches, at);
+    if (version >= FIRST_BY_ID) writer.uuid(label);
+    else writer.string(isFlexible, label);
+    writer.length(isFlexible, end - at);
+    for (; at < end; at++) writePart(writer, version, parts[at] as StoredPart);
+    if (isFlexible) writer.varint(0);
+  }
+  if (version >= 1) writer.int32(throttleMs);
+  if (isFlexible) writer.varint(0);
+  return writer.finish();
+}
+
+function writePart(writer: Writer, version: number, part: StoredPart): void {
+  const isFlexible = version >= produce.flexible;
+  writer.int32(part.partition);
+  writer.int16(0);
+  writer.int64(part.baseOffset);
+  if (version >= 2) writer.int64(part.appendedAt ?? -1);
+  if (version >= 5) writer.int64(part.beginOffset);
+  if (version < 8) return;
+  // No record errors, no error message and no tagged fields.
+  writer.length(isFlexible, 0);
+  writer.stringLength(isFlexible, -1);
+  if (isFlexible) writer.varint(0);
+}

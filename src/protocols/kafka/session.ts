@@ -16,13 +16,22 @@ import { apiVersions } from './calls/api-versions.ts';
 import { fetch } from './calls/fetch.ts';
 import { metadata } from './calls/metadata.ts';
 import { produce } from './calls/produce.ts';
-import { buildResponse, decodeRequest, HEAD_BYTES, type Head, KEY_AT, measure, readHead } from './codec/frame.ts';
+import {
+  buildResponse,
+  decodeRequest,
+  HEAD_BYTES,
+  type Head,
+  KEY_AT,
+  malformed,
+  measure,
+  readHead,
+} from './codec/frame.ts';
 import { Writer } from './codec/writer.ts';
 import { errorOf } from './faults.ts';
 import { KafkaFetchSession } from './fetch-session.ts';
 import type { Steps } from './handler-steps.ts';
 import { ProduceSplitter, partKeys, SplitProduceResponse } from './long-produce.ts';
-import { servedProduce } from './produce-codec.ts';
+import { readProduce } from './produce-codec.ts';
 import { serviceOf, tooNew } from './serve/index.ts';
 import { KafkaProduceCall } from './serve/produce.ts';
 import { producePart } from './serve/produce-parts.ts';
@@ -122,13 +131,13 @@ export class KafkaSession implements ProtocolSession {
     if (isPart && this.#partsDue > 0) this.#partsDue--;
     const rejection = this.#rejection(head, isKnown) ?? checkVersion(head, produce, produce.versions);
     if (rejection !== null) return closing(rejection);
-    const opened = decodeRequest(servedProduce, head.version, bytes);
-    if (!opened.ok) return closing(opened.fault);
-    this.#establish(opened.value.client);
-    if (!isPart) return new KafkaProduceCall(head, opened.value.request, this.#peer);
+    const frame = readProduce(head, bytes);
+    if (frame === null) return closing(malformed(produce, head.version));
+    this.#establish(frame.client);
+    if (!isPart) return new KafkaProduceCall(frame, this.#peer);
     const response = this.#splitResponse ?? new SplitProduceResponse();
     this.#splitResponse = head.key === partKeys.end ? null : response;
-    return producePart(head, opened.value.request, this.#peer, response);
+    return producePart(frame, this.#peer, response);
   }
 
   take(bytes: Uint8Array, frame: number, counted = false): readonly SessionAction[] {

@@ -36,7 +36,8 @@ class World {
       watch: (address: Address<never>) => void this.watched.add(address.name),
       unwatch: (address: Address<never>) => void this.watched.delete(address.name),
     };
-    this.tracker = new RequestTracker(context as Context<RequestTrackerMessage>, 0, budget);
+    const direct = { call: context.send, bind: (address: Address) => address };
+    this.tracker = new RequestTracker({ ...context, ...direct } as Context<RequestTrackerMessage>, 0, budget);
   }
 
   ask(name: string, what: string, deadline = 1_000, lease?: Lease): number {

@@ -2,9 +2,9 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
-import { buildResponse, decodeRequest, HEAD_BYTES } from '../../../src/protocols/kafka/codec/frame.ts';
+import { buildResponse, decodeRequest, HEAD_BYTES, readHead } from '../../../src/protocols/kafka/codec/frame.ts';
 import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
-import { servedProduce } from '../../../src/protocols/kafka/produce-codec.ts';
+import { FIRST_BY_ID, readProduce, writeStored } from '../../../src/protocols/kafka/produce-codec.ts';
 import { requestFrame } from '../../support/kafka/frames.ts';
 
 const RUNS = { seed: 1, numRuns: 2_000 };
@@ -36,8 +36,21 @@ test('intact, damaged and cut requests are read alike', (t) => {
       for (const [at, byte] of changes) whole[HEAD_BYTES + (at % (whole.length - HEAD_BYTES))] = byte;
       const frame = whole.subarray(0, whole.length - cut);
       const expected = decodeRequest(produce, version, frame);
-      t.deepEqual(decodeRequest(servedProduce, version, frame), expected);
-      if (expected.ok) accepted++;
+      const actual = readProduce(readHead(frame), frame);
+      if (!expected.ok) return t.is(actual, null);
+      const { topicData, ...fields } = expected.value.request;
+      const batches = topicData.flatMap(({ name, topicId, partitionData }) => {
+        const label = version >= FIRST_BY_ID ? topicId : name;
+        const empty = frame.subarray(0, 0);
+        return partitionData.map(({ index, records }) => ({
+          label,
+          topic: label,
+          partition: index,
+          batch: records ?? empty,
+        }));
+      });
+      accepted++;
+      return t.deepEqual(actual, { ...readHead(frame), client: expected.value.client, ...fields, batches });
     }),
     RUNS,
   );
@@ -49,25 +62,34 @@ test('responses are written alike', (t) => {
   const entry = fc.record(
     {
       index: fc.integer(),
-      errorCode: fc.constantFrom(0, 0, 0, 0, 6),
+      errorCode: fc.constant(0),
       baseOffset: offset,
       logAppendTimeMs: offset,
       logStartOffset: offset,
     },
-    { requiredKeys: ['index', 'errorCode', 'baseOffset'] },
+    { requiredKeys: ['index', 'errorCode', 'baseOffset', 'logStartOffset'] },
   );
-  const responses = few(fc.record({ name, topicId, partitionResponses: few(entry) }));
+  const topics = fc.uniqueArray(fc.record({ name, topicId, partitionResponses: fc.array(entry, { minLength: 1 }) }), {
+    comparator: (one, other) => one.name === other.name || one.topicId === other.topicId,
+    maxLength: 3,
+  });
   fc.assert(
-    fc.property(
-      version,
-      fc.record({ responses, throttleTimeMs: fc.nat() }, { requiredKeys: ['responses'] }),
-      (version, value) => {
-        const [expected, actual] = [produce, servedProduce].map((call) =>
-          Buffer.concat(buildResponse(new Writer(), call, { version, correlation: 1 }, value)),
-        );
-        t.deepEqual(actual, expected);
-      },
-    ),
+    fc.property(version, topics, fc.nat(), (version, responses, throttleTimeMs) => {
+      const parts = responses.flatMap(({ name, topicId, partitionResponses }) =>
+        partitionResponses.map(({ index, baseOffset, logAppendTimeMs, logStartOffset }) => ({
+          label: version >= FIRST_BY_ID ? topicId : name,
+          partition: index,
+          baseOffset,
+          beginOffset: logStartOffset,
+          appendedAt: logAppendTimeMs,
+        })),
+      );
+      const head = { version, correlation: 1 };
+      t.deepEqual(
+        Buffer.concat(writeStored(new Writer(), { ...head, batches: parts } as never, parts as never, throttleTimeMs)),
+        Buffer.concat(buildResponse(new Writer(), produce, head, { responses, throttleTimeMs })),
+      );
+    }),
     RUNS,
   );
 });

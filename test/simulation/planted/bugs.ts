@@ -210,7 +210,7 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'verification outlives the marker',
     file: 'actors/partition/write/appends.ts',
-    old: '    this.#verifications.ended(producer);\n',
+    old: '    this.#verifications?.ended(producer);\n',
     planted: '',
     why: 'a delayed batch lands after its marker and starts a hanging transaction',
     test: 'test/actors/partition/transactions.test.ts',

@@ -98,7 +98,7 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: 'producer state lost at failover',
     file: 'actors/partition/replication/store.ts',
-    old: 'producers.append(placed.value.chunk.batchAt(placed.value.index));',
+    old: 'producers.append(placed.chunk.memory.bytes, placed.entry.position - placed.chunk.start);',
     planted: '',
     why: 'the new leader stores a retry a second time',
     test: SCENARIOS,

@@ -12,7 +12,7 @@
  * A response has length, correlation and, in flexible versions of all calls but ApiVersions, tagged fields.
  */
 import { readInt16, readInt32 } from '../../../model/bytes.ts';
-import { failed, ok, type Result } from '../../../model/faults.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
 import type { AnyCall, RequestOf, ResponseOf } from './call.ts';
 import { Reader } from './reader.ts';
 import type { Codec } from './schema.ts';
@@ -77,9 +77,11 @@ export function decodeRequest<C extends AnyCall>(
   if (version >= call.flexible) reader.skipTagged();
   const codec = call.request.at(version) as Codec<RequestOf<C>, never>;
   const request = codec.read(reader);
-  if (reader.failed) return failed('BAD_FRAME', `malformed ${call.name} request (version ${version})`);
-  return ok({ client, request });
+  return reader.failed ? { ok: false, fault: malformed(call, version) } : ok({ client, request });
 }
+
+export const malformed = ({ name }: AnyCall, version: number): Fault =>
+  fault('BAD_FRAME', `malformed ${name} request (version ${version})`);
 
 /** Encodes a response frame as a list of buffers to write in order. */
 export function buildResponse<C extends AnyCall>(

@@ -3,6 +3,7 @@
  * reader sets `failed` and returns zeros and empty values from then on.
  */
 import { readInt16, readInt32, readInt64 } from '../../../model/bytes.ts';
+import { RECENT_TEXT_BYTES_MAX, readAscii } from '../../../model/recent-text.ts';
 import { utf8Bytes, writeUtf8 } from '../../../model/text.ts';
 
 export type Values = Record<string, unknown>;
@@ -24,8 +25,6 @@ export const ELEMENTS_MAX = 100_000;
 /** The zero UUID, which means "no id". */
 export const NO_UUID = '00000000000000000000000000000000';
 
-/** ASCII strings up to this size are decoded inline; longer ones use TextDecoder. */
-const SHORT_STRING_BYTES = 32;
 const NO_TAGS: readonly TaggedField[] = [];
 const NO_VALUES: Values = Object.freeze({});
 const EMPTY = new Uint8Array(0);
@@ -164,7 +163,7 @@ export class Reader {
     }
     this.position = at + length;
     if (length === 0) return '';
-    return (length <= SHORT_STRING_BYTES && asciiText(this.bytes, at, length)) || this.#decode(at, length);
+    return (length <= RECENT_TEXT_BYTES_MAX && readAscii(this.bytes, at, length)) || this.#decode(at, length);
   }
 
   /** 32 lower-case hexadecimal digits. */
@@ -227,17 +226,6 @@ export class Reader {
     if (text.includes('\ufffd') && !isEncoded(text, bytes)) this.fail();
     return this.failed ? '' : text;
   }
-}
-
-/** Returns '' if any byte is not ASCII. */
-function asciiText(bytes: Uint8Array, at: number, length: number): string {
-  codes.length = length;
-  for (let index = 0; index < length; index++) {
-    const byte = bytes[at + index] ?? 0;
-    if (byte >= 0x80) return '';
-    codes[index] = byte;
-  }
-  return String.fromCharCode.apply(null, codes);
 }
 
 /** Character code of a digit below 16: `0` to `9`, `a` to `f`. */

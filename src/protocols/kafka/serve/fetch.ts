@@ -9,16 +9,17 @@ import type { FetchReply } from '../../../requests/request.ts';
 import { checkLeaderEpoch } from '../broker-constants.ts';
 import { type FetchRequest, type FetchResponse, fetch } from '../calls/fetch.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
-import type { KafkaFetchSession, SessionPartition } from '../fetch-session.ts';
+import { type KafkaFetchSession, labelOf, type SessionPartition } from '../fetch-session.ts';
 import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
 import { routeFetch } from '../topology.ts';
 
 type ResponseEntry = FetchResponse['responses'][number]['partitions'][number];
 type Part = FetchReply['parts'][number];
+type Aborted = { readonly producerId: number; readonly firstOffset: number };
 type PartitionResponse = ResponseEntry & {
   readonly records: Uint8Array[];
-  abort(producerId: number, firstOffset: number): void;
+  readonly abortedTransactions: Aborted[] | null;
 };
 
 const FIRST_BY_ID = 13;
@@ -224,7 +225,7 @@ class ResponseBuilder {
     else {
       const response = this.#given.get(entry) ?? this.#begin(entry, part);
       pushWithCurrentMarkers(response.records, part.bytes);
-      for (const [producerId, firstOffset] of part.aborted ?? []) response.abort(producerId, firstOffset);
+      if (part.aborted && response.abortedTransactions) addAborted(response.abortedTransactions, part.aborted);
     }
   }
 
@@ -259,31 +260,36 @@ class ResponseBuilder {
     },
     lastStableOffset = reported.highWatermark,
   ) {
-    const aborted: { readonly producerId: number; readonly firstOffset: number }[] = [];
     const response = {
       partitionIndex: entry.partition,
-      ...reported,
+      errorCode: reported.errorCode,
+      highWatermark: reported.highWatermark,
+      logStartOffset: reported.logStartOffset,
+      divergingEpoch: reported.divergingEpoch,
+      preferredReadReplica: reported.preferredReadReplica,
       lastStableOffset,
-      abortedTransactions: this.#committed ? aborted : null,
-      records: [] as Uint8Array[],
-      // An aborted transaction may span several reads; list it once.
-      abort(producerId: number, firstOffset: number): void {
-        const isKnown = aborted.some((other) => other.producerId === producerId && other.firstOffset === firstOffset);
-        if (!isKnown) aborted.push({ producerId, firstOffset });
-      },
-    };
+      abortedTransactions: this.#committed ? [] : null,
+      records: [],
+    } as PartitionResponse;
     this.#given.set(entry, response);
     this.#partitionsOf(entry).push(response);
     return response;
   }
 
-  #partitionsOf({ topic: { name, id: topicId } }: SessionPartition): ResponseEntry[] {
-    const key = `${name}/${topicId}`;
+  #partitionsOf({ topic }: SessionPartition): ResponseEntry[] {
+    const key = labelOf(topic);
     const known = this.#byTopic.get(key);
     if (known !== undefined) return known;
     const partitions: ResponseEntry[] = [];
     this.#byTopic.set(key, partitions);
-    this.responses.push({ topic: name, topicId, partitions });
+    this.responses.push({ topic: topic.name, topicId: topic.id, partitions });
     return partitions;
   }
+}
+
+/** An aborted transaction may span several reads, but is listed once. */
+function addAborted(listed: Aborted[], added: NonNullable<Part['aborted']>): void {
+  for (const [producerId, firstOffset] of added)
+    if (!listed.some((other) => other.producerId === producerId && other.firstOffset === firstOffset))
+      listed.push({ producerId, firstOffset });
 }

@@ -9,11 +9,12 @@ import { WAIT_MS_MAX } from '../../../model/limits.ts';
 import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
 import type { Acks, ProduceReply, ProduceRequest, RefusedReply, TopicKey } from '../../../requests/request.ts';
 import type { ProduceCall } from '../../session.ts';
-import type { ProduceRequest as KafkaProduce, ProduceResponse } from '../calls/produce.ts';
+import { type ProduceResponse, produce } from '../calls/produce.ts';
 import { buildResponse, type Head } from '../codec/frame.ts';
+import { NO_UUID } from '../codec/reader.ts';
 import { Writer } from '../codec/writer.ts';
 import { type ErrorCode, errors } from '../faults.ts';
-import { FIRST_BY_ID, servedProduce } from '../produce-codec.ts';
+import { FIRST_BY_ID, type ProduceFrame, type SentBatch, type StoredPart, writeStored } from '../produce-codec.ts';
 import { recordErrorsOf } from '../record-errors.ts';
 import { Disconnect, type Peer } from '../service.ts';
 import { invalid } from '../topic-names.ts';
@@ -22,9 +23,6 @@ import { invalid } from '../topic-names.ts';
 export type ProduceOutcome = ProduceResponse | Disconnect | null;
 type TopicResponse = ProduceResponse['responses'][number];
 type ResponseEntry = TopicResponse['partitionResponses'][number];
-type Part = ProduceRequest<TopicKey>['parts'][number];
-type Topics = KafkaProduce['topicData'];
-type Batch = Topics[number]['partitionData'][number];
 
 const FIRST_WITH_ZSTD = 7;
 const JOINS_SINCE = 12;
@@ -46,46 +44,53 @@ const NOTHING_STORED: ProduceReply = { call: 'produce', parts: [] };
 export function encodeProduceResponse(head: Head, outcome: ProduceOutcome): ReturnType<ProduceCall['respond']> {
   if (outcome === null) return NO_RESPONSE;
   if (outcome instanceof Disconnect) return { views: [], fault: outcome.fault };
-  return { views: buildResponse(writer, servedProduce, head, outcome) };
+  return { views: buildResponse(writer, produce, head, outcome) };
 }
 
 export class KafkaProduceCall implements ProduceCall {
   readonly request: ProduceRequest<TopicKey> | null = null;
-  readonly #head: Head;
-  readonly #decoded: KafkaProduce;
+  readonly #frame: ProduceFrame;
   readonly #peer: Peer;
   /** The batches that were not submitted. Null stands for a repeated partition, which gets no entry of its own. */
-  #rejected: Map<Batch, ResponseEntry | null> | null = null;
-  /** Number of the reply's parts that the response has used. */
-  #answered = 0;
+  #rejected: Map<SentBatch, ResponseEntry | null> | null = null;
 
-  constructor(head: Head, decoded: KafkaProduce, peer: Peer) {
-    this.#head = head;
-    this.#decoded = decoded;
+  constructor(frame: ProduceFrame, peer: Peer) {
+    this.#frame = frame;
     this.#peer = peer;
-    const { transactionalId: id, timeoutMs } = decoded;
-    const acks = acksOf(decoded.acks);
+    const { transactionalId: id, timeoutMs } = frame;
+    const acks = acksOf(frame.acks);
     if (acks === undefined || (id !== null && acks === 'none')) return;
-    const parts = this.#parts();
+    this.#screen();
+    const parts = this.#rejected === null ? frame.batches : without(frame.batches, this.#rejected);
     if (parts.length === 0) return;
     // Newer clients add a partition to the transaction implicitly, by producing to it (KIP-890).
-    const transaction = id === null ? undefined : { id, joins: head.version >= JOINS_SINCE };
+    const transaction = id === null ? undefined : { id, joins: frame.version >= JOINS_SINCE };
     this.request = { call: 'produce', acks, timeoutMs: clamp(timeoutMs), parts, tellRefused: true, transaction };
   }
 
   respond(reply: ProduceReply | RefusedReply | null): ReturnType<ProduceCall['respond']> {
-    return encodeProduceResponse(this.#head, this.outcome(reply ?? NOTHING_STORED));
+    const isWhole = this.request !== null && this.request.acks !== 'none' && this.#rejected === null;
+    if (isWhole && reply?.call === 'produce' && reply.parts.every(isStored))
+      return { views: writeStored(writer, this.#frame, reply.parts, reply.throttleMs ?? 0) };
+    return encodeProduceResponse(this.#frame, this.outcome(reply ?? NOTHING_STORED));
   }
 
   /** With acks=0 there is no response, so a rejected batch is signalled by closing the connection. */
   outcome(reply: ProduceReply | RefusedReply): ProduceOutcome {
-    const { acks, transactionalId, topicData } = this.#decoded;
+    const { acks, transactionalId } = this.#frame;
     if (acksOf(acks) === undefined)
-      return refuseAll(topicData, errors.INVALID_REQUIRED_ACKS, 'acks must be 0, 1 or -1');
+      return refuseAll(this.#frame, errors.INVALID_REQUIRED_ACKS, 'acks must be 0, 1 or -1');
     if (acks === 0 && transactionalId !== null)
       return new Disconnect(invalid('a transactional produce cannot use acks=0'));
-    const all = topicData.map((topic) => this.#topicResponse(topic, reply));
-    const responses = all.every(hasPartitions) ? all : all.filter(hasPartitions);
+    let answered = 0;
+    const responses = byTopic(this.#frame, (sent, name) => {
+      const rejected = this.#rejected?.get(sent);
+      if (rejected !== undefined) return rejected;
+      // The reply to acks=0 is empty if every batch was stored.
+      const outcome = reply.call === 'refused' ? reply : reply.parts[answered++];
+      if (outcome === undefined) return null;
+      return 'fault' in outcome ? this.#failed(name, sent.partition, outcome.fault) : stored(outcome);
+    });
     if (acks !== 0) return { responses, throttleTimeMs: reply.call === 'produce' ? (reply.throttleMs ?? 0) : 0 };
     const failed = responses
       .flatMap((topic) => topic.partitionResponses)
@@ -96,45 +101,23 @@ export class KafkaProduceCall implements ProduceCall {
     );
   }
 
-  /** The batches that pass Kafka's own checks, in request order. */
-  #parts(): Part[] {
-    const { topicData, transactionalId } = this.#decoded;
-    const byId = this.#head.version >= FIRST_BY_ID;
-    const duplicates = duplicatePartitions(topicData, byId);
-    // Sized in advance, because the first push to an empty array reserves room for 17 elements.
-    const parts = new Array<Part>(topicData.reduce((sum, { partitionData }) => sum + partitionData.length, 0));
-    let count = 0;
-    for (const { name, topicId, partitionData } of topicData) {
-      const topic = byId ? this.#peer.topics.ids.topicOf(topicId) : name;
-      for (const batch of partitionData) {
-        const { index, records } = batch;
-        let error = validate(index, records, this.#head.version, transactionalId !== null);
-        const duplicate = duplicates?.get(keyOf(byId ? topicId : name, index));
-        if (duplicate !== undefined) error = errors.INVALID_REQUEST;
-        if (topic === undefined) error = errors.UNKNOWN_TOPIC_ID;
-        else if (isOffsetsTopic(topic)) error = errors.INVALID_TOPIC_EXCEPTION;
-        if (error === null) parts[count++] = { topic, partition: index, batch: records } as Part;
-        else {
-          this.#rejected ??= new Map();
-          const isRepeated = duplicate !== undefined && duplicate !== batch;
-          this.#rejected.set(batch, isRepeated ? null : failure(index, error, reasons.get(error) ?? null));
-        }
-      }
+  /** Resolves topic UUIDs, and rejects the batches that fail Kafka's own checks. */
+  #screen(): void {
+    const { batches, transactionalId, version } = this.#frame;
+    const duplicates = areDistinct(batches) ? null : duplicatePartitions(batches);
+    for (const sent of batches) {
+      const topic = version >= FIRST_BY_ID ? this.#peer.topics.ids.topicOf(sent.label) : sent.label;
+      let error = validate(sent.partition, sent.batch, version, transactionalId !== null);
+      const duplicate = duplicates?.get(keyOf(sent));
+      if (duplicate !== undefined) error = errors.INVALID_REQUEST;
+      if (topic === undefined) error = errors.UNKNOWN_TOPIC_ID;
+      else if (isOffsetsTopic(topic)) error = errors.INVALID_TOPIC_EXCEPTION;
+      else sent.topic = topic;
+      if (error === null) continue;
+      this.#rejected ??= new Map();
+      const isRepeated = duplicate !== undefined && duplicate !== sent;
+      this.#rejected.set(sent, isRepeated ? null : failure(sent.partition, error, reasons.get(error) ?? null));
     }
-    return count === parts.length ? parts : parts.slice(0, count);
-  }
-
-  #topicResponse({ name, topicId, partitionData }: Topics[number], reply: ProduceReply | RefusedReply): TopicResponse {
-    const entries = partitionData.map((batch) => {
-      const rejected = this.#rejected?.get(batch);
-      if (rejected !== undefined) return rejected;
-      // The reply to acks=0 is empty if every batch was stored.
-      const outcome = reply.call === 'refused' ? reply : reply.parts[this.#answered++];
-      if (outcome === undefined) return null;
-      return 'fault' in outcome ? this.#failed(name, batch.index, outcome.fault) : stored(outcome);
-    });
-    const partitionResponses = entries.includes(null) ? entries.filter((entry) => entry !== null) : entries;
-    return { name, topicId, partitionResponses: partitionResponses as ResponseEntry[] };
   }
 
   #failed(name: string, index: number, cause: Fault): ResponseEntry {
@@ -143,35 +126,35 @@ export class KafkaProduceCall implements ProduceCall {
       return { index, baseOffset: -1, ...recordErrorsOf(cause, records, `${records.topic ?? name}-${index}`) };
     // Clients retry CORRUPT_MESSAGE, which only helps if the batch was damaged in transit.
     if (cause.malformed === true) return failure(index, errors.INVALID_RECORD, cause.message);
-    const byId = this.#head.version >= FIRST_BY_ID;
-    const code = transactional(cause, this.#head.version) ?? this.#peer.topics.errorOf(cause, { name, id: '' }, byId);
+    const byId = this.#frame.version >= FIRST_BY_ID;
+    const code = transactional(cause, this.#frame.version) ?? this.#peer.topics.errorOf(cause, { name, id: '' }, byId);
     return failure(index, code, cause.message);
   }
 }
 
-const hasPartitions = ({ partitionResponses }: TopicResponse): boolean => partitionResponses.length > 0;
+const isStored = (part: ProduceReply['parts'][number]): part is StoredPart => !('fault' in part);
+const without = (batches: readonly SentBatch[], rejected: ReadonlyMap<SentBatch, unknown>): SentBatch[] =>
+  batches.filter((sent) => !rejected.has(sent));
 const acksOf = (acks: number): Acks | undefined => ACKS[acks + 1];
 
 /** In Kafka the timeout covers only replication, so a tiny value must not fail the local write. */
 const clamp = (timeoutMs: number): number => Math.min(Math.max(timeoutMs, DISK_MS_MIN), WAIT_MS_MAX);
 
-const keyOf = (topic: string, partition: number): string => `${topic}/${partition}`;
+const keyOf = ({ label, partition }: SentBatch): string => `${label}/${partition}`;
 
 /**
  * Finds repeated partitions, each with its first batch. They are rejected, because the response could report only one
  * batch's outcome.
  */
-function duplicatePartitions(topicData: Topics, byId: boolean): ReadonlyMap<string, Batch> | null {
-  if (topicData.length === 1 && areDistinct((topicData[0] as Topics[number]).partitionData)) return null;
-  const firsts = new Map<string, Batch>();
-  const repeated = new Map<string, Batch>();
-  for (const { name, topicId, partitionData } of topicData)
-    for (const batch of partitionData) {
-      const key = keyOf(byId ? topicId : name, batch.index);
-      const first = firsts.get(key);
-      if (first === undefined) firsts.set(key, batch);
-      else repeated.set(key, first);
-    }
+function duplicatePartitions(batches: readonly SentBatch[]): ReadonlyMap<string, SentBatch> | null {
+  const firsts = new Map<string, SentBatch>();
+  const repeated = new Map<string, SentBatch>();
+  for (const sent of batches) {
+    const key = keyOf(sent);
+    const first = firsts.get(key);
+    if (first === undefined) firsts.set(key, sent);
+    else repeated.set(key, first);
+  }
   return repeated.size === 0 ? null : repeated;
 }
 
@@ -179,24 +162,19 @@ function duplicatePartitions(topicData: Topics, byId: boolean): ReadonlyMap<stri
 const COMPARED_MAX = 16;
 
 /** Fast path: true if the list is short and has no repeated partition. */
-function areDistinct(partitionData: Topics[number]['partitionData']): boolean {
-  if (partitionData.length === 1) return true;
-  if (partitionData.length > COMPARED_MAX) return false;
-  return partitionData.every(({ index }, at) => {
-    for (let before = 0; before < at; before++) if (partitionData[before]?.index === index) return false;
-    return true;
-  });
+function areDistinct(batches: readonly SentBatch[]): boolean {
+  if (batches.length > COMPARED_MAX) return false;
+  for (let at = 1; at < batches.length; at++) {
+    const { label, partition } = batches[at] as SentBatch;
+    for (let before = 0; before < at; before++)
+      if (batches[before]?.partition === partition && batches[before]?.label === label) return false;
+  }
+  return true;
 }
 
 /** Checks on the batch header for which Kafka has specific error codes. */
-function validate(
-  partition: number,
-  records: Uint8Array | null,
-  version: number,
-  transactional: boolean,
-): ErrorCode | null {
+function validate(partition: number, records: Uint8Array, version: number, transactional: boolean): ErrorCode | null {
   if (partition < 0) return errors.UNKNOWN_TOPIC_OR_PARTITION;
-  if (records === null || records.length === 0) return errors.INVALID_RECORD;
   if (records.length < MAGIC_END) return errors.INVALID_RECORD;
   if (readMagic(records) !== 2) return errors.INVALID_RECORD;
   const end = batchEnd(records, 0);
@@ -227,7 +205,7 @@ function failure(index: number, errorCode: number, errorMessage: string | null):
   return { index, errorCode, baseOffset: -1, errorMessage };
 }
 
-function stored(part: Exclude<ProduceReply['parts'][number], { readonly fault: Fault }>): ResponseEntry {
+function stored(part: StoredPart): ResponseEntry {
   return {
     index: part.partition,
     errorCode: errors.NONE,
@@ -237,11 +215,23 @@ function stored(part: Exclude<ProduceReply['parts'][number], { readonly fault: F
   };
 }
 
-export function refuseAll(topicData: Topics, errorCode: ErrorCode, message: string): ProduceResponse {
-  const responses = topicData.map(({ name, topicId, partitionData }) => ({
-    name,
-    topicId,
-    partitionResponses: partitionData.map(({ index }) => failure(index, errorCode, message)),
-  }));
-  return { responses };
+/** Groups the entries of consecutive batches of one topic. A batch whose entry is null is left out. */
+function byTopic(
+  { batches, version }: ProduceFrame,
+  entryOf: (sent: SentBatch, name: string) => ResponseEntry | null,
+): TopicResponse[] {
+  const topics: (TopicResponse & { readonly partitionResponses: ResponseEntry[] })[] = [];
+  for (const sent of batches) {
+    const [name, topicId] = version >= FIRST_BY_ID ? ['', sent.label] : [sent.label, NO_UUID];
+    const entry = entryOf(sent, name);
+    const last = topics.at(-1);
+    if (entry === null) continue;
+    if (last?.name === name && last.topicId === topicId) last.partitionResponses.push(entry);
+    else topics.push({ name, topicId, partitionResponses: [entry] });
+  }
+  return topics;
 }
+
+export const refuseAll = (frame: ProduceFrame, errorCode: ErrorCode, message: string): ProduceResponse => ({
+  responses: byTopic(frame, ({ partition }) => failure(partition, errorCode, message)),
+});
