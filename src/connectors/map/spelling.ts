@@ -37,7 +37,7 @@ export function createSpelling(stringOrNumber: RegExp) {
     }
   }
 
-  const numberOf = (text: string): number | Spelled =>
+  const numberOf = (text: string): number | object =>
     String(Number(text)) === text ? Number(text) : new Spelled(text);
 
   /** An object that lists its members in the order in which they were added. */
