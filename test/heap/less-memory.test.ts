@@ -40,7 +40,10 @@ needs('ci')('a node names the memory that its state needs, with or without a not
   await writeFile(note, '{"shardMib":');
   await node.startAgain(flagsOf('256MiB'));
   const exited = new AbortController();
-  const writing = write(exited.signal).catch(() => undefined);
+  // Only partitions in use take memory, so the writes go on until the node gives up.
+  const writing = (async () => {
+    while (!exited.signal.aborted) await write(exited.signal).catch(() => undefined);
+  })();
   await until(() => node.output, { accept: (output) => ADVICE.test(output), timeoutMs: 180_000 });
   exited.abort();
   await writing;

@@ -172,11 +172,11 @@ test.serial('a partition fences a watch and a read by its own epoch', (t) => {
 function whileStalled<T>(request: Task<T>, change: () => void): T {
   const cell = scenario.cell(scenario.leader);
   assert(cell !== undefined);
-  const turn = cell.run;
-  cell.run = () => 0;
+  const working = { run: cell.run, call: cell.call };
+  Object.assign(cell, { run: () => 0, call: () => false });
   const response = waiting(request);
   change();
-  cell.run = turn;
+  Object.assign(cell, working);
   scenario.append(['second']);
   return response();
 }

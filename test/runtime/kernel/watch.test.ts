@@ -94,7 +94,7 @@ for (const [where, shards, key] of [
   });
 }
 
-/** Runs `act` after the `nth` pipe read, to simulate another thread acting at that point. */
+/** Runs `act` after the `nth` pipe read, to simulate another thread acting at that point, or once the shards sleep. */
 function between(nth: number, act: () => void, run: () => void): void {
   const { drain } = Pipe.prototype;
   let reads = 0;
@@ -108,6 +108,9 @@ function between(nth: number, act: () => void, run: () => void): void {
   } finally {
     Pipe.prototype.drain = drain;
   }
+  if (reads >= nth) return;
+  act();
+  run();
 }
 
 test('a watch sent before a request sees the crash that it causes, in every interleaving', (t) => {
