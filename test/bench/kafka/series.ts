@@ -101,7 +101,7 @@ export function allSeries(share: number, withCeiling: boolean): Series[] {
   const all = [
     ...whole.map(shortened),
     ...RATES.map((rate) => latencySeries(rate, share)),
-    ...[...synchronous, manyPartitions].map(shortened),
+    ...[synchronous, manyPartitions].map(shortened),
   ];
   if (!withCeiling) return all;
   return all.map((one) => (one.filled === 'never' ? { ...one, sides: [...one.sides, CEILING] } : one));
@@ -177,32 +177,19 @@ const manyPartitions: Series = {
 const WITH_ACCOUNTS: Side = { ...FSYNC, label: 'accounts and idempotence', flags: [], hasAccounts: true };
 const ONE_SHARD: Side = { ...FSYNC, label: 'one shard', flags: ['--shards=1'] };
 const TWO_SHARDS: Side = { ...FSYNC, label: 'two shards', flags: ['--shards=2'] };
-const senders = { filled: 'growing', bytes: 1024, records: 400_000, seconds: 15, run: sendSynchronously } as const;
 
-const synchronous: readonly Series[] = [
-  {
-    ...senders,
-    name: '400 synchronous senders, 200 partitions',
-    partitions: 200,
-    sides: [FSYNC, KAFKA, WITH_ACCOUNTS],
-    targets: [atLeast('achieved', 1), atMost('messageCpu', 0.8), atLeast('achieved', 0.85, WITH_ACCOUNTS, FSYNC)],
-  },
-  {
-    ...senders,
-    name: '400 synchronous senders and a consumer group, 200 partitions',
-    partitions: 200,
-    run: (load) => sendSynchronously(load, true),
-    sides: [FSYNC, KAFKA],
-    targets: [atLeast('achieved', 1.2)],
-  },
-  {
-    ...senders,
-    name: '400 synchronous senders, by shard count',
-    partitions: 200,
-    sides: [TWO_SHARDS, ONE_SHARD],
-    targets: [],
-  },
-];
+/** `bench:small` compares this load with Kafka, whose JVM needs a longer warm-up for it. */
+const synchronous: Series = {
+  name: '400 synchronous senders, by configuration',
+  filled: 'growing',
+  bytes: 1024,
+  records: 400_000,
+  seconds: 15,
+  run: sendSynchronously,
+  partitions: 200,
+  sides: [ONE_SHARD, TWO_SHARDS, WITH_ACCOUNTS],
+  targets: [],
+};
 
 function latencySeries(rate: number, share: number): Series {
   const seconds = Math.max(4, 12 * share);
