@@ -34,7 +34,7 @@ interface Checkpoint {
   readonly offset: Offset;
   /** How many records before `offset` were routed to each partition. */
   readonly counts: Readonly<Record<PartitionId, number>>;
-  /** Added by each restore: the records from this offset on are counted anew, under this producer id. */
+  /** Added by each restore: the count starts again at this offset, under this producer id. */
   readonly renewals?: readonly Pick<Checkpoint, 'offset' | 'producerId'>[];
 }
 
