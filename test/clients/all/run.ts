@@ -81,6 +81,7 @@ async function checkAll(): Promise<void> {
         results.push(`${title}: FAILED: ${error instanceof Error ? error.message : error}`);
         process.exitCode = 1;
       }
+      say(results.at(-1) as string);
     }
   const table = kafkaTable();
   if (table !== null) console.log(table);
