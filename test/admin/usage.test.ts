@@ -211,7 +211,8 @@ test("an app's backlog includes its queues that have never had a consumer", asyn
   for (const name of ['mails', '']) await channel.assertQueue(name);
   channel.sendToQueue('mails', Buffer.from('a'));
   await backlogs('shop', ['amqp', '/shop/mails', 1, 0, 0], ['queue', 'shop.packing', 2, 0, 0]);
-  const own = await apiClient(api.url, basic('shop', password))('GET /usage/shop');
+  const shop = apiClient(api.url, basic('shop', password));
+  const own = await until(() => shop('GET /usage/shop'), { accept: ({ lastAt }) => lastAt !== null });
   t.like(own, { topics: 1, connections: 1, quotas: { produceRate: 10 * 2 ** 20, requestPercentage: null } });
 });
 
