@@ -4,7 +4,7 @@ import { CallboardError, toError } from '../client/errors.ts';
 import type { Sent } from '../client/message.ts';
 import type { Producer, ProducerOptions } from '../client/producer/producer.ts';
 import type { AckedFile } from './acked.ts';
-import { CommandError, toFailure } from './exit.ts';
+import { CommandError, EXIT, toFailure } from './exit.ts';
 import type { InputMessage } from './input.ts';
 
 export interface PubSummary {
@@ -28,6 +28,8 @@ export class Tally {
   #firstError: CallboardError | null = null;
   #firstSent: Sent | null = null;
   #fatal = false;
+  /** After a timeout, for example, a failed message may have been stored. */
+  #onlyRefusals = true;
   #skipped = 0;
   /** Lines that stopped the command before they could be sent. */
   #rejected = 0;
@@ -51,6 +53,7 @@ export class Tally {
     this.#failed += messages;
     this.#firstError ??= error;
     this.#fatal ||= !error.retryable;
+    this.#onlyRefusals &&= !error.retryable && toFailure(error, '').exitCode === EXIT.refused;
   };
 
   /** Sends a message. A promise is only allocated if the offset is needed: for the first message, or with `--acked`. */
@@ -138,7 +141,8 @@ export class Tally {
     const { exitCode } = toFailure(error, '');
     const which = this.#sent === 1 ? 'the message was' : `${this.#failed} of ${this.#sent} messages were`;
     const stopped = this.stoppedAt === null ? '' : `stopped at ${this.stoppedAt}: `;
-    throw new CommandError(exitCode, `${stopped}${which} not stored: ${error?.code}: ${error?.message}`, error?.hint);
+    const outcome = this.#onlyRefusals ? 'not stored' : 'not acknowledged';
+    throw new CommandError(exitCode, `${stopped}${which} ${outcome}: ${error?.code}: ${error?.message}`, error?.hint);
   }
 
   #seconds(): number {

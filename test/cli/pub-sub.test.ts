@@ -176,6 +176,17 @@ test('a rejected message exits with 4 and prints the fault', async (t) => {
   t.regex(err, /the message was not stored: BATCH_TOO_LARGE: a batch of 2 MiB\nSend smaller batches/);
 });
 
+test('a stored message whose response is lost is reported as not acknowledged', async (t) => {
+  const { node, server } = await serveFake(t);
+  node.createTopic('orders', 1);
+  let attempts = 0;
+  node.fate = ({ call }) => (call === 'produce' ? (attempts++ === 0 ? 'forget' : 'hold') : undefined);
+  const { err } = await run(server, ['pub', 'orders', 'x', '--timeout', '5s']);
+  t.deepEqual(valuesOf(node.partition('orders', 0)), ['x']);
+  t.regex(err, /the message was not acknowledged: TIMED_OUT/);
+  t.notRegex(err, /not stored/);
+});
+
 test('pub retries an unreachable node until its timeout', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);

@@ -322,7 +322,7 @@ export class Sender {
     const why = cause === null ? 'no response yet' : cause.message;
     // DISK_FULL implies that nothing was stored, so a batch with an unknown outcome reports TIMED_OUT.
     const code = cause?.code === 'DISK_FULL' && !batch.uncertain ? 'DISK_FULL' : 'TIMED_OUT';
-    return new CallboardError(code, `${where}: not stored within deliveryTimeoutMs: ${why}`, { cause });
+    return new CallboardError(code, `${where}: not acknowledged within deliveryTimeoutMs: ${why}`, { cause });
   }
 
   #nowMs(): number {
