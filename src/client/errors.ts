@@ -81,7 +81,9 @@ export class CallboardError extends Error {
 
   /** Converts a fault returned by the node. */
   static from(refusal: Fault): CallboardError {
-    return new CallboardError(refusal.code, refusal.message, { hint: refusal.hint });
+    // A node of an earlier release takes a newer call for the client's mistake.
+    const hint = refusal.code === 'UNKNOWN_CALL' ? '' : refusal.hint;
+    return new CallboardError(refusal.code, refusal.message, { hint });
   }
 }
 

@@ -14,7 +14,7 @@ const kinds = {
   BAD_FRAME: { retryable: false, hint: 'Send frames that follow the protocol specification.' },
   FRAME_TOO_LARGE: { retryable: false, hint: 'Send smaller batches, or raise limits.frameBytes on the node.' },
   UNSUPPORTED_VERSION: { retryable: false, hint: 'Use a version that the node lists in its hello.' },
-  UNKNOWN_CALL: { retryable: false, hint: 'Use a call that the protocol defines.' },
+  UNKNOWN_CALL: { retryable: false, hint: 'If a node runs an earlier release, upgrade all nodes first.' },
   INVALID_REQUEST: { retryable: false, hint: 'Correct the named field.' },
   HELLO_REQUIRED: { retryable: false, hint: 'Send hello as the first request on every connection.' },
   TOO_MANY_REQUESTS: { retryable: true, hint: 'Wait for responses before sending more requests on this connection.' },

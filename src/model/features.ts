@@ -77,8 +77,10 @@ export const FOLDER_FORMAT = highest('format');
 export const supports = (cluster: { readonly featureLevel: number }, feature: Feature): boolean =>
   cluster.featureLevel >= FEATURES[feature].level;
 
-export const notSupported = (feature: Feature, code: FaultCode = 'UNSUPPORTED_VERSION'): Fault =>
-  fault(code, `cannot use ${FEATURES[feature].title} while a node runs an earlier release; upgrade all nodes first`);
+export const notSupported = (feature: Feature, code: FaultCode = 'UNSUPPORTED_VERSION'): Fault => ({
+  ...fault(code, `cannot use ${FEATURES[feature].title} while a node runs an earlier release; upgrade all nodes first`),
+  hint: 'A node that is down counts too, until it is upgraded or removed.',
+});
 
 export const markerOf = (feature: FeatureWith<'marker'>): DocumentWrite => ({
   key: FEATURES[feature].marker,

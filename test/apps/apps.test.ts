@@ -55,7 +55,10 @@ test.serial('no app is created beside an earlier release, whatever the controlle
   const { level } = FEATURES.apps;
   Object.assign(FEATURES.apps, { level: Number.NaN });
   t.teardown(() => Object.assign(FEATURES.apps, { level }));
-  t.regex((await run('app create early')).text, /cannot use apps while a node runs an earlier release/);
+  t.regex(
+    (await run('app create early')).text,
+    /cannot use apps while a node runs an earlier release.*\nA node that is down/,
+  );
   await t.throwsAsync(apply({ apps: [{ name: 'early' }] }), { message: /nothing was changed.*earlier release/ });
 });
 

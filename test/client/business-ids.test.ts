@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { cli } from '../../src/cli/index.ts';
-import { BusinessId, connect } from '../../src/client/index.ts';
+import { BusinessId, CallboardError, connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { sized } from '../support/long.ts';
@@ -88,7 +88,8 @@ needs('ci')('an id moves under load between clusters of three nodes', async (t) 
 test('unknown ids, invalid targets and handler errors are reported', async (t) => {
   await using id = new BusinessId(east.client, 'errors');
   await t.throwsAsync(id.move({ server: west.server, topic: 'not valid' }), { code: 'INVALID_NAME' });
-  await t.throwsAsync(id.send({}), { message: /has no location/ });
+  const unplaced = await t.throwsAsync(id.send({}), { instanceOf: CallboardError, message: /has no location/ });
+  t.regex(unplaced.hint, /business move/);
   await id.move({ server: west.server });
   await east.client.producer().send({ topic: 'business.errors', value: 'not a move' });
   await id.send({ value: 'poison' });

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { ExecutionContext } from 'ava';
-import { connect } from '../../src/client/index.ts';
+import { CallboardError, connect } from '../../src/client/index.ts';
 import type { startCluster } from '../../src/testing/cluster.ts';
 import { TestNode } from '../../src/testing/test-node.ts';
 import { VERSION } from '../../src/version.ts';
@@ -68,6 +68,10 @@ async function useQueue(t: ExecutionContext, nodes: readonly TestNode[], step: s
     t.is((await client.queue({ queue: step, topics: 'orders' }).receive({ messagesMax: 1 })).length, 1);
     const limit = () => client.admin().queues.declare('limited', { topics: 'orders', settings: { rateMax: 1 } });
     if (step === 'upgraded-2') await t.throwsAsync(limit, { message: /earlier release|unknown queue setting/ });
+    if (step === 'upgraded-2' && server === nodes.at(-1)?.server) {
+      const refusal = await t.throwsAsync(client.admin().queues.messages.counts(step), { instanceOf: CallboardError });
+      t.regex(refusal.hint, /upgrade all nodes first/);
+    }
     if (step === 'widened') await limit();
   }
 }

@@ -54,6 +54,7 @@ export class Directory {
       if (toError(cause).code !== 'UNKNOWN_TOPIC') throw cause;
       throw new CallboardError('UNKNOWN_TOPIC', `business id ${this.#id} has no location; move it to a cluster first`, {
         cause,
+        hint: 'Check the id, or give it a location with "callboard business move".',
       });
     }
   }
