@@ -56,6 +56,7 @@ export class FolderFormat {
 
   #onWritten(file: IdentityFile): void {
     this.#written = file.format;
+    this.#context.log.info({ format: file.format }, "raised the data folder's format; earlier releases may refuse it");
     for (const [name, { format, reply }] of this.#waiting)
       if (format <= file.format && this.#waiting.delete(name)) reply(true);
     if (file === this.#needed) this.#writing = false;

@@ -11,8 +11,10 @@ const JOURNAL = { node: 1, name: 'journal/0', incarnation: 1 } as Address;
 function folderInFormat(format: number) {
   const replies: boolean[] = [];
   const writes: { text: string; finish: () => void }[] = [];
+  const logged: object[] = [];
   const context = {
     shard: 0,
+    log: { info: (fields: object) => logged.push(fields) },
     reply: (_to: Address, { isRaised }: { isRaised: boolean }) => replies.push(isRaised),
     disk: {
       replace: (_path: string, bytes: Buffer, done: (error: null) => Continuation) =>
@@ -29,7 +31,7 @@ function folderInFormat(format: number) {
       { registered: true, cluster: { featureLevel } } as ShardMetadata,
       JOURNAL,
     );
-  return { ask, replies, writes };
+  return { ask, replies, writes, logged };
 }
 
 test('the format stays while a node of the cluster cannot read packs', (t) => {
@@ -45,6 +47,14 @@ test('the journal may write packs only once the new format is on disk', (t) => {
   writes[0]?.finish();
   ask(FEATURES.packs.level);
   t.deepEqual([replies, writes.length], [[true, true], 1]);
+});
+
+test('a raised format is logged once', (t) => {
+  const { ask, writes, logged } = folderInFormat(4);
+  ask(FEATURES.packs.level);
+  writes[0]?.finish();
+  ask(FEATURES.packs.level);
+  t.deepEqual(logged, [{ format: 6 }]);
 });
 
 test('a directory that has the format is not written again', (t) => {
