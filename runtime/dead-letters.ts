@@ -54,7 +54,7 @@ class DeadLetters implements Actor<Inbox> {
         this.#count(message);
         break;
       case 'report':
-        this.#context.log.warn({ letters: this.#unreported }, 'more messages could not be delivered');
+        this.#context.log.warn({ letters: this.#unreported }, 'more messages between actors could not be delivered');
         this.#unreported = 0;
         break;
     }
@@ -74,7 +74,7 @@ class DeadLetters implements Actor<Inbox> {
       const { log } = this.#context;
       const fields = { letter, to: to.name, from: from.name, reason };
       if (reason === GONE) log.debug(fields, 'dropped a message for an actor that has ended');
-      else log.warn(fields, 'a message could not be delivered');
+      else log.warn(fields, 'a message between actors could not be delivered');
       return;
     }
     const counted = known === undefined ? 'others' : what;

@@ -116,7 +116,9 @@ export class SecurityService {
       } catch (error) {
         // Another node has been faster.
         if (error instanceof Refusal && error.fault.code === 'VERSION_CONFLICT') continue;
-        logger.warn({ error: String(error) }, 'failed to encrypt the stored secrets; retrying');
+        // The shards stop before this loop does.
+        const level = faultOf(error).code === 'UNAVAILABLE' ? 'debug' : 'warn';
+        logger[level]({ error: String(error) }, 'failed to encrypt the stored secrets; retrying');
       }
     }
   }

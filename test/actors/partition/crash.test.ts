@@ -124,7 +124,7 @@ function run(t: ExecutionContext, how: End | typeof ANY, seed: number, condition
     check(t, world, producer, `${how} ${seed}`);
   }
   if (faults) return producer.ackedCount;
-  const expected = /^truncated a torn tail|^a message could not be delivered|"error":|terminated/;
+  const expected = /^truncated a torn tail|^a message between actors could not be delivered|"error":|terminated/;
   const damage = world.logged.filter((line) => !expected.test(line));
   t.deepEqual(damage, [], `${how} ${seed}`);
   return producer.ackedCount;
