@@ -28,6 +28,8 @@ public class Remoting {
 
   static void addAll() throws Exception {
     producer = start(new DefaultMQProducer("producers", LOGIN));
+    // On a busy machine, a JVM's first connection outlasts mqadmin's fixed timeout and that of the lock on the routes.
+    producer.send(message("warm-up", "first"));
     Checks.add("transactional", Remoting::transactional);
     Checks.add("ordered", Remoting::ordered);
     Checks.add("retry", Remoting::retry);

@@ -8,8 +8,6 @@ import org.apache.rocketmq.tools.command.SubCommand;
 public class Remoting5 extends Remoting {
   public static void main(String[] args) throws Exception {
     addAll();
-    // mqadmin's fixed timeout is too short for the first TLS handshake of a JVM on a busy machine.
-    producer.send(message("warm-up", "first"));
     Checks.add("timer", Remoting5::timer);
     Checks.add("pop", Remoting5::pop);
     Checks.add("mqadmin", Remoting5::administer);
