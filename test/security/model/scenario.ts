@@ -132,8 +132,7 @@ async function drainQueue(world: World): Promise<void> {
   await channel.consume(nameOf(queue), (message) => see(message?.content), { noAck: true });
 }
 
-export async function runSeed(node: RunningNode, seed: number): Promise<World> {
-  const world = await World.create(node, seed);
+async function play(world: World, seed: number): Promise<void> {
   await listenEverywhere(world);
   const focus = await useFeature(world, seed);
   for (let round = 0; round < ROUNDS; round++) {
@@ -156,6 +155,16 @@ export async function runSeed(node: RunningNode, seed: number): Promise<World> {
     await access.setTopicMode(right.split(' ')[2] as string, 'read-write');
   }
   await inspectTopics(world);
-  await world.close();
-  return world;
+}
+
+export async function runSeed(node: RunningNode, seed: number): Promise<World> {
+  const world = await World.create(node, seed);
+  try {
+    await play(world, seed);
+    await world.close();
+    return world;
+  } finally {
+    // After an error, open clients would keep the test from ending and reporting it.
+    await Promise.all([world.admin, ...world.users].map((user) => user.close()));
+  }
 }
