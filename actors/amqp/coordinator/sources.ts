@@ -168,7 +168,12 @@ export class Sources {
           if (!topic.ok) return then(topic.fault);
           this.#refresh();
           if (this.#latest.some((source) => source.vhost === vhost && source.exchange === null))
-            return this.#follow((failure) => (failure === null ? this.whenReady(vhost, then) : then(failure)));
+            return this.#follow((failure) => {
+              const isAnotherDeleted =
+                failure?.code === 'UNKNOWN_TOPIC' && this.#host.topics.get(topic.value.id) !== undefined;
+              if (failure === null || isAnotherDeleted) this.whenReady(vhost, then);
+              else then(failure);
+            });
           const message = `topic ${preset[0]} exists and was not created for AMQP; choose another name with amqp.topic`;
           this.#host.context.log.error({ topic: preset[0] }, message);
           then(fault('INVALID_SETTING', message));

@@ -124,10 +124,10 @@ export class Sources {
   follow(then: Done): void {
     const { host } = this.#environment;
     const own = host.log === RETAINED_COORDINATOR && this.retainedTopic !== undefined ? [this.retainedTopic] : [];
-    host.follow(
-      [...this.topics, ...own].filter((topic) => host.topics.get(topic) !== undefined),
-      then,
-    );
+    const exists = (topic: TopicId): boolean => host.topics.get(topic) !== undefined;
+    const topics = [...this.topics, ...own].filter(exists);
+    // A topic that is deleted meanwhile must not fail the clients of the others.
+    host.follow(topics, (failure) => (failure === null || topics.every(exists) ? then(failure) : this.follow(then)));
   }
 
   unfollowIfIdle(): void {

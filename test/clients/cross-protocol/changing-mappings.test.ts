@@ -1,0 +1,67 @@
+/** MQTT and AMQP clients keep working while mapped topics that they do not use are created and deleted. */
+import { strictEqual } from 'node:assert/strict';
+import amqplib from 'amqplib';
+import test, { type ExecutionContext } from 'ava';
+import { type Client, connect } from '../../../src/client/index.ts';
+import { sized } from '../../support/long.ts';
+import { Wire } from '../../support/mqtt-wire.ts';
+import { needs } from '../../support/optional.ts';
+import { deploy } from '../all/deployment.ts';
+
+const CHANGES = sized(30, 60);
+const CLIENTS = 4;
+
+async function useMqtt(port: number, name: string): Promise<void> {
+  const wire = await Wire.connect(port, { clientId: name });
+  try {
+    if (wire.connack.reasonCode !== 0) throw new Error(JSON.stringify(wire.connack));
+    for (const filter of [`${name}/a`, `$share/group/${name}/b`, `${name}/c`])
+      strictEqual(await wire.subscribe(filter), 1);
+    strictEqual((await wire.publish(`unheard/${name}`, name)) & 0x80, 0);
+    strictEqual(await wire.unsubscribe(`${name}/a`), 0);
+  } finally {
+    wire.socket.destroy();
+  }
+}
+
+async function useAmqp(port: number, name: string): Promise<void> {
+  const connection = (await amqplib.connect(`amqp://127.0.0.1:${port}`, { noDelay: true })).on('error', () => {});
+  const channel = (await connection.createConfirmChannel()).on('error', () => {});
+  await channel.assertQueue(name, { exclusive: true });
+  channel.sendToQueue(name, Buffer.from(name));
+  await channel.waitForConfirms();
+  if ((await channel.get(name)) === false) throw new Error('a confirmed message is missing');
+  await connection.close();
+}
+
+async function changeMappings(client: Client, setting: string): Promise<void> {
+  for (let count = 0; count < CHANGES; count++) {
+    await client.admin().createTopic(`passing${count}`, { partitions: 4, settings: { [setting]: `passing${count}` } });
+    if (count > 0) await client.admin().deleteTopic(`passing${count - 1}`);
+  }
+}
+
+async function check(t: ExecutionContext, protocol: 'mqtt' | 'amqp', nodes: number): Promise<void> {
+  const deployment = await deploy(nodes, { shards: nodes === 1 ? 2 : 1, [`${protocol}.port`]: 0 });
+  t.teardown(() => deployment.stop());
+  await using client = await connect({ server: deployment.servers.join() });
+  const ports = deployment.ports(`${protocol}.port`);
+  const [use, setting] = protocol === 'mqtt' ? [useMqtt, 'mqttPrefix'] : [useAmqp, 'amqpExchange'];
+  await use(ports[0], 'first');
+
+  const errors: string[] = [];
+  let [isChanging, uses] = [true, 0];
+  const clients = Array.from({ length: CLIENTS }, async () => {
+    while (isChanging) await use(ports[uses % nodes], `client${uses++}`).catch((error) => errors.push(error.message));
+  });
+  await changeMappings(client, setting).finally(() => {
+    isChanging = false;
+  });
+  await Promise.all(clients);
+  t.deepEqual(errors, []);
+}
+
+test.serial('MQTT clients connect and subscribe while other mappings change', check, 'mqtt', 1);
+test.serial('AMQP clients connect and publish while other mappings change', check, 'amqp', 1);
+needs('long').serial("MQTT clients keep working while a cluster's mappings change", check, 'mqtt', 3);
+needs('long').serial("AMQP clients keep working while a cluster's mappings change", check, 'amqp', 3);
