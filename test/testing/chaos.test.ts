@@ -64,7 +64,7 @@ needs('ci')('no message is lost to broken disks and links', async (t) => {
   );
 });
 
-needs('long')('a correct queue worker with the default lease passes ten runs', async (t) => {
+needs('long').serial('a correct queue worker with the default lease passes ten runs', async (t) => {
   t.timeout(3_600_000);
   for (const [seed, scenario] of CHAOS_SCENARIOS.entries()) {
     const flags = [`--scenario=${scenario}`, `--seed=${seed}`, '--html=worker.html'];
@@ -73,7 +73,7 @@ needs('long')('a correct queue worker with the default lease passes ten runs', a
   }
 });
 
-needs('long')('a queue worker that acknowledges too early fails', async (t) => {
+needs('long').serial('a queue worker that acknowledges too early fails', async (t) => {
   // Each fault comes with one kill, which may find the worker without work on a busy machine.
   const scenarios = '--scenario=slow-disk,pause,broken-link';
   const { code, stdout, stderr } = await chaos(scenarios, '--', process.execPath, 'worker.mjs', '--ack-early');
@@ -81,19 +81,19 @@ needs('long')('a queue worker that acknowledges too early fails', async (t) => {
   t.regex(JSON.parse(stdout).failures.join(), /^the consumer never processed/);
 });
 
-needs('long')('an AMQP consumer gets its address and the messages of the topic', async (t) => {
+needs('long').serial('an AMQP consumer gets its address and the messages of the topic', async (t) => {
   const program = fileURLToPath(new URL('fixtures/amqp-consumer.ts', import.meta.url));
   const { code, stdout, stderr } = await chaos('--scenario=slow-disk', '--wait-ready', '--', process.execPath, program);
   t.is(code, 0, stdout + stderr);
 });
 
-needs('long')('a worker processes each message once through a rolling restart', async (t) => {
+needs('long').serial('a worker processes each message once through a rolling restart', async (t) => {
   const { code, stdout, stderr } = await chaos('--scenario=rolling-restart', '--', process.execPath, 'worker.mjs');
   t.is(code, 0, stdout + stderr);
   t.like(JSON.parse(stdout), { faults: [{ node: 1 }, { node: 2 }, { node: 3 }], consumer: { duplicated: 0 } });
 });
 
-needs('long')('a rolling restart leaves the kept node and its AMQP consumer alone', async (t) => {
+needs('long').serial('a rolling restart leaves the kept node and its AMQP consumer alone', async (t) => {
   const program = fileURLToPath(new URL('fixtures/amqp-consumer.ts', import.meta.url));
   const flags = ['--scenario=rolling-restart', '--keep-node=1', '--wait-ready', '--ordered'];
   const { code, stdout, stderr } = await chaos(...flags, '--', process.execPath, program);
@@ -107,7 +107,7 @@ test('rolling-restart runs alone, and only it can keep a node', async (t) => {
   await t.throwsAsync(runChaos({ scenarios: ['rolling-restart'], keptNode: 4 }), { message: /expected 1 to 3/ });
 });
 
-needs('long')('a run fails if its plugin keeps failing', async (t) => {
+needs('long').serial('a run fails if its plugin keeps failing', async (t) => {
   const handle = "handle() { throw new Error('broken'); }";
   writeFileSync(
     join(folder, 'broken.mjs'),
