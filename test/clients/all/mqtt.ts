@@ -37,8 +37,8 @@ async function checkMosquitto(port: number, server: string): Promise<void> {
   }
   const launcher = join(import.meta.dirname, '../../../bin/callboard.js');
   match(
-    await run(process.execPath, launcher, ...`sub mqtt --from beginning --count 1 --server ${server}`.split(' ')),
-    /21/,
+    await run(process.execPath, launcher, ...`sub mqtt --from beginning -e --server ${server}`.split(' ')),
+    /\tsensors\/a\/temp\t21$/m,
   );
 }
 
