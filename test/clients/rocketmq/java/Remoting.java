@@ -158,7 +158,21 @@ public class Remoting {
     checkDeadLetter(name, id);
   }
 
+  /** A consumer that starts before its topic exists finds it only at a rebalance, up to 20 s later. */
+  static void awaitTopic(String topic) throws Exception {
+    for (int second = 0; ; second++) {
+      try {
+        producer.fetchPublishMessageQueues(topic);
+        return;
+      } catch (org.apache.rocketmq.client.exception.MQClientException error) {
+        if (second == 50) throw error;
+        Thread.sleep(1_000);
+      }
+    }
+  }
+
   static void checkDeadLetter(String name, String id) throws Exception {
+    awaitTopic("%DLQ%" + name);
     MessageExt dead = Checks.next(consume(name + "-dead", "%DLQ%" + name));
     Checks.equal(List.of(id, name), List.of(dead.getMsgId(), dead.getProperty("DLQ_ORIGIN_TOPIC")));
   }
