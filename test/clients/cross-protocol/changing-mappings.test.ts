@@ -47,12 +47,13 @@ async function check(t: ExecutionContext, protocol: 'mqtt' | 'amqp', nodes: numb
   await using client = await connect({ server: deployment.servers.join() });
   const ports = deployment.ports(`${protocol}.port`);
   const [use, setting] = protocol === 'mqtt' ? [useMqtt, 'mqttPrefix'] : [useAmqp, 'amqpExchange'];
-  await use(ports[0], 'first');
+  await use(ports[0] as number, 'first');
 
   const errors: string[] = [];
   let [isChanging, uses] = [true, 0];
   const clients = Array.from({ length: CLIENTS }, async () => {
-    while (isChanging) await use(ports[uses % nodes], `client${uses++}`).catch((error) => errors.push(error.message));
+    while (isChanging)
+      await use(ports[uses % nodes] as number, `client${uses++}`).catch((error) => errors.push(error.message));
   });
   await changeMappings(client, setting).finally(() => {
     isChanging = false;
