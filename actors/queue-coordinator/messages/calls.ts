@@ -187,7 +187,8 @@ export class MessageCalls {
       yield* askScheduler(engine, scheduler, { call: 'reschedule', ...handle, to: HELD });
       const letter = { message, reason: 'cancelled', error: '', history: '', deliveryCount: 0 } as const;
       const isRecorded =
-        handle.deliverAt === HELD && (yield* this.#finder.cancelledTokens(queue, [id])).has(tokenOf(message) ?? '');
+        handle.deliverAt === HELD &&
+        (yield* this.#finder.finishedTokens(queue, 'cancelled', [id])).has(tokenOf(message) ?? '');
       for (let attempts = 1; !isRecorded && !(yield* isWritten(engine, queue, letter, attempts)); ) attempts++;
       yield* wait((then) => engine.whenCommitted(then));
       yield* askScheduler(engine, scheduler, { call: 'cancelScheduled', ...handle, deliverAt: HELD });

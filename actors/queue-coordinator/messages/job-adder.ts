@@ -159,7 +159,9 @@ export class JobAdder {
 
   *#round(queue: Queue, round: readonly Addition[]): Task<undefined> {
     const uses = new Map<string, Use>();
-    const ids = [...new Set(round.flatMap(({ jobs }) => jobs.map((job) => job.id)))];
+    const hidden = new Set<string>();
+    const newJobs = round.flatMap(({ jobs }) => jobs);
+    const ids = [...new Set(newJobs.map((job) => job.id))];
     const claim = this.#engine.random();
     const claims = new Map(round.map(({ request }) => [request.topic, claim]));
     while (uses.size < ids.length) {
@@ -168,15 +170,18 @@ export class JobAdder {
       for (const [one, sighting] of found) {
         const { held, tokens = [] } = sighting;
         uses.set(one, { tokens: [...tokens, held && tokenOf(held)], isUnfinished: isUnfinished(sighting) });
+        if (sighting.mayHideToken) hidden.add(one);
       }
     }
-    const delayed = round.flatMap(({ jobs }) => jobs.filter(({ delayMs }) => delayMs > 0));
-    if (delayed.length > 0) {
-      const cancelled = yield* this.#finder.cancelledTokens(queue, [...new Set(delayed.map((job) => job.id))]);
-      for (const job of delayed) if (cancelled.has(job.token ?? '')) uses.get(job.id)?.tokens.unshift(job.token);
-      // The claim of a deposed coordinator may be later than that of its successor.
-      yield* confirmLeadership(this.#engine);
+    for (const state of ['cancelled', 'completed', 'failed'] as const) {
+      // A job that was cancelled during its delay has left no record in the topic.
+      const doubtful = newJobs.filter((job) => hidden.has(job.id) || (state === 'cancelled' && job.delayMs > 0));
+      if (doubtful.length === 0) continue;
+      const finished = yield* this.#finder.finishedTokens(queue, state, [...new Set(doubtful.map((job) => job.id))]);
+      for (const job of doubtful) if (finished.has(job.token ?? '')) uses.get(job.id)?.tokens.unshift(job.token);
     }
+    // The claim of a deposed coordinator may be later than that of its successor.
+    if (newJobs.some(({ delayMs }) => delayMs > 0)) yield* confirmLeadership(this.#engine);
     // A request that shares an id with an earlier one must know whether that has succeeded.
     for (let rest = round; rest.length > 0; ) {
       const taken = new Set<string>();

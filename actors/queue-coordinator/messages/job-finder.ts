@@ -12,6 +12,7 @@ import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../.
 import {
   isUnchecked,
   JOBS_PER_REQUEST_MAX,
+  type JobOutcome,
   ownIdOf,
   parseAddress,
   RESULT_PARTITIONS,
@@ -45,6 +46,8 @@ export interface Sighting {
   record?: StoredMessage;
   /** Those of the latest record in each partition. */
   tokens?: readonly (string | undefined)[];
+  /** One of those records may be a dropped duplicate, which hides the token of the job before it. */
+  mayHideToken?: true;
 }
 
 /** By id. It covers a prefix of the ids that were asked for, and at least one. */
@@ -122,9 +125,11 @@ export class JobFinder {
         const held = yield* this.#locate(queue, record, slots);
         const isDoubtful = isUnchecked(record) && (held?.position ?? -1) < 0;
         noteRecord(sighting, record, isDoubtful ? undefined : held);
-        if (isDoubtful) doubtful.push(record);
-        if (isDoubtful && held !== undefined && !this.#router.screen?.isDuplicate(queue, record))
-          sighting.arriving = held;
+        if (isDoubtful) {
+          doubtful.push(record);
+          sighting.mayHideToken = true;
+          if (held !== undefined && !this.#router.screen?.isDuplicate(queue, record)) sighting.arriving = held;
+        }
       }
       if ((index + 1) % LOCATED_PER_TURN > 0) continue;
       yield* pause(engine, 0);
@@ -183,13 +188,19 @@ export class JobFinder {
       this.#searchedTo.delete(this.#searchedTo.keys().next().value as string);
   }
 
-  /** Includes the token of the last cancelled job with each id. One that was still delayed has left no other record. */
-  *cancelledTokens(queue: Queue, ids: readonly string[]): Task<Set<string>> {
-    const { client, mover } = this.#engine;
-    const results = client.topics.get(resultsTopicOf(queue.ref.name));
-    const place = results && placesOf(results)[RESULT_PARTITIONS.cancelled];
-    if (place === undefined) return new Set();
-    const tokens = (mover.state.targets.get(place.log)?.messages ?? []).map(tokenOf);
+  /** Includes the token of the last job with each id that has ended in this state. */
+  *finishedTokens(queue: Queue, state: JobOutcome['state'], ids: readonly string[]): Task<Set<string>> {
+    const name = state === 'failed' ? queue.settings.deadLetterTopic : resultsTopicOf(queue.ref.name);
+    const topic = this.#engine.client.topics.get(name);
+    const tokens = new Set<string>();
+    for (const place of topic === undefined ? [] : placesOf(topic))
+      if (state === 'failed' || place.partition === RESULT_PARTITIONS[state])
+        for (const token of yield* this.#tokensIn(place, ids)) tokens.add(token);
+    return tokens;
+  }
+
+  *#tokensIn(place: Place, ids: readonly string[]): Task<string[]> {
+    const tokens = (this.#engine.mover.state.targets.get(place.log)?.messages ?? []).map(tokenOf);
     for (let done = 0; done < ids.length; ) {
       const { messages, answered = 0 } = yield* this.#search(place, {
         latest: ids.slice(done, done + JOBS_PER_REQUEST_MAX),
@@ -197,7 +208,7 @@ export class JobFinder {
       tokens.push(...messages.map(tokenOf));
       done += answered;
     }
-    return new Set(tokens.filter((token) => token !== undefined));
+    return tokens.filter((token) => token !== undefined);
   }
 
   /** Jobs with ids of their own reach their topic through the mover. */

@@ -2,8 +2,9 @@
 import test, { type ExecutionContext } from 'ava';
 import { SchedulerCalls } from '../../../actors/scheduler/calls.ts';
 import { Term } from '../../../actors/scheduler/term.ts';
-import { RESULT_PARTITIONS } from '../../../src/model/job.ts';
+import { JOB, RESULT_PARTITIONS } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import type { Delivery } from '../../../src/model/queue.ts';
 import type { SchedulingRequest } from '../../../src/requests/scheduling.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';
@@ -126,3 +127,25 @@ simulated('a finished job is not delayed again while its scheduler waits for the
   yield* broker.call({ call: 'settle', queue, settlements: acks });
   t.deepEqual([messages.map(textOf), yield* unfinished('a')], [['a1'], []]);
 });
+
+for (const action of ['ack', 'reject', 'cancel'] as const)
+  simulated(`a request that is repeated after a dropped duplicate and ${action} adds no job`, function* (t, fixture) {
+    const { cluster, broker, topic, addition, unfinished } = fixture;
+    yield* broker.call(addition(['a1'], 0));
+    const { messages } = yield* broker.call({ call: 'acquire', queue, messagesMax: 1, bytesMax: MIB, waitMs: 2_000 });
+    const { position, leaseId, partition } = messages[0] as Delivery;
+    const duplicate = contentOf({ id: 'a', token: 'a2' });
+    const headers = duplicate.headers.filter(({ key }) => key !== JOB.token);
+    yield* broker.send([{ ...duplicate, topic: topic.id, partition, headers }]);
+    yield* cluster.sleep(500);
+    if (action === 'cancel') yield* broker.call(cancellation);
+    const settlement = { first: position, last: position, leaseId, action: action === 'cancel' ? 'ack' : action };
+    yield* broker.call({ call: 'settle', queue, settlements: [settlement] });
+    for (const pauseMs of [0, 1_000]) {
+      yield* cluster.sleep(pauseMs);
+      t.like(yield* broker.call(addition(['a1'], 0)), { added: [true] });
+    }
+    t.deepEqual(yield* unfinished('a'), []);
+    yield* broker.call(addition(['a3'], 0));
+    t.deepEqual(yield* unfinished('a'), ['a3']);
+  });
