@@ -32,6 +32,7 @@ export function* mirrorCommand<A extends MirrorAction>(
   { cluster }: Run,
   action: A,
   options: MirrorOptions[A],
+  afterFailure?: () => Task,
 ): Task<MirrorResults[A]> {
   const client = cluster.client(action);
   const first = { call: 'mirror', action, name: 'old', options: JSON.stringify(options) } as const;
@@ -41,5 +42,6 @@ export function* mirrorCommand<A extends MirrorAction>(
     job = reply?.job;
     if (reply) cluster.trace(`mirror ${action}: ${reply.progress}`);
     if (!reply) yield* cluster.reconnect(client);
+    if (!reply && afterFailure) yield* afterFailure();
   }
 }

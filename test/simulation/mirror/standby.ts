@@ -76,7 +76,14 @@ function* work(broker: Broker, queue: QueueRef, messagesMax: number): Task<strin
 }
 
 function* promote({ own, topic }: Moving, options: { force: true } | { idleMs: number }): Task<Topic> {
-  yield* mirrorCommand(own.run, 'promote', { topics: [topic.name], ...options });
+  const { run } = own;
+  /** The short retention can overtake a standby that is down. It deletes only records that the queue no longer needs. */
+  function* skipDeleted(): Task {
+    if (!run.stopping || topic.settings.retentionMs !== SHORT_RETENTION.retentionMs) return;
+    const { problems } = yield* mirrorCommand(run, 'status', {});
+    if (problems.some(({ cause }) => cause === 'overtaken')) yield* mirrorCommand(run, 'resume', { skipMissing: true });
+  }
+  yield* mirrorCommand(run, 'promote', { topics: [topic.name], ...options }, skipDeleted);
   return yield* own.ensureTopic(topic.name);
 }
 
