@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import test from 'ava';
-import { startNode } from '../src/node.ts';
+import { startNode } from './support/start.ts';
 
 test('all ports in use are reported in one error', async (t) => {
   const ports: Record<string, number> = {};

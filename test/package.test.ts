@@ -19,6 +19,7 @@ import { tooNewIn } from './support/engines.ts';
 import { LONG } from './support/long.ts';
 import { freePort } from './support/node.ts';
 import { needs } from './support/optional.ts';
+import { takeSlots } from './support/slots.ts';
 import { root, tree } from './support/source.ts';
 
 interface Installed {
@@ -89,7 +90,9 @@ async function startBroker(folder: string, node: string, data: string): Promise<
   const ports = ['--native-port', String(port), '--kafka-port', '0', '--admin-port', String(adminPort)];
   const flags = [...ports, '--data', join(folder, data), '--shards', '2'];
   const bin = join(folder, 'node_modules', 'callboard', 'bin', 'callboard.js');
+  const release = await takeSlots(1);
   const child = spawn(node, [bin, 'start', '--json', ...flags], { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
+  child.once('exit', release);
   const started = once(child.stdout, 'data');
   const ended = once(child, 'exit').then(([code]) => code as unknown);
   await Promise.race([started, ended.then((code) => Promise.reject(new Error(`start ended with ${code}`)))]);

@@ -23,6 +23,8 @@ const longTests = (patterns: readonly string[], timeout = '2h', env: Step['env']
   },
 ];
 
+const FOUR_SHARDS = { TEST_LONG: '0', TEST_CI: '1', TEST_SHARDS: '4' };
+
 const generators = {
   api: node('bin/tools/response-schemas.ts'),
   settings: node('bin/tools/pages/generate.ts'),
@@ -69,6 +71,7 @@ export const FAMILIES: Readonly<Record<string, Family>> = {
       rights: longTests(['test/security/model/model.test.ts']),
       rocketmq: node('test/clients/rocketmq/failover.ts'),
       rolling: node('test/clients/cross-protocol/rolling-restart.ts'),
+      shards: longTests(['test/{clients,cluster,jobs,rabbitmq}/**/*.test.ts'], '20m', FOUR_SHARDS),
       share: node('test/clients/share/run.ts'),
       smoke: node('test/smoke/run.ts'),
       soak: node('test/attacks/soak.ts'),

@@ -1,7 +1,7 @@
 /** The admin API of a node that requires a login. */
 import anyTest from 'ava';
-import { startNode } from '../../src/node.ts';
 import { type ApiClient, apiClient, basic } from '../support/http.ts';
+import { startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const test = anyTest.serial;

@@ -5,16 +5,17 @@ import { connect as connectTcp } from 'node:net';
 import anyTest from 'ava';
 import fc from 'fast-check';
 import { connect } from '../../src/client/index.ts';
-import { startNode } from '../../src/node.ts';
 import { formatCursor, parseCursor } from '../../src/services/admin/messages/cursor.ts';
 import { apiClient } from '../support/http.ts';
+import { shardsOr } from '../support/shards.ts';
+import { startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const test = anyTest.serial;
 const node = await startNode({
   engine: 'memory',
   'topics.engine': 'local',
-  shards: 2,
+  shards: shardsOr(2),
   'metrics.seriesMax': 12,
   'admin.password': 'not-to-be-shown',
   'admin.allowedHosts': 'broker.test',

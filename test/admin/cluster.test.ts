@@ -11,12 +11,12 @@ import { parse, stringify } from 'yaml';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import type { AlertEvent } from '../../src/services/admin/alerts/evaluator.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { runCli, site, trim } from '../mirror/support.ts';
 import { apiClient } from '../support/http.ts';
 import { missing, needs } from '../support/optional.ts';
 import { example } from '../support/plugins.ts';
 import { root } from '../support/source.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const test = anyTest.serial;
@@ -43,7 +43,6 @@ const cluster = await startCluster({
     'alerts.intervalMs': 500,
     'alerts.topic': 'alerts',
     'alerts.webhook': `http://127.0.0.1:${webhookPort}/`,
-    'cluster.failureTimeoutMs': 15_000,
   }),
 });
 anyTest.after.always(() => cluster.stop().finally(() => webhook.close()));

@@ -4,12 +4,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { startNode } from '../../src/node.ts';
 import type { PartitionGroupStatus } from '../../src/requests/cluster.ts';
 import { InSyncCheck } from '../../src/services/admin/in-sync.ts';
 import { startAdmin } from '../../src/services/admin/server.ts';
 import { BIN } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { startNode } from '../support/start.ts';
 
 const ALL = [1, 2, 3];
 const HEALTHY = { leader: 1, replicas: ALL, members: ALL, inSync: ALL, rebuilding: [], partitions: 4 };

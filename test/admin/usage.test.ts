@@ -10,18 +10,18 @@ import test from 'ava';
 import kafkajs from 'kafkajs';
 import mqtt from 'mqtt';
 import { id } from '../../src/model/ids.ts';
-import { startNode } from '../../src/node.ts';
 import type { UseRow } from '../../src/services/admin/monitoring/uses.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { type ApiClient, apiClient, basic } from '../support/http.ts';
 import { ShareMember } from '../support/kafka/share-member.ts';
 import { needs } from '../support/optional.ts';
 import { bodiesOf, portOf, Remoting } from '../support/rocketmq-wire.ts';
 import { PASSWORD, secureNode } from '../support/secure-node.ts';
+import { shardsOr } from '../support/shards.ts';
+import { startCluster, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const secure = await secureNode({
-  shards: 2,
+  shards: shardsOr(2),
   'tls.except': 'admin,kafka,mqtt,amqp,rocketmq',
   'mqtt.port': 0,
   'mqtt.qos0': 'memory',

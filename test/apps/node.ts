@@ -6,17 +6,16 @@ import amqplib from 'amqplib';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import type { AppLimits } from '../../src/model/app.ts';
-import { startNode } from '../../src/node.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { apiClient, basic } from '../support/http.ts';
 import { type ConnectOptions, Wire } from '../support/mqtt-wire.ts';
 import { portOf, Remoting } from '../support/rocketmq-wire.ts';
 import { PASSWORD } from '../support/secure-node.ts';
+import { startNode } from '../support/start.ts';
 
 export async function appNode(data = mkdtempSync(join(tmpdir(), 'callboard-apps-'))) {
   const node = await startNode({
     data,
-    shards: 1,
     'auth.enabled': true,
     'admin.password': PASSWORD,
     'topics.partitions': 1,

@@ -1,12 +1,12 @@
 /** Three nodes are backed up under the load of all five protocols and a transactional producer, and restored onto one. */
 import { join } from 'node:path';
 import { connect } from '../../src/client/index.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { CLIENTS } from '../clients/cross-protocol/clients.ts';
 import { PROTOCOLS, startSecureCluster, TOPIC } from '../clients/cross-protocol/cluster.ts';
 import { needs } from '../support/optional.ts';
 import { PASSWORD } from '../support/secure-node.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { backup, contentsOf, temporaryFolder } from './support.ts';
 
@@ -22,7 +22,7 @@ const loginAt = (server: string) => ({
 needs('long')(
   'everything that was acknowledged before the backup is there, and no consumer skips a message',
   async (t) => {
-    const source = await startSecureCluster({ 'cluster.failureTimeoutMs': 20_000 });
+    const source = await startSecureCluster();
     t.teardown(source.stop);
     const folder = temporaryFolder(t);
     const acknowledged: string[] = [];

@@ -9,10 +9,10 @@ import type { ExecutionContext } from 'ava';
 import { restoreTopics } from '../../src/backup/restore-topics.ts';
 import { connect } from '../../src/client/index.ts';
 import { batchesIn, readBaseOffset } from '../../src/model/batch.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { trim } from '../mirror/support.ts';
 import { apiClient } from '../support/http.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { backup, contentsOf, flipBit, jobOf, messages, newestIn, start, targetOf, temporaryFolder } from './support.ts';
 
@@ -215,7 +215,7 @@ needs('long').serial('the restore of a single topic outlasts the loss of a node'
   await source.producer.sendBatch(messages('orders', 900, 20_000));
   await trim(source.kafkaPort, 'orders', 7);
   await source.run('create', '--to', folder);
-  const cluster = await startCluster({ settings: { 'cluster.failureTimeoutMs': 8_000 } });
+  const cluster = await startCluster();
   t.teardown(() => cluster.stop());
   await using client = await connect({ servers: cluster.servers });
   await client.producer().send({ topic: 'other', value: 'takes the ids' });

@@ -12,9 +12,9 @@ import { readMetadata, topicsOf } from '../../src/backup/verify.ts';
 import { cli } from '../../src/cli/index.ts';
 import { type Client, connect } from '../../src/client/index.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import { type NodeOptions, startNode } from '../../src/node.ts';
 import type { Request } from '../../src/requests/request.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { type NodeOptions, startNode } from '../support/start.ts';
 
 export function temporaryFolder(t: ExecutionContext): string {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-backup-'));
@@ -51,7 +51,6 @@ export async function start(t: ExecutionContext, options: NodeOptions = {}) {
   const node = await startNode({
     ...FREE_PORTS,
     data,
-    shards: 1,
     'topics.partitions': 1,
     'log.level': 'error',
     ...options,

@@ -16,7 +16,7 @@ const topic = 'orders';
 const value = Buffer.alloc(100, 'x');
 /** The broker leaves a short tail unindexed. */
 const TAIL_MESSAGES = 1_000;
-const node = await TestNode.start();
+const node = await TestNode.start({ shards: 'default' });
 const client = await connect({ server: node.server });
 
 /** Looks up keys from all over the log. */

@@ -9,12 +9,11 @@ import fc from 'fast-check';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { parseScramHash } from '../../src/model/password-hash.ts';
-import { startNode } from '../../src/node.ts';
 import { parseYaml, stringifyYaml } from '../../src/settings/yaml-file.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { needs } from '../support/optional.ts';
 import { root } from '../support/source.ts';
+import { startCluster, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const test = anyTest.serial;

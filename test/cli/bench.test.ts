@@ -5,8 +5,8 @@ import { Latencies } from '../../src/cli/bench/latencies.ts';
 import { Schedule } from '../../src/cli/bench/schedule.ts';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
-import { startNode } from '../../src/node.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { startNode } from '../support/start.ts';
 
 const test = ava.serial;
 const node = await startNode({ engine: 'memory' });

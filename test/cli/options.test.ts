@@ -4,8 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import ava from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
-import { startNode } from '../../src/node.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const test = ava.serial;

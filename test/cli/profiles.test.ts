@@ -7,11 +7,11 @@ import anyTest from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { GIB } from '../../src/model/limits.ts';
 import { KAFKA_NAMES } from '../../src/model/topic-setting-text.ts';
-import { startNode } from '../../src/node.ts';
 import { topicConfigs } from '../../src/protocols/kafka/config/configs.ts';
 import { resolveSettings } from '../../src/settings/config.ts';
 import { settingDescriptions } from '../../src/settings/settings.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { startNode } from '../support/start.ts';
 
 const test = anyTest.serial;
 const home = mkdtempSync(join(tmpdir(), 'callboard-profiles-'));

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
-import { startNode } from '../../src/node.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const node = await startNode({ engine: 'memory', 'topics.partitions': 1, 'log.level': 'error' });

@@ -15,7 +15,7 @@ import { batchOf } from '../support/batches.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { TestNode } from '../support/node.ts';
 
-const node = await TestNode.start({ shards: 1 });
+const node = await TestNode.start();
 const client = await connect({ server: node.server });
 const folder = join(node.data, 'set-aside');
 await mkdir(folder);

@@ -3,15 +3,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { BusinessId, CallboardError, connect } from '../../src/client/index.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { embedded, numbers, valuesIn } from './embedded.ts';
 
 async function startSite() {
-  const cluster = await startCluster({ settings: { 'cluster.failureTimeoutMs': 10_000 } });
+  const cluster = await startCluster();
   const client = await connect({ servers: cluster.servers });
   return { client, server: cluster.servers.join(), stop: () => client.close().finally(() => cluster.stop()) };
 }

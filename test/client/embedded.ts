@@ -1,6 +1,6 @@
 /** Test fixture: a client connected to a real node in this process. */
 import { type Client, type ConnectOptions, connect } from '../../src/client/index.ts';
-import { type NodeOptions, startNode } from '../../src/node.ts';
+import { type NodeOptions, startNode } from '../support/start.ts';
 
 export async function embedded(options: NodeOptions = {}, login: ConnectOptions = {}) {
   const node = await startNode({ engine: 'memory', 'topics.engine': 'local', ...options });

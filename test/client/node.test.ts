@@ -5,9 +5,10 @@ import { join } from 'node:path';
 import test from 'ava';
 import { CallboardError } from '../../src/client/errors.ts';
 import { type Client, connect, type ServerAddress } from '../../src/client/index.ts';
-import { startNode } from '../../src/node.ts';
 import { LONG } from '../support/long.ts';
 import { TestNode } from '../support/node.ts';
+import { shardsOr } from '../support/shards.ts';
+import { startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 type Teardown = { teardown(run: () => Promise<void>): void };
@@ -175,7 +176,7 @@ test.serial('offsets are found by time; a group is reset; topics are altered and
 });
 
 test.serial('acknowledged messages are stored once and in order across node kills', async (t) => {
-  const node = await TestNode.start({ shards: 2 });
+  const node = await TestNode.start({ shards: shardsOr(2) });
   t.teardown(() => node.dispose());
   const client = await connect({ server: node.server });
   const producer = client.producer({ lingerMs: 1 });
@@ -205,7 +206,7 @@ test.serial('acknowledged messages are stored once and in order across node kill
 });
 
 test.serial('a consumer skips no message and commits all of them across node kills', async (t) => {
-  const node = await TestNode.start({ shards: 2 });
+  const node = await TestNode.start({ shards: shardsOr(2) });
   t.teardown(() => node.dispose());
   const client = await connect({ server: node.server });
   const total = 3_000;

@@ -5,13 +5,14 @@ import { type Client, connect, type QueueConsumer, type QueueMessage } from '../
 import { trim } from '../mirror/support.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { TestNode } from '../support/node.ts';
+import { shardsOr } from '../support/shards.ts';
 import { until } from '../support/until.ts';
 
 let node: TestNode;
 let client: Client;
 
 test.before(async () => {
-  node = await TestNode.start({ shards: 2 });
+  node = await TestNode.start({ shards: shardsOr(2) });
   client = await connect({ server: node.server });
 });
 

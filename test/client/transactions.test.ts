@@ -1,8 +1,8 @@
 /** Transactions and stored offsets, through the client against a real node. */
 import test from 'ava';
 import { connect, type Transaction } from '../../src/client/index.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { embedded, first, numbers, valuesIn } from './embedded.ts';
 
@@ -143,7 +143,7 @@ test('stored offsets override those of the group, and a failing store stops the 
 
 needs('ci')('in a cluster, transactions prefer a nearby rack and survive the loss of its node', async (t) => {
   const cluster = await startCluster({
-    settings: (node) => ({ 'cluster.rack': `rack-${node}`, 'cluster.failureTimeoutMs': 10_000 }),
+    settings: (node) => ({ 'cluster.rack': `rack-${node}` }),
   });
   const remote = await connect({ servers: cluster.servers });
   t.teardown(() => remote.close().finally(() => cluster.stop()));

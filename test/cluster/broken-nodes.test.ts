@@ -2,10 +2,10 @@
 import { connect } from '../../src/client/index.ts';
 import { listOffsets } from '../../src/protocols/kafka/calls/list-offsets.ts';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
-import { startCluster, type TestCluster } from '../../src/testing/index.ts';
 import { Wire as KafkaWire } from '../support/kafka/wire.ts';
 import { Wire as MqttWire } from '../support/mqtt-wire.ts';
 import { needs } from '../support/optional.ts';
+import { NOTICES_FAILURES, startCluster, type TestCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const ALL_TOPICS = { topics: null, allowAutoTopicCreation: false } as never;
@@ -25,7 +25,7 @@ const untilReason = (cluster: TestCluster, node: number, reason: RegExp) =>
 needs('ci').serial(
   'a node with a hung or full disk names the cause, sends its clients away, and returns',
   async (t) => {
-    const cluster = await startCluster({ settings: { 'mqtt.port': 0 } });
+    const cluster = await startCluster({ settings: { ...NOTICES_FAILURES, 'mqtt.port': 0 } });
     t.teardown(() => cluster.stop());
     await using client = await connect({ servers: cluster.servers });
     await client.admin().createTopic('orders', { partitions: 3 });

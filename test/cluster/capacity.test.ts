@@ -1,8 +1,8 @@
 /** A real cluster with the least memory, filled with as many replicas as it accepts. */
 import { connect } from '../../src/client/index.ts';
 import { minimumMemory } from '../../src/settings/memory.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 import { settled } from './settled.ts';
 
 const PARTITIONS = 950;

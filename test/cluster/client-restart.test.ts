@@ -1,13 +1,13 @@
 /** What the TypeScript client's applications notice of a rolling restart. */
 import { connect } from '../../src/client/index.ts';
 import { restartInTurn } from '../../src/testing/chaos/rolling-restart.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { Applications } from '../support/applications.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 
 needs('long')('no feature of the client sees an error, a loss or a repeat while every node restarts', async (t) => {
   t.timeout(300_000);
-  const cluster = await startCluster({ settings: { 'cluster.failureTimeoutMs': 8_000 } });
+  const cluster = await startCluster();
   t.teardown(() => cluster.stop());
   const client = await connect({ servers: cluster.servers });
   t.teardown(() => client.close());

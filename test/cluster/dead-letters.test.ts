@@ -1,8 +1,8 @@
 /** Dead letters on three real nodes, each of which is killed while messages are being rejected. */
 
 import { connect } from '../../src/client/index.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 
 const MESSAGES = 2_000;
 const KILL_EVERY = MESSAGES / 4;
@@ -10,7 +10,7 @@ const KILL_EVERY = MESSAGES / 4;
 // The queue simulation checks the same in every run, at a fraction of the cost.
 needs('ci')('dead letters arrive exactly once across failovers', async (t) => {
   t.timeout(300_000);
-  const cluster = await startCluster({ settings: () => ({ shards: 1 }) });
+  const cluster = await startCluster();
   t.teardown(() => cluster.stop());
   const client = await connect({ servers: cluster.servers });
   t.teardown(() => client.close());

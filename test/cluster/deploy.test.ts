@@ -8,10 +8,10 @@ import test from 'ava';
 import { parse, parseAllDocuments } from 'yaml';
 import { connect } from '../../src/client/index.ts';
 import { loadSettings, resolveSettings, thisMachine } from '../../src/settings/config.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { VERSION } from '../../src/version.ts';
 import { startNatsServers } from '../support/nats-servers.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 
 const pathOf = (name: string) => join(import.meta.dirname, '../../deploy', name);
 const read = (name: string) => readFileSync(pathOf(name), 'utf8');

@@ -6,11 +6,11 @@ import { fileURLToPath } from 'node:url';
 import type { ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { findCoordinator } from '../../src/protocols/kafka/calls/find-coordinator.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { sized } from '../support/long.ts';
 import { startNatsServers } from '../support/nats-servers.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 import { settled } from './settled.ts';
 
 const SCRIPT = fileURLToPath(new URL('./failover.py', import.meta.url));

@@ -5,16 +5,15 @@ import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { connect } from '../../src/client/index.ts';
-import { startNode } from '../../src/node.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { restoreFolder } from '../compatibility/fixtures.ts';
 import { sized } from '../support/long.ts';
 import { BIN } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const cli = async (...args: string[]) => (await promisify(execFile)(process.execPath, [BIN, ...args])).stdout;
-const KEEP = { 'topics.retentionMs': -1, 'groups.offsetRetentionMs': 1e15, 'cluster.failureTimeoutMs': 3_000 };
+const KEEP = { 'topics.retentionMs': -1, 'groups.offsetRetentionMs': 1e15 };
 const STANDALONE = { engine: 'memory', ...KEEP } as const;
 
 /** The messages of the recorded topics and the offsets of a recorded group. */

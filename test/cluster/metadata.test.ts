@@ -1,9 +1,10 @@
 /** The naming service of three real nodes: replication of metadata, controller failover, a lost disk and a lost quorum. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Admin, connect } from '../../src/client/index.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import type { TestNode } from '../../src/testing/test-node.ts';
 import { needs } from '../support/optional.ts';
+import { shardsOr } from '../support/shards.ts';
+import { startCluster } from '../support/start.ts';
 
 async function withAdmin<T>(node: TestNode, use: (admin: Admin) => Promise<T>) {
   const client = await connect({ server: node.server });
@@ -22,7 +23,7 @@ async function create(node: TestNode, name: string) {
 needs('ci')(
   'metadata survives the loss of the controller and its disk, and stays readable without a quorum',
   async (t) => {
-    const cluster = await startCluster({ settings: (node) => ({ shards: node === 2 ? 2 : 1 }) });
+    const cluster = await startCluster({ settings: (node) => ({ shards: node === 2 ? 2 : shardsOr(1) }) });
     t.teardown(() => cluster.stop());
     await create(cluster.node(3), 'a');
     await cluster.node(1).wipe();

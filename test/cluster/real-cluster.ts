@@ -4,16 +4,16 @@ import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { alterPartitionReassignments } from '../../src/protocols/kafka/calls/alter-partition-reassignments.ts';
 import { createTopics } from '../../src/protocols/kafka/calls/create-topics.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { Wire } from '../support/kafka/wire.ts';
+import { startCluster } from '../support/start.ts';
 
 export const timeoutMs = 60_000;
 
 /** The client and the Kafka shorthands use node 3, which the tests leave running. */
 export async function openCluster() {
   const cluster = await startCluster({
-    settings: (node) => ({ 'cluster.rack': `rack-${node}`, 'cluster.failureTimeoutMs': 5_000 }),
+    settings: (node) => ({ 'cluster.rack': `rack-${node}` }),
   });
   const client = await connect({ server: cluster.node(3).server });
   const wire = (node: number) => Wire.connect(cluster.node(node).settings['kafka.port'] as number);

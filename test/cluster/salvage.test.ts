@@ -2,9 +2,9 @@
 import { cp, lstat, readdir, rename, rm } from 'node:fs/promises';
 import { connect } from '../../src/client/index.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { startCluster, type TestCluster } from '../../src/testing/index.ts';
 import { callboard } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster, type TestCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 /** Returns the output of a command that must succeed. */

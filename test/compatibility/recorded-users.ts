@@ -1,9 +1,10 @@
 /** What the recording of objects with recorded users and its test have in common. */
-import { type NodeOptions, startNode } from '../../src/node.ts';
+
 import { NEVER_EXPIRES } from '../../src/protocols/mqtt/packets.ts';
 import { User } from '../security/model/user.ts';
 import { persistent } from '../support/mqtt-wire.ts';
 import { JWT_SECRET, rule, tokenFor } from '../support/secure-node.ts';
+import { type NodeOptions, startNode } from '../support/start.ts';
 
 export const USERS_ARCHIVE = 'recorded-users';
 export const SESSION = persistent('device', { sessionExpiryInterval: NEVER_EXPIRES });

@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { ExecutionContext } from 'ava';
 import { CallboardError, connect } from '../../src/client/index.ts';
-import type { startCluster } from '../../src/testing/cluster.ts';
 import { TestNode } from '../../src/testing/test-node.ts';
 import { VERSION } from '../../src/version.ts';
 import { drain, open, send } from '../clients/amqp/harness.ts';
@@ -15,6 +14,7 @@ import { Wire } from '../support/mqtt-wire.ts';
 import { callboard } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
 import { root } from '../support/source.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const PARTITIONS = [0, 1, 2];
@@ -83,11 +83,8 @@ needs(
 )('each mixture of the two releases stores and delivers messages', async (t) => {
   const checkout = checkOut('75638888');
   t.teardown(() => rmSync(checkout, { recursive: true }));
-  const start: typeof startCluster = (await import(pathToFileURL(join(checkout, 'src/testing/cluster.ts')).href))
-    .startCluster;
-  const cluster = await start({
-    settings: { 'mqtt.port': 0, 'amqp.port': 0, shards: 1, 'cluster.failureTimeoutMs': 10_000 },
-  });
+  const old = await import(pathToFileURL(join(checkout, 'src/testing/cluster.ts')).href);
+  const cluster = await startCluster({ settings: { 'mqtt.port': 0, 'amqp.port': 0, shards: 1 } }, old.startCluster);
   t.teardown(() => cluster.stop());
   const nodes = cluster.nodes as TestNode[];
   await using client = await connect({ servers: cluster.servers });

@@ -10,6 +10,8 @@ import { freePorts } from '../../src/testing/free-ports.ts';
 import { TestNode } from '../../src/testing/test-node.ts';
 import { apiClient } from '../support/http.ts';
 import { missing, type Need } from '../support/optional.ts';
+import { shardsOr } from '../support/shards.ts';
+import { takeSlots } from '../support/slots.ts';
 import { until } from '../support/until.ts';
 import { CONNECTIONS_MAX, greeted, type Peer } from './suite.ts';
 import { openLink } from './transports.ts';
@@ -27,7 +29,7 @@ export async function realTarget(settings: Readonly<Record<string, string>> = {}
   const node = new TestNode(1, {
     ...Object.fromEntries(available.map(({ port }, index) => [port, first + index])),
     data: mkdtempSync(join(folder, 'data-')),
-    shards: 1,
+    shards: shardsOr(1),
     'admin.port': first + available.length,
     'topics.durability': 'interval',
     'limits.connections': CONNECTIONS_MAX,
@@ -37,6 +39,7 @@ export async function realTarget(settings: Readonly<Record<string, string>> = {}
     ...settings,
   });
   nodes.push(node);
+  const release = await takeSlots(1);
   await node.start();
   await node.ready();
   const api = apiClient(node.adminUrl);
@@ -79,7 +82,7 @@ export async function realTarget(settings: Readonly<Record<string, string>> = {}
       (await api('GET /clients?limit=500')).items.some(
         ({ remote }: { remote: string }) => remote === addresses.get(peer),
       ),
-    stop: () => node.stop(),
+    stop: () => node.stop().finally(release),
   };
   // A protocol loads its modules on first use, which can outlast a handshake on a busy machine.
   for (const { name } of available) (await until(() => greeted(target, name), { retryErrors: true })).peer.destroy();

@@ -10,10 +10,10 @@ import { connect as connectAmqp } from 'amqplib';
 import type { ExecutionContext } from 'ava';
 import { type Client, outbox } from '../../src/client/index.ts';
 import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../src/model/outbox.ts';
-import { startNode } from '../../src/node.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import type { Need } from '../support/optional.ts';
 import { Postgres } from '../support/postgres.ts';
+import { startNode } from '../support/start.ts';
 import { folderFor, startMosquitto, watch } from './peers.ts';
 
 /** A null value is a deletion. */

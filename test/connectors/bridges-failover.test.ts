@@ -7,6 +7,7 @@ import type { ExecutionContext } from 'ava';
 import type { Client } from '../../src/client/index.ts';
 import { startSeaweed } from '../support/object-stores.ts';
 import { needs } from '../support/optional.ts';
+import { NOTICES_FAILURES } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { startConnectorCluster } from './harness.ts';
 import { duckdb, folderFor, readUntil, startMosquitto, startRabbitmq, watch } from './peers.ts';
@@ -16,7 +17,7 @@ const PATIENT = { timeoutMs: 120_000, retryErrors: true };
 const backoff = '100ms..2s';
 
 const startThree = (t: ExecutionContext, connectors: Record<string, object>) =>
-  startConnectorCluster(t, connectors, { shards: 1, 'topics.partitions': 3 });
+  startConnectorCluster(t, connectors, { ...NOTICES_FAILURES, 'topics.partitions': 3 });
 
 /** Sends numbers until it is stopped, and returns those that were acknowledged. */
 function keepSending(send: (value: string) => Promise<unknown>): () => Promise<string[]> {

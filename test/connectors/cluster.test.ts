@@ -4,6 +4,7 @@ import { needs } from '../support/optional.ts';
 import { read } from '../support/plugins.ts';
 import { Postgres } from '../support/postgres.ts';
 import { startReceiver } from '../support/receiver.ts';
+import { NOTICES_FAILURES } from '../support/start.ts';
 import { startConnectorCluster } from './harness.ts';
 
 const OUTAGE_MS = 30_000;
@@ -39,7 +40,7 @@ needs('long', 'postgres').serial(
         hook: { ...rule, to: { http: { url: receiver.url, batchMax: 7 } } },
         db: { ...rule, to: { postgres: { url: database.url, table: 'events' } } },
       },
-      { shards: 1, 'cluster.failureTimeoutMs': 5_000 },
+      NOTICES_FAILURES,
     );
     await admin.createTopic('events', { partitions: 6 });
     await admin.createTopic('copies', { partitions: 3 });

@@ -2,10 +2,9 @@
 import type { ExecutionContext } from 'ava';
 import { type Client, connect, type ReceivedMessage } from '../../src/client/index.ts';
 import type { ConnectorStatus } from '../../src/model/connectors.ts';
-import { type NodeOptions, startNode } from '../../src/node.ts';
 import type { Settings } from '../../src/settings/settings.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { read } from '../support/plugins.ts';
+import { type NodeOptions, startCluster, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 type Definitions = Readonly<Record<string, object>>;

@@ -9,11 +9,11 @@ import { Echoes } from '../../src/services/connectors/kinds/mqtt/loops.ts';
 import { mapName } from '../../src/services/connectors/kinds/mqtt/options.ts';
 import { withoutOverlaps } from '../../src/services/connectors/kinds/mqtt/overlaps.ts';
 import { PublishReader } from '../../src/services/connectors/kinds/mqtt/publish-reader.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { LONG } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { PASSWORD } from '../support/secure-node.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { startConnectors } from './harness.ts';
 import { folderFor, readUntil, startMosquitto, watch } from './peers.ts';
@@ -327,7 +327,7 @@ needs('long', 'mosquitto').serial('three nodes with accounts bridge MQTT 3.1.1 b
   await there.client.publishAsync('ready', 'yes', { qos: 1, retain: true });
   const connectors = JSON.stringify(bothWays(mosquitto.port, { version: '3.1.1' }));
   const accounts = { 'auth.enabled': true, 'admin.password': PASSWORD };
-  const cluster = await startCluster({ settings: { shards: 1, 'mqtt.port': 0, connectors, ...accounts } });
+  const cluster = await startCluster({ settings: { 'mqtt.port': 0, connectors, ...accounts } });
   const watchers: Watcher[] = [];
   t.teardown(() => cluster.stop());
   for (const { settings } of cluster.nodes)

@@ -3,11 +3,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client as Connection } from 'pg';
 import { connect, outbox } from '../../src/client/index.ts';
 import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../src/model/outbox.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { LONG } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { Postgres } from '../support/postgres.ts';
 import { PASSWORD } from '../support/secure-node.ts';
+import { NOTICES_FAILURES, startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { helpersOf } from './harness.ts';
 import { readUntil } from './peers.ts';
@@ -47,7 +47,7 @@ needs(
   const box = { from: { outbox: { url: database.url, topics: ['events', 'mails'] } }, backoff: '100ms..1s' };
   const accounts = { 'auth.enabled': true, 'admin.password': PASSWORD };
   const cluster = await startCluster({
-    settings: { shards: 1, 'topics.partitions': 3, connectors: JSON.stringify({ box }), ...accounts },
+    settings: { ...NOTICES_FAILURES, 'topics.partitions': 3, connectors: JSON.stringify({ box }), ...accounts },
   });
   const client = await connect({ servers: cluster.servers, user: 'admin', password: PASSWORD });
   let [committed, allowed, isOver] = [0, 0, false];

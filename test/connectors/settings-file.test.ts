@@ -35,7 +35,7 @@ needs('ci')('connectors are added, changed, refused and removed while the node r
   const file = join(folder, 'callboard.yaml');
   await writeFile(file, 'alerts.intervalMs: 500\n');
   process.env.HOOK_TOKEN = 'hunter3';
-  const node = await TestNode.start({ shards: 1, flags: ['--config', file, '--topics-partitions', '1'] });
+  const node = await TestNode.start({ flags: ['--config', file, '--topics-partitions', '1'] });
   t.teardown(() => node.dispose());
   await using client = await connect({ server: node.server });
   const { send, status, admin } = helpersOf(client);

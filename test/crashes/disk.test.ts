@@ -11,13 +11,13 @@ import type { ReconnectingConnection } from '../../src/client/network/reconnecti
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { id, type Offset, type PartitionIndex } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { runNode } from '../../src/node.ts';
 import { resolveSettings } from '../../src/settings/config.ts';
 import { checkAll, flow, untilGrown } from '../support/flow.ts';
 import { bareLink } from '../support/in-process-node.ts';
 import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { MEMORY_BYTES, Resident } from '../support/resident.ts';
+import { runNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { DiskFaultInjector } from './failing-disk.ts';
 

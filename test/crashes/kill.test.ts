@@ -21,6 +21,7 @@ import { bareLink } from '../support/in-process-node.ts';
 import { LONG, sized } from '../support/long.ts';
 import { callboard, freePort } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { takeSlots } from '../support/slots.ts';
 import type { Order } from './mortal.ts';
 
 const test = needs('ci');
@@ -109,6 +110,7 @@ function commits(link: ReconnectingConnection, topic: TopicId): { readonly last:
 }
 
 test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
+  t.teardown(await takeSlots(1));
   const data = await mkdtemp(join(tmpdir(), 'callboard-kills-'));
   const port = await freePort();
   const ports = { 'native.port': port, 'kafka.port': 0, 'admin.port': 0 };

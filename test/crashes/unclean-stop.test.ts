@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
-import { runNode } from '../../src/node.ts';
 import { resolveSettings, thisMachine } from '../../src/settings/config.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { needs } from '../support/optional.ts';
+import { runNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { DiskFaultInjector } from './failing-disk.ts';
 

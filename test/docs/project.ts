@@ -7,6 +7,7 @@ import { stripVTControlCharacters } from 'node:util';
 import { manifest } from '../support/engines.ts';
 import { findProgram } from '../support/find-program.ts';
 import { BIN, freePort } from '../support/node.ts';
+import { shardsOr } from '../support/shards.ts';
 import { root } from '../support/source.ts';
 
 /** Native, cluster, Kafka and admin ports of the nodes of `cluster local`. The first are a standalone node's. */
@@ -178,7 +179,7 @@ export class Project {
         folder: this.#folder,
         runner: process.pid,
       }),
-      CALLBOARD_SHARDS: '1',
+      CALLBOARD_SHARDS: String(shardsOr(1)),
       AWS_EC2_METADATA_DISABLED: 'true',
       npm_config_offline: 'true',
     };

@@ -22,11 +22,13 @@
  */
 import { findProgram } from '../support/find-program.ts';
 import { CI } from '../support/long.ts';
+import { takeSlots } from '../support/slots.ts';
 import { until } from '../support/until.ts';
 import { missingLines, type Page, type Run, type Step } from './page.ts';
 import { type Installation, type Job, Project, quote } from './project.ts';
 
 const OUTPUT_SHOWN = 4_000;
+const STARTS_CLUSTER = /callboard (cluster local|chaos)|startCluster\(|runChaos\(/;
 /** The key of the page's node among the jobs, whose other keys are line numbers. */
 const NODE = 0;
 
@@ -160,10 +162,11 @@ class PageRun {
 export async function runPage(page: Page, options: RunOptions = {}): Promise<void> {
   const project = await Project.create(page.text, options.installation);
   const run = new PageRun(page, project, options);
+  const release = await takeSlots(STARTS_CLUSTER.test(page.text) ? 3 : 1);
   try {
     await run.run();
   } finally {
-    await run.end();
+    await run.end().finally(release);
     project.remove();
   }
 }

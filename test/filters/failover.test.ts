@@ -2,8 +2,8 @@
 import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { indexFiles, range, sendOrders, valuesFound } from './orders.ts';
 

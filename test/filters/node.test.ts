@@ -10,6 +10,7 @@ import { testConsole, testDependencies } from '../support/console.ts';
 import { apiClient } from '../support/http.ts';
 import { TestNode } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { shardsOr } from '../support/shards.ts';
 import { until } from '../support/until.ts';
 import { framed } from './framed.ts';
 import { indexFiles, range, START, sendOrders, valuesFound } from './orders.ts';
@@ -42,7 +43,7 @@ async function run(line: string, ...more: string[]): Promise<string> {
 
 test.before(async () => {
   node = await TestNode.start({
-    shards: 2,
+    shards: shardsOr(2),
     flags: ['--scheduler-check-after-ms', '10', '--scheduler-check-interval-ms', '50'],
   });
   client = await connect({ server: node.server });

@@ -1,6 +1,7 @@
 /** A real node or cluster with the least memory, behind one interface. */
-import { startCluster } from '../../src/testing/index.ts';
+
 import { freePort, TestNode } from '../support/node.ts';
+import { startCluster } from '../support/start.ts';
 
 export const MEMORY_MIB = 256;
 
@@ -46,7 +47,7 @@ export async function standaloneSite(): Promise<Site> {
 /** @param victim 1 to 3. */
 export async function clusterSite(victim: number): Promise<Site> {
   const cluster = await startCluster({
-    settings: { memory: MEMORY_MIB * 2 ** 20, 'mqtt.port': 0, 'amqp.port': 0, 'cluster.failureTimeoutMs': 5_000 },
+    settings: { memory: MEMORY_MIB * 2 ** 20, 'mqtt.port': 0, 'amqp.port': 0 },
   });
   const { server, adminUrl, settings } = cluster.node((victim % 3) + 1);
   return {

@@ -5,12 +5,12 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, type JobInfo, type JobState, type Jobs } from '../../src/client/index.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { recordingLogger } from '../client/embedded.ts';
 import { peakOf, peakPerKey, peakRate } from '../support/limits.ts';
 import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { PASSWORD, rule } from '../support/secure-node.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import type { AttemptLine, Kinds } from './cluster-worker.ts';
 

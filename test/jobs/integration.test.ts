@@ -20,11 +20,10 @@ const [mqttPort, amqpPort] = [await freePort(), await freePort()];
 const FLAGS = ['--auth-enabled', '--admin-password', PASSWORD];
 const [node, second] = await Promise.all([
   TestNode.start({
-    shards: 1,
     flags: [...FLAGS, '--mqtt-port', `${mqttPort}`, '--amqp-port', `${amqpPort}`],
     preload: new URL('../support/little-index-memory.ts', import.meta.url).href,
   }),
-  TestNode.start({ shards: 1, flags: FLAGS }),
+  TestNode.start({ flags: FLAGS }),
 ]);
 const clients: Client[] = [];
 

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import test from 'ava';
 import { type Client, connect, type JobState, type Jobs, UnrecoverableError } from '../../src/client/index.ts';
 import { TestNode } from '../support/node.ts';
+import { shardsOr } from '../support/shards.ts';
 import { until } from '../support/until.ts';
 
 let node: TestNode;
@@ -10,7 +11,7 @@ let client: Client;
 let producer: ReturnType<Client['producer']>;
 
 test.before(async () => {
-  node = await TestNode.start({ shards: 2 });
+  node = await TestNode.start({ shards: shardsOr(2) });
   client = await connect({ server: node.server, logger: { info() {}, warn() {}, error() {} } });
   producer = client.producer();
 });

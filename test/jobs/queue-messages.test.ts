@@ -3,9 +3,10 @@ import { once } from 'node:events';
 import test from 'ava';
 import { connect, type MessageState } from '../../src/client/index.ts';
 import { TestNode } from '../support/node.ts';
+import { shardsOr } from '../support/shards.ts';
 import { until } from '../support/until.ts';
 
-const node = await TestNode.start({ shards: 2 });
+const node = await TestNode.start({ shards: shardsOr(2) });
 const client = await connect({ server: node.server, logger: { info() {}, warn() {}, error() {} } });
 const admin = client.admin();
 const { messages } = admin.queues;

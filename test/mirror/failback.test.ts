@@ -1,9 +1,9 @@
 /** Follows docs/guides/site-loss.md with two clusters of three nodes, and a source whose disk goes back in time. */
 import type { ExecutionContext } from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
-import { startCluster, type TestCluster } from '../../src/testing/cluster.ts';
 import { contentsOf } from '../backup/support.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster, type TestCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { caughtUp, mirrorCli, problemOf, trim } from './support.ts';
 

@@ -8,9 +8,9 @@ import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout } from 'node:timers/promises';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { Broker } from '../bench/kafka/broker.ts';
 import { install } from '../bench/kafka/tools.ts';
+import { startCluster } from '../support/start.ts';
 import { mirrorCli } from './support.ts';
 
 const PAUSE_MS = 3_000;

@@ -25,7 +25,7 @@ async function idlePercent(...nodes: TestNode[]): Promise<number[]> {
 
 needs('long', 'linux')('a mirror of 5,000 partitions catches up and is promoted', async (t) => {
   t.timeout(2 * WAIT.timeoutMs);
-  const [source, target] = await Promise.all([TestNode.start({ shards: 1 }), TestNode.start({ shards: 1 })]);
+  const [source, target] = await Promise.all([TestNode.start(), TestNode.start()]);
   t.teardown(async () => void (await Promise.all([source.dispose(), target.dispose()])));
   await using old = await connect({ server: source.server });
   await using own = await connect({ server: target.server });

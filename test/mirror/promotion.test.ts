@@ -4,9 +4,9 @@ import type { ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { GIB, MIB } from '../../src/model/limits.ts';
 import type { NodeOptions } from '../../src/node.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { persistent, Wire } from '../support/mqtt-wire.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { caughtUp, mirrorCli, recordsIn, site } from './support.ts';
 

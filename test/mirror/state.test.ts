@@ -7,6 +7,7 @@ import { mirrorSource } from '../../src/protocols/kafka/calls/mirror-source.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { Wire as KafkaWire } from '../support/kafka/wire.ts';
 import { persistent, Wire } from '../support/mqtt-wire.ts';
+import { shardsOr } from '../support/shards.ts';
 import { until } from '../support/until.ts';
 import { caughtUp, problemOf, recordsIn, site } from './support.ts';
 
@@ -17,7 +18,7 @@ const NOW = { idleMs: 0, timeoutMs: 120_000 };
 const LATER = { delayMs: 3_600_000 };
 
 test.before(async (t) => {
-  const [primary, standby] = await Promise.all([site({ ...PORTS, shards: 2 }), site(PORTS)]);
+  const [primary, standby] = await Promise.all([site({ ...PORTS, shards: shardsOr(2) }), site(PORTS)]);
   t.context = { primary, standby };
   await standby.admin.createTopic('local', { partitions: 3, settings: { mqttPrefix: 'zone' } });
 });

@@ -4,17 +4,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { cli } from '../../src/cli/index.ts';
 import { type Client, connect } from '../../src/client/index.ts';
-import { type NodeOptions, startNode } from '../../src/node.ts';
 import { deleteRecords } from '../../src/protocols/kafka/calls/delete-records.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { Wire } from '../support/kafka/wire.ts';
+import { type NodeOptions, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 export async function site(options: NodeOptions = {}) {
   const data = mkdtempSync(join(tmpdir(), 'callboard-mirror-'));
   const ports = { 'native.port': 0, 'kafka.port': 0, 'admin.port': 0 };
   const quiet = { 'log.level': 'error', 'groups.initialRebalanceMs': 0, 'topics.partitions': 1 } as const;
-  const node = await startNode({ data, shards: 1, ...ports, ...quiet, ...options });
+  const node = await startNode({ data, ...ports, ...quiet, ...options });
   const server = `127.0.0.1:${node.native.port}`;
   const client = await connect({ server });
   const producer = client.producer({ lingerMs: 0 });

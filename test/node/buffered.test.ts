@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { callboard, TestNode } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { shardsOr } from '../support/shards.ts';
 
 const REFUSE = new URL('./refuse-direct.ts', import.meta.url).href;
 /** A script that verifies that the preload makes O_DIRECT fail. */
@@ -17,7 +18,7 @@ async function storageOf(server: string): Promise<string> {
 }
 
 needs('linux', 'ci').serial('without direct I/O the node uses the page cache and `status` reports it', async (t) => {
-  const direct = await TestNode.start({ shards: 2 });
+  const direct = await TestNode.start({ shards: shardsOr(2) });
   t.teardown(() => direct.dispose());
   t.regex(await storageOf(direct.server), /^direct/, 'direct I/O is the default');
   process.env.NODE_OPTIONS = `--import=${REFUSE}`;
@@ -25,7 +26,7 @@ needs('linux', 'ci').serial('without direct I/O the node uses the page cache and
     delete process.env.NODE_OPTIONS;
   });
   t.throws(() => execFileSync(process.execPath, ['-e', OPEN_DIRECT], { stdio: 'pipe' }), { message: /EINVAL/ });
-  const node = await TestNode.start({ shards: 2 });
+  const node = await TestNode.start({ shards: shardsOr(2) });
   t.teardown(() => node.dispose());
   t.is(await storageOf(node.server), 'buffered: the file system does not support direct I/O');
   const input = VALUES.map((value) => `${value}\n`).join('');

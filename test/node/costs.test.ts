@@ -4,6 +4,7 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { needs } from '../support/optional.ts';
+import { takeSlots } from '../support/slots.ts';
 import type { Copies, Said } from './costs-node.ts';
 
 const NODE = fileURLToPath(new URL('costs-node.ts', import.meta.url));
@@ -14,7 +15,8 @@ const NAMED = ['copyIntoFrame', 'copyIntoChunk', 'copyIntoGroup'];
 const OTHERS_MAX = 0.06;
 
 async function measure(what: keyof Said): Promise<Said> {
-  const { stdout } = await promisify(execFile)(process.execPath, [NODE, what], { timeout: 240_000 });
+  const release = await takeSlots(1);
+  const { stdout } = await promisify(execFile)(process.execPath, [NODE, what], { timeout: 240_000 }).finally(release);
   return JSON.parse(stdout) as Said;
 }
 

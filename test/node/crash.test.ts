@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
-import { type RunningNode, runNode } from '../../src/node.ts';
 import { resolveSettings } from '../../src/settings/config.ts';
 import { CrashInjector } from '../support/crash-injector.ts';
 import { checkAll, flow, untilGrown } from '../support/flow.ts';
 import { sized } from '../support/long.ts';
+import { type RunningNode, runNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const SHARDS = 2;

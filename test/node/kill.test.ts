@@ -14,6 +14,7 @@ import type { ExecutionContext } from 'ava';
 import { sized } from '../support/long.ts';
 import { BIN, callboard, TestNode } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { shardsOr } from '../support/shards.ts';
 
 const LINES = sized(20_000, 500_000);
 const KILLS = sized(2, 10);
@@ -31,7 +32,7 @@ async function countLines(path: string): Promise<number> {
 needs('ci')('every acknowledged line survives repeated kills', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-kill-'));
   const acks = join(folder, 'acks');
-  const node = await TestNode.start({ shards: 2 });
+  const node = await TestNode.start({ shards: shardsOr(2) });
   t.teardown(async () => {
     await node.dispose();
     await rm(folder, { recursive: true, force: true });

@@ -7,11 +7,11 @@ import { connect } from '../../src/client/index.ts';
 import { OPERATOR_CONNECTIONS_MAX } from '../../src/model/limits.ts';
 import { livenessOf } from '../../src/model/live-settings.ts';
 import { rules, settingKeys } from '../../src/settings/settings.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { start } from '../backup/support.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { apiClient, basic } from '../support/http.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const LOGIN = { user: 'admin', password: 'admin-password' };
@@ -31,7 +31,7 @@ test.serial(
     await command(t, first.server, 'status');
     await first.stop();
     const { server, url } = await start(t, { ...AUTH, data: first.data });
-    await t.throwsAsync(connect({ server, ...LOGIN, connectTimeoutMs: 500 }), {
+    await t.throwsAsync(connect({ server, ...LOGIN, connectTimeoutMs: 5_000 }), {
       message: /limits.connections allows 1/,
     });
     await command(t, server, 'export');
@@ -79,7 +79,7 @@ for (const extreme of ['min', 'max'] as const)
   );
 
 needs('ci').serial('a restarted cluster with no free connection and no free disk lets the operator in', async (t) => {
-  const cluster = await startCluster({ settings: { ...AUTH, shards: 1, 'cluster.failureTimeoutMs': 10_000 } });
+  const cluster = await startCluster({ settings: { ...AUTH } });
   t.teardown(() => cluster.stop());
   const [server, api] = [cluster.servers[0] as string, apiOf(cluster.node(2).adminUrl)];
   const servesLogins = async () => (await api.attempt('GET /topics')).status === 200;

@@ -9,9 +9,10 @@ import { testConsole, testDependencies } from '../support/console.ts';
 import { sized } from '../support/long.ts';
 import { callboard, TestNode } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { shardsOr } from '../support/shards.ts';
 
 async function startNode(t: ExecutionContext): Promise<TestNode> {
-  const node = await TestNode.start({ shards: 2 });
+  const node = await TestNode.start({ shards: shardsOr(2) });
   t.teardown(() => node.dispose());
   return node;
 }

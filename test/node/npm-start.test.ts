@@ -6,13 +6,16 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import test from 'ava';
+import { shardsOr } from '../support/shards.ts';
+import { takeSlots } from '../support/slots.ts';
 import { root } from '../support/source.ts';
 
 test('SIGTERM to npm stops the node cleanly', async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'callboard-npm-'));
   t.teardown(() => rm(data, { recursive: true, force: true }));
   const ports = ['native', 'kafka', 'admin'].flatMap((name) => [`--${name}-port`, '0']);
-  const npm = spawn('npm', ['start', '--', '--data', data, ...ports], {
+  t.teardown(await takeSlots(1));
+  const npm = spawn('npm', ['start', '--', '--data', data, `--shards=${shardsOr(1)}`, ...ports], {
     cwd: root,
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true,

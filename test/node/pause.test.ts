@@ -10,6 +10,7 @@ import { bareLink } from '../support/in-process-node.ts';
 import { sized } from '../support/long.ts';
 import { TestNode } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { shardsOr } from '../support/shards.ts';
 
 const SESSION_MS = sized(2_500, 5_000);
 /** In long runs, the pause also exceeds the thread liveness timeout. */
@@ -17,7 +18,7 @@ const STOPPED_MS = sized(4_000, 45_000);
 const PARTITIONS = 4;
 
 needs('posix', 'ci')('a suspended node resumes without losing members or records', async (t) => {
-  const node = await TestNode.start({ shards: 2 });
+  const node = await TestNode.start({ shards: shardsOr(2) });
   const client = await connect({ server: node.server });
   const link = bareLink(parseServer(node.server));
   t.teardown(async () => {

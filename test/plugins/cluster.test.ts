@@ -1,13 +1,13 @@
 /** Plugins in a cluster of three nodes: messages between nodes, administration and a failover. */
 import { connect } from '../../src/client/index.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { needs } from '../support/optional.ts';
 import { example, numbers, PROBE, readTexts } from '../support/plugins.ts';
+import { startCluster } from '../support/start.ts';
 
 needs('ci')('plugins talk across nodes, and route and count exactly once through a failover', async (t) => {
   const plugins = [PROBE, example('counter')].join();
   const cluster = await startCluster({
-    settings: { plugins, 'topics.partitions': 1, 'plugin.deadlineMs': 60_000, 'cluster.failureTimeoutMs': 10_000 },
+    settings: { plugins, 'topics.partitions': 1, 'plugin.deadlineMs': 60_000 },
   });
   t.teardown(async () => {
     if (!t.passed) for (const { log } of cluster.nodes) t.log(log.slice(-3_000));

@@ -9,11 +9,12 @@ import { append, batch, newTopic } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { callboard, freePort, TestNode } from '../support/node.ts';
 import { numbers, PROBE, read, readTexts } from '../support/plugins.ts';
+import { shardsOr } from '../support/shards.ts';
 import { until } from '../support/until.ts';
 
 const mqttPort = await freePort();
 const node = await TestNode.start({
-  shards: 2,
+  shards: shardsOr(2),
   flags: [
     '--plugins',
     PROBE,

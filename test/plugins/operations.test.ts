@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
-import { type RunningNode, startNode } from '../../src/node.ts';
 import { needs } from '../support/optional.ts';
 import { example, fixture, read, readTexts } from '../support/plugins.ts';
+import { type RunningNode, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'callboard-added-'));

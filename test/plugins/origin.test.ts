@@ -11,7 +11,6 @@ import { PASSWORD, rule, secureNode } from '../support/secure-node.ts';
 
 needs('ci')('an interceptor sees the user, protocol and address of every publisher', async (t) => {
   const { cluster, admin, stop } = await startSecureCluster({
-    'cluster.failureTimeoutMs': 20_000,
     'plugin.deadlineMs': 60_000,
     'plugin.folder': dirname(fixture('origin')),
   });

@@ -1,8 +1,8 @@
 /** Keyed state and singletons at full size: on three nodes that are killed in turn, and with a million keys. */
 import { type Client, connect } from '../../src/client/index.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { needs } from '../support/optional.ts';
 import { fixture, read } from '../support/plugins.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const SLOW = { timeoutMs: 300_000 };

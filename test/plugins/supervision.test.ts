@@ -3,10 +3,10 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from '
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Admin, type Client, connect, type Producer } from '../../src/client/index.ts';
-import { type RunningNode, startNode } from '../../src/node.ts';
 import { checkDefinition } from '../../src/plugins/worker/definition.ts';
 import { needs } from '../support/optional.ts';
 import { PROBE, readTexts } from '../support/plugins.ts';
+import { type RunningNode, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const test = needs('ci');

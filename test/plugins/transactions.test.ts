@@ -7,13 +7,13 @@ import { System } from '../../runtime/threads/system.ts';
 import { connect } from '../../src/client/index.ts';
 import { fault } from '../../src/model/faults.ts';
 import { id, type NodeId } from '../../src/model/ids.ts';
-import { startNode } from '../../src/node.ts';
 import { type Ask, Broker } from '../../src/plugins/broker.ts';
 import { SYSTEM_CLOCK } from '../../src/plugins/worker/actor.ts';
 import type { AnyPlugin } from '../../src/plugins/worker/definition.ts';
 import { committedMessages } from '../../src/plugins/worker/records.ts';
 import { RunningPlugin } from '../../src/plugins/worker/running-plugin.ts';
 import { needs } from '../support/optional.ts';
+import { startNode } from '../support/start.ts';
 
 const NODE = id<NodeId>(1);
 const LOST = { type: 'refused', fault: fault('UNAVAILABLE', 'injected') } as Message;

@@ -4,14 +4,13 @@ import { text } from 'node:stream/consumers';
 import anyTest from 'ava';
 import fc from 'fast-check';
 import { connect, UnrecoverableError } from '../../src/client/index.ts';
-import { type RunningNode, startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
-import { startCluster } from '../../src/testing/index.ts';
 import { open, subscribe } from '../clients/amqp/harness.ts';
 import { apiClient, basic } from '../support/http.ts';
 import { persistent, Wire } from '../support/mqtt-wire.ts';
 import { startFolder } from '../support/object-stores.ts';
 import { needs } from '../support/optional.ts';
+import { type RunningNode, startCluster, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { buildPortal, openPortal } from './browser.ts';
 

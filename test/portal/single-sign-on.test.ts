@@ -5,11 +5,11 @@ import { createServer, type Server } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import type { Browser, Page } from 'playwright-core';
 import { issue } from '../../runtime/net/certificates.ts';
-import { startCluster, type TestCluster } from '../../src/testing/index.ts';
 import { apiClient, basic } from '../support/http.ts';
 import { sized } from '../support/long.ts';
 import { startProvider } from '../support/oidc-provider.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster, type TestCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { buildPortal, launchChromium } from './browser.ts';
 
@@ -44,7 +44,7 @@ test.before(async () => {
   provider = await startProvider(portalUrl, { operator: ['ops'], admin: ['shop'] });
   cluster = await startCluster({
     nodes: sized(1, 3),
-    settings: { ...provider.settings, shards: 1, 'admin.password': password, 'auth.superusers': 'admin,sso-group:ops' },
+    settings: { ...provider.settings, 'admin.password': password, 'auth.superusers': 'admin,sso-group:ops' },
   });
   const admin = apiClient(cluster.node(1).adminUrl, basic('admin', password));
   await until(() => admin('GET /login'), { retryErrors: true });

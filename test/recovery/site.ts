@@ -12,13 +12,13 @@ import { findCoordinator } from '../../src/protocols/kafka/calls/find-coordinato
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { saslAuthenticate } from '../../src/protocols/kafka/calls/sasl-authenticate.ts';
 import { saslHandshake } from '../../src/protocols/kafka/calls/sasl-handshake.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { basic } from '../support/http.ts';
 import { Wire as KafkaWire } from '../support/kafka/wire.ts';
 import { type ConnectOptions, Wire } from '../support/mqtt-wire.ts';
 import { Remoting } from '../support/rocketmq-wire.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 export const PASSWORD = 'the-password-of-every-user';
@@ -45,7 +45,6 @@ export async function startSite(nodes: number, folder: string) {
     settings: (node) => ({
       ...(nodes === 1 && { 'cluster.join': '', 'cluster.advertised': '' }),
       ...(certificates && { ...certificates.settings, 'tls.except': 'admin' }),
-      'cluster.failureTimeoutMs': 20_000,
       'auth.enabled': true,
       'auth.encryptionKeys': 'a-key-of-at-least-thirty-two-characters',
       'admin.password': PASSWORD,

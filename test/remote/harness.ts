@@ -10,6 +10,8 @@ import type { Settings } from '../../src/settings/settings.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { TestNode } from '../../src/testing/test-node.ts';
 import { temporaryFolder } from '../support/object-stores.ts';
+import { shardsOr } from '../support/shards.ts';
+import { takeSlots } from '../support/slots.ts';
 import { until } from '../support/until.ts';
 
 export const TIERED = { tiered: true, segmentBytes: MIB, localRetentionBytes: 0 };
@@ -67,14 +69,19 @@ export async function startBroker(settings: Partial<Settings>) {
   const port = await freePorts(3);
   const node = new TestNode(1, {
     data,
-    shards: 1,
+    shards: shardsOr(1),
     'topics.partitions': 1,
     'native.port': port,
     'kafka.port': port + 1,
     'admin.port': port + 2,
     ...settings,
   });
-  const stop = (): Promise<void> => node.kill().then(() => rmSync(data, { recursive: true, force: true }));
+  const release = await takeSlots(1);
+  const stop = async (): Promise<void> => {
+    await node.kill();
+    release();
+    rmSync(data, { recursive: true, force: true });
+  };
   await node.start().catch((error) => stop().then(() => Promise.reject(error)));
   const client = await connect({ server: node.server });
   const launcher = join(import.meta.dirname, '../../bin/callboard.js');

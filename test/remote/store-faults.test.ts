@@ -6,10 +6,10 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { startNode } from '../../src/node.ts';
 import { openStore } from '../../src/services/remote/stores/open.ts';
 import { resolveSettings, thisMachine } from '../../src/settings/config.ts';
 import { temporaryFolder } from '../support/object-stores.ts';
+import { startNode } from '../support/start.ts';
 
 const settingsOf = (flags: Record<string, unknown>, environment = {}) =>
   resolveSettings({ flags, environment, machine: thisMachine() }).settings;

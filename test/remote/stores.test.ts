@@ -7,10 +7,10 @@ import kafkajs from 'kafkajs';
 import { connect } from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { mapConcurrently } from '../../src/services/admin/broker.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { sized } from '../support/long.ts';
 import { type StoreServer, startFolder, startHdfs, startSeaweed } from '../support/object-stores.ts';
 import { needs } from '../support/optional.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { checkEngine } from './engine-suite.ts';
 import {
@@ -106,7 +106,7 @@ needs('ci', 'weed').serial(
   async (t) => {
     const server = await startSeaweed();
     t.teardown(server.stop);
-    const cluster = await startCluster({ settings: { ...server.settings, 'cluster.failureTimeoutMs': 20_000 } });
+    const cluster = await startCluster({ settings: { ...server.settings } });
     t.teardown(() => cluster.stop());
     const client = await connect({ servers: cluster.servers });
     t.teardown(() => client.close());

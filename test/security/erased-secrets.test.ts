@@ -7,11 +7,12 @@ import { id } from '../../src/model/ids.ts';
 import { Broker } from '../../src/plugins/broker.ts';
 import { Keyring } from '../../src/services/security/keyring.ts';
 import { PluginOptions } from '../../src/services/security/plugin-options.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { start, temporaryFolder } from '../backup/support.ts';
 import { TestNode } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
 import { fixture } from '../support/plugins.ts';
+import { shardsOr } from '../support/shards.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const [OLD, NEW] = ['a'.repeat(32), 'b'.repeat(32)];
@@ -107,12 +108,12 @@ needs('ci').serial('a backup holds options as they are stored, and a restore nee
 
 needs('ci').serial('a cluster erases the secrets of the killed standalone node from which it grew', async (t) => {
   const flags = ['--auth-enabled', '--admin-password', LOGIN.password, '--plugin-folder', PLUGINS['plugin.folder']];
-  const standalone = await TestNode.start({ shards: 2, flags });
+  const standalone = await TestNode.start({ shards: shardsOr(2), flags });
   t.teardown(() => standalone.dispose());
   const before = await connect({ server: standalone.server, ...LOGIN });
   await addSecrets(before).finally(() => before.close());
   await standalone.kill();
-  const settings = { ...AUTH, 'auth.encryptionKeys': NEW, 'cluster.failureTimeoutMs': 10_000 };
+  const settings = { ...AUTH, 'auth.encryptionKeys': NEW };
   const cluster = await startCluster({
     settings: (id) => ({ ...settings, ...(id === 1 && { data: standalone.data }) }),
   });

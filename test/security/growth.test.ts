@@ -4,10 +4,10 @@ import test from 'ava';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
 import type { Offset, PartitionIndex } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { startNode } from '../../src/node.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { persistent, type Wire, willOf } from '../support/mqtt-wire.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../support/secure-node.ts';
+import { startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { User } from './model/user.ts';
 

@@ -17,18 +17,19 @@ import { cli } from '../../src/cli/index.ts';
 import { readGreeting, writeHello } from '../../src/client/network/wire.ts';
 import { checkTransports } from '../../src/services/security/transports.ts';
 import { resolveSettings, thisMachine } from '../../src/settings/config.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { missing, needs } from '../support/optional.ts';
 import { firstValue, JWT_SECRET, PASSWORD, rule, secureNode, tokenFor } from '../support/secure-node.ts';
+import { shardsOr } from '../support/shards.ts';
+import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const hasQuic = missing('quic') === null;
 const port = await freePorts();
 const mqttPort = await freePorts();
 const secure = await secureNode({
-  shards: 2,
+  shards: shardsOr(2),
   'mqtt.port': 0,
   'mqtt.wsPort': mqttPort,
   'mqtt.quicPort': hasQuic ? mqttPort : 0,
@@ -267,7 +268,7 @@ needs('quic', 'aioquic').serial('an MQTT client logs in over QUIC', async (t) =>
 
 test.serial('accounts, rules and revocation apply on every node of a cluster', async (t) => {
   const cluster = await startCluster({
-    settings: { ...secure.settings, 'tls.except': 'admin', 'cluster.failureTimeoutMs': 5_000 },
+    settings: { ...secure.settings, 'tls.except': 'admin' },
   });
   t.teardown(() => cluster.stop());
   const first = await open({ ...root, server: cluster.node(1).server, connectTimeoutMs: 60_000 });

@@ -4,13 +4,13 @@ import { connect as connectHttp2 } from 'node:http2';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { startNode } from '../../src/node.ts';
 import { METHODS } from '../../src/protocols/rocketmq/grpc/schema.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { grpcStatus, signedHeaders } from '../clients/rocketmq/grpc.ts';
 import { startFolder } from '../support/object-stores.ts';
 import { messagesOf } from '../support/rocketmq-wire.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../support/secure-node.ts';
+import { startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { fetchAll } from './model/operations.ts';
 import { SIGNING_KEY, User } from './model/user.ts';
@@ -21,7 +21,6 @@ const grpcPort = await freePorts();
 const node = await startNode({
   ...store.settings,
   data,
-  shards: 1,
   'auth.enabled': true,
   'auth.jwtSecret': JWT_SECRET,
   'auth.superusers': 'admin',

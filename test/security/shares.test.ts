@@ -1,7 +1,6 @@
 /** A user who creates objects without end is stopped at its share, and another user can still create them. */
 import test from 'ava';
 import type { PartitionIndex } from '../../src/model/ids.ts';
-import { startNode } from '../../src/node.ts';
 import { createTopics } from '../../src/protocols/kafka/calls/create-topics.ts';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
@@ -9,6 +8,7 @@ import { errors } from '../../src/protocols/kafka/faults.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { batch } from '../support/kafka/requests.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../support/secure-node.ts';
+import { startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 import { SIGNING_KEY, User } from './model/user.ts';
 

@@ -3,7 +3,6 @@ import anyTest, { type ExecutionContext } from 'ava';
 import fc from 'fast-check';
 import { connect } from '../../src/client/index.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
-import { type NodeOptions, startNode } from '../../src/node.ts';
 import type { Broker } from '../../src/services/admin/broker.ts';
 import { type Claims, claimAt, userOf } from '../../src/services/admin/oidc/claims.ts';
 import { PROVIDER_WAITS_MAX } from '../../src/services/admin/oidc/provider.ts';
@@ -17,6 +16,7 @@ import { SingleSignOn } from '../../src/services/admin/oidc/single-sign-on.ts';
 import { apiClient, basic } from '../support/http.ts';
 import { type Faults, newKey, startProvider } from '../support/oidc-provider.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../support/secure-node.ts';
+import { type NodeOptions, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const test = anyTest.serial;
@@ -33,7 +33,6 @@ const provider = await startProvider(returnTo, {
 const settings: NodeOptions = {
   ...provider.settings,
   engine: 'memory',
-  shards: 1,
   'admin.password': PASSWORD,
   'auth.jwtSecret': JWT_SECRET,
   'auth.superusers': 'admin,sso-group:ops',

@@ -9,13 +9,12 @@ import type { System } from '../../runtime/threads/system.ts';
 import { connect } from '../../src/client/index.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { DocumentWrite, MetadataDocument } from '../../src/model/metadata/documents.ts';
-import { type NodeOptions, startNode } from '../../src/node.ts';
 import { Keyring } from '../../src/services/security/keyring.ts';
 import { NodeSecurity } from '../../src/services/security/node-security.ts';
 import { resolveSettings, thisMachine } from '../../src/settings/config.ts';
-import { startCluster } from '../../src/testing/cluster.ts';
 import { apiClient, basic } from '../support/http.ts';
 import { needs } from '../support/optional.ts';
+import { type NodeOptions, startCluster, startNode } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const [OLD, NEW] = ['a'.repeat(32), 'b'.repeat(32)];
@@ -69,7 +68,7 @@ function metadata(timeouts = 0) {
 }
 
 async function startSecurity(t: ExecutionContext, system: System, keys: string[]): Promise<NodeSecurity> {
-  const flags = { ...AUTH, shards: 1, 'auth.encryptionKeys': keys };
+  const flags = { ...AUTH, 'auth.encryptionKeys': keys };
   const logger = { debug() {}, info() {}, warn() {}, error() {} };
   const security = new NodeSecurity(resolveSettings({ flags, machine: thisMachine() }).settings, system, logger);
   t.teardown(() => security.close());
@@ -128,7 +127,7 @@ test('with a key file, no file of a real node holds a signing key, and the node 
 });
 
 needs('ci')('a cluster rotates its key one node at a time, and a node without the key says so', async (t) => {
-  const settings = { ...AUTH, 'auth.encryptionKeys': `${OLD},${NEW}`, 'cluster.failureTimeoutMs': 10_000 };
+  const settings = { ...AUTH, 'auth.encryptionKeys': `${OLD},${NEW}` };
   const cluster = await startCluster({ settings });
   t.teardown(() => cluster.stop());
   const status = async (id: number) =>
@@ -149,7 +148,7 @@ needs('ci')('a cluster rotates its key one node at a time, and a node without th
 });
 
 needs('ci')('once a cluster encrypts, the metadata log of no node holds a plain signing key', async (t) => {
-  const settings = { ...AUTH, 'auth.encryptionKeys': `none,${NEW}`, 'cluster.failureTimeoutMs': 10_000 };
+  const settings = { ...AUTH, 'auth.encryptionKeys': `none,${NEW}` };
   const cluster = await startCluster({ settings });
   t.teardown(() => cluster.stop());
   const node = cluster.node(1);

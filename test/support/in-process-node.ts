@@ -5,9 +5,9 @@ import { tcp } from '../../src/client/network/tcp.ts';
 import type { ServerAddress } from '../../src/client/ports.ts';
 import { systemClock, systemRandom } from '../../src/client/system.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { type RunningNode, runNode } from '../../src/node.ts';
 import { resolveSettings } from '../../src/settings/config.ts';
 import { MEMORY_BYTES } from './resident.ts';
+import { type RunningNode, runNode } from './start.ts';
 
 export interface Loaded {
   readonly node: RunningNode;

@@ -14,7 +14,7 @@ import {
   type Packet,
   parser,
 } from 'mqtt-packet';
-import { type NodeOptions, type RunningNode, startNode } from '../../src/node.ts';
+import { type NodeOptions, type RunningNode, startNode } from './start.ts';
 
 const WAIT_MS_MAX = 60_000;
 

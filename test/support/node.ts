@@ -3,12 +3,13 @@
  * only the CLI and the ports, as a user would.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { createSocket } from 'node:dgram';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { shardsOr } from './shards.ts';
+import { bind, type Release, takeSlots } from './slots.ts';
 
 export const BIN = fileURLToPath(new URL('../../bin/callboard.js', import.meta.url));
 /** Limit on readiness polls, which are at least 60 ms apart. */
@@ -16,7 +17,8 @@ const READY_POLLS_MAX = 1_500;
 const EXIT_MS_MAX = 60_000;
 
 export interface NodeOptions {
-  readonly shards?: number;
+  /** Default: `shardsOr(1)`. Benchmarks may ask for the node's own default. */
+  readonly shards?: number | 'default';
   readonly flags?: readonly string[];
   /** An existing data folder; by default a new temporary one. */
   readonly data?: string;
@@ -71,17 +73,9 @@ function gather(stream: NodeJS.ReadableStream): () => string {
 export async function freePort(): Promise<number> {
   for (;;) {
     const port = 20_000 + Math.floor(Math.random() * 12_000);
-    if ((await isReserved(port)) && (await isFree(port))) return port;
+    // The UDP port of the same number is the reservation, which leaves TCP free.
+    if ((await bind(port)) !== null && (await isFree(port))) return port;
   }
-}
-
-/** Reserves a port among test processes by binding the UDP port of the same number, which leaves TCP free. */
-function isReserved(port: number): Promise<boolean> {
-  const socket = createSocket('udp4').unref();
-  return new Promise((resolve) => {
-    socket.once('error', () => resolve(false));
-    socket.bind({ port, address: '127.0.0.1', exclusive: true }, () => resolve(true));
-  });
 }
 
 function isFree(port: number): Promise<boolean> {
@@ -99,6 +93,8 @@ export class TestNode {
   readonly adminPort: number;
   readonly #flags: readonly string[];
   readonly #nodeArgs: readonly string[];
+  /** The node keeps its slot while it is down, so that a restart does not wait. */
+  readonly #release: Release;
   #child: ChildProcess | null = null;
   #exited: Promise<number | null> = Promise.resolve(null);
   #output: () => string = () => '';
@@ -109,7 +105,9 @@ export class TestNode {
     ports: readonly [number, number, number],
     flags: readonly string[],
     nodeArgs: readonly string[],
+    release: Release,
   ) {
+    this.#release = release;
     this.data = data;
     this.#nodeArgs = nodeArgs;
     [this.port, this.kafkaPort, this.adminPort] = ports;
@@ -119,14 +117,22 @@ export class TestNode {
   /** Starts a node and waits until it is ready. */
   static async start(options: NodeOptions = {}): Promise<TestNode> {
     const data = options.data ?? (await mkdtemp(join(tmpdir(), 'callboard-')));
-    const flags = [
-      ...(options.shards === undefined ? [] : ['--shards', String(options.shards)]),
-      ...(options.flags ?? []),
+    const { shards = shardsOr(1), flags = [] } = options;
+    const nodeArgs = [
+      ...(options.preload === undefined ? [] : ['--import', options.preload]),
+      options.bin ?? BIN,
+      'start',
     ];
-    const nodeArgs = [...(options.preload === undefined ? [] : ['--import', options.preload]), options.bin ?? BIN];
-    const node = new TestNode(data, [await freePort(), await freePort(), await freePort()], flags, nodeArgs);
-    await node.startAgain();
-    return node;
+    if (shards !== 'default') nodeArgs.push('--shards', String(shards));
+    const ports = [await freePort(), await freePort(), await freePort()] as const;
+    const node = new TestNode(data, ports, flags, nodeArgs, await takeSlots(1));
+    try {
+      await node.startAgain();
+      return node;
+    } catch (error) {
+      node.#release();
+      throw error;
+    }
   }
 
   get server(): string {
@@ -148,7 +154,7 @@ export class TestNode {
   async startAgain(flags: readonly string[] = this.#flags): Promise<void> {
     const ports = { native: this.port, kafka: this.kafkaPort, admin: this.adminPort };
     const portFlags = Object.entries(ports).flatMap(([name, port]) => [`--${name}-port`, String(port)]);
-    const args = [...this.#nodeArgs, 'start', '--data', this.data, ...portFlags, ...flags];
+    const args = [...this.#nodeArgs, '--data', this.data, ...portFlags, ...flags];
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     this.#child = child;
     this.#output = gather(child.stdout);
@@ -177,6 +183,7 @@ export class TestNode {
   /** Kills the node if it is running and removes its data folder. */
   async dispose(): Promise<void> {
     if (this.#child !== null) await this.kill();
+    this.#release();
     await rm(this.data, { recursive: true, force: true });
   }
 

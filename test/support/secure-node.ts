@@ -5,11 +5,11 @@ import { join } from 'node:path';
 import { SignJWT } from 'jose';
 import { issue } from '../../runtime/net/certificates.ts';
 import { type AclRule, type Client, type ConnectOptions, connect, type RuleOptions } from '../../src/client/index.ts';
-import { type NodeOptions, startNode } from '../../src/node.ts';
 import { saslAuthenticate } from '../../src/protocols/kafka/calls/sasl-authenticate.ts';
 import { saslHandshake } from '../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { Wire } from './kafka/wire.ts';
+import { type NodeOptions, startNode } from './start.ts';
 
 export const PASSWORD = 'correct-horse-battery';
 export const JWT_SECRET = 'a-test-secret-of-at-least-32-characters';

@@ -11,6 +11,7 @@ import { History } from '../../src/testing/chaos/history.ts';
 import { runChaos } from '../../src/testing/chaos/run.ts';
 import { BIN } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { takeSlots } from '../support/slots.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'callboard-chaos-'));
 test.after.always(() => rmSync(folder, { recursive: true }));
@@ -21,13 +22,15 @@ for (const name of ['consumer', 'worker']) {
   writeFileSync(join(folder, `${name}.mjs`), example.replace("'callboard'", `'${client}'`));
 }
 
-const chaos = (...args: string[]) =>
-  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) => {
+async function chaos(...args: string[]) {
+  const release = await takeSlots(3);
+  return new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) => {
     const flags = ['--json', '--duration=1s', '--seed=1', '--rate=50', '--max-unavailable=2min'];
     execFile(process.execPath, [BIN, 'chaos', ...flags, ...args], { cwd: folder }, (error, stdout, stderr) =>
       resolve({ code: error?.code ?? 0, stdout, stderr }),
     );
-  });
+  }).finally(release);
+}
 
 needs('ci')('a correct consumer passes, and the timeline shows the faults', async (t) => {
   const { code, stdout, stderr } = await chaos(

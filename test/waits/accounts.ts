@@ -1,13 +1,12 @@
 /** A node with accounts, and the ways in which a user can lose a right. */
 import test from 'ava';
-import { type NodeOptions, startNode } from '../../src/node.ts';
 import { SIGNING_KEY, User } from '../security/model/user.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../support/secure-node.ts';
+import { type NodeOptions, startNode } from '../support/start.ts';
 
 export async function nodeWithAccounts(options: NodeOptions = {}) {
   const node = await startNode({
     engine: 'memory',
-    shards: 1,
     'auth.enabled': true,
     'auth.jwtSecret': JWT_SECRET,
     'auth.superusers': 'admin',

@@ -7,6 +7,7 @@ const durationMs = 1_000 * Number(process.argv[2] ?? 6);
 const SENDERS = 4;
 
 const node = await TestNode.start({
+  shards: 'default',
   flags: ['--plugins', fileURLToPath(new URL('./pass-through.ts', import.meta.url))],
 });
 try {

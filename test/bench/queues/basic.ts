@@ -119,7 +119,7 @@ function indexMemory(count: number): void {
 }
 
 export async function basic(messages: number, seconds: number, delayed: number): Promise<void> {
-  const node = await TestNode.start({ flags: ['--scheduler-messages-max', '100000000'] });
+  const node = await TestNode.start({ shards: 'default', flags: ['--scheduler-messages-max', '100000000'] });
   const client = await connect({ server: node.server, requestTimeoutMs: 120_000 });
   try {
     queueMemory(10, 100_000);

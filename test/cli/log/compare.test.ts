@@ -49,7 +49,7 @@ async function write(node: TestNode, client: Client, topic: string, steps: strin
 }
 
 test('the records from the first difference on are set aside', async (t) => {
-  const nodes = await Promise.all([TestNode.start({ shards: 1 }), TestNode.start({ shards: 1 })]);
+  const nodes = await Promise.all([TestNode.start(), TestNode.start()]);
   t.teardown(() => Promise.all(nodes.map((node) => node.dispose())));
   await using old = await connect({ server: nodes[0].server });
   await using live = await connect({ server: nodes[1].server });

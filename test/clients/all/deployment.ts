@@ -3,9 +3,11 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Settings } from '../../../src/settings/settings.ts';
-import { startCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { TestNode } from '../../../src/testing/test-node.ts';
+import { shardsOr } from '../../support/shards.ts';
+import { withSlots } from '../../support/slots.ts';
+import { startCluster } from '../../support/start.ts';
 import { addBystanders } from './bystanders.ts';
 
 /** Settings of every node, or of the node with the given id. A `*.port` of 0 becomes a free port. */
@@ -51,13 +53,12 @@ export class Deployment {
  */
 export async function deploy(count: number, settings: NodeSettings = {}): Promise<Deployment> {
   const settingsOf = (node: number): Partial<Settings> => ({
-    // Clients that share the machine can stall a node for longer than the default failure timeout.
-    ...(count === 1 ? { shards: 2 } : { 'cluster.failureTimeoutMs': 5_000 }),
+    shards: shardsOr(count === 1 ? 2 : 1),
     'mqtt.port': 0,
     'amqp.port': 0,
     ...(typeof settings === 'function' ? settings(node) : settings),
   });
-  const deployment = count === 1 ? await standalone(settingsOf(1)) : await clustered(count, settingsOf);
+  const deployment = await (count === 1 ? withSlots(1, () => standalone(settingsOf(1))) : clustered(count, settingsOf));
   try {
     await addBystanders(deployment.nodes);
     return deployment;

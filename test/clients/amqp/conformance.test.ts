@@ -5,11 +5,12 @@ import type { Message } from 'amqplib';
 import test from 'ava';
 import { decodeName } from '../../../src/protocols/amqp/names.ts';
 import { login, type Step, Wire } from '../../support/amqp-wire.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { until } from '../../support/until.ts';
 import { errorCases } from './error-cases.ts';
 import { boundQueue, drain, newExchange, newQueue, open, send, startAmqpNode, subscribe, textOf } from './harness.ts';
 
-const node = process.env.AMQP_PEER_PORT ? undefined : await startAmqpNode({ shards: 2 });
+const node = process.env.AMQP_PEER_PORT ? undefined : await startAmqpNode({ shards: shardsOr(2) });
 const port = node?.port ?? Number(process.env.AMQP_PEER_PORT);
 test.after.always(() => node?.stop());
 

@@ -2,9 +2,10 @@
 import type { Message } from 'amqplib';
 import test from 'ava';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { startCluster } from '../../../src/testing/index.ts';
 import { TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
+import { shardsOr } from '../../support/shards.ts';
+import { startCluster } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 import { boundQueue, drain, newExchange, newQueue, open, send, subscribe } from './harness.ts';
 
@@ -12,7 +13,7 @@ test.serial(
   'durable definitions and confirmed messages survive a snapshot and a kill; transient queues do not',
   async (t) => {
     const port = await freePorts();
-    const node = await TestNode.start({ shards: 2, flags: ['--amqp-port', String(port)] });
+    const node = await TestNode.start({ shards: shardsOr(2), flags: ['--amqp-port', String(port)] });
     t.teardown(() => node.dispose());
     const { channel } = await open(t, port);
     const exchange = await newExchange(channel, 'topic');
@@ -42,7 +43,7 @@ test.serial(
 needs('ci').serial(
   'whichever node of three is killed, other connections continue and no confirmed message is lost',
   async (t) => {
-    const cluster = await startCluster({ settings: { 'amqp.port': 0, 'cluster.failureTimeoutMs': 5_000 } });
+    const cluster = await startCluster({ settings: { 'amqp.port': 0 } });
     t.teardown(() => cluster.stop());
     const ports = cluster.nodes.map(({ settings }) => settings['amqp.port'] as number);
     for (const victim of [1, 2, 3]) {

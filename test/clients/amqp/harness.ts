@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { type Channel, type ConfirmChannel, connect, type Message, type Options } from 'amqplib';
 import type { ExecutionContext } from 'ava';
-import { type NodeOptions, startNode } from '../../../src/node.ts';
+import { type NodeOptions, startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
 export async function startAmqpNode(options: NodeOptions = {}) {

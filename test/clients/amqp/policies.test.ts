@@ -4,11 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../../src/client/index.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { until } from '../../support/until.ts';
 import { drain, send, subscribe } from './harness.ts';
 import { ALL, managedNode, PASSWORD } from './management-harness.ts';
 
 const QUEUES = ['q0', 'q1', 'q2'];
+/** A new virtual host has one for each shard. */
+const PARTITIONS = Math.max(QUEUES.length, shardsOr(1));
 const { node, api, as, login, server } = await managedNode();
 const client = await connect({ server, user: 'admin', password: PASSWORD });
 test.after.always(() => client.close().then(node.stop));
@@ -19,7 +22,7 @@ let hosts = 0;
 async function spreadHost(t: ExecutionContext, args = {}) {
   const vhost = `v${hosts++}`;
   await api(`PUT /vhosts/${vhost}`);
-  await client.call({ call: 'alterTopic', name: `amqp.${vhost}`, partitions: QUEUES.length, settings: {} });
+  await client.call({ call: 'alterTopic', name: `amqp.${vhost}`, partitions: PARTITIONS, settings: {} });
   const { channel } = await login(t, vhost);
   for (const queue of QUEUES) await channel.assertQueue(queue, { arguments: args });
   await channel.assertQueue('dead');

@@ -3,6 +3,7 @@
 import { connect } from '../../../src/client/index.ts';
 import { needs } from '../../support/optional.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../../support/secure-node.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { until } from '../../support/until.ts';
 import { newQueue, open, send, startAmqpNode } from './harness.ts';
 
@@ -10,8 +11,8 @@ const test = needs('ci');
 
 test('publishers are blocked while a queue of their user exceeds its share', async (t) => {
   const node = await startAmqpNode({
-    shards: 2,
-    memory: 512 * 2 ** 20,
+    shards: shardsOr(2),
+    memory: shardsOr(2) * 256 * 2 ** 20,
     'auth.enabled': true,
     'auth.jwtSecret': JWT_SECRET,
     'auth.superusers': 'admin',

@@ -6,9 +6,9 @@ import { setDefaultCACertificates } from 'node:tls';
 import { issue } from '../../../runtime/net/certificates.ts';
 import { type Client, connect } from '../../../src/client/index.ts';
 import type { Settings } from '../../../src/settings/settings.ts';
-import { startCluster, type TestCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { PASSWORD, rule } from '../../support/secure-node.ts';
+import { startCluster, type TestCluster } from '../../support/start.ts';
 
 /** Also the name of the topic's MQTT prefix and AMQP exchange. */
 export const TOPIC = 'events';

@@ -13,7 +13,7 @@ const messagesOf = (sender: string): Message[] => [
 ];
 
 test('every protocol reads the payload, key and headers of every other, with TLS and accounts', async (t) => {
-  const { cluster, stop } = await startSecureCluster({ 'cluster.failureTimeoutMs': 20_000 });
+  const { cluster, stop } = await startSecureCluster();
   t.teardown(stop);
   const errors: string[] = [];
   const connecting = PROTOCOLS.flatMap((protocol) =>

@@ -9,8 +9,8 @@ import {
   stringSerializers,
 } from '@platformatic/kafka';
 import test from 'ava';
-import { type RunningNode, startNode } from '../../../src/node.ts';
 import { needs } from '../../support/optional.ts';
+import { type RunningNode, startNode } from '../../support/start.ts';
 import { runLibrdkafka } from './librdkafka.ts';
 
 const { TOPIC } = ConfigResourceTypes;

@@ -1,7 +1,7 @@
 /** The kafkajs admin client: topics, partitions, configs, offsets by timestamp, record deletion. */
 import test from 'ava';
 import kafkajs from 'kafkajs';
-import { type RunningNode, startNode } from '../../../src/node.ts';
+import { type RunningNode, startNode } from '../../support/start.ts';
 
 let node: RunningNode;
 let kafka: kafkajs.Kafka;

@@ -1,12 +1,12 @@
 /** Metadata auto-creates a topic only if both the client and the node allow it. */
 import test from 'ava';
-import { startNode } from '../../../src/node.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { configValues, resources } from '../../support/kafka/config-requests.ts';
 import { append, batch } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
+import { startNode } from '../../support/start.ts';
 
 const asked = async (by: Wire, name: string, allowAutoTopicCreation: boolean, version = 12) => {
   const answer = await by.request(metadata, version, { topics: [{ topicId: NO_UUID, name }], allowAutoTopicCreation });

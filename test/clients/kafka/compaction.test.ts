@@ -19,6 +19,7 @@ import { Wire } from '../../support/kafka/wire.ts';
 import { sized } from '../../support/long.ts';
 import { callboard, TestNode } from '../../support/node.ts';
 import { missing, needs } from '../../support/optional.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { until } from '../../support/until.ts';
 import type { Message, Stored } from './message.ts';
 import { readers } from './readers.ts';
@@ -32,7 +33,7 @@ let wire: Wire;
 
 test.before(async () => {
   node = await TestNode.start({
-    shards: 2,
+    shards: shardsOr(2),
     flags: ['--topics-partitions', '1', '--log-level', 'info', '--log-format', 'json'],
   });
   client = await connect({ server: node.server });
@@ -263,7 +264,7 @@ function newestOf(all: readonly Pick<Message, 'key' | 'value'>[]): Map<string | 
 }
 
 test('all clients read the same compacted log after the node is killed repeatedly', async (t) => {
-  const own = await TestNode.start({ shards: 2, flags: ['--log-level', 'info', '--log-format', 'json'] });
+  const own = await TestNode.start({ shards: shardsOr(2), flags: ['--log-level', 'info', '--log-format', 'json'] });
   try {
     let by = await Wire.connect(own.kafkaPort);
     t.is(await makeTopic('cities', COMPACT, by), 0);

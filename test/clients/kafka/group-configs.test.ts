@@ -14,6 +14,7 @@ import { newTopic } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { inProcessNode } from './own-node.ts';
 
 const test = needs('ci');
@@ -181,7 +182,7 @@ test('an empty classic group waits for the initial rebalance delay', async (t) =
 });
 
 test('group configs survive a kill and a clean restart', async (t) => {
-  const node = await TestNode.start({ shards: 2, flags: ['--log-level', 'warn'] });
+  const node = await TestNode.start({ shards: shardsOr(2), flags: ['--log-level', 'warn'] });
   t.teardown(() => node.dispose());
   const group = newGroup();
   const settings = async (run: (by: Wire) => Promise<unknown>) => {

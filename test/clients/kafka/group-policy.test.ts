@@ -1,6 +1,5 @@
 /** The migration policy decides whether a non-empty group may switch between the classic and KIP-848 protocols. */
 import test, { type ExecutionContext } from 'ava';
-import { startNode } from '../../../src/node.ts';
 import { consumerGroupHeartbeat } from '../../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
 import { describeConfigs } from '../../../src/protocols/kafka/calls/describe-configs.ts';
 import { heartbeat } from '../../../src/protocols/kafka/calls/heartbeat.ts';
@@ -13,6 +12,7 @@ import { readAssignment, writeAssignment } from '../../../src/protocols/kafka/su
 import { heartbeatRequest, joinRequest, newGroup } from '../../support/kafka/group-requests.ts';
 import { newTopic } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
+import { startNode } from '../../support/start.ts';
 
 type Policy = 'bidirectional' | 'upgrade' | 'downgrade' | 'disabled';
 

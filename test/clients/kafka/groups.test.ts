@@ -110,7 +110,6 @@ for (const kind of memberKinds.filter((each) => each.static && !each.name.endsWi
 for (const kind of memberKinds.filter((each) => each.givesUp !== true))
   needs(kind.need, kind.need && 'ci')(`${kind.name}: commits survive a node kill, and members resume`, async (t) => {
     const own = await TestNode.start({
-      shards: 1,
       flags: ['--topics-partitions', String(PARTITIONS), '--log-level', 'error'],
     });
     t.teardown(() => own.dispose());

@@ -2,13 +2,14 @@
 import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import test from 'ava';
-import { startNode } from '../../../src/node.ts';
 import { describeCluster } from '../../../src/protocols/kafka/calls/describe-cluster.ts';
 import { findCoordinator } from '../../../src/protocols/kafka/calls/find-coordinator.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { append, batch, fetched, newTopic } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { freePort, TestNode } from '../../support/node.ts';
+import { shardsOr } from '../../support/shards.ts';
+import { startNode } from '../../support/start.ts';
 
 // The node tries to reach these addresses, so they stay on loopback.
 for (const [advertised, host, port] of [
@@ -52,7 +53,7 @@ for (const host of everywhere)
 test('the outside listener advertises its own address and serves the same data', async (t) => {
   const outside = await freePort();
   const flags = ['--kafka-outside-port', `${outside}`, '--kafka-outside-advertised', 'localhost:19092'];
-  const node = await TestNode.start({ shards: 2, flags });
+  const node = await TestNode.start({ shards: shardsOr(2), flags });
   t.teardown(() => node.dispose());
   const [inner, outer] = [await Wire.connect(node.kafkaPort), await Wire.connect(outside)];
   t.teardown(() => {

@@ -22,7 +22,7 @@ const TOPIC = 'news';
 
 async function start(t: ExecutionContext, flags: readonly string[] = []): Promise<TestNode> {
   const inMemory = ['--topics-engine', 'memory', '--topics-partitions', '1', '--log-level', 'error'];
-  const node = await TestNode.start({ shards: 1, flags: [...inMemory, ...flags] });
+  const node = await TestNode.start({ flags: [...inMemory, ...flags] });
   t.teardown(() => node.dispose());
   return node;
 }

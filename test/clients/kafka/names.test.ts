@@ -2,7 +2,6 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { type RunningNode, startNode } from '../../../src/node.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { describeConfigs } from '../../../src/protocols/kafka/calls/describe-configs.ts';
 import { incrementalAlterConfigs } from '../../../src/protocols/kafka/calls/incremental-alter-configs.ts';
@@ -11,6 +10,7 @@ import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { append, fetched, newTopic } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
+import { type RunningNode, startNode } from '../../support/start.ts';
 
 const NAMES = ['constructor', 'toString', 'hasOwnProperty', 'valueOf', '__proto__'];
 

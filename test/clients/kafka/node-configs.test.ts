@@ -1,6 +1,5 @@
 /** Dynamic broker configs as topic defaults, cluster-wide and per node: precedence, validation and persistence. */
 import test from 'ava';
-import { type RunningNode, startNode } from '../../../src/node.ts';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
@@ -10,6 +9,8 @@ import { alter, altered, configValues, described, operations, resources } from '
 import { newName, newTopic } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { TestNode } from '../../support/node.ts';
+import { shardsOr } from '../../support/shards.ts';
+import { type RunningNode, startNode } from '../../support/start.ts';
 
 const { TOPIC, NODE } = resources;
 const { SET, DELETE, APPEND, SUBTRACT } = operations;
@@ -214,7 +215,7 @@ test('an invalid node id, config or value is rejected and changes nothing', asyn
 });
 
 test('dynamic configs survive a kill and are visible on every shard', async (t) => {
-  const node = await TestNode.start({ shards: 2, flags: ['--log-level', 'warn'] });
+  const node = await TestNode.start({ shards: shardsOr(2), flags: ['--log-level', 'warn'] });
   t.teardown(() => node.dispose());
   let client = await Wire.connect(node.kafkaPort);
   t.is(await alter(client, NODE, '', ['log.retention.ms', SET, '2000000'], ['log.roll.ms', SET, '70000']), errors.NONE);

@@ -15,10 +15,11 @@ import { describeBatches, describeRecord } from '../../support/kafka/offsets-rec
 import { append, batch, fetched, newTopic } from '../../support/kafka/requests.ts';
 import type { Wire } from '../../support/kafka/wire.ts';
 import { PASSWORD, secureNode } from '../../support/secure-node.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { until } from '../../support/until.ts';
 
 const { name } = OFFSETS_TOPIC;
-const node = await secureNode({ shards: 2 });
+const node = await secureNode({ shards: shardsOr(2) });
 const admin = await node.kafkaAs('admin');
 await newTopic(admin, 2, 'orders');
 test.after.always(node.stop);

@@ -1,9 +1,10 @@
 /** Starts one node for a test file: in-process for raw requests, or as a child process for consumer group tests. */
 import test from 'ava';
 import { type Client, connect } from '../../../src/client/index.ts';
-import { type RunningNode, startNode } from '../../../src/node.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { TestNode } from '../../support/node.ts';
+import { shardsOr } from '../../support/shards.ts';
+import { type RunningNode, startNode } from '../../support/start.ts';
 
 interface Ending {
   teardown(run: () => void): void;
@@ -41,7 +42,7 @@ export function groupTestNode() {
   let client: Client;
   test.before(async () => {
     const flags = ['--topics-partitions', String(PARTITIONS), '--log-level', 'warn', ...FAST_HEARTBEATS];
-    node = await TestNode.start({ shards: 2, flags });
+    node = await TestNode.start({ shards: shardsOr(2), flags });
     client = await connect({ server: node.server });
   });
   test.after.always(async () => {

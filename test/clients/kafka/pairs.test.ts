@@ -6,13 +6,14 @@ import test from 'ava';
 import { LONG } from '../../support/long.ts';
 import { callboard, TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { sampleMessages, stored } from './message.ts';
 import { readers } from './readers.ts';
 import { kafkaWriters, PLAIN, writers } from './writers.ts';
 
 let node: TestNode;
 test.before(async () => {
-  node = await TestNode.start({ shards: 2, flags: ['--topics-partitions', '1', '--log-level', 'warn'] });
+  node = await TestNode.start({ shards: shardsOr(2), flags: ['--topics-partitions', '1', '--log-level', 'warn'] });
 });
 test.after.always(() => node.dispose());
 

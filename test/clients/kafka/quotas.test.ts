@@ -3,7 +3,6 @@ import { Consumer } from '@platformatic/kafka';
 import type { ExecutionContext } from 'ava';
 import { Kafka, logLevel } from 'kafkajs';
 import { connect } from '../../../src/client/index.ts';
-import { type RunningNode, startNode } from '../../../src/node.ts';
 import { alterClientQuotas } from '../../../src/protocols/kafka/calls/alter-client-quotas.ts';
 import { describeClientQuotas } from '../../../src/protocols/kafka/calls/describe-client-quotas.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
@@ -15,6 +14,7 @@ import { append, batch, fetched, fetchRequest, newTopic, produceRequest } from '
 import { Wire } from '../../support/kafka/wire.ts';
 import { sized } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
+import { type RunningNode, startNode } from '../../support/start.ts';
 
 const test = needs('ci');
 

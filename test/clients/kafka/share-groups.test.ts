@@ -14,9 +14,10 @@ import { append, batch, newTopic } from '../../support/kafka/requests.ts';
 import { ShareMember } from '../../support/kafka/share-member.ts';
 import { finish, open, write } from '../../support/kafka/transaction-requests.ts';
 import type { Wire } from '../../support/kafka/wire.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { inProcessNode } from './own-node.ts';
 
-const own = inProcessNode({ 'topics.partitions': 1, shards: 2 });
+const own = inProcessNode({ 'topics.partitions': 1, shards: shardsOr(2) });
 const RESET = 'share.auto.offset.reset';
 
 /** Fills a topic with three records, and joins the share group of the same name. */

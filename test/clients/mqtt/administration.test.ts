@@ -4,9 +4,10 @@ import { cli } from '../../../src/cli/index.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
 import { apiClient } from '../../support/http.ts';
 import { persistent, startMqttNode, willOf } from '../../support/mqtt-wire.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { until } from '../../support/until.ts';
 
-const node = await startMqttNode({ shards: 2 });
+const node = await startMqttNode({ shards: shardsOr(2) });
 test.after.always(() => node.stop());
 const api = apiClient(`http://127.0.0.1:${node.admin.port}`);
 

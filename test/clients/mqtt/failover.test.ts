@@ -3,18 +3,19 @@ import { connect, type MqttClient } from 'mqtt';
 import { connect as connectNative } from '../../../src/client/index.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { startCluster } from '../../../src/testing/index.ts';
 import { LONG, sized } from '../../support/long.ts';
 import { persistent, Wire, willOf } from '../../support/mqtt-wire.ts';
 import { TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
+import { shardsOr } from '../../support/shards.ts';
+import { startCluster } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
 const test = needs('ci');
 
 test.serial('sessions, packet ids, retained messages and wills survive a snapshot and a kill', async (t) => {
   const port = await freePorts();
-  const node = await TestNode.start({ shards: 1, flags: ['--mqtt-port', String(port)] });
+  const node = await TestNode.start({ flags: ['--mqtt-port', String(port)] });
   t.teardown(() => node.dispose());
   // This client id shares the coordinator of the retained messages, so one snapshot covers both.
   const options = persistent('$retained');
@@ -44,7 +45,7 @@ test.serial('sessions, packet ids, retained messages and wills survive a snapsho
 test.serial('a retained value that an update overtook during the SUBSCRIBE stays withheld after a kill', async (t) => {
   const port = await freePorts();
   const node = await TestNode.start({
-    shards: 2,
+    shards: shardsOr(2),
     flags: ['--mqtt-port', String(port), '--mqtt-queued-messages-max', '100000'],
   });
   t.teardown(() => node.dispose());
@@ -76,7 +77,7 @@ test.serial('a retained value that an update overtook during the SUBSCRIBE stays
 });
 
 test.serial('with a node of three killed under load, QoS 1 loses nothing and QoS 2 arrives once', async (t) => {
-  const cluster = await startCluster({ settings: { 'mqtt.port': 0, 'cluster.failureTimeoutMs': 5_000 } });
+  const cluster = await startCluster({ settings: { 'mqtt.port': 0 } });
   const clients: MqttClient[] = [];
   t.teardown(async () => {
     for (const client of clients) client.end(true);
@@ -140,7 +141,7 @@ test.serial('with a node of three killed under load, QoS 1 loses nothing and QoS
 
 test.serial('the clients of healthy nodes stay connected when a node fails, and miss no QoS 1 message', async (t) => {
   const cluster = await startCluster({
-    settings: { 'mqtt.port': 0, 'mqtt.qos0': 'memory', 'cluster.failureTimeoutMs': 5_000 },
+    settings: { 'mqtt.port': 0, 'mqtt.qos0': 'memory' },
   });
   t.teardown(() => cluster.stop());
   const [doomed, ...healthy] = cluster.nodes.map(({ settings }) => settings['mqtt.port'] as number) as [
@@ -186,7 +187,7 @@ test.serial('the clients of healthy nodes stay connected when a node fails, and 
 
 needs('long').serial('unsaved retained values survive the shutdown and the drain of any node', async (t) => {
   const cluster = await startCluster({
-    settings: { 'mqtt.port': 0, 'mqtt.qos0': 'memory', 'cluster.failureTimeoutMs': 5_000 },
+    settings: { 'mqtt.port': 0, 'mqtt.qos0': 'memory' },
   });
   t.teardown(() => cluster.stop());
   const open = (id: number): Promise<Wire> => Wire.connect(cluster.node((id % 3) + 1).settings['mqtt.port'] as number);

@@ -10,11 +10,12 @@ import type { SessionPage } from '../../../src/model/mqtt/reports.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { persistent, startMqttNode, Wire, willOf } from '../../support/mqtt-wire.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { until } from '../../support/until.ts';
 
 const wsPort = await freePorts();
 const node = await startMqttNode({
-  shards: 2,
+  shards: shardsOr(2),
   'topics.engine': 'local',
   'groups.initialRebalanceMs': 0,
   'mqtt.wsPort': wsPort,

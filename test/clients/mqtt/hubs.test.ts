@@ -9,7 +9,7 @@ import { persistent, startMqttNode, Wire } from '../../support/mqtt-wire.ts';
 import { TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
 
-const node = await startMqttNode({ shards: 1, 'mqtt.queuedMessagesMax': 5, 'mqtt.inflightMax': 2 });
+const node = await startMqttNode({ 'mqtt.queuedMessagesMax': 5, 'mqtt.inflightMax': 2 });
 test.after.always(() => node.stop());
 
 const range = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
@@ -85,7 +85,7 @@ needs('ci')('a QoS 2 message may be as large as CONNACK announces', async (t) =>
 
 needs('long')('a large retained store survives its packed snapshot and a kill', async (t) => {
   const port = await freePorts();
-  const own = await TestNode.start({ shards: 1, flags: ['--mqtt-port', String(port)] });
+  const own = await TestNode.start({ flags: ['--mqtt-port', String(port)] });
   t.teardown(() => own.dispose());
   const publisher = await Wire.connect(port);
   for (const part of range(40))

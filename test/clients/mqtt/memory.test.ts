@@ -6,9 +6,10 @@ import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { persistent, startMqttNode, type Wire } from '../../support/mqtt-wire.ts';
 import { needs } from '../../support/optional.ts';
+import { shardsOr } from '../../support/shards.ts';
 
 const node = await startMqttNode({
-  shards: 2,
+  shards: shardsOr(2),
   'mqtt.qos0': 'memory',
   'mqtt.eventsTopic': 'presence',
   'mqtt.queuedMessagesMax': 50,
@@ -159,7 +160,7 @@ test.serial('$SYS has the values that dashboards for Mosquitto read', async (t) 
 needs('ci').serial('a retained value that is not saved yet survives a shutdown', async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'callboard-mqtt-'));
   t.teardown(() => rm(data, { recursive: true }));
-  const options = { data, shards: 1, 'mqtt.qos0': 'memory' } as const;
+  const options = { data, 'mqtt.qos0': 'memory' } as const;
   const first = await startMqttNode(options);
   const publisher = await first.connect();
   await publisher.publish('lamp', 'on', { qos: 0, retain: true });

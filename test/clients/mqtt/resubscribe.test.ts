@@ -3,12 +3,13 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import { type Packet, parser } from 'mqtt-packet';
 import { startMqttNode } from '../../support/mqtt-wire.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { until } from '../../support/until.ts';
 
 const NAMES = 200;
 const SUBSCRIBES = 30;
 
-const node = await startMqttNode({ shards: 2, 'mqtt.qos0': 'memory', 'mqtt.queuedMessagesMax': 100_000 });
+const node = await startMqttNode({ shards: shardsOr(2), 'mqtt.qos0': 'memory', 'mqtt.queuedMessagesMax': 100_000 });
 test.after.always(() => node.stop());
 
 for (const qos of [0, 1] as const)

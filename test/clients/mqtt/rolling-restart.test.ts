@@ -9,16 +9,16 @@ import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { parser } from 'mqtt-packet';
 import { restartInTurn } from '../../../src/testing/chaos/rolling-restart.ts';
-import { startCluster } from '../../../src/testing/cluster.ts';
 import { persistent, Wire } from '../../support/mqtt-wire.ts';
 import { needs } from '../../support/optional.ts';
+import { startCluster } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
 const SCRIPT = fileURLToPath(new URL('numbers_publisher.py', import.meta.url));
 
 needs('long', 'paho')('messages arrive in the order in which paho wrote them, while every node restarts', async (t) => {
   const cluster = await startCluster({
-    settings: { 'mqtt.port': 0, 'mqtt.queuedMessagesMax': 100_000, 'cluster.failureTimeoutMs': 8_000 },
+    settings: { 'mqtt.port': 0, 'mqtt.queuedMessagesMax': 100_000 },
   });
   t.teardown(() => cluster.stop());
   const portOf = (index: number): number => cluster.node((index % 3) + 1).settings['mqtt.port'] as number;

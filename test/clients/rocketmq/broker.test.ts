@@ -10,14 +10,13 @@ import { Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import { HANDLERS } from '../../../actors/rocketmq/remoting/handlers.ts';
 import { connect } from '../../../src/client/index.ts';
 import { compress } from '../../../src/compression/compression.ts';
-import { startNode } from '../../../src/node.ts';
 import { METHODS, RESOLUTION } from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import { hostHex } from '../../../src/protocols/rocketmq/names.ts';
-import { startCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { sized } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
 import { bodiesOf, type Header, messagesOf, portOf, Remoting } from '../../support/rocketmq-wire.ts';
+import { startCluster, startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 import { grpcStatus } from './grpc.ts';
 
@@ -413,7 +412,7 @@ needs('long')('an unused gRPC connection is closed, unless it has an open call o
 });
 
 needs('ci')('members, locks, offsets, leases and replies span a cluster and survive the loss of a node', async (t) => {
-  const cluster = await startCluster({ settings: { 'rocketmq.port': 0, 'cluster.failureTimeoutMs': 20_000 } });
+  const cluster = await startCluster({ settings: { 'rocketmq.port': 0 } });
   t.teardown(() => cluster.stop());
   const via = (id: number) => Remoting.open(cluster.node(id).settings['rocketmq.port'] ?? 0);
   const retried = (request: () => ReturnType<Remoting['request']>) =>

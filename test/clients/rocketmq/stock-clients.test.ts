@@ -2,7 +2,6 @@
 import { connect as connectHttp2 } from 'node:http2';
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
-import { startNode } from '../../../src/node.ts';
 import { alterClientQuotas } from '../../../src/protocols/kafka/calls/alter-client-quotas.ts';
 import { deleteGroups } from '../../../src/protocols/kafka/calls/delete-groups.ts';
 import { describeGroups } from '../../../src/protocols/kafka/calls/describe-groups.ts';
@@ -17,6 +16,7 @@ import { freePorts } from '../../../src/testing/free-ports.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { needs } from '../../support/optional.ts';
 import { bodiesOf, type Header, messagesOf, portOf, Remoting } from '../../support/rocketmq-wire.ts';
+import { startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 import { GrpcCall } from './grpc.ts';
 

@@ -11,8 +11,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { parseArgs, promisify } from 'node:util';
 import { connect } from '../../../src/client/index.ts';
-import { startCluster } from '../../../src/testing/index.ts';
 import { installClients } from '../../bench/kafka/tools.ts';
+import { startCluster } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
 const MESSAGES = 100_000;
@@ -27,7 +27,7 @@ function install(): string {
 
 const { classpath = install() } = parseArgs({ options: { classpath: { type: 'string' } } }).values;
 const java = ['-Xmx256m', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-cp', classpath];
-const cluster = await startCluster({ settings: { 'cluster.failureTimeoutMs': 10_000 } });
+const cluster = await startCluster();
 const client = await connect({ servers: cluster.servers });
 const admin = client.admin();
 const children: ChildProcess[] = [];

@@ -4,10 +4,10 @@ import { pathToFileURL } from 'node:url';
 import { connect as connectAmqp } from 'amqplib';
 import { connect } from '../../../src/client/index.ts';
 import type { Settings } from '../../../src/settings/settings.ts';
-import type { startCluster } from '../../../src/testing/cluster.ts';
 import { apiClient, basic } from '../../support/http.ts';
 import { type ConnectOptions, Wire } from '../../support/mqtt-wire.ts';
 import { Remoting } from '../../support/rocketmq-wire.ts';
+import { type ClusterOptions, startCluster } from '../../support/start.ts';
 
 export const LAYOUTS = { standalone: 1, cluster: 3 } as const;
 export type Layout = keyof typeof LAYOUTS;
@@ -26,14 +26,13 @@ export async function startNodes(
   folder: string,
   more: (node: number) => Partial<Settings> = () => ({}),
 ) {
-  const start: typeof startCluster = (await import(pathToFileURL(join(checkout, 'src/testing/cluster.ts')).href))
-    .startCluster;
-  const cluster = await start({
+  const release = await import(pathToFileURL(join(checkout, 'src/testing/cluster.ts')).href);
+  const options: ClusterOptions = {
     nodes: LAYOUTS[layout],
     settings: (node) => ({
       ...(layout === 'standalone' && { 'cluster.join': '', 'cluster.advertised': '' }),
       data: join(folder, `node-${node}`),
-      'cluster.failureTimeoutMs': 10_000,
+      shards: 1,
       'auth.enabled': true,
       'mqtt.port': 0,
       'amqp.port': 0,
@@ -52,7 +51,8 @@ export async function startNodes(
       'plugin.deadlineMs': 60_000,
       ...more(node),
     }),
-  });
+  };
+  const cluster = await startCluster(options, release.startCluster);
   const { settings, adminUrl } = cluster.node(1);
   const headers = basic('admin', PASSWORD);
   return {

@@ -14,8 +14,8 @@ import { deadlineAfter, WriteFence } from '../../../runtime/disk/write-fence.ts'
 import { NodeClock } from '../../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../../runtime/platform/random.ts';
 import type { DiskFile, Done } from '../../../runtime/ports.ts';
-import { startNode } from '../../../src/node.ts';
 import { needs } from '../../support/optional.ts';
+import { startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
 const test = needs('ci');

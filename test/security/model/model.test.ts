@@ -4,10 +4,10 @@
  * `RIGHTS_SEEDS=7` or `1-1000` chooses the seeds. A seed fixes the operations, but not their timing on the real node.
  */
 
-import { startNode } from '../../../src/node.ts';
 import { sized } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
 import { JWT_SECRET, PASSWORD } from '../../support/secure-node.ts';
+import { startNode } from '../../support/start.ts';
 import { runSeed } from './scenario.ts';
 
 const test = needs('ci');
