@@ -190,7 +190,7 @@ export class Lifecycle {
   ): void {
     const session = this.#store.sessions.get(connect.clientId);
     if (session?.peer?.id === id && history && session.link?.outbox.agreesWith(history)) {
-      respond(ok({ mappings: this.#sources.mappings }));
+      respond(ok({ mappings: this.#sources.confirmedMappings }));
       session.link.outbox.proceed(history, acks);
       return;
     }
@@ -208,7 +208,7 @@ export class Lifecycle {
     const link = this.#link(session, connect, from);
     this.#expectRepeats(session, link);
     if (history) link.outbox.expectStrays(history);
-    this.#start(session, link, () => respond(ok({ mappings: this.#sources.mappings })));
+    this.#start(session, link, () => respond(ok({ mappings: this.#sources.confirmedMappings })));
     link.outbox.progress(acks, 0);
   }
 
@@ -289,7 +289,7 @@ export class Lifecycle {
       sessionPresent: resumed !== undefined,
       persistent: expiry > 0 || resumed !== undefined,
       hasNoLocal: this.#store.matcher.table.of(session).some(({ options }) => (options & OPTION.noLocal) !== 0),
-      mappings: this.#sources.mappings,
+      mappings: this.#sources.confirmedMappings,
       unsettled: this.#handover.unsettled(clientId, this.#sources.topics),
       takesChanges: true,
       ...(isResumable && { resumeId: id }),

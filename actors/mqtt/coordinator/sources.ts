@@ -56,6 +56,8 @@ export class Sources {
   readonly #byFirstId = new Map<number, (string | undefined)[]>();
   #waiting: Done[] = [];
   mappings: readonly Mapping[] = [];
+  /** The mappings that publishers may use. They lag behind {@link Sources.mappings} until all coordinators confirm. */
+  confirmedMappings: readonly Mapping[] = [];
   retainedTopic: TopicId | undefined;
 
   constructor(environment: Environment, owner: SourcesOwner) {
@@ -134,7 +136,7 @@ export class Sources {
     if (!this.#owner.needsRecords()) for (const topic of this.topics) this.#environment.host.unfollow(topic);
   }
 
-  /** Creates the broker's topics if necessary, and calls back once publishers may use {@link Sources.mappings}. */
+  /** Creates the broker's topics if necessary, and calls back once the mappings of now, or later ones, are confirmed. */
   whenReady(then: Done): void {
     if (this.#announced === this.#latest && this.#waiting.length === 0) then(null);
     else if (this.#waiting.push(then) === 1) this.#createTopics();
@@ -149,15 +151,27 @@ export class Sources {
     const { host } = this.#environment;
     const done: Done = (failure) => host.whenCommitted(() => respond(failure === null ? ok(null) : refusal(failure)));
     this.#refresh();
-    if (mappings !== this.#latest) done(fault('UNAVAILABLE', 'the MQTT topic mappings are changing'));
+    if (mappings !== this.#latest && !this.#knows(mappings))
+      done(fault('UNAVAILABLE', 'the MQTT topic mappings are changing'));
     else if (this.#owner.needsRecords()) this.follow(done);
     else done(null);
+  }
+
+  /** Mappings that have just been replaced are still known, because their topics are read during the grace period. */
+  #knows(json: string): boolean {
+    const [mappings, retainedTopic] = JSON.parse(json) as [Mapping[], TopicId | null];
+    return (
+      retainedTopic === (this.retainedTopic ?? null) &&
+      mappings.every(({ topic, prefix }) => this.#prefixes[this.#topics.get(topic) ?? -1] === prefix)
+    );
   }
 
   #adopt(): void {
     const retry: Done = (failure) =>
       void (failure?.retryable && this.#environment.host.after(10 * RETRY_MS, () => this.#adopt()));
-    const announce = (): void => void (this.#announced !== null && this.whenReady(retry));
+    const announce = (): void => {
+      if (this.#announced !== null || this.#waiting.length > 0) this.whenReady(retry);
+    };
     if (this.#owner.needsRecords()) this.follow((failure) => (failure === null ? announce() : retry(failure)));
     else announce();
   }
@@ -217,8 +231,11 @@ export class Sources {
     );
   }
 
+  /** A round counts even if the mappings change meanwhile, or clients would wait for as long as changes follow each other. */
   #announce(): void {
     this.#refresh();
+    const { mappings } = this;
+    const waitingBefore = this.#waiting.length;
     const command: SyncCommand = { op: 'sync', mappings: this.#latest };
     // With only the default topic, a coordinator reads it from its first subscription on.
     const peers = this.#topics.size === 1 ? [RETAINED_COORDINATOR] : ALL_COORDINATORS;
@@ -226,18 +243,25 @@ export class Sources {
       peers,
       (peer, done: Respond) => this.#environment.ask(peer, command, done),
       (results) => {
-        if (command.mappings !== this.#latest || this.mappings.at(-1)?.prefix !== '') return this.#createTopics();
         const failure = results.find((result) => !result.ok)?.fault ?? null;
+        const isLatest = command.mappings === this.#latest;
+        const hasDefault = mappings.at(-1)?.prefix === '' && mappings.at(-1)?.topic === this.defaultTopic;
+        if (!hasDefault || (failure !== null && !isLatest)) return this.#createTopics();
         if (failure === null) {
           this.#announced = command.mappings;
-          this.#owner.announced(this.mappings);
+          this.confirmedMappings = mappings;
+          this.#owner.announced(mappings);
         }
-        this.#finish(failure);
+        this.#finish(failure, isLatest ? this.#waiting.length : waitingBefore);
       },
     );
   }
 
-  #finish(failure: Fault | null): void {
-    for (const then of this.#waiting.splice(0)) then(failure);
+  /** Calls the first `count` callers back, and starts another round for the rest. */
+  #finish(failure: Fault | null, count = this.#waiting.length): void {
+    const served = this.#waiting.splice(0, count);
+    const hasRest = this.#waiting.length > 0;
+    for (const then of served) then(failure);
+    if (hasRest) this.#createTopics();
   }
 }

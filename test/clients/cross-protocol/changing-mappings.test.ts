@@ -34,15 +34,15 @@ async function useAmqp(port: number, name: string): Promise<void> {
   await connection.close();
 }
 
-async function changeMappings(client: Client, setting: string): Promise<void> {
-  for (let count = 0; count < CHANGES; count++) {
+async function changeMappings(client: Client, setting: string, isEnough: () => boolean): Promise<void> {
+  for (let count = 0; count < CHANGES || !isEnough(); count++) {
     await client.admin().createTopic(`passing${count}`, { partitions: 4, settings: { [setting]: `passing${count}` } });
     if (count > 0) await client.admin().deleteTopic(`passing${count - 1}`);
   }
 }
 
 async function check(t: ExecutionContext, protocol: 'mqtt' | 'amqp', nodes: number): Promise<void> {
-  const deployment = await deploy(nodes, { shards: nodes === 1 ? 2 : 1, [`${protocol}.port`]: 0 });
+  const deployment = await deploy(nodes, { [`${protocol}.port`]: 0 });
   t.teardown(() => deployment.stop());
   await using client = await connect({ server: deployment.servers.join() });
   const ports = deployment.ports(`${protocol}.port`);
@@ -55,7 +55,8 @@ async function check(t: ExecutionContext, protocol: 'mqtt' | 'amqp', nodes: numb
     while (isChanging)
       await use(ports[uses % nodes] as number, `client${uses++}`).catch((error) => errors.push(error.message));
   });
-  await changeMappings(client, setting).finally(() => {
+  // The clients must get through while the changes go on, not only after them.
+  await changeMappings(client, setting, () => uses >= 2 * CLIENTS).finally(() => {
     isChanging = false;
   });
   await Promise.all(clients);
