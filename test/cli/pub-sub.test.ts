@@ -143,10 +143,10 @@ test('pub prints its summary when interrupted during an outage', async (t) => {
   node.createTopic('orders', 1);
   const input = new PassThrough();
   const console = { ...testConsole('', { CALLBOARD_SERVER: server }), input };
-  const running = cli(['pub', 'orders', '--json'], testDependencies(), console);
+  const acked = join(folderOf(t), 'acked.tsv');
+  const running = cli(['pub', 'orders', '--json', '--acked', acked], testDependencies(), console);
   input.write('stored\n');
-  await until(() => valuesOf(node.partition('orders', 0)).length === 1);
-  await sleep(100);
+  await until(() => existsSync(acked) && readFileSync(acked, 'utf8').includes('stored'));
   node.up = false;
   node.disconnect();
   input.write('late\n');

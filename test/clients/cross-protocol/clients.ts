@@ -28,7 +28,7 @@ export interface ProtocolClient {
 
 export interface ClientOptions {
   readonly node: TestNode;
-  /** Kafka's connection timeout and half its session timeout, and the request timeout and invisible time of RocketMQ. */
+  /** The connection timeout, half of Kafka's session timeout, and the request timeout and invisible time of RocketMQ. */
   readonly timeoutMs: number;
   /** A worker takes a few messages of the topic for jobs at a time, and may hold them for minutes. */
   readonly isWorker?: boolean;
@@ -60,9 +60,15 @@ export const namesOf = (protocol: Protocol, { node, isWorker }: Pick<ClientOptio
     : { topic: TOPIC, name: `${protocol}-${node.id}` };
 
 async function native(given: ClientOptions): Promise<ProtocolClient> {
-  const { node, onMessage, onError } = given;
+  const { node, timeoutMs, onMessage, onError } = given;
   const { topic, name } = namesOf('native', given);
-  const client = await connect({ server: `tls://${node.server}`, user: 'native', password: PASSWORD });
+  const connectTimeoutMs = Math.max(10_000, timeoutMs);
+  const client = await connect({
+    server: `tls://${node.server}`,
+    user: 'native',
+    password: PASSWORD,
+    connectTimeoutMs,
+  });
   const producer = client.producer();
   const handle = async ({ key, value, headers }: NativeMessage): Promise<void> => {
     await onMessage({
