@@ -9,6 +9,7 @@ import {
 } from '../../src/core/delivery/move.ts';
 import { needsTicket } from '../../src/core/delivery/order.ts';
 import { assert } from '../../src/model/assert.ts';
+import { readBaseSequence, readRecordCount } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
@@ -169,6 +170,10 @@ export class Mover {
       this.#finish({ type: 'moveDropped', target: log }, target.messages);
       return;
     }
+    assert(
+      readBaseSequence(batch) === target.sequence && readRecordCount(batch) === target.count,
+      'a batch must be sent as it was logged',
+    );
     client.append(log, batch, (response) => {
       if (response.type === 'appended')
         this.#ticketsOf(log).report(response.baseOffset + target.count, () =>
@@ -189,6 +194,7 @@ export class Mover {
   }
 
   #finish(record: MoveRecord, messages: readonly MovedMessage[]): void {
+    assert(this.#sending.has(record.target), 'only a batch in flight can end');
     this.#owner.propose(record);
     this.#sending.delete(record.target);
     for (const message of messages) {

@@ -3,7 +3,9 @@
  * routing has reached them. Each extension has a lane of barriers, which wait only for the topics that it follows, and
  * the native queues share one. So an MQTT broadcast does not hold up an AMQP declaration or a job's lookup.
  */
+
 import type { Follower } from '../../src/core/delivery/following.ts';
+import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';
@@ -117,6 +119,7 @@ export class Barriers {
       const width = client.topics.ownerOf(log)?.topic.partitions.length ?? 1;
       const check = this.#checkEnd(log);
       reader.find(log, 'end', (response) => {
+        assert(round.missing > 0, 'a barrier has got more end offsets than it asked for');
         if (response.type === 'found' && (response.ticket?.ends.length ?? 1) > width) {
           round.isStale = true;
           client.after(RETRY_MS, () => round.missing--);

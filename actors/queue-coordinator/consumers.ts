@@ -4,6 +4,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Consumer } from '../../src/core/delivery/consumer.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import type { Principal } from '../../src/model/access.ts';
+import { assert } from '../../src/model/assert.ts';
 import { readNextOffset } from '../../src/model/batch.ts';
 import { type Fault, fault, MOVED } from '../../src/model/faults.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
@@ -100,6 +101,7 @@ export class Consumers {
     let open = true;
     let waited = waitMs === 0;
     const respondWhenCommitted = (reply: AcquireReply): void => {
+      assert(!queue.window.hasChanges || engine.state.changedQueues.has(queue), 'the commit must include the leases');
       const unsent = { queue, owner, leases: reply.leases };
       this.#unsent.add(unsent);
       engine.whenCommitted(() => {

@@ -3,6 +3,7 @@
  * as records. Routing, leases and acks take effect at once and are logged by checkpoints. Every write ends with a
  * checkpoint, so the log always describes one moment.
  */
+
 import type { DispatchSource, QueueFilter } from '../../src/core/delivery/dispatch.ts';
 import type { Page } from '../../src/core/delivery/index/page.ts';
 import { isMoveRecord, type MoveRecord } from '../../src/core/delivery/move.ts';
@@ -11,6 +12,7 @@ import { type QueueRecord, QueueState } from '../../src/core/delivery/queue-stat
 import type { Lookup, RecordCache } from '../../src/core/delivery/record-cache.ts';
 import type { IndexChange } from '../../src/core/delivery/window.ts';
 import type { Principal } from '../../src/model/access.ts';
+import { assert } from '../../src/model/assert.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
 import { compileFilter, type Filter } from '../../src/model/filter/filter.ts';
@@ -108,6 +110,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   spills = false;
   now = 0;
   rerouting = true;
+  /** Queues have entries for records that the routed offsets do not cover yet. */
+  isRouting = false;
   /** Counts the changes of topics. */
   topicsVersion = 0;
   /** Callbacks that wait for a commit. */
@@ -397,6 +401,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   checkpoint(): void {
+    assert(!this.isRouting, 'after a checkpoint during routing, a recovery would route records twice');
     this.#mustCheckpoint = false;
     this.#checkpointing = true;
     for (const record of this.state.checkpoint()) this.#stateLog.propose(record);

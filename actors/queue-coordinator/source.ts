@@ -3,8 +3,10 @@
  * The lowest of the partitions' next records comes first (src/core/delivery/order.ts). A partition that has no next record
  * may still owe an earlier one. Usually the ticket rules that out; otherwise the partition is asked for its end.
  */
+
 import { isSameLife, type Position, precedes } from '../../src/core/delivery/order.ts';
 import { indexIn, type Span } from '../../src/core/delivery/record-cache.ts';
+import { assert } from '../../src/model/assert.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage, Ticket } from '../../src/model/message.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
@@ -162,10 +164,13 @@ export class Source implements Waiter {
   #run(span: Span, next: number, rival: Head | null, visit: Visit): boolean {
     const { log, messages } = span;
     const screened = this.#schedule.screenedTo(span, this);
-    if (screened <= this.#routed(log)) return false;
+    const routed = this.#routed(log);
+    if (screened <= routed) return false;
     const end = Math.min(next, span.next, this.#limitOf(log), screened);
-    let index = indexIn(span, this.#routed(log));
+    let index = indexIn(span, routed);
     let message = messages[index] as StoredMessage;
+    assert(message.logOffset === routed, 'routing must continue at the routed offset');
+    this.#engine.isRouting = true;
     let goesOn = visit(message);
     for (let following = messages[++index]; goesOn && following !== undefined; following = messages[++index]) {
       if (following.logOffset >= end || following.ticket !== message.ticket) break;
@@ -175,6 +180,7 @@ export class Source implements Waiter {
     }
     if (index >= messages.length) span.isPassed = true;
     this.#advance(log, message.logOffset + 1);
+    this.#engine.isRouting = false;
     if (!goesOn) this.wake();
     return goesOn;
   }
@@ -191,6 +197,7 @@ export class Source implements Waiter {
 
   #advance(log: PartitionId, offset: number): void {
     const { routed, changedOffsets } = this.#engine.state;
+    assert(offset > this.#routed(log), 'routing must advance');
     routed.set(log, offset);
     changedOffsets.add(log);
   }

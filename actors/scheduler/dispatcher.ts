@@ -9,6 +9,7 @@ import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { DueEntry } from '../../src/core/delivery/schedule/due-index.ts';
 import { storedEntries, type Target, takeEntries } from '../../src/core/delivery/schedule/schedule.ts';
 import type { Delegation } from '../../src/model/access.ts';
+import { assert } from '../../src/model/assert.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
@@ -118,22 +119,30 @@ export class Dispatcher {
   }
 
   #start(target: Target, topic: Topic): void {
-    const { log, context } = this.#term.services;
     if (target.moving.length === 0) {
+      const now = this.#term.services.context.now();
       const bytesMax = Math.min(MOVE_BYTES_MAX, topic.settings.batchBytesMax - BATCH_HEADER_BYTES);
       const isCrowded = [...this.#active].reduce((sum, { moving }) => sum + moving.length, 0) >= MOVING_MAX;
-      const due = takeEntries(target.waiting.dueBy(context.now()), bytesMax, isCrowded ? SMALL_MOVE : undefined);
+      const due = takeEntries(target.waiting.dueBy(now), bytesMax, isCrowded ? SMALL_MOVE : undefined);
       const allowed = this.#authorize(target, topic, due);
       if (!allowed.ok) {
         this.#failed(target, allowed.fault);
         return;
       }
-      if (allowed.value.length > 0) log.propose({ ...target.id, type: 'moveStarted', ...storedEntries(allowed.value) });
+      if (allowed.value.length > 0) this.#logMove(target, allowed.value, now);
     }
     const partition = partitionAt(topic, target.id);
     if (!partition.ok) this.#failed(target, partition.fault);
     else if (target.moving.length > 0) this.#append(target, topic, partition.value);
     else this.#term.whenCommitted(() => this.#continue(target));
+  }
+
+  /** @param entries in the order of their due times. */
+  #logMove(target: Target, entries: readonly DueEntry[], now: number): void {
+    const { count } = target.waiting;
+    assert((entries.at(-1) as DueEntry).deliverAt <= now, 'a message must not be delivered before it is due');
+    this.#term.services.log.propose({ ...target.id, type: 'moveStarted', ...storedEntries(entries) });
+    assert(target.waiting.count === count - entries.length, 'a moving message must no longer wait');
   }
 
   /** Cancels the messages whose sender has lost a right, but postpones jobs, which must not vanish. A topic mode makes them all wait instead. */
@@ -168,8 +177,10 @@ export class Dispatcher {
       producerEpoch: id<ProducerEpoch>(target.epoch),
       baseSequence: target.sequence,
     };
-    this.#payloads.read(target.moving, (records) => {
+    const { moving } = target;
+    this.#payloads.read(moving, (records) => {
       if (!records.ok) return this.#failed(target, records.fault);
+      assert(records.value.count === moving.length, 'a move must have one record for each of its messages');
       const bytes = records.value.finish(crc32c, { producer });
       if (settings.timestamps === 'append') stampTime(bytes, Math.floor(context.now()), crc32c);
       term.whenCommitted(() =>
@@ -178,6 +189,10 @@ export class Dispatcher {
           (request) => ({ type: 'append', request, acks: 'all', bytes }),
           (appended) => {
             if (!appended.ok) return this.#failed(target, appended.fault);
+            assert(
+              target.moving === moving && target.sequence === producer.baseSequence,
+              'a move must not change while it is appended',
+            );
             context.count('scheduled_delivered', target.moving.length);
             const watchers = this.#watchers.get(target);
             if (watchers !== undefined)
@@ -211,6 +226,7 @@ export class Dispatcher {
   }
 
   #release(target: Target): void {
+    assert(this.#active.has(target), 'a partition has one move in flight');
     this.#active.delete(target);
     for (const next of this.#queued) {
       if (this.#active.size >= MOVES_MAX) return;

@@ -1,7 +1,9 @@
 /** Logs stored payloads as waiting messages. */
+
 import type { DueEntry } from '../../src/core/delivery/schedule/due-index.ts';
-import { storedEntries, type Target, type TargetId } from '../../src/core/delivery/schedule/schedule.ts';
+import { storedEntries, type TargetId } from '../../src/core/delivery/schedule/schedule.ts';
 import type { Delegation } from '../../src/model/access.ts';
+import { assert } from '../../src/model/assert.ts';
 import { FIRST_GUEST_ID, schedulerOf } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { Term } from './term.ts';
@@ -23,6 +25,8 @@ export function enterMessages(
     ...(delegation && { delegation }),
   });
   services.context.count('scheduled_accepted', messages.length);
-  dispatcher.wake(schedule.target(place) as Target);
+  const target = schedule.target(place);
+  assert(target?.nextId === firstId + messages.length, 'the id of a scheduled message must not be used again');
+  dispatcher.wake(target);
   return firstId;
 }

@@ -2,12 +2,14 @@
  * Serves the requests about repeating messages, and turns their ticks into due messages. A tick's message and the time of
  * the next tick are logged in one step, so that a new leader neither repeats nor skips a tick.
  */
+
 import type { Timer } from '../../runtime/actor.ts';
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { Review } from '../../src/core/access/review.ts';
 import { measureRecords } from '../../src/core/delivery/schedule/admission.ts';
 import { type Repeat, type RepeatId, repeatBytes } from '../../src/core/delivery/schedule/repeats.ts';
 import { storageRefusal } from '../../src/model/app.ts';
+import { assert } from '../../src/model/assert.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { BatchBuilder, recordBytesMax } from '../../src/model/batch-builder.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
@@ -286,7 +288,9 @@ export class Repeater {
     });
   }
 
-  #advance({ topic, name, ticks }: Repeat, nextAt: number | null, sent: number): void {
+  #advance(repeat: Repeat, nextAt: number | null, sent: number): void {
+    assert(this.#isCurrent(repeat), 'a tick must fire once');
+    const { topic, name, ticks } = repeat;
     const { log, context } = this.#term.services;
     context.count('repeat_ticks', sent);
     if (nextAt === null) this.#remove({ topic, name });

@@ -6,6 +6,7 @@
 
 import type { Actor, Address, Context, Message } from '../../runtime/actor.ts';
 import { decodeScheduleRecord, type ScheduleRecord } from '../../src/core/delivery/schedule/schedule.ts';
+import { assert } from '../../src/model/assert.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
@@ -160,6 +161,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   }
 
   #complete(incoming: Incoming, outcome: Result<SchedulingReply>): void {
+    assert(this.#serving.has(incoming), 'a request must have one outcome');
     this.#serving.delete(incoming);
     // A deposed leader must not report that a job is absent.
     this.#log['messageIds' in incoming.ask ? 'whenConfirmed' : 'whenCommitted']((refused) => {
@@ -182,6 +184,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
 
   #respond(incoming: Incoming, response: SchedulerResponse): void {
     this.#pendingBytes -= bytesOf(incoming);
+    assert(this.#pendingBytes >= 0, 'more bytes were released than were pending');
     this.#context.reply(incoming.from, response);
   }
 }

@@ -1,5 +1,7 @@
 /** The copy of one partition at its leader. Its progress is the local log end, so it keeps nothing that a crash could lose. */
+
 import { type Anchor, hasDiverged, lastAnchorIn, toCopyable } from '../../../src/core/mirror/batches.ts';
+import { assert } from '../../../src/model/assert.ts';
 import { readBaseOffset } from '../../../src/model/batch.ts';
 import { type BatchRange, checkContinuation, RANGE_OFFSETS_MAX } from '../../../src/model/batch-range.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
@@ -88,6 +90,7 @@ export class PartitionCopy {
 
   /** Returns false if the task has failed, and may still be using its bytes. */
   *#exclusively(task: Task): Task<boolean> {
+    assert(this.busySince === null, 'a copy has one operation in flight');
     this.busySince = this.#host.context.monotonic();
     const failure = yield* attempt(task);
     this.busySince = null;
@@ -133,6 +136,8 @@ export class PartitionCopy {
       return yield* this.#stop('diverged', `the source has other records than the copy before offset ${local.end}`);
     this.#isChecked ||= bytes.length > 0;
     if (next > local.end) {
+      assert(this.#isChecked || local.anchor === null, 'a copy must find its last batch at the source before it grows');
+      assert(bytes.length > 0 || next === this.#skipTo, 'a copy skips only the offsets that the source has deleted');
       local.end = next;
       local.anchor = lastAnchorIn(bytes) ?? local.anchor;
       yield* appendRange(this.#host, this.log, this.#mirror, range);

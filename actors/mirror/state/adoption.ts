@@ -4,6 +4,7 @@
  * the recorded ends, so another one can always start over.
  */
 
+import { assert } from '../../../src/model/assert.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, markedBy } from '../../../src/model/features.ts';
 import { FIRST_SCHEDULER_PARTITION, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
@@ -198,7 +199,8 @@ export class Adopter {
     return plan;
   }
 
-  *#write({ logs, token }: Adoption, plan: Plan, source: Entries, own: Side): Task {
+  *#write({ logs, ends, token }: Adoption, plan: Plan, source: Entries, own: Side): Task {
+    assert(ends.length === logs.length, 'a state log must be suspended before its state is replaced');
     const schedulers = logs.filter((log) => !isQueueLog(log));
     yield* new QueueMerge(plan, source, new Entries(own, new Map()), logs.filter(isQueueLog), token).install();
     yield* installSchedules(source.side, own, schedulers, token);

@@ -1,6 +1,8 @@
 /** Adds the source's delayed, repeating and half messages and its deduplication ids to this cluster's schedulers. */
+
 import { packEntries, partitionPoint, unpackEntries } from '../../../src/core/delivery/schedule/due-index.ts';
 import type { Schedule, ScheduleRecord, Target } from '../../../src/core/delivery/schedule/schedule.ts';
+import { assert } from '../../../src/model/assert.ts';
 import { id, type PartitionId, SCHEDULER_PARTITIONS, type TopicId } from '../../../src/model/ids.ts';
 import type { Task } from '../../messaging/task.ts';
 import { damage, NOT_COPIED, type Side } from './side.ts';
@@ -51,8 +53,11 @@ function* adopt(source: Side, log: PartitionId, schedule: Schedule, output: Outp
   const copies = yield* source.copyRecords(payloadsOf(log), offsets, payloadsOf(output.log));
   if (copies.includes(NOT_COPIED)) throw damage(`the copy of log ${payloadsOf(log)} lacks a delayed message`);
   output.payloadEnd = Math.max(output.payloadEnd, (copies.at(-1) ?? -1) + 1);
-  const copyOf = (offset: number): number =>
-    copies[partitionPoint(offsets.length, (index) => (offsets[index] as number) < offset)] as number;
+  const copyOf = (offset: number): number => {
+    const at = partitionPoint(offsets.length, (index) => (offsets[index] as number) < offset);
+    assert(offsets[at] === offset, 'a delayed message must keep its own payload');
+    return copies[at] as number;
+  };
   for (const record of schedule.snapshot()) {
     if (!('topic' in record)) continue;
     const topic = localOf(record.topic);

@@ -1,4 +1,5 @@
 /** Appends a snapshot to a state log whose owner is suspended. It replaces the state once its end is committed. */
+import { assert } from '../../../src/model/assert.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -11,6 +12,7 @@ export class SnapshotWriter<Entry> {
   readonly #host: MirrorHost;
   readonly #token: string;
   readonly #builder = new BatchBuilder();
+  #isFinished = false;
 
   constructor(host: MirrorHost, log: PartitionId, token: string) {
     this.log = log;
@@ -27,10 +29,12 @@ export class SnapshotWriter<Entry> {
 
   *finish(): Task {
     this.#put(this.#host.init.codec.encode(SNAPSHOT_VALUES.end));
+    this.#isFinished = true;
     yield* this.#flush();
   }
 
   #put(value: Uint8Array): void {
+    assert(!this.#isFinished, 'a record after the end of a snapshot would be lost');
     this.#builder.add(Math.floor(this.#host.context.now()), null, value);
   }
 

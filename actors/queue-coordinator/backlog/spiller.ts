@@ -2,11 +2,13 @@
  * Keeps the indexes of a shard's queues within their memory, by writing pages to the relocation log. A page replaces its
  * pieces only once it is committed, so a crash in between leaves no more than an unreferenced record.
  */
+
 import { Block } from '../../../src/core/delivery/index/block.ts';
 import { type LogRange, overlapOf } from '../../../src/core/delivery/index/entry.ts';
 import { Page, type PageRecord, type Piece, spillableRuns } from '../../../src/core/delivery/index/page.ts';
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
+import { assert } from '../../../src/model/assert.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { QUEUE_PARTITIONS, RELOCATION_LOG } from '../../../src/model/queue.ts';
@@ -166,7 +168,9 @@ export class Spiller {
     const isUnchanged = owner.state.has(queue) && run[0]?.position === position && index.has(run);
     if (!isUnchanged || run.some(this.#keeper(queue, index))) return;
     const page = Page.of(run, offset, value.length, copyOffset);
+    const { length } = queue.window;
     owner.change(queue, { type: 'spliced', ...index.spliceOf(page, [page.stored()]) });
+    assert(queue.window.length === length, 'a page must have exactly the entries that it replaces');
     owner.client.context.count('queue_pages.spilled', 1);
   }
 }

@@ -3,10 +3,12 @@
  * requests. The jobs then go through the mover, so a deposed coordinator adds none. Delayed jobs go to a scheduler, which
  * takes them only if no other round has looked there since.
  */
+
 import { delegationOf, onTopic } from '../../../src/core/access/indirect.ts';
 import { admit } from '../../../src/core/delivery/admission.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { storageRefusal } from '../../../src/model/app.ts';
+import { assert } from '../../../src/model/assert.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
@@ -80,6 +82,7 @@ export class JobAdder {
     }
     const charge = (sign: number): void => {
       this.#bytes += sign * bytes;
+      assert(this.#bytes >= 0, 'a request to add jobs has ended twice');
       this.#engine.state.charge(sign * bytes);
     };
     const finish = (reply: QueueReply | Fault): void => {
@@ -138,7 +141,8 @@ export class JobAdder {
   }
 
   #nextRound(queue: Queue): void {
-    const waiting = this.#waiting.get(queue) ?? [];
+    const waiting = this.#waiting.get(queue);
+    assert(waiting !== undefined, 'a queue has one round of adds at a time');
     if (waiting.length === 0) {
       this.#waiting.delete(queue);
       return;

@@ -290,7 +290,12 @@ export class Dispatch {
   #lease(consumer: Consumer, slot: Slot, message: StoredMessage): void {
     const { credit, sharedCredit, leaseMs } = consumer;
     assert(slot.state === 'ready' || this.#continuesRun(slot), 'only a ready message can be leased');
-    assert(message.logOffset === slot.entry.logOffset, 'the record is not the one that the queue refers to');
+    const { log, logOffset } = slot.entry;
+    assert(
+      message.log === log && message.logOffset === logOffset,
+      'the record is not the one that the queue refers to',
+    );
+    assert(hasCredit(consumer) && this.#queue.leasesLeft > 0, 'a lease exceeds the credit or the limit on concurrency');
     const bytes = contentBytes(message);
     credit.messages--;
     if (!consumer.wholeBatches) credit.bytes -= bytes;
@@ -344,6 +349,8 @@ export class Dispatch {
     if (consumer.once) queue.unsubscribe(consumer);
     const deliveries = slots.map((slot, index) => {
       const { entry } = slot;
+      assert(slot.state === 'leased' && slot.owner === consumer.owner, 'a lease must have one holder');
+      assert(leaseId > slot.leaseId, 'a new lease must fence the earlier ones');
       const isRepeated = slot.leaseId > 0 || queue.mayHaveDelivered(entry.position);
       slot.leaseId = leaseId;
       if (slot.until > 0) slot.until += leadMs;

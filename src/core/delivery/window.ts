@@ -82,6 +82,14 @@ export type IndexChange =
 /** For a planned move: an emptied lane, one of its pieces, or packed entries of the window. */
 export type WindowNote = Pick<QueueIndex, 'end' | 'recoveredEnd'> | Splice | { readonly slots: Uint8Array };
 
+/** Only the window itself blocks a message, in place of making it ready. */
+function mayBecome(from: SlotState, to: SlotState): boolean {
+  if (to === 'leased') return from === 'ready' || from === 'blocked' || from === 'leased';
+  if (to === 'delayed') return from === 'leased';
+  if (to === 'parked') return from === 'leased' || from === 'dead';
+  return to === 'ready' || (to === 'dead' && from !== 'dead');
+}
+
 const SLOT_BYTES = 390;
 const HOLE_BYTES = 50;
 /** What a slot adds in an ordered queue. */
@@ -238,7 +246,8 @@ export class DeliveryWindow implements EntrySink {
   // ---- changes
 
   add(entry: IndexEntry): void {
-    this.#push(entry);
+    const isAdded = this.#push(entry);
+    assert(isAdded, 'a new message must follow the last one of its lane');
     if (entry.transient) this.#hadTransient = true;
     else this.#changes?.added.push(entry);
   }
@@ -252,6 +261,7 @@ export class DeliveryWindow implements EntrySink {
   /** Connection-bound leases and blocking are not logged. */
   transition(slot: Slot, state: SlotState, until = 0): void {
     assert(this.get(slot.entry.position) === slot, 'a finished message cannot change its state');
+    assert(mayBecome(slot.state, state), 'a message cannot enter this state from its present one');
     assert(state !== 'delayed' || until > 0, 'a retry delay has no end');
     this.#setState(slot, state, until);
     const changes = state !== 'leased' || until > 0 ? this.#changes : null;
@@ -272,6 +282,7 @@ export class DeliveryWindow implements EntrySink {
 
   finish(slot: Slot): void {
     assert(this.get(slot.entry.position) === slot, 'a message is finished twice');
+    assert(this.counts[slot.state] > 0, 'the window has not counted a message');
     this.#close(slot);
     if (!slot.entry.transient) this.#logFinished(slot.entry.position, slot.entry.position);
   }
@@ -535,9 +546,12 @@ export class DeliveryWindow implements EntrySink {
     else finished?.push([first, last]);
   }
 
-  #push(entry: IndexEntry): void {
+  /** Returns false if the lane is past the entry, as in a replay after a snapshot. */
+  #push(entry: IndexEntry): boolean {
     const lane = this.#laneAt(entry.position);
-    if (lane !== undefined && entry.position >= lane.end) lane.push(entry);
+    if (lane === undefined || entry.position < lane.end) return false;
+    lane.push(entry);
+    return true;
   }
 
   /** Takes an entry that has left the backlog. */
