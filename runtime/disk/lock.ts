@@ -10,7 +10,8 @@
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { connect, createServer, type Server } from 'node:net';
-import { join, relative } from 'node:path';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { DirectoryLease, isLeaseName, type LockHolder, remoteHolder } from './directory-lease.ts';
 import { deadlineAfter, WriteFence } from './write-fence.ts';
 
@@ -47,55 +48,53 @@ export function takeLock(
 /** Returns the lock's holder without locking: `dead` if there is none, null if it cannot be identified. */
 export async function lockHolder(folder: string): Promise<LockHolder | null | 'dead'> {
   if (process.platform === 'win32') return querySocket(pipeOf(folder));
-  const highest = highestLock(folder);
-  const sockets = new SocketFolder(folder);
-  return findHolder(folder, sockets, highest).finally(() => sockets.close());
+  return findHolder(folder, highestLock(folder));
 }
 
-async function findHolder(folder: string, sockets: SocketFolder, highest: number): Promise<LockHolder | null | 'dead'> {
-  const local = highest === 0 ? 'dead' : await querySocket(sockets.path(`lock.${highest}`));
+async function findHolder(folder: string, highest: number): Promise<LockHolder | null | 'dead'> {
+  const local = highest === 0 ? 'dead' : await withSocketPath(folder, `lock.${highest}`, querySocket);
   return local === 'dead' ? remoteHolder(folder) : local;
 }
 
 async function takeSocket(folder: string, self: LockHolder, token: string, fence: WriteFence): Promise<LockResult> {
-  const sockets = new SocketFolder(folder);
   const server = createHolderServer(self);
+  const starter = `starting.${token}`;
   try {
-    const starter = `starting.${token}`;
-    await listen(server, sockets.path(starter));
-    const result = await acquire(folder, sockets, starter, () => new DirectoryLease(folder, self, token, fence));
+    await withSocketPath(folder, starter, (path) => listen(server, path));
+    const result = await acquire(folder, starter, () => new DirectoryLease(folder, self, token, fence));
     if ('heldBy' in result) {
-      await close(server, sockets);
+      await close(server);
       return result;
     }
     const release = (): Promise<void> => {
       fence.revoke();
       result.release();
-      return close(server, sockets);
+      return close(server);
     };
     return { lock: { lost: result.lost, release } };
   } catch (error) {
-    await close(server, sockets);
+    await close(server);
     throw error;
+  } finally {
+    fs.rmSync(join(folder, starter), { force: true });
   }
 }
 
 /** Links `starter` to the next lock number, retrying lost races. Returns the new lease or the current holder. */
 async function acquire(
   folder: string,
-  sockets: SocketFolder,
   starter: string,
   createLease: () => DirectoryLease,
 ): Promise<DirectoryLease | { readonly heldBy: LockHolder | null }> {
   for (;;) {
     const highest = highestLock(folder);
-    const heldBy = await findHolder(folder, sockets, highest);
+    const heldBy = await findHolder(folder, highest);
     if (heldBy !== 'dead') return { heldBy };
     const lease = createLease();
     try {
       if (claimNumber(folder, starter, highest + 1)) {
         await lease.activate();
-        await removeStaleSockets(folder, sockets, highest + 1);
+        await removeStaleSockets(folder, highest + 1);
         return lease;
       }
     } catch (error) {
@@ -116,12 +115,13 @@ function claimNumber(folder: string, starter: string, number: number): boolean {
 }
 
 /** Removes the lock and contender sockets of dead processes. */
-async function removeStaleSockets(folder: string, sockets: SocketFolder, mine: number): Promise<void> {
+async function removeStaleSockets(folder: string, mine: number): Promise<void> {
   const now = fs.statSync(join(folder, `lock.${mine}`)).ctimeMs;
   for (const name of fs.readdirSync(folder)) {
     const number = LOCK_NAME.exec(name)?.[1];
     const left = number === undefined ? isOldStarter(folder, name, now) : Number(number) < mine;
-    if (left && (await querySocket(sockets.path(name))) === 'dead') fs.rmSync(join(folder, name), { force: true });
+    if (left && (await withSocketPath(folder, name, querySocket)) === 'dead')
+      fs.rmSync(join(folder, name), { force: true });
   }
 }
 
@@ -154,27 +154,27 @@ export function isLockName(name: string): boolean {
   return LOCK_NAME.test(name) || STARTER_NAME.test(name) || isLeaseName(name);
 }
 
-/** Keeps socket paths short in deep directories: through /proc/self/fd on Linux, with a relative path elsewhere. */
-class SocketFolder {
-  readonly #descriptor: number | null;
-  readonly #prefix: string;
+const fitsSocket = (path: string): boolean => Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX;
 
-  constructor(folder: string) {
-    this.#descriptor = process.platform === 'linux' ? fs.openSync(folder, fs.constants.O_DIRECTORY) : null;
-    const near = relative(process.cwd(), folder) || '.';
-    const shortest = near.length < folder.length ? near : folder;
-    this.#prefix = this.#descriptor === null ? shortest : `/proc/self/fd/${this.#descriptor}`;
+/**
+ * Calls `use` with a path to the socket `name` in `folder` that is short enough to bind or connect. A long path is
+ * replaced with one through /proc/self/fd on Linux, and through a symbolic link elsewhere. The link is in a new folder
+ * that other users cannot change. It exists only during the call, so a node that is killed later leaves nothing behind.
+ */
+async function withSocketPath<T>(folder: string, name: string, use: (path: string) => Promise<T>): Promise<T> {
+  if (fitsSocket(join(folder, name))) return use(join(folder, name));
+  if (process.platform === 'linux') {
+    const descriptor = fs.openSync(folder, fs.constants.O_DIRECTORY);
+    return use(`/proc/self/fd/${descriptor}/${name}`).finally(() => fs.closeSync(descriptor));
   }
-
-  path(name: string): string {
-    const path = join(this.#prefix, name);
-    if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX)
-      throw new Error(`${path} is too long for a Unix socket: use a working directory closer to the data folder`);
-    return path;
-  }
-
-  close(): void {
-    if (this.#descriptor !== null) fs.closeSync(this.#descriptor);
+  const temporary = fitsSocket(join(tmpdir(), 'callboard-XXXXXX', 'data', name)) ? tmpdir() : '/tmp';
+  const parent = fs.mkdtempSync(join(temporary, 'callboard-'));
+  const link = join(parent, 'data');
+  try {
+    fs.symlinkSync(fs.realpathSync(folder), link);
+    return await use(join(link, name)).finally(() => fs.unlinkSync(link));
+  } finally {
+    fs.rmdirSync(parent);
   }
 }
 
@@ -220,14 +220,9 @@ function listen(server: Server, path: string): Promise<void> {
   });
 }
 
-function close(server: Server, sockets?: SocketFolder): Promise<void> {
-  return new Promise((resolve) => {
-    // The callback gets an error if the server never listened, which can be ignored.
-    server.close(() => {
-      sockets?.close();
-      resolve();
-    });
-  });
+function close(server: Server): Promise<void> {
+  // The callback gets an error if the server never listened, which can be ignored.
+  return new Promise((resolve) => server.close(() => resolve()));
 }
 
 /** Queries a lock socket. Returns `dead` if nothing listens, or null if the listener does not identify itself. */

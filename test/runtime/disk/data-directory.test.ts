@@ -5,7 +5,7 @@ import fs, { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkS
 import { syncBuiltinESMExports } from 'node:module';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type DataFolder, FolderError, openFolder } from '../../../runtime/disk/data-directory.ts';
 import { lockHolder, takeLock } from '../../../runtime/disk/lock.ts';
@@ -267,6 +267,44 @@ test('locks a folder whose path exceeds the socket path limit', async (t) => {
   t.is((await refusal(folder)).code, 'LOCKED');
   await own.release();
 });
+
+for (const [kind, name] of [
+  ['short', 't'],
+  ['long', 't'.repeat(120)],
+] as const)
+  needs('posix').serial(`locks a folder with a long path on macOS, if the temporary folder's is ${kind}`, async (t) => {
+    const base = mkdtempSync('/tmp/callboard-folder-');
+    const [folder, links] = [join(base, 'é'.repeat(60), 'y'.repeat(120)), join(base, name)];
+    mkdirSync(links);
+    const { platform } = process;
+    const previous = tmpdir();
+    const { symlinkSync: link } = fs;
+    const parents = new Map<string, number>();
+    fs.symlinkSync = (target, path) => {
+      const parent = dirname(String(path));
+      parents.set(parent, fs.statSync(parent).mode & 0o777);
+      link(target, path);
+    };
+    syncBuiltinESMExports();
+    Object.defineProperty(process, 'platform', { value: 'darwin' });
+    process.env.TMPDIR = links;
+    t.teardown(() => {
+      fs.symlinkSync = link;
+      syncBuiltinESMExports();
+      Object.defineProperty(process, 'platform', { value: platform });
+      process.env.TMPDIR = previous;
+      rmSync(base, { recursive: true });
+    });
+
+    const own = await openFolder(folder, { nodeId: 1 }, world);
+    t.regex((await refusal(folder)).message, new RegExp(`process ${process.pid},`));
+    t.deepEqual(new Set(parents.values()), new Set([0o700]), 'other users cannot replace a link');
+    t.deepEqual([...parents.keys()].filter(fs.existsSync), [], 'a kill would leave no link behind');
+    t.deepEqual(new Set([...parents.keys()].map(dirname)), new Set([kind === 'short' ? links : '/tmp']));
+    await own.release();
+    await (await openFolder(folder, { nodeId: 1 }, world)).release();
+    t.deepEqual(readdirSync(folder).sort(), ['lock.2', 'node.json', 'opening.json']);
+  });
 
 test('the lock holds through a symbolic link', async (t) => {
   const base = temporary(t);
