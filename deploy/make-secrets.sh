@@ -15,7 +15,17 @@ assign() {
 }
 # OpenSSL reports progress on standard error, so that is shown only after a failure.
 quietly() { output=$("$@" 2>&1) || { echo "$output" >&2; exit 1; }; }
-new_key="-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
+# LibreSSL, the openssl of macOS, writes the curve's parameters by default. NATS and OpenSSL accept only its name.
+new_key="-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -pkeyopt ec_param_enc:named_curve -nodes"
+
+# new_authority NAME DAYS KEY_FILE CERTIFICATE_FILE EXTENSION
+# The default extensions differ between OpenSSL and LibreSSL, and -addext could repeat one, so a file states them all.
+new_authority() {
+  printf '%s\n' '[req]' distinguished_name=name x509_extensions=authority '[name]' '[authority]' \
+    basicConstraints=critical,CA:TRUE subjectKeyIdentifier=hash "$5" >certs/authority.cnf
+  quietly openssl req -x509 -sha256 -config certs/authority.cnf $new_key -subj "/CN=$1" -days "$2" -keyout "$3" -out "$4"
+  rm certs/authority.cnf
+}
 
 host=${1:-$(value PUBLIC_HOST)}
 host=${host:-127.0.0.1}
@@ -27,13 +37,11 @@ esac
 
 mkdir -p certs
 if [ ! -e certs/cert.pem ]; then
-  quietly openssl req -x509 $new_key -days 825 -subj /CN=callboard-nats \
-    -addext subjectAltName=DNS:nats-1,DNS:nats-2,DNS:nats-3,DNS:localhost,IP:127.0.0.1 \
-    -keyout certs/key.pem -out certs/cert.pem
+  new_authority callboard-nats 825 certs/key.pem certs/cert.pem \
+    subjectAltName=DNS:nats-1,DNS:nats-2,DNS:nats-3,DNS:localhost,IP:127.0.0.1
 fi
 if [ ! -e certs/ca.crt ]; then
-  quietly openssl req -x509 $new_key -days 3650 -subj /CN=callboard-ca \
-    -addext keyUsage=critical,keyCertSign -keyout certs/ca.key -out certs/ca.crt
+  new_authority callboard-ca 3650 certs/ca.key certs/ca.crt keyUsage=critical,keyCertSign
 fi
 
 # Docker creates a missing folder as root.
@@ -42,7 +50,7 @@ printf '%s\n' "subjectAltName=$public,DNS:node-1,DNS:node-2,DNS:node-3,DNS:local
   extendedKeyUsage=serverAuth authorityKeyIdentifier=keyid >certs/tls.ext
 quietly openssl req -new $new_key -subj /CN=callboard -keyout certs/tls/tls.key -out certs/tls.csr
 quietly openssl x509 -req -in certs/tls.csr -CA certs/ca.crt -CAkey certs/ca.key -set_serial "0x$(openssl rand -hex 16)" \
-  -days 825 -extfile certs/tls.ext -out certs/tls/tls.crt
+  -sha256 -days 825 -extfile certs/tls.ext -out certs/tls/tls.crt
 rm certs/tls.csr certs/tls.ext
 cp certs/ca.crt certs/tls/ca.crt
 # The nodes run as user 1000 and mount certs/tls. On this host, the mode of certs/ keeps other users out.

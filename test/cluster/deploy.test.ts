@@ -1,7 +1,7 @@
 /** Checks the files in deploy/ as far as possible without a container engine, and TLS between nodes. */
 import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
@@ -73,6 +73,35 @@ needs('posix', 'openssl')('make-secrets.sh keeps the passwords, the authority an
   t.truthy(new X509Certificate(readFileSync(join(cwd, 'certs/tls/tls.crt'))).checkHost('broker.test'));
   t.throws(() => make('not a host'));
 });
+
+/** Shell code that gives `openssl` two defaults of LibreSSL: explicit curve parameters, and no extensions for a CA. */
+const LIBRESSL = `
+printf '[req]\\ndistinguished_name=name\\n[name]\\n' >libressl.cnf
+openssl() {
+  case "$*" in *ec_param_enc*) ;; *ec_paramgen_curve*) set -- "$@" -pkeyopt ec_param_enc:explicit ;; esac
+  OPENSSL_CONF=libressl.cnf command openssl "$@"
+}`;
+
+for (const [source, script, authority, leaf] of [
+  ['make-secrets.sh', read('make-secrets.sh'), 'certs/ca.crt', 'certs/tls/tls.crt'],
+  [
+    'the production guide',
+    /```sh\n(export HOSTS=.*?)```/s.exec(read('../docs/guides/production.md'))?.[1],
+    'ca.crt',
+    'hosts/a.example.com/tls.crt',
+  ],
+] as const)
+  needs('posix', 'openssl')(`${source} creates valid certificates with the defaults of macOS's LibreSSL`, (t) => {
+    const cwd = mkdtempSync(join(tmpdir(), 'callboard-deploy-'));
+    t.teardown(() => rmSync(cwd, { recursive: true }));
+    execFileSync('sh', ['-ec', `${LIBRESSL}\n${script}`], { cwd, stdio: 'pipe' });
+    const openssl = (...args: string[]) => execFileSync('openssl', args, { cwd, encoding: 'utf8' });
+    t.regex(openssl('verify', '-x509_strict', '-CAfile', authority, leaf), /: OK/);
+    t.is(openssl('x509', '-text', '-in', authority).match(/CA:TRUE/g)?.length, 1);
+    for (const name of readdirSync(cwd, { recursive: true, encoding: 'utf8' }))
+      if (/(\.crt|cert\.pem)$/.test(name))
+        t.notRegex(openssl('x509', '-text', '-in', name), /Field Type/, `${name} must name its curve`);
+  });
 
 for (const [transport, need] of [['embedded'], ['nats.conf', 'nats']] as const) {
   needs(

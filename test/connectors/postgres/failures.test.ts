@@ -236,7 +236,7 @@ needs('ci', 'postgres', 'openssl').serial('each sslmode connects as it does in l
   const folder = await folderFor(t);
   const [own, other] = ['own', 'other'].map((name) => {
     const file = join(folder, name);
-    const request = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=localhost'.split(' ');
+    const request = 'req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost'.split(' ');
     execFileSync('openssl', [...request, '-out', file, '-keyout', `${file}.key`], { stdio: 'ignore' });
     return file;
   });
