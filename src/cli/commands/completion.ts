@@ -11,9 +11,12 @@ import { CommandError } from '../exit.ts';
 import { readProfiles } from '../profiles.ts';
 
 const SCRIPTS = {
+  // macOS has bash 3.2, which lacks mapfile and compopt.
   bash: `_callboard() {
-  mapfile -t COMPREPLY < <(callboard completion bash --line "\${COMP_LINE:0:COMP_POINT}" 2>/dev/null)
-  [[ \${COMPREPLY[0]} == *= ]] && compopt -o nospace
+  local word
+  COMPREPLY=()
+  while IFS= read -r word; do COMPREPLY+=("$word"); done < <(callboard completion bash --line "\${COMP_LINE:0:COMP_POINT}" 2>/dev/null)
+  [[ \${COMPREPLY[0]} == *= ]] && compopt -o nospace 2>/dev/null
   return 0
 }
 complete -o default -F _callboard callboard`,
@@ -32,7 +35,7 @@ const SAFE_WORD = /^[\w.@%+=:/-]+$/;
 
 export function completionCommand(context: CommandContext): Command {
   const self = command('completion', 'Print the script that completes commands, options and names in a shell.', [
-    'source <(callboard completion bash)',
+    'eval "$(callboard completion bash)"',
     'source <(callboard completion zsh)',
     'callboard completion fish | source',
   ])
