@@ -40,6 +40,7 @@ import { resolvePorts } from './node/listen-ports.ts';
 import { MemoryGuard } from './node/memory-guard.ts';
 import { UseSaver } from './node/save-uses.ts';
 import type { ShardPlan } from './node/shard.ts';
+import type { CreateConnectors } from './plugins/host/host.ts';
 import { PluginService } from './plugins/service.ts';
 import type { AdminHost } from './services/admin/broker.ts';
 import { NodeSecurity } from './services/security/node-security.ts';
@@ -170,7 +171,11 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     outOfHeap: (shard) => guard.ranOut(shard),
     failed,
   });
-  const plugins = new PluginService(settings, system, logger, options.connectorFile);
+  const createConnectors: CreateConnectors = async (roster, services) => {
+    const { ConnectorHost } = await import('./services/connectors/host/connector-host.ts');
+    return new ConnectorHost(settings, options.connectorFile, roster, services);
+  };
+  const plugins = new PluginService(settings, system, logger, createConnectors, options.connectorFile);
   const security = new NodeSecurity(settings, system, logger);
   try {
     await plugins.load();
@@ -355,9 +360,7 @@ async function planOf(
     folder: folder.path,
     raisedIdentities: raisedIdentities(folder, FOLDER_FORMAT),
     direct: refusal === null,
-    keyIds: hasEncryptionKeys(settings)
-      ? (await import('./services/security/keyring.ts')).readableKeyIds(settings)
-      : [],
+    keyIds: hasEncryptionKeys(settings) ? (await import('./settings/keyring.ts')).readableKeyIds(settings) : [],
     listeners,
     adminPort: new Uint16Array(new SharedArrayBuffer(2)),
     arenaBytes,

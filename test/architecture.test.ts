@@ -25,8 +25,9 @@ const COMMON = 'src/(requests/|protocols/[^/]+$)';
 const LAYERS: readonly RegExp[] = [
   /^src\/(model\/|version\.ts$)/,
   /^(src\/(core|requests|protocols)|runtime)\//,
-  /^(src\/(client|compression|settings)|actors)\//,
-  /^src\/(services|plugins)\//,
+  /^(src\/(client|compression|schemas|settings)|actors)\//,
+  /^src\/plugins\//,
+  /^src\/services\//,
   /^src\/(backup|cli|portal)\//,
   /^src\/node(\/|\.ts$)/,
   /^src\/(testing\/|main\.ts$)/,
@@ -83,7 +84,7 @@ const importRules: readonly ImportRule[] = [
       'src/services/cron.ts',
       'src/model/',
       'src/services/rabbitmq/',
-      'src/services/schemas/',
+      'src/schemas/',
       'src/settings',
       COMMON,
     ],
@@ -129,8 +130,8 @@ const importRules: readonly ImportRule[] = [
     why: 'entry points wire everything together',
   },
   {
-    from: /^src\/services\/schemas\//,
-    ours: ['src/services/schemas/', 'src/model/'],
+    from: /^src\/schemas\//,
+    ours: ['src/schemas/', 'src/model/'],
     others: ['node:', '*'],
     why: 'the registry is independent of where it runs',
   },
@@ -162,7 +163,7 @@ const importRules: readonly ImportRule[] = [
     ours: [
       'src/services/connectors/(?!host/)',
       'src/plugins/index\\.ts$',
-      'src/(model/|settings|services/(schemas|remote/stores)/|compression/|protocols/(mqtt|amqp)/|client/received-message)',
+      'src/(model/|settings|schemas/|services/remote/stores/|compression/|protocols/(mqtt|amqp)/|client/received-message)',
       'runtime/processes/',
     ],
     others: ['node:', '*'],
@@ -385,6 +386,9 @@ test('every source file is in a layer, and no import runs upward', (t) => {
   t.deepEqual(all.filter(({ path }) => PRODUCT.test(path)).flatMap(upwardImports), []);
   t.deepEqual(upwardImports({ path: 'src/plugins/a.ts', text: "import type { A } from '../node/shard.ts';" }), [
     'src/plugins/a.ts imports src/node/shard.ts',
+  ]);
+  t.deepEqual(upwardImports({ path: 'src/plugins/a.ts', text: "await import('../services/cron.ts');" }), [
+    'src/plugins/a.ts imports src/services/cron.ts',
   ]);
   t.deepEqual(upwardImports({ path: 'src/loose.ts', text: '' }), ['src/loose.ts is in no layer']);
 });

@@ -157,3 +157,6 @@ export interface ServiceSecurity extends Authorizer {
   /** Returns a function that removes the authenticator. */
   addAuthenticator(authenticator: Authenticator): () => void;
 }
+
+/** A secret as it is, or encrypted: the nonce, ciphertext and tag in base64. */
+export type StoredSecret = string | { readonly keyId: string; readonly encrypted: string };

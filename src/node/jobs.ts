@@ -32,7 +32,7 @@ import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from '../model
 import type { Result } from '../model/faults.ts';
 import { MIB } from '../model/limits.ts';
 import { type AuditResult, auditBatches } from '../model/timestamp-audit.ts';
-import type { TypedSource } from '../services/schemas/registry.ts';
+import type { TypedSource } from '../schemas/registry.ts';
 
 // Lets the next job thread skip compilation, which takes tens of MiB when the sources are TypeScript.
 if (!isMainThread) module.flushCompileCache?.();
@@ -127,7 +127,7 @@ export function filterFetched(job: FilterJob): Result<FilteredBatches | number[]
 
 /** Returns a registered schema's layout as JSON, which is `null` if the schema cannot be parsed. */
 export async function layOutSchema(source: TypedSource): Promise<string> {
-  const format = await (await import('../services/schemas/registry.ts')).formatOf(source);
+  const format = await (await import('../schemas/registry.ts')).formatOf(source);
   try {
     return JSON.stringify(format.layout(source));
   } catch {

@@ -7,7 +7,7 @@ import { mirrorsWith } from '../../actors/mirror/mirrors.ts';
 import { decodeRecord, detachedEngine } from '../../actors/queue-coordinator/queue-coordinator.ts';
 import { SCRAM_HASHES, scramHmac, scramKeys, xor } from '../client/network/scram-keys.ts';
 import { MIB } from '../model/limits.ts';
-import { keyringOf } from '../services/security/keyring.ts';
+import { keyringOf } from '../settings/keyring.ts';
 import type { LiveSettings } from '../settings/live.ts';
 
 const HTTP_MS_MAX = 10_000;

@@ -19,7 +19,7 @@ import type { DocumentNamespace } from '../model/state-kinds.ts';
 import type { Settings } from '../settings/settings.ts';
 import { followFile } from './follow-file.ts';
 import { HookTable } from './hook-table.ts';
-import type { PluginHost } from './host/host.ts';
+import type { CreateConnectors, PluginHost } from './host/host.ts';
 import type { JobSetup } from './job-setup.ts';
 
 /** The longest timer that Node supports. */
@@ -32,6 +32,7 @@ export class PluginService {
   readonly #settings: Settings;
   readonly #system: System;
   readonly #logger: Logger;
+  readonly #createConnectors: CreateConnectors;
   readonly #connectorFile: string | undefined;
   #host: PluginHost | undefined;
   #metricsTimer: NodeJS.Timeout | undefined;
@@ -45,7 +46,14 @@ export class PluginService {
   readonly hooks = this.#hookTable.memory;
 
   /** @param connectorFile the settings file, if it decides the connectors. */
-  constructor(settings: Settings, system: System, logger: Logger, connectorFile?: string) {
+  constructor(
+    settings: Settings,
+    system: System,
+    logger: Logger,
+    createConnectors: CreateConnectors,
+    connectorFile?: string,
+  ) {
+    this.#createConnectors = createConnectors;
     this.#connectorFile = connectorFile;
     this.#settings = settings;
     this.#system = system;
@@ -93,7 +101,7 @@ export class PluginService {
           ? setUpJobs(this.#connect, message as JobSetup)
           : this.#system.ask(to, message),
       this.#logger,
-      this.#connectorFile,
+      this.#createConnectors,
     );
     this.#metricsTimer ??= setInterval(() => this.#reportMetrics(), METRICS_MS).unref();
     if (this.#started) this.#host.start();

@@ -9,7 +9,7 @@ import { textHeader } from '../../src/model/properties.ts';
 import { type Decoded, EVERYTHING, Unreadable } from '../../src/model/values/cursor.ts';
 import type { Layout } from '../../src/model/values/layout.ts';
 import { readValue } from '../../src/model/values/read-value.ts';
-import { layoutOfSource, toJsonData } from '../../src/services/schemas/layouts.ts';
+import { layoutOfSource, toJsonData } from '../../src/schemas/layouts.ts';
 import { framed } from './framed.ts';
 
 const AVRO = {

@@ -3,7 +3,7 @@ import test from 'ava';
 import avsc from 'avsc';
 import fc from 'fast-check';
 import { withoutComments } from '../../src/model/json.ts';
-import { format } from '../../src/services/schemas/formats/avro.ts';
+import { format } from '../../src/schemas/formats/avro.ts';
 
 const source = (schema: unknown) => ({ text: JSON.stringify(schema), references: [] });
 const record = (name: string, ...fields: object[]) => ({ type: 'record', name, fields });

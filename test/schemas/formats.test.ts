@@ -3,9 +3,9 @@ import test from 'ava';
 import avsc from 'avsc';
 import fc from 'fast-check';
 import protobufjs from 'protobufjs';
-import { format as avro } from '../../src/services/schemas/formats/avro.ts';
-import { format as protobuf } from '../../src/services/schemas/formats/protobuf.ts';
-import { serializeProtobuf } from '../../src/services/schemas/formats/protobuf-file.ts';
+import { format as avro } from '../../src/schemas/formats/avro.ts';
+import { format as protobuf } from '../../src/schemas/formats/protobuf.ts';
+import { serializeProtobuf } from '../../src/schemas/formats/protobuf-file.ts';
 
 const source = (schema: unknown) => ({
   text: typeof schema === 'string' ? schema : JSON.stringify(schema),

@@ -2,7 +2,7 @@
 import { Ajv2020 } from 'ajv/dist/2020.js';
 import test from 'ava';
 import fc from 'fast-check';
-import { format } from '../../src/services/schemas/formats/json.ts';
+import { format } from '../../src/schemas/formats/json.ts';
 import { sized } from '../support/long.ts';
 
 const textOf = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value));

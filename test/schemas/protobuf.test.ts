@@ -1,8 +1,8 @@
 /** Protobuf schemas as text and as descriptors, and their compatibility. The descriptors in files/ are protoc's. */
 import { readFileSync } from 'node:fs';
 import fc from 'fast-check';
-import { format } from '../../src/services/schemas/formats/protobuf.ts';
-import { linkProtobuf, messagesIn, serializeProtobuf } from '../../src/services/schemas/formats/protobuf-file.ts';
+import { format } from '../../src/schemas/formats/protobuf.ts';
+import { linkProtobuf, messagesIn, serializeProtobuf } from '../../src/schemas/formats/protobuf-file.ts';
 import { needs } from '../support/optional.ts';
 
 const test = needs('ci');

@@ -5,9 +5,9 @@ import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { Records } from '../../src/model/record.ts';
 import { BatchValidation, type FindProblem } from '../../src/plugins/worker/batch-validation.ts';
-import type { Validate } from '../../src/services/schemas/formats/format.ts';
-import { format as json } from '../../src/services/schemas/formats/json.ts';
-import { format as protobuf } from '../../src/services/schemas/formats/protobuf.ts';
+import type { Validate } from '../../src/schemas/formats/format.ts';
+import { format as json } from '../../src/schemas/formats/json.ts';
+import { format as protobuf } from '../../src/schemas/formats/protobuf.ts';
 
 const BUDGET = { recordMs: 50, recordMsPerMib: 0, batchMs: 60_000 };
 const CALL = { kind: 'intercept', topic: 't', fromPlugin: false, hasSchema: true, registryVersion: 0 } as const;

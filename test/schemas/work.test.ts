@@ -3,11 +3,11 @@ import test, { type ExecutionContext } from 'ava';
 import { startWorkerProcess } from '../../runtime/processes/worker-process.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { Schema } from '../../src/model/metadata/schemas.ts';
+import { deleteVersions, findVersion, register } from '../../src/schemas/changes.ts';
+import { Fingerprints } from '../../src/schemas/fingerprints.ts';
+import { JobFailure, performJob, type RunJob } from '../../src/schemas/jobs.ts';
+import { documentWrite, Registry } from '../../src/schemas/registry.ts';
 import { JOB_LIMITS, JobQueue } from '../../src/services/admin/schemas/job-queue.ts';
-import { deleteVersions, findVersion, register } from '../../src/services/schemas/changes.ts';
-import { Fingerprints } from '../../src/services/schemas/fingerprints.ts';
-import { JobFailure, performJob, type RunJob } from '../../src/services/schemas/jobs.ts';
-import { documentWrite, Registry } from '../../src/services/schemas/registry.ts';
 
 const json = (schema: object) => ({ schemaType: 'JSON', text: JSON.stringify(schema), references: [] }) as const;
 const avro = (schema: object) => ({ ...json(schema), schemaType: 'AVRO' }) as const;

@@ -10,13 +10,13 @@ import { permits } from '../../src/core/access/rules.ts';
 import type { AclRule, Authenticator, Authorizer, Principal } from '../../src/model/access.ts';
 import { inRange, parseAddress, parseRange } from '../../src/model/address-range.ts';
 import { type DocumentChanges, Documents } from '../../src/model/metadata/documents.ts';
-import { Keyring } from '../../src/services/security/keyring.ts';
+import { Refusal } from '../../src/model/refusal.ts';
 import { Logins } from '../../src/services/security/logins.ts';
 import { credentialOf, Passwords } from '../../src/services/security/passwords.ts';
-import { Refusal } from '../../src/services/security/refusal.ts';
 import { finishScram, parseBearer, parsePlain, startScram } from '../../src/services/security/sasl.ts';
 import { checkTransports } from '../../src/services/security/transports.ts';
 import { effectiveSettings, resolveSettings, thisMachine } from '../../src/settings/config.ts';
+import { Keyring } from '../../src/settings/keyring.ts';
 import { NO_SECURITY } from '../../src/testing/simulation/no-security.ts';
 
 const SEED = { seed: 1, numRuns: 500 };

@@ -11,14 +11,14 @@ import { SignJWT } from 'jose';
 import { Policy } from '../../src/core/access/policy.ts';
 import type { Authenticator, Credentials, ServiceSecurity } from '../../src/model/access.ts';
 import { ok } from '../../src/model/faults.ts';
+import { Refusal } from '../../src/model/refusal.ts';
 import { Logins as PortalLogins } from '../../src/services/admin/logins.ts';
 import { jwtVerifier } from '../../src/services/security/jwt.ts';
 import { JwtKeys } from '../../src/services/security/jwt-keys.ts';
-import { Keyring } from '../../src/services/security/keyring.ts';
 import { Logins } from '../../src/services/security/logins.ts';
 import { Passwords } from '../../src/services/security/passwords.ts';
-import { Refusal } from '../../src/services/security/refusal.ts';
 import { resolveSettings, thisMachine } from '../../src/settings/config.ts';
+import { Keyring } from '../../src/settings/keyring.ts';
 
 const newPair = () => generateKeyPairSync('ec', { namedCurve: 'P-256' });
 const [first, second, stranger] = [newPair(), newPair(), newPair()];

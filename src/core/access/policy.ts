@@ -8,6 +8,7 @@ import {
   patternOf,
   type Resource,
   type ResourceType,
+  type StoredSecret,
   type TopicMode,
 } from '../../model/access.ts';
 import { type AddressRange, inRange, parseAddress, parseRange } from '../../model/address-range.ts';
@@ -19,9 +20,6 @@ import { SSO_GROUP, SSO_USER } from '../../model/principal.ts';
 import { denyingRule, permits } from './rules.ts';
 
 export const AUTH_NAMESPACE = 'auth';
-
-/** A secret as it is, or encrypted: the nonce, ciphertext and tag in base64. */
-export type StoredSecret = string | { readonly keyId: string; readonly encrypted: string };
 
 export interface Account {
   readonly name: string;

@@ -1,6 +1,7 @@
 /** Owns the node's plugins and its schema validator, and passes each call from the gateway to the right ones. */
 
 import type {
+  ConnectorCall,
   InterceptCall,
   PluginCall,
   PluginOutcome,
@@ -8,11 +9,10 @@ import type {
   Rejection,
 } from '../../../actors/plugins/contract.ts';
 import type { Logger } from '../../../runtime/ports.ts';
-import { failed, ok } from '../../model/faults.ts';
+import { failed, ok, type Result } from '../../model/faults.ts';
 import type { Sample } from '../../model/metrics.ts';
 import { matchesTopic } from '../../model/plugins.ts';
-import type { ConnectorHost } from '../../services/connectors/host/connector-host.ts';
-import { Refusal } from '../../services/security/refusal.ts';
+import { Refusal } from '../../model/refusal.ts';
 import type { Settings } from '../../settings/settings.ts';
 import type { Ask } from '../broker.ts';
 import type { HookTable } from '../hook-table.ts';
@@ -24,6 +24,18 @@ import { PluginSupervisor } from './supervisor.ts';
 
 const STOPPING = { result: failed('SHUTTING_DOWN', 'the node is stopping') };
 
+/** Runs the node's connectors, as plugins that it attaches to the roster. */
+export interface Connectors {
+  /** @throws if a connector is invalid. */
+  load(): Promise<void>;
+  reload(): Promise<unknown>;
+  manage(call: ConnectorCall): Promise<Result<unknown>>;
+  samples(): Sample[];
+  stop(): void;
+}
+/** Called when connectors are first needed, so that other nodes do not load their code. */
+export type CreateConnectors = (roster: Roster, services: HostServices) => Promise<Connectors>;
+
 export class PluginHost {
   readonly #services: HostServices;
   readonly #roster: Roster;
@@ -32,24 +44,23 @@ export class PluginHost {
   #validator: PluginSupervisor | undefined;
   #loadingValidator: Promise<PluginSupervisor> | undefined;
   #stopping = false;
-  readonly #createConnectors: () => Promise<ConnectorHost>;
-  #loadingConnectors: Promise<ConnectorHost> | undefined;
-  #connectors: ConnectorHost | undefined;
+  readonly #createConnectors: CreateConnectors;
+  #loadingConnectors: Promise<Connectors> | undefined;
+  #connectors: Connectors | undefined;
 
-  constructor(settings: Settings, hooks: HookTable, ask: Ask, logger: Logger, connectorFile?: string) {
+  constructor(settings: Settings, hooks: HookTable, ask: Ask, logger: Logger, createConnectors: CreateConnectors) {
     this.#services = { ask, logger };
     this.#hooks = hooks;
     this.#roster = new Roster(settings, this.#services, () => this.#publishHooks());
     this.#administration = new PluginAdministration(this.#roster, this.#services);
-    this.#createConnectors = async () => {
-      const { ConnectorHost } = await import('../../services/connectors/host/connector-host.ts');
-      this.#connectors = new ConnectorHost(settings, connectorFile, this.#roster, this.#services);
-      return this.#connectors;
-    };
+    this.#createConnectors = createConnectors;
   }
 
-  connectors(): Promise<ConnectorHost> {
-    this.#loadingConnectors ??= this.#createConnectors();
+  connectors(): Promise<Connectors> {
+    this.#loadingConnectors ??= this.#createConnectors(this.#roster, this.#services).then((connectors) => {
+      this.#connectors = connectors;
+      return connectors;
+    });
     return this.#loadingConnectors;
   }
 

@@ -5,8 +5,8 @@ import { Cursor, Decimal, type Decoded, EVERYTHING, Unreadable } from '../../mod
 import { FRAME_BYTES, type Layout, schemaIdOf } from '../../model/values/layout.ts';
 import { readMessageType } from '../../model/values/protobuf-value.ts';
 import { readValue } from '../../model/values/read-value.ts';
-import { Layouts, layoutOfSource } from '../../services/schemas/layouts.ts';
-import { Registry } from '../../services/schemas/registry.ts';
+import { Layouts, layoutOfSource } from '../../schemas/layouts.ts';
+import { Registry } from '../../schemas/registry.ts';
 import type { Broker } from '../broker.ts';
 import type { ValueDecoder, ValueSchema } from '../index.ts';
 

@@ -10,8 +10,8 @@ import type { ArchivePage, ArchiveQuery } from '../../model/remote.ts';
 import type { DocumentNamespace } from '../../model/state-kinds.ts';
 import type { MonitorQuery, MonitorResults } from '../../requests/monitoring.ts';
 import type { ControlRequest, ReplyOf } from '../../requests/request.ts';
+import type { JobRequest, JobResponse } from '../../schemas/jobs.ts';
 import type { Settings } from '../../settings/settings.ts';
-import type { JobRequest, JobResponse } from '../schemas/jobs.ts';
 
 export interface SchemaProcess {
   send(request: JobRequest): void;

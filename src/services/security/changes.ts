@@ -13,11 +13,11 @@ import {
   parseForeignHash,
   parseScramHash,
 } from '../../model/password-hash.ts';
+import { Refusal } from '../../model/refusal.ts';
 import { checkName } from '../../model/topic.ts';
 import type { AlterScramRequest, AlterUserRequest } from '../../requests/access.ts';
-import type { Keyring } from './keyring.ts';
+import type { Keyring } from '../../settings/keyring.ts';
 import { credentialOf, type Passwords, SECRET_CHARS_MAX } from './passwords.ts';
-import { Refusal } from './refusal.ts';
 
 const invalid = (message: string): Refusal => new Refusal('INVALID_REQUEST', message);
 const unknownUser = (name: string): Refusal => new Refusal('UNKNOWN_USER', `user ${name} does not exist`);

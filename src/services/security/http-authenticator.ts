@@ -5,9 +5,9 @@ import * as https from 'node:https';
 import type { Logger } from '../../../runtime/ports.ts';
 import { loginRulesOf } from '../../core/access/login-rules.ts';
 import type { Authenticator, Credentials, Identity, Origin } from '../../model/access.ts';
+import { Refusal } from '../../model/refusal.ts';
 import type { AuthSettings } from '../../settings/auth.ts';
 import { identityIn } from './http-answer.ts';
-import { Refusal } from './refusal.ts';
 
 /** Below the limit that all authenticators have. It includes the wait for a free connection. */
 const TIMEOUT_MS = 4_000;

@@ -8,8 +8,8 @@ import type { Logger } from '../../../runtime/ports.ts';
 import { parseJsonFile } from '../../model/json.ts';
 import { MIB } from '../../model/limits.ts';
 import { hideUrlSecrets } from '../../model/printable.ts';
+import { Refusal } from '../../model/refusal.ts';
 import { decodePem, decodeStrictly } from '../../model/text-file.ts';
-import { Refusal } from './refusal.ts';
 
 export type SigningKey = KeyObject | CryptoKey | Uint8Array;
 /** Returns the keys that may have signed a token with this header. */

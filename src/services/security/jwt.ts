@@ -1,9 +1,9 @@
 /** Verifies JSON Web Tokens. A token must be signed and must expire. */
 import { decodeProtectedHeader, errors, type JWTPayload, jwtVerify } from 'jose';
 import type { Logger } from '../../../runtime/ports.ts';
+import { loginFailure, Refusal } from '../../model/refusal.ts';
 import type { AuthSettings } from '../../settings/auth.ts';
 import { JwtKeys } from './jwt-keys.ts';
-import { loginFailure, Refusal } from './refusal.ts';
 
 export type JwtVerifier = (token: string) => Promise<{ user: string; expiresAt: number }>;
 

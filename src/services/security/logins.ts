@@ -15,12 +15,12 @@ import {
   type Identity as OutsideIdentity,
   type Principal,
 } from '../../model/access.ts';
+import { loginFailure, Refusal } from '../../model/refusal.ts';
 import { type AuthSettings, checkMechanism } from '../../settings/auth.ts';
+import type { Keyring } from '../../settings/keyring.ts';
 import { identify } from './identify.ts';
 import type { JwtVerifier } from './jwt.ts';
-import type { Keyring } from './keyring.ts';
 import { decoyCredential, type Passwords, sameSecret } from './passwords.ts';
-import { loginFailure, Refusal } from './refusal.ts';
 import { checkAuthorizationId, finishScram, parseBearer, parsePlain, type ScramExchange, startScram } from './sasl.ts';
 import { isServiceToken, verifyServiceToken } from './service-token.ts';
 

@@ -19,12 +19,12 @@ import {
 } from '../../model/access.ts';
 import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
 import { id } from '../../model/ids.ts';
+import { Refusal } from '../../model/refusal.ts';
 import type { AccessReply, AccessRequest } from '../../requests/access.ts';
 import { hasEncryptionKeys, keepsAuditLog, policyOptionsOf, tlsOf } from '../../settings/auth.ts';
 import { isClustered } from '../../settings/cluster.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { AuditLog } from './audit-log.ts';
-import { Refusal } from './refusal.ts';
 import type { SecurityService } from './service.ts';
 import type { SecurityCall } from './shard-security.ts';
 import { PolicyStore } from './store.ts';

@@ -5,8 +5,8 @@ import { SCRAM_HASHES, scramHmac, scramKeys } from '../../client/network/scram-k
 import type { Account } from '../../core/access/policy.ts';
 import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access.ts';
 import { parseForeignHash, type ScramCredential } from '../../model/password-hash.ts';
+import { Refusal } from '../../model/refusal.ts';
 import type { SaltedPassword } from '../../requests/access.ts';
-import { Refusal } from './refusal.ts';
 
 const ITERATIONS = 8_192;
 const SALT_BYTES = 18;

@@ -3,8 +3,8 @@
 import { scramHash, scramHmac, xor } from '../../client/network/scram-keys.ts';
 import type { Credentials, ScramMechanism } from '../../model/access.ts';
 import type { ScramCredential } from '../../model/password-hash.ts';
+import { loginFailure } from '../../model/refusal.ts';
 import { sameSecret } from './passwords.ts';
-import { loginFailure } from './refusal.ts';
 
 const unescapeName = (name: string): string => name.replaceAll('=2C', ',').replaceAll('=3D', '=');
 

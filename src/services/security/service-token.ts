@@ -1,8 +1,8 @@
 /** Tokens with which a node's own services log in at any node of the cluster. They carry a signed principal. */
 import { createHmac } from 'node:crypto';
 import type { Principal } from '../../model/access.ts';
+import { loginFailure } from '../../model/refusal.ts';
 import { sameSecret } from './passwords.ts';
-import { loginFailure } from './refusal.ts';
 
 const PREFIX = 'callboard-service.';
 /** A token is made for each connection, so it needs to outlast only the clock skew between nodes. */

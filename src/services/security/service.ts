@@ -5,9 +5,12 @@ import type { Account } from '../../core/access/policy.ts';
 import { type Origin, type Principal, SCRAM_MECHANISMS } from '../../model/access.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { ERASE_HISTORY } from '../../model/metadata/documents.ts';
+import { Refusal } from '../../model/refusal.ts';
 import { type Ask, Broker, faultOf } from '../../plugins/broker.ts';
+import { PluginOptions } from '../../plugins/plugin-options.ts';
 import type { AccessReply, AccessRequest, UserDescription } from '../../requests/access.ts';
 import { acceptsSecrets, acceptsTokens, hasEncryptionKeys } from '../../settings/auth.ts';
+import { type Keyring, keyringOf } from '../../settings/keyring.ts';
 import type { AuditLog } from './audit-log.ts';
 import {
   alterBan,
@@ -22,11 +25,8 @@ import {
   writeTopicMode,
 } from './changes.ts';
 import type { JwtVerifier } from './jwt.ts';
-import { type Keyring, keyringOf } from './keyring.ts';
 import { type LoginOptions, Logins, secretOf } from './logins.ts';
 import { Passwords } from './passwords.ts';
-import { PluginOptions } from './plugin-options.ts';
-import { Refusal } from './refusal.ts';
 import { serviceToken } from './service-token.ts';
 import type { PolicyStore } from './store.ts';
 

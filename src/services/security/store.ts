@@ -11,7 +11,7 @@ import { AUTH_NAMESPACE, Policy, type PolicyOptions } from '../../core/access/po
 import type { Allowance } from '../../model/access.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
-import { Refusal } from './refusal.ts';
+import { Refusal } from '../../model/refusal.ts';
 
 const POLL_MS = 20_000;
 const RETRY_MS = 200;

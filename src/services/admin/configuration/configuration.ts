@@ -2,7 +2,7 @@
 
 import { SCHEMAS_NAMESPACE } from '../../../model/metadata/schemas.ts';
 import type { SectionName } from '../../../model/state-kinds.ts';
-import { Registry } from '../../schemas/registry.ts';
+import { Registry } from '../../../schemas/registry.ts';
 import { readApps } from '../apps/storage.ts';
 import { ApiError, toApiError } from '../errors.ts';
 import { quotas, rules, users } from './access.ts';

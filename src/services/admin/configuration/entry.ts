@@ -3,8 +3,8 @@ import { CallboardError } from '../../../client/errors.ts';
 import { didYouMean } from '../../../model/nearest.ts';
 import { quoteShort } from '../../../model/text.ts';
 import { parseQuantity, type Units, unitsHelp } from '../../../model/units.ts';
+import { RegistryError } from '../../../schemas/registry.ts';
 import { ManagementError } from '../../rabbitmq/errors.ts';
-import { RegistryError } from '../../schemas/registry.ts';
 import { ApiError } from '../errors.ts';
 
 export type Path = readonly (string | number)[];

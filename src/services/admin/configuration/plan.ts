@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { QueueSettings } from '../../../model/queue.ts';
 import type { Topic } from '../../../model/topic.ts';
-import type { Registry } from '../../schemas/registry.ts';
+import type { Registry } from '../../../schemas/registry.ts';
 import type { Api } from '../api.ts';
 import type { Session } from '../session.ts';
 import { type Entry, Problem } from './entry.ts';

@@ -10,9 +10,9 @@ import {
   pinned,
   register,
   type Workspace,
-} from '../../schemas/changes.ts';
-import { Fingerprints } from '../../schemas/fingerprints.ts';
-import { documentWrite, type Registry, RegistryError, splitKey } from '../../schemas/registry.ts';
+} from '../../../schemas/changes.ts';
+import { Fingerprints } from '../../../schemas/fingerprints.ts';
+import { documentWrite, type Registry, RegistryError, splitKey } from '../../../schemas/registry.ts';
 import type { Entry } from './entry.ts';
 import { type Change, compact, differences, type Plan, type Section } from './plan.ts';
 

@@ -12,8 +12,8 @@ import { isInternal, type OwnSettings, TOPIC_DEFAULTS, type Topic, type TopicSet
 import { namesOf, picked } from '../../../model/topic-defaults.ts';
 import { readTopicSetting } from '../../../model/topic-setting-text.ts';
 import { showQuantity } from '../../../model/units.ts';
-import { bind } from '../../schemas/changes.ts';
-import { documentWrite } from '../../schemas/registry.ts';
+import { bind } from '../../../schemas/changes.ts';
+import { documentWrite } from '../../../schemas/registry.ts';
 import { mapConcurrently } from '../broker.ts';
 import type { Entry } from './entry.ts';
 import { holdsDeadLetters, implicitTopics, isBrokers } from './implicit-topics.ts';

@@ -8,7 +8,7 @@ import { KIB, MIB } from '../../../model/limits.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { schemaIdOf } from '../../../model/values/layout.ts';
 import type { FetchReply } from '../../../requests/request.ts';
-import type { Layouts } from '../../schemas/layouts.ts';
+import type { Layouts } from '../../../schemas/layouts.ts';
 import type { Session } from '../session.ts';
 
 /** The offsets that remain to be read: from `low` up to, but not including, `high`. */

@@ -2,9 +2,9 @@
 import { Type } from '@sinclair/typebox';
 import { checkName, isInternal } from '../../../model/topic.ts';
 import { FRAME_BYTES, schemaIdOf } from '../../../model/values/layout.ts';
-import { bind, type Workspace } from '../../schemas/changes.ts';
-import { JobFailure } from '../../schemas/jobs.ts';
-import { documentWrite, type Registry } from '../../schemas/registry.ts';
+import { bind, type Workspace } from '../../../schemas/changes.ts';
+import { JobFailure } from '../../../schemas/jobs.ts';
+import { documentWrite, type Registry } from '../../../schemas/registry.ts';
 import { type Api, type JsonText, oneOf } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';

@@ -19,9 +19,9 @@ import {
   pinned,
   register,
   type Workspace,
-} from '../../schemas/changes.ts';
-import { JobFailure } from '../../schemas/jobs.ts';
-import { documentWrite, RegistryError, type SubjectsVersion } from '../../schemas/registry.ts';
+} from '../../../schemas/changes.ts';
+import { JobFailure } from '../../../schemas/jobs.ts';
+import { documentWrite, RegistryError, type SubjectsVersion } from '../../../schemas/registry.ts';
 import { type Api, oneOf, validated } from '../api.ts';
 import { mapConcurrently } from '../broker.ts';
 import { ApiError, toApiError } from '../errors.ts';

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { CallboardError } from '../../../client/errors.ts';
 import { MIB } from '../../../model/limits.ts';
-import { JobFailure, type JobName, type JobRequest, type JobResponse, type RunJob } from '../../schemas/jobs.ts';
+import { JobFailure, type JobName, type JobRequest, type JobResponse, type RunJob } from '../../../schemas/jobs.ts';
 import type { AdminHost, SchemaProcess } from '../broker.ts';
 
 export const JOB_LIMITS = { timeMs: 10_000, memoryBytes: 256 * MIB };

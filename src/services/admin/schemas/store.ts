@@ -4,10 +4,10 @@ import { CallboardError } from '../../../client/errors.ts';
 import type { Principal } from '../../../model/access.ts';
 import { MIB } from '../../../model/limits.ts';
 import { SCHEMAS_NAMESPACE } from '../../../model/metadata/schemas.ts';
-import type { Change, Workspace } from '../../schemas/changes.ts';
-import { Fingerprints } from '../../schemas/fingerprints.ts';
-import { Layouts } from '../../schemas/layouts.ts';
-import { documentWrite, Registry, RegistryError, type RegistryUpdate } from '../../schemas/registry.ts';
+import type { Change, Workspace } from '../../../schemas/changes.ts';
+import { Fingerprints } from '../../../schemas/fingerprints.ts';
+import { Layouts } from '../../../schemas/layouts.ts';
+import { documentWrite, Registry, RegistryError, type RegistryUpdate } from '../../../schemas/registry.ts';
 import type { Broker } from '../broker.ts';
 import { JobQueue } from './job-queue.ts';
 

@@ -1,7 +1,7 @@
 /** Any user may read the registry, except that an app needs a right to see the subjects of another app. */
 import type { Resource } from '../../../model/access.ts';
 import { appNameOf } from '../../../model/app.ts';
-import { type Registry, RegistryError } from '../../schemas/registry.ts';
+import { type Registry, RegistryError } from '../../../schemas/registry.ts';
 import { readApps } from '../apps/storage.ts';
 import type { Broker } from '../broker.ts';
 import type { Session } from '../session.ts';

@@ -10,6 +10,7 @@ import type { NodeId } from '../../../model/ids.ts';
 import type { Sample } from '../../../model/metrics.ts';
 import { didYouMean } from '../../../model/nearest.ts';
 import { type Ask, faultOf } from '../../../plugins/broker.ts';
+import type { Connectors } from '../../../plugins/host/host.ts';
 import type { HostServices } from '../../../plugins/host/instance.ts';
 import { DISABLED_PLUGINS, type Roster } from '../../../plugins/host/roster.ts';
 import { SharedProcesses } from '../../../plugins/host/shared-processes.ts';
@@ -30,7 +31,7 @@ type Reply = Omit<ConnectorsReply, 'call'>;
 
 const invalid = (message: string): CallboardError => new CallboardError('INVALID_CONNECTOR', message);
 
-export class ConnectorHost {
+export class ConnectorHost implements Connectors {
   readonly #settings: Settings;
   readonly #file: string | undefined;
   readonly #roster: Roster;

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { type Context, createContext, Script } from 'node:vm';
 import { enforceLimits } from '../../../../runtime/processes/limits.ts';
-import { processorMs } from '../../schemas/time-limit.ts';
+import { processorMs } from '../../../schemas/time-limit.ts';
 import { EXACT_TEXT } from './exact-text.ts';
 import type { Outcome, SandboxRequest } from './sandbox-pool.ts';
 import { SPELLED_EVALUATION } from './spelled-evaluation.ts';

@@ -5,8 +5,8 @@ import { FRAME_BYTES, type Layout, schemaIdOf } from '../../../../model/values/l
 import { readMessageType } from '../../../../model/values/protobuf-value.ts';
 import { readValue } from '../../../../model/values/read-value.ts';
 import type { ValueSchema } from '../../../../plugins/index.ts';
-import { linkJsonSchema } from '../../../schemas/formats/json-schema.ts';
-import { layoutOfSource } from '../../../schemas/layouts.ts';
+import { linkJsonSchema } from '../../../../schemas/formats/json-schema.ts';
+import { layoutOfSource } from '../../../../schemas/layouts.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';
 import { hasRoundedFraction } from '../../map/numbers.ts';
 import { COLUMNS, type Column, cell, type Extras, type StructColumn, timestampColumn } from './columns.ts';

@@ -1,9 +1,9 @@
 /** The rules for changing the schema registry. Each change returns the documents to write. */
 import { isDeepStrictEqual } from 'node:util';
-import { jsonErrorLine, withoutComments } from '../../model/json.ts';
-import { MIB } from '../../model/limits.ts';
-import type { DocumentWrite } from '../../model/metadata/documents.ts';
-import type { Schema, SchemaBinding, SubjectVersion } from '../../model/metadata/schemas.ts';
+import { jsonErrorLine, withoutComments } from '../model/json.ts';
+import { MIB } from '../model/limits.ts';
+import type { DocumentWrite } from '../model/metadata/documents.ts';
+import type { Schema, SchemaBinding, SubjectVersion } from '../model/metadata/schemas.ts';
 import { type Fingerprints, identityOf } from './fingerprints.ts';
 import { JobFailure, type RunJob } from './jobs.ts';
 import { documentWrite, type Registry, RegistryError, sourceChars, type TypedSource } from './registry.ts';

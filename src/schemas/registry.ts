@@ -1,5 +1,5 @@
 /** A node's copy of the schema registry, with its queries. Error codes are those of Confluent's REST API. */
-import type { DocumentWrite, MetadataDocument } from '../../model/metadata/documents.ts';
+import type { DocumentWrite, MetadataDocument } from '../model/metadata/documents.ts';
 import {
   type CompatibilityLevel,
   type Schema,
@@ -8,7 +8,7 @@ import {
   type SubjectVersion,
   schemaDocumentKey,
   sourceOf,
-} from '../../model/metadata/schemas.ts';
+} from '../model/metadata/schemas.ts';
 import type { SchemaFormat, SchemaSource } from './formats/format.ts';
 
 const ERROR_CODES = {

@@ -5,7 +5,7 @@
  */
 import { createRequire } from 'node:module';
 import { unescape as decodePercents } from 'node:querystring';
-import { ExactNumber, parseExact } from '../../../model/json.ts';
+import { ExactNumber, parseExact } from '../../model/json.ts';
 import type { SchemaSource } from './format.ts';
 import { compareNumbers, isMultiple, isNumber, type JsonNumber, textOf } from './json-numbers.ts';
 import { compilePattern } from './json-pattern.ts';

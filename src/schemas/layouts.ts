@@ -1,8 +1,8 @@
 /** The layouts of registered schemas, for code that is not an actor: message searches and connectors. */
-import { MIB } from '../../model/limits.ts';
-import { Decimal, type Decoded, EVERYTHING, Unreadable } from '../../model/values/cursor.ts';
-import { type Layout, type LayoutOf, schemaIdOf } from '../../model/values/layout.ts';
-import { readValue } from '../../model/values/read-value.ts';
+import { MIB } from '../model/limits.ts';
+import { Decimal, type Decoded, EVERYTHING, Unreadable } from '../model/values/cursor.ts';
+import { type Layout, type LayoutOf, schemaIdOf } from '../model/values/layout.ts';
+import { readValue } from '../model/values/read-value.ts';
 import { formatOf, type Registry, sourceChars, type TypedSource } from './registry.ts';
 
 const CACHED_CHARS_MAX = 8 * MIB;

@@ -1,5 +1,5 @@
-/** Carries a fault through the async code of the security service. */
-import { type Fault, type FaultCode, fault } from '../../model/faults.ts';
+/** Carries a fault through the async code that handles logins and stored secrets. */
+import { type Fault, type FaultCode, fault } from './faults.ts';
 
 export class Refusal extends Error {
   readonly fault: Fault;

@@ -2,8 +2,8 @@
  * Finds stored schemas by meaning. The index is kept in memory and filled on demand, so it also covers the schemas that
  * other nodes or earlier releases have stored. An id never changes its schema, so an entry is never wrong.
  */
-import { KIB } from '../../model/limits.ts';
-import type { Schema } from '../../model/metadata/schemas.ts';
+import { KIB } from '../model/limits.ts';
+import type { Schema } from '../model/metadata/schemas.ts';
 import { JobFailure, type RunJob } from './jobs.ts';
 import { type Registry, sourceChars, type TypedSource } from './registry.ts';
 

@@ -1,6 +1,6 @@
 /** Parses an Avro schema (specification 1.12) into linked types, and into a form that is the same for all its spellings. */
-import { decimalOf, ExactNumber, parseExact } from '../../../model/json.ts';
-import type { LogicalType } from '../../../model/values/layout.ts';
+import { decimalOf, ExactNumber, parseExact } from '../../model/json.ts';
+import type { LogicalType } from '../../model/values/layout.ts';
 import type { SchemaSource } from './format.ts';
 
 const PRIMITIVES = ['null', 'boolean', 'int', 'long', 'float', 'double', 'bytes', 'string'] as const;

@@ -3,7 +3,7 @@
  * Confluent's Python and .NET serializers register and request.
  */
 import protobuf from 'protobufjs';
-import { isSerialized } from '../../../model/metadata/schemas.ts';
+import { isSerialized } from '../../model/metadata/schemas.ts';
 import type { SchemaSource } from './format.ts';
 import {
   decodeDescriptor,

@@ -1,9 +1,9 @@
 /** Encrypts the options of added plugins, which often hold passwords. */
-import { type FormatRequired, metadataCacheAddress } from '../../../actors/metadata-cache/contract.ts';
-import { FORMATS_DOCUMENTS, markerOf } from '../../model/features.ts';
-import { ADDED_PLUGINS, type StoredOptions } from '../../model/plugins.ts';
-import type { Broker } from '../../plugins/broker.ts';
-import { type Keyring, MissingKey } from './keyring.ts';
+import { type FormatRequired, metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
+import { FORMATS_DOCUMENTS, markerOf } from '../model/features.ts';
+import { ADDED_PLUGINS, type StoredOptions } from '../model/plugins.ts';
+import { type Keyring, MissingKey } from '../settings/keyring.ts';
+import type { Broker } from './broker.ts';
 
 const documentOf = (plugin: string): string => `${ADDED_PLUGINS}/${plugin}`;
 

@@ -2,11 +2,11 @@
 
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import type { StoredSecret } from '../../core/access/policy.ts';
-import { decodeTextFile } from '../../model/text-file.ts';
-import { type AuthSettings, checkEncryptionKeys, NO_ENCRYPTION } from '../../settings/auth.ts';
-import { splitList } from '../../settings/parsers.ts';
-import { Refusal } from './refusal.ts';
+import type { StoredSecret } from '../model/access.ts';
+import { Refusal } from '../model/refusal.ts';
+import { decodeTextFile } from '../model/text-file.ts';
+import { type AuthSettings, checkEncryptionKeys, NO_ENCRYPTION } from './auth.ts';
+import { splitList } from './parsers.ts';
 
 const CIPHER = 'aes-256-gcm';
 const NONCE_BYTES = 12;
