@@ -3,7 +3,7 @@
  */
 
 import { LISTENERS } from '../src/model/listeners.ts';
-import { OUTAGES } from '../src/model/metadata/health.ts';
+import { OUTAGE_CAUSES } from '../src/model/metadata/health.ts';
 import { queueCounters } from './delivery/counters.ts';
 import { schedulerCounters } from './scheduler/counters.ts';
 
@@ -41,9 +41,13 @@ const storageCounters = [
 ] as const;
 
 /** Defines one series per protocol. The label name `dialect` is public. */
-function perProtocol(metric: string, kind: 'gauge' | 'counter', help: string) {
+function perProtocol<Metric extends string, Kind extends 'gauge' | 'counter'>(
+  metric: Metric,
+  kind: Kind,
+  help: string,
+) {
   return LISTENERS.map(({ name: dialect }) => ({
-    name: `${metric}.${dialect}`,
+    name: `${metric}.${dialect}` as const,
     metric,
     labels: { dialect },
     kind,
@@ -53,8 +57,8 @@ function perProtocol(metric: string, kind: 'gauge' | 'counter', help: string) {
 
 const clusterCounters = [
   { name: 'cluster_ready', kind: 'gauge', help: '1 while this node is a live member of a cluster and in service.' },
-  ...Object.keys(OUTAGES).map((cause) => ({
-    name: `cluster_node_fault.${cause}`,
+  ...OUTAGE_CAUSES.map((cause) => ({
+    name: `cluster_node_fault.${cause}` as const,
     metric: 'cluster_node_fault',
     labels: { cause },
     kind: 'gauge' as const,
@@ -131,3 +135,9 @@ export const nodeCounters = [
   ...mqttCounters,
   ...amqpCounters,
 ];
+
+declare module '../runtime/ports.ts' {
+  interface CounterLists {
+    node: typeof nodeCounters;
+  }
+}

@@ -7,10 +7,12 @@ import type { NodeId, ShardId } from '../src/model/ids.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
 import type {
   ClientTls,
+  CounterName,
   DiskEntry,
   DiskError,
   DiskFile,
   DiskSpace,
+  GaugeName,
   Listening,
   ListenOptions,
   Logger,
@@ -167,8 +169,8 @@ export interface Context<In extends Message = Message> {
   run(job: string, argument: unknown, toMessage: (error: string | null, result: unknown) => In): void;
   /** Starts an operation that calls back exactly once, and delivers its result to this actor as a message. */
   when<T>(begin: (done: (value: T) => void) => void, toMessage: (value: T) => In): void;
-  count(counter: string, by: number): void;
-  gauge(counter: string, value: number): void;
+  count(counter: CounterName, by: number): void;
+  gauge(counter: GaugeName, value: number): void;
   /** The live actors of this shard, for diagnostics. */
   listActors(): ActorSummary[];
   visitActors(visit: ActorVisitor): void;

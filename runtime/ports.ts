@@ -220,10 +220,21 @@ export interface Logger {
   error(fields: Readonly<Record<string, unknown>>, message: string): void;
 }
 
+/**
+ * The lists of counter definitions. A module adds the type of its list here with `declare module`, so the compiler
+ * checks counter names although the runtime does not import them.
+ */
+// biome-ignore lint/suspicious/noEmptyInterface: filled by declaration merging
+export interface CounterLists {}
+type DefinedCounter = CounterLists[keyof CounterLists][number];
+/** The name of a counter or a gauge. */
+export type CounterName = DefinedCounter['name'];
+export type GaugeName = Extract<DefinedCounter, { kind: 'gauge' }>['name'];
+
 /** Counters and gauges by name, for metrics. Names are static; a counter lives in shared memory. */
 export interface Counters {
-  add(name: string, by: number): void;
-  set(name: string, value: number): void;
+  add(name: CounterName, by: number): void;
+  set(name: GaugeName, value: number): void;
 }
 
 /** The ports of one shard. */

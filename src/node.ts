@@ -32,7 +32,7 @@ import { FOLDER_FORMAT } from './model/features.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
 import { type ListenerStatus, openListeners, usesQuic } from './model/listeners.ts';
-import { OUTAGES } from './model/metadata/health.ts';
+import { OUTAGE_CAUSES, OUTAGES } from './model/metadata/health.ts';
 import { adminHostOf } from './node/admin-host.ts';
 import { followSettings } from './node/follow-settings.ts';
 import type { HttpPorts } from './node/http-ports.ts';
@@ -407,11 +407,7 @@ async function serveAdmin(
       if (security.enabled && security.lacksKey) return 'the node lacks the key of the stored secrets';
       return isClustered(settings) && !hasJoined(system) ? whyNotInCluster(system) : null;
     },
-    metrics: () =>
-      system.counters.definitions.map((definition) => ({
-        ...definition,
-        values: system.counters.values(definition.name),
-      })),
+    metrics: () => system.counters.all(),
   };
   // Imported lazily, because node:http is slow to load.
   return (await import('./node/http-ports.ts')).openHttpPorts(host, view, plan.listeners);
@@ -427,8 +423,8 @@ const listenersOf = ({ settings, listeners }: ShardPlan): number =>
 const hasJoined = (system: System): boolean => system.counters.total('cluster_ready') > 0;
 
 function whyNotInCluster({ counters }: System): string {
-  const [, text] = Object.entries(OUTAGES).find(([cause]) => counters.total(`cluster_node_fault.${cause}`) > 0) ?? [];
-  return text === undefined ? 'the node has not joined its cluster' : `the node is out of service: ${text}`;
+  const cause = OUTAGE_CAUSES.find((one) => counters.total(`cluster_node_fault.${one}`) > 0);
+  return cause === undefined ? 'the node has not joined its cluster' : `the node is out of service: ${OUTAGES[cause]}`;
 }
 
 const isReady = (system: System, listeners: number): boolean =>

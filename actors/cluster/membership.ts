@@ -11,7 +11,7 @@ import type { HeapAccount } from '../../src/model/heap-account.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
 import { addressProblem } from '../../src/model/metadata/endpoints.ts';
-import { type Impairment, isDisabling, OUTAGES, type Outage } from '../../src/model/metadata/health.ts';
+import { type Impairment, isDisabling, OUTAGE_CAUSES, OUTAGES, type Outage } from '../../src/model/metadata/health.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
@@ -81,7 +81,7 @@ class Membership implements Actor<Inbox> {
     this.#warnAt = context.monotonic() + WARN_MS / 2;
     this.#probe = new DiskProbe(context as Context<Continuation>);
     this.#status = new ServiceStatus(context, init.metadata);
-    for (const cause of Object.keys(OUTAGES)) context.gauge(`cluster_node_fault.${cause}`, 0);
+    for (const cause of OUTAGE_CAUSES) context.gauge(`cluster_node_fault.${cause}`, 0);
     this.#tick();
     this.#checkHealth();
     this.#countSetAside();

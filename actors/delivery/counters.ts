@@ -1,34 +1,27 @@
 /** Definitions of the queue metrics. */
 
-const EVENTS = {
-  delivered: 'delivered',
-  acked: 'acked',
-  retried: 'retried',
-  expired: 'expired',
-  deadLettered: 'dead_lettered',
-  dropped: 'dropped',
-};
+const TOTALS = ['delivered', 'acked', 'retried', 'expired', 'deadLettered', 'dropped'] as const;
 
 export const INDIRECT_KINDS = ['dead_letter', 'will', 'delayed', 'binding', 'mapping', 'retained'] as const;
 
 export const queueCounters = [
-  ...Object.entries(EVENTS).map(([total, event]) => ({
-    name: `queue_messages.${total}`,
+  ...TOTALS.map((total) => ({
+    name: `queue_messages.${total}` as const,
     metric: 'queue_messages',
-    labels: { event },
+    labels: { event: total === 'deadLettered' ? 'dead_lettered' : total },
     kind: 'counter' as const,
     help: 'Messages of all queues, by what happened to them.',
   })),
   ...INDIRECT_KINDS.map((kind) => ({
-    name: `indirect_access_refused.${kind}`,
+    name: `indirect_access_refused.${kind}` as const,
     metric: 'indirect_access_refused',
     labels: { kind },
     kind: 'counter' as const,
     help: 'Messages that the broker did not pass on, because of a topic mode or the rights of the recorded user.',
   })),
   { name: 'queue_memory_bytes', kind: 'gauge', help: 'Estimated memory of queue indexes, leases and sessions.' },
-  ...['spilled', 'loaded'].map((event) => ({
-    name: `queue_pages.${event}`,
+  ...(['spilled', 'loaded'] as const).map((event) => ({
+    name: `queue_pages.${event}` as const,
     metric: 'queue_pages',
     labels: { event },
     kind: 'counter' as const,

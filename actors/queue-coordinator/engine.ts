@@ -4,6 +4,7 @@
  * checkpoint, so the log always describes one moment.
  */
 
+import type { CounterName } from '../../runtime/ports.ts';
 import type { DispatchSource, QueueFilter } from '../../src/core/delivery/dispatch.ts';
 import type { Page } from '../../src/core/delivery/index/page.ts';
 import { isMoveRecord, type MoveRecord } from '../../src/core/delivery/move.ts';
@@ -79,7 +80,7 @@ const MOVE_HEAP_FACTOR = 2.5;
 /** The pending moves that a coordinator may have even if index memory is full. */
 const MOVE_BYTES_MIN = 128 * KIB;
 
-const COUNTERS: Readonly<Record<keyof QueueTotals, string>> = {
+const COUNTERS: Readonly<Record<keyof QueueTotals, CounterName>> = {
   delivered: 'queue_messages.delivered',
   acked: 'queue_messages.acked',
   retried: 'queue_messages.retried',

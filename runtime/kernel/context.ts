@@ -14,7 +14,7 @@ import type {
   Sent,
   Timer,
 } from '../actor.ts';
-import type { Logger, Ports, Random, SocketHandlers } from '../ports.ts';
+import type { CounterName, GaugeName, Logger, Ports, Random, SocketHandlers } from '../ports.ts';
 import { type IoOwner, TrackedDisk, TrackedNetwork } from './actor-io.ts';
 import type { Host, KernelCell, KernelContext, Watch } from './host.ts';
 import { ResourceTracker } from './resource-tracker.ts';
@@ -167,11 +167,11 @@ export class ActorContext implements KernelContext, IoOwner {
     });
   }
 
-  count(counter: string, by: number): void {
+  count(counter: CounterName, by: number): void {
     this.#host.ports.counters.add(counter, by);
   }
 
-  gauge(counter: string, value: number): void {
+  gauge(counter: GaugeName, value: number): void {
     this.#host.ports.counters.set(counter, value);
   }
 

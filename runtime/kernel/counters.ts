@@ -5,7 +5,7 @@
  * A slot is a float64: exact up to 2^53, and written without tearing on 64-bit CPUs.
  */
 import { assert } from '../../src/model/assert.ts';
-import type { Counters } from '../ports.ts';
+import type { CounterName, Counters, GaugeName } from '../ports.ts';
 
 export interface CounterDefinition {
   readonly name: string;
@@ -18,7 +18,7 @@ export interface CounterDefinition {
 }
 
 /** Counters that the kernel maintains on every shard, in addition to those of the actors. */
-export const kernelCounters: readonly CounterDefinition[] = [
+export const kernelCounters = [
   { name: 'actor_messages', kind: 'counter', help: 'Messages handled by actors.' },
   { name: 'actor_crashes', kind: 'counter', help: 'Actor handlers that threw an exception.' },
   { name: 'actor_restarts', kind: 'counter', help: 'Actor restarts.' },
@@ -33,7 +33,13 @@ export const kernelCounters: readonly CounterDefinition[] = [
     help: 'Frames from other nodes that belonged to no current session.',
   },
   { name: 'dead_letters', kind: 'counter', help: 'Messages that could not be delivered.' },
-];
+] as const satisfies readonly CounterDefinition[];
+
+declare module '../ports.ts' {
+  interface CounterLists {
+    kernel: typeof kernelCounters;
+  }
+}
 
 const SLOT_BYTES = 8;
 /** Rows are aligned to cache lines to avoid false sharing between shards. */
@@ -64,12 +70,12 @@ export class ShardCounters implements Counters {
     });
   }
 
-  add(name: string, by: number): void {
+  add(name: CounterName, by: number): void {
     const slot = this.#slot(name);
     this.#row[slot] = (this.#row[slot] as number) + by;
   }
 
-  set(name: string, value: number): void {
+  set(name: GaugeName, value: number): void {
     this.#row[this.#slot(name)] = value;
   }
 
@@ -82,29 +88,35 @@ export class ShardCounters implements Counters {
 
 /** Reads the rows of all shards. */
 export class CounterBoard {
-  readonly definitions: readonly CounterDefinition[];
+  readonly #definitions: readonly CounterDefinition[];
   readonly #slots: Float64Array;
   readonly #perRow: number;
   readonly #shards: number;
 
   constructor(definitions: readonly CounterDefinition[], memory: SharedArrayBuffer, shards: number) {
-    this.definitions = definitions;
+    this.#definitions = definitions;
     this.#slots = new Float64Array(memory);
     this.#perRow = slotsPerRow(definitions.length);
     this.#shards = shards;
   }
 
   /** Returns the counter's values, indexed by shard. */
-  values(name: string): number[] {
-    const slot = this.definitions.findIndex((definition) => definition.name === name);
+  values(name: CounterName): number[] {
+    const slot = this.#definitions.findIndex((definition) => definition.name === name);
     assert(slot >= 0, `no counter is named ${name}`);
-    const values: number[] = [];
-    for (let shard = 0; shard < this.#shards; shard += 1)
-      values.push(this.#slots[shard * this.#perRow + slot] as number);
-    return values;
+    return this.#valuesAt(slot);
   }
 
-  total(name: string): number {
+  total(name: CounterName): number {
     return this.values(name).reduce((sum, value) => sum + value, 0);
+  }
+
+  /** Returns each definition with its values. */
+  all(): (CounterDefinition & { readonly values: number[] })[] {
+    return this.#definitions.map((definition, slot) => ({ ...definition, values: this.#valuesAt(slot) }));
+  }
+
+  #valuesAt(slot: number): number[] {
+    return Array.from({ length: this.#shards }, (_, shard) => this.#slots[shard * this.#perRow + slot] as number);
   }
 }

@@ -2,7 +2,7 @@
  * A simulated environment built from one seed: a clock, a network and the ports of each host. Its trace lists all disk
  * and network events in order, and equal seeds give equal traces.
  */
-import type { Counters, Disk, Logger, Ports } from '../ports.ts';
+import type { CounterName, Counters, Disk, GaugeName, Logger, Ports } from '../ports.ts';
 import { HostClock, SimulatedClock } from './clock.ts';
 import { type CrashKind, SimulatedDisk } from './disk.ts';
 import { Internet } from './network.ts';
@@ -135,15 +135,15 @@ class ThreadDisk {
   }
 }
 
-/** Counters that accept any name and expose their values to tests. */
+/** Counters that expose their values to tests. */
 export class SimulatedCounters implements Counters {
-  readonly values = new Map<string, number>();
+  readonly values = new Map<CounterName, number>();
 
-  add(name: string, by: number): void {
+  add(name: CounterName, by: number): void {
     this.values.set(name, (this.values.get(name) ?? 0) + by);
   }
 
-  set(name: string, value: number): void {
+  set(name: GaugeName, value: number): void {
     this.values.set(name, value);
   }
 }

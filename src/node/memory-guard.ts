@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { FolderError, STATE_SIZE_FILE } from '../../runtime/disk/data-directory.ts';
-import type { Logger } from '../../runtime/ports.ts';
+import type { CounterName, Logger } from '../../runtime/ports.ts';
 import { MIB } from '../model/limits.ts';
 import { isClustered } from '../settings/cluster.ts';
 import { memoryFor, minimumMemory, planMemory } from '../settings/memory.ts';
@@ -23,13 +23,13 @@ const ROOM_FACTOR = 1.25;
 export class MemoryGuard {
   readonly #settings: Settings;
   readonly #path: string;
-  readonly #counter: (name: string) => readonly number[];
+  readonly #counter: (name: CounterName) => readonly number[];
   /** The state of each shard in MiB, as the file has it. */
   #noted: readonly number[] = [];
   readonly #ranOutAt = new Map<number, number>();
 
   /** @param counter returns the values of a counter, by shard. */
-  constructor(settings: Settings, counter: (name: string) => readonly number[]) {
+  constructor(settings: Settings, counter: (name: CounterName) => readonly number[]) {
     this.#settings = settings;
     this.#path = join(settings.data, STATE_SIZE_FILE);
     this.#counter = counter;
@@ -62,7 +62,7 @@ export class MemoryGuard {
 
   /** Returns the error that ends the node, or null if a new shard may succeed. */
   ranOut(shard: number): Error | null {
-    const read = (name: string): number => this.#counter(name)[shard] ?? 0;
+    const read = (name: CounterName): number => this.#counter(name)[shard] ?? 0;
     const stored = read('heap_stored_bytes');
     const size = this.#accountBytes(this.#settings.memory);
     const isRepeated = performance.now() - (this.#ranOutAt.get(shard) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS;

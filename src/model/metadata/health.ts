@@ -21,6 +21,7 @@ export const OUTAGES = {
 
 export type Impairment = keyof typeof IMPAIRMENTS;
 export type Outage = keyof typeof OUTAGES;
+export const OUTAGE_CAUSES = Object.keys(OUTAGES) as Outage[];
 
 /** A node in this state cannot serve any client, whether or not the controller knows. A full disk still serves reads. */
 export const isDisabling = (cause: Outage | undefined): boolean =>
