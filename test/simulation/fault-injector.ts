@@ -9,6 +9,7 @@ import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import type { World } from '../../runtime/simulated/world.ts';
 import { GIB, KIB } from '../../src/model/limits.ts';
 import type { SimulatedNode } from '../../src/testing/simulation/node.ts';
+import type { ChooseShards } from '../../src/testing/simulation/shards.ts';
 import { HOST } from './address.ts';
 import type { Checker } from './checker.ts';
 import { Damage } from './damage.ts';
@@ -18,6 +19,7 @@ import type { Workload } from './workload.ts';
 export interface Scene {
   readonly world: World;
   readonly node: SimulatedNode;
+  readonly chooseShards: ChooseShards;
   readonly checker: Checker;
   readonly workloads: readonly Workload[];
   /** Counts an injected fault. */
@@ -57,7 +59,6 @@ type Fault = (typeof FAULTS)[number];
 export class Injected extends Error {}
 
 const DISK_CHANGES: readonly DiskOperation[] = ['write', 'truncate', 'rename', 'remove', 'syncFolder', 'makeFolder'];
-const SHARDS_MAX = 3;
 const DISK_BYTES = 1024 * GIB;
 /** Maximum free space left by the fault that shrinks the disk. */
 const FREE_BYTES_MAX = 256 * KIB;
@@ -183,8 +184,8 @@ export class FaultInjector {
   }
 
   #startSoon(): void {
-    const { world, node } = this.#scene;
-    const shards = this.#random.chance(0.5) ? node.shardCount : 1 + this.#random.below(SHARDS_MAX);
+    const { world, node, chooseShards } = this.#scene;
+    const shards = this.#random.chance(0.5) ? node.shardCount : chooseShards(this.#random);
     world.clock.after(this.#random.between(100, 4_000), () => node.start(shards));
   }
 

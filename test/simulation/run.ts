@@ -37,6 +37,7 @@ Simulates one node or three under random faults. A seed takes a few seconds of o
   --hours H        run H simulated hours of one node
   --from S         the first seed (default 1)
   --packs          flush into packs in every seed, not only in the even ones
+  --shards N       give every node N shards (default: 1 to 8, drawn at each start of a node)
   --until-failure  stop at the first failing seed
   --trace          run only the seed given by --from and print every event
   --digests        print the digest of each run, to check determinism`;
@@ -51,6 +52,7 @@ const { values } = orRefuse(() =>
       from: { type: 'string', default: '1' },
       hours: { type: 'string' },
       packs: { type: 'boolean' },
+      shards: { type: 'string' },
       trace: { type: 'boolean', default: false },
       digests: { type: 'boolean', default: false },
       'until-failure': { type: 'boolean', default: false },
@@ -61,7 +63,7 @@ const { values } = orRefuse(() =>
   }),
 );
 
-checkCounts({ seeds: values.seeds, from: values.from, hours: values.hours });
+checkCounts({ seeds: values.seeds, from: values.from, hours: values.hours, shards: values.shards });
 
 const { workload = values.cluster ? 'partitions' : undefined } = values;
 const mode = values.mode as Mode | undefined;
@@ -71,8 +73,12 @@ const named =
     : CLUSTER_SIMULATIONS.filter(({ name }) => [name, 'all'].includes(workload));
 const simulations = named.filter(({ modes }) => mode === undefined || modes.includes(mode));
 const [first] = simulations;
-const choices = { mode, packs: values.packs };
-const choiceFlags = [...(mode ? ['--mode', mode] : []), ...(values.packs ? ['--packs'] : [])];
+const choices = { mode, packs: values.packs, shards: values.shards ? Number(values.shards) : undefined };
+const choiceFlags = [
+  ...(mode ? ['--mode', mode] : []),
+  ...(values.packs ? ['--packs'] : []),
+  ...(values.shards ? ['--shards', values.shards] : []),
+];
 
 if (values.help) console.log(HELP);
 else if (named.length === 0)

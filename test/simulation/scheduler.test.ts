@@ -13,6 +13,7 @@ import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts'
 import type { SimulatedClient } from '../../src/testing/simulation/client.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { injectFaults, SIMULATED_FAULTS } from '../../src/testing/simulation/faults.ts';
+import { seededShards } from '../../src/testing/simulation/shards.ts';
 import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 
@@ -31,7 +32,7 @@ class Workload {
   place: TopicIdPartition = { topic: id(0), partition: id(0) };
 
   constructor(seed: number, nodes: number) {
-    this.cluster = new SimulatedCluster({ seed, nodes });
+    this.cluster = new SimulatedCluster({ seed, nodes, shards: seededShards() });
     this.client = this.cluster.client('scheduling');
     this.cluster.runUntil(() => this.cluster.problems.length === 0, 60_000, 'the cluster');
     this.finish(this.#createTopic());

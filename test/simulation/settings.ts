@@ -48,6 +48,12 @@ function* operate(run: Run): Task {
       return (yield* read(reader)).join() === `${last},${last}` || null;
     });
   }
+  // A connection reaches only one shard of its node.
+  yield* run.expectAll('shards without the last value', () =>
+    cluster.nodes.flatMap(({ name, inits }) =>
+      inits.flatMap(({ schedulerLimits }, shard) => (schedulerLimits.checksMax === last ? [] : `${name}/${shard}`)),
+    ),
+  );
   const { topic } = yield* cluster.call(client, { call: 'createTopic', name: 'new', settings: {} });
   const { topics } = yield* cluster.call(client, { call: 'topics' });
   run.check(topic.partitions.length === 3, `a new topic has ${topic.partitions.length} partitions, not 3`);

@@ -20,6 +20,7 @@ import {
 import { SimulatedClient } from '../../src/testing/simulation/client.ts';
 import { SimulatedNode } from '../../src/testing/simulation/node.ts';
 import { usesPacks, withPacks } from '../../src/testing/simulation/packs.ts';
+import { type ChooseShards, seededShards } from '../../src/testing/simulation/shards.ts';
 import { HOST, KAFKA_PORT, PORT } from './address.ts';
 import { Admin } from './admin.ts';
 import { Checker, PartitionHistory } from './checker.ts';
@@ -44,6 +45,8 @@ import type { Workload, WorkloadContext } from './workload.ts';
 export interface SimulationOptions {
   /** Whether the node flushes into packs. Default: for even seeds. */
   readonly packs?: boolean | undefined;
+  /** The number of shards of the node. Default: 1 to 8, drawn at each start. */
+  readonly shards?: number | undefined;
   readonly seed: number;
   /** Simulated duration of the load and fault phase. */
   readonly loadMs?: number;
@@ -94,6 +97,7 @@ export class Simulation {
   readonly checker: Checker;
   readonly node: SimulatedNode;
   readonly faultInjector: FaultInjector;
+  readonly chooseShards: ChooseShards;
   readonly digest = new Digest();
   readonly #faults: Record<string, number> = {};
   readonly #marks: Record<string, number> = {};
@@ -106,6 +110,7 @@ export class Simulation {
 
   constructor(options: SimulationOptions) {
     this.#options = options;
+    this.chooseShards = seededShards(options.shards);
     const trace = (line: string): void => {
       this.digest.text(line);
       this.#notice(line);
@@ -196,7 +201,7 @@ export class Simulation {
 
   run(): SimulationResult {
     const { clock } = this.world;
-    this.node.start(1 + this.world.random.below(3));
+    this.node.start(this.chooseShards(this.world.random));
     this.#setUp();
     this.#until(
       () =>

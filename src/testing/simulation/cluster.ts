@@ -6,6 +6,7 @@ import * as jobs from '../../node/jobs.ts';
 import type { ReplyOf, Request } from '../../requests/request.ts';
 import { SimulatedClient } from './client.ts';
 import { NATIVE_PORT, SimulatedNode, type SimulatedNodeOptions } from './node.ts';
+import type { ChooseShards } from './shards.ts';
 
 /** A coroutine. It yields functions that resume it later; compose tasks with `yield*`. */
 export type Task<T = void> = Generator<(resume: () => void) => void, T, void>;
@@ -19,6 +20,8 @@ export interface SimulatedClusterOptions
   readonly nodes?: number;
   /** The rack of each node, in order. Default: none. */
   readonly racks?: readonly string[];
+  /** Called at each start of a node. Default: one or two shards, which keeps scripted tests fast. */
+  readonly shards?: ChooseShards;
   /** Receives every log line, disk call and injected fault. */
   readonly trace?: ((line: string) => void) | undefined;
 }
@@ -32,12 +35,14 @@ export class SimulatedCluster {
   readonly standalone: boolean;
   readonly violations: string[] = [];
   readonly trace: (line: string) => void;
+  readonly #shards: ChooseShards;
 
   constructor({
     seed,
     standalone = false,
     nodes = 3,
     racks = [],
+    shards = (random) => 1 + random.below(2),
     trace,
     settings = {},
     listeners = [],
@@ -49,6 +54,7 @@ export class SimulatedCluster {
     this.world = world;
     this.network = network;
     this.standalone = standalone;
+    this.#shards = shards;
     this.trace = (line) => trace?.(`${world.clock.monotonic()} ${line}`);
     this.nodes = seeds.map(
       (name, index) =>
@@ -99,9 +105,9 @@ export class SimulatedCluster {
     return [...down.map(({ name }) => `${name} is down`), ...details.map((detail) => JSON.stringify(detail))];
   }
 
-  /** Starts a node with one or two shards, unless it is running. */
+  /** Starts a node with a newly chosen number of shards, unless it is running. */
   start(node: SimulatedNode): void {
-    node.start(1 + this.world.random.below(2));
+    node.start(this.#shards(this.world.random));
   }
 
   pick<T>(items: readonly T[]): T {

@@ -68,7 +68,7 @@ const FAULTS = {
     return () => cluster.start(node);
   },
   'shard crash': (cluster, node) => {
-    node.killShard(cluster.world.random.below(2));
+    node.killShard(cluster.world.random.below(node.shardCount));
     return null;
   },
   'actor crash': (cluster, node) => {

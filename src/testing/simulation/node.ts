@@ -75,9 +75,8 @@ export interface SimulatedNodeOptions {
 export class SimulatedNode {
   readonly id: NodeId;
   readonly name: string;
-  /** The first shard's metadata. */
-  metadata: ShardMetadata | undefined;
-  #shardMetadata: (ShardMetadata | undefined)[] = [];
+  /** The `init` of each shard of the latest start. */
+  inits: NodeInit[] = [];
   readonly #options: SimulatedNodeOptions;
   readonly #listeners: readonly SimulatedListener[];
   #system: InProcessShards | null = null;
@@ -119,9 +118,14 @@ export class SimulatedNode {
     );
   }
 
+  /** The first shard's metadata. */
+  get metadata(): ShardMetadata | undefined {
+    return this.inits[0]?.metadata;
+  }
+
   /** Each shard's view. */
   get outages(): (Outage | null)[] {
-    return this.#shardMetadata.map((metadata) => metadata?.outage ?? null);
+    return this.inits.map(({ metadata }) => metadata.outage ?? null);
   }
 
   /** The value on the first shard. */
@@ -132,7 +136,7 @@ export class SimulatedNode {
   start(shards: number): void {
     if (this.up) return;
     this.#starts = [...this.#starts, ++this.#startCount];
-    this.#shardMetadata = [];
+    this.inits = [];
     const { world, membership, settings, adjustInit = unchanged, adjustTree = unchanged } = this.#options;
     const plan = planOf({ ...settings, node: this.id, shards }, this.#listeners, world.clock.now(), this.#startCount);
     const clusterInit = membership && { cluster: this.#config(membership) };
@@ -156,8 +160,7 @@ export class SimulatedNode {
       init: null,
       compose: (shard) => {
         const init = adjustInit(Object.assign(composed(shard).init, { protocols }, clusterInit));
-        if (shard === 0) this.metadata = init.metadata;
-        this.#shardMetadata[shard] = init.metadata;
+        this.inits[shard] = init;
         return remoteOf ? { init, remote: remoteOf(shard) } : { init };
       },
       arenaBytes: ARENA_BYTES,
@@ -174,6 +177,7 @@ export class SimulatedNode {
       },
     });
     this.#system = system;
+    this.#ports[0]?.logger.info({ shards }, 'starting');
     system.start();
   }
 

@@ -7,6 +7,7 @@ import { chooseFaults, injectFaults, isPartial, type SimulatedFault } from './fa
 import { checkLiveness } from './liveness.ts';
 import { usesPacks, withPacks } from './packs.ts';
 import { PartitionWorkload } from './partition-workload.ts';
+import { seededShards } from './shards.ts';
 
 export interface ClusterSimulationOptions {
   readonly seed: number;
@@ -16,6 +17,8 @@ export interface ClusterSimulationOptions {
   readonly faults?: readonly SimulatedFault[];
   /** Whether the nodes flush into packs. Default: for even seeds. */
   readonly packs?: boolean | undefined;
+  /** The number of shards of every node. Default: 1 to 8, drawn at each start of a node. */
+  readonly shards?: number | undefined;
   readonly trace?: (line: string) => void;
 }
 
@@ -50,12 +53,13 @@ export function simulateCluster({
   durationMs = 30_000,
   faults: given,
   packs,
+  shards,
   trace,
 }: ClusterSimulationOptions): ClusterSimulationResult {
   const workloads: PartitionWorkload[] = [];
   const adjustInit = (init: NodeInit): NodeInit =>
     noteUncleanRecoveries(usesPacks(seed, packs) ? withPacks(init, seed) : init, workloads);
-  const cluster = new SimulatedCluster({ seed, trace, adjustInit });
+  const cluster = new SimulatedCluster({ seed, shards: seededShards(shards), trace, adjustInit });
   const { clock, random } = cluster.world;
   const chosen = given ?? chooseFaults(random);
   const faults: Record<string, number> = {};

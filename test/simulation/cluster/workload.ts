@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
-import { HEAP_KINDS, type HeapAccount, HeapBudget, type HeapKind } from '../../../src/model/heap-account.ts';
+import { HEAP_KINDS, HeapBudget, type HeapKind } from '../../../src/model/heap-account.ts';
 import type { Settings } from '../../../src/settings/settings.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import {
@@ -13,6 +13,7 @@ import {
 } from '../../../src/testing/simulation/faults.ts';
 import type { SimulatedListener } from '../../../src/testing/simulation/node.ts';
 import { usesPacks, withPacks } from '../../../src/testing/simulation/packs.ts';
+import { seededShards } from '../../../src/testing/simulation/shards.ts';
 import type { SimulationResult } from '../simulation.ts';
 import { CLIENT_HOST, RECOVERY_MS_MAX, Run } from './run.ts';
 
@@ -48,6 +49,8 @@ export interface WorkloadOptions {
   readonly mode?: Mode | undefined;
   /** Whether the nodes flush into packs. Default: for even seeds. */
   readonly packs?: boolean | undefined;
+  /** The number of shards of every node. Default: 1 to 8, drawn at each start of a node. */
+  readonly shards?: number | undefined;
   readonly trace?: (line: string) => void;
 }
 
@@ -69,7 +72,7 @@ type Count = (fault: (typeof OWN_FAULTS)[number], where: string) => void;
 
 export function simulateWorkload(
   workload: ClusterWorkload,
-  { seed, mode = seed % 3 === 0 ? 'standalone' : 'cluster', packs, trace }: WorkloadOptions,
+  { seed, mode = seed % 3 === 0 ? 'standalone' : 'cluster', packs, shards, trace }: WorkloadOptions,
 ): SimulationResult {
   const { settings = {}, listeners = [], maintenance } = workload;
   const faults: Record<string, number> = {};
@@ -84,20 +87,17 @@ export function simulateWorkload(
     throw new Error(`injected crash before ${point}`);
   };
   const indexBytes = workload.spills || seed % 4 === 3 ? SMALL_INDEX_BYTES[seed % SMALL_INDEX_BYTES.length] : undefined;
-  const accounts = new WeakMap<object, HeapAccount>();
-  const adjustInit = (init: NodeInit): NodeInit => {
-    accounts.set(init.metadata, init.heap);
-    return {
-      ...withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint),
-      ...(indexBytes && { indexBudget: new HeapBudget(indexBytes) }),
-    };
-  };
+  const adjustInit = (init: NodeInit): NodeInit => ({
+    ...withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint),
+    ...(indexBytes && { indexBudget: new HeapBudget(indexBytes) }),
+  });
   const standalone = mode === 'standalone' && maintenance === undefined;
   const nodes = maintenance?.nodes ?? 3;
   const cluster: SimulatedCluster = new SimulatedCluster({
     seed,
     standalone,
     nodes,
+    shards: seededShards(shards),
     trace,
     settings,
     listeners,
@@ -120,7 +120,7 @@ export function simulateWorkload(
   cluster.runUntil(() => cluster.problems.length === 0, RECOVERY_MS_MAX, 'the cluster to form');
   cluster.runUntil(cluster.spawn(phases()), 2 * RECOVERY_MS_MAX, 'the set-up and the faults to end');
   for (const [name, isDone] of clients) cluster.runUntil(isDone, 3 * RECOVERY_MS_MAX, `the ${name} to finish`);
-  if (cluster.violations.length === 0) checkReleases(run, accounts);
+  if (cluster.violations.length === 0) checkReleases(run);
 
   const { marks, random, now } = run;
   return {
@@ -139,17 +139,21 @@ export function simulateWorkload(
 /** These belong to the shard, and outlive its actors. */
 const LASTING: readonly HeapKind[] = ['partitions', 'metadata', 'records'];
 
-/** Ends the actors of each first shard. A charge that remains after all the run's crashes would fill the account in time. */
-function checkReleases(run: Run, accounts: WeakMap<object, HeapAccount>): void {
-  for (const { name, shards, metadata } of run.cluster.nodes.filter(({ up }) => up)) {
-    for (const cell of [...(shards[0]?.router.cells.values() ?? [])])
-      if (cell.context !== null && !cell.name.startsWith('journal/'))
-        cell.crashed(new Error('injected crash'), 'injected');
-    for (const kind of HEAP_KINDS.filter((one) => !LASTING.includes(one))) {
-      const bytes = accounts.get(metadata as object)?.budgets[kind].bytes;
-      run.check(bytes === 0, `${name} has ${bytes} bytes charged for ${kind} after its actors ended`);
+/** Ends the actors of every shard. A charge that remains after all the run's crashes would fill the account in time. */
+function checkReleases(run: Run): void {
+  for (const { name, shards, inits } of run.cluster.nodes)
+    for (const { shard, router } of shards) {
+      for (const cell of [...router.cells.values()])
+        if (cell.context !== null && !cell.name.startsWith('journal/'))
+          cell.crashed(new Error('injected crash'), 'injected');
+      for (const kind of HEAP_KINDS.filter((one) => !LASTING.includes(one))) {
+        const bytes = inits[shard]?.heap.budgets[kind].bytes;
+        run.check(
+          bytes === 0,
+          `shard ${shard} of ${name} has ${bytes} bytes charged for ${kind} after its actors ended`,
+        );
+      }
     }
-  }
 }
 
 /** Crashes the workload's actors, and resets the connections of its clients. */

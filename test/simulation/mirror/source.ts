@@ -24,7 +24,7 @@ export function startSource({ cluster }: Run, adjustInit = (init: NodeInit): Nod
     membership: cluster.standalone ? null : { network, seeds: [SOURCE], rack: '' },
     listeners: [{ name: 'kafka', port: KAFKA_PORT, setup: () => kafkaSessionFactory }],
   });
-  node.start(1);
+  cluster.start(node);
   return node;
 }
 
