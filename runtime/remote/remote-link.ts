@@ -20,6 +20,9 @@ const UNDELIVERABLE_MS = 100;
 const JUST_LOST_MS = 1_500;
 export const LENGTH_BYTES = 4;
 
+/** Connecting takes several attempts, so their interval must not grow with the failure timeout as that of heartbeats does. */
+export const HANDSHAKE_RETRY_MS = 250;
+
 export interface LinkOwner {
   readonly node: number;
   readonly shard: number;
@@ -108,7 +111,8 @@ export class RemoteLink {
   tick(now: number, wasPaused: boolean): void {
     if (wasPaused) this.#heardAt = now;
     if (!this.suspected && now - this.#heardAt > this.#owner.failureTimeoutMs) this.#suspect('timeout');
-    if (now - this.#sentAt < 0.9 * this.#heartbeatMs) return;
+    const intervalMs = this.connected ? this.#heartbeatMs : Math.min(this.#heartbeatMs, HANDSHAKE_RETRY_MS);
+    if (now - this.#sentAt < 0.9 * intervalMs) return;
     if (this.connected) this.#sendData();
     else this.#sendHandshake('hello', 0);
   }

@@ -18,7 +18,7 @@ import {
 import type { Channel, PeerEndpoint, PeerTransport } from './peer-transport.ts';
 import { rateLimitedWarn, type Warn } from './rate-limited-log.ts';
 import { ReceiveBuffers } from './receive-buffers.ts';
-import { LENGTH_BYTES, type LinkOwner, RemoteLink } from './remote-link.ts';
+import { HANDSHAKE_RETRY_MS, LENGTH_BYTES, type LinkOwner, RemoteLink } from './remote-link.ts';
 
 const PEERS_MAX = 128;
 /** For each node. */
@@ -188,7 +188,7 @@ export class RemoteRouter implements Remote {
   readonly #tick = (): void => {
     const { clock, transport, node, shard, failureTimeoutMs } = this.#owner;
     const now = clock.monotonic();
-    const intervalMs = this.#heartbeatMs(shard === 0 ? 'control' : 'data');
+    const intervalMs = Math.min(this.#heartbeatMs(shard === 0 ? 'control' : 'data'), HANDSHAKE_RETRY_MS);
     const wasPaused = now - this.#tickedAt > intervalMs + failureTimeoutMs / 2;
     this.#tickedAt = now;
     const undiscovered = new Set(this.#names);

@@ -27,9 +27,9 @@ async function setUp(t: ExecutionContext, mode: string) {
   const network = new PeerNetwork(clock, new SeededRandom(1));
   network.duplication = 0.2;
   const logs: string[] = [];
-  const start = async (node: number, { cluster = 'one', credential = 'secret' } = {}) => {
+  const start = async (node: number, { cluster = 'one', credential = 'secret', failureTimeoutMs = 5_000 } = {}) => {
     const name = names[node - 1] as string;
-    const options = { name, credential, heartbeatMs: 20, failureTimeoutMs: 5_000, incarnationBase: randomInt(2 ** 30) };
+    const options = { name, credential, heartbeatMs: 20, failureTimeoutMs, incarnationBase: randomInt(2 ** 30) };
     const endpoint = {
       host: '127.0.0.1',
       port: first + node - 1,
@@ -78,6 +78,12 @@ async function setUp(t: ExecutionContext, mode: string) {
 }
 
 for (const [mode, need] of [['simulated'], ['embedded'], ['nats-server', 'nats']] as const) {
+  needs(need)(`${mode}: every shard connects without waiting for a long failure timeout`, async (t) => {
+    const { start } = await setUp(t, mode);
+    const nodes = [await start(2, { failureTimeoutMs: 600_000 }), await start(1, { failureTimeoutMs: 600_000 })];
+    await t.notThrowsAsync(until(() => nodes.every(({ connected }) => connected())));
+  });
+
   needs(need)(`${mode}: messages of any size arrive once and in order, with back-pressure`, async (t) => {
     const { start } = await setUp(t, mode);
     const [a, b] = [await start(1), await start(2)];
