@@ -1,9 +1,8 @@
 /**
- * Memory allocated for a malformed request grows at most linearly with its size. Uses V8's allocation counter, which
+ * Memory allocated for a malformed request grows at most linearly with its size. It is counted in bytes, which
  * does not depend on machine load.
  */
 import { randomBytes } from 'node:crypto';
-import { getHeapStatistics } from 'node:v8';
 import { encode } from '@msgpack/msgpack';
 import test, { type ExecutionContext } from 'ava';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
@@ -14,6 +13,7 @@ import { KafkaSession } from '../../src/protocols/kafka/session.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import { encodeHello } from '../../src/protocols/native/codec.ts';
 import { NativeSession } from '../../src/protocols/native/session.ts';
+import { countAllocation } from '../support/allocation.ts';
 import { calls as kafkaCalls } from '../support/kafka/calls.ts';
 import { sized } from '../support/long.ts';
 import { frame as native } from './native/frames.ts';
@@ -34,19 +34,13 @@ const HEAP_FOR_BYTE_MAX = 256;
 const HEAP_FOR_FRAME_MAX = 64 * KIB;
 const ROUNDS = sized(2, 3);
 
-/** Total bytes that this thread has allocated, including collected ones. The field is missing from Node's types. */
-function allocated(): number {
-  const { total_allocated_bytes: heap } = getHeapStatistics() as unknown as { readonly total_allocated_bytes: number };
-  return heap;
-}
-
 /** Bytes allocated per call. Takes the minimum of all rounds, because noise can only add. */
 function cost(times: number, act: () => void): number {
   let least = Number.POSITIVE_INFINITY;
   for (let round = 0; round < ROUNDS; round++) {
-    const before = allocated();
+    const allocated = countAllocation();
     for (let time = 0; time < times; time++) act();
-    least = Math.min(least, (allocated() - before) / times);
+    least = Math.min(least, allocated() / times);
   }
   return Math.round(least);
 }

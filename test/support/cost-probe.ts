@@ -1,21 +1,21 @@
-/** Preloaded into a node by cost.ts. On SIGUSR2, prints the bytes that its threads have allocated so far. */
-import { isMainThread, type Worker } from 'node:worker_threads';
+/** Preloaded into a node by cost.ts. On SIGUSR2, prints the bytes that its shard has allocated so far. */
+import { writeSync } from 'node:fs';
+import { BroadcastChannel, isMainThread, threadName } from 'node:worker_threads';
+import { countAllocation } from './allocation.ts';
 
 const CHECKPOINT_MS = 50;
 const SLOWED_CHECKPOINT_MS = 500;
+const channel = new BroadcastChannel('cost-probe');
+channel.unref();
 
-if (isMainThread) {
-  const workers = new Set<Worker>();
-  process.on('worker', (worker: Worker) => {
-    workers.add(worker);
-    worker.on('exit', () => workers.delete(worker));
-  });
-  process.on('SIGUSR2', async () => {
-    const heaps = await Promise.all([...workers].map((worker) => worker.getHeapStatistics()));
-    const bytes = heaps.reduce((sum, heap) => sum + Reflect.get(heap, 'total_allocated_bytes'), 0);
-    console.log(`allocated ${bytes}`);
-  });
-} else {
+if (isMainThread) process.on('SIGUSR2', () => channel.postMessage('report'));
+else if (threadName.includes('shard')) {
+  let [bytes, stop] = [0, countAllocation()];
+  channel.onmessage = () => {
+    bytes += stop();
+    writeSync(1, `allocated ${bytes}\n`);
+    stop = countAllocation();
+  };
   // Checkpoints run by the clock, so a slow machine would charge more of them to each operation.
   const { ActorContext } = await import('../../runtime/kernel/context.ts');
   const { after } = ActorContext.prototype;

@@ -4,14 +4,14 @@ import { until } from './until.ts';
 
 export interface Cost {
   readonly messages: number;
-  /** Allocated on the heaps of the worker threads. */
+  /** Allocated on the shard's heap. */
   readonly bytes: number;
 }
 
 const PROBE = new URL('cost-probe.ts', import.meta.url).href;
 
 export const startMeasuredNode = (options: NodeOptions = {}): Promise<TestNode> =>
-  TestNode.start({ shards: 1, ...options, preload: PROBE });
+  TestNode.start({ ...options, shards: 1, preload: PROBE });
 
 async function allocatedBytes(node: TestNode): Promise<number> {
   const reports = (): string[] => node.output.match(/(?<=^allocated )\d+$/gm) ?? [];
