@@ -333,7 +333,8 @@ test('a job is found and cancelled in a spilled index, also after a kill', async
   const pagesLoaded = async (): Promise<number> => {
     const headers = { authorization: `Basic ${btoa(`admin:${PASSWORD}`)}` };
     const metrics = await (await fetch(`http://127.0.0.1:${node.adminPort}/metrics`, { headers })).text();
-    return Number(/^\w*queue_pages\w*(?:_|\{.*)loaded.* (\d+)$/m.exec(metrics)?.[1] ?? 0);
+    const perShard = [...metrics.matchAll(/^\w*queue_pages\w*(?:_|\{.*)loaded.* (\d+)$/gm)];
+    return perShard.reduce((sum, [, count]) => sum + Number(count), 0);
   };
   await jobs.addBulk(ids.map((id, data) => ({ name: 'x', data, id })));
   await jobs.counts();

@@ -1,5 +1,5 @@
 /**
- * Memory allocated for a malformed request grows at most linearly with its size. It is counted in bytes, which
+ * Memory allocated for a malformed request grows at most linearly with its size. It is counted in bytes, so it
  * does not depend on machine load.
  */
 import { randomBytes } from 'node:crypto';
