@@ -3,12 +3,12 @@
  * synchronous so that a dying thread loses no lines; do not log per message.
  */
 import { writeSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import type { Logger as Pino, LoggerOptions as PinoOptions } from 'pino';
 import { printable } from '../../src/model/printable.ts';
+import { lazyPackage } from '../lazy-package.ts';
 import type { Logger } from '../ports.ts';
 
-type PinoModule = typeof import('pino');
+const loadPino = lazyPackage<typeof import('pino')>('pino');
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
 export type LogFormat = 'json' | 'pretty';
@@ -71,7 +71,7 @@ function withoutPino({ fields: own, write = toStandardError }: LoggerOptions, wh
 }
 
 function openPino(options: LoggerOptions): Pino {
-  const { pino, stdSerializers, stdTimeFunctions } = createRequire(import.meta.url)('pino') as PinoModule;
+  const { pino, stdSerializers, stdTimeFunctions } = loadPino();
   const settings: PinoOptions = {
     level: 'debug',
     base: options.fields ?? {},

@@ -4,7 +4,10 @@
  */
 import { fileURLToPath } from 'node:url';
 import type { Piscina } from 'piscina';
+import { lazyPackage } from '../lazy-package.ts';
 import type { Pool } from '../ports.ts';
+
+const loadPiscina = lazyPackage<typeof import('piscina')>('piscina');
 
 export interface PoolOptions {
   /** Maps each job name to the URL of the `.ts` or `.js` module that exports it. */
@@ -86,7 +89,7 @@ export class ThreadPool implements Pool {
 }
 
 async function startThreads({ threadsMax, queueMax }: PoolOptions): Promise<Piscina> {
-  const { Piscina } = await import('piscina');
+  const { Piscina } = loadPiscina();
   return new Piscina({
     minThreads: 0,
     maxThreads: threadsMax,
