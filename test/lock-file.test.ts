@@ -50,3 +50,7 @@ test('every runtime dependency has an upper bound, because a major version may n
     [],
   );
 });
+
+test("the clone's own Node is an exact version that does not need libatomic", (t) => {
+  t.true(semver.satisfies(manifest.devDependencies.node, '<25'), 'see "Other platforms" in the testing guide');
+});
