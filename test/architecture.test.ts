@@ -176,6 +176,17 @@ const importRules: readonly ImportRule[] = [
     why: 'examples use only the public API',
   },
   {
+    from: /^actors\/mirror\//,
+    ours: [
+      'actors/(?!(mqtt|amqp|rocketmq)/)',
+      'actors/\\w+/(contract|coordinator/translation)\\.ts$',
+      'src/(model|requests|protocols|core)/',
+      'runtime/(actor|ports)\\.ts$',
+    ],
+    others: [],
+    why: 'each protocol translates its own records for a mirror',
+  },
+  {
     from: /^actors\//,
     ours: [
       'actors/',
@@ -473,6 +484,8 @@ test('the import check detects violations in every import syntax', (t) => {
     ['actors/a.ts', "import { Shard } from '../runtime/kernel/shard.ts';", false],
     ['actors/a.ts', "import { connect } from '../src/client/index.ts';", false],
     ['actors/a.ts', "import { encode } from '@msgpack/msgpack';", false],
+    ['actors/mirror/a.ts', "import { x } from '../mqtt/coordinator/translation.ts';", true],
+    ['actors/mirror/a.ts', "import type { X } from '../mqtt/coordinator/extension.ts';", false],
     ['runtime/a.ts', "new Worker(new URL('../actors/node.ts', import.meta.url));", false],
     ['runtime/a.ts', "import pino from 'pino';", true],
     ['runtime/a.ts', "import { x } from '../test/support/source.ts';", false],

@@ -1,5 +1,6 @@
 /** Reads one cluster's state logs outside their owners, and maps that cluster's ids to those of this one. */
 import { decodeScheduleRecord, Schedule, type ScheduleRecord } from '../../../src/core/delivery/schedule/schedule.ts';
+import { TranslationError } from '../../../src/core/delivery/translation.ts';
 import { BATCH_HEADER_BYTES, batchesIn, readBaseOffset } from '../../../src/model/batch.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
@@ -7,9 +8,12 @@ import { FIRST_SCHEDULER_PARTITION, type PartitionId, type TopicId } from '../..
 import { KIB } from '../../../src/model/limits.ts';
 import type { LogSpan } from '../../../src/model/mirror/state.ts';
 import { type RecordHeader, Records } from '../../../src/model/record.ts';
+import type { ExtensionName } from '../../../src/model/state-kinds.ts';
 import type { Topic } from '../../../src/model/topic.ts';
+import { checkAmqpRecord } from '../../amqp/coordinator/translation.ts';
 import { actorsInUse } from '../../delivery/in-use.ts';
-import type { Task } from '../../messaging/task.ts';
+import { catching, type Task } from '../../messaging/task.ts';
+import { checkMqttRecord } from '../../mqtt/coordinator/translation.ts';
 import type { CoordinatorRecord, Engine } from '../../queue-coordinator/engine.ts';
 import { SCHEDULERS } from '../../scheduler/contract.ts';
 import { Replay, type Replayed } from '../../state/record.ts';
@@ -20,6 +24,14 @@ import { placeOf } from './copy.ts';
 export const BATCH_BYTES = 256 * KIB;
 /** In place of the offset of a record that was not copied. */
 export const NOT_COPIED = -1;
+
+/** A replay skips an extension's unknown records, so the source's are checked first. Null if none of them is adopted. */
+const RECORD_CHECKS: Readonly<Record<ExtensionName, ((record: unknown) => void) | null>> = {
+  mqtt: checkMqttRecord,
+  amqp: checkAmqpRecord,
+  rocketmq: null,
+  'rocketmq-statistics': null,
+};
 
 export const damage = (message: string): MirrorError =>
   new MirrorError({
@@ -123,12 +135,16 @@ export class Side {
           engine.state.dispose();
           engine = tools.detachedEngine(client, init, log);
         },
-        apply: (record) => engine.apply(record),
+        apply: (record) => {
+          if (this.#staged && record.type === 'extension') RECORD_CHECKS[record.name as ExtensionName]?.(record.record);
+          engine.apply(record);
+        },
         decode: tools.decodeQueueRecord,
       });
       this.hasOverdrawn ||= init.queueBudget.full;
       this.queueBytes += Math.max(0, init.queueBudget.bytes - bytes);
-      yield* visit(engine);
+      const failure = yield* catching(TranslationError, visit(engine));
+      if (failure instanceof TranslationError) throw damage(failure.message);
     } finally {
       this.host.releases.delete(release);
       release();

@@ -2,19 +2,16 @@
 
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import type { Schedule } from '../../../src/core/delivery/schedule/schedule.ts';
-import { unpack } from '../../../src/core/routing/retained-index.ts';
 import type { Delegation, Principal } from '../../../src/model/access.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { resultsTopicOf } from '../../../src/model/job.ts';
-import { coordinatorOfPartition, coordinatorOfScope, type QueueRef, RELOCATION_LOG } from '../../../src/model/queue.ts';
+import { coordinatorOfPartition, type QueueRef, RELOCATION_LOG } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import { bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import { AMQP_EXTENSION } from '../../amqp/contract.ts';
-import type { AmqpRecord } from '../../amqp/coordinator/extension.ts';
-import type { Source } from '../../amqp/coordinator/sources.ts';
+import { type AmqpItem, type AmqpSources, amqpItemsOf } from '../../amqp/coordinator/translation.ts';
 import type { Task } from '../../messaging/task.ts';
 import { MQTT_EXTENSION } from '../../mqtt/contract.ts';
-import type { MqttRecord } from '../../mqtt/coordinator/extension.ts';
+import { type MqttItem, mqttItemsOf } from '../../mqtt/coordinator/translation.ts';
 import type { Engine } from '../../queue-coordinator/engine.ts';
 import { SCHEDULERS } from '../../scheduler/contract.ts';
 import type { Side } from './side.ts';
@@ -35,7 +32,7 @@ export interface Unit {
   deadLetterTopic?: string;
   /** The local state logs to which it belongs. */
   readonly logs: Set<PartitionId>;
-  /** See {@link topologyKeyOf}. For a schedule, the names of its repeating messages. */
+  /** The definitions in a virtual host, or the names of a schedule's repeating messages. */
   readonly members: Set<string>;
   readonly users: Map<string, Principal>;
   /** The backlog of a partition queue is not counted. `finished` and `scheduled` rise with what clients do. */
@@ -70,21 +67,11 @@ export function homeOf(side: Side, { window: { backlog } }: Queue, log: Partitio
 export const schedulerFor = (log: PartitionId, topic: TopicId, local: TopicId): PartitionId =>
   SCHEDULERS.at((SCHEDULERS.indexOf(log) + local - topic) % SCHEDULERS.length) as PartitionId;
 
-/** Names an exchange, queue, binding or policy within its virtual host. */
-export function topologyKeyOf(record: AmqpRecord): string | undefined {
-  if (record.type === 'exchange' || record.type === 'queue') return `${record.type}/${record.definition.name}`;
-  if (record.type === 'policy') return `policy/${record.operator}/${record.name}`;
-  return record.type === 'bound' ? `binding/${bindingId(record.binding)}` : undefined;
-}
-
-export const recordsOf = <Entry>({ extensions }: Engine, name: string): Iterable<Entry> =>
-  (extensions.get(name)?.snapshot() ?? []) as Iterable<Entry>;
-
 export class Survey {
   readonly units = new Map<string, Unit>();
   /** The tables to which the tags of each coordinator's entries refer. */
   readonly prefixes = new Map<PartitionId, readonly string[]>();
-  readonly sources = new Map<PartitionId, readonly Source[]>();
+  readonly sources = new Map<PartitionId, AmqpSources>();
   lastQueueId = 0;
   readonly #side: Side;
 
@@ -139,8 +126,8 @@ export class Survey {
     const side = this.#side;
     this.lastQueueId = Math.max(this.lastQueueId, state.lastId);
     yield* this.#each(state.queues.values(), (queue) => this.#addQueue(engine, queue));
-    yield* this.#each(recordsOf<MqttRecord>(engine, MQTT_EXTENSION), (record) => this.#addMqtt(log, record));
-    yield* this.#each(recordsOf<AmqpRecord>(engine, AMQP_EXTENSION), (record) => this.#addAmqp(log, record));
+    yield* this.#each(mqttItemsOf(engine), (item) => this.#addMqtt(log, item));
+    yield* this.#each(amqpItemsOf(engine), (item) => this.#addAmqp(log, item));
     for (const [topic, followers] of state.followers)
       if (followers.has(MQTT_EXTENSION)) this.#use(this.#unit(log, 'mqtt', ''), topic);
     for (const [target, { messages }] of mover.state.targets) {
@@ -167,31 +154,30 @@ export class Survey {
       if (entry.log !== RELOCATION_LOG) this.#use(unit, this.#side.ownerOf(entry.log));
   }
 
-  #addMqtt(log: PartitionId, record: MqttRecord): void {
-    if (record.type === 'sources') {
-      this.prefixes.set(log, record.prefixes);
-      for (const [topic] of record.topics) this.#use(this.#unit(log, 'mqtt', ''), topic);
+  #addMqtt(log: PartitionId, item: MqttItem): void {
+    const unit = () => this.#unit(log, 'mqtt', '');
+    if (item.kind === 'sources') {
+      this.prefixes.set(log, item.prefixes);
+      for (const topic of item.topics) this.#use(unit(), topic);
       return;
     }
-    const unit = this.#unit(log, 'mqtt', '');
-    if (record.type === 'session') unit.counts.sessions++;
-    if (record.type !== 'retained' && record.type !== 'retainedBlock') return;
-    for (const { sourceLog } of record.type === 'retained' ? [record] : unpack(record)) {
-      unit.counts.retained++;
-      if (this.#side.host.init.requests.security.enabled) this.#use(unit, this.#side.ownerOf(sourceLog));
-    }
+    const { counts } = unit();
+    if (item.kind === 'session') counts.sessions++;
+    if (item.kind !== 'retained') return;
+    counts.retained++;
+    if (this.#side.host.init.requests.security.enabled) this.#use(unit(), this.#side.ownerOf(item.sourceLog));
   }
 
-  #addAmqp(log: PartitionId, record: AmqpRecord): void {
-    if (record.type === 'sources') {
-      this.sources.set(log, record.all);
-      for (const [topic, tag] of record.routed)
-        this.#use(this.#unit(log, 'vhost', record.all[tag]?.vhost ?? ''), topic);
-    } else if (record.type !== 'started') {
-      const unit = this.#unit(log, 'vhost', record.vhost);
-      const key = log === coordinatorOfScope(record.vhost) ? topologyKeyOf(record) : undefined;
-      if (key !== undefined) unit.members.add(key);
-      if (key !== undefined && record.type === 'queue') unit.counts.queues++;
+  #addAmqp(log: PartitionId, item: AmqpItem): void {
+    if (item.kind === 'sources') {
+      this.sources.set(log, item.sources);
+      return;
+    }
+    const unit = this.#unit(log, 'vhost', item.vhost);
+    if (item.kind === 'topic') this.#use(unit, item.topic);
+    else if (item.member !== undefined) {
+      unit.members.add(item.member);
+      if (item.kind === 'queue') unit.counts.queues++;
     }
   }
 

@@ -282,7 +282,7 @@ const mirror = caughtBy('mirror', [
 const standby = caughtBy('standby', [
   {
     name: 'payloads keep the offsets of the source',
-    file: 'actors/mirror/state/schedules.ts',
+    file: 'src/core/delivery/schedule/translation.ts',
     old: 'offset: copyOf(entry.offset)',
     planted: 'offset: entry.offset',
     why: 'a delayed message gets the payload of another',
