@@ -9,7 +9,7 @@ const channel = new BroadcastChannel('cost-probe');
 channel.unref();
 
 if (isMainThread) process.on('SIGUSR2', () => channel.postMessage('report'));
-else if (threadName.includes('shard')) {
+else if (threadName?.includes('shard')) {
   let [bytes, stop] = [0, countAllocation()];
   channel.onmessage = () => {
     bytes += stop();
