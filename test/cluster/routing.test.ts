@@ -252,7 +252,7 @@ test.serial('clients, groups, epochs and transaction timeouts carry on when a no
     accept: (response) => response?.transactionStates[0]?.transactionState === 'CompleteAbort',
   });
   t.regex(await callboard('cluster status'), /rack-1 +voter +active +down[\s\S]*under-replicated/);
-  t.regex(await callboard('cluster tree'), /node 1 .*\n└─ shard 0 {2}no response[\s\S]*catalog .*\n.*└─ raft/);
+  t.regex(await callboard('cluster tree'), /node 1 .*\n[└├]─ shard 0 {2}no response[\s\S]*catalog .*\n.*└─ raft/);
 
   // The group rewinds, because the memory topic has lost its records.
   await cluster.restart(1);
