@@ -51,7 +51,8 @@ test('concurrent checks share one request', async (t) => {
 
 const health = (port: number, ...flags: string[]): Promise<string> =>
   new Promise((resolve) => {
-    const env = { ...process.env, CALLBOARD_ADMIN_PORT: String(port) };
+    // The container image sets this host, and the check does not know the flags that let the node accept it.
+    const env = { ...process.env, CALLBOARD_HOST: '0.0.0.0', CALLBOARD_ADMIN_PORT: String(port) };
     execFile(process.execPath, [BIN, 'health', ...flags], { env }, (error, output) =>
       resolve(`${error?.code ?? 0} ${output.trim()}`),
     );

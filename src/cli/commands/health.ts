@@ -62,7 +62,9 @@ async function targetOf(self: Command, context: CommandContext, { admin, config 
   const { server, profile } = self.optsWithGlobals();
   if ((admin ?? server ?? profile) !== undefined)
     return { urls: [await baseUrl(self, context)], tls: { ...(credentialsOf(self, context.console).tls as object) } };
-  const settings = await context.dependencies.settingsInForce({ settings: {}, ...(config && { config }) });
+  // The node may have got --auth-enabled or --insecure as a flag. Without either, a public address would be refused here.
+  const flags = { settings: { insecure: 'true' }, ...(config && { config }) };
+  const settings = await context.dependencies.settingsInForce(flags);
   const setting = (name: string): string => String(settings.find(({ key }) => key === name)?.value);
   const host = setting('admin.host');
   const address = formatHostPort(connectableHost(host), Number(setting('admin.port')));
