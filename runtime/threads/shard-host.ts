@@ -84,6 +84,7 @@ export class ShardHost implements ShardControl {
   #shard: Shard | null = null;
   #ports: NodePorts | null = null;
   #start: ShardStart | null = null;
+  #isStopping = false;
 
   /** @param failed called when the shard stops with a fatal error. */
   constructor(failed: (error: Error) => void, borrow: Borrow, watchHeap?: WatchHeap) {
@@ -123,7 +124,13 @@ export class ShardHost implements ShardControl {
     return new Promise((resolve) => this.#running.drain(phase, deadlineMs, resolve));
   }
 
+  /** Stops the actors at once, unless they never started or are stopping already. */
+  async end(): Promise<void> {
+    if (this.#shard !== null && !this.#isStopping) await this.stop(0);
+  }
+
   async stop(deadlineMs: number): Promise<string[]> {
+    this.#isStopping = true;
     const left = await new Promise<string[]>((resolve) => this.#running.stop(deadlineMs, resolve));
     this.#running.abandon();
     await new Promise<void>((resolve) => this.#ports?.pool.close(resolve));

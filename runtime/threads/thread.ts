@@ -75,8 +75,10 @@ export async function startHere(lendable: readonly SharedMemory[]): Promise<Shar
     over = resolve;
   });
   const failed = (error: Error): void => void control.stop(CLEANUP_TIMEOUT_MS).then(() => over(error));
-  const control: ShardControl = new ShardHost(failed, () => lendable);
-  return { control, ended, end: async () => over(new Error('ended')) };
+  const control = new ShardHost(failed, () => lendable);
+  // This thread goes on, so a shard that has missed the deadline of a shutdown would keep its sockets and timers.
+  const end = (): Promise<void> => control.end().then(() => over(new Error('ended')));
+  return { control, ended, end };
 }
 
 /** Watchdog checks per timeout. Counting checks instead of elapsed time avoids false alarms after a system suspend. */

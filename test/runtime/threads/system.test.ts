@@ -118,6 +118,17 @@ test.serial("one shard runs in the caller's thread and is replaced there", async
   t.deepEqual(failures, [], 'the system goes on');
 });
 
+test.serial("a shard in the caller's thread ends even if the thread stalls past the shutdown's deadline", async (t) => {
+  const { system } = await start(t, 'none', { shards: 1, here: true });
+  await until('messages flow', async () => flowed(await pinger(system, 0), [], 5));
+  const stopped = system.stop(0);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_500);
+  await stopped;
+  const handled = system.counters.values('actor_messages');
+  await sleep(200);
+  t.deepEqual(system.counters.values('actor_messages'), handled);
+});
+
 test.serial('repeated shard failures stop the system and report the cause', async (t) => {
   const { failures, system, words } = await start(t, 'escalate', {
     shards: 1,
