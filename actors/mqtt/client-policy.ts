@@ -4,7 +4,8 @@ import { delegationOf } from '../../src/core/access/indirect.ts';
 import type { Allowance, Delegation, Principal, Security } from '../../src/model/access.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { keyOf, type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { isPrefix, keyOf, type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { expand, type Placeholders, rewrite } from '../../src/model/mqtt/rules.ts';
 import { isTooDeep, isTopicName, LEVELS_MAX, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
@@ -35,6 +36,7 @@ export class ClientPolicy {
   readonly #options: MqttOptions;
   readonly #security: Security;
   readonly #placeholders: Placeholders;
+  readonly #metadata: ShardMetadata;
   readonly principal: Principal;
   #mappings: readonly Mapping[] = [];
   /** The last name published to, because most clients repeat it. */
@@ -43,8 +45,17 @@ export class ClientPolicy {
   /** The version of the rules under which `#last` was decided, and whether that was checked in this turn. */
   #lastVersion = 0;
   #isLastChecked = false;
+  /** `#last` is for a name under a prefix, whether or not the prefix still applies. */
+  #isLastPrefixed = false;
 
-  constructor(options: MqttOptions, security: Security, principal: Principal, placeholders: Placeholders) {
+  constructor(
+    options: MqttOptions,
+    security: Security,
+    principal: Principal,
+    placeholders: Placeholders,
+    metadata: ShardMetadata,
+  ) {
+    this.#metadata = metadata;
     this.#options = options;
     this.#security = security;
     this.#placeholders = placeholders;
@@ -72,7 +83,7 @@ export class ClientPolicy {
   /** Rights can change between turns. Mapped topics are checked again, because their recorded user can change too. */
   endTurn(): void {
     this.#isLastChecked = false;
-    if (this.#last?.ok && !this.#last.value.isMapped && this.#lastName.length <= REMEMBERED_CHARS_MAX) return;
+    if (this.#last?.ok && !this.#isLastPrefixed && this.#lastName.length <= REMEMBERED_CHARS_MAX) return;
     this.#last = null;
     this.#lastName = '';
   }
@@ -87,11 +98,15 @@ export class ClientPolicy {
     return ok(name);
   }
 
-  /** Rewrites a topic name, and checks that the client may publish to the result. */
-  #publishName(given: string): Result<string> {
-    const name = this.willName(given);
-    const denial = name.ok ? authorizePublish(this.#security, this.principal, name.value, this.#mappings) : null;
-    return denial === null ? name : { ok: false, fault: denial };
+  /**
+   * A record is named by the prefix that its topic has when it is routed. Until the new mappings arrive, a name under a
+   * replaced prefix therefore goes to the default topic, which stores whole names.
+   */
+  #mappingsFor(name: string): readonly Mapping[] {
+    const { topic, prefix } = mappingOf(this.#mappings, name) as Mapping;
+    this.#isLastPrefixed = prefix !== '';
+    const current = prefix === '' ? prefix : (this.#metadata.topic(topic)?.settings.mqttPrefix ?? '');
+    return current === prefix || !isPrefix(current) ? this.#mappings : this.#mappings.slice(-1);
   }
 
   destination(given: string): Result<Destination> {
@@ -110,9 +125,12 @@ export class ClientPolicy {
 
   #resolve(given: string): Result<Destination> {
     const delayed = given[0] === '$' ? /^\$delayed\/(\d{1,9})\//.exec(given) : null;
-    const name = this.#publishName(delayed === null ? given : given.slice(delayed[0].length));
+    const name = this.willName(delayed === null ? given : given.slice(delayed[0].length));
     if (!name.ok) return name;
-    const mapping = mappingOf(this.#mappings, name.value) as Mapping;
+    const mappings = this.#mappingsFor(name.value);
+    const denial = authorizePublish(this.#security, this.principal, name.value, mappings);
+    if (denial !== null) return { ok: false, fault: denial };
+    const mapping = mappingOf(mappings, name.value) as Mapping;
     const destination = {
       name: name.value,
       topic: mapping.topic,
@@ -121,7 +139,7 @@ export class ClientPolicy {
       delayMs: Number(delayed?.[1] ?? 0) * 1_000,
     };
     if (delayed === null) return ok(destination);
-    const rights = rightsOn('write', name.value, holderOf(this.#mappings, name.value));
+    const rights = rightsOn('write', name.value, holderOf(mappings, name.value));
     return ok({ ...destination, delegation: delegationOf(this.#security, this.principal, rights) });
   }
 

@@ -360,11 +360,8 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     const security = this.#security;
     const principal = security.enabled ? { ...loggedIn, client: this.client } : loggedIn;
     const username = security.enabled ? principal.user : terms.username;
-    const policy = new ClientPolicy(this.#options, security, principal, {
-      clientid: this.client,
-      username,
-      host: principal.address,
-    });
+    const placeholders = { clientid: this.client, username, host: principal.address };
+    const policy = new ClientPolicy(this.#options, security, principal, placeholders, this.#link.services.metadata);
     const isIdChosen = terms.connack.assignedClientId === undefined;
     const command = { ...terms.command, principal, isIdChosen, rightsVersion: security.version };
     const denial = authorizeConnect(security, command);

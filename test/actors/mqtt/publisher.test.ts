@@ -22,7 +22,13 @@ const [OWN, MAPPED] = [id<TopicId>(1), id<TopicId>(2)];
 const CLIENT = 'device-27';
 
 function connect(unsettled: readonly TopicId[] = []) {
-  const world = { partitions: 4, version: 0, denial: null as Fault | null, revoked: null as Fault | null };
+  const world = {
+    partitions: 4,
+    prefix: 'mapped',
+    version: 0,
+    denial: null as Fault | null,
+    revoked: null as Fault | null,
+  };
   const started: string[] = [];
   const responses: string[] = [];
   const running: ((failure?: Fault) => void)[] = [];
@@ -53,18 +59,20 @@ function connect(unsettled: readonly TopicId[] = []) {
     authorize: () => world.revoked ?? world.denial,
     revoked: () => world.revoked,
   };
+  const metadata = new ShardMetadata(id(1));
+  metadata.topic = () =>
+    ({ partitions: { length: world.partitions }, settings: { mqttPrefix: world.prefix } }) as Topic;
   const policy = new ClientPolicy(
     options,
     security,
     { user: '', address: '' },
     { clientid: CLIENT, username: '', host: '' },
+    metadata,
   );
   policy.remap([
     { topic: MAPPED, topicName: 'mapped', prefix: 'mapped' },
     { topic: OWN, topicName: 'mqtt', prefix: '' },
   ]);
-  const metadata = new ShardMetadata(id(1));
-  metadata.topic = () => ({ partitions: { length: world.partitions } }) as Topic;
   const publisher = new Publisher(options, policy, pipeline, metadata, 5, { unsettled } as Connected);
   let packetId = 0;
   return {
@@ -90,6 +98,12 @@ function connect(unsettled: readonly TopicId[] = []) {
     },
   };
 }
+
+test('a name under a replaced prefix is stored whole, although the connection still has the old mapping', (t) => {
+  const { world, publish, started } = connect();
+  for (world.prefix of ['mapped', 'other', 'mapped', '']) publish('mapped/a');
+  t.deepEqual(started, ['1@key', '2@3', '3@key', '4@key']);
+});
 
 test('publishes to one partition run side by side, and are acknowledged in order', (t) => {
   const { publish, finish, started, responses } = connect();
