@@ -29,6 +29,8 @@ const CHECKPOINT_MS = 100;
 const UNREACHABLE_MS_MAX = 5_000;
 /** How long a forced promotion waits for a source that may be gone. */
 const FORCED_WAIT_MS = 3_000;
+/** How long a planned one waits for the last check of its source, which has just answered but may be busy. */
+const PLANNED_WAIT_MS = 15_000;
 const FORCE = 'To promote what has been copied, and give up the rest, add --force.';
 
 /** The mirror's topics that match. Every pattern must match one. */
@@ -124,7 +126,8 @@ function* switchOver(
   yield* record(host, sync, topics, { ...(yield* report(host, sync, topics)), ...rest });
   yield* retrying(host, () => sync.promote(ids, plan), isRetryable);
   if (topics.length === 0) return { topics: [], complete: true, ...rest, ...lastPromotionOf(host, sync) };
-  const promotion = { ...(yield* report(host, sync, topics, latestEnds(host, sync, topics))), ...rest };
+  const asking = latestEnds(host, sync, topics, options.force ? FORCED_WAIT_MS : PLANNED_WAIT_MS);
+  const promotion = { ...(yield* report(host, sync, topics, asking)), ...rest };
   yield* record(host, sync, topics, promotion);
   return promotion;
 }
@@ -241,9 +244,14 @@ function obstacle(
 }
 
 /** Asks the source once more, because a producer may have written after the last check. */
-function* latestEnds(host: MirrorHost, sync: MirrorSync, topics: readonly Topic[]): Task<SourceEnds | undefined> {
+function* latestEnds(
+  host: MirrorHost,
+  sync: MirrorSync,
+  topics: readonly Topic[],
+  waitMs: number,
+): Task<SourceEnds | undefined> {
   const source = Source.of(host, sync.mirror);
-  const { outcome } = (yield* host.spawn(sourceEnds(source, topics))(FORCED_WAIT_MS)) ?? {};
+  const { outcome } = (yield* host.spawn(sourceEnds(source, topics))(waitMs)) ?? {};
   source.close();
   return outcome instanceof MirrorError ? undefined : outcome;
 }
