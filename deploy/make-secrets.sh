@@ -26,13 +26,15 @@ new_authority() {
   quietly openssl req -x509 -sha256 -config certs/authority.cnf $new_key -subj "/CN=$1" -days "$2" -keyout "$3" -out "$4"
   rm certs/authority.cnf
 }
+usage() { echo "usage: make-secrets.sh [HOST], where HOST is a host name or an IPv4 address" >&2; exit 2; }
+octet='(25[0-5]|2[0-4][0-9]|1?[0-9]?[0-9])'
 
 host=${1:-$(value PUBLIC_HOST)}
 host=${host:-127.0.0.1}
 case $host in
-  -* | *[!A-Za-z0-9.-]*) echo "usage: make-secrets.sh [HOST], where HOST is a host name or an IPv4 address" >&2; exit 2 ;;
+  -* | *[!A-Za-z0-9.-]*) usage ;;
   *[!0-9.]*) public=DNS:$host ;;
-  *) public=IP:$host ;;
+  *) echo "$host" | grep -Eq "^($octet\.){3}$octet\$" || usage; public=IP:$host ;;
 esac
 
 mkdir -p certs

@@ -71,7 +71,8 @@ needs('posix', 'openssl')('make-secrets.sh keeps the passwords, the authority an
   };
   t.deepEqual(make('broker.test'), make());
   t.truthy(new X509Certificate(readFileSync(join(cwd, 'certs/tls/tls.crt'))).checkHost('broker.test'));
-  t.throws(() => make('not a host'));
+  for (const wrong of ['not a host', '999.1.1.1', '1234']) t.throws(() => make(wrong));
+  t.deepEqual(readdirSync(join(cwd, 'certs')).sort(), ['ca.crt', 'ca.key', 'cert.pem', 'key.pem', 'tls']);
 });
 
 /** Shell code that gives `openssl` two defaults of LibreSSL: explicit curve parameters, and no extensions for a CA. */
