@@ -215,8 +215,9 @@ const JOB_OPTIONS: Record<string, readonly [options: (title: string) => JobOptio
   key: [() => ({ key: 'k' }), { key: 'k' }],
 };
 
+// Each polls fifteen jobs, and a node runs four searches at a time. Beside the other tests, a search could time out.
 for (const way of ['add', 'addBulk', 'schedule'] as const)
-  test(`every two options of a job take effect with ${way}`, async (t) => {
+  test.serial(`every two options of a job take effect with ${way}`, async (t) => {
     const jobs = client.jobs(way, { settings: { deliveriesMax: 2, backoff: '0ms' } });
     const started = new Map<string, string>();
     void jobs.work(({ name, id }) => {

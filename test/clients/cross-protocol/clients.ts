@@ -125,7 +125,7 @@ async function kafka(given: ClientOptions): Promise<ProtocolClient> {
 }
 
 async function mqtt(given: ClientOptions): Promise<ProtocolClient> {
-  const { node, onMessage, onError } = given;
+  const { node, timeoutMs, onMessage, onError } = given;
   const { topic, name } = namesOf('mqtt', given);
   const client = await connectMqtt(`mqtts://127.0.0.1:${node.settings['mqtt.port']}`, {
     protocolVersion: 5,
@@ -136,6 +136,8 @@ async function mqtt(given: ClientOptions): Promise<ProtocolClient> {
     properties: { sessionExpiryInterval: 3_600 },
     // The client reads no PINGRESP while it handles a message.
     ...(given.isWorker && { keepalive: 0 }),
+    // The lower bound is the default of MQTT.js.
+    connectTimeout: Math.max(30_000, timeoutMs),
     resubscribe: false,
     reconnectPeriod: RETRY_MS,
     reconnectOnConnackError: true,
