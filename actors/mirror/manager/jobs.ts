@@ -22,8 +22,8 @@ interface Running {
 
 /** A request waits this long for its action. */
 const POLL_MS = 500;
-/** The time that a client has for its next request. */
-const GRACE_MS = 2_000;
+/** The time that a client has for its next request. It allows for a stall of the client, the network or this node. */
+const GRACE_MS = 10_000;
 const AWAITED_CHECK_MS = 10;
 const KEPT_MS = 60_000;
 const JOBS_MAX = 256;
