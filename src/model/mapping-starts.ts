@@ -8,7 +8,7 @@ import { isPrefix } from './mqtt/mapping.ts';
 import type { Topic, TopicSettings } from './topic.ts';
 
 const PROTOCOLS = ['mqtt', 'amqp'] as const;
-type Protocol = (typeof PROTOCOLS)[number];
+export type MappedProtocol = (typeof PROTOCOLS)[number];
 
 /** The committed end offsets of a topic's partitions just before a change. */
 export interface TopicEnds {
@@ -17,7 +17,7 @@ export interface TopicEnds {
 }
 
 /** The virtual host, or '' for MQTT, that reads the topic. Null if the topic is not mapped. */
-function readerOf(protocol: Protocol, settings: Partial<TopicSettings>): string | null {
+function readerOf(protocol: MappedProtocol, settings: Partial<TopicSettings>): string | null {
   if (protocol === 'mqtt') return isPrefix(settings.mqttPrefix ?? '') ? '' : null;
   return mapsExchange(settings) ? vhostOf(settings) : null;
 }
@@ -29,7 +29,7 @@ export const addsMapping = (before: TopicSettings, after: Partial<TopicSettings>
  * The first mapped offset of each partition, where a missing one is 0. Undefined if the topic is not mapped, or if an
  * earlier release has changed it: that keeps `mappedFrom` even when it removes the mapping and adds it again.
  */
-export function mappingStart(topic: Topic | undefined, protocol: Protocol): readonly number[] | undefined {
+export function mappingStart(topic: Topic | undefined, protocol: MappedProtocol): readonly number[] | undefined {
   if (topic === undefined || readerOf(protocol, topic.settings) === null) return undefined;
   if (topic.version === 1) return [];
   return topic.mappedFrom?.version === topic.version ? topic.mappedFrom[protocol] : undefined;

@@ -1,14 +1,10 @@
-/**
- * The topics that carry AMQP messages: one for each virtual host, and those that name an exchange. A new topic is read
- * before publishers switch to it, and an unmapped one for a while afterwards, so a change loses no message.
- */
+/** The topics that carry AMQP messages: one for each virtual host, and those that name an exchange. */
 
 import { mapsExchange, VHOST_TOPIC_MARK, vhostOf } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
 import { findVhost } from '../../../src/model/amqp/vhosts.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
-import { mappingStart } from '../../../src/model/mapping-starts.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { defaultWidth } from '../../../src/model/ordered-topics.ts';
@@ -18,6 +14,7 @@ import { encodeName } from '../../../src/protocols/amqp/names.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
+import { MappedTopics, type Tags } from '../../queue-coordinator/mapped-topics.ts';
 
 export interface Source {
   readonly topic: TopicId;
@@ -31,14 +28,13 @@ export interface Source {
 
 export interface SourcesRecord {
   readonly type: 'sources';
-  /** Append-only. A queue entry's tag is an index into it, so the message keeps its names if the mapping changes. */
+  /** The names to which the tags refer. */
   readonly all: readonly Source[];
-  readonly routed: readonly (readonly [TopicId, tag: number])[];
+  readonly routed: Tags;
 }
 
 type Done = (failure: Fault | null) => void;
 
-/** Longer than a publish can be in flight. */
 const UNMAPPED_GRACE_MS = 30_000;
 const RETRY_MS = 1_000;
 
@@ -76,12 +72,7 @@ export class Sources {
   readonly #metadata: ShardMetadata;
   readonly #options: AmqpOptions;
   readonly #serves: (vhost: string) => boolean;
-  readonly #changed: () => void;
-  #all: readonly Source[] = [];
-  #routed = new Map<TopicId, number>();
-  /** The sources in the catalog, and those to which publishers write. They differ until the new topics are followed. */
-  #latest: readonly Source[] = [];
-  #current = this.#latest;
+  readonly #mapped: MappedTopics<Source, Source>;
   /** The virtual hosts whose topic is known to take the largest message. */
   readonly #roomy = new Set<string>();
 
@@ -100,51 +91,62 @@ export class Sources {
     this.#metadata = metadata;
     this.#options = options;
     this.#serves = serves;
-    this.#changed = changed;
+    this.#mapped = new MappedTopics<Source, Source>(host, {
+      protocol: 'amqp',
+      graceMs: UNMAPPED_GRACE_MS,
+      tagOf: (source, all) => {
+        const tag = all.findLastIndex(({ topic }) => topic === source.topic);
+        return JSON.stringify(all[tag]) === JSON.stringify(source) ? tag : all.push(source) - 1;
+      },
+      needsRecords: () => true,
+      hasReceivers: ({ vhost }) => this.followed(vhost).length > 0,
+      propose: (all, routed) => host.propose({ type: 'sources', all, routed } satisfies SourcesRecord),
+      changed,
+    });
   }
 
   /** The sources to which publishers write. */
   get current(): readonly Source[] {
-    return this.#current;
+    return this.#mapped.current;
   }
 
   apply({ all, routed }: SourcesRecord): void {
-    this.#all = all;
-    this.#routed = new Map(routed);
+    this.#mapped.apply(all, routed);
   }
 
   snapshot(): SourcesRecord[] {
-    return this.#all.length === 0 ? [] : [{ type: 'sources', all: this.#all, routed: [...this.#routed] }];
+    const { names: all, tags } = this.#mapped;
+    return all.length === 0 ? [] : [{ type: 'sources', all, routed: [...tags] }];
   }
 
   /** Undefined if the topic carries no AMQP messages. */
   tagOf(topic: TopicId): number | undefined {
-    return this.#routed.get(topic);
+    return this.#mapped.tags.get(topic);
   }
 
   /** The topics of a virtual host that are routed. */
   followed(vhost: string): TopicId[] {
     const topics: TopicId[] = [];
-    for (const [topic, tag] of this.#routed) if (this.get(tag).vhost === vhost) topics.push(topic);
+    for (const [topic, tag] of this.#mapped.tags) if (this.get(tag).vhost === vhost) topics.push(topic);
     return topics;
   }
 
   get(tag: number): Source {
-    return this.#all[tag] as Source;
+    return this.#mapped.names[tag] as Source;
   }
 
   latestOf(topic: TopicId): Source {
-    return this.#all.findLast((source) => source.topic === topic) as Source;
+    return this.#mapped.names.findLast((source) => source.topic === topic) as Source;
   }
 
   /** Where the messages of an exchange are stored. */
   targetOf(vhost: string, exchange: string | null): Source | undefined {
-    for (const source of this.#current) if (source.exchange === exchange && source.vhost === vhost) return source;
+    for (const source of this.current) if (source.exchange === exchange && source.vhost === vhost) return source;
     return exchange === null ? undefined : this.targetOf(vhost, null);
   }
 
   isReady(vhost: string): boolean {
-    return this.#current === this.#latest && this.targetOf(vhost, null) !== undefined;
+    return this.#mapped.isCurrent && this.targetOf(vhost, null) !== undefined;
   }
 
   /** Creates the virtual host's topic if necessary, and calls back once all mapped topics are read. */
@@ -167,12 +169,11 @@ export class Sources {
         (topic) => {
           if (!topic.ok) return then(topic.fault);
           this.#refresh();
-          if (this.#latest.some((source) => source.vhost === vhost && source.exchange === null))
-            return this.#follow((failure) => {
-              const isAnotherDeleted =
-                failure?.code === 'UNKNOWN_TOPIC' && this.#host.topics.get(topic.value.id) !== undefined;
-              if (failure === null || isAnotherDeleted) this.whenReady(vhost, then);
-              else then(failure);
+          if (this.#mapped.latest.some((source) => source.vhost === vhost && source.exchange === null))
+            return this.#mapped.follow((failure) => {
+              if (failure !== null) then(failure);
+              else if (this.#host.topics.get(topic.value.id) !== undefined) this.whenReady(vhost, then);
+              else then(fault('UNKNOWN_TOPIC', `topic ${preset[0]} was deleted`));
             });
           const message = `topic ${preset[0]} exists and was not created for AMQP; choose another name with amqp.topic`;
           this.#host.context.log.error({ topic: preset[0] }, message);
@@ -196,15 +197,15 @@ export class Sources {
 
   /** Dead letters may be due before the first barrier has passed. */
   loaded(): void {
-    this.#current = [...this.#routed.values()].map((tag) => this.get(tag)).reverse();
+    this.#mapped.current = [...this.#mapped.tags.values()].map((tag) => this.get(tag)).reverse();
     this.topicsChanged();
   }
 
   topicsChanged(): void {
-    if (this.#all.length === 0) return;
+    if (this.#mapped.names.length === 0) return;
     this.#refresh();
-    if (this.#current !== this.#latest)
-      this.#follow((failure) => failure && this.#host.after(RETRY_MS, () => this.topicsChanged()));
+    if (!this.#mapped.isCurrent)
+      this.#mapped.follow((failure) => failure && this.#host.after(RETRY_MS, () => this.topicsChanged()));
   }
 
   #refresh(): void {
@@ -222,54 +223,6 @@ export class Sources {
           swapsSeparators: !!mqttPrefix,
         });
     }
-    if (JSON.stringify(sources) === JSON.stringify(this.#latest)) return;
-    this.#latest = sources;
-    this.#routeAdded(sources);
-  }
-
-  /** All records since a topic was mapped to an exchange belong to the queues that are already bound to it. */
-  #routeAdded(sources: readonly Source[]): void {
-    const host = this.#host;
-    const added = sources.flatMap((source) => {
-      const start = mappingStart(host.topics.get(source.topic), 'amqp');
-      return start && !this.#routed.has(source.topic) && this.followed(source.vhost).length > 0
-        ? { source, start }
-        : [];
-    });
-    if (added.length === 0) return;
-    const all = [...this.#all];
-    const routed = added.map(({ source }) => [source.topic, all.push(source) - 1] as const);
-    host.propose({ type: 'sources', all, routed: [...this.#routed, ...routed] } satisfies SourcesRecord);
-    for (const { source, start } of added) host.followFrom(source.topic, start);
-  }
-
-  #follow(then: Done): void {
-    const sources = this.#latest;
-    this.#host.follow(
-      sources.map(({ topic }) => topic),
-      (failure) => {
-        if (failure === null && this.#current !== sources) this.#adopt(sources);
-        then(failure);
-      },
-    );
-  }
-
-  #adopt(sources: readonly Source[]): void {
-    const all = [...this.#all];
-    const routed = sources.map((source) => {
-      const tag = all.findLastIndex(({ topic }) => topic === source.topic);
-      return [source.topic, JSON.stringify(all[tag]) === JSON.stringify(source) ? tag : all.push(source) - 1] as const;
-    });
-    const unmapped = [...this.#routed].filter(([old]) => !sources.some(({ topic }) => topic === old));
-    this.#host.propose({ type: 'sources', all, routed: [...unmapped, ...routed] } satisfies SourcesRecord);
-    this.#current = sources;
-    this.#changed();
-    const forget: Done = (failure) => {
-      if (failure !== null || this.#latest !== sources) return;
-      for (const [topic] of unmapped) this.#host.unfollow(topic);
-      this.#host.propose({ type: 'sources', all, routed } satisfies SourcesRecord);
-      this.#changed();
-    };
-    if (unmapped.length > 0) this.#host.after(UNMAPPED_GRACE_MS, () => this.#host.barrier(forget));
+    this.#mapped.update(sources);
   }
 }

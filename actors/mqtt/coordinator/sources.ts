@@ -1,11 +1,10 @@
 /**
  * The topics that carry MQTT messages. A coordinator gives its publishers a new mapping only after all coordinators
- * read the new topic, and keeps reading an unmapped topic for a while, so a change of mapping loses no message.
+ * read the new topic.
  */
 
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
-import { mappingStart } from '../../../src/model/mapping-starts.ts';
 import { firstIdsOf } from '../../../src/model/mirror/state.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
 import { defaultWidth } from '../../../src/model/ordered-topics.ts';
@@ -15,15 +14,16 @@ import type { Topic } from '../../../src/model/topic.ts';
 import { NameCache, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER } from '../../../src/protocols/mqtt/records.ts';
 import { gatherEach } from '../../messaging/gather.ts';
+import { MappedTopics, type Tags } from '../../queue-coordinator/mapped-topics.ts';
 import { ALL_COORDINATORS } from '../contract.ts';
 import type { Holder } from '../rights.ts';
 import { type Environment, RETAINED_COORDINATOR, RETRY_MS, type Respond, refusal } from './environment.ts';
 
 export interface SourcesRecord {
   readonly type: 'sources';
-  /** Append-only. A queue entry refers to its prefix by index, so it keeps its name when the mapping changes. */
+  /** The names to which the tags refer. */
   readonly prefixes: readonly string[];
-  readonly topics: readonly (readonly [topic: TopicId, prefix: number])[];
+  readonly topics: Tags;
 }
 
 /** Answered once the coordinator knows these mappings, and reads their topics if it needs to. */
@@ -48,14 +48,12 @@ const names = new NameCache();
 export class Sources {
   readonly #environment: Environment;
   readonly #owner: SourcesOwner;
-  #prefixes: readonly string[] = [''];
-  #topics = new Map<TopicId, number>();
+  readonly #mapped: MappedTopics<Mapping, string>;
   /** The JSON of the mappings in the catalog, and of those that all coordinators have confirmed. */
   #latest = '';
   #announced: string | null = null;
   readonly #byFirstId = new Map<number, (string | undefined)[]>();
   #waiting: Done[] = [];
-  mappings: readonly Mapping[] = [];
   /** The mappings that publishers may use. They lag behind {@link Sources.mappings} until all coordinators confirm. */
   confirmedMappings: readonly Mapping[] = [];
   retainedTopic: TopicId | undefined;
@@ -63,23 +61,40 @@ export class Sources {
   constructor(environment: Environment, owner: SourcesOwner) {
     this.#environment = environment;
     this.#owner = owner;
+    const { host } = environment;
+    this.#mapped = new MappedTopics<Mapping, string>(
+      host,
+      {
+        protocol: 'mqtt',
+        graceMs: UNMAPPED_GRACE_MS,
+        tagOf: ({ prefix }, all) => (all.includes(prefix) ? all.indexOf(prefix) : all.push(prefix) - 1),
+        needsRecords: () => owner.needsRecords(),
+        hasReceivers: () => this.inUse,
+        propose: (prefixes, topics) => host.propose({ type: 'sources', prefixes, topics } satisfies SourcesRecord),
+      },
+      [''],
+    );
+  }
+
+  /** As the catalog has them. */
+  get mappings(): readonly Mapping[] {
+    return this.#mapped.latest;
   }
 
   get inUse(): boolean {
-    return this.#topics.size > 0;
+    return this.#mapped.tags.size > 0;
   }
 
   get topics(): TopicId[] {
-    return [...this.#topics.keys()];
+    return [...this.#mapped.tags.keys()];
   }
 
   apply({ prefixes, topics }: SourcesRecord): void {
-    this.#prefixes = prefixes;
-    this.#topics = new Map(topics);
+    this.#mapped.apply(prefixes, topics);
   }
 
   snapshot(): SourcesRecord[] {
-    return [{ type: 'sources', prefixes: this.#prefixes, topics: [...this.#topics] }];
+    return [{ type: 'sources', prefixes: this.#mapped.names, topics: [...this.#mapped.tags] }];
   }
 
   /** The topic of the names that are not mapped. */
@@ -89,7 +104,7 @@ export class Sources {
 
   /** Undefined if the topic carries no MQTT messages. */
   prefixOf(topic: TopicId): number | undefined {
-    return this.#topics.get(topic);
+    return this.#mapped.tags.get(topic);
   }
 
   /** The topics that a message has passed through. A retained copy is as confidential as its original. */
@@ -119,17 +134,14 @@ export class Sources {
   }
 
   nameOf(prefix: number, key: Uint8Array | null): TopicName | null {
-    return names.get(this.#prefixes[prefix] ?? '', key);
+    return names.get(this.#mapped.names[prefix] ?? '', key);
   }
 
   /** Reads the topics from now on, and calls back once everything committed so far is routed. */
   follow(then: Done): void {
     const { host } = this.#environment;
     const own = host.log === RETAINED_COORDINATOR && this.retainedTopic !== undefined ? [this.retainedTopic] : [];
-    const exists = (topic: TopicId): boolean => host.topics.get(topic) !== undefined;
-    const topics = [...this.topics, ...own].filter(exists);
-    // A topic that is deleted meanwhile must not fail the clients of the others.
-    host.follow(topics, (failure) => (failure === null || topics.every(exists) ? then(failure) : this.follow(then)));
+    this.#mapped.follow(then, own);
   }
 
   unfollowIfIdle(): void {
@@ -144,7 +156,8 @@ export class Sources {
 
   topicsChanged(): void {
     this.#byFirstId.clear();
-    if ((this.inUse || this.#announced !== null) && this.#refresh()) this.#adopt();
+    if (!this.inUse && this.#latest === '') return;
+    if (this.#refresh() || !this.#mapped.isCurrent) this.#adopt();
   }
 
   sync({ mappings }: SyncCommand, respond: Respond): void {
@@ -160,9 +173,10 @@ export class Sources {
   /** Mappings that have just been replaced are still known, because their topics are read during the grace period. */
   #knows(json: string): boolean {
     const [mappings, retainedTopic] = JSON.parse(json) as [Mapping[], TopicId | null];
+    const { names: prefixes, tags } = this.#mapped;
     return (
       retainedTopic === (this.retainedTopic ?? null) &&
-      mappings.every(({ topic, prefix }) => this.#prefixes[this.#topics.get(topic) ?? -1] === prefix)
+      mappings.every(({ topic, prefix }) => prefixes[tags.get(topic) ?? -1] === prefix)
     );
   }
 
@@ -192,22 +206,7 @@ export class Sources {
     const latest = JSON.stringify([mappings, this.retainedTopic]);
     if (latest === this.#latest) return false;
     this.#latest = latest;
-    this.mappings = mappings;
-    const prefixes = [...new Set([...this.#prefixes, ...mappings.map(({ prefix }) => prefix)])];
-    const topics = mappings.map(({ topic, prefix }) => [topic, prefixes.indexOf(prefix)] as const);
-    const unmapped = [...this.#topics].filter(([old]) => !mappings.some(({ topic }) => topic === old));
-    if (this.inUse && this.#owner.needsRecords())
-      for (const { topic } of mappings) {
-        const start = mappingStart(host.topics.get(topic), 'mqtt');
-        if (start !== undefined && !this.#topics.has(topic)) host.followFrom(topic, start);
-      }
-    host.propose({ type: 'sources', prefixes, topics: [...unmapped, ...topics] } satisfies SourcesRecord);
-    if (unmapped.length > 0)
-      host.after(UNMAPPED_GRACE_MS, () => {
-        if (this.mappings !== mappings) return;
-        for (const [topic] of unmapped) host.unfollow(topic);
-        host.propose({ type: 'sources', prefixes, topics } satisfies SourcesRecord);
-      });
+    this.#mapped.update(mappings);
     return true;
   }
 
@@ -238,7 +237,8 @@ export class Sources {
     const waitingBefore = this.#waiting.length;
     const command: SyncCommand = { op: 'sync', mappings: this.#latest };
     // With only the default topic, a coordinator reads it from its first subscription on.
-    const peers = this.#topics.size === 1 ? [RETAINED_COORDINATOR] : ALL_COORDINATORS;
+    const topics = new Set([...this.topics, ...mappings.map(({ topic }) => topic)]);
+    const peers = topics.size === 1 ? [RETAINED_COORDINATOR] : ALL_COORDINATORS;
     gatherEach(
       peers,
       (peer, done: Respond) => this.#environment.ask(peer, command, done),
