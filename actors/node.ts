@@ -68,6 +68,7 @@ export type LazyKinds<Init = NodeInit> = Readonly<
   Record<
     | 'batcher'
     | 'coordinator'
+    | 'distributor'
     | 'mirrors'
     | 'mirrorFetcher'
     | 'monitor'
@@ -95,6 +96,7 @@ const queueKinds = (lazy: LazyKinds): Tree<NodeInit> => ({
     gathers: true,
     mailboxMax: 16_384,
   },
+  distributor: { ...lazy.distributor, supervision: fromLog, place: byNumber, begins: 'demand', mailboxMax: 16_384 },
   scheduler: {
     ...lazy.scheduler,
     supervision: fromLog,

@@ -4,6 +4,7 @@ import { makeBatcher } from './batcher/batcher.ts';
 import { makeCoordinator } from './coordinator/coordinator.ts';
 import { EXTENSIONS } from './extensions.ts';
 import { makeMonitor } from './monitor.ts';
+import { makeDistributor } from './mqtt/distributor.ts';
 import { makeRelay } from './mqtt/relay.ts';
 import type { NodeInit } from './node.ts';
 import { queueCoordinatorWith } from './queue-coordinator/queue-coordinator.ts';
@@ -12,6 +13,7 @@ import { makeScheduler } from './scheduler/scheduler.ts';
 const FACTORIES: Readonly<Record<string, Kind<NodeInit>['make']>> = {
   batcher: makeBatcher,
   coordinator: makeCoordinator,
+  distributor: makeDistributor,
   monitor: makeMonitor,
   'mqtt-relay': makeRelay,
   'queue-coordinator': queueCoordinatorWith(EXTENSIONS),

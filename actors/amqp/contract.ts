@@ -188,6 +188,8 @@ export interface Answer {
   /** From the primary, for `get` and `consume`: the command must be sent to this secondary. */
   readonly at?: PartitionId;
   readonly statuses?: readonly PublishStatus[];
+  /** For `publish`: the coordinator that should get the next messages, if it is another. */
+  readonly publishAt?: 'primary' | 'nearest';
   /** For `check`, in the order of the messages. */
   readonly routes?: readonly (Route | Reason)[];
   /** For `get` and `consume`: the `x-consumer-timeout` of the consumer or its queue. */

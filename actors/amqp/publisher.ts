@@ -1,6 +1,6 @@
 /**
- * Sends a connection's messages to the nearest coordinator, and direct replies to the primary, which has their
- * consumers. One batch is in flight, and later messages form the next.
+ * Sends a connection's messages to the nearest coordinator, or to the primary while the load is light. Direct replies go
+ * to the primary, which has their consumers. One batch is in flight, and later messages form the next.
  */
 import { assert } from '../../src/model/assert.ts';
 import { MIB } from '../../src/model/limits.ts';
@@ -44,6 +44,7 @@ export class Publisher {
   /** Both are chosen for the first message. The partition never changes, so that its readers get the messages in order. */
   #link: CoordinatorLink | null = null;
   #partition: number | null = null;
+  #prefersPrimary = false;
   readonly #queued: PendingPublish[] = [];
   /** The first messages of the queue are in flight, or wait for another attempt. */
   #inFlight = 0;
@@ -94,7 +95,8 @@ export class Publisher {
     const { checks, message } = queued[0] as PendingPublish;
     const isCheck = checks !== undefined;
     this.#link ??= this.#coordinators.nearest();
-    const link = isCheck || isDirectReply(message[1], message[2]) ? this.#coordinators.primary : this.#link;
+    const isForPrimary = this.#prefersPrimary || isCheck || isDirectReply(message[1], message[2]);
+    const link = isForPrimary ? this.#coordinators.primary : this.#link;
     if (!link.attached) return;
     let count = 0;
     for (let bytes = 0; count < queued.length && bytes < BATCH_BYTES; count++) {
@@ -135,6 +137,7 @@ export class Publisher {
     const count = this.#inFlight;
     const statuses = answer?.statuses;
     assert(statuses === undefined || statuses.length === count, 'the statuses are not those of the batch');
+    if (answer?.publishAt !== undefined) this.#prefersPrimary = answer.publishAt === 'primary';
     let isBlocked = false;
     for (let index = 0; index < count; index++) {
       const entry = queued[index] as PendingPublish;

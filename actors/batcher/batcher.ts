@@ -72,7 +72,9 @@ class Batcher implements Actor {
 
   takeCall(message: Message, from: Address): boolean {
     this.receive(message, from);
-    return true;
+    if (this.#waiting.length > 0 || this.#unflushed.size > 0) return true;
+    this.#client.afterTurn();
+    return false;
   }
 
   afterTurn(): void {

@@ -28,6 +28,16 @@ export const queueCounters = [
     help: 'Pages of queue indexes that were moved to disk, and back.',
   })),
   { name: 'queue_hand_overs', kind: 'counter', help: 'Queue coordinators taken over with their sessions.' },
+  {
+    name: 'queue_records_decoded',
+    kind: 'counter',
+    help: 'Records decoded for routing or for a delivery from a queue.',
+  },
+  {
+    name: 'queue_records_matched',
+    kind: 'counter',
+    help: 'Times that a record was compared with subscriptions or bindings.',
+  },
   { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },
   {
     name: 'queue_order_timeouts',

@@ -146,9 +146,9 @@ export class RecordReader implements Participant {
     return null;
   }
 
-  /** Whether records may be on their way from a log. That is not assumed while it is being asked whether it is there. */
-  isReading(log: PartitionId, offset: number, waiter: Waiter): boolean {
-    return this.lookup(log, offset, waiter) === 'loading' && !this.#shared.endQueries.has(log);
+  /** Whether a request for the log's high watermark is pending. */
+  isQueried(log: PartitionId): boolean {
+    return this.#shared.endQueries.has(log);
   }
 
   /** Whether a partition of an ordered topic has been unavailable for too long to wait for it. */
@@ -167,7 +167,7 @@ export class RecordReader implements Participant {
       answered: (found) => {
         endQueries.delete(log);
         if (found !== null) ends.set(log, { offset: found.offset, askedAt });
-        this.#noteWidth(log, found?.ticket);
+        this.noteWidth(log, found?.ticket);
         query.wakeAll();
       },
       absent: () => {
@@ -178,7 +178,7 @@ export class RecordReader implements Participant {
     return query;
   }
 
-  #noteWidth(log: PartitionId, ticket: Ticket | undefined): void {
+  noteWidth(log: PartitionId, ticket: Ticket | undefined): void {
     const width = ticket?.ends.length ?? 1;
     if (width > 1 && width > (this.#shared.widths.get(log) ?? 1)) this.#shared.widths.set(log, width);
   }
@@ -258,7 +258,7 @@ export class RecordReader implements Participant {
       return;
     }
     const { log, offset: first } = load;
-    this.#noteWidth(log, response.ticket);
+    this.noteWidth(log, response.ticket);
     if (this.#cache.spanAt(log, first) !== undefined) this.#finish(load);
     else if (response.bytes.length > 0) {
       const owner = this.#client.topics.ownerOf(log);
@@ -299,6 +299,7 @@ export class RecordReader implements Participant {
     const { log } = load;
     const decoded = decodeSpan(read, bodies);
     const { next } = decoded;
+    this.#client.context.count('queue_records_decoded', decoded.messages.length);
     this.#cache.add(decoded, next >= end, ticket);
     const isNew = this.#cache.spanAt(log, next) === undefined && this.#shared.loadAt(log, next) === undefined;
     if (next >= end && isNew && load.isAwaitedByOwner) this.#watch(this.#open(log, next));

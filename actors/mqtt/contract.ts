@@ -3,7 +3,9 @@
  * by its actor address, so the commands of a connection that was taken over find no session.
  */
 
-import type { Address } from '../../runtime/actor.ts';
+import type { Address, Message } from '../../runtime/actor.ts';
+import type { Selection } from '../../src/core/delivery/selection.ts';
+import type { SummaryUpdate } from '../../src/core/routing/filter-summary.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
@@ -269,6 +271,50 @@ export type TallyCommand = { readonly op: 'tally' } & (
   | { readonly relayed: { readonly messages: number; readonly bytes: number; readonly payloadBytes: number } }
   | { readonly log: PartitionId; readonly connected: number }
 );
+
+/** How long a coordinator waits for a selection before it asks again. */
+export const SELECT_MS = 30_000;
+
+/** From a coordinator to a distributor → {@link SelectResponse} or `refused`. It replaces an earlier one for the log. */
+export interface SelectRequest {
+  readonly type: 'select';
+  readonly request: number;
+  readonly log: PartitionId;
+  /** 0 on a standalone node. */
+  readonly leaderEpoch: number;
+  /** The next offset that the coordinator routes. */
+  readonly offset: number;
+  /** Asks for a response as soon as the distributor has reached this offset, even if it has selected no record. */
+  readonly until?: number;
+  /** The `mqttPrefix` under which the coordinator names the records. */
+  readonly prefix: string;
+  /** Of the summary of the coordinator's filters. */
+  readonly version: number;
+  readonly update?: SummaryUpdate;
+  /** The coordinator also wants the retained and the nameless records, and counts the others. */
+  readonly storesRetained?: true;
+}
+
+export interface Skipped {
+  records: number;
+  nameChars: number;
+  payloadBytes: number;
+}
+
+export interface SelectResponse extends Message, Omit<Selection, 'log' | 'epoch' | 'bytes'> {
+  readonly type: 'selected';
+  readonly request: number;
+  readonly bytes: Uint8Array;
+  /** The next selection begins here. The coordinator reads the records from `next` up to this offset itself. */
+  readonly resumesAt: number;
+  readonly skipped?: Skipped;
+}
+
+export const distributorAddress = (node: Address['node'], shard: number): Address<SelectRequest> => ({
+  node,
+  name: `distributor/${shard}`,
+  incarnation: 0,
+});
 
 export const relayAddress = (node: Address['node'], shard: number): Address<RelayRequest> => ({
   node,

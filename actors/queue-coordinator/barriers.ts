@@ -89,8 +89,11 @@ export class Barriers {
 
   #pass(lane: Lane, round: Round, isPaused: boolean): void {
     const { routed } = this.#engine.state;
-    if (round.failure === null && !isPaused)
-      for (const [log, end] of round.ends) if ((routed.get(log) ?? end) < end) return;
+    if (round.failure === null && !isPaused) {
+      const lagging = [...round.ends].filter(([log, end]) => (routed.get(log) ?? end) < end);
+      for (const [log, end] of lagging) this.#engine.selections.demand(log, end);
+      if (lagging.length > 0) return;
+    }
     // A partition that is unfollowed and followed again in this round must not be read twice.
     for (const [log, offset] of routed) round.ends.set(log, offset);
     lane.round = null;

@@ -39,6 +39,7 @@ import { Spiller } from './backlog/spiller.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import type { DeadLetterTerms, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 import { Arrivals } from './hand-over/arrivals.ts';
+import { Selections } from './selections.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
@@ -49,6 +50,8 @@ export interface QueueCoordinatorInit extends ExtensionInit {
   /** For the parts of indexes that are not spilled. */
   readonly indexBudget: HeapBudget;
   readonly recordCache: RecordCache;
+  /** Told when routing passes a range of offsets without visiting a record. A simulation checks that none had a receiver. */
+  readonly auditSkipped?: (engine: Engine, log: PartitionId, first: number, next: number) => void;
 }
 
 /** Part of the storage format; see hand-over/notes.ts. No queue has id 0, so earlier releases ignore it. */
@@ -97,6 +100,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly security: ConnectionSecurity;
   readonly state: QueueState;
   readonly reader: RecordReader;
+  readonly selections: Selections;
   readonly mover: Mover;
   readonly spiller: Spiller;
   readonly turns: DeadLetterTurns;
@@ -145,6 +149,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     this.arrivals = new Arrivals(client);
     this.spiller = new Spiller(this);
     this.reader = new RecordReader(client, init.recordCache);
+    this.selections = new Selections(this);
     this.mover = new Mover({
       client,
       log,
@@ -275,6 +280,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   lookup(log: PartitionId, offset: number, queue: Queue, uncommitted = false): Lookup {
+    const selected = queue.extension === undefined ? undefined : this.selections.messageAt(log, offset, queue);
+    if (selected !== undefined) return selected;
     const sparse = queue.window.backlog.indexed ? this.#sparse.lookup(log, offset, queue) : undefined;
     return sparse ?? (uncommitted ? this.reader.uncommitted : this.reader).lookup(log, offset, queue);
   }

@@ -39,6 +39,7 @@ import type { Continuation } from '../messaging/continuation.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { WithServices } from '../requests/request-context.ts';
 import type { Arrivals } from './hand-over/arrivals.ts';
+import type { Selections, Selector } from './selections.ts';
 
 export interface QueueHandle {
   /** Never reused. */
@@ -149,6 +150,7 @@ export interface ExtensionHost<Entry = unknown> {
   readonly tracker: RequestTracker;
   readonly features: StoredFeatures;
   readonly arrivals: Pick<Arrivals, 'expect' | 'forget'>;
+  readonly selections: Pick<Selections, 'accept' | 'drop' | 'wake' | 'epochOf' | 'demandedIn' | 'isShared'>;
   readonly topics: {
     get(topic: TopicId | string): Topic | undefined;
     all(): Iterable<Topic>;
@@ -271,6 +273,7 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
     add: (queue: QueueHandle, options?: EnqueueOptions) => boolean,
     // biome-ignore lint/suspicious/noConfusingVoidType: most matchers return nothing.
   ): 'accepted' | 'rejected' | void;
+  readonly selector?: Selector;
   /** For a trace: where `route` would add the message, which has no value. */
   addressees?(message: StoredMessage): Iterable<Addressee>;
   /** No client waits for the records now, so routing may lag by 20 ms. It must turn false only through a barrier. */

@@ -17,6 +17,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     topics,
     features: engine.features,
     arrivals: engine.arrivals,
+    selections: engine.selections,
     init,
     log,
     get full() {

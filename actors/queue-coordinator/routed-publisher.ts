@@ -98,7 +98,7 @@ export class RoutedPublisher {
   /** Null until all messages are routed. If notes were lost, they count as rejected, which makes publishers retry. */
   #resultOf({ messages, outcomes, firstNote }: Publish): RoutedOutcome[] | null {
     if (outcomes === null) return null;
-    const { client, state } = this.#engine;
+    const { client, state, selections } = this.#engine;
     const results: RoutedOutcome[] = [];
     for (const { topic } of messages) {
       const outcome = outcomes[results.length] as PublishOutcome;
@@ -109,7 +109,10 @@ export class RoutedPublisher {
       const { partition, offset } = outcome;
       const log = client.topics.get(topic)?.partitions[partition] as PartitionId;
       const routedTo = state.routed.get(log);
-      if (routedTo !== undefined && routedTo <= offset) return null;
+      if (routedTo !== undefined && routedTo <= offset) {
+        selections.demand(log, offset + 1);
+        return null;
+      }
       const note = this.#notes.size === 0 ? undefined : this.#notes.get(`${log}:${offset}`);
       results.push({
         partition,

@@ -83,6 +83,7 @@ export class Router {
   constructor(engine: Engine) {
     this.#engine = engine;
     this.#lease = new RoutingLease(engine);
+    engine.selections.wake = (log) => this.#sources.get(log)?.wake();
     this.#barriers = new Barriers(engine, (log) => {
       const start = this.#startsOf(log) && engine.state.routed.get(log);
       return (end) => this.#checkStart(log, start, end);
@@ -194,6 +195,7 @@ export class Router {
       for (const [log] of passed) {
         this.#reportedTo.set(log, Math.max(this.#reportedTo.get(log) ?? 0, routed.get(log) as number));
         this.#sources.get(log)?.reset();
+        engine.selections.reset(log);
       }
       engine.propose({ type: 'routed', offsets: passed });
     }
@@ -240,6 +242,7 @@ export class Router {
     if (!followers.get(topic)?.has(follower)) return;
     this.#engine.propose({ type: 'unfollowed', topic, follower, ...(binding && { binding }) });
     if (!followers.has(topic)) this.#closeUnfollowed();
+    else for (const log of this.#engine.client.topics.get(topic)?.partitions ?? []) this.#engine.selections.reset(log);
   }
 
   /** Forgets deleted topics, and reads added partitions from their beginning. */
@@ -263,6 +266,7 @@ export class Router {
   /** Call after a log's routed offset has moved back. */
   rewound(log: PartitionId, end: number): void {
     this.#sources.get(log)?.reset();
+    this.#engine.selections.reset(log);
     this.screen?.reset();
     this.#barriers.rewound(log, end);
   }
@@ -274,7 +278,10 @@ export class Router {
     if (added.length > 0)
       this.#engine.propose({ type: 'routed', offsets: added.map((log) => [log, starts.get(log) ?? 0]) });
     for (const logs of isOrdered(settings) ? [partitions] : partitions.map((log) => [log])) {
-      if (this.#sources.get(logs[0] as PartitionId)?.logs.length === logs.length) continue;
+      const known = this.#sources.get(logs[0] as PartitionId);
+      // A new follower needs the records that the others have had no use for.
+      known?.reset();
+      if (known?.logs.length === logs.length) continue;
       const source = new Source(this.#engine, logs, {
         readable: this.#readable,
         limits: this.#limits,
@@ -290,6 +297,7 @@ export class Router {
     this.#engine.propose({ type: 'routed', offsets: logs.map((log) => [log, -1]) });
     for (const log of logs) {
       this.#sources.delete(log);
+      this.#engine.selections.reset(log);
       if (this.#engine.client.topics.ownerOf(log) === undefined) this.#dropEntries(log);
     }
   }
@@ -335,6 +343,7 @@ export class Router {
     }
     this.#isResting = !isUrgent && isAtEnd && this.#bytes > 0 && this.#bytes <= LIGHT_TURN_BYTES && this.#mayLag();
     if (this.#isResting) this.#resumeTimer.within(REST_MS);
+    if (this.#records > 0) this.#engine.client.context.count('queue_records_matched', this.#records);
     if (this.#work > 0) for (const extension of this.#engine.extensions.values()) extension.routed?.();
     // Other coordinators may free the memory, so check again in a later turn.
     if (this.paused) this.#resumeTimer.within(RETRY_MS);

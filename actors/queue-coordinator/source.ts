@@ -11,6 +11,7 @@ import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage, Ticket } from '../../src/model/message.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
 import type { Engine } from './engine.ts';
+import type { Selected } from './selections.ts';
 
 /** What the order needs of a partition's next record. It is kept because the cache may not hold all of them at once. */
 interface Head extends Position {
@@ -46,6 +47,8 @@ export class Source implements Waiter {
   readonly #heads = new Map<PartitionId, Head>();
   /** The first head that had a ticket from the sequencer's present life. */
   #life: { readonly ticket: Ticket; readonly readAt: number } | null = null;
+  /** Of the span that was looked up last: the offset from which a selection replaces it. */
+  #spanEnd = UNLIMITED;
 
   constructor(engine: Engine, logs: readonly PartitionId[], schedule: Schedule) {
     this.#engine = engine;
@@ -134,7 +137,26 @@ export class Source implements Waiter {
     const end =
       isCovered && index === 0 ? 0 : reader.endSince(log, isCovered ? this.#lifeOf(later, readAt) : readAt, this);
     // A record that is not confirmed yet may have been delivered elsewhere, and have caused this one.
-    return end !== null && routed >= end && !(isCovered && reader.isReading(log, routed, this));
+    return end !== null && this.#hasReached(log, end) && !(isCovered && this.#isReading(log, routed));
+  }
+
+  #hasReached(log: PartitionId, offset: number): boolean {
+    this.#engine.selections.demand(log, offset);
+    return this.#routed(log) >= offset;
+  }
+
+  /** Whether records may be on their way from a log. That is not assumed while it is being asked whether it is there. */
+  #isReading(log: PartitionId, offset: number): boolean {
+    return this.#lookup(log, offset) === 'loading' && !this.#engine.reader.isQueried(log);
+  }
+
+  #lookup(log: PartitionId, offset: number): Exclude<Selected, number> {
+    const { reader, selections, init } = this.#engine;
+    const selected = selections.find(log, offset, this);
+    this.#spanEnd = typeof selected === 'number' ? selected : UNLIMITED;
+    if (typeof selected !== 'number') return selected;
+    const found = reader.lookup(log, offset, this);
+    return typeof found === 'string' || 'next' in found ? found : (init.recordCache.spanAt(log, offset) as Span);
   }
 
   /** When the first ticket from this life of the sequencer was read. */
@@ -145,15 +167,16 @@ export class Source implements Waiter {
 
   /** Skips gaps, and returns the span that has the log's next record. After null, the source is woken. */
   #spanOf(log: PartitionId): Span | null {
-    const { reader, init, client } = this.#engine;
+    const { init, client } = this.#engine;
     const limit = this.#limitOf(log);
     for (let offset = this.#routed(log); offset < limit; offset = this.#routed(log)) {
-      const found = reader.lookup(log, offset, this);
+      const found = this.#lookup(log, offset);
       if (found === 'loading') this.isAtEnd = false;
       if (typeof found === 'string') return null;
-      if (!('next' in found)) return init.recordCache.spanAt(log, offset) as Span;
+      if ('messages' in found) return found;
       const next = Math.min(found.next, limit);
       if (found.lost) client.context.count('queue_messages.dropped', next - offset);
+      else init.auditSkipped?.(this.#engine, log, offset, next);
       this.#heads.delete(log);
       this.#advance(log, next);
     }
@@ -166,7 +189,7 @@ export class Source implements Waiter {
     const screened = this.#schedule.screenedTo(span, this);
     const routed = this.#routed(log);
     if (screened <= routed) return false;
-    const end = Math.min(next, span.next, this.#limitOf(log), screened);
+    const end = Math.min(next, span.next, this.#limitOf(log), screened, this.#spanEnd);
     let index = indexIn(span, routed);
     let message = messages[index] as StoredMessage;
     assert(message.logOffset === routed, 'routing must continue at the routed offset');
@@ -175,6 +198,7 @@ export class Source implements Waiter {
     for (let following = messages[++index]; goesOn && following !== undefined; following = messages[++index]) {
       if (following.logOffset >= end || following.ticket !== message.ticket) break;
       if (rival !== null && precedes(rival, following)) break;
+      this.#engine.init.auditSkipped?.(this.#engine, log, message.logOffset + 1, following.logOffset);
       message = following;
       goesOn = visit(message);
     }

@@ -56,6 +56,7 @@ export const FEATURES = {
   /** Also the removal of a message from far ahead in a partition queue. */
   singleMessages: { title: "the states of a queue's messages", level: 7, format: 7, marker: '7/single-messages' },
   apps: { title: 'apps', level: 7, format: 7, marker: '7/apps' },
+  selections: { title: 'selections of records for queue coordinators', level: 8 },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

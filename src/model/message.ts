@@ -1,6 +1,7 @@
 /** Single messages, as the queue protocols publish and receive them. */
 
 import type { Delegation } from './access.ts';
+import { readProducerId } from './batch.ts';
 import type { Fault } from './faults.ts';
 import type { Offset, PartitionId, PartitionIndex, TopicId } from './ids.ts';
 import type { RecordOrigin } from './plugins.ts';
@@ -69,6 +70,9 @@ export interface StoredMessage extends PublishedMessage, RecordLocation {
   readonly producer?: number;
   readonly ticket: Ticket | null;
 }
+
+export const producerOf = ({ batch, producer }: Pick<StoredMessage, 'batch' | 'producer'>): number | undefined =>
+  producer ?? (batch.length > 0 ? readProducerId(batch) : undefined);
 
 /** The bytes that a message counts against credit and response limits. */
 export function contentBytes({ key, value, headers }: MessageContent): number {

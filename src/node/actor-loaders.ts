@@ -9,6 +9,7 @@ export type ShardInit = NodeInit & { readonly settings: LiveSettings };
 export const LAZY_KINDS: LazyKinds<ShardInit> = {
   batcher: lazyKind(async () => (await import('../../actors/batcher/batcher.ts')).makeBatcher),
   coordinator: lazyKind(async () => (await import('../../actors/coordinator/coordinator.ts')).makeCoordinator),
+  distributor: lazyKind(async () => (await import('../../actors/mqtt/distributor.ts')).makeDistributor),
   mirrors: lazyKind(async () => (await import('./mirror-actors.ts')).makeMirrors),
   mirrorFetcher: lazyKind(async () => (await import('./mirror-actors.ts')).makeMirrorFetcher),
   monitor: lazyKind(async () => (await import('../../actors/monitor.ts')).makeMonitor),

@@ -7,7 +7,7 @@ import type { Result } from '../../src/model/faults.ts';
 import { FEATURES, type FeatureWith, FORMATS_DOCUMENTS, highestInUse, markerOf } from '../../src/model/features.ts';
 import { id, type NodeId } from '../../src/model/ids.ts';
 import { DEFAULT_TOPIC_MARK } from '../../src/model/mqtt/mapping.ts';
-import { defaultWidth } from '../../src/model/ordered-topics.ts';
+import { parallelismOf } from '../../src/model/ordered-topics.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import { largeHeap } from '../support/heap.ts';
 
@@ -43,7 +43,7 @@ function clusterOf(...levels: number[]) {
     },
     format: () => highestInUse('format', catalog.shared.documents, false),
     partitions: () => catalog.topic('default')?.partitions ?? [],
-    width: (shards: number) => defaultWidth(catalog.shared, shards),
+    parallelism: (shards: number) => parallelismOf(catalog.shared, shards),
     create: (partitions: number, mqttPrefix = DEFAULT_TOPIC_MARK) =>
       change({
         type: 'create',
@@ -56,14 +56,13 @@ function clusterOf(...levels: number[]) {
   };
 }
 
-test('the default is one partition for each shard of each node, up to 16', (t) => {
-  t.deepEqual([1, 4].map(clusterOf().width), [1, 4]);
-  t.deepEqual([1, 4, 8].map(clusterOf(2, 2, 2).width), [3, 12, 16]);
+test('one coordinator can work on each shard of each node, up to 16', (t) => {
+  t.deepEqual([1, 4].map(clusterOf().parallelism), [1, 4]);
+  t.deepEqual([1, 4, 8].map(clusterOf(2, 2, 2).parallelism), [3, 12, 16]);
 });
 
 test('an ordered topic keeps one partition until the last node is upgraded', (t) => {
-  const { create, widen, register, width } = clusterOf(2, 1, 2);
-  t.is(width(4), 1);
+  const { create, widen, register } = clusterOf(2, 1, 2);
   t.is(create(3), 'INVALID_SETTING');
   t.is(create(3, 'mapped'), null);
   t.is(create(1), null);

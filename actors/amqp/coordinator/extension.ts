@@ -16,6 +16,7 @@ import type {
   QueueExtension,
   QueueHandle,
 } from '../../queue-coordinator/extension.ts';
+import type { Selector } from '../../queue-coordinator/selections.ts';
 import type { AttachCommand, RejoinCommand, SessionCommand } from '../contract.ts';
 import { addresseesOf } from './addressees.ts';
 import type { ChannelNote } from './channel-feed.ts';
@@ -51,6 +52,13 @@ type Respond = (result: Result<unknown>) => void;
 const RECLAIM_MS = 10_000;
 
 export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
+  /** A secondary gets its selections with the primary's syncs, and cannot ask for one. */
+  readonly selector: Selector = {
+    select: () => Number.POSITIVE_INFINITY,
+    demanded: () => {
+      for (const role of this.#roles.values()) if (role instanceof Secondary) role.wakePrimaryIfNeeded();
+    },
+  };
   readonly #init: ExtensionHost['init'];
   readonly #environment: Environment;
   readonly #roles = new Map<string, Role>();
@@ -70,7 +78,10 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       host,
       metadata,
       options: this.#init.amqp,
-      sources: new Sources(host, metadata, this.#init.amqp, serves, () => this.#advance()),
+      sources: new Sources(host, metadata, this.#init.amqp, serves, () => {
+        for (const role of this.#roles.values()) role.sourcesChanged();
+        this.#advance();
+      }),
       security: this.#init.requests.security,
       mayIntercept: () => this.#init.requests.plugins?.mayIntercept === true,
     };
@@ -158,6 +169,9 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       case 'inspect':
         (this.#role(command.vhost) as Secondary).inspect(command, respond);
         break;
+      case 'wake':
+        (this.#role(command.vhost) as Primary).wake(command);
+        break;
       case 'abandon':
         (this.#role(command.vhost) as Primary).deleteAbandoned(command.queue, respond);
         break;
@@ -195,6 +209,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     const denial = denySource(security, source, 'publish');
     if (denial !== null) {
       role.vhost.noteRefusal('mapping', source.topicName, denial);
+      if (role instanceof Primary) role.undelivered(message);
       return undefined;
     }
     return (this.#routings.get(source.vhost) as Routing).route(message, tag, source, add);

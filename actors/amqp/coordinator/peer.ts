@@ -1,7 +1,8 @@
 /** A secondary as the primary sees it. One sync is in flight, and the next covers all that has happened meanwhile. */
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
-import { type Cut, isBelow, latestOf, type RecordPosition } from './cut.ts';
+import { type Cut, isBelow, isSameCut, latestOf, type RecordPosition } from './cut.ts';
 import type { Environment } from './environment.ts';
+import { PeerSelections } from './peer-selections.ts';
 import { askPeer, NO_PRESSURE, RETRY_MS, type SyncCommand, type Synced } from './sync.ts';
 
 export interface PeerOwner {
@@ -10,7 +11,10 @@ export interface PeerOwner {
   readonly round: number;
   position(): Cut;
   /** The news for a secondary that has this version. It is incomplete if the committed steps do not fit one sync. */
-  newsAfter(version: number): { command: Omit<SyncCommand, 'rejected' | 'rejectedFrom'>; isComplete: boolean };
+  newsAfter(version: number): {
+    command: Omit<SyncCommand, 'rejected' | 'rejectedFrom' | 'selections'>;
+    isComplete: boolean;
+  };
   synced(followsMore: boolean): void;
 }
 
@@ -19,6 +23,7 @@ const REJECTED_MAX = 50_000;
 
 export class Peer {
   readonly log: PartitionId;
+  readonly selections: PeerSelections;
   readonly #owner: PeerOwner;
   #isBusy = false;
   #dueRound = 0;
@@ -27,14 +32,15 @@ export class Peer {
   /** Its latest answer, and the round that this has completed. */
   state: Synced;
   round = 0;
-  /** When the latest sync was sent, in monotonic ms. */
-  syncedAt = 0;
+  /** It has asked for syncs since the latest was sent. */
+  isWoken = false;
   /** Its queues have messages for which no sync has been requested. */
   hasArrivals = false;
 
   constructor(owner: PeerOwner, log: PartitionId, version: number) {
     this.#owner = owner;
     this.log = log;
+    this.selections = new PeerSelections(owner.environment);
     this.state = { version, stalled: false, publishing: false, follows: [], pressure: NO_PRESSURE };
     this.#rejectedFrom = owner.position();
   }
@@ -61,14 +67,18 @@ export class Peer {
     const owner = this.#owner;
     const { host } = owner.environment;
     const { command: news, isComplete } = owner.newsAfter(this.state.version);
-    const command = { ...news, rejected: [...this.#rejected], rejectedFrom: this.#rejectedFrom };
+    const position = owner.position();
+    const selections = this.selections.upTo(position);
+    const command = { ...news, rejected: [...this.#rejected], rejectedFrom: this.#rejectedFrom, selections };
+    // A secondary that has to stop at a step gets the records behind it again.
+    if (isSameCut(news.upTo, position)) this.selections.restart(position);
     const round = isComplete ? owner.round : this.round;
     if (this.#rejectedFrom === null) {
       this.#rejected = [];
-      this.#rejectedFrom = owner.position();
+      this.#rejectedFrom = position;
     }
     this.#isBusy = true;
-    this.syncedAt = host.context.monotonic();
+    this.isWoken = false;
     askPeer<Synced>(owner.environment, this.log, command, (answer) => {
       if (answer.ok) this.#answered(answer.value, command.upTo, round);
       else host.after(RETRY_MS, () => this.#continue());
@@ -84,6 +94,8 @@ export class Peer {
       this.#rejected = this.#rejected.filter((position) => !isBelow(position, upTo));
       this.#rejectedFrom = latestOf(this.#rejectedFrom, upTo);
     }
+    // The primary may have routed more before it learned that the secondary waits.
+    if (state.publishing) this.#dueRound = this.#owner.round;
     this.#owner.synced(followsMore);
     this.#continue();
   }

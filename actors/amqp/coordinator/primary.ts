@@ -4,26 +4,29 @@ import { ok, type Result } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
+import { parallelismOf } from '../../../src/model/ordered-topics.ts';
 import { QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
 import { overflowsAsDeadLetters } from '../../../src/protocols/amqp/arguments.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { gather } from '../../messaging/gather.ts';
 import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
-import { type Cut, isSameCut } from './cut.ts';
+import { type Cut, isSameCut, latestOf } from './cut.ts';
 import type { Environment } from './environment.ts';
 import { HeldMessages } from './held-messages.ts';
 import { History, type HistoryRecord } from './history.ts';
 import { Peer, type PeerOwner } from './peer.ts';
 import { furtherCoordinators, placeQueue } from './placement.ts';
 import { type Done, Role } from './role.ts';
-import { askPeer, epochOf, merged, NO_PRESSURE, type QueueAction, RETRY_MS } from './sync.ts';
+import { askPeer, epochOf, merged, NO_PRESSURE, type QueueAction, RETRY_MS, type WakeCommand } from './sync.ts';
 import type { QueueCounts } from './traffic.ts';
 import type { AmqpQueue, Change, QueueDefinition } from './virtual-host.ts';
 
 /** Steps that all secondaries have are dropped in groups, which saves log records. */
 const SYNCED_STEPS_MAX = 16;
-/** A secondary that the new records do not concern routes them in larger runs. */
-const LAG_MS = 10;
+/** A secondary that the new records do not concern still advances this often, so that it does not hold back retention. */
+const LAG_MS = 1_000;
+/** The batches in flight plus the messages of the next, up to which the primary stores them itself. */
+const LIGHT_LOAD_MAX = 4;
 const UNAVAILABLE_MS_MAX = 20_000;
 
 export class Primary extends Role<HistoryRecord> implements PeerOwner {
@@ -103,11 +106,12 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     );
   }
 
-  /** Gives the virtual host as many coordinators as its topic has partitions. */
+  /** Gives the virtual host a coordinator for each shard of the cluster, or for each partition of its topic if that has more. */
   #widen(): void {
     const { host, sources, metadata } = this.environment;
     const source = sources.targetOf(this.vhost.name, null);
-    const count = (source && host.topics.get(source.topic)?.partitions.length) ?? 1;
+    const partitions = source && host.topics.get(source.topic)?.partitions.length;
+    const count = partitions ? Math.max(partitions, parallelismOf(metadata, host.context.shards)) : 1;
     if (Math.min(count, QUEUE_PARTITIONS) <= 1 + this.#history.joined.size || !supports(metadata.cluster, 'wideTopics'))
       return;
     const secondaries = furtherCoordinators(this.environment, [host.log, ...this.secondaries], count);
@@ -143,27 +147,47 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     this.checkWaiting();
   }
 
-  /** Other protocols may share a mapped topic, so its records concern every coordinator. */
+  /** A secondary of an earlier release never asks for a sync. */
   #announceRouting(cut: Cut): void {
     if (isSameCut(this.#cut, cut)) return;
-    const { host, sources } = this.environment;
-    const own = sources.targetOf(this.vhost.name, null)?.topic;
-    const mapped = (whole: Cut): Cut => whole.filter(([topic]) => topic !== own);
-    const concernsAll = !isSameCut(mapped(this.#cut), mapped(cut));
-    const now = host.context.monotonic();
+    const syncsAll = !supports(this.environment.metadata.cluster, 'selections');
     this.round++;
     this.#cut = cut;
     for (const peer of this.#peers) {
-      if (concernsAll || peer.hasArrivals || peer.state.publishing || now >= peer.syncedAt + LAG_MS) peer.sync();
-      else this.#lagTimer.within(LAG_MS);
+      if (syncsAll || peer.hasArrivals || peer.isWoken || peer.state.publishing) peer.sync();
+      else if (!this.#lagTimer.isSet) this.#lagTimer.within(LAG_MS);
     }
   }
 
-  routedElsewhere(queue: AmqpQueue): 'accepted' {
+  betterPublisher(count: number): 'nearest' | undefined {
+    return this.#peers.length > 0 && this.storing + count > LIGHT_LOAD_MAX ? 'nearest' : undefined;
+  }
+
+  wake({ log, awaited }: WakeCommand): void {
+    const peer = this.#peers.find((one) => one.log === log);
+    if (peer === undefined) return;
+    peer.isWoken = true;
+    if (isSameCut(latestOf(awaited, this.#cut), this.#cut)) peer.sync();
+  }
+
+  sourcesChanged(): void {
+    for (const peer of this.#peers) peer.selections.restart([]);
+  }
+
+  routedElsewhere(queue: AmqpQueue, message: StoredMessage): 'accepted' {
     queue.arrivals++;
     if (overflowsAsDeadLetters(queue.args)) this.#overflowing.set(queue.remote?.at as PartitionId, queue);
-    for (const peer of this.#peers) if (peer.log === queue.remote?.at) peer.hasArrivals = true;
+    for (const peer of this.#peers) {
+      if (peer.log !== queue.remote?.at) continue;
+      peer.hasArrivals = true;
+      peer.selections.add(message);
+    }
     return 'accepted';
+  }
+
+  /** The record has reached no queue, or was refused by one. Any secondary may have to tell its publisher. */
+  undelivered(message: StoredMessage): void {
+    for (const peer of this.#peers) peer.selections.add(message);
   }
 
   whenRoutingFinal(then: () => void): void {
@@ -172,8 +196,9 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   }
 
   /** Notes that a local queue has refused the record, for the secondary that has to confirm it. */
-  refused({ topic, partition, offset }: StoredMessage): void {
-    for (const peer of this.#peers) peer.noteRejected([topic, partition, offset]);
+  refused(message: StoredMessage): void {
+    for (const peer of this.#peers) peer.noteRejected([message.topic, message.partition, message.offset]);
+    this.undelivered(message);
   }
 
   isAgreed(topic: TopicId): boolean {

@@ -118,17 +118,20 @@ export class Publishing {
       }
     }
     const stored = failures === undefined ? records : withoutFailedCommits(messages, statuses, records, failures);
+    const publishAt = role.betterPublisher(stored.length);
     const finish = (outcomes: readonly RoutedOutcome[]): void => {
+      if (stored.length > 0) role.storing--;
       environment.host.init.requests.activity?.published(principal.user, 'amqp', stored, outcomes);
       for (let index = 0, next = 0; index < statuses.length; index++)
         statuses[index] ??= statusOf(outcomes[next++] as RoutedOutcome);
       for (const index of partlyRefused ?? []) if (statuses[index] === STATUS.routed) statuses[index] = STATUS.nacked;
-      const isLone = statuses.length === 1 && statuses[0] === STATUS.routed;
-      role.whenRoutingFinal(() => respond(isLone ? ROUTED : ok({ statuses: statuses as PublishStatus[] })));
+      const isLone = statuses.length === 1 && statuses[0] === STATUS.routed && publishAt === undefined;
+      const answer = isLone ? ROUTED : ok({ statuses: statuses as PublishStatus[], ...(publishAt && { publishAt }) });
+      role.whenRoutingFinal(() => respond(answer));
     };
     if (stored.length === 0) finish([]);
     else {
-      role.storedAt = environment.host.context.monotonic();
+      role.storing++;
       const origin = environment.mayIntercept() && this.#client.origin;
       environment.host.publish(origin ? stored.map((record) => ({ ...record, origin })) : stored, finish, () =>
         this.#denials(

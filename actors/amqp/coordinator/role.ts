@@ -4,6 +4,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
+import type { Answer } from '../contract.ts';
 import { Congestion } from './congestion.ts';
 import type { Environment } from './environment.ts';
 import { NO_PRESSURE, type Pressure } from './sync.ts';
@@ -20,8 +21,8 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   readonly environment: Environment;
   readonly vhost: VirtualHost;
   readonly congestion: Congestion;
-  /** When the coordinator last stored messages, in monotonic ms. */
-  storedAt = Number.NEGATIVE_INFINITY;
+  /** The batches of messages that it is storing, and has yet to route. */
+  storing = 0;
   /** That of the other coordinators. */
   protected pressure = NO_PRESSURE;
   readonly #waiting = new Set<{ isMet(): boolean; then: Done }>();
@@ -36,6 +37,13 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   abstract snapshot(): Iterable<Entry>;
   /** Called after the replay, after routing, and when a topic has changed. */
   abstract advance(): void;
+  /** The mapping of a topic may have changed, so the selections that were made before it must not be used. */
+  abstract sourcesChanged(): void;
+  /**
+   * A secondary has to ask the primary before it can confirm a message. That is wasted while the load is light, and under
+   * a heavy load the primary could not store all messages itself. Call this before a batch of `count` is stored.
+   */
+  abstract betterPublisher(count: number): Answer['publishAt'];
   abstract propose(change: Change): void;
   abstract discard(queue: LocalQueue): void;
   /** Calls back once all changes so far are committed, and in effect at every coordinator. */

@@ -1,9 +1,8 @@
 /** Adds each committed record to the queues that it reaches. One object serves all records, one at a time. */
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import type { Principal } from '../../../src/model/access.ts';
-import { readProducerId } from '../../../src/model/batch.ts';
 import { brokerProducerId } from '../../../src/model/broker-producer.ts';
-import type { StoredMessage } from '../../../src/model/message.ts';
+import { producerOf, type StoredMessage } from '../../../src/model/message.ts';
 import { headerBytes, headerText } from '../../../src/model/properties.ts';
 import { keepsDeadLetters } from '../../../src/protocols/amqp/arguments.ts';
 import { skipsQueue } from '../../../src/protocols/amqp/deaths.ts';
@@ -74,6 +73,7 @@ export class Routing implements Destinations {
     if (fixed === undefined) this.#role.vhost.route(exchange, routingKeysOf(source, message), message.headers, this);
     else for (const name of fixed) this.queue(name);
     if (!this.#isRouted && this.#keeper !== undefined) this.#keep(this.#keeper, '');
+    if (!this.#isRouted) this.#primary?.undelivered(message);
     if (this.#primary !== null) this.#count(exchange);
     this.#message = null;
     return this.#elsewhere;
@@ -121,8 +121,8 @@ export class Routing implements Destinations {
 
   /** Earlier releases did not negate the delay of the messages that they gave to the scheduler. */
   delayed(exchange: string, runAs: Principal | undefined): boolean {
-    const { headers, batch } = this.#message as StoredMessage;
-    if (delayOf(headers) === 0 || SCHEDULER_PRODUCERS.includes(readProducerId(batch))) return false;
+    const message = this.#message as StoredMessage;
+    if (delayOf(message.headers) === 0 || SCHEDULER_PRODUCERS.includes(producerOf(message) ?? -1)) return false;
     this.#isRouted = true;
     this.#elsewhere ??= 'accepted';
     if (this.#primary !== null) this.#hold(['delay', exchange, runAs?.user ?? ''], runAs);

@@ -1,8 +1,10 @@
 /** A coordinator that holds some queues of a virtual host. It copies the topology, and routes behind the primary. */
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
+import { AMQP_EXTENSION } from '../contract.ts';
 import { type Cut, isBelow, offsetIn, type RecordPosition } from './cut.ts';
 import { type Done, Role } from './role.ts';
 import {
@@ -15,6 +17,7 @@ import {
   type Step,
   type SyncCommand,
   type Synced,
+  tellPeer,
 } from './sync.ts';
 import type { QueueCounts } from './traffic.ts';
 import { type AmqpQueue, type Change, countsOf, isLocal, type LocalQueue } from './virtual-host.ts';
@@ -23,7 +26,6 @@ import { type AmqpQueue, type Change, countsOf, isLocal, type LocalQueue } from 
 export type SecondaryRecord = Change | { readonly type: 'copied'; readonly version: number };
 
 const NO_LIMIT = Number.POSITIVE_INFINITY;
-const PUBLISHING_MS = 1_000;
 
 export class Secondary extends Role<SecondaryRecord> {
   #version = 0;
@@ -37,6 +39,8 @@ export class Secondary extends Role<SecondaryRecord> {
   #isCaughtUp = false;
   #isStartingToFollow = false;
   #limited: readonly PartitionId[] = [];
+  /** The primary knows that it has to send a sync as soon as it has routed more. */
+  #expectsSync = false;
   readonly #abandoned = new Set<AmqpQueue>();
 
   apply(record: SecondaryRecord): void {
@@ -69,7 +73,60 @@ export class Secondary extends Role<SecondaryRecord> {
     this.#rejected = null;
     this.pressure = merged([command.pressure]);
     this.#follow(command.upTo);
+    this.#select(command);
     this.advance();
+  }
+
+  /** Earlier selections may reach behind a step that the primary has lost in a crash. */
+  #select({ selections = [], upTo }: SyncCommand): void {
+    const { host, sources } = this.environment;
+    this.sourcesChanged();
+    for (const selection of selections) {
+      const topic = host.topics.ownerOf(selection.log)?.topic;
+      const tag = topic && sources.tagOf(topic.id);
+      if (topic === undefined || tag === undefined) continue;
+      const { exchange, swapsSeparators } = sources.get(tag);
+      const isSameMapping = exchange === selection.exchange && swapsSeparators === selection.swapsSeparators;
+      // A read from the partition makes routing wait for partitions that this node has not heard of yet.
+      const isWider = upTo.some(([id, { length }]) => id === topic.id && length > topic.partitions.length);
+      if (isSameMapping && !isWider) host.selections.accept(selection);
+    }
+  }
+
+  sourcesChanged(): void {
+    for (const log of this.#limited) this.environment.host.selections.drop(log);
+  }
+
+  /** Routing cannot pass the primary's offsets, so whatever waits for it needs the next sync without delay. */
+  get #needsSyncs(): boolean {
+    const { host, sources } = this.environment;
+    return sources
+      .followed(this.vhost.name)
+      .some(
+        (topic) =>
+          host.selections.isShared(topic, AMQP_EXTENSION) ||
+          host.topics.get(topic)?.partitions.some((log) => host.selections.demandedIn(log) !== undefined),
+      );
+  }
+
+  betterPublisher(count: number): 'primary' | undefined {
+    const isLight = count === 1 && this.storing === 0 && !this.#expectsSync;
+    return isLight && supports(this.environment.metadata.cluster, 'selections') ? 'primary' : undefined;
+  }
+
+  wakePrimaryIfNeeded(): void {
+    const { host, metadata, sources } = this.environment;
+    if (this.#expectsSync || this.#respond !== null || !supports(metadata.cluster, 'selections')) return;
+    this.#expectsSync = this.#needsSyncs;
+    if (!this.#expectsSync) return;
+    const { name: vhost, primary } = this.vhost;
+    const awaited = sources
+      .followed(vhost)
+      .map(
+        (topic) =>
+          [topic, host.topics.get(topic)?.partitions.map((log) => host.selections.demandedIn(log) ?? 0) ?? []] as const,
+      );
+    tellPeer(this.environment, primary, { op: 'wake', vhost, log: host.log, awaited });
   }
 
   /** Applies the steps that routing has reached, and lets it go on to the next one. */
@@ -89,6 +146,7 @@ export class Secondary extends Role<SecondaryRecord> {
     const isComplete = next === undefined && this.#hasReached(sync.upTo);
     if (!isComplete && host.stalled) this.#purgeDeleted();
     if ((isComplete || host.stalled) && this.vhost.reconfiguring === null) this.#answer(!isComplete);
+    this.wakePrimaryIfNeeded();
     this.checkWaiting();
   }
 
@@ -133,13 +191,15 @@ export class Secondary extends Role<SecondaryRecord> {
   }
 
   #answer(stalled: boolean): void {
-    const { host, sources } = this.environment;
+    const { host, sources, metadata } = this.environment;
     const respond = this.#respond;
     if (respond === null) return;
     this.#respond = null;
     this.#isCaughtUp = true;
     const follows = sources.followed(this.vhost.name);
-    const publishing = host.context.monotonic() < this.storedAt + PUBLISHING_MS;
+    // The stored messages that this sync has covered are confirmed after this answer, so only further ones count.
+    const publishing = this.storing > 1 || this.#needsSyncs || !supports(metadata.cluster, 'selections');
+    this.#expectsSync = publishing;
     const answer = ok({ version: this.#version, stalled, publishing, follows, pressure: this.ownPressure });
     const state = `${this.#version} ${follows}`;
     if (state === this.#reported) respond(answer);

@@ -7,7 +7,6 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import { defaultWidth } from '../../../src/model/ordered-topics.ts';
 import { headerBytes } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { encodeName } from '../../../src/protocols/amqp/names.ts';
@@ -162,24 +161,19 @@ export class Sources {
         ),
       );
     else
-      this.#host.topics.ensure(
-        preset[0],
-        defaultWidth(this.#metadata, this.#host.context.shards),
-        preset[1],
-        (topic) => {
-          if (!topic.ok) return then(topic.fault);
-          this.#refresh();
-          if (this.#mapped.latest.some((source) => source.vhost === vhost && source.exchange === null))
-            return this.#mapped.follow((failure) => {
-              if (failure !== null) then(failure);
-              else if (this.#host.topics.get(topic.value.id) !== undefined) this.whenReady(vhost, then);
-              else then(fault('UNKNOWN_TOPIC', `topic ${preset[0]} was deleted`));
-            });
-          const message = `topic ${preset[0]} exists and was not created for AMQP; choose another name with amqp.topic`;
-          this.#host.context.log.error({ topic: preset[0] }, message);
-          then(fault('INVALID_SETTING', message));
-        },
-      );
+      this.#host.topics.ensure(preset[0], 1, preset[1], (topic) => {
+        if (!topic.ok) return then(topic.fault);
+        this.#refresh();
+        if (this.#mapped.latest.some((source) => source.vhost === vhost && source.exchange === null))
+          return this.#mapped.follow((failure) => {
+            if (failure !== null) then(failure);
+            else if (this.#host.topics.get(topic.value.id) !== undefined) this.whenReady(vhost, then);
+            else then(fault('UNKNOWN_TOPIC', `topic ${preset[0]} was deleted`));
+          });
+        const message = `topic ${preset[0]} exists and was not created for AMQP; choose another name with amqp.topic`;
+        this.#host.context.log.error({ topic: preset[0] }, message);
+        then(fault('INVALID_SETTING', message));
+      });
   }
 
   /** Raises the `batchBytesMax` of a topic that was created before `amqp.messageBytesMax` was raised. */

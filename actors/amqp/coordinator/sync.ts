@@ -5,6 +5,9 @@
  * topology, and routes the same records, but never past the primary. Each change of the topology names the offsets at
  * which the primary made it. All coordinators therefore route a record through the same bindings, and agree on whether
  * it goes to an alternate exchange or is returned.
+ *
+ * A sync brings the records that concern the secondary, which skips the others. It is sent at once if it has such records,
+ * or if the secondary waits for its routing to advance. Otherwise it is sent once a second.
  */
 import type { Principal } from '../../../src/model/access.ts';
 import type { ManagementAction } from '../../../src/model/amqp/management.ts';
@@ -12,6 +15,7 @@ import { ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import {
+  NO_REPLY,
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
@@ -19,6 +23,7 @@ import {
 import { AMQP_EXTENSION } from '../contract.ts';
 import type { Cut, RecordPosition } from './cut.ts';
 import type { Environment } from './environment.ts';
+import type { MappedSelection } from './peer-selections.ts';
 import type { QueueCounts } from './traffic.ts';
 import type { Change } from './virtual-host.ts';
 
@@ -54,6 +59,8 @@ export interface SyncCommand {
   /** The records from `rejectedFrom` to `upTo` that a queue of the primary has refused. Null if they are unknown. */
   readonly rejected: readonly RecordPosition[];
   readonly rejectedFrom: Cut | null;
+  /** They replace those of the previous sync. Absent in earlier releases. */
+  readonly selections?: readonly MappedSelection[];
   /** The topics that all coordinators follow. Messages may be stored only in these. */
   readonly agreed: readonly TopicId[];
   readonly pressure: Pressure;
@@ -63,7 +70,7 @@ export interface Synced {
   readonly version: number;
   /** The secondary has stopped short of the command's steps or offsets, because its memory is full. */
   readonly stalled: boolean;
-  /** It has stored messages lately, whose confirms wait for its routing. */
+  /** It needs a sync whenever the primary has routed records, usually because confirms wait for its routing. */
   readonly publishing: boolean;
   readonly follows: readonly TopicId[];
   readonly pressure: Pressure;
@@ -90,6 +97,15 @@ export interface AbandonCommand {
   readonly queue: string;
 }
 
+/** Secondary to primary, without a response: it has begun to need syncs since it answered the last one. */
+export interface WakeCommand {
+  readonly op: 'wake';
+  readonly vhost: string;
+  readonly log: PartitionId;
+  /** The offsets that it waits for. */
+  readonly awaited: Cut;
+}
+
 /** From the request layer to the primary, which passes a `get` on to the secondary that holds the queue. */
 export interface ManageCommand {
   readonly op: 'manage';
@@ -98,7 +114,7 @@ export interface ManageCommand {
   readonly action: ManagementAction;
 }
 
-export type PeerCommand = SyncCommand | InspectCommand | AbandonCommand | ManageCommand;
+export type PeerCommand = SyncCommand | InspectCommand | AbandonCommand | WakeCommand | ManageCommand;
 
 export const NO_PRESSURE: Pressure = { full: false, users: [], queues: [] };
 export const NO_COUNTS: QueueCounts = { ready: 0, unacked: 0, consumers: 0, credit: 0, abandoned: false };
@@ -120,6 +136,16 @@ export const merged = (all: readonly Pressure[]): Pressure =>
 export const epochOf = ({ metadata }: Environment, log: PartitionId): number =>
   metadata.cluster.placementOf(log)?.epoch ?? 0;
 
+const requestOf = (request: number, command: PeerCommand): QueueCoordinatorRequest => ({
+  type: 'queueRequest',
+  request,
+  ask: { call: 'queueCommand', extension: AMQP_EXTENSION, scope: command.vhost, command },
+});
+
+export function tellPeer({ host, metadata }: Environment, log: PartitionId, command: PeerCommand): void {
+  host.tracker.tell(leaderAddress(metadata, log, queueCoordinatorAddress), requestOf(NO_REPLY, command));
+}
+
 export function askPeer<Answer>(
   { host, metadata }: Environment,
   log: PartitionId,
@@ -128,11 +154,7 @@ export function askPeer<Answer>(
 ): void {
   host.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(metadata, log, queueCoordinatorAddress),
-    (request) => ({
-      type: 'queueRequest',
-      request,
-      ask: { call: 'queueCommand', extension: AMQP_EXTENSION, scope: command.vhost, command },
-    }),
+    (request) => requestOf(request, command),
     (response) =>
       then(
         response.type === 'refused'

@@ -29,6 +29,7 @@ import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './envi
 import { receiveExactlyOnce } from './exactly-once.ts';
 import { type GroupCommand, type GroupNote, type GroupRecord, Groups } from './groups.ts';
 import { Handover } from './handover.ts';
+import { Interest } from './interest.ts';
 import { Lifecycle, type LinkNote, type UnsentNote } from './lifecycle.ts';
 import { Presence } from './presence.ts';
 import { describeSession, listSessions } from './reports.ts';
@@ -64,6 +65,7 @@ type Command =
 const SWEEP_INTERVAL_MS = 60_000;
 
 export class MqttExtension implements QueueExtension<MqttRecord, Command> {
+  readonly selector: Interest;
   readonly #environment: Environment;
   readonly #sources: Sources;
   readonly #store: SessionStore;
@@ -89,6 +91,11 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
         for (const { link } of this.#lifecycle.connected.values())
           link?.outbox.afterOutput(() => link.outbox.push({ type: 'mqttMappings', mappings }));
       },
+      changed: () => this.selector.mappingsChanged(),
+    });
+    this.selector = new Interest(environment, sources, store, {
+      pendingFilters: () => this.#subscriptions.pendingFilters(),
+      skipped: (counts) => this.#routing.countSkipped(counts),
     });
     this.#environment = environment;
     this.#store = store;
@@ -101,7 +108,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#statistics = new Statistics(environment, store, this.#lifecycle.connected);
     this.#volatile = new VolatileRouting(environment, sources, store, this.#groups);
     this.#system = new SystemTopics(environment, store, this.#volatile);
-    this.#subscriptions = new Subscriptions(environment, sources, store, this.#system, this.#presence);
+    this.#subscriptions = new Subscriptions(environment, sources, store, this.#system, this.#presence, this.selector);
     this.#retained = host.log === RETAINED_COORDINATOR ? new RetainedStore(environment, sources) : null;
     this.#routing = new Routing(environment, sources, store, this.#subscriptions, this.#retained, this.#presence);
   }

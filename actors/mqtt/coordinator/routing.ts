@@ -8,6 +8,7 @@ import { tagOf } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER, isPlain, isRetained, qosOf } from '../../../src/protocols/mqtt/records.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
+import type { Skipped } from '../contract.ts';
 import { isKeptOut } from './app-isolation.ts';
 import type { Environment } from './environment.ts';
 import type { Outbox } from './outbox.ts';
@@ -62,7 +63,6 @@ export class Routing {
     this.#retained = retained;
   }
 
-  /** Every coordinator with a subscription sees every record, so one that matches nothing must cost little. */
   route(message: StoredMessage, add: Add): void {
     const last = this.#last;
     if (last === null) this.#beginTurn();
@@ -117,7 +117,15 @@ export class Routing {
     }
   }
 
-  /** The store's coordinator reads every record, so it also does the counting. */
+  /** Counts the records that a distributor has left out for the store's coordinator. */
+  countSkipped({ records, nameChars, payloadBytes }: Skipped): void {
+    const { totals } = this.#environment;
+    totals.received += records;
+    totals.receivedBytes += PUBLISH_BYTES * records + nameChars + payloadBytes;
+    totals.receivedPayloadBytes += payloadBytes;
+  }
+
+  /** The store's coordinator always follows the topics, so it also does the counting. */
   #passToStore(store: RetainedStore, { topic, value }: StoredMessage, add: Add): void {
     const { totals } = this.#environment;
     const prefix = this.#prefix;

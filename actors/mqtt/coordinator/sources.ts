@@ -7,11 +7,11 @@ import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts
 import type { TopicId } from '../../../src/model/ids.ts';
 import { firstIdsOf } from '../../../src/model/mirror/state.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
-import { defaultWidth } from '../../../src/model/ordered-topics.ts';
+import { parallelismOf } from '../../../src/model/ordered-topics.ts';
 import { headerText } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
-import type { Topic } from '../../../src/model/topic.ts';
-import { NameCache, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import { names, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER } from '../../../src/protocols/mqtt/records.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import { MappedTopics, type Tags } from '../../queue-coordinator/mapped-topics.ts';
@@ -36,14 +36,14 @@ export interface SourcesOwner {
   /** Whether anything here would match a record. Otherwise the topics are not read. */
   needsRecords(): boolean;
   announced(mappings: readonly Mapping[]): void;
+  /** The prefix of a routed topic may have changed. */
+  changed(): void;
 }
 
 type Done = (failure: Fault | null) => void;
 
 const FIRST_IDS_MAX = 1_000;
 const UNMAPPED_GRACE_MS = 10_000;
-/** Shared by the coordinators of a shard. */
-const names = new NameCache();
 
 export class Sources {
   readonly #environment: Environment;
@@ -71,6 +71,7 @@ export class Sources {
         needsRecords: () => owner.needsRecords(),
         hasReceivers: () => this.inUse,
         propose: (prefixes, topics) => host.propose({ type: 'sources', prefixes, topics } satisfies SourcesRecord),
+        changed: () => owner.changed(),
       },
       [''],
     );
@@ -105,6 +106,10 @@ export class Sources {
   /** Undefined if the topic carries no MQTT messages. */
   prefixOf(topic: TopicId): number | undefined {
     return this.#mapped.tags.get(topic);
+  }
+
+  prefixTextOf(topic: TopicId): string | undefined {
+    return this.#mapped.names[this.prefixOf(topic) ?? -1];
   }
 
   /** The topics that a message has passed through. A retained copy is as confidential as its original. */
@@ -212,7 +217,13 @@ export class Sources {
 
   #createTopics(): void {
     const { host, options, metadata } = this.#environment;
-    const width = defaultWidth(metadata, host.context.shards);
+    // The limits of a partition grow with the cluster, because all messages share one.
+    const scale = parallelismOf(metadata, host.context.shards);
+    const scaled = ({ retentionBytes = -1, unconsumedBytesMax = -1, ...rest }: Partial<TopicSettings>) => ({
+      ...rest,
+      retentionBytes: Math.max(-1, scale * retentionBytes),
+      unconsumedBytesMax: Math.max(-1, scale * unconsumedBytesMax),
+    });
     const check = (topic: Result<Topic>, mark: string | undefined): Fault | null => {
       if (!topic.ok) return topic.fault;
       if (topic.value.settings.mqttPrefix === mark) return null;
@@ -223,7 +234,7 @@ export class Sources {
     gatherEach(
       options.presets,
       ([name, settings], done: Done) =>
-        host.topics.ensure(name, name === options.topic ? width : 1, settings, (topic) =>
+        host.topics.ensure(name, 1, name === options.topic ? scaled(settings) : settings, (topic) =>
           done(check(topic, settings.mqttPrefix)),
         ),
       (failures) => (failures.some(Boolean) ? this.#finish(failures.find(Boolean) ?? null) : this.#announce()),

@@ -27,6 +27,7 @@ import type { SubscribeCommand, SubscriptionChange, UnsubscribeCommand } from '.
 import { authorizeFilter, lagsBehind } from '../rights.ts';
 import { type Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { type GroupCommand, SHARED_QOS_MAX } from './groups.ts';
+import type { Interest } from './interest.ts';
 import { detached, type Outgoing, volatileOf } from './outbox.ts';
 import type { Presence } from './presence.ts';
 import { forEachMatch, type RetainedMatches, type RetainedQuery, type Run, runsOf } from './retained-matches.ts';
@@ -100,6 +101,7 @@ export class Subscriptions {
   readonly #store: SessionStore;
   readonly #system: SystemTopics;
   readonly #presence: Presence;
+  readonly #interest: Interest;
 
   constructor(
     environment: Environment,
@@ -107,7 +109,9 @@ export class Subscriptions {
     store: SessionStore,
     system: SystemTopics,
     presence: Presence,
+    interest: Interest,
   ) {
+    this.#interest = interest;
     this.#presence = presence;
     this.#environment = environment;
     this.#sources = sources;
@@ -129,6 +133,11 @@ export class Subscriptions {
     };
     if (op === 'subscribe') this.#subscribe(session, link, run as SubscribeCommand[], done);
     else this.#unsubscribe(session, link, run as UnsubscribeCommand[], done);
+  }
+
+  /** The filters for which retained updates are noted. */
+  *pendingFilters(): Generator<string> {
+    for (const { retaining } of this.attempts) for (const { filter } of retaining) yield filter;
   }
 
   /** Called for each routed record with the retain flag. */
@@ -272,6 +281,7 @@ export class Subscriptions {
   #queryRetained(attempt: Attempt, failure: Fault | null): void {
     attempt.retaining = attempt.items.filter(wantsRetained);
     const filters = attempt.retaining.map(({ filter }) => filter);
+    for (const filter of filters) this.#interest.add(filter);
     if (failure !== null || filters.length === 0) this.#finish(attempt, failure, NO_MATCHES);
     else
       this.#environment.askPatiently<RetainedMatches>(

@@ -9,6 +9,7 @@ import type { HeapBudget } from '../../model/heap-account.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import type { StoredMessage, Ticket } from '../../model/message.ts';
+import { QUEUE_PARTITIONS } from '../../model/queue.ts';
 
 /** A larger cache would mostly hold delivered messages and slow down garbage collection. */
 const BYTES_MAX = 16 * MIB;
@@ -40,6 +41,8 @@ export interface Decoded extends Gap {
 }
 
 export interface Span extends Decoded {
+  /** The id under which the cache has it. */
+  readonly key: PartitionId;
   /** The cache's count of reads, including this one. */
   readonly readAt: number;
   /** The ticket with which partition 0 of an ordered topic answered the read. */
@@ -68,13 +71,14 @@ export function indexIn({ first, messages }: Span, offset: number): number {
   return messages[guess]?.logOffset === offset ? guess : countUpTo(messages, offsetOf, offset - 1);
 }
 
-/** The records that one isolation level sees. */
-export type CachedRecords = Pick<RecordCache, 'bytesMax' | 'reads' | 'get' | 'spanAt' | 'add'>;
+/** The records that one isolation level sees, or those that were selected for one coordinator. */
+export type CachedRecords = Pick<RecordCache, 'bytesMax' | 'reads' | 'get' | 'spanAt' | 'add' | 'discardFrom'>;
 
-/** Spans of the read_uncommitted level share the cache under ids that no log has. */
-const uncommittedId = (log: PartitionId): PartitionId => (-1 - log) as PartitionId;
+/** One for the read_uncommitted level, and one for each coordinator. Their spans share the cache under ids that no log has. */
+const VIEWS = 1 + QUEUE_PARTITIONS;
+const idIn = (view: number, log: PartitionId): PartitionId => (-1 - view - VIEWS * log) as PartitionId;
 
-function uncommittedView(cache: RecordCache): CachedRecords {
+function viewOf(cache: RecordCache, view: number): CachedRecords {
   return {
     get bytesMax() {
       return cache.bytesMax;
@@ -82,9 +86,10 @@ function uncommittedView(cache: RecordCache): CachedRecords {
     get reads() {
       return cache.reads;
     },
-    get: (log, offset) => cache.get(uncommittedId(log), offset),
-    spanAt: (log, offset) => cache.spanAt(uncommittedId(log), offset),
-    add: (decoded, isTail) => cache.add({ ...decoded, log: uncommittedId(decoded.log) }, isTail),
+    get: (log, offset) => cache.get(idIn(view, log), offset),
+    spanAt: (log, offset) => cache.spanAt(idIn(view, log), offset),
+    add: (decoded, isTail, ticket) => cache.add(decoded, isTail, ticket, idIn(view, decoded.log)),
+    discardFrom: (log, offset) => cache.discardFrom(idIn(view, log), offset),
   };
 }
 
@@ -105,7 +110,12 @@ export class RecordCache {
 
   constructor(budget: HeapBudget) {
     this.#budget = budget;
-    this.uncommitted = uncommittedView(this);
+    this.uncommitted = viewOf(this, 0);
+  }
+
+  /** Other readers would take the records that a selection leaves out for gaps, so each coordinator has a view for its own. */
+  selectedFor(coordinator: number): CachedRecords {
+    return viewOf(this, 1 + coordinator);
   }
 
   get bytesMax(): number {
@@ -146,16 +156,18 @@ export class RecordCache {
    * The new span is kept even if it alone exceeds the limit.
    * @param isTail it was read at the end of its log.
    */
-  add({ log, first, next, lost, messages, memoryBytes }: Decoded, isTail = false, ticket: Ticket | null = null): void {
-    if (this.spanAt(log, first) !== undefined) return;
+  add(decoded: Decoded, isTail = false, ticket: Ticket | null = null, key = decoded.log): void {
+    const { log, first, next, lost, messages, memoryBytes } = decoded;
+    if (this.spanAt(key, first) !== undefined) return;
     this.shrink(memoryBytes);
-    const spans = this.#byLog.get(log) ?? [];
+    const spans = this.#byLog.get(key) ?? [];
     const at = spanIndex(spans, first);
     const end = Math.min(next, spans[at]?.first ?? next);
-    const span = { log, first, next: end, lost, messages, memoryBytes, readAt: ++this.reads, ticket, isPassed: false };
+    const readAt = ++this.reads;
+    const span = { log, key, first, next: end, lost, messages, memoryBytes, readAt, ticket, isPassed: false };
     if (at === spans.length) spans.push(span);
     else spans.splice(at, 0, span);
-    if (spans.length === 1) this.#byLog.set(log, spans);
+    if (spans.length === 1) this.#byLog.set(key, spans);
     this.#budget.note(memoryBytes);
     if (isTail) this.#addTail(span);
     else this.#kept.push(span);
@@ -167,11 +179,17 @@ export class RecordCache {
   }
 
   forget(log: PartitionId): void {
+    this.discardFrom(log, 0);
+    for (let view = 0; view < VIEWS; view++) this.discardFrom(idIn(view, log), 0);
+  }
+
+  /** Evicts the spans that reach beyond the offset. */
+  discardFrom(log: PartitionId, offset: number): void {
+    const isDiscarded = ({ key, next }: Span): boolean => key === log && next > offset;
+    if ((this.#byLog.get(log)?.at(-1)?.next ?? 0) <= offset) return;
     this.keepTail();
-    for (const key of [log, uncommittedId(log)]) {
-      for (const { memoryBytes } of this.#byLog.get(key) ?? []) this.#budget.release(memoryBytes);
-      if (this.#byLog.delete(key)) this.#kept = this.#kept.filter((span) => span.log !== key);
-    }
+    for (const span of this.#kept) if (isDiscarded(span)) this.#remove(span);
+    this.#kept = this.#kept.filter((span) => !isDiscarded(span));
   }
 
   #addTail(span: Span): void {
@@ -192,10 +210,10 @@ export class RecordCache {
   }
 
   #remove(span: Span): void {
-    const spans = this.#byLog.get(span.log) as Span[];
+    const spans = this.#byLog.get(span.key) as Span[];
     if (spans[0] === span) spans.shift();
     else spans.splice(spanIndex(spans, span.first), 1);
-    if (spans.length === 0) this.#byLog.delete(span.log);
+    if (spans.length === 0) this.#byLog.delete(span.key);
     this.#budget.release(span.memoryBytes);
   }
 }

@@ -40,13 +40,13 @@ type Decoding = Omit<Decoded, 'next' | 'messages' | 'memoryBytes'> & {
 };
 
 /** Heap estimates. Decoding stops at the limit, because a small batch can hold very many records. */
-const SPAN_BYTES = 2_048;
-const MESSAGE_BYTES = 320;
-const HEADER_BYTES = 180;
+export const SPAN_BYTES = 2_048;
+export const MESSAGE_BYTES = 320;
+export const HEADER_BYTES = 180;
 const TICKET_BYTES = 200;
 const NUMBER_BYTES = 8;
-const DECODED_BYTES_MAX = 2 * MIB;
-const NO_BATCH = new Uint8Array(0);
+export const DECODED_BYTES_MAX = 2 * MIB;
+export const NO_BATCH = new Uint8Array(0);
 const ORIGIN = 'callboard.origin';
 
 export function hasCompressedBatch(bytes: Uint8Array): boolean {

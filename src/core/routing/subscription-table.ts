@@ -28,6 +28,8 @@ export class SubscriptionTable<S extends Subscriber> {
   readonly #subscribers: (S | null)[] = [null];
   /** Rises with every change. */
   version = 0;
+  /** Told when a filter has gained its first subscription, or lost its last. */
+  observer: { added(filter: string): void; removed(): void } | null = null;
 
   get size(): number {
     return this.#rows.size;
@@ -50,9 +52,11 @@ export class SubscriptionTable<S extends Subscriber> {
   set(subscriber: S, { filter, options, id }: Subscription): void {
     this.version++;
     const node = this.#trie.insert(filter);
+    const isNew = this.#trie.valueAt(node) === 0;
     const row = this.#find(subscriber, node) || this.#add(subscriber, node);
     this.#rows.set(row, OPTIONS, options);
     this.#rows.set(row, ID, id);
+    if (isNew) this.observer?.added(filter);
   }
 
   delete(subscriber: S, filter: string): void {
@@ -74,6 +78,11 @@ export class SubscriptionTable<S extends Subscriber> {
         id: rows.get(row, ID),
       });
     return found.reverse();
+  }
+
+  /** Visits the levels of each distinct filter. */
+  forEachFilter(visit: (levels: readonly string[]) => void): void {
+    this.#trie.forEachFilter(visit);
   }
 
   /** Visits each subscription that matches the topic name. `visit` must not change the table. */
@@ -129,5 +138,6 @@ export class SubscriptionTable<S extends Subscriber> {
     this.#subscribers[row] = null;
     rows.free(row);
     this.version++;
+    if (previous === 0 && next === 0) this.observer?.removed();
   }
 }

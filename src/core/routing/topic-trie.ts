@@ -57,10 +57,20 @@ export class TopicTrie {
   }
 
   filterAt(node: number): string {
+    return this.#levelsAt(node).join('/');
+  }
+
+  forEachFilter(visit: (levels: readonly string[]) => void): void {
+    for (let node of this.#buckets)
+      for (; node !== 0; node = this.#nodes.get(node, NEXT_IN_BUCKET))
+        if (this.valueAt(node) !== 0) visit(this.#levelsAt(node));
+  }
+
+  #levelsAt(node: number): string[] {
     const levels: string[] = [];
     for (let at = node; at !== ROOT; at = this.#nodes.get(at, PARENT))
       levels.push(this.#levelNames[this.#nodes.get(at, LEVEL)] as string);
-    return levels.reverse().join('/');
+    return levels.reverse();
   }
 
   /** Returns the values of the filters that match a topic name, given as its levels. */

@@ -1,8 +1,8 @@
 /** The headers of a dead letter, as RabbitMQ writes them. */
-import { NO_PRODUCER, readProducerId } from '../../model/batch.ts';
+import { NO_PRODUCER } from '../../model/batch.ts';
 import { brokerProducerId } from '../../model/broker-producer.ts';
 import { id, type TopicId } from '../../model/ids.ts';
-import type { StoredMessage } from '../../model/message.ts';
+import { producerOf, type StoredMessage } from '../../model/message.ts';
 import { headerText, PROPERTY } from '../../model/properties.ts';
 import { type DeadLetterReason, FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../../model/queue.ts';
 import type { RecordHeader } from '../../model/record.ts';
@@ -56,7 +56,8 @@ const REMOVED: ReadonlySet<string> = new Set([
  * dead letters, so the producer id covers every protocol. Relocated and mirrored records have none, but keep the header.
  */
 function isFromClient(message: Stored, topics: Topics): boolean {
-  const { headers, batch, topic, log, producer = batch.length > 0 ? readProducerId(batch) : undefined } = message;
+  const { headers, topic, log } = message;
+  const producer = producerOf(message);
   if (headers.some(({ key }) => key === HEADER.republished)) return true;
   if (producer === undefined || log === RELOCATION_LOG) return false;
   if (producer === NO_PRODUCER) return topics.get(topic)?.mirror === undefined;

@@ -1,4 +1,4 @@
-/** Decodes each record key to a topic name once, although every coordinator of a shard matches the record. */
+/** Decodes the key of a record to its topic name, and keeps the recent names. */
 import { nameOf } from './records.ts';
 
 export interface TopicName {
@@ -47,3 +47,6 @@ export class NameCache {
     return slot.name;
   }
 }
+
+/** Shared by the actors of a shard. */
+export const names: NameCache = new NameCache();

@@ -10,7 +10,7 @@ import type { Address, Message, Tree } from '../../../runtime/actor.ts';
 import { BRIDGE, type BridgeCall } from '../../../runtime/bridge.ts';
 import type { CreateRemote } from '../../../runtime/kernel/remote.ts';
 import type { Shard } from '../../../runtime/kernel/shard.ts';
-import type { GaugeName, Ports } from '../../../runtime/ports.ts';
+import type { CounterName, GaugeName, Ports } from '../../../runtime/ports.ts';
 import { RemoteRouter } from '../../../runtime/remote/remote-router.ts';
 import type { CrashKind } from '../../../runtime/simulated/disk.ts';
 import type { PeerNetwork } from '../../../runtime/simulated/peer-network.ts';
@@ -131,6 +131,11 @@ export class SimulatedNode {
   /** The value on the first shard. */
   gauge(name: GaugeName): number {
     return (this.up && this.#ports[0]?.counters.values.get(name)) || 0;
+  }
+
+  /** The sum over the shards, since the latest start. */
+  total(name: CounterName): number {
+    return this.#ports.reduce((sum, { counters }) => sum + (counters.values.get(name) ?? 0), 0);
   }
 
   start(shards: number): void {

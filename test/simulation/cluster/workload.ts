@@ -16,6 +16,7 @@ import { usesPacks, withPacks } from '../../../src/testing/simulation/packs.ts';
 import { seededShards } from '../../../src/testing/simulation/shards.ts';
 import type { SimulationResult } from '../simulation.ts';
 import { CLIENT_HOST, RECOVERY_MS_MAX, Run } from './run.ts';
+import { auditOfSkips } from './skipped-records.ts';
 
 export interface ClusterWorkload {
   readonly name: string;
@@ -61,6 +62,9 @@ export const modesOf = ({ maintenance }: ClusterWorkload): readonly Mode[] => (m
 export const marksOf = ({ marks, clusterMarks = [] }: ClusterWorkload, mode: Mode): readonly string[] =>
   mode === 'standalone' ? marks : [...marks, ...clusterMarks];
 
+/** The mark of a record that a queue coordinator has passed without matching it. */
+export const SKIPPED = 'skipped record';
+
 export const OWN_FAULTS = ['crash of a workload actor', 'crash point', 'reset client connections'] as const;
 
 /** From less than one block, so that every waiting message spills, to several pages. */
@@ -87,8 +91,12 @@ export function simulateWorkload(
     throw new Error(`injected crash before ${point}`);
   };
   const indexBytes = workload.spills || seed % 4 === 3 ? SMALL_INDEX_BYTES[seed % SMALL_INDEX_BYTES.length] : undefined;
+  const withAudit = auditOfSkips(
+    (text) => cluster.violate(text),
+    () => run.mark(SKIPPED),
+  );
   const adjustInit = (init: NodeInit): NodeInit => ({
-    ...withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint),
+    ...withCrashPoints(withAudit(usesPacks(seed, packs) ? withPacks(init, seed) : init), reachPoint),
     ...(indexBytes && { indexBudget: new HeapBudget(indexBytes) }),
   });
   const standalone = mode === 'standalone' && maintenance === undefined;

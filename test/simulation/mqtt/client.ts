@@ -64,6 +64,10 @@ export class Link {
     return yield* this.#ask({ cmd: 'subscribe', messageId: SUBSCRIBE_ID, subscriptions: [{ topic, qos }] }, 'suback');
   }
 
+  *unsubscribe(filter: string): Task<boolean> {
+    return yield* this.#ask({ cmd: 'unsubscribe', messageId: SUBSCRIBE_ID, unsubscriptions: [filter] }, 'unsuback');
+  }
+
   *ping(): Task<boolean> {
     return yield* this.#ask({ cmd: 'pingreq' }, 'pingresp');
   }
@@ -118,6 +122,10 @@ export class Session {
 
   *subscribe(filter: string, qos: QoS): Task {
     while (!(this.#link !== null && (yield* this.#link.subscribe(filter, qos)))) yield* this.#run.cluster.sleep(50);
+  }
+
+  *unsubscribe(filter: string): Task {
+    while (!(this.#link !== null && (yield* this.#link.unsubscribe(filter)))) yield* this.#run.cluster.sleep(50);
   }
 
   /** Returns once the message has a packet id. */

@@ -11,12 +11,12 @@ import { Link, persistent, Session } from './client.ts';
 const TOPIC = 'mqtt';
 const PARTITIONS_MAX = 7;
 
-/** Must precede the first connection. In half of the seeds the topic starts with one partition, as in an old folder. */
+/** Must precede the first connection. In half of the seeds the topic gains partitions, and in some it starts with several. */
 export function* widening(run: Run): Task<Task> {
-  const isNarrow = run.random.chance(0.5);
-  if (isNarrow) yield* run.createTopic(TOPIC, 1, { mqttPrefix: DEFAULT_TOPIC_MARK, keepUnconsumed: true });
+  const first = run.cluster.pick([0, 0, 0, 1, 1, 2]);
+  if (first > 0) yield* run.createTopic(TOPIC, first, { mqttPrefix: DEFAULT_TOPIC_MARK, keepUnconsumed: true });
   function* widen(): Task {
-    for (let partitions = 3; isNarrow && partitions <= PARTITIONS_MAX; partitions += 2) {
+    for (let partitions = 3; first > 0 && partitions <= PARTITIONS_MAX; partitions += 2) {
       yield* run.cluster.sleep(500, 5_000);
       const client = run.cluster.client('operator');
       yield* run.cluster.call(client, { call: 'alterTopic', name: TOPIC, partitions, settings: {} });

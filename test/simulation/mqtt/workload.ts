@@ -1,9 +1,10 @@
 /** The MQTT workload: QoS 1 and 2, shared subscriptions, retained values, takeovers, wills and order across partitions. */
 import { mqttProtocol } from '../../../actors/mqtt/listener.ts';
 import { mqttOptionsOf } from '../../../src/settings/mqtt.ts';
-import type { ClusterWorkload } from '../cluster/workload.ts';
+import { type ClusterWorkload, SKIPPED } from '../cluster/workload.ts';
 import { MQTT_PORT } from './client.ts';
 import { deliveries } from './deliveries.ts';
+import { changingFilters } from './filters.ts';
 import { races, relay, returns, widening } from './order.ts';
 import { retained } from './retained.ts';
 import { steady } from './steady.ts';
@@ -23,7 +24,7 @@ export const mqtt: ClusterWorkload = {
       },
     },
   ],
-  actors: /^(produce|queue-coordinator|batcher|mqtt-relay|push-connection)\//,
+  actors: /^(produce|queue-coordinator|batcher|distributor|mqtt-relay|push-connection)\//,
   crashPoints: {
     moveFinished: 0.01,
     'mqtt.received': 0.01,
@@ -48,6 +49,8 @@ export const mqtt: ClusterWorkload = {
     'mqtt: contested retained value',
     'mqtt: message on a steady connection',
     'mqtt: relayed QoS 0 message',
+    'mqtt: message for a new filter',
+    SKIPPED,
   ],
   *start(run) {
     return {
@@ -59,6 +62,7 @@ export const mqtt: ClusterWorkload = {
       'retained races': yield* races(run),
       'retained values': retained(run),
       'steady connections': steady(run),
+      'changing filters': changingFilters(run),
       takeovers: takeover(run),
     };
   },

@@ -1,0 +1,108 @@
+/** The work for a message with one receiver does not grow with the shards. */
+import test from 'ava';
+import type { CounterName } from '../../runtime/ports.ts';
+import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
+import { Channel } from './amqp/client.ts';
+import { amqp } from './amqp/workload.ts';
+import { Run } from './cluster/run.ts';
+import { Link, persistent } from './mqtt/client.ts';
+import { mqtt } from './mqtt/workload.ts';
+
+/** Enough for every coordinator to have some. */
+const PAIRS = 48;
+/** These pairs send, one after the other. */
+const SENDERS = 4;
+const MESSAGES = 100;
+/** An AMQP consumer can acknowledge many messages at once. Each `basic.ack` costs three further actor messages. */
+const AMQP_ACK_EVERY = 10;
+/** The delivery and the publisher's acknowledgement. A real socket takes them at once, but a simulated one with a message. */
+const SOCKET_WRITES = 2;
+
+/** Each returns a function that sends one message through a pair of clients, and waits until it has arrived. */
+type Send = (pair: number) => Task;
+
+function* mqttPairs(run: Run, isPersistent: boolean): Task<Send> {
+  const pairs: { publisher: Link; subscriber: Link }[] = [];
+  let [acknowledged, received] = [0, 0];
+  for (let index = 0; index < PAIRS; index++) {
+    const clientId = `subscriber-${index}`;
+    const hello = isPersistent ? persistent(clientId) : { clientId };
+    const subscriber: Link = new Link(run, { ...hello, keepalive: 0 }, (packet) => {
+      if (packet.cmd !== 'publish') return;
+      received++;
+      subscriber.send({ cmd: 'puback', messageId: packet.messageId as number });
+    });
+    const publisher = new Link(run, { clientId: `publisher-${index}`, keepalive: 0 }, ({ cmd }) => {
+      if (cmd === 'puback') acknowledged++;
+    });
+    yield* subscriber.accepted();
+    yield* subscriber.subscribe(index % 2 === 0 ? `device/${index}/state` : `+/${index}/#`, 1);
+    yield* publisher.accepted();
+    pairs.push({ publisher, subscriber });
+  }
+  return function* (pair) {
+    const { publisher, subscriber } = pairs[pair] as (typeof pairs)[number];
+    const expected = received + 1;
+    const topic = `device/${pair}/state`;
+    publisher.send({ cmd: 'publish', topic, payload: 'on', qos: 1, retain: false, dup: false, messageId: 1 });
+    run.check(yield* subscriber.connection.expect(() => received === expected), 'a message has not arrived');
+    run.check(yield* publisher.connection.expect(() => acknowledged === expected), 'a message has no PUBACK');
+  };
+}
+
+function* amqpPairs(run: Run): Task<Send> {
+  const pairs: { publisher: Channel; consumer: Channel }[] = [];
+  for (let index = 0; index < PAIRS; index++) {
+    const consumer = yield* Channel.open(run, `consumer-${index}`);
+    yield* consumer.call('queue.declare', { queue: `queue-${index}`, durable: true });
+    yield* consumer.call('basic.consume', { queue: `queue-${index}` });
+    pairs.push({ consumer, publisher: yield* Channel.open(run, `publisher-${index}`, 'confirm.select') });
+  }
+  return function* (pair) {
+    const { publisher, consumer } = pairs[pair] as (typeof pairs)[number];
+    publisher.publish('', `queue-${pair}`, 'on');
+    const [delivery] = yield* consumer.receive();
+    const { deliveryTag = 1 } = delivery ?? {};
+    if (deliveryTag % AMQP_ACK_EVERY === 0) consumer.send('basic.ack', { deliveryTag, multiple: true });
+    run.check(delivery !== undefined && (yield* publisher.confirms()).length === 1, 'a message has not arrived');
+  };
+}
+
+const LOADS = [
+  { name: 'an MQTT message', workload: mqtt, connect: (run: Run) => mqttPairs(run, false) },
+  { name: 'an MQTT message for a persistent session', workload: mqtt, connect: (run: Run) => mqttPairs(run, true) },
+  { name: 'an AMQP message', workload: amqp, connect: amqpPairs },
+];
+
+for (const { name, workload, connect } of LOADS)
+  for (const shards of [1, 4, 16])
+    test(`${name} reaches only the actors that need it, on ${shards} shards`, (t) => {
+      const { settings = {}, listeners = [] } = workload;
+      const cluster = new SimulatedCluster({ seed: 1, standalone: true, shards: () => shards, settings, listeners });
+      const run = new Run(cluster);
+      const node = cluster.pick(cluster.nodes);
+      const counted: CounterName[] = ['queue_records_matched', 'queue_records_decoded', 'actor_messages'];
+      const costs = counted.map(() => 0);
+
+      function* measure(): Task {
+        const send = yield* connect(run);
+        for (let pair = 0; pair < SENDERS; pair++) {
+          yield* send(pair);
+          const before = counted.map((counter) => node.total(counter));
+          for (let sent = 0; sent < MESSAGES; sent++) yield* send(pair);
+          for (const [index, counter] of counted.entries())
+            costs[index] = Math.max(
+              costs[index] as number,
+              (node.total(counter) - (before[index] as number)) / MESSAGES,
+            );
+        }
+      }
+      cluster.runUntil(cluster.spawn(measure()), 120_000, 'the messages');
+      const [matched, decoded, handled] = costs as [number, number, number];
+      const actorMessages = handled - SOCKET_WRITES;
+      t.log({ matched, decoded, actorMessages });
+      t.deepEqual(cluster.violations, []);
+      t.true(matched >= 1 && matched <= 3, `matched ${matched} times`);
+      t.true(decoded >= 1 && decoded <= 3, `decoded ${decoded} times`);
+      t.true(actorMessages <= 18, `${actorMessages} actor messages`);
+    });
