@@ -52,6 +52,7 @@ export const FAMILIES: Readonly<Record<string, Family>> = {
       queues: node('--expose-gc', 'test/bench/queues/run.ts'),
       remote: node('test/bench/remote.ts'),
       rocketmq: node('test/bench/rocketmq/run.ts'),
+      scale: node('test/bench/scale/run.ts'),
       small: node('test/bench/small/run.ts'),
       tls: node('test/bench/kafka/tls.ts'),
       topics: node('test/bench/kafka/topics.ts'),

@@ -20,6 +20,7 @@ export interface CounterDefinition {
 /** Counters that the kernel maintains on every shard, in addition to those of the actors. */
 export const kernelCounters = [
   { name: 'actor_messages', kind: 'counter', help: 'Messages handled by actors.' },
+  { name: 'shard_messages', kind: 'counter', help: 'Messages that came from another shard of the node.' },
   { name: 'actor_crashes', kind: 'counter', help: 'Actor handlers that threw an exception.' },
   { name: 'actor_restarts', kind: 'counter', help: 'Actor restarts.' },
   {

@@ -87,6 +87,8 @@ export class Shard implements Host {
   readonly #gathering = new Fifo<Cell>();
   #leaseWaiters: { readonly context: KernelContext; readonly message: Message }[] = [];
   #scheduled = false;
+  /** Messages from other shards that are not counted yet. */
+  #accepted = 0;
   #inTurn = false;
   #asleep = false;
   /** Set when the shard fails or is abandoned. No handler runs afterwards. */
@@ -192,10 +194,16 @@ export class Shard implements Host {
   #readLinks(): void {
     this.arena.collect();
     for (const link of this.#links) link?.receive(this.#accept);
+    if (this.#accepted > 0) this.ports.counters.add('shard_messages', this.#accepted);
+    this.#accepted = 0;
     this.router.wakeBlockedSenders();
   }
 
-  readonly #accept = (envelope: Parameters<Router['accept']>[0]): boolean => this.router.accept(envelope);
+  readonly #accept = (envelope: Parameters<Router['accept']>[0]): boolean => {
+    const isAccepted = this.router.accept(envelope);
+    if (isAccepted) this.#accepted++;
+    return isAccepted;
+  };
 
   #runReady(): number {
     let handled = 0;

@@ -16,6 +16,10 @@ export interface Load {
   readonly qos: 0 | 1;
   /** Messages per publisher that are not yet both acknowledged and delivered. */
   readonly window: number;
+  /** Gives a name several subscribers, one for each filter. By default one subscribes to the name itself. */
+  readonly filtersOf?: (name: string, index: number) => readonly string[];
+  /** How many of them get each message; a power of two. Default: 1. */
+  readonly copies?: number;
 }
 
 const PAYLOAD_BYTES = 100;
@@ -76,6 +80,8 @@ interface Publisher {
   readonly client: Client;
   /** A window's worth of PUBLISH packets. Each payload starts with the publisher's index. */
   readonly packets: Buffer;
+  /** How many messages it may send beyond those that all may. */
+  extra: number;
   sent: number;
   acknowledged: number;
   delivered: number;
@@ -107,7 +113,9 @@ export class LoadGenerator {
    */
   static async connect(port: number, load: Load, name = randomUUID().slice(0, 8)): Promise<LoadGenerator> {
     const generator = new LoadGenerator(load, name);
-    for (let index = 0; index < load.subscribers; index++) await generator.orFail(generator.#subscribe(port, index));
+    for (let index = 0; index < load.subscribers; index++)
+      for (const filter of load.filtersOf?.(generator.#topic(index), index) ?? [generator.#topic(index)])
+        await generator.orFail(generator.#subscribe(port, filter));
     for (let index = 0; index < load.publishers; index++) await generator.orFail(generator.#addPublisher(port, index));
     return generator;
   }
@@ -116,6 +124,13 @@ export class LoadGenerator {
   allow(messages: number): void {
     this.#allowed += messages;
     for (const publisher of this.#publishers) this.#fill(publisher);
+  }
+
+  /** Lets one publisher send one more message. */
+  allowOne(index: number): void {
+    const publisher = this.#publishers[index] as Publisher;
+    publisher.extra++;
+    this.#fill(publisher);
   }
 
   /** Like {@link LoadGenerator.allow}, and resolves once the messages are completed. */
@@ -164,10 +179,10 @@ export class LoadGenerator {
     return client;
   }
 
-  async #subscribe(port: number, index: number): Promise<void> {
+  async #subscribe(port: number, topic: string): Promise<void> {
     const client = await this.#open(port);
     const { qos } = this.#load;
-    const subscriptions = [{ topic: this.#topic(index), qos }];
+    const subscriptions = [{ topic, qos }];
     const granted = await client.ask(generate({ cmd: 'subscribe', messageId: 1, subscriptions }), SUBACK, 5);
     if (granted !== qos) throw new Error(`the broker answered a subscription of QoS ${qos} with ${granted}`);
     client.expect(this.#packet(0)[0] as number, this.#packetBytes, (bytes, count) =>
@@ -178,7 +193,7 @@ export class LoadGenerator {
   async #addPublisher(port: number, index: number): Promise<void> {
     const client = await this.#open(port);
     const packets = Buffer.alloc(this.#load.window * this.#packetBytes, this.#packet(index));
-    const publisher = { client, packets, sent: 0, acknowledged: 0, delivered: 0 };
+    const publisher = { client, packets, extra: 0, sent: 0, acknowledged: 0, delivered: 0 };
     this.#publishers.push(publisher);
     client.expect(PUBACK, 4, (_bytes, count) => {
       this.#count(publisher, count, 0);
@@ -192,7 +207,7 @@ export class LoadGenerator {
       this.#publishers[((bytes[payload] as number) << 8) | (bytes[payload + 1] as number)] as Publisher;
     const acks = Buffer.allocUnsafe(4 * count * this.#load.qos);
     for (let index = 0, payload = size - PAYLOAD_BYTES; index < count; index++, payload += size) {
-      this.#count(publisherAt(payload), 1 - this.#load.qos, 1);
+      this.#count(publisherAt(payload), 1 - this.#load.qos, 1 / (this.#load.copies ?? 1));
       if (acks.length > 0)
         acks.writeUInt32BE(
           0x4002_0000 | ((bytes[payload - 2] as number) << 8) | (bytes[payload - 1] as number),
@@ -214,7 +229,7 @@ export class LoadGenerator {
 
   #fill(publisher: Publisher): void {
     const { client, packets, sent } = publisher;
-    const count = Math.min(this.#allowed, completedBy(publisher) + this.#load.window) - sent;
+    const count = Math.min(this.#allowed + publisher.extra, completedBy(publisher) + this.#load.window) - sent;
     if (count <= 0) return;
     const size = this.#packetBytes;
     for (let index = 0; index < count * this.#load.qos; index++)
@@ -224,4 +239,4 @@ export class LoadGenerator {
   }
 }
 
-const completedBy = ({ acknowledged, delivered }: Publisher): number => Math.min(acknowledged, delivered);
+const completedBy = ({ acknowledged, delivered }: Publisher): number => Math.min(acknowledged, Math.floor(delivered));

@@ -16,7 +16,7 @@ export type Run = (seconds: number, report: (messages: number) => void) => Promi
 /** Prepares a server for its runs. */
 export type Load = (server: Server, site: Site) => Promise<Run>;
 
-const SETTLE_MS = 500;
+export const SETTLE_MS = 500;
 const VALUE = Buffer.alloc(1_024, 'x');
 
 /** Runs one of the Go generators, which print the two counts. */
@@ -31,7 +31,7 @@ const generator =
   };
 
 /** Each caller waits for its last call before it makes the next. */
-async function inLoops(callers: number, call: () => Promise<unknown>, ...[seconds, report]: Parameters<Run>) {
+export async function inLoops(callers: number, call: () => Promise<unknown>, ...[seconds, report]: Parameters<Run>) {
   let [messages, isOver] = [0, false];
   const loop = async (): Promise<void> => {
     for (; !isOver; messages++) await call();
@@ -85,16 +85,27 @@ export const nativeSenders: Load = async ({ brokers = [], ports }) => {
   };
 };
 
-export const rocketmqSenders: Load = async ({ brokers = [], ports }) => {
-  await createTopic(brokers, 'bench', 4);
-  return async (...measurement) => {
-    const wire = await Remoting.open(ports?.rocketmq as number);
-    let opaque = 0;
-    const send = async (): Promise<void> => {
-      wire.socket.write(frameOf(javaSendHeader('bench', ++opaque % 4, opaque), VALUE));
-      const { code } = await wire.response(opaque);
-      if (code !== 0) throw new Error(`a send failed with code ${code}`);
+/** @param senders of each connection. */
+export const rocketmqConnections =
+  (connections: number, senders: number, partitions: number): Load =>
+  async ({ brokers = [], ports }) => {
+    await createTopic(brokers, 'bench', partitions);
+    return async (...measurement) => {
+      const wires = await Promise.all(
+        Array.from({ length: connections }, () => Remoting.open(ports?.rocketmq as number)),
+      );
+      let sent = 0;
+      const send = async (): Promise<void> => {
+        const opaque = ++sent;
+        const wire = wires[Math.floor(opaque / partitions) % connections] as Remoting;
+        wire.socket.write(frameOf(javaSendHeader('bench', opaque % partitions, opaque), VALUE));
+        const { code } = await wire.response(opaque);
+        if (code !== 0) throw new Error(`a send failed with code ${code}`);
+      };
+      await inLoops(connections * senders, send, ...measurement).finally(() => {
+        for (const { socket } of wires) socket.destroy();
+      });
     };
-    await inLoops(64, send, ...measurement).finally(() => wire.socket.destroy());
   };
-};
+
+export const rocketmqSenders: Load = rocketmqConnections(1, 64, 4);

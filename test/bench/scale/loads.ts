@@ -1,0 +1,104 @@
+/** The loads of the scaling benchmark. Each can be divided among several nodes. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connect } from '../../../src/client/index.ts';
+import { LoadGenerator, type Load as MqttLoad } from '../../support/mqtt-load.ts';
+import { amqpPublishers, inLoops, kafkaSenders, type Load, rocketmqConnections, SETTLE_MS } from '../small/loads.ts';
+
+export interface Workload {
+  readonly about: string;
+  /** @param part turns a number of clients into that of one node. */
+  load(part: (count: number) => number): Load;
+}
+
+/** @param perSecond sends single messages at this rate, instead of as many as the windows allow. */
+const mqtt =
+  (load: MqttLoad, perSecond?: number): Load =>
+  async ({ ports }) =>
+  async (seconds, report) => {
+    const generator = await LoadGenerator.connect(ports?.mqtt as number, load);
+    const startedAt = performance.now();
+    let sent = 0;
+    const pace = (): void => {
+      const due = ((performance.now() - startedAt) * (perSecond as number)) / 1_000;
+      for (; sent < due; sent++) generator.allowOne(sent % load.publishers);
+    };
+    const timer = perSecond === undefined ? undefined : setInterval(pace, 1);
+    if (timer === undefined) generator.allow(Number.POSITIVE_INFINITY);
+    try {
+      for (const ms of [SETTLE_MS, 1_000 * seconds])
+        await generator.orFail(sleep(ms)).then(() => report(generator.completed));
+    } finally {
+      clearInterval(timer);
+      generator.close();
+    }
+  };
+
+const pairs = (count: number, window = 1): MqttLoad => ({ publishers: count, subscribers: count, qos: 1, window });
+
+/** A third each of `prefix/name/#`, `+/name`, and shared subscriptions with two members. */
+function fleetFilters(name: string, index: number): string[] {
+  if (index % 3 === 0) return [`${name}/#`];
+  return index % 3 === 1 ? [name.replace(/^[^/]+/, '+')] : [`$share/fleet/${name}`, `$share/fleet/${name}`];
+}
+
+const jobQueues =
+  (queues: number): Load =>
+  async ({ ports }) =>
+  async (...measurement) => {
+    await using client = await connect({ server: `127.0.0.1:${ports?.native}` });
+    const all = Array.from({ length: queues }, (_, index) => client.jobs(`bench-${index}`));
+    const waiting = new Map<number, () => void>();
+    let added = 0;
+    for (const jobs of all) void jobs.work(({ data }) => waiting.get(data as number)?.(), { concurrency: 8 });
+    const addAndRun = async (): Promise<void> => {
+      const [number, started] = [added++, Promise.withResolvers<void>()];
+      waiting.set(number, started.resolve);
+      await Promise.all([all[number % queues]?.add('job', number), started.promise]);
+      waiting.delete(number);
+    };
+    await inLoops(8 * queues, addAndRun, ...measurement);
+    await Promise.all(all.map((jobs) => jobs.close()));
+  };
+
+export const WORKLOADS: Readonly<Record<string, Workload>> = {
+  'mqtt-waiting': {
+    about: '480 MQTT publishers with one QoS 1 message in flight, each with a subscriber',
+    load: (part) => mqtt(pairs(part(480))),
+  },
+  'mqtt-pipelining': {
+    about: '120 such publishers with 100 messages in flight',
+    load: (part) => mqtt(pairs(part(120), 100)),
+  },
+  'mqtt-steady': {
+    about: '300 messages per second, from 480 such publishers in turn',
+    load: (part) => mqtt(pairs(part(480)), part(300)),
+  },
+  'mqtt-fan-out': {
+    about: '14 waiting publishers, each with 32 subscribers',
+    load: (part) => mqtt({ ...pairs(part(14)), filtersOf: (name) => new Array(32).fill(name), copies: 32 }),
+  },
+  'mqtt-fleet': {
+    about: '480 waiting publishers, whose subscribers have wildcard filters or shared subscriptions',
+    load: (part) => mqtt({ ...pairs(part(480)), filtersOf: fleetFilters }),
+  },
+  'amqp-waiting': {
+    about: '240 AMQP publishers that wait for each confirm and delivery, each with a queue',
+    load: (part) => amqpPublishers({ publishers: part(240), queues: part(240), unconfirmed: 1, undelivered: 1 }),
+  },
+  'kafka-waiting': {
+    about: '420 waiting Kafka senders, 63 partitions',
+    load: (part) => kafkaSenders({ senders: part(420), partitions: part(63) }),
+  },
+  'kafka-group': {
+    about: 'the same, counted at a consumer group',
+    load: (part) => kafkaSenders({ senders: part(420), partitions: part(63), consume: true }),
+  },
+  rocketmq: {
+    about: '28 RocketMQ connections with 16 waiting senders each, 28 partitions',
+    load: (part) => rocketmqConnections(part(28), 16, part(28)),
+  },
+  jobs: {
+    about: '16 job queues, each with 8 jobs on their way to its worker',
+    load: (part) => jobQueues(part(16)),
+  },
+};

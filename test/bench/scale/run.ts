@@ -1,0 +1,105 @@
+/** `npm run bench -- scale`: what a message costs on many shards. The method is in docs/contributing/benchmarks.md. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { homedir, tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import { installSenders, type Tools } from '../kafka/tools.ts';
+import type { Site } from '../small/servers.ts';
+import { short, showSpread, spread, table } from '../stats.ts';
+import { WORKLOADS, type Workload } from './loads.ts';
+import { type Cost, Setup } from './setup.ts';
+
+const HELP = `Usage: npm run bench -- scale [options]
+Compares one node of many shards with one of a single shard, and with a control: as many unconnected nodes of one shard,
+which share the clients. Needs Linux and Go.
+
+  --only NAME     run only this workload; may be given several times
+  --shards N      shards of the large node, and nodes of the control (default 7)
+  --against ROOT  also measure the large node of another checkout
+  --runs N        counted runs of each side (default 3)
+  --seconds N     length of a run (default 5)
+  --warm N        seconds of warm-up for each side (default 24)
+
+${Object.entries(WORKLOADS)
+  .map(([name, { about }]) => `  ${name.padEnd(16)} ${about}`)
+  .join('\n')}`;
+
+const { values } = parseArgs({
+  options: {
+    only: { type: 'string', multiple: true, default: Object.keys(WORKLOADS) },
+    shards: { type: 'string', default: '7' },
+    against: { type: 'string' },
+    runs: { type: 'string', default: '3' },
+    seconds: { type: 'string', default: '5' },
+    warm: { type: 'string', default: '24' },
+    help: { type: 'boolean' },
+  },
+});
+
+function positive(name: 'shards' | 'runs' | 'seconds' | 'warm'): number {
+  if (!(Number(values[name]) > 0)) throw new Error(`--${name} must be above 0; got ${values[name]}`);
+  return Number(values[name]);
+}
+
+const COLUMNS = [
+  'Workload',
+  'Side',
+  'Messages/s',
+  'CPU µs per message',
+  'Against the control',
+  'Busiest thread, µs',
+  'Against one shard',
+  'Actor messages',
+  'Between shards',
+  'Decoded',
+  'Matched',
+];
+
+async function rowsOf(name: string, site: Site): Promise<string[][]> {
+  const [shards, warm] = [positive('shards'), positive('warm')];
+  const plans: (readonly [title: string, nodes: number, shards: number, checkout?: string])[] = [
+    ['1 shard', 1, 1],
+    ['control', shards, 1],
+    [`${shards} shards`, 1, shards],
+    ...(values.against === undefined ? [] : [[values.against, 1, shards, resolve(values.against)] as const]),
+  ];
+  await using cleanup = new AsyncDisposableStack();
+  const sides: { title: string; setup: Setup; counts: number[]; costs: Cost[] }[] = [];
+  for (const [title, ...plan] of plans) {
+    const setup = cleanup.use(new Setup());
+    await setup.start(WORKLOADS[name] as Workload, site, ...plan);
+    // In two parts, because closing connections makes the compiler discard some of its code.
+    await setup.measure(warm / 2);
+    sides.push({ title, setup, counts: await setup.count(warm / 2), costs: [] });
+  }
+  for (let round = 0; round < positive('runs'); round++)
+    for (const { setup, costs } of sides) costs.push(await setup.measure(positive('seconds')));
+  const show = (costs: readonly Cost[], figure: keyof Cost, base?: readonly Cost[]): string =>
+    showSpread(spread(costs.map((cost, round) => cost[figure] / (base?.[round]?.[figure] ?? 1))));
+  const [single, control] = sides.map(({ costs }) => costs);
+  return sides.map(({ title, costs, counts }) => [
+    name,
+    title,
+    show(costs, 'rate'),
+    show(costs, 'cpu'),
+    show(costs, 'cpu', control),
+    show(costs, 'busiest'),
+    show(costs, 'busiest', single),
+    ...counts.map(short),
+  ]);
+}
+
+if (values.help) console.log(HELP);
+else {
+  const unknown = values.only.find((name) => !Object.hasOwn(WORKLOADS, name));
+  if (unknown !== undefined) throw new Error(`--only takes ${Object.keys(WORKLOADS).join(', ')}; got ${unknown}`);
+  const below = mkdtempSync(join(tmpdir(), 'bench-scale-'));
+  process.once('exit', () => rmSync(below, { recursive: true, force: true, maxRetries: 5, retryDelay: 100 }));
+  const needsSenders = values.only.some((name) => name.startsWith('kafka'));
+  const tools = (
+    needsSenders ? { senders: installSenders(join(homedir(), '.cache', 'callboard-bench')) } : {}
+  ) as Tools;
+  console.log(table(COLUMNS, []));
+  for (const name of values.only)
+    for (const row of await rowsOf(name, { tools, below })) console.log(`| ${row.join(' | ')} |`);
+}
