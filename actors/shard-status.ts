@@ -1,11 +1,12 @@
 /**
- * Reports a shard's liveness and storage status. Kind `shard-status`, keyed by shard, started with the node.
+ * Reports a shard's liveness, load and storage status. Kind `shard-status`, keyed by shard, started with the node.
  * Lives on: every shard. View: the shard.
  */
 
 import type { Actor, Address, Context } from '../runtime/actor.ts';
 import type { DiskError, DiskSpace } from '../runtime/ports.ts';
 import { failed, ok, type Result } from '../src/model/faults.ts';
+import type { EmitMetric } from '../src/model/metrics.ts';
 import type { ShardTree } from '../src/requests/cluster.ts';
 
 export type ShardStatusRequest =
@@ -33,6 +34,14 @@ export interface ShardTreeReport {
 }
 
 const ACTORS_PER_KIND_MAX = 100;
+/** A load covers at least this time, once the shard has run for so long. */
+const LOAD_MS = 10_000;
+
+interface Reading {
+  /** Monotonic ms. */
+  readonly at: number;
+  readonly busyMs: number;
+}
 
 type Inbox =
   | ShardStatusRequest
@@ -53,15 +62,42 @@ export const shardStatusAddress = (node: Address['node'], shard: number): Addres
 class ShardStatusActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   #refusingWrites = false;
+  #older: Reading;
+  #newer: Reading;
 
   constructor(context: Context<Inbox>) {
     this.#context = context;
+    this.#newer = this.#read();
+    this.#older = this.#newer;
+  }
+
+  metrics(emit: EmitMetric): void {
+    emit('shard_load_ratio', [String(this.#context.shard)], this.#load());
+  }
+
+  #read(): Reading {
+    return { at: this.#context.monotonic(), busyMs: this.#context.busyMs() };
+  }
+
+  /** The fraction of the recent time in which the thread has worked. */
+  #load(): number {
+    const { at, busyMs } = this.#read();
+    return Math.min(1, (busyMs - this.#older.busyMs) / Math.max(1, at - this.#older.at));
+  }
+
+  /** The janitor's regular reports serve as the timer. */
+  #noteLoad(): void {
+    const reading = this.#read();
+    if (reading.at < this.#newer.at + LOAD_MS) return;
+    this.#older = this.#newer;
+    this.#newer = reading;
   }
 
   receive(message: Inbox, from: Address): void {
     switch (message.type) {
       case 'writes':
         this.#refusingWrites = message.refused;
+        this.#noteLoad();
         break;
       case 'count': {
         const { request } = message;
@@ -88,7 +124,8 @@ class ShardStatusActor implements Actor<Inbox> {
         counts.set(kind, count);
         return count <= ACTORS_PER_KIND_MAX;
       });
-    return { shard: this.#context.shard, actors, kinds: [...counts].map(([kind, count]) => ({ kind, count })) };
+    const kinds = [...counts].map(([kind, count]) => ({ kind, count }));
+    return { shard: this.#context.shard, actors, kinds, loadPercent: Math.round(100 * this.#load()) };
   }
 
   #reply({ request, from, error, space }: Extract<Inbox, { readonly type: 'space' }>): void {

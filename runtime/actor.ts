@@ -107,6 +107,8 @@ export interface Context<In extends Message = Message> {
   now(): number;
   /** Monotonic clock, ms. */
   monotonic(): number;
+  /** How long the shard's thread has worked since its start, ms. */
+  busyMs(): number;
 
   /**
    * Enqueues a request; the receiver never runs inside this call. Returns `full` if its mailbox or the ring to its

@@ -14,6 +14,8 @@ export interface Clock {
   after(ms: number, run: () => void): TimerHandle;
   /** Calls `run` after pending I/O events, like setImmediate. */
   soon(run: () => void): void;
+  /** How long this thread has worked instead of waiting for an event. A simulated thread takes no time. */
+  busyMs?(): number;
 }
 export interface TimerHandle {
   cancel(): void;

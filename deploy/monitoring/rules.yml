@@ -43,6 +43,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of node {{ $labels.node }} is {{ $value | humanizePercentage }} full."
+      - alert: CallboardShardSaturated
+        expr: callboard_shard_load_ratio > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Shard {{ $labels.shard }} of node {{ $labels.node }} is busy {{ $value | humanizePercentage }} of the time."
       - alert: CallboardMemoryFull
         expr: callboard_heap_refusing_shards > 0
         for: 1m

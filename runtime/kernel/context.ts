@@ -76,6 +76,9 @@ export class ActorContext implements KernelContext, IoOwner {
   monotonic(): number {
     return this.#host.ports.clock.monotonic();
   }
+  busyMs(): number {
+    return this.#host.ports.clock.busyMs?.() ?? 0;
+  }
 
   send<To extends Message>(to: Address<To>, message: To): Sent {
     this.#assertAlive();

@@ -57,4 +57,8 @@ export class NodeClock implements Clock {
   soon(run: () => void): void {
     setImmediate(run);
   }
+
+  busyMs(): number {
+    return performance.eventLoopUtilization().active;
+  }
 }

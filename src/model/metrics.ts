@@ -43,6 +43,7 @@ export const METRICS = {
   queue_retried_messages: counter(['queue'], 'Messages returned for another delivery.'),
   queue_dead_lettered_messages: counter(['queue'], 'Messages moved to a dead-letter topic.'),
   disk_used_ratio: gauge([], 'Used fraction of the data disk.'),
+  shard_load_ratio: gauge(['shard'], 'Fraction of the last 10 to 20 s in which the thread of the shard has worked.'),
   heap_used_ratio: gauge(['shard'], 'Used fraction of the heap account. From 1 on, new things are refused.'),
   heap_used_bytes: gauge(['kind'], 'Estimated heap of each kind of state.'),
   heap_refusals: counter(['kind'], 'Things that were refused for lack of heap.'),

@@ -102,6 +102,8 @@ export interface ShardTree {
   /** At most 100 actors of each kind, the most troubled first. */
   readonly actors: readonly ActorStatus[];
   readonly kinds: readonly { readonly kind: string; readonly count: number }[];
+  /** The share of the last 10 to 20 s in which its thread has worked. Absent if it runs an earlier release. */
+  readonly loadPercent?: number;
   /** Set if the shard did not respond. */
   readonly fault?: Fault;
 }

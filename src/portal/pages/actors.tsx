@@ -35,9 +35,10 @@ function shardBranch(tree: ShardTree, search: string): Branch {
     const state = children.find((child) => child.state !== 'running')?.state ?? 'running';
     return children.length > 1 ? [{ name: kind, note, state, directive: children[0]?.directive, children }] : children;
   });
+  const load = tree.loadPercent === undefined ? '' : `, ${tree.loadPercent}% load`;
   return {
     name: `Shard ${tree.shard}`,
-    note: tree.fault?.message ?? plural(actorCount([tree]), 'actor'),
+    note: tree.fault?.message ?? plural(actorCount([tree]), 'actor') + load,
     state: tree.fault && 'unreachable',
     children: kinds.sort(byName),
   };
@@ -99,6 +100,10 @@ export function ActorsPage() {
       <Stats>
         <Stat label="Actors" value={count(actorCount(shards))} />
         <Stat label="Shards" value={count(shards.length)} />
+        <Stat
+          label="Busiest shard"
+          value={`${Math.max(0, ...shards.map(({ loadPercent = 0 }) => loadPercent))}% load`}
+        />
         <Stat label="Messages in mailboxes" value={count(sumOf('mailbox', roots))} />
         <Stat label="Recent restarts" value={count(sumOf('crashes', roots))} />
       </Stats>

@@ -17,6 +17,7 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   queuePending: 'Pending messages of a queue',
   deadLetters: 'Unresolved dead letters of a topic',
   shardsOutOfMemory: 'Shards that lack memory',
+  shardLoadPercent: 'Load of a shard in percent',
   diskUsedPercent: 'Disk use in percent',
   errorsPerMinute: 'Server errors per minute',
   underReplicatedPartitions: 'Under-replicated partitions',

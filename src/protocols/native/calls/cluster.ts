@@ -168,6 +168,7 @@ const shardTree = struct<ShardTree>({
   actors: many(actor),
   kinds: many(struct({ kind: anyString, count })),
   fault: optional(faultShape),
+  loadPercent: optional(count),
 });
 const nodeTree = struct<NodeTree>({ node, name: anyString, shards: many(shardTree) });
 

@@ -82,6 +82,20 @@ export const MEASURES = {
       complete: ![...nodes.values()].includes(null),
     }),
   },
+  shardLoadPercent: {
+    unit: 'percent load',
+    read: ({ nodes }) => ({
+      values: new Map(
+        [...nodes].flatMap(([node, reading]) =>
+          [...totalsBy(reading?.samples ?? [], 'shard_load_ratio')].map(([shard, ratio]) => [
+            `node-${node}/shard-${shard}`,
+            100 * ratio,
+          ]),
+        ),
+      ),
+      complete: ![...nodes.values()].includes(null),
+    }),
+  },
   errorsPerMinute: {
     unit: 'server errors per minute',
     read: ({ rates }) =>
@@ -171,6 +185,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('dead-letters', 'deadLetters', 0, 60_000, 'warning'),
   rule('disk-space', 'diskUsedPercent', 90, 60_000, 'critical'),
   rule('memory-full', 'shardsOutOfMemory', 0, 0, 'critical'),
+  rule('shard-saturated', 'shardLoadPercent', 90, 300_000, 'warning'),
   rule('server-errors', 'errorsPerMinute', 10, 60_000, 'warning'),
   rule('missing-replicas', 'underReplicatedPartitions', 0, 60_000, 'warning'),
   rule('unavailable-partitions', 'unavailablePartitions', 0, 15_000, 'critical'),
