@@ -2,7 +2,7 @@
 # The environment adds CALLBOARD_CLUSTER_ADVERTISED (this host), CALLBOARD_CLUSTER_TOKEN and CALLBOARD_ADMIN_PASSWORD.
 data: /var/lib/callboard
 host: 0.0.0.0 # listen on every interface
-shards: 3 # the host's cores minus one
+shards: 3 # about half of the host's cores
 memory: 4GiB # leave the rest to the page cache
 
 auth:

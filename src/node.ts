@@ -52,6 +52,7 @@ import type { GivenSettings } from './settings/given.ts';
 import { LiveSettings } from './settings/live.ts';
 import { planMemory } from './settings/memory.ts';
 import { hasOutsideListener, type Settings } from './settings/settings.ts';
+import { readStateSizes } from './settings/state-size.ts';
 import { VERSION } from './version.ts';
 
 export type { RunningNode } from './cli/index.ts';
@@ -121,7 +122,12 @@ export async function startNode({ engine, ...given }: NodeOptions = {}): Promise
   };
   const flags = { ...(engine === 'memory' ? forTests : {}), ...given, ...(data === undefined ? {} : { data }) };
   try {
-    const { settings } = resolveSettings({ flags, machine: thisMachine(), embedded: true });
+    const { settings } = resolveSettings({
+      flags,
+      machine: thisMachine(),
+      stateSizesOf: readStateSizes,
+      embedded: true,
+    });
     const node = await runNode(settings, { here: settings.shards === 1 });
     if (!temporary || data === undefined) return node;
     const stop = async (): Promise<void> => {

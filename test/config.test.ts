@@ -18,7 +18,7 @@ import {
   type Sources,
   thisMachine,
 } from '../src/settings/config.ts';
-import { minimumMemory } from '../src/settings/memory.ts';
+import { minimumMemory, planMemory } from '../src/settings/memory.ts';
 import {
   environmentName,
   flagName,
@@ -48,7 +48,7 @@ function problemsOf(run: () => unknown): readonly Problem[] {
 
 test('defaults follow from the machine', (t) => {
   const { settings, origins } = resolveSettings({ machine });
-  t.is(settings.shards, 2);
+  t.is(settings.shards, 1);
   t.is(settings.memory, 512 * MIB);
   t.is(settings['log.format'], 'json');
   t.is(settings['native.port'], 7625);
@@ -342,27 +342,48 @@ test('default memory grows with the shard count, and too little memory is reject
   const memoryOf = (gib: number, shards: number) =>
     resolveSettings({ machine: { ...machine, memoryBytes: gib * 1024 * MIB }, flags: { shards } }).settings.memory /
     MIB;
-  t.deepEqual([memoryOf(64, 1), memoryOf(64, 4), memoryOf(8, 6)], [1024, 2048, 2048]);
+  t.deepEqual([memoryOf(64, 1), memoryOf(64, 4), memoryOf(8, 6)], [1024, 4096, 4096]);
 });
 
 test('setting only memory reduces the shard count to fit', (t) => {
   const large = { cores: 8, memoryBytes: 64 * 1024 * MIB, terminal: false };
   for (const [memory, shards] of [
-    ['4GiB', 7],
-    ['1GiB', 6],
+    ['8GiB', 4],
+    ['2560MiB', 2],
+    ['1GiB', 1],
     ['247MiB', 1],
   ] as const)
     t.is(resolveSettings({ machine: large, flags: { memory } }).settings.shards, shards, memory);
   t.is(problemsOf(() => resolveSettings({ machine: large, flags: { memory: '1GiB', shards: 7 } })).length, 1);
 });
 
-test('the default shard count fits in half of the available memory', (t) => {
-  const pod = { cores: 32, memoryBytes: 1024 * MIB, terminal: false };
-  const { settings } = resolveSettings({ machine: pod });
-  t.is(settings.shards, 2);
-  t.true(settings.memory <= pod.memoryBytes / 2);
-  t.is(resolveSettings({ machine: { ...pod, memoryBytes: 64 * 1024 * MIB } }).settings.shards, 31);
-  t.is(resolveSettings({ machine: { ...pod, memoryBytes: 1 } }).settings.shards, 1);
+function sizeOf(cores: number, gib: number, more: Partial<Sources> = {}): [shards: number, memoryMib: number] {
+  const { settings } = resolveSettings({ machine: { cores, memoryBytes: gib * 1024 * MIB, terminal: false }, ...more });
+  return [settings.shards, settings.memory / MIB];
+}
+
+test('by default, a shard has two cores and 1 GiB', (t) => {
+  t.deepEqual(sizeOf(8, 16), [4, 4096], 'a laptop');
+  t.deepEqual(sizeOf(128, 512), [16, 16_384], 'a large server');
+  t.deepEqual(sizeOf(64, 4), [2, 2048], 'a container without a CPU limit');
+  t.deepEqual(sizeOf(32, 1), [1, 256], 'a small container');
+});
+
+test('the defaults have room for the state of an existing folder', (t) => {
+  const holding = (mibs: number[]) => ({ stateSizesOf: () => mibs });
+  t.deepEqual(sizeOf(8, 16, holding(new Array(7).fill(100))), [4, 4096]);
+  const [shards, memoryMib] = sizeOf(64, 256, holding(new Array(63).fill(120)));
+  t.is(shards, 16);
+  t.true(shards * planMemory(memoryMib * MIB, shards).heap.accountBytes > 63 * 120 * MIB);
+  t.deepEqual(sizeOf(8, 16, { ...holding([900]), flags: { memory: '1GiB' } }), [1, 1024], 'a given value stays');
+});
+
+test("no listener may have a port of the shards' links", (t) => {
+  const flags = { 'cluster.join': '127.0.0.1', memory: '64GiB' };
+  t.notThrows(() => resolveSettings({ machine, flags: { ...flags, shards: 54 } }));
+  const [problem, ...others] = problemsOf(() => resolveSettings({ machine, flags: { ...flags, shards: 55 } }));
+  t.deepEqual([problem?.key, others], ['admin.port', []]);
+  t.regex(problem?.message ?? '', /7626 to 7680/);
 });
 
 test('the description of an enum setting lists every value', (t) => {
@@ -381,7 +402,7 @@ test('the table is complete: names, flags and topic defaults agree', (t) => {
   t.is(settingDescriptions.find((one) => one.key === 'limits.frameBytes')?.defaultText, '16MiB');
   t.is(
     settingDescriptions.find((one) => one.key === 'shards')?.defaultText,
-    'cores minus one, reduced to fit the memory setting and half of the available memory',
+    'half of the cores and at most 16, but no more than can have 1GiB each',
   );
   const defaults = topicDefaults(resolveSettings({ machine, flags: { 'topics.engine': 'memory' } }).settings);
   t.deepEqual(defaults, { ...TOPIC_DEFAULTS, engine: 'memory' });

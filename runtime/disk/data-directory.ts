@@ -71,7 +71,6 @@ export class FolderError extends Error {
 
 const IDENTITY_FILE = 'node.json';
 const OPENING_FILE = 'opening.json';
-export const STATE_SIZE_FILE = 'state-size.json';
 /** Opening numbers count seconds from this date, which fit in 31 bits until 2088. */
 const OPENINGS_FROM_MS = Date.UTC(2020, 0, 1);
 const OPENING_MAX = 0x7fff_ffff;

@@ -2,23 +2,21 @@
  * Stops a node whose state does not fit its memory, and names the `memory` that it needs. The node notes the size of its
  * state in the data folder, so that a start with too little is refused before anything is loaded.
  */
-import { readFileSync } from 'node:fs';
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { FolderError, STATE_SIZE_FILE } from '../../runtime/disk/data-directory.ts';
+import { FolderError } from '../../runtime/disk/data-directory.ts';
 import type { CounterName, Logger } from '../../runtime/ports.ts';
 import { MIB } from '../model/limits.ts';
 import { isClustered } from '../settings/cluster.ts';
-import { memoryFor, minimumMemory, planMemory } from '../settings/memory.ts';
+import { memoryFor, minimumMemory, planMemory, ROOM_FACTOR, stateBytesOf } from '../settings/memory.ts';
 import type { Settings } from '../settings/settings.ts';
+import { readStateSizes, STATE_SIZE_FILE } from '../settings/state-size.ts';
 
 const NOTE_MS = 1_000;
 /** For this long after a start, a smaller size may only mean that the state is still loading. */
 const LOADING_MS = 30_000;
 /** A shard that runs out of heap twice within this time would go on doing so. */
 const REPEAT_MS = 600_000;
-/** The named memory leaves room for clients beside the state. */
-const ROOM_FACTOR = 1.25;
 
 export class MemoryGuard {
   readonly #settings: Settings;
@@ -37,12 +35,11 @@ export class MemoryGuard {
 
   /** @throws FolderError if the state that the folder last held does not fit. */
   checkFolder(): void {
-    const { shards, memory } = this.#settings;
-    const noted = readSizes(this.#path);
-    this.#noted = noted;
-    const mib = noted.length === shards ? Math.max(...noted) : noted.reduce((sum, each) => sum + each, 0) / shards;
-    if (mib * MIB > this.#accountBytes(memory))
-      throw new FolderError('UNUSABLE', `the data folder holds more state than fits. ${this.#advice(mib * MIB)}`);
+    const { shards, memory, data } = this.#settings;
+    this.#noted = readStateSizes(data);
+    const bytes = stateBytesOf(this.#noted, shards);
+    if (bytes > this.#accountBytes(memory))
+      throw new FolderError('UNUSABLE', `the data folder holds more state than fits. ${this.#advice(bytes)}`);
   }
 
   /** Keeps the file up to date, and returns the function that ends that. */
@@ -95,15 +92,5 @@ export class MemoryGuard {
     const { memory, shards } = this.#settings;
     const needed = memoryFor(ROOM_FACTOR * stateBytes, shards, isClustered(this.#settings));
     return `The memory setting is ${Math.round(memory / MIB)}MiB; start the node with --memory ${needed / MIB}MiB or more.`;
-  }
-}
-
-/** The file is only advice, so a missing or damaged one says nothing. */
-function readSizes(path: string): readonly number[] {
-  try {
-    const { shardMib } = JSON.parse(readFileSync(path, 'utf8')) as { shardMib: number[] };
-    return shardMib.every((mib) => Number.isInteger(mib) && mib >= 0 && mib < MIB) ? shardMib : [];
-  } catch {
-    return [];
   }
 }

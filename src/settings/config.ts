@@ -15,9 +15,19 @@ import { checkConflicts as checkTopic } from '../model/topic.ts';
 import { showBytes } from '../model/units.ts';
 import { amqpBodyLimitOf } from './amqp.ts';
 import { checkAuth } from './auth.ts';
-import { checkCluster, defaultNodeId, isClustered } from './cluster.ts';
+import { checkCluster, defaultNodeId, isClustered, usesEmbeddedEndpoint } from './cluster.ts';
 import { checkListeners, defaultOptionalProtocols, enabledListeners } from './listeners.ts';
-import { batchLimitOf, defaultMemory, frameBudgetOf, minimumMemory, planMemory, shardsIn } from './memory.ts';
+import {
+  batchLimitOf,
+  defaultMemory,
+  defaultShards,
+  frameBudgetOf,
+  memoryFor,
+  minimumMemory,
+  planMemory,
+  ROOM_FACTOR,
+  stateBytesOf,
+} from './memory.ts';
 import { checkOidc } from './oidc.ts';
 import { checkRemote } from './remote.ts';
 import {
@@ -34,6 +44,7 @@ import {
   topicDefaults,
 } from './settings.ts';
 import type { Given, Problem, SettingsFile } from './settings-file.ts';
+import { readStateSizes } from './state-size.ts';
 
 export type { Problem } from './settings-file.ts';
 
@@ -82,6 +93,8 @@ export interface Sources {
   /** Keyed by setting name, such as `native.port`. */
   readonly flags?: Readonly<Record<string, unknown>>;
   readonly machine: Machine;
+  /** Returns the state that each shard had in a data folder, which the defaults must have room for. */
+  readonly stateSizesOf?: (folder: string) => readonly number[];
   /** The node runs inside an application, so it opens optional listeners only if they are configured. */
   readonly embedded?: boolean;
 }
@@ -124,11 +137,7 @@ export function resolveSettings(sources: Sources): Resolved {
     values.set(key, values.get('host'));
     origins.set(key, origins.get('host') as Origin);
   }
-  const memory = values.get('memory') as number;
-  const shards = values.get('shards') as number;
-  // If only one of `memory` and `shards` is set, adjust the other's default to fit.
-  if (isDefault('memory')) values.set('memory', defaultMemory(sources.machine.memoryBytes, shards));
-  else if (isDefault('shards')) values.set('shards', shardsIn(memory, shards));
+  sizeNode(values, isDefault, sources);
   const batchFrame = (values.get('topics.batchBytesMax') as number) + FRAME_OVERHEAD_BYTES;
   if (isDefault('limits.frameBytes'))
     values.set('limits.frameBytes', Math.max(values.get('limits.frameBytes') as number, batchFrame));
@@ -148,6 +157,26 @@ export function resolveSettings(sources: Sources): Resolved {
   if (problems.length === 0) checkConstraints(resolved, problems);
   if (problems.length > 0) throw new ConfigError(problems);
   return resolved;
+}
+
+/** If only one of `memory` and `shards` is set, the other's default follows it. */
+function sizeNode(values: Map<string, unknown>, isDefault: (key: string) => boolean, sources: Sources): void {
+  const { cores, memoryBytes } = sources.machine;
+  const clustered = values.get('cluster.join') !== '';
+  let [memory, shards] = [values.get('memory') as number, values.get('shards') as number];
+  if (isDefault('memory')) memory = defaultMemory(memoryBytes, shards);
+  else if (isDefault('shards')) shards = defaultShards(cores, memory);
+  // Earlier releases had other defaults, under which a folder may have gathered more state than these have room for.
+  const sizes = sources.stateSizesOf?.(values.get('data') as string) ?? [];
+  const fits = (count: number): boolean =>
+    memory >= minimumMemory(count) &&
+    stateBytesOf(sizes, count) <= planMemory(memory, count, clustered).heap.accountBytes;
+  if (sizes.length > 0 && !fits(shards)) {
+    const needed = memoryFor(ROOM_FACTOR * stateBytesOf(sizes, shards), shards, clustered);
+    if (isDefault('memory') && needed <= memoryBytes) memory = needed;
+    else if (isDefault('shards') && fits(sizes.length)) shards = sizes.length;
+  }
+  values.set('memory', memory).set('shards', shards);
 }
 
 const withoutSecrets = (key: string, value: unknown): unknown => {
@@ -256,6 +285,14 @@ function checkPorts(settings: Settings, refuse: (key: SettingKey, message: strin
       .find((earlier) => settings[earlier] !== 0 && settings[earlier] === settings[key]);
     if (other !== undefined) refuse(key, `must differ from ${other}, which is ${settings[other]} as well`);
   });
+  if (!usesEmbeddedEndpoint(settings)) return;
+  const [first, last] = [settings['cluster.port'], settings['cluster.port'] + settings.shards - 1];
+  const isShardPort = (port: unknown): boolean => Number(port) >= first && Number(port) <= last;
+  for (const key of keys.filter((one) => !one.endsWith('.quicPort') && isShardPort(settings[one])))
+    refuse(
+      key,
+      `must not be among the ports ${first} to ${last}, which the shards use from cluster.port on; it is ${settings[key]}`,
+    );
 }
 
 const loopback = new BlockList();
@@ -292,7 +329,7 @@ export async function loadSettings(
 ): Promise<Resolved> {
   const named = config ?? (environment.CALLBOARD_CONFIG || undefined);
   const name = named ?? 'callboard.yaml';
-  const sources = { environment, flags, machine: thisMachine() };
+  const sources = { environment, flags, machine: thisMachine(), stateSizesOf: readStateSizes };
   const bytes = readIfPresent(name, named !== undefined);
   if (bytes === undefined) return resolveSettings(sources);
   // Imported lazily: the YAML parser is slow to load, and most nodes have no settings file.

@@ -79,21 +79,24 @@ export function minimumMemory(shards: number): number {
   return Math.ceil((fixedBytes(shards) + shards * share) / MIB) * MIB;
 }
 
-/** With less, the requests that wait for the disk keep a shard's heap near its limit, and V8 collects it back to back. */
-const DEFAULT_SHARD_BYTES = 512 * MIB;
+/** With less, a shard has little room for state, and its young generation is too small for the requests in flight. */
+const DEFAULT_SHARD_BYTES = GIB;
+/** There are no more queue coordinators, and every further shard adds to the rings and to the links between nodes. */
+const DEFAULT_SHARDS_MAX = 16;
 
-/** The default of the `memory` setting on a machine with `availableBytes`. */
+/** The default of the `memory` setting on a machine with `availableBytes`. The rest is left to the page cache. */
 export function defaultMemory(availableBytes: number, shards: number): number {
-  const wanted = Math.max(GIB, shards * DEFAULT_SHARD_BYTES);
-  return Math.max(minimumMemory(shards), Math.min(wanted, Math.floor(availableBytes / 4 / MIB) * MIB));
+  const share = Math.floor(availableBytes / (shards === 1 ? 4 : 2) / MIB) * MIB;
+  return Math.max(minimumMemory(shards), Math.min(shards * DEFAULT_SHARD_BYTES, share));
 }
 
-/** Returns how many of the `wanted` shards fit in `memory`, but at least one. */
-export function shardsIn(memory: number, wanted: number): number {
-  let shards = wanted;
-  while (shards > 1 && minimumMemory(shards) > memory) shards--;
-  return shards;
-}
+/**
+ * The default of the `shards` setting. The count of cores includes hyperthreads, and the kernel, the disk threads and the
+ * garbage collector need cores too. A container may see all cores of a large host, but little of its memory.
+ * @param memory the most that the node may take.
+ */
+export const defaultShards = (cores: number, memory: number): number =>
+  Math.max(1, Math.floor(Math.min(DEFAULT_SHARDS_MAX, cores / 2, memory / DEFAULT_SHARD_BYTES)));
 
 /** Incoming frames may use half of an arena, so that clients cannot starve the log of memory. */
 export const frameBudgetOf = (arenaBytes: number): number => arenaBytes / 2;
@@ -133,3 +136,10 @@ export function memoryFor(accountBytes: number, shards: number, clustered: boole
   while (planMemory(memory, shards, clustered).heap.accountBytes < accountBytes) memory += step;
   return memory;
 }
+
+/** Memory that is chosen for a data folder leaves room for clients beside its state. */
+export const ROOM_FACTOR = 1.25;
+
+/** The state of the fullest shard, given that of each in MiB. For another number of shards, it is assumed to spread evenly. */
+export const stateBytesOf = (sizes: readonly number[], shards: number): number =>
+  MIB * (sizes.length === shards ? Math.max(...sizes) : sizes.reduce((sum, each) => sum + each, 0) / shards);

@@ -22,7 +22,7 @@ import { clusterRules } from './cluster.ts';
 import { connectorRules } from './connectors.ts';
 import { HIGH_IMPORTANCE, type Importance, MEDIUM_IMPORTANCE } from './importance.ts';
 import { listenerRules } from './listeners.ts';
-import { defaultMemory, minimumMemory, shardsIn } from './memory.ts';
+import { defaultMemory, defaultShards, minimumMemory } from './memory.ts';
 import { mqttRules } from './mqtt.ts';
 import { oidcRules } from './oidc.ts';
 import {
@@ -83,17 +83,15 @@ export const rules = {
   shards: {
     description: 'Number of worker threads that serve partitions and connections. May change between restarts.',
     ...integer(1, 64),
-    // Leave one core for disk threads, the kernel and clients: on two cores, a second shard is slower than one. Also
-    // cap by memory, because a container may see all cores of a large host but little of its memory.
-    byDefault: ({ cores, memoryBytes }) => shardsIn(memoryBytes / 2, Math.min(64, Math.max(1, cores - 1))),
-    defaultText: 'cores minus one, reduced to fit the memory setting and half of the available memory',
+    byDefault: ({ cores, memoryBytes }) => defaultShards(cores, memoryBytes / 2),
+    defaultText: 'half of the cores and at most 16, but no more than can have 1GiB each',
   } satisfies Rule<number>,
   memory: {
     description: 'Upper limit on the resident memory of the process.',
     ...bytes(minimumMemory(1), 1024 * GIB),
     byDefault: (machine) => defaultMemory(machine.memoryBytes, 1),
     defaultText:
-      '512MiB per shard and at least 1GiB, within a quarter of the available memory; or the minimum for the shards if larger',
+      '1GiB per shard, within half of the available memory (a quarter for one shard); more if the shards or the state in the data folder need it',
   } satisfies Rule<number>,
   host: setting(
     'Address of all listeners without a host setting of their own. 0.0.0.0 opens them to other machines.',
