@@ -46,7 +46,7 @@ export class Coordinators {
     const { link, options } = this.#owner;
     const { metadata } = link.services;
     const topic = metadata.topic(options.topicOf(this.#vhost)[0]);
-    return topic === undefined ? 0 : partitionOfShard(topic, metadata, link.context);
+    return topic === undefined || options.firstPartitionOnly ? 0 : partitionOfShard(topic, metadata, link.context);
   }
 
   /** Any coordinator can store messages. One on the connection's shard, or else on its node, is the cheapest. */

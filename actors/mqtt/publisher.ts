@@ -37,7 +37,7 @@ export class Publisher {
   #aliasChars = 0;
   /** The topics that may still get messages from the client's earlier connections. */
   #unsettled: Set<TopicId> | null;
-  /** Of the broker's topic: its number of partitions, the client's own, and the one that took the last message. */
+  /** Of the broker's topic: the number of partitions in use, the client's own, and the one that took the last message. */
   #partitions = 0;
   #ownPartition = RETAINED_PARTITION;
   #lastPartition: PartitionIndex | null = null;
@@ -150,7 +150,7 @@ export class Publisher {
 
   /** A change of partition waits for the messages in flight. */
   #choosePartition(topic: TopicId, retain: boolean): PartitionIndex {
-    const partitions = this.#metadata.topic(topic)?.partitions.length ?? 1;
+    const partitions = this.#options.firstPartitionOnly ? 1 : (this.#metadata.topic(topic)?.partitions.length ?? 1);
     if (partitions !== this.#partitions) {
       this.#partitions = partitions;
       this.#ownPartition = partitionOfClient(this.#policy.client, partitions, this.#metadata);

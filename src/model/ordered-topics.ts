@@ -16,3 +16,17 @@ export function parallelismOf({ cluster }: SharedMetadata, shards: number): numb
   const nodes = cluster.members.filter(({ state }) => state === 'active').length;
   return Math.min(QUEUE_PARTITIONS, Math.max(1, nodes) * shards);
 }
+
+/** The size limits of a new topic's only partition grow with the cluster, because all messages share it. */
+export function withScaledLimits(
+  preset: Partial<TopicSettings>,
+  metadata: SharedMetadata,
+  shards: number,
+): Partial<TopicSettings> {
+  const scaled = (bytes = -1): number => Math.max(-1, bytes * parallelismOf(metadata, shards));
+  return {
+    ...preset,
+    retentionBytes: scaled(preset.retentionBytes),
+    unconsumedBytesMax: scaled(preset.unconsumedBytesMax),
+  };
+}

@@ -5,7 +5,18 @@ import { GIB, KIB, MIB } from '../model/limits.ts';
 import { utf8Bytes } from '../model/text.ts';
 import { checkName, isInternal, type TopicSettings } from '../model/topic.ts';
 import { optionalProtocol } from './listeners.ts';
-import { bytes, integer, list, type Parser, type SettingsOf, setting, splitList, text, time } from './parsers.ts';
+import {
+  boolean,
+  bytes,
+  integer,
+  list,
+  type Parser,
+  type SettingsOf,
+  setting,
+  splitList,
+  text,
+  time,
+} from './parsers.ts';
 
 const HOUR_MS = 3_600_000;
 /** Room in a batch for a message's properties and dead-letter history. */
@@ -39,6 +50,11 @@ export const amqpRules = {
     'Topic that stores the messages of virtual host /. Other virtual hosts append their name.',
     topicName,
     'amqp',
+  ),
+  'amqp.firstPartitionOnly': setting(
+    "Store new messages in partition 0 of a virtual host's topic even if it has more partitions. That costs less CPU time.",
+    boolean,
+    false,
   ),
   'amqp.messageBytesMax': setting(
     'Maximum size of an AMQP message body. A node with little memory lowers the default.',
@@ -97,6 +113,7 @@ export function amqpOptionsOf(
   return {
     vhosts: new Set(splitList(settings['amqp.vhosts'])),
     topicOf,
+    firstPartitionOnly: settings['amqp.firstPartitionOnly'],
     version,
     messageBytesMax,
     raisesTopics: bodyBytes > BODY_BYTES_DEFAULT,

@@ -6,6 +6,7 @@ import { parseAutoSubscription, parseRewriteRule } from '../model/mqtt/rules.ts'
 import { checkName, isInternal } from '../model/topic.ts';
 import { optionalProtocol } from './listeners.ts';
 import {
+  boolean,
   bytes,
   integer,
   list,
@@ -40,6 +41,11 @@ export const mqttRules = {
     'Topic that stores MQTT messages, unless the mqttPrefix of another topic claims them.',
     topicName,
     'mqtt',
+  ),
+  'mqtt.firstPartitionOnly': setting(
+    'Store new messages in partition 0 of mqtt.topic even if it has more partitions. That costs less CPU time.',
+    boolean,
+    false,
   ),
   'mqtt.qos0': setting(
     'With log, QoS 0 messages are stored like others. With memory, they reach MQTT subscribers without that. QoS 1 and 2 stay durable.',
@@ -161,6 +167,7 @@ export function mqttOptionsOf(settings: SettingsOf<typeof mqttRules>, batchBytes
         { ...common, mqttPrefix: RETAINED_TOPIC_MARK, cleanup: 'compact', engine: 'local', durability: 'fsync' },
       ],
     ],
+    firstPartitionOnly: settings['mqtt.firstPartitionOnly'],
     qos0: settings['mqtt.qos0'],
     eventsTopic: settings['mqtt.eventsTopic'],
     onDenied: settings['mqtt.onDenied'],

@@ -7,6 +7,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { withScaledLimits } from '../../../src/model/ordered-topics.ts';
 import { headerBytes } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { encodeName } from '../../../src/protocols/amqp/names.ts';
@@ -151,7 +152,8 @@ export class Sources {
   /** Creates the virtual host's topic if necessary, and calls back once all mapped topics are read. */
   whenReady(vhost: string, then: Done): void {
     if (this.isReady(vhost)) return void then(null);
-    const preset = this.#options.topicOf(vhost);
+    const [name, preset] = this.#options.topicOf(vhost);
+    const settings = withScaledLimits(preset, this.#metadata, this.#host.context.shards);
     // A new virtual host may reach this node's metadata a moment after that of the client's node.
     if (findVhost(this.#options, this.#metadata.documents, vhost)?.deleting !== false)
       then(
@@ -161,17 +163,17 @@ export class Sources {
         ),
       );
     else
-      this.#host.topics.ensure(preset[0], 1, preset[1], (topic) => {
+      this.#host.topics.ensure(name, 1, settings, (topic) => {
         if (!topic.ok) return then(topic.fault);
         this.#refresh();
         if (this.#mapped.latest.some((source) => source.vhost === vhost && source.exchange === null))
           return this.#mapped.follow((failure) => {
             if (failure !== null) then(failure);
             else if (this.#host.topics.get(topic.value.id) !== undefined) this.whenReady(vhost, then);
-            else then(fault('UNKNOWN_TOPIC', `topic ${preset[0]} was deleted`));
+            else then(fault('UNKNOWN_TOPIC', `topic ${name} was deleted`));
           });
-        const message = `topic ${preset[0]} exists and was not created for AMQP; choose another name with amqp.topic`;
-        this.#host.context.log.error({ topic: preset[0] }, message);
+        const message = `topic ${name} exists and was not created for AMQP; choose another name with amqp.topic`;
+        this.#host.context.log.error({ topic: name }, message);
         then(fault('INVALID_SETTING', message));
       });
   }

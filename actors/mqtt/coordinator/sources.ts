@@ -7,10 +7,10 @@ import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts
 import type { TopicId } from '../../../src/model/ids.ts';
 import { firstIdsOf } from '../../../src/model/mirror/state.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
-import { parallelismOf } from '../../../src/model/ordered-topics.ts';
+import { withScaledLimits } from '../../../src/model/ordered-topics.ts';
 import { headerText } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
-import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topic.ts';
 import { names, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER } from '../../../src/protocols/mqtt/records.ts';
 import { gatherEach } from '../../messaging/gather.ts';
@@ -217,13 +217,7 @@ export class Sources {
 
   #createTopics(): void {
     const { host, options, metadata } = this.#environment;
-    // The limits of a partition grow with the cluster, because all messages share one.
-    const scale = parallelismOf(metadata, host.context.shards);
-    const scaled = ({ retentionBytes = -1, unconsumedBytesMax = -1, ...rest }: Partial<TopicSettings>) => ({
-      ...rest,
-      retentionBytes: Math.max(-1, scale * retentionBytes),
-      unconsumedBytesMax: Math.max(-1, scale * unconsumedBytesMax),
-    });
+    const scaled = (preset: Partial<Topic['settings']>) => withScaledLimits(preset, metadata, host.context.shards);
     const check = (topic: Result<Topic>, mark: string | undefined): Fault | null => {
       if (!topic.ok) return topic.fault;
       if (topic.value.settings.mqttPrefix === mark) return null;

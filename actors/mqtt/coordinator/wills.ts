@@ -229,8 +229,8 @@ export class Wills {
   }
 
   #partitionOf({ client, message }: Will, topic: TopicId): PartitionIndex {
-    const { host, metadata } = this.#environment;
-    const partitions = host.topics.get(topic)?.partitions.length ?? 1;
+    const { host, metadata, options } = this.#environment;
+    const partitions = options.firstPartitionOnly ? 1 : (host.topics.get(topic)?.partitions.length ?? 1);
     return message.retain ? RETAINED_PARTITION : partitionOfClient(client, partitions, metadata);
   }
 

@@ -6,6 +6,7 @@ export interface AmqpOptions {
   readonly vhosts: ReadonlySet<string>;
   /** The name and settings of a virtual host's topic. */
   topicOf(vhost: string): readonly [topic: string, settings: Partial<TopicSettings>];
+  readonly firstPartitionOnly: boolean;
   readonly version: string;
   readonly messageBytesMax: number;
   /** The body limit is above its default, so older topics may need a higher `batchBytesMax`. */

@@ -7,6 +7,7 @@ export interface MqttOptions {
   readonly retainedTopic: string;
   /** The settings with which these two topics are created. */
   readonly presets: readonly (readonly [topic: string, settings: Partial<TopicSettings>])[];
+  readonly firstPartitionOnly: boolean;
   readonly qos0: 'log' | 'memory';
   /** Empty if presence events are not stored. */
   readonly eventsTopic: string;
