@@ -132,6 +132,8 @@ export interface SettledRange {
 
 export interface ProgressCommand {
   readonly op: 'progress';
+  /** Set on a report without a response. It is sent again after a planned move, and applied only once. */
+  readonly serial?: number;
   readonly settled: readonly SettledRange[];
   /** Settled deliveries of earlier sessions, which only free credit. Absent from earlier releases. */
   readonly forgotten?: readonly DeliveryCount[];

@@ -11,6 +11,7 @@ import type { PushConnection } from '../connection/push-connection.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
   MOVE_RETRY_MS,
+  NO_REPLY,
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
@@ -25,6 +26,7 @@ import {
   type DeliveryCount,
   type DeliveryOrigin,
   OUTPUT_WINDOW_BYTES,
+  type ProgressCommand,
   type RejoinCommand,
   type SessionCommand,
   type SettledRange,
@@ -44,6 +46,8 @@ const RETRY_MS = 200;
 /** The connection is closed if its virtual host stays unavailable for this long. */
 const UNAVAILABLE_MS_MAX = 30_000;
 const CALL_ATTEMPTS = 5;
+/** This many reports in a row get no response. The response to the next one confirms them too. */
+const UNCONFIRMED_REPORTS_MAX = 3;
 
 const answerOf = (response: QueueCoordinatorResponse): Answer | null =>
   response.type === 'refused' ? null : (response.reply as { result: Answer }).result;
@@ -59,6 +63,8 @@ export class CoordinatorLink {
   readonly #awaitingReports: (() => void)[] = [];
   #address: Address<QueueCoordinatorRequest> | null = null;
   #reportsInFlight = 0;
+  readonly #unconfirmed: ProgressCommand[] = [];
+  #serial = 0;
   epoch = 0;
   /** If this is the primary: the secondaries that it had when the session began. */
   secondaries: readonly PartitionId[] = [];
@@ -136,26 +142,45 @@ export class CoordinatorLink {
     const { unsentBytes, open } = this.#owner.link;
     const written = open && unsentBytes < OUTPUT_WINDOW_BYTES / 2 ? this.unreported : 0;
     if (this.#settled.length + this.#forgotten.length + this.#closed.length > 0 || written >= OUTPUT_WINDOW_BYTES / 4)
-      this.#sendReport(written);
+      this.#sendReport(written, urgent || this.#unconfirmed.length >= UNCONFIRMED_REPORTS_MAX);
   }
 
-  #sendReport(written: number): void {
+  #sendReport(written: number, needsResponse: boolean): void {
     this.unreported -= written;
-    this.#reportsInFlight++;
-    const news = {
+    const report: ProgressCommand = {
+      op: 'progress',
+      written,
       settled: this.#settled.splice(0),
       forgotten: this.#forgotten.splice(0),
       closed: this.#closed.splice(0),
     };
-    this.send({ op: 'progress', ...news, written }, () => {
+    if (!needsResponse && supports(this.#owner.link.services.metadata.cluster, 'selections')) {
+      const numbered = { ...report, serial: ++this.#serial };
+      this.#unconfirmed.push(numbered);
+      this.#tell(numbered);
+      return;
+    }
+    this.#reportsInFlight++;
+    this.send(report, () => {
+      this.#unconfirmed.length = 0;
       if (--this.#reportsInFlight === 0) for (const then of this.#awaitingReports.splice(0)) then();
+    });
+  }
+
+  #tell(command: ProgressCommand): void {
+    this.#owner.link.requestContext.tracker.tell(this.#address as Address<QueueCoordinatorRequest>, {
+      type: 'queueRequest',
+      request: NO_REPLY,
+      ask: { call: 'queueCommand', extension: AMQP_EXTENSION, scope: this.#vhost, command },
     });
   }
 
   /** Calls back once the coordinator has the settlements so far, or the session has ended. */
   whenReported(then: () => void): void {
     this.report(true);
-    if (this.#settled.length > 0) this.whenAttached(() => this.whenReported(then));
+    if (this.#unconfirmed.length > 0 && this.#reportsInFlight === 0 && this.attached) this.#sendReport(0, true);
+    if (!this.attached && this.#settled.length + this.#unconfirmed.length > 0)
+      this.whenAttached(() => this.whenReported(then));
     else if (this.#reportsInFlight === 0) then();
     else this.#awaitingReports.push(then);
   }
@@ -189,6 +214,7 @@ export class CoordinatorLink {
   #linked(address: Address<QueueCoordinatorRequest>): void {
     this.#address = address;
     this.#owner.link.context.watch(address);
+    for (const report of this.#unconfirmed) this.#tell(report);
     for (const then of this.#waiting.splice(0)) this.whenAttached(then);
   }
 
@@ -197,6 +223,7 @@ export class CoordinatorLink {
     this.epoch++;
     this.unreported = 0;
     this.#settled.length = 0;
+    this.#unconfirmed.length = 0;
     this.#owner.after(RETRY_MS, () => this.#attach(since));
   }
 

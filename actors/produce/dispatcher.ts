@@ -91,6 +91,12 @@ export class Dispatcher {
     if (this.#queued.size > 0) for (const route of this.#queued) if (!route.isBlocked) this.#flush(route);
   }
 
+  /** Sends the queued batches unless others are in flight. Returns true if none is left. */
+  flushIfAlone(): boolean {
+    if (this.#sent.size === 0) this.flush();
+    return this.#queued.size === 0;
+  }
+
   /** Returns the batch that a reply is for, or undefined if it has been given up. */
   take(request: number): Append | undefined {
     const append = this.#sent.take(request);

@@ -136,8 +136,13 @@ class ProduceStage implements Actor<Inbox> {
   }
 
   takeCall(message: Inbox, from: Address): boolean {
-    this.receive(message, from);
-    return true;
+    if (message.type !== 'produce' || message.source.kind !== 'broker' || this.#arrivals.length > 0) {
+      this.receive(message, from);
+      return true;
+    }
+    // The batcher has gathered its turn's messages already, so its only batch need not wait for another turn.
+    this.#accept(new Submission(message, from, this.#finished), this.#context.monotonic(), this.#context.now());
+    return !this.#dispatcher.flushIfAlone() || this.#completed.length + this.#parked.size > 0;
   }
 
   afterTurn(): void {

@@ -13,8 +13,6 @@ const PAIRS = 48;
 /** These pairs send, one after the other. */
 const SENDERS = 4;
 const MESSAGES = 100;
-/** An AMQP consumer can acknowledge many messages at once. Each `basic.ack` costs three further actor messages. */
-const AMQP_ACK_EVERY = 10;
 /** The delivery and the publisher's acknowledgement. A real socket takes them at once, but a simulated one with a message. */
 const SOCKET_WRITES = 2;
 
@@ -63,7 +61,7 @@ function* amqpPairs(run: Run): Task<Send> {
     publisher.publish('', `queue-${pair}`, 'on');
     const [delivery] = yield* consumer.receive();
     const { deliveryTag = 1 } = delivery ?? {};
-    if (deliveryTag % AMQP_ACK_EVERY === 0) consumer.send('basic.ack', { deliveryTag, multiple: true });
+    consumer.send('basic.ack', { deliveryTag });
     run.check(delivery !== undefined && (yield* publisher.confirms()).length === 1, 'a message has not arrived');
   };
 }

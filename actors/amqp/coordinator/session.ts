@@ -30,6 +30,8 @@ export interface SessionNote extends Identity {
   readonly op: 'session';
   readonly address: Address;
   readonly windowBytes: number;
+  /** See {@link ProgressCommand.serial}. Absent in earlier releases. */
+  readonly lastSerial?: number;
 }
 
 const DONE = ok({});
@@ -48,6 +50,7 @@ export class Session {
   readonly #channels = new Map<ChannelId, ChannelFeed>();
   readonly #publishing: Publishing;
   #closed = false;
+  #lastSerial = 0;
   /** After a planned move, the output window is kept here until the connection has rejoined. */
   #withheldBytes: number | null = null;
 
@@ -58,13 +61,15 @@ export class Session {
 
   *handOver(): Generator<SessionNote | ChannelNote> {
     const { identity, address, window } = this.client;
-    yield { op: 'session', ...identity, address, windowBytes: this.#withheldBytes ?? window.bytes };
+    const windowBytes = this.#withheldBytes ?? window.bytes;
+    yield { op: 'session', ...identity, address, windowBytes, lastSerial: this.#lastSerial };
     for (const channel of this.#channels.values()) yield* channel.handOver();
   }
 
   takeOver(note: SessionNote | ChannelNote): void {
     if (note.op === 'session') {
       this.#withheldBytes = note.windowBytes;
+      this.#lastSerial = note.lastSerial ?? 0;
       this.client.window.bytes = 0;
     } else if (note.op === 'held') this.#channel(note.channel).takeOver(note);
     else this.resume({ resume: [note] });
@@ -260,7 +265,9 @@ export class Session {
     }
   }
 
-  #progress({ settled, forgotten = [], closed, written }: ProgressCommand): void {
+  #progress({ settled, forgotten = [], closed, written, serial }: ProgressCommand): void {
+    if (serial !== undefined && serial <= this.#lastSerial) return;
+    this.#lastSerial = serial ?? this.#lastSerial;
     const { window } = this.client;
     for (const range of settled) this.#channels.get(range.origin.channel)?.settle(range);
     for (const [channel, consumer, count] of forgotten) this.#channels.get(channel)?.addCredit(consumer, count);
