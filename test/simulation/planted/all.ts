@@ -9,6 +9,7 @@ import { protocolBugs } from './protocol-bugs.ts';
 import { queueBugs } from './queue-bugs.ts';
 import { raftBugs } from './raft-bugs.ts';
 import { rightsBugs } from './rights-bugs.ts';
+import { selectionBugs } from './selection-bugs.ts';
 import { waitBugs } from './wait-bugs.ts';
 
 export const PLANTED_BUGS: readonly PlantedBug[] = [
@@ -18,6 +19,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...jobBugs,
   ...rightsBugs,
   ...waitBugs,
+  ...selectionBugs,
   ...clusterBugs,
   ...raftBugs,
   ...protocolBugs,

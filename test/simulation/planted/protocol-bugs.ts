@@ -6,34 +6,6 @@ const caughtBy = (workload: string, bugs: readonly PlantedBug[]): PlantedBug[] =
 
 const mqtt = caughtBy('mqtt', [
   {
-    name: 'new filter not sent to the distributor',
-    file: 'actors/mqtt/coordinator/interest.ts',
-    old: 'this.#summary = this.#build();\n    this.#invalidate();',
-    planted: 'this.#summary = this.#build();',
-    why: 'the first messages for a new subscription are skipped',
-  },
-  {
-    name: 'selection kept although the filters have changed',
-    file: 'actors/mqtt/distributor.ts',
-    old: 'for (const stream of this.#streams.values()) this.#closeFeed(stream, from.name, REPLACED);',
-    planted: '',
-    why: 'a message that was read just before the new filter arrived is skipped',
-  },
-  {
-    name: 'retained records not selected for their store',
-    file: 'actors/mqtt/distributor.ts',
-    old: '(name === null || isRetained(headers))',
-    planted: 'name === null',
-    why: 'a later subscriber misses the retained value',
-  },
-  {
-    name: 'selections shared between coordinators',
-    file: 'src/core/delivery/record-cache.ts',
-    old: 'return viewOf(this, 1 + coordinator);',
-    planted: 'return this;',
-    why: 'other readers take the records that were left out for gaps',
-  },
-  {
     name: 'inbound QoS 2 id not logged',
     file: 'actors/mqtt/coordinator/exactly-once.ts',
     old: "store.change(session, { type: 'received',",
@@ -92,20 +64,6 @@ const mqtt = caughtBy('mqtt', [
 ]);
 
 const amqp = caughtBy('amqp', [
-  {
-    name: 'unroutable record left out of the selections',
-    file: 'actors/amqp/coordinator/routing.ts',
-    old: 'if (!this.#isRouted) this.#primary?.undelivered(message);',
-    planted: '',
-    why: 'a secondary confirms a mandatory message without returning it',
-  },
-  {
-    name: 'refused record left out of the selections',
-    file: 'actors/amqp/coordinator/primary.ts',
-    old: 'this.undelivered(message);',
-    planted: '',
-    why: 'a secondary confirms a message that a full queue has refused',
-  },
   {
     name: 'confirm relies on an uncommitted binding',
     file: 'actors/amqp/coordinator/primary.ts',
