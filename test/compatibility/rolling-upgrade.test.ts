@@ -1,7 +1,5 @@
 /** A cluster of commit 75638888 is upgraded one node at a time. After each step, every node serves every protocol. */
-import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { ExecutionContext } from 'ava';
@@ -9,24 +7,15 @@ import { CallboardError, connect } from '../../src/client/index.ts';
 import { TestNode } from '../../src/testing/test-node.ts';
 import { VERSION } from '../../src/version.ts';
 import { drain, open, send } from '../clients/amqp/harness.ts';
+import { checkOut } from '../support/check-out.ts';
 import { apiClient } from '../support/http.ts';
 import { Wire } from '../support/mqtt-wire.ts';
 import { callboard } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
-import { root } from '../support/source.ts';
 import { startCluster } from '../support/start.ts';
 import { until } from '../support/until.ts';
 
 const PARTITIONS = [0, 1, 2];
-
-function checkOut(commit: string): string {
-  const folder = mkdtempSync(join(tmpdir(), 'callboard-release-'));
-  const paths = ['package.json', 'bin', 'src', 'actors', 'runtime'];
-  const input = execFileSync('git', ['archive', commit, ...paths], { cwd: root, maxBuffer: 2 ** 28 });
-  execFileSync('tar', ['-x', '-C', folder], { input });
-  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
-  return folder;
-}
 
 async function useMqtt(t: ExecutionContext, nodes: readonly TestNode[], step: string): Promise<void> {
   const connectTo = ({ settings }: TestNode) =>
