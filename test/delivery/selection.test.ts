@@ -1,6 +1,8 @@
 import test from 'ava';
 import fc from 'fast-check';
+import { RecordCache } from '../../src/core/delivery/record-cache.ts';
 import { decodeSelection, SelectionBuilder } from '../../src/core/delivery/selection.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 
@@ -66,3 +68,12 @@ for (const [reason, fields, hasRoom] of [
     const { next, messages } = decoded(builder, 9);
     t.deepEqual([next, messages.map(({ offset }) => offset)], [3, [1]]);
   });
+
+test("a coordinator's selection is hidden from the shard's other readers, which would take its gaps for real", (t) => {
+  const cache = new RecordCache(new HeapBudget(2 ** 20));
+  const builder = new SelectionBuilder(FIRST);
+  builder.add(messageAt(FIRST + 1, {}), true);
+  cache.selectedFor(0).add(decoded(builder, FIRST + 2), true);
+  t.like(cache.selectedFor(0).get(id(70), FIRST), { next: FIRST + 1 });
+  for (const other of [cache, cache.uncommitted, cache.selectedFor(1)]) t.is(other.get(id(70), FIRST), undefined);
+});

@@ -132,25 +132,31 @@ test('a barrier does not wait for the periodic progress of an idle coordinator',
   }
 });
 
-test('a subscriber ends with the retained value that was set during its SUBSCRIBE', script, function* (run) {
-  const [publisher, ...others] = yield* devices(run);
-  for (let round = 0; round < 10 * others.length; round++) {
-    const { link, received } = others[round % others.length] as Device;
-    const name = `state/${round}`;
-    function* change(): Task {
-      for (const value of 'bcd') yield* publisher.publish(name, value, true);
+// In a cluster, the steps of a SUBSCRIBE take long enough for a change to fall between them.
+test(
+  'a subscriber gets every retained value that is set during its SUBSCRIBE',
+  script,
+  function* (run) {
+    const [publisher, ...others] = yield* devices(run);
+    for (let round = 0; round < 4 * others.length; round++) {
+      const { link, received } = others[round % others.length] as Device;
+      const name = `state/${round}`;
+      function* change(): Task {
+        for (const value of 'bcdefg') yield* publisher.publish(name, value, true);
+      }
+      function* subscribe(): Task {
+        yield* run.cluster.sleep(0, 30);
+        yield* link.subscribe(name, 0);
+      }
+      yield* publisher.publish(name, 'a', true);
+      yield* run.all([change(), subscribe()]);
+      yield* link.unsubscribe(name);
+      const values = received.splice(0).join('');
+      run.check('abcdefg'.endsWith(values) && values !== '', `the subscriber of ${name} got '${values}'`);
     }
-    function* subscribe(): Task {
-      yield* run.cluster.sleep(0, 30);
-      yield* link.subscribe(name, 0);
-    }
-    yield* publisher.publish(name, 'a', true);
-    yield* run.all([change(), subscribe()]);
-    yield* link.unsubscribe(name);
-    const values = received.splice(0).join('');
-    run.check('abcd'.endsWith(values) && values !== '', `the subscriber of ${name} got '${values}'`);
-  }
-});
+  },
+  false,
+);
 
 test(
   'records that reuse the offsets of lost ones are not skipped',

@@ -10,13 +10,6 @@ const scripted: readonly PlantedBug[] = [
     why: 'the first messages for a new subscription are skipped',
   },
   {
-    name: 'selection kept although the filters have changed',
-    file: 'actors/mqtt/distributor.ts',
-    old: 'for (const stream of this.#streams.values()) this.#closeFeed(stream, from.name, REPLACED);',
-    planted: '',
-    why: 'a message that was read just before the new filter arrived is skipped',
-  },
-  {
     name: 'retained records not selected for their store',
     file: 'actors/mqtt/distributor.ts',
     old: '(name === null || isRetained(headers))',
@@ -29,6 +22,7 @@ const scripted: readonly PlantedBug[] = [
     old: 'return viewOf(this, 1 + coordinator);',
     planted: 'return this;',
     why: 'other readers take the records that were left out for gaps',
+    test: 'test/delivery/selection.test.ts',
   },
   {
     name: 'native queue left out of the followers',
@@ -66,11 +60,21 @@ const scripted: readonly PlantedBug[] = [
     why: 'a subscriber keeps an outdated retained value',
   },
   {
-    name: 'selection kept after its log has lost records',
-    file: 'actors/queue-coordinator/router.ts',
-    old: 'this.#engine.selections.reset(log);\n    this.screen?.reset();',
-    planted: 'this.screen?.reset();',
+    name: 'new epoch of a log not noticed',
+    file: 'actors/queue-coordinator/loss-guard.ts',
+    old: 'if (known === epoch) return true;',
+    planted: 'if (known !== undefined) return true;',
     why: 'new records at the same offsets are skipped',
+  },
+];
+
+const mqtt: readonly PlantedBug[] = [
+  {
+    name: 'selection kept although the filters have changed',
+    file: 'actors/mqtt/distributor.ts',
+    old: 'for (const stream of this.#streams.values()) this.#closeFeed(stream, from.name, REPLACED);',
+    planted: '',
+    why: 'a message that was read just before the new filter arrived is skipped',
   },
 ];
 
@@ -123,7 +127,8 @@ const moves: readonly PlantedBug[] = [
 ];
 
 export const selectionBugs: readonly PlantedBug[] = [
-  ...scripted.map((bug) => ({ ...bug, test: 'test/simulation/selections.test.ts' })),
+  ...scripted.map((bug) => ({ test: 'test/simulation/selections.test.ts', ...bug })),
+  ...mqtt.map((bug) => ({ ...bug, workload: 'mqtt' })),
   ...amqp.map((bug) => ({ ...bug, workload: 'amqp' })),
   ...moves.map((bug) => ({ ...bug, workload: 'rolling-restart' })),
 ].map((bug) => ({ ...bug, name: `selections: ${bug.name}` }));

@@ -87,9 +87,12 @@ function* holdAtLimit(run: Run, global: boolean): Task {
   const queue = `held-${global}`;
   const worker = yield* Channel.open(run, queue);
   yield* worker.call('queue.declare', { queue, durable: true });
-  for (const body of ['first', 'second']) worker.publish('', queue, body);
+  for (const body of ['acked', 'first', 'second']) worker.publish('', queue, body);
   yield* worker.call('basic.qos', { prefetchCount: 1, global });
   yield* worker.call('basic.consume', { queue });
+  // The report of this ack stays unconfirmed, so it is repeated after each move. It must free its credit only once.
+  yield* worker.connection.expect(() => worker.deliveries.length > 0);
+  worker.send('basic.ack', { deliveryTag: worker.deliveries.shift()?.deliveryTag ?? 0 });
   while (!run.stopping) yield* run.cluster.sleep(200);
   run.check(worker.deliveries.length === 1, `${queue} made ${worker.deliveries.length} deliveries at a prefetch of 1`);
   run.check((yield* worker.call('connection.close')) !== null, `the worker of ${queue} lost its connection`);
