@@ -76,6 +76,9 @@ needs('ci')('a revocation ends every kind of hold, and consumers with the right 
   node = await appNode(node.data);
   for (const owner of owners) t.like(await node.run(`app revoke gone consume ${owner}.mqtt`), { code: 0 });
   await untilFull('freed', false);
+  // A deleted record stays in the shard's cache for a few seconds, from where a reader with the right would still get it.
+  await node.halt();
+  node = await appNode(node.data);
   for (const kind of Object.keys(HOLDS)) t.true((await node.admin.http(`GET /apps/${kind}`)).full, kind);
   const stays = await node.logIn('stays', readers.stays.password);
   t.is(await firstValue(stays.client, 'group.mqtt'), LARGE);

@@ -1,4 +1,4 @@
-/** The MQTT topic on several shards: how many partitions it gets, and the order of messages across them. */
+/** The MQTT topic with several partitions: which of them a message goes to, and the order across them. */
 
 import { type Client, connect } from '../../../src/client/index.ts';
 import { partitionOfKey } from '../../../src/model/key-hash.ts';
@@ -13,6 +13,7 @@ let client: Client;
 test.before(async () => {
   node = await startMqttNode({ shards: 2 });
   client = await connect({ server: node.server });
+  await client.admin().createTopic('mqtt', { partitions: 2 });
 });
 test.after.always(async () => {
   await client.close();
@@ -22,30 +23,27 @@ test.after.always(async () => {
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
 const connectMany = (): Promise<Wire[]> => Promise.all(numbers(30).map((n) => node.connect({ clientId: `many-${n}` })));
 
-test.serial('a node with one shard stores everything in one partition', async (t) => {
-  const small = await startMqttNode({ shards: 1 });
+test.serial('a new topic has one partition, whatever the number of shards', async (t) => {
+  const small = await startMqttNode({ shards: 2 });
   t.teardown(() => small.stop());
   await small.connect();
   await using admin = await connect({ server: small.server });
   t.is((await admin.admin().describeTopic('mqtt')).partitions.length, 1);
 });
 
-test.serial(
-  'publishers spread over a partition for each shard, and a backlog keeps the order of their acks',
-  async (t) => {
-    await (await node.subscriber('relay', persistent('offline'))).disconnect();
-    const online = await node.subscriber('relay');
-    const publishers = await connectMany();
-    for (const number of numbers(90)) await publishers[number % 30]?.publish('relay', String(number));
+test.serial('publishers spread over the partitions, and a backlog keeps the order of their acks', async (t) => {
+  await (await node.subscriber('relay', persistent('offline'))).disconnect();
+  const online = await node.subscriber('relay');
+  const publishers = await connectMany();
+  for (const number of numbers(90)) await publishers[number % 30]?.publish('relay', String(number));
 
-    const expected = numbers(90).map((number) => `relay=${number}`);
-    t.deepEqual(await online.take(90), expected);
-    t.deepEqual(await (await node.connect(persistent('offline'))).take(90), expected);
-    const { partitions } = await client.admin().describeTopic('mqtt');
-    t.is(partitions.length, 2);
-    t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
-  },
-);
+  const expected = numbers(90).map((number) => `relay=${number}`);
+  t.deepEqual(await online.take(90), expected);
+  t.deepEqual(await (await node.connect(persistent('offline'))).take(90), expected);
+  const { partitions } = await client.admin().describeTopic('mqtt');
+  t.is(partitions.length, 2);
+  t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
+});
 
 test.serial('pipelined messages keep their order across retained ones, and subscribers see no ticket', async (t) => {
   const subscriber = await node.subscriber('mixed/+');
