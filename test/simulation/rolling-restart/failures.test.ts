@@ -32,7 +32,6 @@ function simulate(
   cluster.runUntil(() => cluster.problems.length === 0, 60_000, 'the cluster to form');
   const leader = cluster.nodes.find(({ id }) => id === cluster.state.groupOf(log)?.leader) as SimulatedNode;
   run.home = cluster.nodes.find((node) => node !== leader) as SimulatedNode;
-  // With one partition, the primary has all queues.
   const topic = run.createTopic('amqp', 1, { amqpExchange: VHOST_TOPIC_MARK, keepUnconsumed: true });
   cluster.runUntil(cluster.spawn(topic), 60_000, 'the topic');
   cluster.runUntil(cluster.spawn(script(run, leader)), 60_000, 'the script');
@@ -83,18 +82,18 @@ function* finishJob(run: Run, worker: Channel): Task<string[]> {
   return worker.deliveries.map(({ body, redelivered }) => (redelivered ? `${body} again` : body));
 }
 
-test('after a crash, an AMQP worker stays within its prefetch, and its repeats are marked', (t) => {
-  const violations = simulate(PRIMARY, function* (run, leader) {
-    const workers = [yield* busyWorker(run, 'quorum'), yield* busyWorker(run, 'stream')];
-    leader.crash('process');
-    yield* run.cluster.sleep(4_000);
-    for (const worker of workers) {
+// The primary gets the first queue of its virtual host.
+for (const type of ['quorum', 'stream'])
+  test(`after a crash, the AMQP worker of a ${type} queue stays within its prefetch, and its repeats are marked`, (t) => {
+    const violations = simulate(PRIMARY, function* (run, leader) {
+      const worker = yield* busyWorker(run, type);
+      leader.crash('process');
+      yield* run.cluster.sleep(4_000);
       t.is(worker.deliveries.length, 1);
       t.deepEqual(yield* finishJob(run, worker), ['a', 'a again']);
-    }
+    });
+    t.deepEqual(violations, []);
   });
-  t.deepEqual(violations, []);
-});
 
 test('a transaction that acks a delivery from before a crash fails, and publishes nothing', (t) => {
   const violations = simulate(PRIMARY, function* (run, leader) {
