@@ -13,6 +13,7 @@ import { nameOf, type Placement, Placements } from '../address.ts';
 import type { Arena } from '../memory/arena.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import type { Ports, TimerHandle } from '../ports.ts';
+import { Layouts } from '../transport/layouts.ts';
 import { Link, type LinkEnds } from '../transport/link.ts';
 import { Cell, type CellView } from './cell.ts';
 import type { Host, KernelContext } from './host.ts';
@@ -105,8 +106,9 @@ export class Shard implements Host {
     this.ports = parts.ports;
     this.arena = parts.arena;
     this.#placements = new Placements(parts.tree, parts.shards);
+    const layouts = new Layouts();
     this.#links = parts.links.map((ends, to) =>
-      ends === null ? null : new Link(to, ends, parts.arenas, this.#published),
+      ends === null ? null : new Link(to, ends, parts.arenas, layouts, this.#published),
     );
     const { node, shard } = parts;
     const begin = (name: string, placement: Placement) => this.#demand(name, placement);

@@ -2,14 +2,14 @@
  * Serializes actor messages for another shard or node. This is the broker's only msgpack import. The fields and the raw
  * body are each either inline or "described": left in shared memory and referenced by a descriptor.
  *
- *     | kind u8 | body u8 | target name length u16 | sender name length u16 | fields u16: 0 inline, 1 described |
+ *     | kind u8 | body u8 | target name length u16 | sender name length u16 | fields u16 |
  *     | target node u32 | target incarnation u32 | sender node u32 | sender incarnation u32 |
  *     | fields length u32 | body length u32 |
  *     | arena u32 | arena incarnation u32 | slot u32 | offset u32 |      if the body is described
  *     | arena u32 | arena incarnation u32 | slot u32 | offset u32 |      if the fields are described
- *     | target name | sender name | fields (msgpack) | body |            fields and body only if inline
+ *     | target name | sender name | fields | body |                      fields and body only if inline
  *
- * Integers are little-endian.
+ * Integers are little-endian. Fields are msgpack, except small ones on a ring, which are encoded as in layouts.ts.
  */
 
 import { Decoder, Encoder } from '@msgpack/msgpack';
@@ -23,11 +23,16 @@ import type { Address, Lease, Message } from '../actor.ts';
 import type { ArenaLease } from '../memory/arena-lease.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import type { LeaseDescriptor } from '../memory/arena-memory.ts';
+import { LayoutDecoder, LayoutEncoder, type Layouts } from './layouts.ts';
 
 const NO_BODY = 0;
 const INLINE = 1;
 const DESCRIBED = 2;
 type Body = typeof NO_BODY | typeof INLINE | typeof DESCRIBED;
+
+const FIELDS_INLINE = 0;
+const FIELDS_DESCRIBED = 1;
+const FIELDS_IN_LAYOUTS = 2;
 
 const HEADER_BYTES = 32;
 const DESCRIPTOR_BYTES = 16;
@@ -50,6 +55,10 @@ class SharedEncoder {
 
 const encoder = new SharedEncoder();
 const decoder = new Decoder();
+
+const msgpack = { encode: (value: unknown) => encoder.encode(value), decode: decodeValue };
+export const ringEncoder = (layouts: Layouts): LayoutEncoder => new LayoutEncoder(layouts, msgpack);
+export const ringDecoder = (): LayoutDecoder => new LayoutDecoder(msgpack);
 
 /** Encodes stored state (catalog, groups) as msgpack. Undefined fields are omitted. */
 export function encodeValue(value: unknown): Uint8Array {
@@ -98,6 +107,8 @@ export class EnvelopeWriter {
   #fields: Uint8Array = new Uint8Array(0);
   /** Holds fields too large to inline. The next `prepare` releases it if the record was never written. */
   #fieldsLease: ArenaLease | null = null;
+  /** Set if it has encoded the fields. */
+  #layouts: LayoutEncoder | null = null;
   #body: Body = NO_BODY;
   #inline: Uint8Array | undefined;
 
@@ -112,9 +123,17 @@ export class EnvelopeWriter {
 
   /**
    * Returns the record length in bytes, or -1 if large fields do not fit in the arena. The sender keeps its lease.
+   * @param layouts the encoder of the ring that the record is for.
    * @param inlineBytesMax a larger body without a lease is sent as one of the fields, and so through the arena.
    */
-  prepare(kind: number, target: Address, sender: Address, message: Message, inlineBytesMax = Infinity): number {
+  prepare(
+    kind: number,
+    target: Address,
+    sender: Address,
+    message: Message,
+    layouts: LayoutEncoder | null = null,
+    inlineBytesMax = Infinity,
+  ): number {
     const { lease } = message;
     const bytes = lease === undefined && (message.bytes?.length ?? 0) > inlineBytesMax ? undefined : message.bytes;
     assert(lease === undefined || bytes !== undefined, 'a message with a lease must have bytes');
@@ -126,7 +145,9 @@ export class EnvelopeWriter {
     if (bytes === undefined) this.#body = NO_BODY;
     else if (this.#arenas !== null && lease !== undefined) this.#body = DESCRIBED;
     else this.#body = INLINE;
-    if (!this.#placeFields(encoder.encode(bytes === undefined ? message : withoutBody(message)))) return -1;
+    const laidOut = layouts?.encode(message, bytes !== undefined) ?? null;
+    this.#layouts = laidOut === null ? null : layouts;
+    if (!this.#placeFields(laidOut ?? encoder.encode(bytes === undefined ? message : withoutBody(message)))) return -1;
     const names = target.name.length + sender.name.length;
     const body = this.#body === INLINE ? (bytes as Uint8Array).length : this.#body === DESCRIBED ? DESCRIPTOR_BYTES : 0;
     return HEADER_BYTES + names + (this.#fieldsLease === null ? this.#fields.length : DESCRIPTOR_BYTES) + body;
@@ -148,27 +169,29 @@ export class EnvelopeWriter {
     const target = this.#target as Address;
     const sender = this.#sender as Address;
     const message = this.#message as Message;
-    const described = (this.#body === DESCRIBED ? 1 : 0) + (this.#fieldsLease === null ? 0 : 1);
-    const view = new DataView(into.buffer, into.byteOffset + at, HEADER_BYTES + described * DESCRIPTOR_BYTES);
-    view.setUint8(0, this.#kind);
-    view.setUint8(1, this.#body);
-    view.setUint16(2, target.name.length, true);
-    view.setUint16(4, sender.name.length, true);
-    view.setUint16(6, this.#fieldsLease === null ? 0 : 1, true);
-    view.setUint32(8, target.node, true);
-    view.setUint32(12, target.incarnation, true);
-    view.setUint32(16, sender.node, true);
-    view.setUint32(20, sender.incarnation, true);
-    view.setUint32(24, this.#fields.length, true);
-    view.setUint32(28, this.#inline?.length ?? 0, true);
+    const long = this.#fieldsLease;
+    into[at] = this.#kind;
+    into[at + 1] = this.#body;
+    writeUint16(into, at + 2, target.name.length);
+    writeUint16(into, at + 4, sender.name.length);
+    writeUint16(
+      into,
+      at + 6,
+      long !== null ? FIELDS_DESCRIBED : this.#layouts === null ? FIELDS_INLINE : FIELDS_IN_LAYOUTS,
+    );
+    writeUint32(into, at + 8, target.node);
+    writeUint32(into, at + 12, target.incarnation);
+    writeUint32(into, at + 16, sender.node);
+    writeUint32(into, at + 20, sender.incarnation);
+    writeUint32(into, at + 24, this.#fields.length);
+    writeUint32(into, at + 28, this.#inline?.length ?? 0);
     let header = HEADER_BYTES;
     if (this.#body === DESCRIBED) {
-      this.#describe(view, header, message.lease as Lease, this.#inline as Uint8Array);
+      this.#describe(into, at + header, message.lease as Lease, this.#inline as Uint8Array);
       header += DESCRIPTOR_BYTES;
     }
-    const long = this.#fieldsLease;
     if (long !== null) {
-      this.#describe(view, header, long, long.bytes);
+      this.#describe(into, at + header, long, long.bytes);
       header += DESCRIPTOR_BYTES;
       this.#fieldsLease = null;
     }
@@ -182,17 +205,18 @@ export class EnvelopeWriter {
     if (copyBody !== undefined) copyBody(this.#inline);
     else if (this.#body === INLINE) into.set(this.#inline as Uint8Array, next);
     if (this.#body !== DESCRIBED) message.lease?.release();
+    this.#layouts?.sent();
     this.#message = undefined;
     this.#inline = undefined;
   }
 
-  #describe(view: DataView, at: number, lease: Lease, bytes: Uint8Array): void {
+  #describe(into: Uint8Array, at: number, lease: Lease, bytes: Uint8Array): void {
     assert(this.#arenas !== null, 'a lease descriptor requires shared memory');
     const place = this.#arenas.describe(lease, bytes, this.#to);
-    view.setUint32(at, place.arena, true);
-    view.setUint32(at + 4, place.incarnation, true);
-    view.setUint32(at + 8, place.slot, true);
-    view.setUint32(at + 12, place.offset, true);
+    writeUint32(into, at, place.arena);
+    writeUint32(into, at + 4, place.incarnation);
+    writeUint32(into, at + 8, place.slot);
+    writeUint32(into, at + 12, place.offset);
   }
 }
 
@@ -207,29 +231,42 @@ function withoutBody(message: Message): object {
   return fields;
 }
 
-/** Decodes a record. The result does not point into `from`. */
-export function readEnvelope(from: Uint8Array, at: number, length: number, arenas: ArenaMap | null): Envelope {
-  const view = new DataView(from.buffer, from.byteOffset + at, length);
-  const kind = view.getUint8(0);
-  const body = view.getUint8(1);
-  const targetLength = view.getUint16(2, true);
-  const senderLength = view.getUint16(4, true);
-  const fieldsDescribed = view.getUint16(6, true) === 1;
-  const fieldsLength = view.getUint32(24, true);
-  const bodyLength = view.getUint32(28, true);
+/**
+ * Decodes a record. The result does not point into `from`.
+ * @param layouts the decoder of the ring that the record is in.
+ */
+export function readEnvelope(
+  from: Uint8Array,
+  at: number,
+  length: number,
+  arenas: ArenaMap | null,
+  layouts: LayoutDecoder | null = null,
+): Envelope {
+  assert(length >= HEADER_BYTES, 'a record is shorter than its header');
+  const kind = from[at] as number;
+  const body = from[at + 1];
+  const targetLength = readUint16(from, at + 2);
+  const senderLength = readUint16(from, at + 4);
+  const fields = readUint16(from, at + 6);
+  const fieldsDescribed = fields === FIELDS_DESCRIBED;
+  const fieldsLength = readUint32(from, at + 24);
+  const bodyLength = readUint32(from, at + 28);
   const fieldsPlaceAt = HEADER_BYTES + (body === DESCRIBED ? DESCRIPTOR_BYTES : 0);
   const names = at + fieldsPlaceAt + (fieldsDescribed ? DESCRIPTOR_BYTES : 0);
   const fieldsAt = names + targetLength + senderLength;
-  const target = address(view, 8, readName(from, names, targetLength));
-  const sender = address(view, 16, readName(from, names + targetLength, senderLength));
-  const lease = body === DESCRIBED ? adopt(arenas, descriptor(view, HEADER_BYTES, bodyLength)) : null;
-  const long = fieldsDescribed ? adopt(arenas, descriptor(view, fieldsPlaceAt, fieldsLength)) : null;
+  const target = address(from, at + 8, readName(from, names, targetLength));
+  const sender = address(from, at + 16, readName(from, names + targetLength, senderLength));
+  // Even a message that is lost may define layouts.
+  const laidOut = fields === FIELDS_IN_LAYOUTS ? layouts?.decode(from, fieldsAt, fieldsLength) : undefined;
+  const lease = body === DESCRIBED ? adopt(arenas, descriptor(from, at + HEADER_BYTES, bodyLength)) : null;
+  const long = fieldsDescribed ? adopt(arenas, descriptor(from, at + fieldsPlaceAt, fieldsLength)) : null;
   if ((fieldsDescribed && long === null) || (body === DESCRIBED && lease === null)) {
     long?.release();
     lease?.release();
     return { kind, target, sender, message: null };
   }
-  const message = decoder.decode(privateCopy(long?.bytes ?? from.subarray(fieldsAt, fieldsAt + fieldsLength))) as {
+  const message = (laidOut ??
+    decoder.decode(privateCopy(long?.bytes ?? from.subarray(fieldsAt, fieldsAt + fieldsLength)))) as {
     -readonly [Key in keyof Message]: Message[Key];
   };
   long?.release();
@@ -258,16 +295,32 @@ function adopt(arenas: ArenaMap | null, place: LeaseDescriptor): ArenaLease | nu
   return arenas.adopt(place);
 }
 
-function address(view: DataView, at: number, name: string): Address {
-  return { node: id<NodeId>(view.getUint32(at, true)), name, incarnation: view.getUint32(at + 4, true) };
+function address(from: Uint8Array, at: number, name: string): Address {
+  return { node: id<NodeId>(readUint32(from, at)), name, incarnation: readUint32(from, at + 4) };
 }
 
-function descriptor(view: DataView, at: number, length: number): LeaseDescriptor {
+function descriptor(from: Uint8Array, at: number, length: number): LeaseDescriptor {
   return {
-    arena: view.getUint32(at, true),
-    incarnation: view.getUint32(at + 4, true),
-    slot: view.getUint32(at + 8, true),
-    offset: view.getUint32(at + 12, true),
+    arena: readUint32(from, at),
+    incarnation: readUint32(from, at + 4),
+    slot: readUint32(from, at + 8),
+    offset: readUint32(from, at + 12),
     length,
   };
+}
+
+// A DataView for each record would cost more than the rest of its header.
+
+const readUint16 = (from: Uint8Array, at: number): number => (from[at] as number) | ((from[at + 1] as number) << 8);
+const readUint32 = (from: Uint8Array, at: number): number =>
+  (readUint16(from, at) | (readUint16(from, at + 2) << 16)) >>> 0;
+
+function writeUint16(into: Uint8Array, at: number, value: number): void {
+  into[at] = value;
+  into[at + 1] = value >>> 8;
+}
+
+function writeUint32(into: Uint8Array, at: number, value: number): void {
+  writeUint16(into, at, value);
+  writeUint16(into, at + 2, value >>> 16);
 }

@@ -5,7 +5,8 @@
 import type { Address, Message } from '../actor.ts';
 import { Fifo } from '../kernel/mailbox.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
-import { type Envelope, EnvelopeWriter, readEnvelope } from './envelope.ts';
+import { type Envelope, EnvelopeWriter, readEnvelope, ringDecoder, ringEncoder } from './envelope.ts';
+import type { Layouts } from './layouts.ts';
 
 /** Envelope kinds. All except `REQUEST` use the reply ring. */
 export const REQUEST = 0;
@@ -50,11 +51,21 @@ interface QueuedReply {
   readonly message: Message;
 }
 
+/** The layouts that each ring has carried. They begin again with the rings. */
+const codecsOf = (layouts: Layouts) => ({
+  requestsOut: ringEncoder(layouts),
+  repliesOut: ringEncoder(layouts),
+  requestsIn: ringDecoder(),
+  repliesIn: ringDecoder(),
+});
+
 export class Link {
   readonly #arenas: ArenaMap;
   readonly #writer: EnvelopeWriter;
   readonly #changed: () => void;
+  readonly #layouts: Layouts;
   #ends: LinkEnds;
+  #codecs: ReturnType<typeof codecsOf>;
   /** The other shard is dead and not replaced yet. */
   #away = false;
   readonly #replies = new Fifo<QueuedReply>();
@@ -72,8 +83,10 @@ export class Link {
    * @param to the other shard.
    * @param changed called when the link needs a flush.
    */
-  constructor(to: number, ends: LinkEnds, arenas: ArenaMap, changed: () => void) {
+  constructor(to: number, ends: LinkEnds, arenas: ArenaMap, layouts: Layouts, changed: () => void) {
     this.#ends = ends;
+    this.#layouts = layouts;
+    this.#codecs = codecsOf(layouts);
     this.#arenas = arenas;
     this.#changed = changed;
     this.#writer = new EnvelopeWriter(arenas, to);
@@ -165,6 +178,7 @@ export class Link {
   /** Reconnects to the replacement shard after the rings have been reset. */
   reconnect(ends: LinkEnds): void {
     this.#ends = ends;
+    this.#codecs = codecsOf(this.#layouts);
     this.#away = false;
   }
 
@@ -200,22 +214,25 @@ export class Link {
 
   #offerHeld(accept: (envelope: Envelope) => boolean): void {
     const held = this.#held;
+    if (held.length === 0) return;
     this.#held = [];
     for (const envelope of held) if (!accept(envelope)) this.#held.push(envelope);
   }
 
   #drain(reader: RecordReader, accept: (envelope: Envelope) => boolean, recordsMax: number): void {
-    if (this.#away) return;
+    if (this.#away || reader.empty) return;
+    const layouts = reader === this.#ends.requestsIn ? this.#codecs.requestsIn : this.#codecs.repliesIn;
     reader.drain(recordsMax, (bytes, at, length) => {
-      const envelope = readEnvelope(bytes, at, length, this.#arenas);
+      const envelope = readEnvelope(bytes, at, length, this.#arenas, layouts);
       if (!accept(envelope)) this.#held.push(envelope);
     });
     if (reader.writerWaits()) this.#ends.ring();
   }
 
   #write(ring: RecordWriter, kind: number, target: Address, sender: Address, message: Message): Outcome {
-    let length = this.#writer.prepare(kind, target, sender, message);
-    if (length > ring.recordBytesMax) length = this.#writer.prepare(kind, target, sender, message, 0);
+    const layouts = kind === REQUEST ? this.#codecs.requestsOut : this.#codecs.repliesOut;
+    let length = this.#writer.prepare(kind, target, sender, message, layouts);
+    if (length > ring.recordBytesMax) length = this.#writer.prepare(kind, target, sender, message, null, 0);
     if (length < 0) return 'starved';
     const at = ring.claim(length);
     if (at < 0) return 'full';
