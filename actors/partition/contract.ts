@@ -170,7 +170,8 @@ export type PartitionResponse =
       /** From partition 0 of an ordered topic that has several. */
       readonly ticket?: Ticket;
     }
-  | { readonly type: 'ready'; readonly request: number }
+  /** `batchBytes` is the size of the batch at the watched offset, if that batch is in memory. */
+  | { readonly type: 'ready'; readonly request: number; readonly batchBytes?: number | undefined }
   | {
       readonly type: 'found';
       readonly request: number;

@@ -330,6 +330,7 @@ export class Fetches {
       (request) => ({ type: 'watch', request, offset, uncommitted, follower: of.atFollower, leaderEpoch }),
       (response) => {
         of.watch = undefined;
+        const batchBytes = response.type === 'ready' ? response.batchBytes : undefined;
         // If the partition terminated or its leader changed, read again: that either finds it or returns the error.
         if (
           response.type === 'ready' ||
@@ -337,7 +338,7 @@ export class Fetches {
           response.fault.code === 'UNAVAILABLE' ||
           (response.fault.code === 'NOT_LEADER' && !this.#context.redirects)
         )
-          this.#step(session, () => session.machine.ready(of));
+          this.#step(session, () => session.machine.ready(of, batchBytes));
         else this.#step(session, () => session.machine.failed(of, response.fault));
       },
       Number.POSITIVE_INFINITY,

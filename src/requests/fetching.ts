@@ -6,11 +6,18 @@
 import { assert } from '../model/assert.ts';
 import type { Fault, FaultCode } from '../model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../model/ids.ts';
+import { KIB } from '../model/limits.ts';
 import type { AbortedRecords, FetchReply, FetchRequest } from './request.ts';
 import type { PartitionInEpoch, TopicIdPartition } from './topic-id-partition.ts';
 
-/** Maximum concurrent reads per session. */
+/** Maximum concurrent reads per session. Each may return a batch of any size, whatever its limit. */
 const READS_MAX = 4;
+/**
+ * A partition whose next batch is known to be small gets a short read. Many of those run at once, so that a consumer at the
+ * end of many partitions needs one exchange with each shard, instead of one for every four partitions.
+ */
+const SHORT_READ_BYTES = 32 * KIB;
+const SHORT_READS_MAX = 128;
 const NO_BYTES = new Uint8Array(0);
 /** These also withhold the partition's records that the fetch has collected. Other faults follow those records. */
 const OUTDATING: readonly FaultCode[] = ['FENCED_LEADER_EPOCH', 'NOT_LEADER', 'UNKNOWN_PARTITION'];
@@ -39,6 +46,8 @@ export class FetchPartition implements TopicIdPartition {
   lastFetch = 0;
   /** Response bytes reserved for the read in flight. */
   reserved = 0;
+  /** The next read, or the one in flight, is a short one. */
+  isShort = false;
   /** The partition's records did not fit in the previous response. */
   isDeferred = false;
   /** Why the partition was removed, if that also outdates its records. */
@@ -124,7 +133,7 @@ export class FetchSession<Hold> {
    * each old-generation table keeps its successor alive.
    */
   readonly #ready: FetchPartition[] = [];
-  /** Partitions that have more data but reached their byte limit for this response. */
+  /** Partitions that have more data, but must wait for the next response. */
   readonly #exhausted = new Set<FetchPartition>();
   /** Partitions first read since the previous response. */
   readonly #seen: FetchPartition[] = [];
@@ -137,6 +146,7 @@ export class FetchSession<Hold> {
   /** Sequence number of the current fetch. */
   #number = 0;
   #reads = 0;
+  #shortReads = 0;
   #reserved = 0;
   #locating = 0;
   /** The isolation level is read_uncommitted. */
@@ -192,12 +202,24 @@ export class FetchSession<Hold> {
     this.#advance();
   }
 
-  /** Called when a watched partition has new records. */
-  ready(entry: FetchPartition): void {
+  /**
+   * Called when a watched partition has new records. A fetch that has enough reads no partition again for them, and none
+   * at all once it has expired. Otherwise, steady writes to many partitions would delay its response until it was full.
+   * @param batchBytes the size of the first new batch, if it is known.
+   */
+  ready(entry: FetchPartition, batchBytes = Number.POSITIVE_INFINITY): void {
     if (entry.state !== 'watched') return;
     entry.state = 'ready';
-    this.#ready.push(entry);
+    entry.isShort = batchBytes <= SHORT_READ_BYTES;
+    const fetch = this.#fetch;
+    const hasEnough = fetch !== null && fetch.bytes > 0 && fetch.bytes >= fetch.bytesMin;
+    if (hasEnough && (fetch.expired || this.#hasReturned(entry))) this.#exhausted.add(entry);
+    else this.#ready.push(entry);
     this.#advance();
+  }
+
+  #hasReturned(entry: FetchPartition): boolean {
+    return entry.lastFetch === this.#number && entry.bytesReturned > 0;
   }
 
   /**
@@ -359,7 +381,8 @@ export class FetchSession<Hold> {
     if (fetch === null) return;
     for (let entry = this.#ready[0]; entry !== undefined; entry = this.#ready[0]) {
       const space = fetch.bytesMax - fetch.bytes - this.#reserved;
-      if (fetch.cut || this.#reads === READS_MAX || space <= 0 || isResponseFull(fetch, entry.bytesMax)) break;
+      const isBusy = entry.isShort ? this.#shortReads === SHORT_READS_MAX : this.#reads === READS_MAX;
+      if (fetch.cut || isBusy || space <= 0 || isResponseFull(fetch, entry.bytesMax)) break;
       this.#ready.shift();
       if (entry.state === 'gone') continue;
       if (entry.lastFetch !== this.#number) {
@@ -369,27 +392,31 @@ export class FetchSession<Hold> {
       if (isPartitionFull(entry, fetch)) this.#exhausted.add(entry);
       else this.#read(entry, Math.min(entry.bytesMax - entry.bytesReturned, space), space);
     }
-    if (this.#reads > 0 || this.#locating > 0) return;
+    if (this.#reads + this.#shortReads > 0 || this.#locating > 0) return;
     const full = fetch.bytes >= Math.min(fetch.bytesMin, fetch.bytesMax) || this.#exhausted.size > 0;
     if (full || fetch.cut || fetch.expired || fetch.parts.some((part) => part.fault !== undefined))
       this.#respond(fetch);
   }
 
   /** A deferred partition reserves all remaining space, so that no other partition can displace it again. */
-  #read(entry: FetchPartition, bytesMax: number, space: number): void {
+  #read(entry: FetchPartition, allowed: number, space: number): void {
+    const bytesMax = entry.isShort ? Math.min(allowed, SHORT_READ_BYTES) : allowed;
     entry.state = 'reading';
     entry.reserved = entry.isDeferred ? space : bytesMax;
     entry.isDeferred = false;
-    this.#reads++;
+    if (entry.isShort) this.#shortReads++;
+    else this.#reads++;
     this.#reserved += entry.reserved;
     this.effects.push({ type: 'read', of: entry, offset: entry.next, bytesMax, uncommitted: this.#uncommitted });
   }
 
   #finishRead(entry: FetchPartition): void {
-    this.#reads--;
+    if (entry.isShort) this.#shortReads--;
+    else this.#reads--;
+    entry.isShort = false;
     this.#reserved -= entry.reserved;
     entry.reserved = 0;
-    assert(this.#reads >= 0 && this.#reserved >= 0, 'a read completed twice');
+    assert(this.#reads >= 0 && this.#shortReads >= 0 && this.#reserved >= 0, 'a read completed twice');
   }
 
   #advancePast(entry: FetchPartition, { end, stable, next, bytes }: Records): void {
@@ -432,8 +459,7 @@ export class FetchSession<Hold> {
   #reportOffsets({ parts, reported }: Fetch<Hold>, some: Iterable<FetchPartition>): void {
     for (const entry of some) {
       const { topic, partition, begin, end, stable } = entry;
-      const gave = entry.lastFetch === this.#number && entry.bytesReturned > 0;
-      if (!entry.hasOffsets || gave || entry.state === 'gone') continue;
+      if (!entry.hasOffsets || this.#hasReturned(entry) || entry.state === 'gone') continue;
       parts.push({ topic, partition, begin, end, stable, bytes: NO_BYTES });
       reported.push(entry);
     }

@@ -36,6 +36,8 @@ class World {
   readonly pending: Effect[] = [];
   reads = 0;
   watched = 0;
+  /** The size that partitions report for a new batch. */
+  batchBytes: number | undefined;
   #hold = 0;
 
   /** Simulates a full response buffer for the first pending read. */
@@ -62,7 +64,7 @@ class World {
     const watch = this.watches.get(partition);
     if (watch === undefined || watch.offset >= end) return;
     this.watches.delete(partition);
-    this.session.ready(watch.of);
+    this.session.ready(watch.of, this.batchBytes);
   }
   #perform(effect: Effect): void {
     switch (effect.type) {
@@ -175,6 +177,47 @@ test('an idle partition costs one watch and no work per fetch', (t) => {
   t.is(world.answers.length, 51);
   t.is(world.reads - reads, 50);
   t.is(world.watched - watched, 50);
+});
+
+/** Returns a session that waits at the end of its partitions. */
+function waitingAt(partitions: number): World {
+  const world = new World();
+  const added = Array.from({ length: partitions }, (_, n) => add(n, 0, 1_000_000));
+  world.session.fetch(1, fetchOf({ add: added, bytesMax: 50_000_000 }));
+  world.settle();
+  return world;
+}
+
+test('steady writes to many partitions do not hold back a response', (t) => {
+  for (const isExpired of [false, true]) {
+    const world = waitingAt(60);
+    for (let written = 0; world.answers.length === 0 && written < 10_000; written++) {
+      world.append(written % 60, 10);
+      if (written === 10 && isExpired) world.session.expire(1);
+      if (written > 0) world.step();
+    }
+    const partitions = world.answers.flatMap(({ parts }) => parts.map(({ partition }) => partition));
+    t.is(world.answers.length, 1);
+    t.is(new Set(partitions).size, partitions.length);
+    t.true(partitions.length <= (isExpired ? 11 : 60));
+  }
+});
+
+test('many partitions are read at once only if their new batches are small', (t) => {
+  for (const [batchBytes, expected] of [
+    [1_000, 128],
+    [1_000_000, 4],
+    [undefined, 4],
+  ] as const) {
+    const world = waitingAt(200);
+    world.batchBytes = batchBytes;
+    for (let n = 0; n < 200; n++) world.append(n, 10);
+    const limits = world.session.effects.flatMap((effect) => (effect.type === 'read' ? [effect.bytesMax] : []));
+    t.is(limits.length, expected);
+    t.true(limits.reduce((sum, bytes) => sum + bytes) <= 4 * 2 ** 20);
+    world.settle();
+    t.is(world.answers[0]?.parts.length, 200);
+  }
 });
 
 test('partitions are served round-robin when they do not all fit', (t) => {
@@ -349,8 +392,9 @@ test('any interleaving delivers every record once and in order, and releases all
     fc.record({ do: fc.constant('seek' as const), partition: fc.nat(4), back: fc.nat(30) }),
   );
   fc.assert(
-    fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
+    fc.property(fc.array(step, { maxLength: 60 }), fc.constantFrom(undefined, 10), (steps, batchBytes) => {
       const world = new World();
+      world.batchBytes = batchBytes;
       const next = [0, 0, 0, 0, 0];
       let token = 1;
       let reported = 0;

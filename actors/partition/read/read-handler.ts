@@ -241,8 +241,16 @@ export class ReadHandler {
 
   /** A partition with a remote store checks each read against it first, so its watchers must send their own. */
   #fire({ request, offset, bytesMax, uncommitted = false, leaderEpoch }: Request<'watch'>, from: Address): void {
-    if (bytesMax === undefined || this.readRemote !== null) this.#reply(from, { type: 'ready', request });
+    if (bytesMax === undefined || this.readRemote !== null)
+      this.#reply(from, { type: 'ready', request, batchBytes: this.#recentBatchBytes(offset) });
     else this.read({ type: 'read', request, offset, bytesMax, uncommitted, leaderEpoch }, from);
+  }
+
+  #recentBatchBytes(offset: Offset): number | undefined {
+    const chunk = this.#log.chunks.findLast(({ first }) => first <= offset);
+    if (chunk === undefined || offset >= chunk.next) return undefined;
+    const index = chunk.indexOf(offset);
+    return chunk.endAt(index) - chunk.positionAt(index);
   }
 
   unwatch(request: number, from: Address): void {
