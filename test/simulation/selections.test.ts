@@ -132,6 +132,31 @@ test('a barrier does not wait for the periodic progress of an idle coordinator',
   }
 });
 
+test('a message that reaches the distributor before the new filter is not skipped', script, function* (run) {
+  const [publisher, ...others] = yield* devices(run);
+  let delayed: (() => unknown)[] | null = null;
+  for (const { router } of run.pickNode().shards) {
+    const send = router.send.bind(router);
+    router.send = (to, message, from) => {
+      if (delayed === null || message.type !== 'select' || !('update' in message)) return send(to, message, from);
+      delayed.push(() => send(to, message, from));
+      return 'sent';
+    };
+  }
+  for (const [index, { link, received }] of others.slice(0, 3).entries()) {
+    yield* run.cluster.sleep(1_500);
+    delayed = [];
+    yield* link.subscribe(`new/${index}`, 0);
+    yield* publisher.publish(`new/${index}`, 'first');
+    yield* run.cluster.sleep(100);
+    run.check(delayed.length > 0, 'no filter was delayed');
+    for (const send of delayed.splice(0)) send();
+    delayed = null;
+    yield* run.cluster.sleep(PROMPT_MS);
+    run.check(received.join() === 'first', `the subscriber got '${received}'`);
+  }
+});
+
 // In a cluster, the steps of a SUBSCRIBE take long enough for a change to fall between them.
 test(
   'a subscriber gets every retained value that is set during its SUBSCRIBE',

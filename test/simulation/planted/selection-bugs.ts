@@ -66,9 +66,6 @@ const scripted: readonly PlantedBug[] = [
     planted: 'if (known !== undefined) return true;',
     why: 'new records at the same offsets are skipped',
   },
-];
-
-const mqtt: readonly PlantedBug[] = [
   {
     name: 'selection kept although the filters have changed',
     file: 'actors/mqtt/distributor.ts',
@@ -128,7 +125,6 @@ const moves: readonly PlantedBug[] = [
 
 export const selectionBugs: readonly PlantedBug[] = [
   ...scripted.map((bug) => ({ test: 'test/simulation/selections.test.ts', ...bug })),
-  ...mqtt.map((bug) => ({ ...bug, workload: 'mqtt' })),
   ...amqp.map((bug) => ({ ...bug, workload: 'amqp' })),
   ...moves.map((bug) => ({ ...bug, workload: 'rolling-restart' })),
 ].map((bug) => ({ ...bug, name: `selections: ${bug.name}` }));
