@@ -1,39 +1,12 @@
 /** The loads of the scaling benchmark. Each can be divided among several nodes. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../../src/client/index.ts';
-import { LoadGenerator, type Load as MqttLoad } from '../../support/mqtt-load.ts';
-import { amqpPublishers, inLoops, kafkaSenders, type Load, rocketmqConnections, SETTLE_MS } from '../small/loads.ts';
+import { amqpPublishers, inLoops, kafkaSenders, type Load, mqtt, pairs, rocketmqConnections } from '../small/loads.ts';
 
 export interface Workload {
   readonly about: string;
   /** @param part turns a number of clients into that of one node. */
   load(part: (count: number) => number): Load;
 }
-
-/** @param perSecond sends single messages at this rate, instead of as many as the windows allow. */
-const mqtt =
-  (load: MqttLoad, perSecond?: number): Load =>
-  async ({ ports }) =>
-  async (seconds, report) => {
-    const generator = await LoadGenerator.connect(ports?.mqtt as number, load);
-    const startedAt = performance.now();
-    let sent = 0;
-    const pace = (): void => {
-      const due = ((performance.now() - startedAt) * (perSecond as number)) / 1_000;
-      for (; sent < due; sent++) generator.allowOne(sent % load.publishers);
-    };
-    const timer = perSecond === undefined ? undefined : setInterval(pace, 1);
-    if (timer === undefined) generator.allow(Number.POSITIVE_INFINITY);
-    try {
-      for (const ms of [SETTLE_MS, 1_000 * seconds])
-        await generator.orFail(sleep(ms)).then(() => report(generator.completed));
-    } finally {
-      clearInterval(timer);
-      generator.close();
-    }
-  };
-
-const pairs = (count: number, window = 1): MqttLoad => ({ publishers: count, subscribers: count, qos: 1, window });
 
 /** A third each of `prefix/name/#`, `+/name`, and shared subscriptions with two members. */
 function fleetFilters(name: string, index: number): string[] {

@@ -37,7 +37,21 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
     peer: servers.kafkaCluster,
     peerWarmSeconds: 150,
   },
-  mqtt: { about: '500 devices at QoS 1, 10 subscribers', load: loads.mqttDevices, peer: servers.mosquitto },
+  mqtt: {
+    about: '500 devices at QoS 1, 10 subscribers',
+    load: loads.mqtt({ publishers: 500, subscribers: 10, qos: 1, window: 1 }),
+    peer: servers.mosquitto,
+  },
+  devices: {
+    about: '480 devices at QoS 1, each with a subscriber',
+    load: loads.mqtt(loads.pairs(480)),
+    peer: servers.mosquitto,
+  },
+  trickle: {
+    about: '300 messages per second from those devices',
+    load: loads.mqtt(loads.pairs(480), 300),
+    peer: servers.mosquitto,
+  },
   amqp: {
     about: '200 publishers that wait for each confirm and delivery, 10 queues',
     load: loads.amqpPublishers({ publishers: 200, queues: 10, unconfirmed: 1, undelivered: 1 }),
@@ -61,6 +75,8 @@ export interface Comparison {
   /** Roots of other checkouts. */
   readonly against: readonly string[];
   readonly withPeers: boolean;
+  /** Also measures this checkout with these numbers of shards, except in a cluster. */
+  readonly shards?: readonly number[];
   readonly runs: number;
   readonly seconds: number;
   readonly warmSeconds: number;
@@ -84,7 +100,11 @@ async function measure({ pids }: servers.Server, load: loads.Run, seconds: numbe
 async function rowsOf(name: string, site: servers.Site, comparison: Comparison): Promise<string[][]> {
   const { load, own = servers.callboard, peer, peerWarmSeconds = 0 } = WORKLOADS[name] as Workload;
   const { against, withPeers, runs, seconds, warmSeconds } = comparison;
-  const others = against.map((root) => () => own(site, resolve(root)));
+  const counts = own === servers.callboard ? (comparison.shards ?? []) : [];
+  const others = [
+    ...counts.map((shards) => () => servers.callboard(site, undefined, shards)),
+    ...against.map((root) => () => own(site, resolve(root))),
+  ];
   await using cleanup = new AsyncDisposableStack();
   const sides = [];
   for (const start of [own, ...others, ...(withPeers && peer ? [peer] : [])]) {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../../src/client/index.ts';
-import { LoadGenerator } from '../../support/mqtt-load.ts';
+import { LoadGenerator, type Load as MqttLoad } from '../../support/mqtt-load.ts';
 import { frameOf, javaSendHeader, Remoting } from '../../support/rocketmq-wire.ts';
 import { createTopic } from '../cluster/clusters.ts';
 import { ACCOUNT } from '../kafka/broker.ts';
@@ -16,7 +16,7 @@ export type Run = (seconds: number, report: (messages: number) => void) => Promi
 /** Prepares a server for its runs. */
 export type Load = (server: Server, site: Site) => Promise<Run>;
 
-export const SETTLE_MS = 500;
+const SETTLE_MS = 500;
 const VALUE = Buffer.alloc(1_024, 'x');
 
 /** Runs one of the Go generators, which print the two counts. */
@@ -62,19 +62,36 @@ export const amqpPublishers =
     return generator(program, { ...flags, port: ports?.amqp });
   };
 
-export const mqttDevices: Load =
+/** @param perSecond sends single messages at this rate, instead of as many as the windows allow. */
+export const mqtt =
+  (load: MqttLoad, perSecond?: number): Load =>
   async ({ ports }) =>
   async (seconds, report) => {
-    const load = { publishers: 500, subscribers: 10, qos: 1, window: 1 } as const;
-    const devices = await LoadGenerator.connect(ports?.mqtt as number, load);
-    devices.allow(Number.POSITIVE_INFINITY);
+    const generator = await LoadGenerator.connect(ports?.mqtt as number, load);
+    const startedAt = performance.now();
+    let sent = 0;
+    const pace = (): void => {
+      const due = ((performance.now() - startedAt) * (perSecond as number)) / 1_000;
+      for (; sent < due; sent++) generator.allowOne(sent % load.publishers);
+    };
+    const timer = perSecond === undefined ? undefined : setInterval(pace, 1);
+    if (timer === undefined) generator.allow(Number.POSITIVE_INFINITY);
     try {
       for (const ms of [SETTLE_MS, 1_000 * seconds])
-        await devices.orFail(sleep(ms)).then(() => report(devices.completed));
+        await generator.orFail(sleep(ms)).then(() => report(generator.completed));
     } finally {
-      devices.close();
+      clearInterval(timer);
+      generator.close();
     }
   };
+
+/** Each publisher has a subscriber of its own. */
+export const pairs = (count: number, window = 1): MqttLoad => ({
+  publishers: count,
+  subscribers: count,
+  qos: 1,
+  window,
+});
 
 export const nativeSenders: Load = async ({ brokers = [], ports }) => {
   await createTopic(brokers, 'bench', 6);

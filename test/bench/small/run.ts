@@ -7,6 +7,7 @@ Needs Linux, Go, Mosquitto, micromamba for RabbitMQ, and the tools of bench:kafk
 
   --only NAME     run only this workload; may be given several times (default: those with a peer)
   --against ROOT  also measure another checkout; may be given several times
+  --shards N      also measure a node with N shards, each with 1 GiB; may be given several times
   --no-peers      leave out the other brokers
   --runs N        counted runs of each server (default 5)
   --seconds N     length of a run (default 4)
@@ -20,6 +21,7 @@ const { values } = parseArgs({
   options: {
     only: { type: 'string', multiple: true, default: Object.keys(WORKLOADS).filter((name) => WORKLOADS[name]?.peer) },
     against: { type: 'string', multiple: true, default: [] },
+    shards: { type: 'string', multiple: true, default: [] },
     'no-peers': { type: 'boolean', default: false },
     runs: { type: 'string', default: '5' },
     seconds: { type: 'string', default: '4' },
@@ -28,9 +30,9 @@ const { values } = parseArgs({
   },
 });
 
-function positive(name: 'runs' | 'seconds' | 'warm'): number {
-  if (!(Number(values[name]) > 0)) throw new Error(`--${name} must be above 0; got ${values[name]}`);
-  return Number(values[name]);
+function positive(name: 'runs' | 'seconds' | 'warm' | 'shards', value = values[name]): number {
+  if (!(Number(value) > 0)) throw new Error(`--${name} must be above 0; got ${value}`);
+  return Number(value);
 }
 
 if (values.help) console.log(HELP);
@@ -38,6 +40,7 @@ else
   await compareWorkloads({
     workloads: values.only,
     against: values.against,
+    shards: values.shards.map((count) => positive('shards', count)),
     withPeers: !values['no-peers'],
     runs: positive('runs'),
     seconds: positive('seconds'),

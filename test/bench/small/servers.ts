@@ -26,13 +26,14 @@ export interface Site {
 export type StartServer = (site: Site) => Promise<Server>;
 
 /** @param checkout the root of another checkout, with its packages installed. */
-export async function callboard(site: Site, checkout?: string): Promise<Server> {
+export async function callboard(site: Site, checkout?: string, shards?: number): Promise<Server> {
   const first = await freePorts(4);
   const ports = { native: first, mqtt: first + 1, amqp: first + 2, rocketmq: first + 3 };
   const flags = Object.entries(ports).map(([protocol, port]) => `--${protocol}-port=${port}`);
+  if (shards !== undefined) flags.push(`--shards=${shards}`, `--memory=${shards}GiB`);
   const broker = new Broker('callboard', { ...site, nodeFlags: [], flags, checkout });
   await broker.start();
-  const name = checkout ?? 'Callboard';
+  const name = checkout ?? (shards === undefined ? 'Callboard' : `Callboard, ${shards} shards`);
   return { name, pids: [broker.pid], brokers: [broker.address], ports, stop: () => broker.dispose() };
 }
 
