@@ -30,7 +30,7 @@ const dependencies: Dependencies = {
     const { runNode } = await import('./node.ts');
     const node = await runNode(settings, { connectorFile });
     const { keepCompiled, tuneEngine } = await import('../runtime/threads/v8-tuning.ts');
-    tuneEngine();
+    tuneEngine(settings.memory);
     keepCompiled();
     return node;
   },

@@ -1,6 +1,7 @@
 /** V8 settings for processes and threads that the broker owns. They are not applied to an embedding application. */
 import * as module from 'node:module';
 import { setFlagsFromString } from 'node:v8';
+import { limitYoungGeneration } from './collector.ts';
 
 const FLAGS = [
   // By default, compiler memory is freed by a low-priority background task, which leaves 10 to 20 MiB allocated after a
@@ -17,8 +18,15 @@ const FLAGS = [
   '--heap-growing-percent=300',
 ] as const;
 
-/** Call after startup. Changing flags invalidates cached code, including Node's own, which would cost 20 ms. */
-export function tuneEngine(): void {
+/** The main thread's young generation may take this fraction of the node's memory. */
+const YOUNG_SHARE = 1 / 15;
+
+/**
+ * Call on the main thread, after startup. Changing flags invalidates cached code, including Node's own, which would cost 20 ms.
+ * @param memory the node's setting, in bytes.
+ */
+export function tuneEngine(memory: number): void {
+  limitYoungGeneration(YOUNG_SHARE * memory);
   // V8 prints an error for an unknown flag, and Node 20 has no Maglev compiler.
   const hasMaglev = Number.parseInt(process.versions.node, 10) >= 22;
   for (const flag of FLAGS) if (hasMaglev || !flag.includes('maglev')) setFlagsFromString(flag);

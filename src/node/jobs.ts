@@ -5,10 +5,9 @@
 
 import { hash } from 'node:crypto';
 import * as module from 'node:module';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { isMainThread } from 'node:worker_threads';
 import { crc32c } from '@node-rs/crc32';
+import { collector } from '../../runtime/threads/collector.ts';
 import { compress, decompress } from '../compression/compression.ts';
 import { openLz4Frame } from '../compression/lz4-frame.ts';
 import { type BatchBodies, decompressBodies } from '../core/delivery/record-decoding.ts';
@@ -42,28 +41,15 @@ if (!isMainThread) module.flushCompileCache?.();
  */
 const GC_THRESHOLD_BYTES = 8 * MIB;
 let allocatedBytes = 0;
-let collect: NodeJS.GCFunction | null = null;
 
 /** Frees large decompressed buffers before the next batch and at the end of a job. */
 function collectIfNeeded(): void {
   if (allocatedBytes < GC_THRESHOLD_BYTES) return;
   allocatedBytes = 0;
-  collect ??= exposeCollector();
+  const collect = collector();
   collect();
   // Buffers are freed in the background, which lags on a busy machine. Any later collection waits for that to finish.
   collect({ type: 'minor' });
-}
-
-/** Restores the flag afterwards, because a thread that starts with different flags cannot use the compile cache. */
-function exposeCollector(): NodeJS.GCFunction {
-  let exposed = globalThis.gc;
-  // Flags are process-wide, so another job thread may restore this one before the context is created.
-  while (exposed === undefined) {
-    setFlagsFromString('--expose-gc');
-    exposed = runInNewContext('globalThis.gc');
-    setFlagsFromString('--no-expose-gc');
-  }
-  return exposed;
 }
 
 function afterCollecting<T>(result: T): T {

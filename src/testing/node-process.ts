@@ -27,7 +27,7 @@ const node = await runNode(
   settings,
   settings['cluster.join'] ? { shardUrl: import.meta.url.replace(/node-process(?=\.\w+$)/, 'faulty-shard') } : {},
 );
-tuneEngine();
+tuneEngine(settings.memory);
 keepCompiled();
 for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => void node.stop().catch(console.error));
 process.send?.('listening');

@@ -13,7 +13,7 @@ interface HeapReport {
 const flags = JSON.parse(process.argv[2] ?? '{}') as Record<string, unknown>;
 const { settings } = resolveSettings({ flags, machine: thisMachine() });
 const node = await runNode(settings);
-tuneEngine();
+tuneEngine(settings.memory);
 
 process.on('message', (order: 'heap' | 'stop') => {
   if (order === 'stop') void node.stop().then(() => process.disconnect?.());
