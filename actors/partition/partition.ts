@@ -621,7 +621,13 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     } else if (log.segments.length > 0 && !flushing.clean) {
       flushing.wantClean();
       writer.pump();
-    } else this.#claim.leave(writer, log.logEndOffset, () => this.#context.stop());
+    } else {
+      // A first producer snapshot needs another manifest, or its loss would go unnoticed.
+      const { keepsProducers } = log;
+      this.#claim.leave(writer, log.logEndOffset, () =>
+        log.keepsProducers === keepsProducers ? this.#context.stop() : this.#advance(),
+      );
+    }
   }
 }
 

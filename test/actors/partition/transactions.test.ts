@@ -265,6 +265,15 @@ for (const [what, kind] of [
   });
 }
 
+test('a producer snapshot that was first written at a shutdown is rebuilt if it is lost', (t) => {
+  const world = new StorageWorld();
+  const filled = fill(t, world, 150);
+  t.throws(() => statesOf(world));
+  world.stop();
+  lose(world, producersPath(id(P)));
+  checkRecovery(t, world, filled, /is missing; rebuilding it from the log/);
+});
+
 for (const kind of ['process', 'stop'] as const) {
   test(`recovery falls back to the previous producer snapshot if the latest is corrupt: ${kind}`, (t) => {
     const world = new StorageWorld(SMALL_FILES);
