@@ -377,9 +377,12 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
 
   /** If another node leads, either it or the sender has yet to learn of a move. */
   #refusalOf(failure: Fault): Fault {
+    return failure.code === 'NOT_LEADER' && this.#isLedElsewhere ? { ...failure, moved: true } : failure;
+  }
+
+  get #isLedElsewhere(): boolean {
     const { metadata } = this.#client;
-    const isLedElsewhere = (metadata.leaderOf(this.#parts.engine.log) ?? metadata.node) !== metadata.node;
-    return failure.code === 'NOT_LEADER' && isLedElsewhere ? { ...failure, moved: true } : failure;
+    return (metadata.leaderOf(this.#parts.engine.log) ?? metadata.node) !== metadata.node;
   }
 
   #serve(message: QueueCoordinatorRequest | RetentionQuery, from: Address): void {
@@ -425,7 +428,13 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   }
 
   #drain(): void {
-    if (this.#phase === 'vacant') this.#redirectQueued();
+    // A late request has started this incarnation. Any other reason than `moved` would look like a failure to its senders.
+    if (this.#phase === 'vacant' || (this.#phase === 'loading' && this.#isLedElsewhere)) {
+      this.#redirectQueued();
+      this.#phase = 'ended';
+      this.#context.stop('moved');
+      return;
+    }
     if (this.#phase === 'serving') {
       for (const extension of this.#parts.engine.extensions.values()) extension.draining?.();
       this.#parts.engine.checkpoint();

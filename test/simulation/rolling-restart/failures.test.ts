@@ -229,6 +229,28 @@ test('a move stops waiting for a busy coordinator when another node fails', (t) 
   t.deepEqual(violations, []);
 });
 
+test('a coordinator that a late request has started again still reports a move when its node stops', (t) => {
+  const filter = '$share/readers/news';
+  const log = coordinatorOfScope(filter);
+  const violations = simulate(log, function* (run, leader) {
+    const link = new Link(run, { clientId: 'reader' });
+    if (yield* link.accepted()) yield* link.subscribe(filter, 1);
+    const reasons: string[] = [];
+    for (const { router } of leader.shards) {
+      const notify = router.notifyWatchers.bind(router);
+      router.notifyWatchers = (cell, ended, reason) => {
+        if (ended.name === `queue-coordinator/${log}` && cell.watchers !== null) reasons.push(reason);
+        notify(cell, ended, reason);
+      };
+    }
+    yield* run.cluster.sleep(300);
+    leader.stop(t.true);
+    yield* run.cluster.sleep(1_000);
+    t.deepEqual(reasons, ['moved', 'moved']);
+  });
+  t.deepEqual(violations, []);
+});
+
 for (const [qos0, filter] of [
   ['log', 'news'],
   ['log', '$share/readers/news'],
