@@ -29,11 +29,12 @@ export function startSource({ cluster }: Run, adjustInit = (init: NodeInit): Nod
 }
 
 export function* mirrorCommand<A extends MirrorAction>(
-  { cluster }: Run,
+  run: Run,
   action: A,
   options: MirrorOptions[A],
   afterFailure?: () => Task,
 ): Task<MirrorResults[A]> {
+  const { cluster } = run;
   const client = cluster.client(action);
   const first = { call: 'mirror', action, name: 'old', options: JSON.stringify(options) } as const;
   for (let job: string | undefined; ; ) {
@@ -43,5 +44,8 @@ export function* mirrorCommand<A extends MirrorAction>(
     if (reply) cluster.trace(`mirror ${action}: ${reply.progress}`);
     if (!reply) yield* cluster.reconnect(client);
     if (!reply && afterFailure) yield* afterFailure();
+    // A creation that has failed may have stored the mirror, and would then be refused for ever.
+    if (!reply && action === 'create' && (yield* mirrorCommand(run, 'list', {})).length > 0)
+      return (yield* mirrorCommand(run, 'status', {})) as MirrorResults[A];
   }
 }
