@@ -109,6 +109,7 @@ export interface QuorumStatus {
   /** Index of the last committed entry of the metadata log. */
   readonly committed: number;
   readonly nodes: readonly { readonly node: NodeId; readonly voter: boolean; readonly applied: number }[];
+  readonly unbalanced?: boolean;
 }
 
 export type CatalogResponse =

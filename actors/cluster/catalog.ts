@@ -11,6 +11,7 @@ import { Catalog } from '../../src/core/catalog/catalog.ts';
 import { AutoRebalance } from '../../src/core/catalog/cluster/auto-rebalance.ts';
 import { applyCommand } from '../../src/core/catalog/cluster/commands.ts';
 import { Draft } from '../../src/core/catalog/cluster/draft.ts';
+import { wouldRebalanceHelp } from '../../src/core/catalog/cluster/placement.ts';
 import { Reconciler } from '../../src/core/catalog/cluster/reconciler.ts';
 import { Absences, nodeOfServer, serverIdOf, wantedVoters } from '../../src/core/catalog/cluster/voters.ts';
 import { type CatalogRecord, decodeCatalogRecord, erasesHistory } from '../../src/core/catalog/record.ts';
@@ -19,7 +20,7 @@ import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS } from '../../src/model/features.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
-import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
+import type { ClusterInfo, ClusterRecord } from '../../src/model/metadata/cluster.ts';
 import type { NodeCommand } from '../../src/model/metadata/cluster-commands.ts';
 import { isDisabling } from '../../src/model/metadata/health.ts';
 import type { CatalogInit } from '../catalog/catalog.ts';
@@ -99,6 +100,7 @@ class ClusterCatalog implements Actor<Inbox> {
   #absent: NodeId[] = [];
   #reconciler = new Reconciler();
   #autoRebalance = new AutoRebalance();
+  #balance: { readonly of: ClusterInfo; readonly isUneven: boolean } | undefined;
   #catalog = new Catalog();
   #bootstrap: Bootstrap | null = null;
   #raft: Pick<RaftUpdate, 'index' | 'term' | 'leader' | 'voters'> = { index: 0, term: 0, leader: null, voters: [] };
@@ -489,7 +491,16 @@ class ClusterCatalog implements Actor<Inbox> {
       voter: voters.some((server) => nodeOfServer(server) === id),
       applied: this.#published.get(id) ?? 0,
     }));
-    return { controller: this.#context.node, term, committed: index, nodes };
+    const unbalanced = this.#isUnbalanced();
+    return { controller: this.#context.node, term, committed: index, nodes, ...(unbalanced && { unbalanced }) };
+  }
+
+  /** Every node asks several times a minute, and the answer takes a pass over all partitions. */
+  #isUnbalanced(): boolean {
+    const { cluster } = this.#catalog.shared;
+    if (this.#balance?.of !== cluster.info)
+      this.#balance = { of: cluster.info, isUneven: wouldRebalanceHelp(new Draft(cluster), this.#catalog.topics()) };
+    return this.#balance.isUneven;
   }
 
   #propose(records: readonly CatalogRecord[], decideAgain: () => void, settle: Entry['settle'] = () => {}): void {

@@ -39,7 +39,7 @@ export function decideInCluster(
   const draft = new Draft(catalog.shared.cluster);
   if (message.type === 'cluster') {
     const { command } = message;
-    const moves = command.kind === 'rebalance' ? planRebalance(draft) : [];
+    const moves = command.kind === 'rebalance' ? planRebalance(draft, catalog.topics()) : [];
     const fault =
       applyCommand(
         draft,

@@ -53,6 +53,8 @@ export interface QuorumReport {
   readonly committed: number;
   readonly at: number;
   readonly nodes: readonly { readonly node: number; readonly voter: boolean; readonly applied: number }[];
+  /** Set if a rebalance would spread the leaders more evenly over the nodes and their shards. */
+  readonly unbalanced?: boolean;
 }
 
 export interface ClusterStatus {

@@ -14,6 +14,8 @@ import {
   type StorageClass,
 } from '../../src/model/metadata/cluster.ts';
 
+const plan = (draft: Draft) =>
+  planRebalance(draft, [{ partitions: [...draft.base.assignments.keys()].filter((partition) => partition >= 64) }]);
 const ids = (...nodes: number[]) => nodes as NodeId[];
 
 /** One node per letter of `racks`, and 60 partitions. `group` is the one that node 1 prefers to lead. */
@@ -103,7 +105,7 @@ for (const racks of ['aaaabbbbcccc', 'aaaaaabbbbbb', 'abcabc', 'aaaaaaaaaaaa'])
       placed.replicas.every((count) => Math.abs(count - 180 / racks.length) <= 2),
       String(placed.replicas),
     );
-    change((draft) => applyCommand(draft, { kind: 'move', moves: planRebalance(draft) }));
+    change((draft) => applyCommand(draft, { kind: 'move', moves: plan(draft) }));
     const topics = [...state.assignments.values()].filter(({ partition }) => partition >= 64);
     t.deepEqual(loads(topics.map((assignment) => finalGroup(new Draft(state), assignment).replicas)), even);
   });
@@ -214,7 +216,7 @@ test('after two lost disks, only groups that do not fsync recover on their own',
   }
 });
 
-test('the partitions of an ordered topic reach every shard of every node, also if they are added later', (t) => {
+test('the partitions of a topic reach every shard of every node, also if they are added later', (t) => {
   for (const [racks, shards] of [
     ['aa', 2],
     ['aa', 4],
@@ -229,7 +231,7 @@ test('the partitions of an ordered topic reach every shard of every node, also i
     const partitions = Array.from({ length: racks.length * shards }, (_, index) => (201 + index) as PartitionId);
     change((draft) => place(draft, partitions.slice(0, 1), 2, 'fsync'));
     const existing = [state.assignments.get(201 as PartitionId) as PartitionAssignment];
-    change((draft) => place(draft, partitions.slice(1), 2, 'fsync', existing, true));
+    change((draft) => place(draft, partitions.slice(1), 2, 'fsync', existing));
     const places = partitions.map((partition) => `${state.groupOf(partition)?.replicas[0]}.${partition % shards}`);
     t.is(new Set(places).size, partitions.length, `${racks.length} nodes with ${shards} shards: ${places}`);
   }
@@ -247,8 +249,8 @@ test('rebalancing gives a new node its share, a limited number of moves at a tim
   const { state, change, register, reconcile } = controller('aaa', 3);
   register(4);
   reconcile();
-  t.is(change(planRebalance).filter(({ partition, replicas }) => partition >= 64 && replicas?.[0] === 4).length, 15);
-  change((draft) => applyCommand(draft, { kind: 'move', moves: planRebalance(draft) }));
+  t.is(change(plan).filter(({ partition, replicas }) => partition >= 64 && replicas?.[0] === 4).length, 15);
+  change((draft) => applyCommand(draft, { kind: 'move', moves: plan(draft) }));
   reconcile();
   const arriving = (node: NodeId) =>
     [...state.running].filter((id) =>
@@ -256,5 +258,5 @@ test('rebalancing gives a new node its share, a limited number of moves at a tim
     );
   t.is(Math.max(...ids(1, 2, 3, 4).map((node) => arriving(node).length)), 64);
   t.true(state.running.size < state.moving.size);
-  t.deepEqual(change(planRebalance), []);
+  t.deepEqual(change(plan), []);
 });

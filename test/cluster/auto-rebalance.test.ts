@@ -1,5 +1,6 @@
 /** The rebalance that follows a node's joining, in simulated time. */
 import test from 'ava';
+import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { Request } from '../../src/requests/request.ts';
 import { SimulatedNode } from '../../src/testing/simulation/node.ts';
 import { Scenario } from '../replication/scenario.ts';
@@ -12,9 +13,9 @@ const ENABLE: Request = {
 
 const throttle = (send: number): Request => ({ call: 'changeCluster', change: { kind: 'throttle', send } });
 
-/** Three nodes, of which the first leads twelve partitions with one record each. */
+/** Three nodes of equal size, of which the first leads twelve partitions with one record each. */
 function unbalanced() {
-  const scenario = new Scenario();
+  const scenario = new Scenario({}, 1, { shards: () => 2 });
   const { cluster } = scenario;
   const partitions = [scenario.partition, ...scenario.createTopic('more', Array(11).fill([1, 2, 3]))];
   const forEach = <T>(step: () => T): T[] =>
@@ -26,11 +27,12 @@ function unbalanced() {
   return {
     scenario,
     cluster,
+    partitions,
     keys: () => forEach(() => scenario.keys(scenario.leader)),
     replicasOn: (node: number) =>
       forEach(() => scenario.placement.group.members)
         .flat()
-        .filter((id) => id === node).length,
+        .filter((member) => member === node).length,
     call: (request: Request) => scenario.until(cluster.spawn(cluster.call(cluster.client('operator'), request))),
     join() {
       const { world, network, violate } = cluster;
@@ -67,12 +69,13 @@ test('a new node gets its share at the throttled rate, although controllers fail
 });
 
 test('nothing moves until the setting is on, and a new disk does not undo a later manual move', (t) => {
-  const { scenario, cluster, replicasOn, call, join } = unbalanced();
+  const { scenario, cluster, partitions, replicasOn, call, join } = unbalanced();
   join();
   scenario.wait(12_000);
   t.deepEqual([replicasOn(4), cluster.state.moving.size], [0, 0]);
   call(ENABLE);
   scenario.until(() => replicasOn(4) === 9 && cluster.problems.length === 0);
+  scenario.partition = partitions.find((one) => cluster.state.groupOf(one)?.members.includes(id(4))) as PartitionId;
   scenario.move(1, 2, 3);
   scenario.node(4).crash('power');
   scenario.node(4).wipe();

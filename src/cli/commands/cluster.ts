@@ -64,6 +64,8 @@ function statusText({ cluster, node: self, outage, nodes, groups, moves, throttl
   const single = groups.reduce((sum, { replicas, partitions }) => sum + (replicas.length === 1 ? partitions : 0), 0);
   if (single > 0 && nodes.length > 1)
     problems.push(`Partitions with a single copy: ${single}. Add replicas with "callboard topic alter --replicas".`);
+  if (quorum?.unbalanced)
+    problems.push('The leaders are spread unevenly over the nodes or their shards. Run "callboard cluster rebalance".');
   const releases = new Set(nodes.filter(({ state }) => state !== 'removed').map(({ version }) => version));
   if (releases.size > 1)
     problems.push(`The nodes run different releases: ${[...releases].join(', ')}. New features need all upgraded.`);

@@ -161,6 +161,8 @@ export class ClusterState {
   /** Those of them whose move is no longer queued. */
   readonly running = new Set<PartitionId>();
   readonly #partitionsByGroup = new Map<number, Set<PartitionId>>();
+  /** By number of shards and by group. Only the controller asks for them. */
+  readonly #counts = new Map<number, Map<number, number[]>>();
 
   /** The nodes that have not been removed, by id. */
   get members(): ClusterNode[] {
@@ -174,6 +176,15 @@ export class ClusterState {
 
   partitionsOf(group: number): ReadonlySet<PartitionId> {
     return this.#partitionsByGroup.get(group) ?? NO_PARTITIONS;
+  }
+
+  /** How many of the group's partitions each shard of a node has, once all moves have finished. May be empty. */
+  countsByShard(group: number, shards: number): readonly number[] {
+    if (!this.#counts.has(shards)) {
+      this.#counts.set(shards, new Map());
+      for (const assignment of this.assignments.values()) this.#count(assignment, 1, [shards]);
+    }
+    return this.#counts.get(shards)?.get(group) ?? [];
   }
 
   groupOf(partition: PartitionId): PartitionGroup | undefined {
@@ -211,6 +222,7 @@ export class ClusterState {
     for (const group of record.removedGroups) {
       this.groups.delete(group);
       this.#partitionsByGroup.delete(group);
+      for (const counts of this.#counts.values()) counts.delete(group);
     }
   }
 
@@ -233,6 +245,8 @@ export class ClusterState {
   #assign(assignment: PartitionAssignment): void {
     const { partition, group, move } = assignment;
     const before = this.assignments.get(partition)?.group;
+    this.#count(this.assignments.get(partition), -1);
+    this.#count(assignment, 1);
     this.assignments.set(partition, assignment);
     if (before !== group) {
       this.#partitionsByGroup.get(before ?? 0)?.delete(partition);
@@ -246,9 +260,20 @@ export class ClusterState {
 
   #unassign(partition: PartitionId): void {
     this.#partitionsByGroup.get(this.assignments.get(partition)?.group ?? 0)?.delete(partition);
+    this.#count(this.assignments.get(partition), -1);
     this.assignments.delete(partition);
     this.moving.delete(partition);
     this.running.delete(partition);
+  }
+
+  #count(assignment: PartitionAssignment | undefined, by: number, sizes: Iterable<number> = this.#counts.keys()): void {
+    if (assignment === undefined) return;
+    const group = assignment.move?.group ?? assignment.group;
+    for (const shards of sizes) {
+      const counts = this.#counts.get(shards)?.get(group) ?? new Array<number>(shards).fill(0);
+      counts[assignment.partition % shards] = (counts[assignment.partition % shards] as number) + by;
+      this.#counts.get(shards)?.set(group, counts);
+    }
   }
 }
 

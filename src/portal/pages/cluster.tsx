@@ -162,6 +162,11 @@ export function ClusterPage() {
           <strong>No controller is responding.</strong> This view may be out of date.
         </div>
       )}
+      {quorum?.unbalanced && (
+        <div class="notice accent">
+          The leaders are spread unevenly over the nodes or their shards. A rebalance would help.
+        </div>
+      )}
       <Card title="Nodes">
         <Table
           rows={nodes}

@@ -19,7 +19,8 @@ export class Growth {
   /** Nothing in the run stops it. */
   #contact: SimulatedNode;
 
-  constructor(nodes: number, partitions: number) {
+  /** @param shards of each node. Default: one or two. */
+  constructor(nodes: number, partitions: number, shards?: number) {
     // The first nodes share a rack, so voters that are merely chosen in order would share it too.
     const racks = Array.from({ length: nodes }, (_, index) => `rack-${Math.floor((index * RACKS) / nodes)}`);
     // Real nodes state a limit, and the controller counts their replicas only if the partitions could exceed it.
@@ -28,7 +29,7 @@ export class Growth {
       Object.assign(registration, { shardReplicasMax: FIRST_USER_PARTITION + partitions });
       return init;
     };
-    this.cluster = new SimulatedCluster({ seed: 1, nodes, racks, adjustInit });
+    this.cluster = new SimulatedCluster({ seed: 1, nodes, racks, adjustInit, ...(shards && { shards: () => shards }) });
     this.#partitions = partitions;
     this.#contact = this.cluster.nodes.at(-1) as SimulatedNode;
   }
@@ -57,7 +58,8 @@ export class Growth {
       this.#settle();
       assert.equal(this.#quorum().term, term, 'the controller has changed');
       assert.deepEqual(this.#command({ kind: 'rebalance', dryRun: true }).moves, []);
-      const share = this.#partitions / this.cluster.nodes.length;
+      const shards = this.cluster.nodes.reduce((sum, { shardCount }) => sum + shardCount, 0);
+      const share = (this.#partitions * this.#contact.shardCount) / shards;
       const led = this.#partitionsLedBy(this.#contact.id);
       assert(Math.abs(led - share) <= share / 10, `the new node leads ${led} partitions instead of ${share}`);
       return `${moves.length} moves in ${this.cluster.state.info.version - before} entries of the metadata log`;

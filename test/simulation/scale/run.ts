@@ -14,12 +14,16 @@ const NOTED_MS = 5;
 
 const { values } = orRefuse(() =>
   parseArgs({
-    options: { nodes: { type: 'string', default: '30' }, partitions: { type: 'string', default: '100000' } },
+    options: {
+      nodes: { type: 'string', default: '30' },
+      partitions: { type: 'string', default: '100000' },
+      shards: { type: 'string' },
+    },
   }),
 );
 checkCounts(values);
 
-const growth = new Growth(Number(values.nodes), Number(values.partitions));
+const growth = new Growth(Number(values.nodes), Number(values.partitions), Number(values.shards ?? 0));
 const { clock } = growth.cluster.world;
 const collections = new GCProfiler();
 collections.start();

@@ -1,6 +1,14 @@
 /** Chooses the replicas of new partitions, and plans moves for altered topics and for rebalancing. */
 import { type Fault, fault } from '../../../model/faults.ts';
-import { type Epoch, FIRST_USER_PARTITION, type NodeId, type PartitionId } from '../../../model/ids.ts';
+import {
+  type Epoch,
+  FIRST_SCHEDULER_PARTITION,
+  FIRST_TRANSACTION_PARTITION,
+  FIRST_USER_PARTITION,
+  type NodeId,
+  type PartitionId,
+  SCHEDULER_PARTITIONS,
+} from '../../../model/ids.ts';
 import {
   type ClusterNode,
   type PartitionAssignment,
@@ -11,8 +19,9 @@ import {
   storageClassOf,
 } from '../../../model/metadata/cluster.ts';
 import type { RequestedMove } from '../../../model/metadata/cluster-commands.ts';
-import { isOrdered } from '../../../model/ordered-topics.ts';
+import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../../../model/queue.ts';
 import type { Topic } from '../../../model/topic.ts';
+import { Balance, type Choices, type Layout, type Seat } from './balance.ts';
 import { type Draft, sameOrder } from './draft.ts';
 
 /** More layouts spread a failed node's load further, but let more combinations of failures lose data. */
@@ -20,6 +29,20 @@ const LAYOUTS_PER_LEADER_MAX = 6;
 
 /** Every internal partition except the catalog's own log, which Raft replicates. */
 export const STATE_LOGS = Array.from({ length: FIRST_USER_PARTITION - 1 }, (_, index) => (index + 1) as PartitionId);
+
+/** The logs of each kind of coordinator are spread like the partitions of one topic. */
+const STATE_LOG_KINDS = [
+  1,
+  FIRST_TRANSACTION_PARTITION,
+  FIRST_QUEUE_PARTITION,
+  FIRST_SCHEDULER_PARTITION,
+  FIRST_SCHEDULER_PARTITION + SCHEDULER_PARTITIONS,
+  RELOCATION_LOG,
+].map((first, index, all) =>
+  STATE_LOGS.filter((log) => log >= first && log < (all[index + 1] ?? FIRST_USER_PARTITION)),
+);
+
+const NO_CHOICES: Choices = new Map();
 
 /**
  * The replica lists that automatic placement uses, with the nodes taking turns as the leader. Each spans as many racks
@@ -63,6 +86,17 @@ export function resize(draft: Draft, current: readonly NodeId[], count: number, 
   return extend(kept, rotate(candidates, spread % Math.max(1, candidates.length)), count);
 }
 
+/** The partitions of each shard take turns among the added nodes, whatever the numbers of nodes and shards. */
+export function resizePartition(
+  draft: Draft,
+  current: readonly NodeId[],
+  count: number,
+  partition: PartitionId,
+): NodeId[] {
+  const shards = draft.nodes.get(current[0] as NodeId)?.shardTokens.length ?? 1;
+  return resize(draft, current, count, Math.floor(partition / shards) + (partition % shards));
+}
+
 /** Live, active nodes if there are enough. Otherwise nodes that are down, and then drained ones, are used too. */
 function eligibleNodes(draft: Draft, count: number): ClusterNode[] {
   const active = draft.activeNodes;
@@ -74,41 +108,51 @@ function eligibleNodes(draft: Draft, count: number): ClusterNode[] {
 export const defaultReplicas = (draft: Draft): number =>
   Math.min(REPLICAS_DEFAULT, eligibleNodes(draft, REPLICAS_DEFAULT).length);
 
-/** Counts the partitions of one topic that a node leads, by shard. */
-class LeaderLoad {
-  readonly #byShard: number[];
-  #total = 0;
-
-  constructor(shards: number) {
-    this.#byShard = new Array<number>(shards).fill(0);
-  }
-
-  add(partition: PartitionId): void {
-    this.#byShard[partition % this.#byShard.length] = this.#beside(partition) + 1;
-    this.#total++;
-  }
-
-  /** Negative if this node is the better leader for the partition. */
-  compare(other: LeaderLoad, partition: PartitionId): number {
-    return this.#beside(partition) - other.#beside(partition) || this.#total - other.#total;
-  }
-
-  /** The partitions on the shard that this one would get. */
-  #beside(partition: PartitionId): number {
-    return this.#byShard[partition % this.#byShard.length] as number;
-  }
-}
-
 /**
  * A new partition starts above all earlier epochs, not at its group's. It may have the name and index of a deleted one, and
  * librdkafka ignores metadata with a lower epoch even if the topic id has changed.
  */
 const firstEpoch = (draft: Draft): Epoch => draft.takeEpoch();
 
+/** Returns a function that gives the choices for a number of replicas. */
+function choicesIn(draft: Draft): (replicas: number) => Choices {
+  const known: Choices[] = [];
+  return (replicas) => {
+    known[replicas] ??= Map.groupBy(layouts(eligibleNodes(draft, replicas), replicas), ([leader]) => leader as NodeId);
+    return known[replicas];
+  };
+}
+
+/** Counts the partitions of all topics. State logs would make a shard without topic data look busy. */
+function balanceOfTopics(draft: Draft): Balance {
+  const balance = new Balance(draft.nodes.values());
+  for (const { id, replicas } of draft.base.groups.values())
+    for (const [rank, node] of replicas.entries()) {
+      const counts = draft.base.countsByShard(id, draft.nodes.get(node)?.shardTokens.length ?? 1);
+      for (const [shard, count] of counts.entries()) balance.addTo(rank, shard, replicas, count);
+    }
+  for (const log of STATE_LOGS) {
+    const assignment = draft.base.assignments.get(log);
+    if (assignment !== undefined) balance.add(log, finalGroup(draft, assignment).replicas, -1);
+  }
+  return balance;
+}
+
+/** A restore places many topics in one draft. */
+const placers = new WeakMap<Draft, { readonly balance: Balance; readonly choicesOf: (replicas: number) => Choices }>();
+
+const newSeat = (partition: PartitionId, choices: Choices): Seat => ({ partition, choices, stored: [], layout: [] });
+
+function assignSeats(draft: Draft, seats: readonly Seat[], storage: StorageClass): void {
+  const groups = new Map<Layout, number>();
+  for (const { layout } of seats) if (!groups.has(layout)) groups.set(layout, draft.groupFor(layout, storage).id);
+  const minEpoch = firstEpoch(draft);
+  for (const { partition, layout } of seats) draft.assign({ partition, group: groups.get(layout) as number, minEpoch });
+}
+
 /**
- * Spreads the leaders of the partitions evenly over the nodes, and fills the smallest groups first.
+ * Chooses the replicas of a topic's new partitions.
  * @param existing the topic's other partitions.
- * @param byShard spreads them over the shards of the nodes instead.
  */
 export function place(
   draft: Draft,
@@ -116,24 +160,23 @@ export function place(
   replicas: number,
   storage: StorageClass,
   existing: readonly PartitionAssignment[] = [],
-  byShard = false,
 ): void {
-  const groups = layouts(eligibleNodes(draft, replicas), replicas).map((layout) => draft.groupFor(layout, storage));
-  const shardsOf = (node: NodeId): number => (byShard && draft.nodes.get(node)?.shardTokens.length) || 1;
-  const leaders = new Map(groups.map(({ replicas: [node] }) => [node, new LeaderLoad(shardsOf(node as NodeId))]));
-  for (const assignment of existing) leaders.get(finalGroup(draft, assignment).replicas[0])?.add(assignment.partition);
-  const options = [...new Set(groups)].map(({ id, replicas: [node] }) => ({
-    group: id,
-    leader: leaders.get(node) as LeaderLoad,
-    size: draft.base.partitionsOf(id).size,
+  const placer = placers.get(draft) ?? { balance: balanceOfTopics(draft), choicesOf: choicesIn(draft) };
+  placers.set(draft, placer);
+  const seats = partitions.map((partition) => newSeat(partition, placer.choicesOf(replicas)));
+  const fixed = existing.map((old) => ({
+    ...newSeat(old.partition, NO_CHOICES),
+    layout: finalGroup(draft, old).replicas,
   }));
-  const minEpoch = firstEpoch(draft);
-  for (const partition of partitions) {
-    const best = options.reduce((a, b) => ((a.leader.compare(b.leader, partition) || a.size - b.size) <= 0 ? a : b));
-    best.size++;
-    best.leader.add(partition);
-    draft.assign({ partition, group: best.group, minEpoch });
-  }
+  placer.balance.arrange([[...fixed, ...seats]]);
+  assignSeats(draft, seats, storage);
+}
+
+export function placeStateLogs(draft: Draft): void {
+  const choices = choicesIn(draft)(defaultReplicas(draft));
+  const kinds = STATE_LOG_KINDS.map((logs) => logs.map((log) => newSeat(log, choices)));
+  new Balance(draft.nodes.values()).arrange(kinds);
+  assignSeats(draft, kinds.flat(), 'fsync');
 }
 
 export function checkReplicas(draft: Draft, replicas: readonly NodeId[]): Fault | null {
@@ -171,13 +214,15 @@ export function placeTopic(
     return fault('INVALID_REPLICATION_FACTOR', `replicas is ${count}, but the cluster has ${available} nodes`);
   for (const assignment of existing) {
     const current = finalGroup(draft, assignment);
-    const replicas = isResized ? resize(draft, current.replicas, count, assignment.partition) : current.replicas;
+    const replicas = isResized
+      ? resizePartition(draft, current.replicas, count, assignment.partition)
+      : current.replicas;
     if (storage !== current.storage || replicas.length !== current.replicas.length)
       draft.queueMove(assignment, draft.groupFor(replicas, storage).id);
   }
   const added = topic.partitions.slice(existing.length);
   if (explicit === undefined) {
-    if (added.length > 0) place(draft, added, count, storage, existing, isOrdered(topic.settings));
+    if (added.length > 0) place(draft, added, count, storage, existing);
     return null;
   }
   const minEpoch = firstEpoch(draft);
@@ -190,62 +235,38 @@ export function placeTopic(
   return null;
 }
 
-/** A layout, and how many more partitions it should get. */
-interface Slot {
-  readonly layout: NodeId[];
-  free: number;
-}
+/** The partitions of each topic. */
+type Topics = Iterable<{ readonly partitions: readonly PartitionId[] }>;
 
-function slotsFor(all: readonly NodeId[][], partitions: number): Slot[] {
-  const slots = new Map<string, Slot>();
-  for (const [index, layout] of all.entries()) {
-    const free = (slots.get(layout.join())?.free ?? 0) + Math.ceil((partitions - index) / all.length);
-    slots.set(layout.join(), { layout, free });
-  }
-  return [...slots.values()];
-}
-
-function perGroup<T>(compute: (group: PartitionGroup) => T): (group: PartitionGroup) => T {
-  const known = new Map<PartitionGroup, T>();
-  return (group) => {
-    if (!known.has(group)) known.set(group, compute(group));
-    return known.get(group) as T;
-  };
-}
-
-/** Evens out the partitions of each replication factor and storage class over its layouts, copying little. */
-export function planRebalance(draft: Draft): RequestedMove[] {
-  const classes = new Map<string, { partition: PartitionId; home: PartitionGroup }[]>();
-  const classOf = perGroup(({ storage, replicas }) => `${storage} ${replicas.length}`);
-  for (const assignment of draft.base.assignments.values()) {
-    const { partition } = assignment;
-    const home = finalGroup(draft, assignment);
-    // State logs are balanced separately, or they would make a node without topic data look busy.
-    const key = partition < FIRST_USER_PARTITION ? `state ${classOf(home)}` : classOf(home);
-    if (!classes.has(key)) classes.set(key, []);
-    classes.get(key)?.push({ partition, home });
-  }
-  const moves: RequestedMove[] = [];
-  for (const partitions of classes.values()) {
-    const count = partitions[0]?.home.replicas.length ?? 1;
-    const slots = slotsFor(layouts(eligibleNodes(draft, count), count), partitions.length);
-    // There are few groups and many partitions, so the slots are searched once per group.
-    const ownSlot = perGroup(({ replicas }) => slots.find(({ layout }) => sameOrder(layout, replicas)));
-    const nearestFirst = perGroup(({ replicas }) => {
-      const overlap = ({ layout }: Slot): number => layout.filter((node) => replicas.includes(node)).length;
-      return slots.toSorted((a, b) => overlap(b) - overlap(a));
+/** The present placement of the state logs and of the topics, which are balanced separately. */
+function presentSeats(draft: Draft, topics: Topics): (readonly [Balance, Seat[][]])[] {
+  const choicesOf = choicesIn(draft);
+  const seatsOf = (partitions: readonly PartitionId[]): Seat[] =>
+    partitions.flatMap((partition) => {
+      const assignment = draft.base.assignments.get(partition);
+      if (assignment === undefined) return [];
+      const { replicas } = finalGroup(draft, assignment);
+      return { partition, choices: choicesOf(replicas.length), stored: replicas, layout: replicas };
     });
-    const misplaced = partitions.filter(({ home }) => {
-      const slot = ownSlot(home);
-      if (slot === undefined || slot.free === 0) return true;
-      slot.free--;
-      return false;
-    });
-    for (const { partition, home } of misplaced) {
-      const best = nearestFirst(home).find(({ free }) => free > 0) as Slot;
-      best.free--;
-      moves.push({ partition, replicas: best.layout });
-    }
-  }
-  return moves;
+  const [stateLogs, kinds] = [new Balance(draft.nodes.values()), STATE_LOG_KINDS.map(seatsOf)];
+  for (const { partition, layout } of kinds.flat()) stateLogs.add(partition, layout);
+  return [
+    [stateLogs, kinds],
+    [balanceOfTopics(draft), Array.from(topics, ({ partitions }) => seatsOf(partitions))],
+  ];
+}
+
+/** Evens out the leaders and replicas over the shards of all nodes, copying little. */
+export function planRebalance(draft: Draft, topics: Topics): RequestedMove[] {
+  return presentSeats(draft, topics).flatMap(([balance, seats]) => {
+    balance.arrange(seats);
+    const moved = seats.flatMap((topic) => topic.filter(({ stored, layout }) => !sameOrder(stored, layout)));
+    return moved.map(({ partition, layout }) => ({ partition, replicas: layout }));
+  });
+}
+
+/** False while moves are running or a node is down, because a plan would take every replica from that node. */
+export function wouldRebalanceHelp(draft: Draft, topics: Topics): boolean {
+  if (draft.base.moving.size > 0 || draft.activeNodes.some(({ alive }) => !alive)) return false;
+  return presentSeats(draft, topics).some(([balance, seats]) => seats.some((topic) => balance.isUneven(topic)));
 }

@@ -10,7 +10,7 @@ import {
 import { canTakeOver } from './commands.ts';
 import { type Draft, isStable, type MovingAssignment, sameNodes } from './draft.ts';
 import { NodeHealth, type NodeObservations } from './node-health.ts';
-import { defaultReplicas, finalGroup, place, resize, STATE_LOGS } from './placement.ts';
+import { defaultReplicas, finalGroup, placeStateLogs, resize, resizePartition, STATE_LOGS } from './placement.ts';
 
 /** A preferred leader returns after it has been in sync for this long. */
 const PREFERRED_LEADER_MS = 30_000;
@@ -49,7 +49,7 @@ export class Reconciler {
     if (!draft.info.formed) {
       if (!observed.mayForm) return;
       draft.info = { ...draft.info, formed: true };
-      if (draft.base.assignments.size === 0) place(draft, STATE_LOGS, defaultReplicas(draft), 'fsync');
+      if (draft.base.assignments.size === 0) placeStateLogs(draft);
       return;
     }
     const destinations = new Set<number>();
@@ -170,7 +170,7 @@ function growWithCluster(draft: Draft, observed: Observations): void {
     if (assignment === undefined) return false;
     const { replicas, storage } = finalGroup(draft, assignment);
     if (replicas.length >= count) return false;
-    draft.queueMove(assignment, draft.groupFor(resize(draft, replicas, count, partition), storage).id);
+    draft.queueMove(assignment, draft.groupFor(resizePartition(draft, replicas, count, partition), storage).id);
     return true;
   };
   if (STATE_LOGS.filter(grow).length > 0) for (const partition of observed.defaultPartitions()) grow(partition);

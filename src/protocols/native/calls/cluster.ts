@@ -110,6 +110,7 @@ const quorum = struct<QuorumReport>({
   committed: count,
   at: amount,
   nodes: many(struct({ node: count, voter: flag, applied: count })),
+  unbalanced: optional(flag),
 });
 
 const describeCluster: Call<'describeCluster'> = {
