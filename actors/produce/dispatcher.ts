@@ -57,7 +57,7 @@ const NEVER = Number.POSITIVE_INFINITY;
 
 export class Dispatcher {
   readonly #context: Context<Continuation>;
-  /** By actor name. A route is kept until its recipient terminates. */
+  /** By actor name. A route is kept until its recipient terminates, or, to another node, until the stage is idle. */
   readonly #routes = new Map<string, Route>();
   /** The route that each partition's last batch took. */
   readonly #routeOfLog = new Map<PartitionId, Route>();
@@ -248,6 +248,17 @@ export class Dispatcher {
       this.#failQueued(route, isLate, ({ log }) => lateFault(false, `partition/${log}`));
     this.#sweepAt = NEVER;
     this.#sweepBy(next);
+    if (this.inFlight === 0) this.#forgetRemoteRoutes();
+  }
+
+  /** Their watches would keep the links to other nodes' shards from resting. No batch may be pending. */
+  #forgetRemoteRoutes(): void {
+    for (const [name, { address, log }] of this.#routes) {
+      if (address.node === this.#context.node) continue;
+      this.#context.unwatch(address);
+      this.#routes.delete(name);
+      this.#routeOfLog.delete(log);
+    }
   }
 
   #failSent(matches: (append: Append) => boolean, reasonOf: (append: Append) => Fault): void {

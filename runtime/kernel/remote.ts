@@ -27,6 +27,8 @@ export interface RemoteHost {
   accept(envelope: Envelope): boolean;
   /** Messages between the matching pairs of actors may have been lost. */
   linkLost(matches: (remote: Address, local: Address) => boolean): void;
+  /** The watches in either direction between local actors and those of other nodes. */
+  remoteWatches(): Iterable<readonly [remote: Address, local: Address]>;
   /** Asks for a turn, which ends with {@link Remote.flush}. */
   scheduleFlush(): void;
   peersChanged(): void;

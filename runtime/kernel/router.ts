@@ -275,6 +275,14 @@ export class Router implements KernelRouter {
     }
   }
 
+  *remoteWatches(): Generator<readonly [remote: Address, local: Address]> {
+    const { node } = this.#options;
+    for (const { address: local, watchers, context } of this.cells.values()) {
+      for (const { address } of watchers?.all() ?? []) if (address.node !== node) yield [address, local];
+      for (const { target } of context?.watches?.values() ?? []) if (target.node !== node) yield [target, local];
+    }
+  }
+
   #shardOf(name: string): number {
     return this.#options.places.find(name)?.shard ?? -1;
   }

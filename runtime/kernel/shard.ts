@@ -121,6 +121,7 @@ export class Shard implements Host {
         ports: parts.ports,
         accept: this.#accept,
         linkLost: (matches) => this.router.endWatches(matches, 'unreachable'),
+        remoteWatches: () => this.router.remoteWatches(),
         scheduleFlush: this.#published,
         peersChanged: () => {
           for (const [name, { control }] of this.#placements.kinds)

@@ -13,8 +13,11 @@ export const FRAME_HEADER_BYTES = 48;
 const HELLO_BYTES_MAX = 2_048;
 const SHARDS_MAX = 1_024;
 
-/** `hello` asks for a `welcome`. A `data` frame without payload is a heartbeat. */
-const TYPES = ['data', 'hello', 'welcome'] as const;
+/**
+ * `hello` asks for a `welcome`. A `data` frame without payload is a heartbeat. A link that rests responds to it with
+ * `resting`, which is a heartbeat that gets no response.
+ */
+const TYPES = ['data', 'hello', 'welcome', 'resting'] as const;
 const CHANNELS = ['data', 'control'] as const;
 
 export interface FrameHeader {
@@ -35,6 +38,8 @@ export interface Hello {
   readonly cluster: string;
   /** Digest of `cluster.token`. */
   readonly credential: string;
+  /** False for releases up to 0.3, which expect heartbeats on every link. */
+  readonly linksRest: boolean;
 }
 
 export function writeFrameHeader(frame: Buffer, header: FrameHeader): Buffer {
@@ -79,10 +84,10 @@ export function handshakeFrame(header: Omit<FrameHeader, 'position' | 'acknowled
 export function readHello(payload: Uint8Array): Hello | null {
   if (payload.length > HELLO_BYTES_MAX) return null;
   try {
-    const { name, shards, cluster, credential } = JSON.parse(Buffer.from(payload).toString());
+    const { name, shards, cluster, credential, linksRest } = JSON.parse(Buffer.from(payload).toString());
     const hasText = [name, cluster, credential].every((field) => typeof field === 'string');
     const hasShards = Number.isInteger(shards) && shards >= 1 && shards <= SHARDS_MAX;
-    return hasText && hasShards ? { name, shards, cluster, credential } : null;
+    return hasText && hasShards ? { name, shards, cluster, credential, linksRest: linksRest === true } : null;
   } catch {
     return null;
   }

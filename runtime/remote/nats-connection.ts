@@ -1,6 +1,7 @@
-/** A NATS client connection that reconnects on demand and drops what is published meanwhile. */
+/** A NATS client connection. It holds what is published during its first attempt, but not while it reconnects on demand. */
 import { isIP } from 'node:net';
 import { formatHostPort, parseHostPort } from '../../src/model/host-port.ts';
+import { MIB } from '../../src/model/limits.ts';
 import { limitedLookup } from './host-lookups.ts';
 import { type NatsClient as Client, type ConnectionOptions, connect, Events, publish } from './nats-client.ts';
 import { PEER_FRAME_BYTES_MAX } from './peer-transport.ts';
@@ -12,6 +13,8 @@ const RECONNECT_BY_NAME_MS = 500;
 const NATS_PORT = 4222;
 const CONNECT_TIMEOUT_MS = 2_000;
 const PINGS_UNANSWERED_MAX = 4;
+/** More than a link sends without an acknowledgement. */
+const HELD_BYTES_MAX = 2 * MIB;
 
 /** Shared by the connections of this thread. */
 const lookUp = limitedLookup();
@@ -31,6 +34,9 @@ export class NatsConnection {
   readonly #options: NatsConnectionOptions;
   readonly #servers: readonly string[];
   #client: Client | null = null;
+  /** Null once the first attempt has ended. */
+  #held: Parameters<NatsConnection['publish']>[] | null = [];
+  #heldBytes = 0;
   #connecting = false;
   #closed = false;
 
@@ -42,7 +48,10 @@ export class NatsConnection {
 
   publish(subject: string, payload: Uint8Array, reply?: string): void {
     const client = this.#client;
-    if (client === null || client.isClosed()) void this.#run();
+    if (this.#held !== null) {
+      this.#heldBytes += payload.length;
+      if (this.#heldBytes <= HELD_BYTES_MAX) this.#held.push([subject, payload, reply]);
+    } else if (client === null || client.isClosed()) void this.#run();
     else publish(client, subject, payload, reply);
   }
 
@@ -63,7 +72,7 @@ export class NatsConnection {
       if (this.#servers.some((server) => this.#dialsByName(server))) delayMs = RECONNECT_BY_NAME_MS;
       return error.message;
     });
-    this.#client = null;
+    this.#client = this.#held = null;
     if (this.#closed) return;
     disconnected(reason);
     setTimeout(() => {
@@ -76,6 +85,9 @@ export class NatsConnection {
   async #serve(): Promise<string> {
     this.#client = await this.#connectToAny(this.#servers);
     if (this.#closed) await this.#client.close();
+    const held = this.#held ?? [];
+    this.#held = null;
+    for (const message of held) this.publish(...message);
     for (;;) {
       const client: Client = this.#client;
       const error = await client.closed();

@@ -14,6 +14,9 @@ export interface NatsTransportOptions extends EndpointOptions {
   readonly failureTimeoutMs: number;
 }
 
+/** A connection that has sent nothing for this long, or for a failure timeout, belongs to a link that rests. */
+const UNUSED_MS = 5_000;
+
 export function createNatsTransport(options: NatsTransportOptions, shard: number, warn: Warn): PeerTransport {
   return options.servers.length > 0 ? throughServers(options, shard, warn) : direct(options, shard, warn);
 }
@@ -67,7 +70,9 @@ function throughServers(options: NatsTransportOptions, shard: number, warn: Warn
 /** Shard `n` listens on the node's cluster port plus `n`, and peers publish straight to it. */
 function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerTransport {
   const connections = new Map<string, NatsConnection>();
+  const used = new Set<NatsConnection>();
   let handlers: PeerTransportHandlers | undefined;
+  let sweeper: NodeJS.Timeout | undefined;
   let stopListening: (() => void) | undefined;
   const dial = (to: PeerEndpoint): NatsConnection => {
     const { host, port = options.port } = parseHostPort(to.name) ?? { host: to.name };
@@ -82,20 +87,30 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
       warn,
     });
   };
+  const closeUnused = (): void => {
+    for (const [key, connection] of connections)
+      if (!used.has(connection) && connections.delete(key)) connection.close();
+    used.clear();
+  };
   return {
     open(given) {
       handlers = given;
+      sweeper = setInterval(closeUnused, Math.max(UNUSED_MS, options.failureTimeoutMs)).unref();
       stopListening = listenForPeers({ ...options, port: options.port + shard }, (frame) => given.frame(frame), warn);
     },
     send(to, frame) {
       if (handlers === undefined) return;
       const key = `${to.name}/${to.shard}/${to.channel}`;
-      const connection = connections.get(key);
-      if (connection === undefined) connections.set(key, dial(to));
-      else connection.publish('cb', frame);
+      const connection = connections.get(key) ?? dial(to);
+      if (!used.has(connection)) {
+        used.add(connection);
+        connections.set(key, connection);
+      }
+      connection.publish('cb', frame);
     },
     close() {
       handlers = undefined;
+      clearInterval(sweeper);
       stopListening?.();
       for (const connection of connections.values()) connection.close();
     },

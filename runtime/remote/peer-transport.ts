@@ -26,7 +26,7 @@ export interface PeerTransportHandlers {
 export interface PeerTransport {
   /** Starts receiving the frames addressed to this shard. Called once. */
   open(handlers: PeerTransportHandlers): void;
-  /** The frame stays unchanged until it has arrived. It is dropped if there is no connection. */
+  /** The frame stays unchanged until it has arrived. It is dropped if no connection can be made. */
   send(to: PeerEndpoint, frame: Uint8Array): void;
   close(): void;
 }

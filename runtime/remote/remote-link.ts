@@ -1,6 +1,10 @@
 /**
  * An ordered, flow-controlled stream of records between two shards of different nodes. Nothing is retransmitted: a
  * gap or a timeout ends the session, and the actors that depend on it are notified through their watches.
+ *
+ * An unused link may **rest**: it sends no heartbeats and expects none, but keeps its session. So each end can begin to
+ * rest on its own, and a record that is already on its way is still accepted. A link that wakes holds its records until
+ * a handshake has shown that the peer still has the session, or has started another.
  */
 
 import { MIB } from '../../src/model/limits.ts';
@@ -18,6 +22,8 @@ const QUEUED_BYTES_MAX = 256 * MIB;
 const UNDELIVERABLE_MS = 100;
 /** Covers a failover and a client's next metadata refresh, which librdkafka makes within a second. */
 const JUST_LOST_MS = 1_500;
+/** A link that wakes needs several round trips, so it waits for this many failure timeouts. */
+const WAKING_TIMEOUTS = 2;
 export const LENGTH_BYTES = 4;
 
 /** Connecting takes several attempts, so their interval must not grow with the failure timeout as that of heartbeats does. */
@@ -41,8 +47,10 @@ export interface LinkOwner {
 export class RemoteLink {
   readonly node: number;
   readonly endpoint: PeerEndpoint;
-  /** True until the first handshake, and from a timeout or failed delivery until the next one. */
-  suspected = true;
+  /** True from a timeout or failed delivery until the next handshake. A standing link starts like that. */
+  suspected: boolean;
+  #state: 'awake' | 'resting' | 'waking';
+  #wasUsed = false;
   readonly #owner: LinkOwner;
   readonly #heartbeatMs: number;
   #session: number;
@@ -65,7 +73,9 @@ export class RemoteLink {
   /** Complete records that wait for mailbox space. Nothing is acknowledged meanwhile. */
   #undelivered: Uint8Array[] = [];
 
-  constructor(owner: LinkOwner, node: number, endpoint: PeerEndpoint, heartbeatMs: number) {
+  constructor(owner: LinkOwner, node: number, endpoint: PeerEndpoint, heartbeatMs: number, isStanding: boolean) {
+    this.suspected = isStanding;
+    this.#state = isStanding ? 'awake' : 'resting';
     this.#owner = owner;
     this.node = node;
     this.endpoint = endpoint;
@@ -76,6 +86,15 @@ export class RemoteLink {
 
   get connected(): boolean {
     return this.#peerSession !== 0;
+  }
+
+  get isResting(): boolean {
+    return this.#state === 'resting';
+  }
+
+  /** Whether {@link enqueue} may be called. */
+  get acceptsRecords(): boolean {
+    return this.#state === 'waking' || (this.#state === 'awake' && this.connected);
   }
 
   get wasJustLost(): boolean {
@@ -94,6 +113,7 @@ export class RemoteLink {
   /** Copies a record into the queue. The first {@link LENGTH_BYTES} of `head` are reserved for its length. */
   enqueue(head: Buffer, body: Uint8Array | undefined): void {
     head.writeUInt32LE(head.length - LENGTH_BYTES + (body?.length ?? 0), 0);
+    this.#wasUsed = true;
     this.#outgoing.append(head);
     if (body !== undefined) this.#outgoing.append(body);
   }
@@ -101,24 +121,57 @@ export class RemoteLink {
   /** Sends queued records as far as the window allows. */
   flush(): void {
     if (this.#outgoing.queuedBytes > QUEUED_BYTES_MAX) this.reset('the peer does not read its responses');
+    if (this.#state !== 'awake') return;
     const outgoing = this.#outgoing;
     while (outgoing.queuedBytes > 0 && outgoing.sent - outgoing.acknowledged < WINDOW_BYTES)
       this.#sendData(outgoing.takeFrame());
     if (this.writable) for (const notify of this.#writers.splice(0)) notify();
   }
 
+  /** Starts the handshake of a link that rests. */
+  wake(): void {
+    if (this.#state !== 'resting') return;
+    this.#startWaking();
+    this.#sendHandshake('hello', 0);
+  }
+
+  /** Whether no record has crossed the link since the last call, and none is on its way from this end. */
+  checkIdle(): boolean {
+    const { queuedBytes, sent, acknowledged } = this.#outgoing;
+    const isEmpty = queuedBytes === 0 && sent === acknowledged && this.#undelivered.length === 0;
+    const isIdle = this.#state === 'awake' && this.connected && isEmpty && !this.#wasUsed;
+    this.#wasUsed = false;
+    return isIdle;
+  }
+
+  /** The link must be idle, and no watch may depend on it. */
+  rest(): void {
+    this.#state = 'resting';
+  }
+
+  /** Stops dialling, because the whole peer is lost. */
+  giveUp(): void {
+    if (this.#state === 'resting' || (this.#state === 'awake' && this.connected)) return;
+    this.reset('the peer is unreachable');
+    this.#state = 'resting';
+    this.suspected = false;
+  }
+
   /** @param wasPaused this thread was stalled, so the silence says nothing about the peer. */
   tick(now: number, wasPaused: boolean): void {
+    if (this.#state === 'resting') return;
     if (wasPaused) this.#heardAt = now;
-    if (!this.suspected && now - this.#heardAt > this.#owner.failureTimeoutMs) this.#suspect('timeout');
-    const intervalMs = this.connected ? this.#heartbeatMs : Math.min(this.#heartbeatMs, HANDSHAKE_RETRY_MS);
+    const timeoutMs = this.#owner.failureTimeoutMs * (this.#state === 'waking' ? WAKING_TIMEOUTS : 1);
+    if (!this.suspected && now - this.#heardAt > timeoutMs) this.#suspect('timeout');
+    const isOpen = this.#state === 'awake' && this.connected;
+    const intervalMs = isOpen ? this.#heartbeatMs : Math.min(this.#heartbeatMs, HANDSHAKE_RETRY_MS);
     if (now - this.#sentAt < 0.9 * intervalMs) return;
-    if (this.connected) this.#sendData();
+    if (isOpen) this.#sendData();
     else this.#sendHandshake('hello', 0);
   }
 
   unreachable(certain: boolean): void {
-    if (this.suspected) return;
+    if (this.suspected || this.#state === 'resting') return;
     const now = this.#owner.clock.monotonic();
     this.#undeliverableSince ??= now;
     if (certain || now - this.#undeliverableSince >= UNDELIVERABLE_MS) this.#suspect('unreachable');
@@ -126,7 +179,12 @@ export class RemoteLink {
 
   /** A session starts once the peer has echoed this side's random session id. */
   receiveHandshake({ type, sourceSession, targetSession }: FrameHeader): void {
-    if (this.connected && sourceSession !== this.#peerSession) this.reset('the peer started a new session');
+    if (this.#state === 'resting') this.#startWaking();
+    if (this.connected && sourceSession !== this.#peerSession) {
+      // Nothing depends on the session of a link that was resting, and its new records have not been sent.
+      if (this.#state === 'waking') this.#endSession();
+      else this.reset('the peer started a new session');
+    }
     const connects = !this.connected && targetSession === this.#session;
     if (connects) {
       this.#peerSession = sourceSession;
@@ -134,6 +192,11 @@ export class RemoteLink {
     }
     if (!this.connected) this.#sendHandshake('hello', sourceSession);
     else if (type === 'hello') this.#sendHandshake('welcome', sourceSession);
+    if (this.connected && this.#state === 'waking') {
+      this.#state = 'awake';
+      this.#heard();
+      this.flush();
+    }
     if (!connects) return;
     this.suspected = false;
     this.#owner.reachabilityChanged(this);
@@ -141,10 +204,20 @@ export class RemoteLink {
 
   /** Returns false for a frame of another session. */
   receiveData(header: FrameHeader, payload: Uint8Array): boolean {
-    if (!this.connected || header.sourceSession !== this.#peerSession || header.targetSession !== this.#session)
+    if (!this.connected || header.sourceSession !== this.#peerSession || header.targetSession !== this.#session) {
+      // The handshake tells the peer that its session has ended.
+      this.wake();
       return false;
+    }
     if (header.position < this.#received) return true;
+    if (this.#state === 'resting' && header.position === this.#received && payload.length === 0) {
+      if (header.type === 'data') this.#sendData(undefined, 'resting');
+      return true;
+    }
+    this.#state = 'awake';
+    this.#wasUsed ||= payload.length > 0;
     if (header.position !== this.#received) {
+      this.#heard();
       this.reset('a frame was lost');
       this.#sendHandshake('hello', 0);
       return true;
@@ -160,15 +233,28 @@ export class RemoteLink {
   }
 
   reset(reason: string): void {
-    if (!this.connected) return;
+    if (!this.acceptsRecords) return;
+    this.#state = 'awake';
+    this.#outgoing = new SendQueue();
+    this.#endSession();
+    this.#owner.sessionEnded(this, reason);
+    for (const notify of this.#writers.splice(0)) notify();
+  }
+
+  /** Keeps the records that have not been sent. */
+  #endSession(): void {
     this.#session = this.#newSession();
     this.#peerSession = 0;
-    this.#outgoing = new SendQueue();
+    this.#outgoing.sent = this.#outgoing.acknowledged = 0;
     this.#undelivered = [];
     this.#assembling = this.#prefix;
     this.#received = this.#acknowledged = this.#filled = 0;
-    this.#owner.sessionEnded(this, reason);
-    for (const notify of this.#writers.splice(0)) notify();
+  }
+
+  #startWaking(): void {
+    this.#state = 'waking';
+    this.#wasUsed = true;
+    this.#heard();
   }
 
   #newSession(): number {
@@ -223,10 +309,10 @@ export class RemoteLink {
   }
 
   /** The default frame has no payload, and serves as a heartbeat or an acknowledgement. */
-  #sendData(frame: Buffer = Buffer.allocUnsafe(FRAME_HEADER_BYTES)): void {
+  #sendData(frame: Buffer = Buffer.allocUnsafe(FRAME_HEADER_BYTES), type: 'data' | 'resting' = 'data'): void {
     if (this.#undelivered.length === 0) this.#acknowledged = this.#received;
     writeFrameHeader(frame, {
-      type: 'data',
+      type,
       channel: this.endpoint.channel,
       node: this.#owner.node,
       shard: this.#owner.shard,

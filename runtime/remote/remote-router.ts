@@ -1,4 +1,9 @@
-/** Keeps one shard's links to all shards of the other nodes, admits peers, and routes envelopes over the links. */
+/**
+ * Keeps one shard's links to the shards of the other nodes, admits peers, and routes envelopes over the links.
+ *
+ * The links of either node's shard 0, and those between equal shard numbers, are **standing**: they always carry
+ * heartbeats. So every shard notices a lost node, and shard 0 notices a hung shard. The others rest unless they are used.
+ */
 import { timingSafeEqual } from 'node:crypto';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { Address, Message, PeerStatus } from '../actor.ts';
@@ -25,6 +30,8 @@ const PEERS_MAX = 128;
 const NAMES_KEPT_MAX = 1_024;
 /** Session id of the hello that discovers a peer's node id and shard count. No link uses it. */
 const DISCOVERY_SESSION = -1;
+/** A link rests after one to two such periods without a record or a watch. */
+const IDLE_MS = 15_000;
 
 export interface RemoteOptions {
   readonly name: string;
@@ -32,6 +39,8 @@ export interface RemoteOptions {
   readonly heartbeatMs: number;
   readonly failureTimeoutMs: number;
   readonly incarnationBase: number;
+  /** Simulations shorten {@link IDLE_MS}. */
+  readonly idleMs?: number;
 }
 
 interface Peer {
@@ -62,6 +71,7 @@ export class RemoteRouter implements Remote {
   #cluster = '';
   #timer: TimerHandle | null = null;
   #tickedAt = 0;
+  #sweptAt = 0;
   #closed = false;
 
   constructor(host: RemoteHost, transport: PeerTransport, options: RemoteOptions) {
@@ -86,6 +96,7 @@ export class RemoteRouter implements Remote {
         shards: host.shards,
         cluster: this.#cluster,
         credential: options.credential,
+        linksRest: true,
       }),
       deliver: (link, record) => this.#deliver(link, record),
       sessionEnded: (link, reason) => {
@@ -142,7 +153,8 @@ export class RemoteRouter implements Remote {
 
   transmit(kind: number, to: Address, from: Address, message: Message): 'sent' | 'full' | 'unreachable' {
     const link = this.#linkTo(to, from);
-    if (link === undefined || !link.connected) return 'unreachable';
+    if (link?.isResting && !isLost(this.#peers.get(to.node) as Peer)) link.wake();
+    if (link === undefined || !link.acceptsRecords) return 'unreachable';
     if (kind === REQUEST && !link.writable) return 'full';
     const length = this.#writer.prepare(kind, to, renamed(from, this.#aliasOfName), message);
     const head = Buffer.allocUnsafe(LENGTH_BYTES + length - (message.bytes?.length ?? 0));
@@ -194,8 +206,12 @@ export class RemoteRouter implements Remote {
     const undiscovered = new Set(this.#names);
     for (const peer of this.#peers.values()) {
       const isWanted = undiscovered.delete(peer.hello.name);
-      for (const link of peer.links) if (isWanted || !link.suspected) link.tick(now, wasPaused);
+      for (const link of peer.links) {
+        if (isLost(peer) && !this.#isStanding(peer.hello, link.endpoint.shard)) link.giveUp();
+        if (isWanted || !link.suspected) link.tick(now, wasPaused);
+      }
     }
+    if (now - this.#sweptAt >= (this.#options.idleMs ?? IDLE_MS)) this.#restIdleLinks(now);
     for (const name of undiscovered) {
       const sessions = { sourceSession: DISCOVERY_SESSION, targetSession: 0 };
       const frame = handshakeFrame({ type: 'hello', channel: 'data', node, shard, ...sessions }, this.#owner.hello());
@@ -203,6 +219,23 @@ export class RemoteRouter implements Remote {
     }
     this.#timer = clock.after(intervalMs, this.#tick);
   };
+
+  #isStanding({ linksRest }: Hello, shard: number): boolean {
+    return !linksRest || shard === 0 || this.#host.shard === 0 || shard === this.#host.shard;
+  }
+
+  #restIdleLinks(now: number): void {
+    this.#sweptAt = now;
+    const idle = new Set<RemoteLink | undefined>();
+    for (const { hello, data } of this.#peers.values())
+      for (const link of data) if (!this.#isStanding(hello, link.endpoint.shard) && link.checkIdle()) idle.add(link);
+    // Only heartbeats can tell a watcher that the other shard has died.
+    for (const [remote, local] of this.#host.remoteWatches()) {
+      if (idle.size === 0) break;
+      idle.delete(this.#linkTo(remote, local));
+    }
+    for (const link of idle) link?.rest();
+  }
 
   #unreachable({ name, shard, channel }: PeerEndpoint, certain: boolean): void {
     if (this.#closed) return;
@@ -215,7 +248,7 @@ export class RemoteRouter implements Remote {
     const header = readFrameHeader(frame);
     const payload = frame.subarray(FRAME_HEADER_BYTES);
     if (header === null) this.#warn({}, 'dropped a malformed cluster frame');
-    else if (header.type !== 'data')
+    else if (header.type === 'hello' || header.type === 'welcome')
       linkOf(this.#admit(header, payload), header.shard, header.channel)?.receiveHandshake(header);
     else if (!linkOf(this.#peers.get(header.node), header.shard, header.channel)?.receiveData(header, payload))
       this.#host.ports.counters.add('peer_frames_dropped', 1);
@@ -235,7 +268,13 @@ export class RemoteRouter implements Remote {
     }
     for (const peer of this.#peers.values()) if (peer === known || peer.hello.name === hello.name) this.#remove(peer);
     const link = (shard: number, channel: Channel): RemoteLink =>
-      new RemoteLink(this.#owner, node, { name: hello.name, shard, channel }, this.#heartbeatMs(channel));
+      new RemoteLink(
+        this.#owner,
+        node,
+        { name: hello.name, shard, channel },
+        this.#heartbeatMs(channel),
+        this.#isStanding(hello, shard),
+      );
     const data = Array.from({ length: hello.shards }, (_, shard) => link(shard, 'data'));
     const control = this.#host.shard === 0 ? link(0, 'control') : undefined;
     const placements = new Placements(this.#host.tree, hello.shards, true);
@@ -250,7 +289,7 @@ export class RemoteRouter implements Remote {
     if (this.#isOtherCluster(hello))
       return `it belongs to cluster ${hello.cluster} and this node to ${this.#cluster} (OTHER_CLUSTER); a node joins with an empty data folder`;
     const known = this.#peers.get(node);
-    const isTaken = known?.hello.name !== hello.name && known?.links.some((link) => !link.suspected);
+    const isTaken = known?.hello.name !== hello.name && known?.links.some((link) => !link.suspected && !link.isResting);
     if (node === this.#host.node || isTaken) return `node id ${node} is in use; start it with another --node`;
     return known === undefined && this.#peers.size >= PEERS_MAX ? `the limit is ${PEERS_MAX} peers` : null;
   }
@@ -309,6 +348,8 @@ function renamed(address: Address, names: ReadonlyMap<string, string>): Address 
   const name = names.get(address.name);
   return name === undefined ? address : { node: address.node, name, incarnation: address.incarnation };
 }
+
+const isLost = ({ data }: Peer): boolean => data[0]?.suspected === true;
 
 function linkOf(peer: Peer | undefined, shard: number, channel: Channel): RemoteLink | undefined {
   return channel === 'control' ? peer?.control : peer?.data[shard];

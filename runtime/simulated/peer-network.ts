@@ -1,6 +1,6 @@
 /** A seeded peer transport with latency, lost and duplicated frames, and one-way network partitions. */
 import type { Clock } from '../ports.ts';
-import type { PeerTransport, PeerTransportHandlers } from '../remote/peer-transport.ts';
+import type { PeerEndpoint, PeerTransport, PeerTransportHandlers } from '../remote/peer-transport.ts';
 import type { SeededRandom } from './random.ts';
 
 export class PeerNetwork {
@@ -8,10 +8,13 @@ export class PeerNetwork {
   loss = 0;
   duplication = 0;
   latencyMsMax = 1;
+  /** Sees each frame that leaves a shard, and may change it. */
+  observe: ((from: string, shard: number, to: PeerEndpoint, frame: Buffer) => void) | null = null;
   readonly #clock: Clock;
   readonly #random: SeededRandom;
   readonly #receivers = new Map<string, PeerTransportHandlers>();
   readonly #cuts = new Set<string>();
+  readonly #silenced = new Set<string>();
 
   constructor(clock: Clock, random: SeededRandom) {
     this.#clock = clock;
@@ -23,7 +26,13 @@ export class PeerNetwork {
     this.#cuts.add(`${from}>${to}`);
   }
 
+  /** Silently drops the frames from and to one shard, which makes it look hung. */
+  silence(name: string, shard: number): void {
+    this.#silenced.add(`${name}/${shard}`);
+  }
+
   heal(): void {
+    this.#silenced.clear();
     this.#cuts.clear();
   }
 
@@ -37,8 +46,11 @@ export class PeerNetwork {
       },
       send: (to, bytes) => {
         if (own === null || this.#cuts.has(`${name}>${to.name}`) || this.#random.chance(this.loss)) return;
+        if (this.#silenced.has(`${name}/${shard}`)) return;
         // A duplicate may arrive after the sender has reused its buffer.
         const frame = Buffer.from(bytes);
+        this.observe?.(name, shard, to, frame);
+        if (this.#silenced.has(`${to.name}/${to.shard}`)) return;
         const now = this.#clock.monotonic();
         const route = `${to.name}/${to.shard}/${to.channel}`;
         const at = Math.max(now + this.#random.between(0.05, this.latencyMsMax), (arrivals.get(route) ?? 0) + 0.001);

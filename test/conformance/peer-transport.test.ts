@@ -1,5 +1,7 @@
 /** Runs actors on two nodes over each peer transport: simulated, embedded endpoint and a real nats-server. */
 import { randomBytes, randomInt } from 'node:crypto';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import type { Address, Context, Message } from '../../runtime/actor.ts';
@@ -133,3 +135,35 @@ for (const [mode, need] of [['simulated'], ['embedded'], ['nats-server', 'nats']
     });
   }
 }
+
+needs()('embedded: frames wait for a new connection, and an unused connection is closed', async (t) => {
+  const port = await freePorts(2);
+  const received: number[] = [];
+  const [sender] = [port, port + 1].map((own) => {
+    const options = { host: '127.0.0.1', port: own, name: `127.0.0.1:${own}`, tls: null, credential: 'secret' };
+    const transport = createNatsTransport(
+      { ...options, namespace: '', servers: [], failureTimeoutMs: 5_000 },
+      0,
+      () => {},
+    );
+    transport.open({ frame: (bytes) => received.push(...bytes), unreachable: () => t.fail('unreachable') });
+    t.teardown(() => transport.close());
+    return transport;
+  });
+  const sockets: Socket[] = [];
+  const track = (message: unknown): void => {
+    const { socket } = message as { socket: Socket };
+    socket.once('connect', () => socket.remotePort === port + 1 && sockets.push(socket));
+  };
+  subscribe('net.client.socket', track);
+  t.teardown(() => unsubscribe('net.client.socket', track));
+  await sleep(100);
+  for (const round of [1, 2]) {
+    for (const byte of [1, 2, 3])
+      sender?.send({ name: `127.0.0.1:${port + 1}`, shard: 0, channel: 'data' }, Uint8Array.of(byte));
+    await until(() => received.length === 3);
+    t.deepEqual(received.splice(0), [1, 2, 3]);
+    t.is(sockets.length, round);
+    if (round === 1) await until(() => sockets[0]?.destroyed);
+  }
+});

@@ -32,6 +32,8 @@ export const NATIVE_PORT = 7625;
 const NATIVE: SimulatedListener = { name: 'native', port: NATIVE_PORT, setup: () => nativeSessionFactory };
 const ARENA_BYTES = 32 * MIB;
 const TIMING = { heartbeatMs: 100, failureTimeoutMs: 1_000 };
+/** Short enough for links to rest and wake many times in each run. */
+const LINK_IDLE_MS = 500;
 const SHARD_RESTART_MS = 50;
 const SHARD_FAILURES_MAX = 2;
 const PROCESS_RESTART_MS = 1_000;
@@ -304,7 +306,13 @@ export class SimulatedNode {
 
   #remotes({ network }: Membership): (shard: number) => CreateRemote {
     const { name } = this;
-    const options = { ...TIMING, name, credential: '', incarnationBase: this.#options.world.random.below(2 ** 30) };
+    const options = {
+      ...TIMING,
+      idleMs: LINK_IDLE_MS,
+      name,
+      credential: '',
+      incarnationBase: this.#options.world.random.below(2 ** 30),
+    };
     return (shard) => (host) => new RemoteRouter(host, network.transport(name, shard), options);
   }
 

@@ -4,6 +4,7 @@ import type { PlantedBug } from './bugs.ts';
 const MODEL = 'test/replication/model.test.ts';
 const SCENARIOS = 'test/replication/replicas.test.ts';
 const LOST_DATA = 'test/replication/lost-data.test.ts';
+const RESTING_LINKS = 'test/runtime/remote/resting-links.test.ts';
 const PARTLY_BROKEN = 'test/replication/partly-broken.test.ts';
 
 export const clusterBugs: readonly PlantedBug[] = [
@@ -158,5 +159,37 @@ export const clusterBugs: readonly PlantedBug[] = [
     planted: 'false',
     why: 'consumers stop at, and queues skip, records that a peer still has',
     test: LOST_DATA,
+  },
+  {
+    name: 'a link that rests forgets its session',
+    file: 'runtime/remote/remote-link.ts',
+    old: '  rest(): void {\n',
+    planted: '  rest(): void {\n    this.#endSession();\n',
+    why: 'a message that the other end sends at that moment is lost',
+    test: RESTING_LINKS,
+  },
+  {
+    name: 'a link that wakes drops its records with the old session',
+    file: 'runtime/remote/remote-link.ts',
+    old: "if (this.#state === 'waking') this.#endSession();",
+    planted: 'if (false) this.#endSession();',
+    why: 'the first message after the restart of a shard is lost',
+    test: RESTING_LINKS,
+  },
+  {
+    name: 'a link rests although it has a watch',
+    file: 'runtime/remote/remote-router.ts',
+    old: 'idle.delete(this.#linkTo(remote, local));',
+    planted: '',
+    why: 'the watcher waits for ever for a shard that has died',
+    test: RESTING_LINKS,
+  },
+  {
+    name: 'the links of shard 0 rest',
+    file: 'runtime/remote/remote-router.ts',
+    old: 'shard === 0 || this.#host.shard === 0 || ',
+    planted: '',
+    why: 'a hung shard without a link in use goes unnoticed',
+    test: RESTING_LINKS,
   },
 ];
