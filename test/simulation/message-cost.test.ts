@@ -1,4 +1,4 @@
-/** The work for a message with one receiver does not grow with the shards. */
+/** The work for a message with one receiver does not grow with the shards or the nodes. */
 import test from 'ava';
 import type { CounterName } from '../../runtime/ports.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
@@ -17,7 +17,7 @@ const MESSAGES = 100;
 const SOCKET_WRITES = 2;
 
 /** Each returns a function that sends one message through a pair of clients, and waits until it has arrived. */
-type Send = (pair: number) => Task;
+type Send = (pair: number, payload?: string) => Task;
 
 function* mqttPairs(run: Run, isPersistent: boolean): Task<Send> {
   const pairs: { publisher: Link; subscriber: Link }[] = [];
@@ -38,11 +38,11 @@ function* mqttPairs(run: Run, isPersistent: boolean): Task<Send> {
     yield* publisher.accepted();
     pairs.push({ publisher, subscriber });
   }
-  return function* (pair) {
+  return function* (pair, payload = 'on') {
     const { publisher, subscriber } = pairs[pair] as (typeof pairs)[number];
     const expected = received + 1;
     const topic = `device/${pair}/state`;
-    publisher.send({ cmd: 'publish', topic, payload: 'on', qos: 1, retain: false, dup: false, messageId: 1 });
+    publisher.send({ cmd: 'publish', topic, payload, qos: 1, retain: false, dup: false, messageId: 1 });
     run.check(yield* subscriber.connection.expect(() => received === expected), 'a message has not arrived');
     run.check(yield* publisher.connection.expect(() => acknowledged === expected), 'a message has no PUBACK');
   };
@@ -56,9 +56,9 @@ function* amqpPairs(run: Run): Task<Send> {
     yield* consumer.call('basic.consume', { queue: `queue-${index}` });
     pairs.push({ consumer, publisher: yield* Channel.open(run, `publisher-${index}`, 'confirm.select') });
   }
-  return function* (pair) {
+  return function* (pair, payload = 'on') {
     const { publisher, consumer } = pairs[pair] as (typeof pairs)[number];
-    publisher.publish('', `queue-${pair}`, 'on');
+    publisher.publish('', `queue-${pair}`, payload);
     const [delivery] = yield* consumer.receive();
     const { deliveryTag = 1 } = delivery ?? {};
     consumer.send('basic.ack', { deliveryTag });
@@ -103,4 +103,35 @@ for (const { name, workload, connect } of LOADS)
       t.true(matched >= 1 && matched <= 3, `matched ${matched} times`);
       t.true(decoded >= 1 && decoded <= 3, `decoded ${decoded} times`);
       t.true(actorMessages <= 18, `${actorMessages} actor messages`);
+    });
+
+for (const { name, workload, connect } of LOADS.slice(1))
+  for (const [nodes, shards] of [
+    [3, 1],
+    [3, 4],
+    [9, 4],
+  ] as const)
+    test(`${name} crosses the network at most 7 times, on ${nodes} nodes of ${shards} shards`, (t) => {
+      const { settings = {}, listeners = [] } = workload;
+      const cluster = new SimulatedCluster({ seed: 1, nodes, shards: () => shards, settings, listeners });
+      cluster.runUntil(() => cluster.problems.length === 0, 60_000, 'the cluster');
+      const copies: number[] = [];
+      function* measure(): Task {
+        const send = yield* connect(new Run(cluster));
+        for (let pair = 0; pair < PAIRS; pair++) {
+          yield* send(pair, 'first');
+          let count = 0;
+          cluster.network.observe = (_from, _shard, _to, frame) => {
+            count += frame.toString('latin1').split(`needle ${pair}.`).length - 1;
+          };
+          yield* send(pair, `needle ${pair}.`);
+          // Coordinators without a receiver catch up on a timer.
+          yield* cluster.sleep(pair < SENDERS ? 3_000 : 20);
+          copies.push(count);
+        }
+      }
+      cluster.runUntil(cluster.spawn(measure()), 120_000, 'the messages');
+      t.log(copies.join(' '));
+      t.deepEqual(cluster.violations, []);
+      t.true(Math.min(...copies) >= 2 && Math.max(...copies) <= 7);
     });
