@@ -369,6 +369,16 @@ test('by default, a shard has two cores and 1 GiB', (t) => {
   t.deepEqual(sizeOf(32, 1), [1, 256], 'a small container');
 });
 
+test('the connection limit follows the memory, unless it is set', (t) => {
+  const limitWith = (flags: Record<string, unknown>) =>
+    resolveSettings({ machine, flags }).settings['limits.connections'];
+  t.deepEqual(
+    ['256MiB', '1GiB', '8GiB', '512GiB'].map((memory) => limitWith({ memory })),
+    [20_000, 20_000, 160_000, 1_000_000],
+  );
+  t.is(limitWith({ memory: '8GiB', 'limits.connections': 500 }), 500);
+});
+
 test('the defaults have room for the state of an existing folder', (t) => {
   const holding = (mibs: number[]) => ({ stateSizesOf: () => mibs });
   t.deepEqual(sizeOf(8, 16, holding(new Array(7).fill(100))), [4, 4096]);

@@ -57,6 +57,8 @@ export const REQUEST_BYTES_IN_FLIGHT_MAX = 32 * MIB;
 export const HELLO_MS_MAX = 10_000;
 /** The same, while the handshake waits for the broker, as when a fleet of devices connects at once. */
 export const LOGIN_MS_MAX = 120_000;
+/** Logins that may wait for a password's hash, for each shard of the node. */
+export const LOGINS_WAITING_MAX = 20_000;
 /** Time in which a partly received frame must advance, so that a stalled sender cannot hold memory indefinitely. */
 export const FRAME_MS_MAX = 30_000;
 /** Fewer bytes do not count as an advance. The slowest mobile links carry several times as much in that time. */

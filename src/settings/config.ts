@@ -19,6 +19,7 @@ import { checkCluster, defaultNodeId, isClustered, usesEmbeddedEndpoint } from '
 import { checkListeners, defaultOptionalProtocols, enabledListeners } from './listeners.ts';
 import {
   batchLimitOf,
+  defaultConnections,
   defaultMemory,
   defaultShards,
   frameBudgetOf,
@@ -138,6 +139,8 @@ export function resolveSettings(sources: Sources): Resolved {
     origins.set(key, origins.get('host') as Origin);
   }
   sizeNode(values, isDefault, sources);
+  if (isDefault('limits.connections'))
+    values.set('limits.connections', defaultConnections(values.get('memory') as number));
   const batchFrame = (values.get('topics.batchBytesMax') as number) + FRAME_OVERHEAD_BYTES;
   if (isDefault('limits.frameBytes'))
     values.set('limits.frameBytes', Math.max(values.get('limits.frameBytes') as number, batchFrame));

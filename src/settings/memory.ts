@@ -98,6 +98,13 @@ export function defaultMemory(availableBytes: number, shards: number): number {
 export const defaultShards = (cores: number, memory: number): number =>
   Math.max(1, Math.floor(Math.min(DEFAULT_SHARDS_MAX, cores / 2, memory / DEFAULT_SHARD_BYTES)));
 
+export const CONNECTIONS_MAX = 1_000_000;
+const CONNECTIONS_PER_GIB = 20_000;
+
+/** The default of `limits.connections`. The heap account refuses connections at about the same number. */
+export const defaultConnections = (memory: number): number =>
+  Math.min(CONNECTIONS_MAX, CONNECTIONS_PER_GIB * Math.max(1, Math.floor(memory / GIB)));
+
 /** Incoming frames may use half of an arena, so that clients cannot starve the log of memory. */
 export const frameBudgetOf = (arenaBytes: number): number => arenaBytes / 2;
 

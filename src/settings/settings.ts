@@ -22,7 +22,7 @@ import { clusterRules } from './cluster.ts';
 import { connectorRules } from './connectors.ts';
 import { HIGH_IMPORTANCE, type Importance, MEDIUM_IMPORTANCE } from './importance.ts';
 import { listenerRules } from './listeners.ts';
-import { defaultMemory, defaultShards, minimumMemory } from './memory.ts';
+import { CONNECTIONS_MAX, defaultConnections, defaultMemory, defaultShards, minimumMemory } from './memory.ts';
 import { mqttRules } from './mqtt.ts';
 import { oidcRules } from './oidc.ts';
 import {
@@ -202,11 +202,12 @@ export const rules = {
     bytes(64 * KIB, 256 * MIB),
     FRAME_BYTES_MAX,
   ),
-  'limits.connections': setting(
-    'Maximum open connections per port, divided evenly among the shards.',
-    integer(1, 1_000_000),
-    20_000,
-  ),
+  'limits.connections': {
+    description: 'Maximum open connections per port, divided evenly among the shards.',
+    ...integer(1, CONNECTIONS_MAX),
+    byDefault: () => defaultConnections(GIB),
+    defaultText: '20000 for each GiB of memory, and at least 20000',
+  } satisfies Rule<number>,
   'disk.freeBytesMin': setting(
     'Writes are rejected when free disk space falls below this size.',
     bytes(0, 1024 * GIB),

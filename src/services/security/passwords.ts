@@ -1,9 +1,10 @@
-/** Hashes and verifies passwords on a thread of their own. Only SCRAM credentials are stored, and PLAIN is checked against them. */
+/** Hashes and verifies passwords on threads of their own. Only SCRAM credentials are stored, and PLAIN is checked against them. */
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { ThreadPool } from '../../../runtime/threads/pool.ts';
 import { SCRAM_HASHES, scramHmac, scramKeys } from '../../client/network/scram-keys.ts';
 import type { Account } from '../../core/access/policy.ts';
 import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access.ts';
+import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
 import { parseForeignHash, type ScramCredential } from '../../model/password-hash.ts';
 import { Refusal } from '../../model/refusal.ts';
 import type { SaltedPassword } from '../../requests/access.ts';
@@ -11,8 +12,6 @@ import type { SaltedPassword } from '../../requests/access.ts';
 const ITERATIONS = 8_192;
 const SALT_BYTES = 18;
 export const SECRET_CHARS_MAX = 1_024;
-/** A fleet of devices reconnects at once. */
-const QUEUED_HASHES_MAX = 20_000;
 const JOB_URL = new URL(`./hash-job.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url).href;
 
 const digest = (text: string): Buffer => createHash('sha256').update(text).digest();
@@ -39,17 +38,24 @@ export function decoyCredential(mechanism: ScramMechanism, secret: string, user:
   return { iterations: ITERATIONS, salt, storedKey: '', serverKey: '' };
 }
 
+type Waiter = (matches: Promise<boolean>) => void;
+
 export class Passwords {
-  readonly #pool = new ThreadPool({
-    jobs: { hashPassword: JOB_URL, hashLike: JOB_URL },
-    threadsMax: 1,
-    queueMax: QUEUED_HASHES_MAX,
-  });
+  readonly #pool: ThreadPool;
+  readonly #waitingMax: number;
+  /** The logins that wait for a hash, oldest first, each with those that wait for the same one. */
+  readonly #waiting = new Map<Waiter, Set<Waiter>>();
   /** Keyed hashes of verified passwords, because HTTP clients send theirs with every request. */
   readonly #verified = new WeakMap<object, string>();
   /** Checks in progress, which clients with the same name and password share. */
-  readonly #checks = new Map<string, Promise<boolean>>();
+  readonly #checks = new Map<string, Set<Waiter>>();
   readonly #cacheKey = randomBytes(32);
+
+  constructor(threads = 1, waitingMax = LOGINS_WAITING_MAX) {
+    const jobs = { hashPassword: JOB_URL, hashLike: JOB_URL };
+    this.#pool = new ThreadPool({ jobs, threadsMax: threads, queueMax: waitingMax });
+    this.#waitingMax = waitingMax;
+  }
 
   async credentialsFor(password: string): Promise<Account['scram']> {
     const entries = SCRAM_MECHANISMS.map(async (mechanism) => [
@@ -65,11 +71,36 @@ export class Passwords {
     const fingerprint = scramHmac('SCRAM-SHA-256', this.#cacheKey, password).toString('base64');
     if (account !== undefined && sameSecret(this.#verified.get(account) ?? '', fingerprint)) return true;
     const key = `${fingerprint} ${account?.stamp} ${user}`;
-    const check = this.#checks.get(key) ?? this.#check(account, password).finally(() => this.#checks.delete(key));
-    this.#checks.set(key, check);
-    if (!(await check) || account === undefined) return false;
-    this.#verified.set(account, fingerprint);
-    return true;
+    const remember = (matches: boolean): boolean => {
+      if (matches && account !== undefined) this.#verified.set(account, fingerprint);
+      return matches && account !== undefined;
+    };
+    const waiters = this.#checks.get(key) ?? this.#share(key, this.#check(account, password).then(remember));
+    this.#makeRoom();
+    return new Promise((resolve) => this.#waiting.set(resolve, waiters.add(resolve)));
+  }
+
+  #share(key: string, check: Promise<boolean>): Set<Waiter> {
+    const waiters = new Set<Waiter>();
+    const settle = (): void => {
+      this.#checks.delete(key);
+      for (const waiter of waiters) if (this.#waiting.delete(waiter)) waiter(check);
+    };
+    this.#checks.set(key, waiters);
+    check.then(settle, settle);
+    return waiters;
+  }
+
+  /**
+   * Impatient clients leave and try again, and their earlier attempts must not crowd out the clients whose passwords are
+   * known by now. So the oldest login gives way. Its hash continues, and the next attempt finds the result.
+   */
+  #makeRoom(): void {
+    if (this.#waiting.size < this.#waitingMax) return;
+    const [oldest, waiters] = this.#waiting.entries().next().value as [Waiter, Set<Waiter>];
+    this.#waiting.delete(oldest);
+    waiters.delete(oldest);
+    oldest(Promise.reject(new Refusal('OVERLOADED', 'too many logins are in progress')));
   }
 
   async #check(account: Account | undefined, password: string): Promise<boolean> {

@@ -1,9 +1,11 @@
 /** The parts of the security service that load on first use: logins and the administration of accounts and rules. */
 import { randomBytes } from 'node:crypto';
+import { availableParallelism } from 'node:os';
 import { setTimeout } from 'node:timers/promises';
 import type { Account } from '../../core/access/policy.ts';
 import { type Origin, type Principal, SCRAM_MECHANISMS } from '../../model/access.ts';
 import type { NodeId } from '../../model/ids.ts';
+import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
 import { ERASE_HISTORY } from '../../model/metadata/documents.ts';
 import { Refusal } from '../../model/refusal.ts';
 import { type Ask, Broker, faultOf } from '../../plugins/broker.ts';
@@ -11,6 +13,8 @@ import { PluginOptions } from '../../plugins/plugin-options.ts';
 import type { AccessReply, AccessRequest, UserDescription } from '../../requests/access.ts';
 import { acceptsSecrets, acceptsTokens, hasEncryptionKeys } from '../../settings/auth.ts';
 import { type Keyring, keyringOf } from '../../settings/keyring.ts';
+import { defaultShards } from '../../settings/memory.ts';
+import type { Settings } from '../../settings/settings.ts';
 import type { AuditLog } from './audit-log.ts';
 import {
   alterBan,
@@ -34,7 +38,8 @@ import type { PolicyStore } from './store.ts';
 const RESEALED_PER_WRITE = 50;
 const SEAL_CHECK_MS = 2_000;
 
-export interface ServiceOptions extends Pick<LoginOptions, 'settings' | 'logger' | 'authenticators'> {
+export interface ServiceOptions extends Pick<LoginOptions, 'logger' | 'authenticators'> {
+  readonly settings: Settings;
   readonly store: PolicyStore;
   readonly node: NodeId;
   readonly ask: Ask;
@@ -61,11 +66,14 @@ export class SecurityService {
   readonly #options: ServiceOptions;
   readonly #keyring: Keyring;
   readonly #pluginOptions: PluginOptions;
-  readonly #passwords = new Passwords();
+  readonly #passwords: Passwords;
   readonly #generatedPassword = randomBytes(16).toString('hex');
 
   constructor(options: ServiceOptions, verifyJwt: JwtVerifier | null) {
     this.#options = options;
+    const { memory, shards } = options.settings;
+    // The default number of shards leaves as many cores to other work, and memory for an Argon2 hash on each.
+    this.#passwords = new Passwords(defaultShards(availableParallelism(), memory), shards * LOGINS_WAITING_MAX);
     this.#keyring = keyringOf(options.settings);
     this.#pluginOptions = new PluginOptions(new Broker(options.node, options.ask), this.#keyring);
     this.logins = new Logins({

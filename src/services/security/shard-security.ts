@@ -5,6 +5,7 @@ import { AUTH_NAMESPACE, Policy } from '../../core/access/policy.ts';
 import type { AuditEvent, Credentials, Origin, Principal } from '../../model/access.ts';
 import { SASL_MECHANISMS } from '../../model/access.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
+import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import type { AccessRequest } from '../../requests/access.ts';
 import { checkMechanism, keepsAuditLog, policyOptionsOf } from '../../settings/auth.ts';
@@ -20,8 +21,11 @@ export type SecurityCall =
   | { readonly type: 'execute'; readonly request: AccessRequest; readonly caller: Principal & Origin }
   | { readonly type: 'audit'; readonly principal: Principal; readonly event: AuditEvent };
 
-/** Per shard. Audit events are exempt, because they must not be dropped and complete at once. */
-const PENDING_CALLS_MAX = 20_000;
+/**
+ * Per shard, with room for the calls that need no hash. Audit events are exempt, because they must not be dropped and
+ * complete at once.
+ */
+const PENDING_CALLS_MAX = 1.25 * LOGINS_WAITING_MAX;
 
 export function shardSecurity(live: LiveSettings, metadata: ShardMetadata, channelName: string): ConnectionSecurity {
   const settings = live.current;
