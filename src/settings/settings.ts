@@ -206,7 +206,7 @@ export const rules = {
     description: 'Maximum open connections per port, divided evenly among the shards.',
     ...integer(1, CONNECTIONS_MAX),
     byDefault: () => defaultConnections(GIB),
-    defaultText: '20000 for each GiB of memory, and at least 20000',
+    defaultText: '20000 per GiB of memory, and no fewer on a smaller node',
   } satisfies Rule<number>,
   'disk.freeBytesMin': setting(
     'Writes are rejected when free disk space falls below this size.',
