@@ -23,6 +23,8 @@ const addressOf = (server: string): { host: string; port?: number | undefined } 
 
 export interface NatsConnectionOptions {
   readonly client: Pick<ConnectionOptions, 'servers' | 'token' | 'user' | 'pass' | 'tls' | 'pingInterval'>;
+  /** The first attempt dials this IP address instead of looking up the server's name. */
+  readonly firstAddress?: string | undefined;
   /** A payload is only valid during the call. */
   readonly subscriptions?: Readonly<Record<string, (subject: string, payload: Uint8Array) => void>>;
   /** The connection was lost or could not be established. */
@@ -44,6 +46,11 @@ export class NatsConnection {
     this.#options = options;
     this.#servers = [options.client.servers ?? []].flat();
     void this.#run();
+  }
+
+  /** The IP address or name that was dialled, while there is a connection. */
+  get address(): string | undefined {
+    return this.#client?.isClosed() === false ? addressOf(this.#client.getServer()).host : undefined;
   }
 
   publish(subject: string, payload: Uint8Array, reply?: string): void {
@@ -115,9 +122,10 @@ export class NatsConnection {
   }
 
   async #connectTo(server: string): Promise<Client> {
-    const { client: options, subscriptions = {}, warn } = this.#options;
+    const { client: options, subscriptions = {}, firstAddress, warn } = this.#options;
     const { host, port = NATS_PORT } = addressOf(server);
-    const addresses = (await lookUp(host)).map((address) => formatHostPort(address, port));
+    const target = (this.#held !== null && firstAddress) || host;
+    const addresses = (await lookUp(target)).map((address) => formatHostPort(address, port));
     const client = await connect(
       {
         ...options,

@@ -67,6 +67,8 @@ function throughServers(options: NatsTransportOptions, shard: number, warn: Warn
   };
 }
 
+const keyOf = ({ name, shard, channel }: PeerEndpoint): string => `${name}/${shard}/${channel}`;
+
 /** Shard `n` listens on the node's cluster port plus `n`, and peers publish straight to it. */
 function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerTransport {
   const connections = new Map<string, NatsConnection>();
@@ -83,6 +85,8 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
         pingInterval: options.failureTimeoutMs,
         tls: options.tls && { ...options.tls, handshakeFirst: true },
       },
+      // A link must be able to wake while the name service is down.
+      firstAddress: connections.get(keyOf({ name: to.name, shard: 0, channel: 'data' }))?.address,
       disconnected: () => handlers?.unreachable(to, true),
       warn,
     });
@@ -100,7 +104,7 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
     },
     send(to, frame) {
       if (handlers === undefined) return;
-      const key = `${to.name}/${to.shard}/${to.channel}`;
+      const key = keyOf(to);
       const connection = connections.get(key) ?? dial(to);
       if (!used.has(connection)) {
         used.add(connection);

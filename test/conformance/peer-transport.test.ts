@@ -1,7 +1,10 @@
 /** Runs actors on two nodes over each peer transport: simulated, embedded endpoint and a real nats-server. */
 import { randomBytes, randomInt } from 'node:crypto';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import dns from 'node:dns/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import type { Socket } from 'node:net';
+import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import type { Address, Context, Message } from '../../runtime/actor.ts';
@@ -166,4 +169,26 @@ needs()('embedded: frames wait for a new connection, and an unused connection is
     t.is(sockets.length, round);
     if (round === 1) await until(() => sockets[0]?.destroyed);
   }
+});
+
+needs()("embedded: another of a connected node's shards is dialled without the name service", async (t) => {
+  const port = await freePorts(3);
+  const lookUp = mock.method(dns, 'lookup', async () => [{ address: '127.0.0.1', family: 4 }]);
+  syncBuiltinESMExports();
+  t.teardown(() => lookUp.mock.restore());
+  const received: number[] = [];
+  const [sender] = [2, 0, 1].map((shard) => {
+    const options = { host: '127.0.0.1', port, name: '', tls: null, credential: 'secret', namespace: '', servers: [] };
+    const transport = createNatsTransport({ ...options, failureTimeoutMs: 60_000 }, shard, () => {});
+    transport.open({ frame: () => received.push(shard), unreachable: () => t.fail('unreachable') });
+    t.teardown(() => transport.close());
+    return transport;
+  });
+  for (const shard of [0, 1]) {
+    // The first address is remembered for a second.
+    await sleep(1_100);
+    sender?.send({ name: `peer.test:${port}`, shard, channel: 'data' }, Uint8Array.of(1));
+    await until(() => received.includes(shard));
+  }
+  t.is(lookUp.mock.callCount(), 1);
 });
