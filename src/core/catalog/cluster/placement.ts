@@ -116,10 +116,17 @@ const firstEpoch = (draft: Draft): Epoch => draft.takeEpoch();
 
 /** Returns a function that gives the choices for a number of replicas. */
 function choicesIn(draft: Draft): (replicas: number) => Choices {
-  const known: Choices[] = [];
+  const known = new Map<number, Choices>();
   return (replicas) => {
-    known[replicas] ??= Map.groupBy(layouts(eligibleNodes(draft, replicas), replicas), ([leader]) => leader as NodeId);
-    return known[replicas];
+    if (!known.has(replicas)) {
+      const all = layouts(eligibleNodes(draft, replicas), replicas);
+      const ledBy = (leader: NodeId): Layout[] => all.filter(([first]) => first === leader);
+      known.set(
+        replicas,
+        new Map([...new Set(all.map(([first]) => first as NodeId))].map((node) => [node, ledBy(node)])),
+      );
+    }
+    return known.get(replicas) as Choices;
   };
 }
 
