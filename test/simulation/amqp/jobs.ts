@@ -126,6 +126,8 @@ class Jobs {
       const channel = yield* Channel.open(run, name, transactional ? 'tx.select' : undefined);
       yield* channel.call('basic.qos', { prefetchCount: 3 });
       yield* channel.call('basic.consume', { queue: 'work' });
+      // Connecting may have taken long, and says nothing about the queue.
+      idleSince = run.now;
       const settledBefore = new Set(isLast ? this.#committed.keys() : []);
       while (channel.open && !isDone()) {
         const deliveries = yield* channel.receive();
