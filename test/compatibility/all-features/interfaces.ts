@@ -120,7 +120,12 @@ export async function apiKeys(
 
   await get('/plugins', '/cluster', '/cluster/tree');
   for (const action of ['enable', 'reload', 'disable']) await call(`POST /plugins/{redact}/${action}`);
+  // A plan has keys only if there is something to move. A standalone node refuses these replicas.
+  await nodes.api('POST /topics', { name: 'skewed', partitions: 6 });
+  for (let partition = 0; partition < 6; partition++)
+    await nodes.api.attempt(`PUT /topics/skewed/partitions/${partition}/replicas`, { replicas: [1, 2, 3] });
   await call('POST /cluster/rebalance', { dryRun: true });
+  await nodes.api('DELETE /topics/skewed');
   await call('POST /cluster/nodes/{1}/drain', { cancel: true });
   await call('DELETE /cluster/nodes/{9}');
   const { replicas = [1] } = (await nodes.api('GET /topics/api/partitions')).items[0];
