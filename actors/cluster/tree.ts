@@ -9,9 +9,16 @@ import type { ClusterInit } from './contract.ts';
 import { makeMembership } from './membership.ts';
 import { makeRaft } from './raft.ts';
 import { makeReplicaManager } from './replica-manager.ts';
+import { makeReplicationReceiver } from './replication-receiver.ts';
 import { makeReplicator } from './replicator.ts';
 
 const control = { control: true, place: () => 0, mailboxMax: 4_096, supervision: fromLog } as const;
+const onEachShard = {
+  supervision: fromLog,
+  place: Number,
+  begins: 'start',
+  keys: (shards: number) => Array.from({ length: shards }, (_, shard) => String(shard)),
+} as const;
 
 export function clusterTree(standalone: Tree<NodeInit>): Tree<NodeInit & ClusterInit> {
   return {
@@ -22,15 +29,8 @@ export function clusterTree(standalone: Tree<NodeInit>): Tree<NodeInit & Cluster
       supervision: { ...fromLog, directive: 'elect', crashesMax: 4, elector: 'replica-manager' },
     },
     replicator: { make: makeReplicator, supervision: fromLog, begins: 'demand', gathers: true, mailboxMax: 65_536 },
-    'replica-manager': {
-      make: makeReplicaManager,
-      supervision: fromLog,
-      place: Number,
-      begins: 'start',
-      keys: (shards) => Array.from({ length: shards }, (_, shard) => String(shard)),
-      mailboxMax: 16_384,
-      stops: 4,
-    },
+    'replication-receiver': { ...onEachShard, make: makeReplicationReceiver, mailboxMax: 1_024 },
+    'replica-manager': { ...onEachShard, make: makeReplicaManager, mailboxMax: 16_384, stops: 4 },
     catalog: {
       ...control,
       make: makeClusterCatalog,

@@ -57,6 +57,7 @@ export const FEATURES = {
   singleMessages: { title: "the states of a queue's messages", level: 7, format: 7, marker: '7/single-messages' },
   apps: { title: 'apps', level: 7, format: 7, marker: '7/apps' },
   selections: { title: 'selections of records for queue coordinators', level: 8 },
+  replicationBatches: { title: 'batches of replication messages', level: 8 },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

@@ -7,6 +7,7 @@ import type { PartitionLog } from '../../../src/core/log/partition/partition-log
 import { CopyPacer } from '../../../src/core/replication/copy-pacer.ts';
 import type { Range, ReplicaMessage } from '../../../src/core/replication/protocol.ts';
 import type { Fault } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
 import type { Epoch, NodeId, Offset, PartitionId } from '../../../src/model/ids.ts';
 import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -21,7 +22,8 @@ export type RepairMessage =
   | { readonly type: 'repair'; readonly start: Offset; readonly end: Offset; readonly batchEpoch: Epoch }
   | ({ readonly type: 'repairData' } & Range);
 
-export type PeerMessage = ReplicaMessage | RepairMessage;
+/** `peer` names the sender of a message that came in a batch, and so through an actor of this node. */
+export type PeerMessage = (ReplicaMessage | RepairMessage) & { readonly peer?: NodeId };
 
 export type ReplicaNotice =
   /** Opens the partition, and makes it look at the metadata. */
@@ -86,9 +88,17 @@ export class ShardReplicas {
   /** Set while free space is low. Replicas check it before they append, because they cannot take a batch back. */
   diskFull: Fault | null = null;
   readonly pacer: CopyPacer;
+  readonly #metadata: ShardMetadata;
 
   constructor(metadata: ShardMetadata) {
     this.pacer = new CopyPacer(metadata);
+    this.#metadata = metadata;
+  }
+
+  /** The number of shards to which a peer's batches are addressed. 0 if each message must travel alone. */
+  batchingShardsOf(peer: NodeId): number {
+    const { cluster } = this.#metadata;
+    return supports(cluster, 'replicationBatches') ? (cluster.nodes.get(peer)?.shardTokens.length ?? 0) : 0;
   }
 
   /** Internal logs stay writable. */

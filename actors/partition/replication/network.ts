@@ -1,4 +1,7 @@
-/** A partition's connection to its other replicas. Requests go through the peer's replicator, responses go directly. */
+/**
+ * A partition's connection to its other replicas. Requests and acknowledgements go through the peer's replicator, which
+ * batches them. Other responses go directly.
+ */
 import type { Address, Context, Message } from '../../../runtime/actor.ts';
 import { onNode } from '../../../runtime/address.ts';
 import type { CopyPacer } from '../../../src/core/replication/copy-pacer.ts';
@@ -74,7 +77,9 @@ export class PartitionNetwork implements ReplicaNetwork {
   }
 
   respond(node: NodeId, message: PeerMessage): void {
-    this.#context.reply(this.#route(node).replica, message);
+    const { replicator, replica } = this.#route(node);
+    const isBatched = message.type === 'replicated' && this.#context.send(replicator, message) === 'sent';
+    if (!isBatched) this.#context.reply(replica, message);
   }
 
   recycle(bytes: Uint8Array): void {

@@ -271,7 +271,7 @@ export class PartitionReplica implements RunningReplica {
         break;
       default:
         this.#isUsed ||= message.type === 'replicate' && message.round > 0;
-        this.#machine.receive(from.node, message, this.#shard.inboxBytes.total < SHARD_INBOX_BYTES_MAX);
+        this.#machine.receive(message.peer ?? from.node, message, this.#shard.inboxBytes.total < SHARD_INBOX_BYTES_MAX);
     }
   }
 

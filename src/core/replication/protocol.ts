@@ -35,8 +35,8 @@ export function positionOf({
 
 /** Batches, and the memory that holds them. Sending a message passes its lease on. */
 export interface Payload {
-  readonly bytes?: Uint8Array;
-  readonly lease?: PayloadLease;
+  readonly bytes?: Uint8Array | undefined;
+  readonly lease?: PayloadLease | undefined;
 }
 
 interface PayloadLease {
@@ -80,6 +80,11 @@ export interface Acknowledgement {
   readonly round: number;
 }
 
+export interface Replicated extends Acknowledgement {
+  readonly type: 'replicated';
+  readonly epoch: Epoch;
+}
+
 export type ReplicaMessage =
   | Replicate
   | Reset
@@ -88,7 +93,7 @@ export type ReplicaMessage =
   | { readonly type: 'fenced'; readonly epoch: Epoch; readonly position: LogPosition }
   /** From a recovering leader → the `replicate` or `reset` that continues its log. */
   | { readonly type: 'fetch'; readonly epoch: Epoch; readonly position: LogPosition }
-  | ({ readonly type: 'replicated'; readonly epoch: Epoch } & Acknowledgement)
+  | Replicated
   | { readonly type: 'mismatch'; readonly epoch: Epoch };
 
 /** The batches that a read found, from offset `base` to `next`. */
