@@ -29,7 +29,7 @@ interface Options {
   readonly checkout?: string | undefined;
 }
 
-/** Gives the topic a replica on each broker. */
+/** Gives the topic a replica on each broker, but at most three. */
 export async function createTopic(
   brokers: readonly string[],
   topic: string,
@@ -43,7 +43,7 @@ export async function createTopic(
   while ((await admin.describeCluster()).brokers.length < brokers.length) await sleep(200);
   const configEntries = [{ name: 'min.insync.replicas', value: String(Math.min(2, brokers.length)) }];
   await admin.createTopics({
-    topics: [{ topic, numPartitions, replicationFactor: brokers.length, configEntries }],
+    topics: [{ topic, numPartitions, replicationFactor: Math.min(3, brokers.length), configEntries }],
     waitForLeaders: false,
     timeout: 30_000,
   });

@@ -1,4 +1,4 @@
-/** `npm run bench -- scale`: what a message costs on many shards. The method is in docs/contributing/benchmarks.md. */
+/** `npm run bench -- scale`: what a message costs on many shards or nodes. The method is in docs/contributing/benchmarks.md. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -11,11 +11,12 @@ import { type Cost, Setup } from './setup.ts';
 
 const HELP = `Usage: npm run bench -- scale [options]
 Compares one node of many shards with one of a single shard, and with a control: as many unconnected nodes of one shard,
-which share the clients. Needs Linux and Go.
+which share the clients. With --nodes, it compares clusters of those sizes instead. Needs Linux and Go.
 
   --only NAME     run only this workload; may be given several times
-  --shards N      shards of the large node, and nodes of the control (default 7)
-  --against ROOT  also measure the large node of another checkout
+  --shards N      shards of the large node, and nodes of the control (default 7); or of each node of a cluster (default 1)
+  --nodes N       measure a cluster of N nodes; may be given several times, and the first is the baseline
+  --against ROOT  also measure the large node, or the first cluster, of another checkout
   --runs N        counted runs of each side (default 3)
   --seconds N     length of a run (default 5)
   --warm N        seconds of warm-up for each side (default 24)
@@ -26,8 +27,9 @@ ${Object.entries(WORKLOADS)
 
 const { values } = parseArgs({
   options: {
-    only: { type: 'string', multiple: true, default: Object.keys(WORKLOADS) },
-    shards: { type: 'string', default: '7' },
+    only: { type: 'string', multiple: true },
+    shards: { type: 'string' },
+    nodes: { type: 'string', multiple: true, default: [] },
     against: { type: 'string' },
     runs: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '5' },
@@ -36,9 +38,27 @@ const { values } = parseArgs({
   },
 });
 
-function positive(name: 'shards' | 'runs' | 'seconds' | 'warm'): number {
-  if (!(Number(values[name]) > 0)) throw new Error(`--${name} must be above 0; got ${values[name]}`);
-  return Number(values[name]);
+const isCluster = values.nodes.length > 0;
+
+function positive(name: 'shards' | 'nodes' | 'runs' | 'seconds' | 'warm', value: unknown = values[name]): number {
+  if (!(Number(value) > 0)) throw new Error(`--${name} must be above 0; got ${value}`);
+  return Number(value);
+}
+
+type Plan = readonly [title: string, nodes: number, shards: number, checkout?: string];
+
+function plans(): Plan[] {
+  const shards = positive('shards', values.shards ?? (isCluster ? 1 : 7));
+  const sizes = values.nodes.map((count) => positive('nodes', count));
+  const own: Plan[] = isCluster
+    ? sizes.map((nodes) => [`${nodes} nodes`, nodes, shards])
+    : [
+        ['1 shard', 1, 1],
+        ['control', shards, 1],
+        [`${shards} shards`, 1, shards],
+      ];
+  const { against } = values;
+  return against === undefined ? own : [...own, [against, sizes[0] ?? 1, shards, resolve(against)]];
 }
 
 const COLUMNS = [
@@ -46,9 +66,9 @@ const COLUMNS = [
   'Side',
   'Messages/s',
   'CPU µs per message',
-  'Against the control',
+  isCluster ? 'Against the first' : 'Against the control',
   'Busiest thread, µs',
-  'Against one shard',
+  isCluster ? 'Against the first' : 'Against one shard',
   'Actor messages',
   'Between shards',
   'Decoded',
@@ -56,18 +76,12 @@ const COLUMNS = [
 ];
 
 async function rowsOf(name: string, site: Site): Promise<string[][]> {
-  const [shards, warm] = [positive('shards'), positive('warm')];
-  const plans: (readonly [title: string, nodes: number, shards: number, checkout?: string])[] = [
-    ['1 shard', 1, 1],
-    ['control', shards, 1],
-    [`${shards} shards`, 1, shards],
-    ...(values.against === undefined ? [] : [[values.against, 1, shards, resolve(values.against)] as const]),
-  ];
+  const warm = positive('warm');
   await using cleanup = new AsyncDisposableStack();
   const sides: { title: string; setup: Setup; counts: number[]; costs: Cost[] }[] = [];
-  for (const [title, ...plan] of plans) {
+  for (const [title, ...plan] of plans()) {
     const setup = cleanup.use(new Setup());
-    await setup.start(WORKLOADS[name] as Workload, site, ...plan);
+    await setup[isCluster ? 'startCluster' : 'start'](WORKLOADS[name] as Workload, site, ...plan);
     // In two parts, because closing connections makes the compiler discard some of its code.
     await setup.measure(warm / 2);
     sides.push({ title, setup, counts: await setup.count(warm / 2), costs: [] });
@@ -82,7 +96,7 @@ async function rowsOf(name: string, site: Site): Promise<string[][]> {
     title,
     show(costs, 'rate'),
     show(costs, 'cpu'),
-    show(costs, 'cpu', control),
+    show(costs, 'cpu', isCluster ? single : control),
     show(costs, 'busiest'),
     show(costs, 'busiest', single),
     ...counts.map(short),
@@ -91,15 +105,17 @@ async function rowsOf(name: string, site: Site): Promise<string[][]> {
 
 if (values.help) console.log(HELP);
 else {
-  const unknown = values.only.find((name) => !Object.hasOwn(WORKLOADS, name));
-  if (unknown !== undefined) throw new Error(`--only takes ${Object.keys(WORKLOADS).join(', ')}; got ${unknown}`);
+  const names = Object.keys(WORKLOADS).filter((name) => !isCluster || WORKLOADS[name]?.inCluster);
+  const { only = names } = values;
+  const unknown = only.find((name) => !names.includes(name));
+  if (unknown !== undefined) throw new Error(`--only takes ${names.join(', ')}; got ${unknown}`);
   const below = mkdtempSync(join(tmpdir(), 'bench-scale-'));
   process.once('exit', () => rmSync(below, { recursive: true, force: true, maxRetries: 5, retryDelay: 100 }));
-  const needsSenders = values.only.some((name) => name.startsWith('kafka'));
+  const needsSenders = only.some((name) => name.startsWith('kafka'));
   const tools = (
     needsSenders ? { senders: installSenders(join(homedir(), '.cache', 'callboard-bench')) } : {}
   ) as Tools;
   console.log(table(COLUMNS, []));
-  for (const name of values.only)
+  for (const name of only)
     for (const row of await rowsOf(name, { tools, below })) console.log(`| ${row.join(' | ')} |`);
 }

@@ -1,6 +1,8 @@
 /** The nodes of one side of the scaling benchmark, and what a run on them costs. Linux only. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { GIB } from '../../../src/model/limits.ts';
+import { startCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { TestNode } from '../../support/node.ts';
 import type { Run } from '../small/loads.ts';
@@ -40,7 +42,8 @@ function threadTimes(pids: readonly number[]): Map<string, number> {
 }
 
 export class Setup implements AsyncDisposable {
-  readonly #nodes: TestNode[] = [];
+  readonly #nodes: { readonly pid: number; readonly adminPort: number }[] = [];
+  readonly #cleanup = new AsyncDisposableStack();
   readonly #runs: Run[] = [];
 
   /** Starts unconnected nodes, and divides the workload's clients among them. */
@@ -56,10 +59,29 @@ export class Setup implements AsyncDisposable {
         ...(checkout !== undefined && { bin: join(checkout, 'bin', 'callboard.js') }),
       });
       this.#nodes.push(node);
+      this.#cleanup.defer(() => node.dispose());
       const part = (count: number): number => Math.floor((count + index) / nodes);
       const brokers = [`127.0.0.1:${node.kafkaPort}`];
       const server = { name: '', pids: [], brokers, ports: { ...ports, native: node.port }, stop: async () => {} };
       this.#runs.push(await workload.load(part)(server, site));
+    }
+  }
+
+  /** Starts a cluster, whose topics have three replicas. */
+  async startCluster(workload: Workload, site: Site, nodes: number, shards: number, checkout?: string): Promise<void> {
+    const listeners = { 'mqtt.port': 0, 'amqp.port': 0 };
+    // With all nodes on a few cores, the default timeout would take a busy node for a failed one.
+    const settings = { ...listeners, shards, memory: shards * GIB, 'cluster.failureTimeoutMs': 10_000 };
+    const cluster = await startCluster({ nodes, settings, checkout });
+    this.#cleanup.defer(() => cluster.stop());
+    const loads = workload.inCluster === 'whole' ? 1 : nodes;
+    for (const [index, node] of cluster.nodes.entries()) {
+      const portOf = (name: 'admin' | 'mqtt' | 'amqp'): number => node.settings[`${name}.port`] as number;
+      this.#nodes.push({ pid: node.pid as number, adminPort: portOf('admin') });
+      if (index >= loads) continue;
+      const ports = { mqtt: portOf('mqtt'), amqp: portOf('amqp') };
+      const server = { name: '', pids: [], brokers: cluster.brokers, ports, stop: async () => {} };
+      this.#runs.push(await workload.load((count) => Math.floor((count + index) / loads))(server, site));
     }
   }
 
@@ -86,7 +108,7 @@ export class Setup implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all(this.#nodes.map((node) => node.dispose()));
+    await this.#cleanup.disposeAsync();
   }
 
   /** Takes a reading when the last node's load has become steady, and another when the first one ends. */

@@ -43,11 +43,10 @@ export async function inLoops(callers: number, call: () => Promise<unknown>, ...
   await Promise.all([clock(), ...Array.from({ length: callers }, loop)]);
 }
 
-/** @param flags those of kafka/senders/main.go. On a cluster, the senders log in and are idempotent. */
+/** @param flags those of kafka/senders/main.go. With accounts, the senders log in and are idempotent. */
 export const kafkaSenders =
   (flags: { partitions: number; [name: string]: unknown }): Load =>
-  async ({ brokers = [] }, { tools }) => {
-    const hasAccounts = brokers.length > 1;
+  async ({ brokers = [], hasAccounts = false }, { tools }) => {
     await createTopic(brokers, 'bench', flags.partitions, { hasAccounts });
     const login = hasAccounts ? { ...ACCOUNT, idempotent: true } : {};
     return generator(tools.senders, { broker: brokers.join(), topics: 'bench', ...login, ...flags });

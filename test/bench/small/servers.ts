@@ -13,6 +13,7 @@ export interface Server {
   readonly pids: readonly number[];
   /** Addresses for Kafka clients. */
   readonly brokers?: readonly string[];
+  readonly hasAccounts?: boolean;
   readonly ports?: Readonly<Partial<Record<'native' | 'mqtt' | 'amqp' | 'rocketmq', number>>>;
   stop(): Promise<unknown>;
 }
@@ -45,12 +46,12 @@ export const kafka: StartServer = async (site) => {
 
 export async function callboardCluster(_site: Site, checkout?: string): Promise<Server> {
   const cluster = await clusters.callboard('embedded', { hasAccounts: true, checkout });
-  return { ...cluster, name: checkout ?? 'Callboard', pids: cluster.pids() };
+  return { ...cluster, name: checkout ?? 'Callboard', pids: cluster.pids(), hasAccounts: true };
 }
 
 export const kafkaCluster: StartServer = async ({ tools }) => {
   const cluster = await clusters.kafka(tools, { hasAccounts: true });
-  return { ...cluster, pids: cluster.pids() };
+  return { ...cluster, pids: cluster.pids(), hasAccounts: true };
 };
 
 /** Without the last two settings, Mosquitto would wait for Nagle's timer and for each subscriber's window of 20. */
