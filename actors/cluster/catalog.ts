@@ -11,8 +11,9 @@ import { Catalog } from '../../src/core/catalog/catalog.ts';
 import { AutoRebalance } from '../../src/core/catalog/cluster/auto-rebalance.ts';
 import { applyCommand } from '../../src/core/catalog/cluster/commands.ts';
 import { Draft } from '../../src/core/catalog/cluster/draft.ts';
-import { wouldRebalanceHelp } from '../../src/core/catalog/cluster/placement.ts';
+import { planRebalance, wouldRebalanceHelp } from '../../src/core/catalog/cluster/placement.ts';
 import { Reconciler } from '../../src/core/catalog/cluster/reconciler.ts';
+import type { Steps } from '../../src/core/catalog/cluster/steps.ts';
 import { Absences, nodeOfServer, serverIdOf, wantedVoters } from '../../src/core/catalog/cluster/voters.ts';
 import { type CatalogRecord, decodeCatalogRecord, erasesHistory } from '../../src/core/catalog/record.ts';
 import { PARTITIONS_FOLDER, parsePartitionName } from '../../src/core/log/format/paths.ts';
@@ -21,8 +22,9 @@ import { FORMATS_DOCUMENTS } from '../../src/model/features.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
 import type { ClusterInfo, ClusterRecord } from '../../src/model/metadata/cluster.ts';
-import type { NodeCommand } from '../../src/model/metadata/cluster-commands.ts';
+import type { NodeCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import { isDisabling } from '../../src/model/metadata/health.ts';
+import type { Topic } from '../../src/model/topic.ts';
 import type { CatalogInit } from '../catalog/catalog.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress, type QuorumStatus } from '../catalog/contract.ts';
 import { Publisher } from '../catalog/publisher.ts';
@@ -64,6 +66,8 @@ interface Entry {
   readonly decideAgain: () => void;
   isReady: boolean;
 }
+
+type Change = Exclude<Mutation, { readonly type: 'describeQuorum' }>;
 
 const TICK_MS = 250;
 const PENDING_MAX = 10_000;
@@ -110,6 +114,7 @@ class ClusterCatalog implements Actor<Inbox> {
   /** Log index by which the last change of a node's state was committed. */
   #nodesChangedAt = 0;
   #mustReconcile = false;
+  #isPlanning = false;
   /** A write would hold up the handover of an impaired controller, so it proposes nothing before this time. */
   #handoverUntil = 0;
   #queued: Pending[] = [];
@@ -373,7 +378,7 @@ class ClusterCatalog implements Actor<Inbox> {
   }
 
   get #isIdle(): boolean {
-    return this.#settleProposal === null && this.#held === null;
+    return this.#settleProposal === null && this.#held === null && !this.#isPlanning;
   }
 
   #control(): void {
@@ -382,13 +387,13 @@ class ClusterCatalog implements Actor<Inbox> {
     if (this.#isIdle && this.#mustReconcile) this.#reconcile();
     if (this.#isIdle && this.#init.autoRebalance) this.#rebalanceIfDue();
     const { formed } = this.#catalog.shared.cluster.info;
-    while (this.#settleProposal === null) {
+    while (this.#settleProposal === null && !this.#isPlanning) {
       const next = this.#queued.findIndex(({ message }) =>
         this.#held === null ? formed || message.type === 'cluster' : passesHeldEntry(message),
       );
       if (next < 0) return;
       if (moveProgressOf(this.#queued[next] as Pending) !== null) this.#advanceMoves();
-      else this.#decide(this.#queued.splice(next, 1)[0] as Pending);
+      else this.#begin(this.#queued.splice(next, 1)[0] as Pending);
     }
   }
 
@@ -442,37 +447,54 @@ class ClusterCatalog implements Actor<Inbox> {
   }
 
   #rebalanceIfDue(): void {
-    if (this.#autoRebalance.shouldStart(this.#catalog.shared.cluster, this.#context.monotonic())) this.#rebalance();
+    if (this.#autoRebalance.shouldStart(this.#catalog.shared.cluster, this.#context.monotonic()))
+      this.#plan(planRebalance, (moves) => this.#rebalance(moves));
   }
 
-  #rebalance(): void {
+  /** This actor gets no message until the pass over all partitions has ended, so the metadata stays as it is. */
+  #plan<Plan>(pass: (draft: Draft, topics: Iterable<Topic>) => Steps<Plan>, then: (plan: Plan) => void): void {
+    const steps = pass(new Draft(this.#catalog.shared.cluster), this.#catalog.topics());
+    this.#isPlanning = true;
+    this.#context.inSteps(this.#finishPlan(steps, then));
+  }
+
+  *#finishPlan<Plan>(steps: Steps<Plan>, then: (plan: Plan) => void): Steps {
+    const plan = yield* steps;
+    this.#isPlanning = false;
+    then(plan);
+  }
+
+  #rebalance(moves: readonly RequestedMove[]): void {
     const { log } = this.#context;
-    const plan = this.#decisionOn({ type: 'cluster', request: 0, command: { kind: 'rebalance', dryRun: false } });
+    const command = { kind: 'rebalance', dryRun: false } as const;
+    const plan = this.#decisionOn({ type: 'cluster', request: 0, command }, moves);
     if (plan.ok) {
       log.info({}, 'rebalancing, because a node has joined');
-      this.#propose(plan.value.records, () => this.#rebalance());
+      this.#propose(plan.value.records, () => this.#rebalance(moves));
     } else log.warn({ fault: plan.fault.code }, `failed to rebalance: ${plan.fault.message}; retrying`);
   }
 
-  #decisionOn(message: Exclude<Mutation, { readonly type: 'describeQuorum' }>): Result<Decision> {
-    return decideInCluster(this.#catalog, message, this.#init.defaults, this.#context.now(), {
-      heap: this.#init.heap,
-      roomOf: this.#detector.roomOf,
-    });
+  #decisionOn(message: Change, moves: readonly RequestedMove[]): Result<Decision> {
+    const memory = { heap: this.#init.heap, roomOf: this.#detector.roomOf };
+    return decideInCluster(this.#catalog, message, this.#init.defaults, this.#context.now(), memory, moves);
   }
 
-  #decide(pending: Pending): void {
+  #begin(pending: Pending): void {
+    const { message } = pending;
+    if (message.type === 'describeQuorum') this.#describeQuorum(pending);
+    else if (message.type === 'cluster' && message.command.kind === 'rebalance')
+      this.#plan(planRebalance, (moves) => this.#decide(pending, moves));
+    else this.#decide(pending, []);
+  }
+
+  #decide(pending: Pending, moves: readonly RequestedMove[]): void {
     const { message, from } = pending;
-    if (message.type === 'describeQuorum') {
-      this.#respond(from, { type: 'quorum', request: message.request, quorum: this.#quorum() });
-      return;
-    }
-    const decision = this.#decisionOn(message);
+    const decision = this.#decisionOn(message as Change, moves);
     if (!decision.ok) {
       this.#refuse(pending, decision.fault);
       return;
     }
-    const decideAgain = (): void => this.#decide(pending);
+    const decideAgain = (): void => this.#decide(pending, moves);
     this.#propose(isValidateOnly(message) ? [] : decision.value.records, decideAgain, (failure) => {
       if (failure !== null) {
         this.#refuse(pending, failure);
@@ -484,23 +506,31 @@ class ClusterCatalog implements Actor<Inbox> {
     });
   }
 
-  #quorum(): QuorumStatus {
+  /** Every node asks several times a minute, so the result of the pass over all partitions is kept. */
+  #describeQuorum(pending: Pending): void {
+    const { cluster } = this.#catalog.shared;
+    if (this.#balance?.of !== cluster.info) {
+      this.#plan(wouldRebalanceHelp, (isUneven) => {
+        this.#balance = { of: cluster.info, isUneven };
+        this.#describeQuorum(pending);
+      });
+      return;
+    }
     const { term, index, voters } = this.#raft;
-    const nodes = this.#catalog.shared.cluster.members.map(({ id }) => ({
+    const nodes = cluster.members.map(({ id }) => ({
       node: id,
       voter: voters.some((server) => nodeOfServer(server) === id),
       applied: this.#published.get(id) ?? 0,
     }));
-    const unbalanced = this.#isUnbalanced();
-    return { controller: this.#context.node, term, committed: index, nodes, ...(unbalanced && { unbalanced }) };
-  }
-
-  /** Every node asks several times a minute, and the answer takes a pass over all partitions. */
-  #isUnbalanced(): boolean {
-    const { cluster } = this.#catalog.shared;
-    if (this.#balance?.of !== cluster.info)
-      this.#balance = { of: cluster.info, isUneven: wouldRebalanceHelp(new Draft(cluster), this.#catalog.topics()) };
-    return this.#balance.isUneven;
+    const unbalanced = this.#balance.isUneven;
+    const quorum: QuorumStatus = {
+      controller: this.#context.node,
+      term,
+      committed: index,
+      nodes,
+      ...(unbalanced && { unbalanced }),
+    };
+    this.#respond(pending.from, { type: 'quorum', request: pending.message.request, quorum });
   }
 
   #propose(records: readonly CatalogRecord[], decideAgain: () => void, settle: Entry['settle'] = () => {}): void {

@@ -3,7 +3,7 @@ import type { Catalog } from '../../src/core/catalog/catalog.ts';
 import { checkCapacity } from '../../src/core/catalog/cluster/capacity.ts';
 import { applyCommand } from '../../src/core/catalog/cluster/commands.ts';
 import { Draft } from '../../src/core/catalog/cluster/draft.ts';
-import { placeTopic, planRebalance } from '../../src/core/catalog/cluster/placement.ts';
+import { placeTopic } from '../../src/core/catalog/cluster/placement.ts';
 import { replaceRetiredNodes } from '../../src/core/catalog/cluster/reconciler.ts';
 import type { TopicDefaults } from '../../src/core/catalog/decide.ts';
 import { checkMetadataRoom } from '../../src/core/catalog/metadata-room.ts';
@@ -12,7 +12,7 @@ import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, highestInUse, markedBy, notSupported, supports } from '../../src/model/features.ts';
 import type { HeapAccount } from '../../src/model/heap-account.ts';
 import type { NodeId } from '../../src/model/ids.ts';
-import type { ClusterCommand } from '../../src/model/metadata/cluster-commands.ts';
+import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import { type HeapRoom, leastRoom } from '../../src/model/metadata/heap-size.ts';
 import { needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -29,17 +29,18 @@ interface ClusterMemory {
   roomOf(node: NodeId): HeapRoom | undefined;
 }
 
+/** @param moves the plan, if the message asks for a rebalance. */
 export function decideInCluster(
   catalog: Catalog,
   message: Exclude<Mutation, { readonly type: 'describeQuorum' }>,
   defaults: TopicDefaults,
   now: number,
   memory: ClusterMemory,
+  moves: readonly RequestedMove[] = [],
 ): Result<Decision> {
   const draft = new Draft(catalog.shared.cluster);
   if (message.type === 'cluster') {
     const { command } = message;
-    const moves = command.kind === 'rebalance' ? planRebalance(draft, catalog.topics()) : [];
     const fault =
       applyCommand(
         draft,

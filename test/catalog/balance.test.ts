@@ -3,6 +3,7 @@ import test from 'ava';
 import { applyCommand } from '../../src/core/catalog/cluster/commands.ts';
 import { Draft } from '../../src/core/catalog/cluster/draft.ts';
 import { planRebalance, resizePartition, STATE_LOGS } from '../../src/core/catalog/cluster/placement.ts';
+import { atOnce } from '../../src/core/catalog/cluster/steps.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../src/model/queue.ts';
 import { PlacedCluster, spreadOf } from './placed-cluster.ts';
@@ -131,7 +132,7 @@ test('no rebalance is suggested while a node is down or partitions move, and mov
   t.false(cluster.isUneven);
   cluster.setAlive(4, true);
   t.true(cluster.isUneven);
-  cluster.change((draft) => applyCommand(draft, { kind: 'move', moves: planRebalance(draft, cluster.topics) }));
+  cluster.change((draft) => applyCommand(draft, { kind: 'move', moves: atOnce(planRebalance(draft, cluster.topics)) }));
   t.false(cluster.isUneven);
   const added = Array.from({ length: 8 }, () => cluster.create(1)).flat();
   t.deepEqual(cluster.leaders(added).flat(), alike(8, 1));
@@ -152,4 +153,12 @@ test('replicas that are added to a topic reach every shard of the other nodes', 
     (partition) => `${resizePartition(draft, [1 as NodeId], 2, partition)[1]}.${partition % 4}`,
   );
   t.is(new Set(places).size, 3 * 4);
+});
+
+test('the plan of a large rebalance pauses at least once for each topic and pass', (t) => {
+  const cluster = new PlacedCluster([2, 2, 2, 2]);
+  for (let topic = 0; topic < 4; topic++) cluster.create(5_000);
+  cluster.addNode(2);
+  const pauses = [...planRebalance(new Draft(cluster.state), cluster.topics)].length;
+  t.true(pauses >= 5 * 4, `${pauses} pauses`);
 });

@@ -2,8 +2,11 @@
 import test from 'ava';
 import { decideInCluster } from '../../actors/cluster/decisions.ts';
 import { Catalog } from '../../src/core/catalog/catalog.ts';
+import { Draft } from '../../src/core/catalog/cluster/draft.ts';
+import { planRebalance } from '../../src/core/catalog/cluster/placement.ts';
+import { atOnce } from '../../src/core/catalog/cluster/steps.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
-import type { ClusterCommand } from '../../src/model/metadata/cluster-commands.ts';
+import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import type { HeapRoom } from '../../src/model/metadata/heap-size.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import { largeHeap } from '../support/heap.ts';
@@ -17,12 +20,14 @@ function clusterOf(limits: readonly (number | undefined)[], shards = 1) {
   const rooms = new Map<number, HeapRoom>();
   const memory = { heap: largeHeap(), roomOf: (node: NodeId) => rooms.get(node) };
   let starts = 0;
-  const decide = (message: object) => {
-    const decision = decideInCluster(catalog, { request: 0, ...message } as never, DEFAULTS, 1, memory);
+  const decide = (message: object, moves: RequestedMove[] = []) => {
+    const decision = decideInCluster(catalog, { request: 0, ...message } as never, DEFAULTS, 1, memory, moves);
     for (const record of decision.ok ? decision.value.records : []) catalog.apply(record);
     return decision.ok ? null : decision.fault.message;
   };
-  const command = (given: ClusterCommand) => decide({ type: 'cluster', command: given });
+  const plan = () => atOnce(planRebalance(new Draft(catalog.shared.cluster), catalog.topics()));
+  const command = (given: ClusterCommand) =>
+    decide({ type: 'cluster', command: given }, given.kind === 'rebalance' ? plan() : []);
   const register = (id: number, shardReplicasMax: number | undefined) => {
     const identity = { id: id as NodeId, name: `n${id}`, directory: 'first', rack: '', version: '', featureLevel: 6 };
     const shardTokens = Array.from({ length: shards }, () => String(++starts));

@@ -4,6 +4,7 @@ import { applyCommand } from '../../src/core/catalog/cluster/commands.ts';
 import { Draft } from '../../src/core/catalog/cluster/draft.ts';
 import { finalGroup, place, planRebalance } from '../../src/core/catalog/cluster/placement.ts';
 import { Reconciler } from '../../src/core/catalog/cluster/reconciler.ts';
+import { atOnce } from '../../src/core/catalog/cluster/steps.ts';
 import { Absences, nodeOfServer, wantedVoters } from '../../src/core/catalog/cluster/voters.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
 import {
@@ -15,7 +16,9 @@ import {
 } from '../../src/model/metadata/cluster.ts';
 
 const plan = (draft: Draft) =>
-  planRebalance(draft, [{ partitions: [...draft.base.assignments.keys()].filter((partition) => partition >= 64) }]);
+  atOnce(
+    planRebalance(draft, [{ partitions: [...draft.base.assignments.keys()].filter((partition) => partition >= 64) }]),
+  );
 const ids = (...nodes: number[]) => nodes as NodeId[];
 
 /** One node per letter of `racks`, and 60 partitions. `group` is the one that node 1 prefers to lead. */

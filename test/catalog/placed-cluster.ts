@@ -2,6 +2,7 @@
 import { applyCommand } from '../../src/core/catalog/cluster/commands.ts';
 import { Draft } from '../../src/core/catalog/cluster/draft.ts';
 import { place, placeStateLogs, planRebalance, wouldRebalanceHelp } from '../../src/core/catalog/cluster/placement.ts';
+import { atOnce } from '../../src/core/catalog/cluster/steps.ts';
 import { FIRST_USER_PARTITION, type NodeId, type PartitionId } from '../../src/model/ids.ts';
 import { ClusterState } from '../../src/model/metadata/cluster.ts';
 
@@ -23,7 +24,7 @@ export class PlacedCluster {
   }
 
   get isUneven(): boolean {
-    return wouldRebalanceHelp(new Draft(this.state), this.topics);
+    return atOnce(wouldRebalanceHelp(new Draft(this.state), this.topics));
   }
 
   change(edit: (draft: Draft) => unknown): void {
@@ -68,7 +69,7 @@ export class PlacedCluster {
 
   /** Counts the moves of topics' partitions and state logs, and the replicas of the former that must be copied. */
   rebalance(): { moves: number; copies: number } {
-    const moves = planRebalance(new Draft(this.state), this.topics);
+    const moves = atOnce(planRebalance(new Draft(this.state), this.topics));
     const copies = moves.flatMap(({ partition, replicas }) =>
       partition < FIRST_USER_PARTITION
         ? []

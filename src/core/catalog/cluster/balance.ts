@@ -6,6 +6,7 @@
 import type { NodeId, PartitionId } from '../../../model/ids.ts';
 import type { ClusterNode } from '../../../model/metadata/cluster.ts';
 import { sameOrder } from './draft.ts';
+import { type Steps, visitInSteps } from './steps.ts';
 
 /** A node may lead this many more of a topic than its share, if that evens out the cluster's shards. */
 const TOPIC_SLACK = 1;
@@ -30,6 +31,14 @@ export interface Seat {
   readonly choices: Choices;
   layout: Layout;
 }
+
+export const eachTopic = (
+  topics: readonly (readonly Seat[])[],
+  visit: (seats: readonly Seat[]) => unknown,
+): Steps<boolean> => visitInSteps(topics, (seats) => seats.length, visit);
+
+const eachSeat = (seats: readonly Seat[], visit: (seat: Seat) => unknown): Steps<boolean> =>
+  visitInSteps(seats, () => 1, visit);
 
 /** Counts partitions on the shards of one node. */
 class Tally {
@@ -125,14 +134,14 @@ export class Balance {
   }
 
   /** Sets the `layout` of the partitions of some topics. Their present layouts must have been added. */
-  arrange(topics: readonly (readonly Seat[])[]): void {
+  *arrange(topics: readonly (readonly Seat[])[]): Steps {
     const all: Seat[] = [];
     for (const seats of topics) for (const seat of seats) if (seat.choices.size > 0) all.push(seat);
-    for (const seats of topics) this.#moveLeaders(seats, (seat) => this.#firstLeader(seat, all.length));
-    while (topics.filter((seats) => this.#moveLeaders(seats, this.#betterLeaders())).length > 0);
-    for (const seat of all) if (this.#choiceOf(seat) === undefined) this.#moveFollowers(seat, FIRST_COPY_COST);
+    yield* eachTopic(topics, (seats) => this.#moveLeaders(seats, (seat) => this.#firstLeader(seat, all.length)));
+    while (yield* eachTopic(topics, (seats) => this.#moveLeaders(seats, this.#betterLeaders())));
+    yield* eachSeat(all, (seat) => this.#choiceOf(seat) === undefined && this.#moveFollowers(seat, FIRST_COPY_COST));
     const replicas = this.#nodes.reduce((sum, node) => sum + (node?.replicas.total ?? 0), 0);
-    while (this.#improveFollowers(all, (REPLICAS_TOLERANCE * replicas) / this.#shards));
+    while (yield* eachSeat(all, this.#betterFollowers((REPLICAS_TOLERANCE * replicas) / this.#shards)));
   }
 
   /** Whether a shard leads clearly more of the topic, or of all partitions, than one that could take over. */
@@ -263,22 +272,22 @@ export class Balance {
 
   // ---- followers
 
-  /** Once a partition has stayed, the round skips those that are just like it. Returns whether a layout has changed. */
-  #improveFollowers(seats: readonly Seat[], copyCost: number): boolean {
+  /**
+   * For one round through all partitions. Once a partition has stayed, the round skips those that are just like it. The
+   * function returns whether the layout has changed.
+   */
+  #betterFollowers(copyCost: number): (seat: Seat) => boolean {
     const stayed = new Map<Layout, Layout[]>();
-    let hasMoved = false;
-    for (const seat of seats) {
+    return (seat) => {
       const { stored, layout } = seat;
       const shards = seat.partition % this.#period;
       const alike = stayed.get(layout) ?? [];
-      if (alike[shards] === stored) continue;
-      if (this.#moveFollowers(seat, copyCost)) hasMoved = true;
-      else {
-        alike[shards] = stored;
-        stayed.set(layout, alike);
-      }
-    }
-    return hasMoved;
+      if (alike[shards] === stored) return false;
+      if (this.#moveFollowers(seat, copyCost)) return true;
+      alike[shards] = stored;
+      stayed.set(layout, alike);
+      return false;
+    };
   }
 
   /** Evens out the replicas, and the leaders that each shard would take over. Returns whether the layout has changed. */

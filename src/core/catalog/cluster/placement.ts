@@ -21,8 +21,9 @@ import {
 import type { RequestedMove } from '../../../model/metadata/cluster-commands.ts';
 import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../../../model/queue.ts';
 import type { Topic } from '../../../model/topic.ts';
-import { Balance, type Choices, type Layout, type Seat } from './balance.ts';
+import { Balance, type Choices, eachTopic, type Layout, type Seat } from './balance.ts';
 import { type Draft, sameOrder } from './draft.ts';
+import { atOnce, type Steps, visitInSteps } from './steps.ts';
 
 /** More layouts spread a failed node's load further, but let more combinations of failures lose data. */
 const LAYOUTS_PER_LEADER_MAX = 6;
@@ -175,14 +176,14 @@ export function place(
     ...newSeat(old.partition, NO_CHOICES),
     layout: finalGroup(draft, old).replicas,
   }));
-  placer.balance.arrange([[...fixed, ...seats]]);
+  atOnce(placer.balance.arrange([[...fixed, ...seats]]));
   assignSeats(draft, seats, storage);
 }
 
 export function placeStateLogs(draft: Draft): void {
   const choices = choicesIn(draft)(defaultReplicas(draft));
   const kinds = STATE_LOG_KINDS.map((logs) => logs.map((log) => newSeat(log, choices)));
-  new Balance(draft.nodes.values()).arrange(kinds);
+  atOnce(new Balance(draft.nodes.values()).arrange(kinds));
   assignSeats(draft, kinds.flat(), 'fsync');
 }
 
@@ -246,7 +247,7 @@ export function placeTopic(
 type Topics = Iterable<{ readonly partitions: readonly PartitionId[] }>;
 
 /** The present placement of the state logs and of the topics, which are balanced separately. */
-function presentSeats(draft: Draft, topics: Topics): (readonly [Balance, Seat[][]])[] {
+function* presentSeats(draft: Draft, topics: Topics): Steps<(readonly [Balance, Seat[][]])[]> {
   const choicesOf = choicesIn(draft);
   const seatsOf = (partitions: readonly PartitionId[]): Seat[] =>
     partitions.flatMap((partition) => {
@@ -257,23 +258,35 @@ function presentSeats(draft: Draft, topics: Topics): (readonly [Balance, Seat[][
     });
   const [stateLogs, kinds] = [new Balance(draft.nodes.values()), STATE_LOG_KINDS.map(seatsOf)];
   for (const { partition, layout } of kinds.flat()) stateLogs.add(partition, layout);
+  const seats: Seat[][] = [];
+  yield* visitInSteps(
+    topics,
+    ({ partitions }) => partitions.length,
+    ({ partitions }) => seats.push(seatsOf(partitions)),
+  );
   return [
     [stateLogs, kinds],
-    [balanceOfTopics(draft), Array.from(topics, ({ partitions }) => seatsOf(partitions))],
+    [balanceOfTopics(draft), seats],
   ];
 }
 
 /** Evens out the leaders and replicas over the shards of all nodes, copying little. */
-export function planRebalance(draft: Draft, topics: Topics): RequestedMove[] {
-  return presentSeats(draft, topics).flatMap(([balance, seats]) => {
-    balance.arrange(seats);
-    const moved = seats.flatMap((topic) => topic.filter(({ stored, layout }) => !sameOrder(stored, layout)));
-    return moved.map(({ partition, layout }) => ({ partition, replicas: layout }));
-  });
+export function* planRebalance(draft: Draft, topics: Topics): Steps<RequestedMove[]> {
+  const moves: RequestedMove[] = [];
+  for (const [balance, all] of yield* presentSeats(draft, topics)) {
+    yield* balance.arrange(all);
+    yield* eachTopic(all, (seats) => {
+      for (const { partition, stored, layout } of seats)
+        if (!sameOrder(stored, layout)) moves.push({ partition, replicas: layout });
+    });
+  }
+  return moves;
 }
 
 /** False while moves are running or a node is down, because a plan would take every replica from that node. */
-export function wouldRebalanceHelp(draft: Draft, topics: Topics): boolean {
+export function* wouldRebalanceHelp(draft: Draft, topics: Topics): Steps<boolean> {
   if (draft.base.moving.size > 0 || draft.activeNodes.some(({ alive }) => !alive)) return false;
-  return presentSeats(draft, topics).some(([balance, seats]) => seats.some((topic) => balance.isUneven(topic)));
+  for (const [balance, all] of yield* presentSeats(draft, topics))
+    if (yield* eachTopic(all, (seats) => balance.isUneven(seats))) return true;
+  return false;
 }
