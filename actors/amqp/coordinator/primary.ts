@@ -27,6 +27,8 @@ const SYNCED_STEPS_MAX = 16;
 const LAG_MS = 1_000;
 /** The batches in flight plus the messages of the next, up to which the primary stores them itself. */
 const LIGHT_LOAD_MAX = 4;
+/** Each coordinator copies the topology, so a virtual host that is already larger gets none merely for later growth. */
+const WIDENED_QUEUES_MAX = 1_000;
 const UNAVAILABLE_MS_MAX = 20_000;
 
 export class Primary extends Role<HistoryRecord> implements PeerOwner {
@@ -106,12 +108,18 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     );
   }
 
-  /** Gives the virtual host a coordinator for each shard of the cluster, or for each partition of its topic if that has more. */
+  /**
+   * Gives the virtual host a coordinator for each shard of the cluster, or for each partition of its topic if that has more.
+   * A queue stays with its coordinator, so in a cluster each of the first queues gets one of its own. A rebalance can then
+   * move some of them to nodes that join later.
+   */
   #widen(): void {
     const { host, sources, metadata } = this.environment;
     const source = sources.targetOf(this.vhost.name, null);
     const partitions = source && host.topics.get(source.topic)?.partitions.length;
-    const count = partitions ? Math.max(partitions, parallelismOf(metadata, host.context.shards)) : 1;
+    const queues = this.vhost.queues.size;
+    const forGrowth = metadata.clustered && queues <= WIDENED_QUEUES_MAX ? queues + 1 : 1;
+    const count = partitions ? Math.max(partitions, parallelismOf(metadata, host.context.shards), forGrowth) : 1;
     if (Math.min(count, QUEUE_PARTITIONS) <= 1 + this.#history.joined.size || !supports(metadata.cluster, 'wideTopics'))
       return;
     const secondaries = furtherCoordinators(this.environment, [host.log, ...this.secondaries], count);
