@@ -26,3 +26,16 @@ test('the retries of impatient clients displace their oldest attempts, whose has
   t.true(await passwords.verify(gone, 'gone'));
   t.is(await outcomeOf(passwords.verify(gone, 'wrong')), 'OVERLOADED');
 });
+
+test("a login through another protocol does not wait for a fleet's hashes", async (t) => {
+  const passwords = new Passwords();
+  t.teardown(() => passwords.close());
+  await passwords.verify(undefined, 'starts the thread');
+  let hashed = 0;
+  const fleet = Array.from({ length: 400 }, (_, index) =>
+    passwords.verify(undefined, 'secret', `device-${index}`, 'mqtt').then(() => hashed++),
+  );
+  await passwords.verify(undefined, 'secret', 'operator');
+  t.true(hashed < fleet.length / 2, `${hashed} devices came first`);
+  await Promise.all(fleet);
+});

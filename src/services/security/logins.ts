@@ -190,7 +190,11 @@ export class Logins {
       return verifyJwt(credentials.token);
     const external = account === undefined ? await this.#askOutside(credentials, origin) : null;
     if (external !== null) return external;
-    if (credentials.type === 'password' && (await passwords.verify(account, credentials.password, credentials.user)))
+    const queue = origin.clientId === undefined ? 'other' : 'mqtt';
+    if (
+      credentials.type === 'password' &&
+      (await passwords.verify(account, credentials.password, credentials.user, queue))
+    )
       return identityOf(account);
     if (credentials.type === 'signature' && account?.signingKey) {
       const { content, signature } = credentials;

@@ -38,10 +38,12 @@ export function decoyCredential(mechanism: ScramMechanism, secret: string, user:
   return { iterations: ITERATIONS, salt, storedKey: '', serverKey: '' };
 }
 
+type Queue = 'mqtt' | 'other';
 type Waiter = (matches: Promise<boolean>) => void;
 
 export class Passwords {
-  readonly #pool: ThreadPool;
+  /** MQTT logins have threads of their own, so that operators and applications do not wait behind a returning fleet. */
+  readonly #pools: Readonly<Record<Queue, ThreadPool>>;
   readonly #waitingMax: number;
   /** The logins that wait for a hash, oldest first, each with those that wait for the same one. */
   readonly #waiting = new Map<Waiter, Set<Waiter>>();
@@ -53,29 +55,35 @@ export class Passwords {
 
   constructor(threads = 1, waitingMax = LOGINS_WAITING_MAX) {
     const jobs = { hashPassword: JOB_URL, hashLike: JOB_URL };
-    this.#pool = new ThreadPool({ jobs, threadsMax: threads, queueMax: waitingMax });
+    const pool = (): ThreadPool => new ThreadPool({ jobs, threadsMax: threads, queueMax: waitingMax });
+    this.#pools = { mqtt: pool(), other: pool() };
     this.#waitingMax = waitingMax;
   }
 
   async credentialsFor(password: string): Promise<Account['scram']> {
     const entries = SCRAM_MECHANISMS.map(async (mechanism) => [
       mechanism,
-      await this.#derive(mechanism, password, randomBytes(SALT_BYTES), ITERATIONS),
+      await this.#derive('other', mechanism, password, randomBytes(SALT_BYTES), ITERATIONS),
     ]);
     return Object.fromEntries(await Promise.all(entries));
   }
 
   /** Takes as long for a missing account as for a wrong password, unless the account has an imported hash. */
-  async verify(account: Account | undefined, password: string, user = account?.name): Promise<boolean> {
+  async verify(
+    account: Account | undefined,
+    password: string,
+    user = account?.name,
+    queue: Queue = 'other',
+  ): Promise<boolean> {
     if (password.length > SECRET_CHARS_MAX) return false;
     const fingerprint = scramHmac('SCRAM-SHA-256', this.#cacheKey, password).toString('base64');
     if (account !== undefined && sameSecret(this.#verified.get(account) ?? '', fingerprint)) return true;
-    const key = `${fingerprint} ${account?.stamp} ${user}`;
+    const key = `${queue} ${fingerprint} ${account?.stamp} ${user}`;
     const remember = (matches: boolean): boolean => {
       if (matches && account !== undefined) this.#verified.set(account, fingerprint);
       return matches && account !== undefined;
     };
-    const waiters = this.#checks.get(key) ?? this.#share(key, this.#check(account, password).then(remember));
+    const waiters = this.#checks.get(key) ?? this.#share(key, this.#check(queue, account, password).then(remember));
     this.#makeRoom();
     return new Promise((resolve) => this.#waiting.set(resolve, waiters.add(resolve)));
   }
@@ -103,33 +111,35 @@ export class Passwords {
     oldest(Promise.reject(new Refusal('OVERLOADED', 'too many logins are in progress')));
   }
 
-  async #check(account: Account | undefined, password: string): Promise<boolean> {
+  async #check(queue: Queue, account: Account | undefined, password: string): Promise<boolean> {
     const foreign = parseForeignHash(account?.passwordHash ?? '');
-    if (foreign !== null) return timingSafeEqual(await this.#run('hashLike', [password, foreign]), foreign.hash);
+    if (foreign !== null) return timingSafeEqual(await this.#run(queue, 'hashLike', [password, foreign]), foreign.hash);
     const mechanism = SCRAM_MECHANISMS.find((name) => account?.scram[name]) ?? 'SCRAM-SHA-256';
     const { salt, iterations, storedKey } = account?.scram[mechanism] ?? decoyCredential(mechanism, '', '');
-    const derived = await this.#derive(mechanism, password, Buffer.from(salt, 'base64'), iterations);
+    const derived = await this.#derive(queue, mechanism, password, Buffer.from(salt, 'base64'), iterations);
     return sameSecret(derived.storedKey, storedKey);
   }
 
-  close(): Promise<void> {
-    return new Promise((resolve) => this.#pool.close(resolve));
+  async close(): Promise<void> {
+    await Promise.all(Object.values(this.#pools).map((pool) => new Promise<void>((resolve) => pool.close(resolve))));
   }
 
   async #derive(
+    queue: Queue,
     mechanism: ScramMechanism,
     password: string,
     salt: Uint8Array,
     iterations: number,
   ): Promise<ScramCredential> {
     const { bytes, digest } = SCRAM_HASHES[mechanism];
-    const saltedPassword = await this.#run('hashPassword', [password, new Uint8Array(salt), iterations, bytes, digest]);
+    const argument = [password, new Uint8Array(salt), iterations, bytes, digest];
+    const saltedPassword = await this.#run(queue, 'hashPassword', argument);
     return credentialOf(mechanism, { iterations, salt, saltedPassword });
   }
 
-  #run(job: string, argument: unknown): Promise<Uint8Array> {
+  #run(queue: Queue, job: string, argument: unknown): Promise<Uint8Array> {
     return new Promise((resolve, reject) =>
-      this.#pool.run(job, argument, (error, result) => {
+      this.#pools[queue].run(job, argument, (error, result) => {
         if (error !== null) reject(new Refusal('OVERLOADED', `the password could not be hashed: ${error}`));
         else resolve(result as Uint8Array);
       }),
