@@ -176,9 +176,10 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
       return;
     }
     const replicas = 'settings' in message ? (message.settings.replicas ?? 1) : 1;
-    const decision = decideMutation(this.#catalog, message, this.#defaults, this.#context.now());
+    const room = this.#heap.nodeRoom;
+    const decision = decideMutation(this.#catalog, message, this.#defaults, this.#context.now(), room);
     const { refusal } = this.#log;
-    const full = decision.ok ? checkMetadataRoom(this.#catalog, decision.value.records, this.#heap.nodeRoom) : null;
+    const full = decision.ok ? checkMetadataRoom(this.#catalog, decision.value.records, room) : null;
     if (!decision.ok) this.#refuse(message, from, decision.fault);
     else if (full !== null) this.#refuse(message, from, this.#heap.budgets.metadata.refused(full));
     else if (replicas > 1)

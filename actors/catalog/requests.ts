@@ -17,6 +17,7 @@ import { unreachable } from '../../src/model/assert.ts';
 import { restoreRefusal } from '../../src/model/backup.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
+import type { HeapRoom } from '../../src/model/metadata/heap-size.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { CatalogRequest, CatalogResponse } from './contract.ts';
 import type { Publisher } from './publisher.ts';
@@ -70,6 +71,7 @@ export function decideMutation(
   message: Exclude<Mutation, { readonly type: 'cluster' | 'describeQuorum' }>,
   defaults: TopicDefaults,
   now: number,
+  room: HeapRoom,
 ): Result<Decision> {
   const { request } = message;
   const single = (record: Result<CatalogRecord>, response: Decision['response']): Result<Decision> =>
@@ -94,7 +96,7 @@ export function decideMutation(
     case 'writeDocuments': {
       const { documents } = catalog.shared;
       const { namespace, writes, allowance } = message;
-      return single(documents.decide(namespace, writes, allowance), () => ({
+      return single(documents.decide(namespace, writes, allowance, room.metadataBytesMax), () => ({
         type: 'documentsWritten',
         request,
         version: documents.version(namespace),

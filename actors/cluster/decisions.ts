@@ -59,7 +59,8 @@ export function decideInCluster(
   if (message.type === 'writeDocuments' && message.namespace === FORMATS_DOCUMENTS)
     for (const feature of message.writes.map(markedBy))
       if (feature && !supports(catalog.shared.cluster, feature)) return { ok: false, fault: notSupported(feature) };
-  const decision = decideMutation(catalog, message, defaults, now);
+  const room = leastRoom(draft.base.members.flatMap(({ id }) => memory.roomOf(id) ?? []));
+  const decision = decideMutation(catalog, message, defaults, now, room);
   if (!decision.ok) return decision;
   const { records, response } = decision.value;
   const gone = records.filter((record) => record.type === 'topicGone');
@@ -72,7 +73,6 @@ export function decideInCluster(
   }
   const excess = topics.length > 0 ? checkReplicas(draft, memory) : null;
   if (excess !== null) return { ok: false, fault: excess };
-  const room = leastRoom(draft.base.members.flatMap(({ id }) => memory.roomOf(id) ?? []));
   const full = checkMetadataRoom(catalog, records, room);
   if (full !== null) return { ok: false, fault: memory.heap.budgets.metadata.refused(full) };
   // The placement is published first, so that every visible topic has leaders.

@@ -88,3 +88,25 @@ test('a reader that is far behind, or behind a snapshot, gets no changes', (t) =
   for (const record of documents.snapshot()) restored.apply(record);
   t.is(restored.changesSince('auth', 99), null);
 });
+
+test('the room for accounts and rules follows the heap, between 8 and 64 MiB', (t) => {
+  const mibFor = (namespace: string, prefix: string, roomMib: number): number => {
+    const documents = new Documents();
+    for (let count = 0; ; count++) {
+      const decision = documents.decide(
+        namespace,
+        [{ key: prefix + count, json: LARGE }],
+        undefined,
+        roomMib * 2 ** 20,
+      );
+      if (!decision.ok) return Math.round(documents.chars / 2 ** 20);
+      documents.apply(decision.value);
+    }
+  };
+  for (const prefix of ['user/', 'rule/'])
+    t.deepEqual(
+      [20, 300, 4_000].map((room) => mibFor('auth', prefix, room)),
+      [8, 37, 64],
+    );
+  t.is(mibFor('schemas', '', 4_000), 8);
+});

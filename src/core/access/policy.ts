@@ -143,6 +143,11 @@ export class Policy {
     return [...this.#rulesByUser.values()].flatMap((rules) => [...rules.values()]);
   }
 
+  /** The rules that name this user, by document key. */
+  rulesNaming(user: string): ReadonlyMap<string, AclRule> {
+    return this.#rulesByUser.get(user) ?? new Map();
+  }
+
   /** Includes those that have ended. */
   get bans(): Ban[] {
     return [...this.#bans.values()].map(({ ban }) => ban);

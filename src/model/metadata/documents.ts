@@ -27,6 +27,11 @@ const POOLS = {
   'queues and groups': DOCUMENTS_CHARS_MAX,
 } as const;
 type Pool = keyof typeof POOLS;
+/** These grow with a fleet, so they follow the heap. Each change copies their index, which sets the upper limit. */
+const FLEET_POOLS: readonly Pool[] = ['accounts', 'ACL rules'];
+const FLEET_POOL_CHARS_MAX = 64 * MIB;
+/** With two bytes per character, each of them can take a quarter of the room. */
+const ROOM_BYTES_PER_FLEET_CHAR = 8;
 /** These keep existing things running and let operators in, so a full heap account does not stop them. */
 const VITAL_POOLS: readonly Pool[] = ['node state', 'remote logs', 'mirrors', 'logins'];
 /** How many remote logs fit their pool, at a generous size for each head. */
@@ -97,6 +102,12 @@ function poolOf(namespace: string, key: string): Pool {
     : 'queues and groups';
 }
 
+function capacityOf(pool: Pool, roomBytes: number): number {
+  if (!FLEET_POOLS.includes(pool)) return POOLS[pool];
+  const share = MIB * Math.floor(roomBytes / ROOM_BYTES_PER_FLEET_CHAR / MIB);
+  return Math.max(POOLS[pool], Math.min(share, FLEET_POOL_CHARS_MAX));
+}
+
 const sizeOf = (document: Pick<DocumentWrite, 'key' | 'json'> | undefined): number =>
   document === undefined || document.json === null ? 0 : OVERHEAD_CHARS + document.key.length + document.json.length;
 
@@ -156,8 +167,16 @@ export class Documents {
     );
   }
 
-  /** Returns the record that performs all the writes atomically. The last write to a key wins. */
-  decide(namespace: string, writes: readonly DocumentWrite[], allowance?: Allowance): Result<DocumentsRecord> {
+  /**
+   * Returns the record that performs all the writes atomically. The last write to a key wins.
+   * @param roomBytes the heap that the fullest shard allows for all metadata.
+   */
+  decide(
+    namespace: string,
+    writes: readonly DocumentWrite[],
+    allowance?: Allowance,
+    roomBytes = 0,
+  ): Result<DocumentsRecord> {
     for (const { key, ifVersion } of writes) {
       const current = this.get(namespace, key)?.version ?? 0;
       if (ifVersion !== undefined && ifVersion !== current)
@@ -171,7 +190,7 @@ export class Documents {
         'INVALID_REQUEST',
         `the change to ${namespace} has ${added} characters; the limit is ${DOCUMENT_CHARS_MAX}`,
       );
-    const full = this.#checkRoom(namespace, last, allowance);
+    const full = this.#checkRoom(namespace, last, allowance, roomBytes);
     if (full !== null) return { ok: false, fault: full };
     const charged = allowance && { user: allowance.user };
     const version = this.version(namespace) + 1;
@@ -233,7 +252,12 @@ export class Documents {
   }
 
   /** A pool may be over its size, because earlier releases had no pools. Only growth is refused then. */
-  #checkRoom(namespace: string, writes: readonly DocumentWrite[], allowance: Allowance | undefined): Fault | null {
+  #checkRoom(
+    namespace: string,
+    writes: readonly DocumentWrite[],
+    allowance: Allowance | undefined,
+    roomBytes: number,
+  ): Fault | null {
     const growth = new Map<Pool, { total: number; own: number }>();
     for (const write of writes) {
       const name = poolOf(namespace, write.key);
@@ -246,12 +270,13 @@ export class Documents {
     }
     for (const [name, { total, own }] of growth) {
       const { size, users } = this.#pool(name);
-      if (total > 0 && size + total > POOLS[name])
-        return fault(
-          'INVALID_REQUEST',
-          `the metadata store is full (${POOLS[name]} characters for ${name}); delete unused entries`,
-        );
-      const exceeded = users.check(allowance, own, { size: POOLS[name], unit: `characters of metadata for ${name}` });
+      const capacity = capacityOf(name, roomBytes);
+      if (total > 0 && size + total > capacity) {
+        const canGrow = capacity < capacityOf(name, Number.POSITIVE_INFINITY);
+        const remedy = `delete unused entries${canGrow ? ', or give each shard more memory' : ''}`;
+        return fault('INVALID_REQUEST', `the metadata store is full (${capacity} characters for ${name}); ${remedy}`);
+      }
+      const exceeded = users.check(allowance, own, { size: capacity, unit: `characters of metadata for ${name}` });
       if (exceeded !== null) return exceeded;
     }
     return null;

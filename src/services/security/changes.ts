@@ -135,13 +135,7 @@ export function alterScram(policy: Policy, { name, changes }: AlterScramRequest)
 
 export function deleteUser(policy: Policy, name: string): DocumentWrite[] {
   if (!policy.accounts.has(name)) throw unknownUser(name);
-  return [
-    writeAccount(policy, name, null),
-    ...removeRules(
-      policy,
-      policy.rules.filter(({ user }) => user === name),
-    ),
-  ];
+  return [writeAccount(policy, name, null), ...removeRules(policy, [...policy.rulesNaming(name).values()])];
 }
 
 export function writeRule(given: AclRule): DocumentWrite {
@@ -153,8 +147,11 @@ export function writeRule(given: AclRule): DocumentWrite {
 
 /** Skips rules that do not exist. */
 export function removeRules(policy: Policy, rules: readonly AclRule[]): DocumentWrite[] {
-  const existing = new Set(policy.rules.map(documentKeys.rule));
-  return rules.map(writeRule).flatMap(({ key }) => (existing.delete(key) ? [{ key, json: null }] : []));
+  const keys = rules.flatMap((rule) => {
+    const { key } = writeRule(rule);
+    return policy.rulesNaming(rule.user).has(key) ? key : [];
+  });
+  return [...new Set(keys)].map((key) => ({ key, json: null }));
 }
 
 export const isActive = ({ until }: Ban): boolean => until === undefined || until > Date.now();
