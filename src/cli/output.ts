@@ -82,7 +82,7 @@ export function table(rows: readonly Row[]): string {
   const names = Object.keys(first);
   const texts = rows.map((row) => names.map((name) => printable(String(row[name] ?? ''))));
   const widths = names.map((name, column) =>
-    Math.max(name.length, ...texts.map((cells) => cells[column]?.length ?? 0)),
+    texts.reduce((width, cells) => Math.max(width, cells[column]?.length ?? 0), name.length),
   );
   const rightward = names.map((name) => typeof first[name] === 'number');
   const line = (cells: readonly string[]): string =>

@@ -127,6 +127,20 @@ function restoring() {
   return { catalog, load: (records: readonly unknown[]) => step({ action: 'load', id: 'one', records }) };
 }
 
+test("a request's documents share one version, so that their readers get only the changes", (t) => {
+  const { catalog, load } = restoring();
+  const page = (first: number) =>
+    Array.from({ length: 50 }, (_, index) => {
+      const written = [{ key: `user/${first + index}`, json: '{}', version: 3 }];
+      return { type: 'documents', namespace: 'auth', version: 7, written, deleted: [] };
+    });
+  load(page(0));
+  load(page(50));
+  const { documents } = catalog.shared;
+  t.is(documents.list('auth').length, 100);
+  t.is(documents.changesSince('auth', 7)?.written.length, 50);
+});
+
 test('a catalog takes over any namespace, and adapts topics to its nodes, also twice', (t) => {
   const { catalog, load } = restoring();
   for (const _ of [1, 2]) t.is(Object(load(sourceRecords())).value.notes.length, 2);

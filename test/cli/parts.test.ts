@@ -198,6 +198,7 @@ test('tables are aligned, with numbers on the right', (t) => {
     { name: 'longer', count: 12345, last: '' },
   ];
   t.is(table(rows), 'NAME    COUNT  LAST\na           5  x\nlonger  12345');
+  t.is(table(new Array(200_000).fill({ a: 'b' })).length, 400_001);
   t.is(bar(1, 4), '[#####...............] 25 %');
   t.is(bar(0, 0), '[####################] 100 %');
 });

@@ -106,7 +106,7 @@ test('the room for accounts and rules follows the heap, between 8 and 64 MiB', (
   for (const prefix of ['user/', 'rule/'])
     t.deepEqual(
       [20, 300, 4_000].map((room) => mibFor('auth', prefix, room)),
-      [8, 37, 64],
+      [8, 18, 64],
     );
   t.is(mibFor('schemas', '', 4_000), 8);
 });

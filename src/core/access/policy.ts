@@ -18,6 +18,7 @@ import { isStateTopic } from '../../model/mirror/link.ts';
 import type { ScramCredentials } from '../../model/password-hash.ts';
 import { SSO_GROUP, SSO_USER } from '../../model/principal.ts';
 import { denyingRule, permits } from './rules.ts';
+import { VersionedMap } from './versioned-map.ts';
 
 export const AUTH_NAMESPACE = 'auth';
 
@@ -66,37 +67,21 @@ const DENIED: Partial<Record<ResourceType, FaultCode>> = {
 };
 const BLOCKING_MODE: Partial<Record<Action, TopicMode>> = { read: 'write-only', write: 'read-only' };
 
-/** The next version of a map. It is copied at the first change, so versions share the maps that did not change. */
-class Revision<Value> {
-  readonly #base: ReadonlyMap<string, Value>;
-  #copy: Map<string, Value> | undefined;
-
-  constructor(base: ReadonlyMap<string, Value> = new Map()) {
-    this.#base = base;
-  }
-
-  get map(): ReadonlyMap<string, Value> {
-    return this.#copy ?? this.#base;
-  }
-
-  /** Null deletes the entry. */
-  put(key: string, value: Value | null): void {
-    this.#copy ??= new Map(this.#base);
-    if (value === null) this.#copy.delete(key);
-    else this.#copy.set(key, value);
-  }
-}
+/** Null deletes an entry. */
+type Changes<Value> = Map<string, Value | null>;
+type StoredAccount = Account & { readonly version: number };
+type StoredBan = { readonly ban: Ban; readonly range: AddressRange | null };
 
 export class Policy {
   readonly version: number;
   /** Signs the tokens of the nodes' own services. Null until authentication has been enabled once. */
   readonly secret: StoredSecret | null;
   /** Each account with the version of its document. */
-  readonly accounts: ReadonlyMap<string, Account & { readonly version: number }>;
-  readonly topicModes: ReadonlyMap<string, TopicMode>;
+  readonly accounts: VersionedMap<StoredAccount>;
+  readonly topicModes: VersionedMap<TopicMode>;
   /** By document key, like each user's rules. */
-  readonly #bans: ReadonlyMap<string, { readonly ban: Ban; readonly range: AddressRange | null }>;
-  readonly #rulesByUser: ReadonlyMap<string, ReadonlyMap<string, AclRule>>;
+  readonly #bans: VersionedMap<StoredBan>;
+  readonly #rulesByUser: VersionedMap<ReadonlyMap<string, AclRule>>;
   readonly #grants = new WeakMap<Principal, Grants>();
   readonly #options: PolicyOptions;
 
@@ -108,11 +93,11 @@ export class Policy {
     base?: { readonly policy: Policy; readonly deleted: readonly string[] },
   ) {
     const before = base?.policy;
-    const accounts = new Revision(before?.accounts);
-    const topicModes = new Revision(before?.topicModes);
-    const bans = new Revision(before === undefined ? undefined : before.#bans);
-    const rulesByUser = new Revision(before === undefined ? undefined : before.#rulesByUser);
-    const changedRules = new Map<string, Revision<AclRule>>();
+    const accounts: Changes<StoredAccount> = new Map();
+    const topicModes: Changes<TopicMode> = new Map();
+    const bans: Changes<StoredBan> = new Map();
+    const rulesByUser: Changes<Map<string, AclRule>> = new Map();
+    const rulesBefore = before === undefined ? new VersionedMap<ReadonlyMap<string, AclRule>>() : before.#rulesByUser;
     this.secret = before?.secret ?? null;
     const deletions = (base?.deleted ?? []).map((key) => ({ key, json: 'null', version }));
     for (const { key, json, version } of [...documents, ...deletions]) {
@@ -120,23 +105,24 @@ export class Policy {
       const name = key.slice(kind.length + 1);
       const value = JSON.parse(json);
       if (kind === 'secret') this.secret = value;
-      else if (kind === 'user') accounts.put(value?.name ?? name, value && { ...value, version });
-      else if (kind === 'topic') topicModes.put(name, value);
-      else if (kind === 'ban') bans.put(key, value && { ban: value, range: parseRange(value.name) });
+      else if (kind === 'user') accounts.set(value?.name ?? name, value && { ...value, version });
+      else if (kind === 'topic') topicModes.set(name, value);
+      else if (kind === 'ban') bans.set(key, value && { ban: value, range: parseRange(value.name) });
       else if (kind === 'rule') {
         const user: string = value?.user ?? JSON.parse(name)[1];
-        const rules = changedRules.get(user) ?? new Revision(rulesByUser.map.get(user));
-        changedRules.set(user, rules);
-        rules.put(key, value);
+        const rules = rulesByUser.get(user) ?? new Map(rulesBefore.get(user));
+        if (value === null) rules.delete(key);
+        else rules.set(key, value);
+        rulesByUser.set(user, rules);
       }
     }
-    for (const [user, { map }] of changedRules) rulesByUser.put(user, map.size === 0 ? null : map);
+    for (const [user, rules] of rulesByUser) if (rules?.size === 0) rulesByUser.set(user, null);
     this.#options = options;
     this.version = version;
-    this.accounts = accounts.map;
-    this.topicModes = topicModes.map;
-    this.#bans = bans.map;
-    this.#rulesByUser = rulesByUser.map;
+    this.accounts = (before?.accounts ?? new VersionedMap()).with(accounts);
+    this.topicModes = (before?.topicModes ?? new VersionedMap()).with(topicModes);
+    this.#bans = (before === undefined ? new VersionedMap<StoredBan>() : before.#bans).with(bans);
+    this.#rulesByUser = rulesBefore.with(rulesByUser);
   }
 
   get rules(): AclRule[] {

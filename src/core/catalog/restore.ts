@@ -116,8 +116,11 @@ class Adoption {
   readonly notes: string[] = [];
   readonly #catalog: Catalog;
   readonly #defaults: TopicDefaults;
-  /** Each record needs a version of its own, or readers that have seen the first would miss the second. */
-  readonly #versions = new Map<string, number>();
+  /**
+   * The position of each namespace's record. A backup has a record for each document, but a reader that falls many versions
+   * behind has to read its whole namespace again.
+   */
+  readonly #positions = new Map<string, number>();
 
   constructor(catalog: Catalog, defaults: TopicDefaults) {
     this.#catalog = catalog;
@@ -148,8 +151,10 @@ class Adoption {
   /** Accounts that this cluster already has stay as they are, so that the restore does not end its own login. */
   #addDocuments({ namespace, version: source, written: all }: DocumentsRecord): void {
     const { documents } = this.#catalog.shared;
-    const version = Math.max(source, (this.#versions.get(namespace) ?? documents.version(namespace)) + 1);
-    this.#versions.set(namespace, version);
+    const at = this.#positions.get(namespace) ?? this.records.length;
+    const earlier = this.records[at] as DocumentsRecord | undefined;
+    const version = Math.max(source, earlier?.version ?? documents.version(namespace) + 1);
+    this.#positions.set(namespace, at);
     const written = all.flatMap((document) => {
       const { key, json } = document;
       const own = documents.get(namespace, key);
@@ -159,6 +164,12 @@ class Adoption {
       this.notes.push(`account ${key.slice('user/'.length)}: already exists here, and keeps its present credentials`);
       return [];
     });
-    this.records.push({ type: 'documents', namespace, version, written, deleted: [] });
+    this.records[at] = {
+      type: 'documents',
+      namespace,
+      version,
+      written: [...(earlier?.written ?? []), ...written],
+      deleted: [],
+    };
   }
 }

@@ -27,11 +27,11 @@ const POOLS = {
   'queues and groups': DOCUMENTS_CHARS_MAX,
 } as const;
 type Pool = keyof typeof POOLS;
-/** These grow with a fleet, so they follow the heap. Each change copies their index, which sets the upper limit. */
+/** These grow with a fleet, so they follow the heap. Each node parses them at its start, which sets the upper limit. */
 const FLEET_POOLS: readonly Pool[] = ['accounts', 'ACL rules'];
 const FLEET_POOL_CHARS_MAX = 64 * MIB;
-/** With two bytes per character, each of them can take a quarter of the room. */
-const ROOM_BYTES_PER_FLEET_CHAR = 8;
+/** The main thread and the metadata log's snapshots hold copies too, which the heap account does not count. */
+const ROOM_BYTES_PER_FLEET_CHAR = 16;
 /** These keep existing things running and let operators in, so a full heap account does not stop them. */
 const VITAL_POOLS: readonly Pool[] = ['node state', 'remote logs', 'mirrors', 'logins'];
 /** How many remote logs fit their pool, at a generous size for each head. */
