@@ -57,6 +57,8 @@ export class Host {
   /** The launcher and the flags of the next start. */
   bin = BIN;
   flags: string[] = [];
+  /** Default: as many as the node chooses for the machine. */
+  shards: string | undefined;
   /** Set if the node ends without being told to. */
   hasExited = false;
   #node: ChildProcess | null = null;
@@ -91,6 +93,7 @@ export class Host {
       ...[process.execPath, this.bin, 'start', '--data', this.data, '--cluster-host', '0.0.0.0', '--insecure'],
       ...['--cluster-join', hosts.map(({ name }) => name).join(), '--cluster-advertised', this.name],
       ...OPEN_LISTENERS,
+      ...(this.shards === undefined ? [] : ['--shards', this.shards]),
       ...this.flags,
     );
     this.#node = node.on('exit', () => {

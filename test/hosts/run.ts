@@ -17,6 +17,7 @@ const options = new Command('npm run test:hosts --')
   .option('--minutes <n>', 'how long to inject faults', number, 10)
   .addOption(new Option('--count <n>', 'how many faults to inject').argParser(number).conflicts('minutes'))
   .addOption(new Option('--nodes <n>', 'number of hosts').choices(['3', '4', '5']).default('3'))
+  .option('--shards <counts...>', 'the shards of each node, in turn')
   .addOption(new Option('--transport <name>', 'between the nodes').choices(['tcp', 'nats']).default('tcp'))
   .addOption(new Option('--fault <names...>', 'the faults to inject').choices(kinds).default(kinds, 'all'))
   .option('--seed <n>', 'determines the order, targets and lengths of the faults', number, randomInt(1e9))
@@ -27,7 +28,7 @@ const options = new Command('npm run test:hosts --')
   .option('--reopen <seconds>', 'close and replace the lagging consumers at this interval', number)
   .option('--debug', "turn on the lagging consumers' debug logs, and keep all logs")
   .parse()
-  .opts<TrialOptions & ConsumerOptions & { nodes: string }>();
+  .opts<TrialOptions & ConsumerOptions & { nodes: string; shards?: string[] }>();
 
 const folder = process.env.HOSTS_FOLDER;
 // The first process downloads the clients. The one in the namespaces has no network, and finds them in the cache.
@@ -35,6 +36,7 @@ const programs = installConsumers(options, folder === undefined ? console.log : 
 if (folder === undefined) process.exit(runInNamespaces(process.argv.slice(2), { keepLogs: options.debug === true }));
 const consumers = programs.map((program) => new LaggingConsumer(program, folder));
 const hosts = createHosts(Number(options.nodes), folder);
+for (const [index, host] of hosts.entries()) host.shards = options.shards?.[index % options.shards.length];
 
 function exit(error?: Error): never {
   // A process that writes to a frozen disk cannot be killed.

@@ -8,6 +8,7 @@ import { loadavg } from 'node:os';
 import { join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { leadershipsReturned, restartInTurn } from '../../../src/testing/chaos/rolling-restart.ts';
+import { until } from '../../support/until.ts';
 import { CLIENTS } from './clients.ts';
 import { PROTOCOLS, type Protocol, startSecureCluster } from './cluster.ts';
 import { librdkafka } from './librdkafka.ts';
@@ -25,7 +26,7 @@ const ROAMING: readonly Protocol[] = ['native', 'kafka'];
 const options = new Command('npm run test:long -- rolling')
   .option('--rounds <n>', 'how often each node restarts', upTo(100), 1)
   .option('--rate <n>', 'messages per second; each is delivered to 15 clients', upTo(1_000), 60)
-  .option('--from <checkout>', 'first upgrades from the release that is installed there', (path) => resolve(path))
+  .option('--from <checkout>', 'first upgrades from the release there, and rebalances', (path) => resolve(path))
   .option('--failure-timeout-ms <n>', 'that of the nodes, for a busy machine', upTo(60_000))
   .option('--logs <folder>', 'saves the logs of the nodes and the errors of the clients')
   .parse()
@@ -71,6 +72,12 @@ async function step(title: string, change: () => Promise<void>, target?: number,
   console.log(`  load average ${loadavg()[0]?.toFixed(1)}, pauses in ms: ${JSON.stringify(pauses[title])}`);
 }
 
+async function rebalance(): Promise<void> {
+  console.log(`  ${(await admin.admin().rebalance()).length} partitions move`);
+  const isDone = async () => (await admin.admin().describeCluster()).moves.length === 0;
+  await until('the moves', isDone, { timeoutMs: 120_000 });
+}
+
 async function run(): Promise<string[]> {
   await workers.start(clients, CLIENT_TIMEOUT_MS);
   await load.start(options.rate);
@@ -85,6 +92,7 @@ async function run(): Promise<string[]> {
       await step(`upgrade of node ${node.id}`, () => restartInTurn(cluster, node.id), node.id, isLenient);
     }
     await step('leaderships move back after the upgrade', () => leadershipsReturned(admin), undefined, isLenient);
+    await step('rebalance', rebalance);
   }
   for (let round = 1; round <= options.rounds; round++)
     for (const { id } of cluster.nodes)
