@@ -86,6 +86,8 @@ async function rowsOf(name: string, site: Site): Promise<string[][]> {
     await setup.measure(warm / 2);
     sides.push({ title, setup, counts: await setup.count(warm / 2), costs: [] });
   }
+  // A side that has been idle during the others' warm-up is slow in its next run.
+  for (const { setup } of sides.slice(0, -1)) await setup.measure(positive('seconds'));
   for (let round = 0; round < positive('runs'); round++)
     for (const { setup, costs } of sides) costs.push(await setup.measure(positive('seconds')));
   const show = (costs: readonly Cost[], figure: keyof Cost, base?: readonly Cost[]): string =>
