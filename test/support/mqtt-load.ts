@@ -109,14 +109,22 @@ export class LoadGenerator {
 
   /**
    * Connects and subscribes, but publishes nothing yet.
+   * @param ports the clients take these in turn.
    * @param name starts the client ids and topic names.
    */
-  static async connect(port: number, load: Load, name = randomUUID().slice(0, 8)): Promise<LoadGenerator> {
+  static async connect(
+    ports: number | readonly number[],
+    load: Load,
+    name = randomUUID().slice(0, 8),
+  ): Promise<LoadGenerator> {
     const generator = new LoadGenerator(load, name);
+    const all = [ports].flat();
+    const portOf = (index: number): number => all[index % all.length] as number;
     for (let index = 0; index < load.subscribers; index++)
       for (const filter of load.filtersOf?.(generator.#topic(index), index) ?? [generator.#topic(index)])
-        await generator.orFail(generator.#subscribe(port, filter));
-    for (let index = 0; index < load.publishers; index++) await generator.orFail(generator.#addPublisher(port, index));
+        await generator.orFail(generator.#subscribe(portOf(index), filter));
+    for (let index = 0; index < load.publishers; index++)
+      await generator.orFail(generator.#addPublisher(portOf(index + 1), index));
     return generator;
   }
 

@@ -15,6 +15,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -42,7 +43,7 @@ const (
 )
 
 var (
-	port        = flag.Int("port", 5672, "the broker's port on 127.0.0.1")
+	port        = flag.String("port", "5672", "the broker's port on 127.0.0.1; connections take those of a comma-separated list in turn")
 	publishers  = flag.Int("publishers", 1, "publishing connections")
 	queues      = flag.Int("queues", 1, "queues")
 	unconfirmed = flag.Int("unconfirmed", 0, "per publisher; 0 means transient messages, no confirms and no acks")
@@ -52,7 +53,7 @@ var (
 	warmUp      = flag.Duration("warm-up", 500*time.Millisecond, "")
 	duration    = flag.Duration("duration", 3*time.Second, "")
 
-	confirmed, delivered atomic.Int64
+	opened, confirmed, delivered atomic.Int64
 )
 
 func check(err error) {
@@ -126,7 +127,8 @@ func (c *connection) call(id uint32, fields ...any) []byte {
 }
 
 func open() *connection {
-	socket, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", *port))
+	ports := strings.Split(*port, ",")
+	socket, err := net.Dial("tcp", "127.0.0.1:"+ports[int(opened.Add(1))%len(ports)])
 	check(err)
 	c := &connection{socket, bufio.NewReaderSize(socket, 64<<10), make([]byte, 4096)}
 	c.write([]byte("AMQP\x00\x00\x09\x01"))

@@ -48,7 +48,10 @@ async function createAccounts(server: string, count: number): Promise<void> {
   const passwords = new Passwords();
   const passwordHash = formatScramHash(await passwords.credentialsFor(PASSWORD).finally(() => passwords.close()));
   await using client = await connect({ server, user: 'admin', password: PASSWORD });
-  await client.access().addRules([{ user: '*', action: 'write', type: 'mqtt', name: 'witness' }]);
+  await client.access().addRules([
+    { user: '*', action: 'read', type: 'mqttClient', name: '*' },
+    { user: '*', action: 'write', type: 'mqtt', name: 'witness' },
+  ]);
   let next = 0;
   const work = async (): Promise<void> => {
     while (next < count) await client.access().addUser(`device-${next++}`, { passwordHash });

@@ -4,8 +4,8 @@ import { amqpPublishers, inLoops, kafkaSenders, type Load, mqtt, pairs, rocketmq
 
 export interface Workload {
   readonly about: string;
-  /** How it runs on a cluster, if it does: its clients are divided among the nodes, or they find their own leaders. */
-  readonly inCluster?: 'divided' | 'whole';
+  /** Its clients can spread over the nodes of a cluster. */
+  readonly inCluster?: true;
   /** @param part turns a number of clients into that of one node. */
   load(part: (count: number) => number): Load;
 }
@@ -38,17 +38,17 @@ const jobQueues =
 export const WORKLOADS: Readonly<Record<string, Workload>> = {
   'mqtt-waiting': {
     about: '480 MQTT publishers with one QoS 1 message in flight, each with a subscriber',
-    inCluster: 'divided',
+    inCluster: true,
     load: (part) => mqtt(pairs(part(480))),
   },
   'mqtt-pipelining': {
     about: '120 such publishers with 100 messages in flight',
-    inCluster: 'divided',
+    inCluster: true,
     load: (part) => mqtt(pairs(part(120), 100)),
   },
   'mqtt-steady': {
     about: '300 messages per second, from 480 such publishers in turn',
-    inCluster: 'divided',
+    inCluster: true,
     load: (part) => mqtt(pairs(part(480)), part(300)),
   },
   'mqtt-fan-out': {
@@ -61,12 +61,12 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   },
   'amqp-waiting': {
     about: '240 AMQP publishers that wait for each confirm and delivery, each with a queue',
-    inCluster: 'divided',
+    inCluster: true,
     load: (part) => amqpPublishers({ publishers: part(240), queues: part(240), unconfirmed: 1, undelivered: 1 }),
   },
   'kafka-waiting': {
     about: '420 waiting Kafka senders, 63 partitions',
-    inCluster: 'whole',
+    inCluster: true,
     load: (part) => kafkaSenders({ senders: part(420), partitions: part(63) }),
   },
   'kafka-group': {

@@ -74,15 +74,13 @@ export class Setup implements AsyncDisposable {
     const settings = { ...listeners, shards, memory: shards * GIB, 'cluster.failureTimeoutMs': 10_000 };
     const cluster = await startCluster({ nodes, settings, checkout });
     this.#cleanup.defer(() => cluster.stop());
-    const loads = workload.inCluster === 'whole' ? 1 : nodes;
-    for (const [index, node] of cluster.nodes.entries()) {
-      const portOf = (name: 'admin' | 'mqtt' | 'amqp'): number => node.settings[`${name}.port`] as number;
-      this.#nodes.push({ pid: node.pid as number, adminPort: portOf('admin') });
-      if (index >= loads) continue;
-      const ports = { mqtt: portOf('mqtt'), amqp: portOf('amqp') };
-      const server = { name: '', pids: [], brokers: cluster.brokers, ports, stop: async () => {} };
-      this.#runs.push(await workload.load((count) => Math.floor((count + index) / loads))(server, site));
-    }
+    const portsOf = (name: 'admin' | 'mqtt' | 'amqp'): number[] =>
+      cluster.nodes.map((node) => node.settings[`${name}.port`] as number);
+    for (const [index, adminPort] of portsOf('admin').entries())
+      this.#nodes.push({ pid: cluster.node(index + 1).pid as number, adminPort });
+    const allPorts = { mqtt: portsOf('mqtt'), amqp: portsOf('amqp') };
+    const server = { name: '', pids: [], brokers: cluster.brokers, allPorts, stop: async () => {} };
+    this.#runs.push(await workload.load((count) => count)(server, site));
   }
 
   async measure(seconds: number): Promise<Cost> {

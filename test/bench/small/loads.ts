@@ -55,18 +55,18 @@ export const kafkaSenders =
 /** @param flags those of amqp/main.go. */
 export const amqpPublishers =
   (flags: object): Load =>
-  async ({ ports }, { below }) => {
+  async ({ ports, allPorts }, { below }) => {
     const program = join(below, 'amqp-generator');
     run('go', ['build', '-o', program, '.'], { cwd: join(import.meta.dirname, '..', 'amqp') });
-    return generator(program, { ...flags, port: ports?.amqp });
+    return generator(program, { ...flags, port: allPorts?.amqp.join() ?? ports?.amqp });
   };
 
 /** @param perSecond sends single messages at this rate, instead of as many as the windows allow. */
 export const mqtt =
   (load: MqttLoad, perSecond?: number): Load =>
-  async ({ ports }) =>
+  async ({ ports, allPorts }) =>
   async (seconds, report) => {
-    const generator = await LoadGenerator.connect(ports?.mqtt as number, load);
+    const generator = await LoadGenerator.connect(allPorts?.mqtt ?? (ports?.mqtt as number), load);
     const startedAt = performance.now();
     let sent = 0;
     const pace = (): void => {

@@ -15,6 +15,8 @@ export interface Server {
   readonly brokers?: readonly string[];
   readonly hasAccounts?: boolean;
   readonly ports?: Readonly<Partial<Record<'native' | 'mqtt' | 'amqp' | 'rocketmq', number>>>;
+  /** Those of all nodes, if the server is a cluster. */
+  readonly allPorts?: Readonly<Record<'mqtt' | 'amqp', readonly number[]>>;
   stop(): Promise<unknown>;
 }
 
