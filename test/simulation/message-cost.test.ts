@@ -2,6 +2,7 @@
 import test from 'ava';
 import type { CounterName } from '../../runtime/ports.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
+import { LONG } from '../support/long.ts';
 import { Channel } from './amqp/client.ts';
 import { amqp } from './amqp/workload.ts';
 import { Run } from './cluster/run.ts';
@@ -105,13 +106,12 @@ for (const { name, workload, connect } of LOADS)
       t.true(actorMessages <= 18, `${actorMessages} actor messages`);
     });
 
+const SIZES = [3, 9, 30].flatMap((nodes) => [1, 4, 16].map((shards) => [nodes, shards] as const));
+
 for (const { name, workload, connect } of LOADS.slice(1))
-  for (const [nodes, shards] of [
-    [3, 1],
-    [3, 4],
-    [9, 4],
-  ] as const)
-    test(`${name} crosses the network at most 7 times, on ${nodes} nodes of ${shards} shards`, (t) => {
+  for (const [nodes, shards] of SIZES) {
+    const declare = LONG || (nodes < 30 && shards < 16) ? test : test.skip;
+    declare(`${name} crosses the network at most 7 times, on ${nodes} nodes of ${shards} shards`, (t) => {
       const { settings = {}, listeners = [] } = workload;
       const cluster = new SimulatedCluster({ seed: 1, nodes, shards: () => shards, settings, listeners });
       cluster.runUntil(() => cluster.problems.length === 0, 60_000, 'the cluster');
@@ -126,7 +126,7 @@ for (const { name, workload, connect } of LOADS.slice(1))
           };
           yield* send(pair, `needle ${pair}.`);
           // Coordinators without a receiver catch up on a timer.
-          yield* cluster.sleep(pair < SENDERS ? 3_000 : 20);
+          yield* cluster.sleep(pair < SENDERS / Math.ceil(nodes / 9) ? 3_000 : 20);
           copies.push(count);
         }
       }
@@ -135,3 +135,4 @@ for (const { name, workload, connect } of LOADS.slice(1))
       t.deepEqual(cluster.violations, []);
       t.true(Math.min(...copies) >= 2 && Math.max(...copies) <= 7);
     });
+  }
