@@ -162,3 +162,15 @@ test('the plan of a large rebalance pauses at least once for each topic and pass
   const pauses = [...planRebalance(new Draft(cluster.state), cluster.topics)].length;
   t.true(pauses >= 5 * 4, `${pauses} pauses`);
 });
+
+for (const shards of [1, 3, 4])
+  test(`topics that were created together are still spread after growth, on nodes of ${shards} shards`, (t) => {
+    const cluster = new PlacedCluster([shards, shards, shards]);
+    const families = Array.from({ length: 4 }, () => Array.from({ length: 36 }, () => cluster.create(1)).flat());
+    cluster.addNode(shards);
+    cluster.rebalance();
+    for (const family of families) {
+      const moved = family.filter((partition) => cluster.replicasOf(partition)[0] === 4).length;
+      t.true(moved >= 6 && moved <= 12, `the new node leads ${moved} of 36`);
+    }
+  });

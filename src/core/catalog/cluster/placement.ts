@@ -246,6 +246,18 @@ export function placeTopic(
 /** The partitions of each topic. */
 type Topics = Iterable<{ readonly partitions: readonly PartitionId[] }>;
 
+const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
+
+/**
+ * The first topics of a plan are the first to move, and topics that were created together often belong together. So every
+ * part of this order is spread evenly over the order of creation, without a period that could match that of the shards.
+ */
+const scattered = <T>(items: readonly T[]): T[] =>
+  items
+    .map((item, index) => ({ item, rank: (index * GOLDEN_RATIO) % 1 }))
+    .sort((a, b) => a.rank - b.rank)
+    .map(({ item }) => item);
+
 /** The present placement of the state logs and of the topics, which are balanced separately. */
 function* presentSeats(draft: Draft, topics: Topics): Steps<(readonly [Balance, Seat[][]])[]> {
   const choicesOf = choicesIn(draft);
@@ -266,7 +278,7 @@ function* presentSeats(draft: Draft, topics: Topics): Steps<(readonly [Balance, 
   );
   return [
     [stateLogs, kinds],
-    [balanceOfTopics(draft), seats],
+    [balanceOfTopics(draft), scattered(seats)],
   ];
 }
 
@@ -280,7 +292,7 @@ export function* planRebalance(draft: Draft, topics: Topics): Steps<RequestedMov
         if (!sameOrder(stored, layout)) moves.push({ partition, replicas: layout });
     });
   }
-  return moves;
+  return moves.sort((a, b) => a.partition - b.partition);
 }
 
 /** False while moves are running or a node is down, because a plan would take every replica from that node. */
