@@ -16,7 +16,7 @@ import { short, table } from '../stats.ts';
 const HELP = `Usage: npm run bench -- fleet [options]
 Restarts a cluster while devices try to connect as MQTT.js does: each waits 30 s for its CONNACK, and retries after 1 s.
 
-  --devices N   devices, each with an account (default 15000); needs as many file descriptors
+  --devices N   devices, each with an account and a persistent session (default 15000); needs as many file descriptors
   --accounts N  accounts in all (default: one for each device)
   --nodes N     nodes, each with one shard (default 1)
   --memory N    GiB of memory of each node (default 1)`;
@@ -66,6 +66,7 @@ async function stayConnected(port: number, name: string, sockets: Set<Socket>): 
     clientId: name,
     username: name,
     password: Buffer.from(PASSWORD),
+    clean: false,
     keepalive: 0,
   });
   for (let attempts = 1; ; attempts++) {
