@@ -266,7 +266,9 @@ class Membership implements Actor<Inbox> {
     if (context.monotonic() < this.#warnAt) return;
     this.#warnAt = context.monotonic() + WARN_MS;
     const connected = context.peers?.status().flatMap((peer) => (peer.connected ? [peer.name] : [])) ?? [];
-    const unreachable = seeds.filter((name) => name !== registration.name && !connected.includes(name));
+    const removed = [...this.#init.metadata.cluster.nodes.values()].filter(({ state }) => state === 'removed');
+    const known = [registration.name, ...connected, ...removed.map(({ name }) => name)];
+    const unreachable = seeds.filter((name) => !known.includes(name));
     context.log.warn({ unreachable, reason: this.#rejection }, 'waiting to join the cluster');
   }
 

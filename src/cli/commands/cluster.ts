@@ -52,7 +52,7 @@ function statusText({ cluster, node: self, outage, nodes, groups, moves, throttl
   }));
   const control = quorum
     ? `controller ${quorum.controller}, term ${quorum.term}`
-    : `NO CONTROLLER; last state known to node ${self}`;
+    : `NO CONTROLLER HAS ANSWERED; last state known to node ${self}`;
   const problems = nodes.flatMap(({ node, alive, impaired }) =>
     impaired ? [`Node ${node} is ${alive ? 'impaired' : 'fenced'}: ${describeOutage(impaired)}.`] : [],
   );
