@@ -16,7 +16,8 @@ import { short, table } from '../stats.ts';
 const HELP = `Usage: npm run bench -- fleet [options]
 Restarts a cluster while devices try to connect as MQTT.js does: each waits 30 s for its CONNACK, and retries after 1 s.
 
-  --devices N   devices, each with an account and a persistent session (default 15000); needs as many file descriptors
+  --devices N   devices, each with an account (default 15000); needs as many file descriptors
+  --persistent  the devices have persistent sessions
   --accounts N  accounts in all (default: one for each device)
   --nodes N     nodes, each with one shard (default 1)
   --memory N    GiB of memory of each node (default 1)`;
@@ -27,6 +28,7 @@ const { values } = parseArgs({
     accounts: { type: 'string' },
     nodes: { type: 'string', default: '1' },
     memory: { type: 'string', default: '1' },
+    persistent: { type: 'boolean' },
     help: { type: 'boolean' },
   },
 });
@@ -66,7 +68,7 @@ async function stayConnected(port: number, name: string, sockets: Set<Socket>): 
     clientId: name,
     username: name,
     password: Buffer.from(PASSWORD),
-    clean: false,
+    clean: !values.persistent,
     keepalive: 0,
   });
   for (let attempts = 1; ; attempts++) {
