@@ -3,6 +3,7 @@ import test from 'ava';
 import type { CounterName } from '../../runtime/ports.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { LONG } from '../support/long.ts';
+import { unless } from '../support/optional.ts';
 import { Channel } from './amqp/client.ts';
 import { amqp } from './amqp/workload.ts';
 import { Run } from './cluster/run.ts';
@@ -110,7 +111,7 @@ const SIZES = [3, 9, 30].flatMap((nodes) => [1, 4, 16].map((shards) => [nodes, s
 
 for (const { name, workload, connect } of LOADS.slice(1))
   for (const [nodes, shards] of SIZES) {
-    const declare = LONG || (nodes < 30 && shards < 16) ? test : test.skip;
+    const declare = unless(LONG || (nodes < 30 && shards < 16) ? null : 'needs TEST_LONG=1');
     declare(`${name} crosses the network at most 7 times, on ${nodes} nodes of ${shards} shards`, (t) => {
       const { settings = {}, listeners = [] } = workload;
       const cluster = new SimulatedCluster({ seed: 1, nodes, shards: () => shards, settings, listeners });
