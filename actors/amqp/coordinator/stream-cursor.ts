@@ -20,6 +20,8 @@ export class StreamCursor {
   /** Older messages are skipped. 0 once a message is delivered. */
   #since = 0;
   #state: 'idle' | 'reading' | 'closed' = 'idle';
+  /** A message may have arrived after the running read looked at the queue. */
+  #isWoken = false;
   position = 0;
 
   constructor(
@@ -46,6 +48,7 @@ export class StreamCursor {
 
   wake(): void {
     const credit = creditOf(this.#consumer);
+    this.#isWoken = this.#state === 'reading';
     if (this.#state !== 'idle') return;
     if (credit === 0) {
       this.#consumer.starved?.();
@@ -91,7 +94,7 @@ export class StreamCursor {
       }
     }
     if (messages.length > 0) this.#consumer.deliver(messages, []);
-    if (read.length > 0) this.wake();
+    if (read.length > 0 || (this.#isWoken && this.isBehind)) this.wake();
     else this.#consumer.drained?.();
   }
 }
