@@ -3,6 +3,12 @@ import type { Clock } from '../ports.ts';
 import type { PeerEndpoint, PeerTransport, PeerTransportHandlers } from '../remote/peer-transport.ts';
 import type { SeededRandom } from './random.ts';
 
+/** The frames that are on their way over one connection. */
+interface Route {
+  lastArrivalAt: number;
+  readonly frames: Set<Buffer>;
+}
+
 export class PeerNetwork {
   /** Probabilities per frame. */
   loss = 0;
@@ -37,7 +43,7 @@ export class PeerNetwork {
   }
 
   transport(name: string, shard: number): PeerTransport {
-    const arrivals = new Map<string, number>();
+    const routes = new Map<string, Route>();
     let own: PeerTransportHandlers | null = null;
     return {
       open: (handlers) => {
@@ -52,16 +58,31 @@ export class PeerNetwork {
         this.observe?.(name, shard, to, frame);
         if (this.#silenced.has(`${to.name}/${to.shard}`)) return;
         const now = this.#clock.monotonic();
-        const route = `${to.name}/${to.shard}/${to.channel}`;
-        const at = Math.max(now + this.#random.between(0.05, this.latencyMsMax), (arrivals.get(route) ?? 0) + 0.001);
-        arrivals.set(route, at);
-        const deliver = (): void => {
+        const key = `${to.name}/${to.shard}/${to.channel}`;
+        const route = routes.get(key) ?? { lastArrivalAt: 0, frames: new Set() };
+        routes.set(key, route);
+        const at = Math.max(now + this.#random.between(0.05, this.latencyMsMax), route.lastArrivalAt + 0.001);
+        route.lastArrivalAt = at;
+        route.frames.add(frame);
+        const deliver = (arrived: Buffer): void => {
           const receiver = this.#receivers.get(`${to.name}/${to.shard}`);
           if (receiver === undefined) own?.unreachable(to, true);
-          else receiver.frame(frame);
+          else receiver.frame(arrived);
         };
-        this.#clock.after(at - now, deliver);
-        if (this.#random.chance(this.duplication)) this.#clock.after(at - now + this.#random.between(1, 50), deliver);
+        // Real timers that are due within a millisecond fire in any order, but a frame must not overtake earlier ones.
+        const arrive = (): void => {
+          for (const earlier of route.frames) {
+            if (!route.frames.has(frame)) break;
+            route.frames.delete(earlier);
+            deliver(earlier);
+          }
+        };
+        this.#clock.after(at - now, arrive);
+        if (!this.#random.chance(this.duplication)) return;
+        this.#clock.after(at - now + this.#random.between(1, 50), () => {
+          arrive();
+          deliver(frame);
+        });
       },
       close: () => {
         if (this.#receivers.get(`${name}/${shard}`) === own) this.#receivers.delete(`${name}/${shard}`);
