@@ -4,7 +4,7 @@
  */
 import type { Message } from '../../runtime/actor.ts';
 import { needsTicket } from '../../src/core/delivery/order.ts';
-import type { CachedRecords, Lookup, RecordCache } from '../../src/core/delivery/record-cache.ts';
+import type { CachedRecords, Gap, Lookup, RecordCache } from '../../src/core/delivery/record-cache.ts';
 import {
   type BatchBodies,
   decodeSpan,
@@ -49,6 +49,8 @@ export class RecordReader implements Participant {
   readonly #reads = new Map<PartitionId, { active: number; readonly queued: Load[] }>();
   /** Waiters whose requests another reader has completed. */
   #joined: Waiter[] = [];
+  /** The end of a log, as it was after the waiter first found a record missing. It is infinite until the response. */
+  readonly #checkedEnds = new WeakMap<Waiter, { readonly log: PartitionId; end: number }>();
   #isClosed = false;
 
   constructor(client: BrokerClient, cache: RecordCache, uncommitted = false) {
@@ -83,6 +85,26 @@ export class RecordReader implements Participant {
     return load.state;
   }
 
+  /**
+   * For a record whose location the caller has from elsewhere, such as a queue's index. The shard's wait at the end of
+   * the log may not have returned it yet, so only the partition can say that it is missing.
+   * @param waiter serves one operation, such as that of {@link until}.
+   */
+  lookupCommitted(log: PartitionId, offset: number, waiter: Waiter): StoredMessage | Gap | 'loading' {
+    const found = this.lookup(log, offset, waiter);
+    if (found !== 'end') return found;
+    const checked = this.#checkedEnds.get(waiter);
+    if (checked?.log === log) return offset < checked.end ? 'loading' : { next: offset + 1, lost: true };
+    const check = { log, end: Number.POSITIVE_INFINITY };
+    this.#checkedEnds.set(waiter, check);
+    this.#client.find(log, 'end', (response) => {
+      if (response.type === 'found') check.end = response.offset;
+      else this.#checkedEnds.delete(waiter);
+      this.#client.after(response.type === 'found' ? 0 : RETRY_MS, () => waiter.wake());
+    });
+    return 'loading';
+  }
+
   /** Calls back with null if the record does not exist; synchronously if it is cached. */
   read(location: RecordLocation, then: (message: StoredMessage | null) => void): void {
     this.readAll([location], ([message]) => then(message ?? null));
@@ -92,9 +114,9 @@ export class RecordReader implements Participant {
     const messages: (StoredMessage | null)[] = [];
     this.until((waiter) => {
       for (const { log, logOffset } of locations.slice(messages.length)) {
-        const found = this.lookup(log, logOffset, waiter);
+        const found = this.lookupCommitted(log, logOffset, waiter);
         if (found === 'loading') return false;
-        messages.push(found === 'end' || 'next' in found ? null : found);
+        messages.push('next' in found ? null : found);
       }
       then(messages);
       return true;

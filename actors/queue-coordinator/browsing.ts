@@ -6,6 +6,7 @@ import { deliveryOf } from '../../src/core/delivery/dispatch.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
 import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
+import type { Lookup } from '../../src/core/delivery/record-cache.ts';
 import type { Principal } from '../../src/model/access.ts';
 import { storageRefusal } from '../../src/model/app.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -15,6 +16,7 @@ import { MIB } from '../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../src/model/message.ts';
 import { writeRefusal } from '../../src/model/mirror/link.ts';
 import type { Delivery } from '../../src/model/queue.ts';
+import type { RecordReader, Waiter } from '../delivery/record-reader.ts';
 import { gather } from '../messaging/gather.ts';
 import type { Engine } from './engine.ts';
 import type { Recheck } from './rights.ts';
@@ -28,6 +30,18 @@ export interface Browsing {
   readonly from: number;
   readonly messagesMax: number;
   entriesFrom(position: number): Generator<IndexEntry | Page, undefined>;
+}
+
+/** An index lists only committed records, whereas the positions of a partition queue go on beyond the end of its log. */
+export function lookupEntry(
+  reader: RecordReader,
+  queue: Queue,
+  { log, logOffset }: IndexEntry,
+  waiter: Waiter,
+): Lookup {
+  return queue.window.backlog.indexed
+    ? reader.lookupCommitted(log, logOffset, waiter)
+    : reader.lookup(log, logOffset, waiter);
 }
 
 /** Visits messages in the order of their positions. Ends with the next position, or with null at the end of the queue. */
@@ -57,7 +71,7 @@ export function browse(
         pages.load(queue, entry, waiter);
         return false;
       }
-      const found = reader.lookup(entry.log, entry.logOffset, waiter);
+      const found = lookupEntry(reader, queue, entry, waiter);
       if (found === 'end') break;
       if (found === 'loading') return false;
       cursor.position = entry.position + 1;
@@ -187,7 +201,7 @@ export function removeMessages(
         pages.load(queue, entry, waiter);
         return false;
       }
-      const message = reader.lookup(entry.log, entry.logOffset, waiter);
+      const message = lookupEntry(reader, queue, entry, waiter);
       if (message === 'loading') return false;
       if (message === 'end' || 'next' in message) continue;
       if (!window.backlog.indexed) {

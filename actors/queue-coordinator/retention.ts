@@ -128,9 +128,9 @@ export class Retention {
     const offsets: number[] = [];
     reader.until((waiter) => {
       for (; remaining.length > 0 && builder.bytes < RELOCATED_BYTES; remaining.pop()) {
-        const message = reader.lookup(log, remaining.at(-1) as number, waiter);
+        const message = reader.lookupCommitted(log, remaining.at(-1) as number, waiter);
         if (message === 'loading') return false;
-        if (message === 'end' || 'next' in message) continue;
+        if ('next' in message) continue;
         let copy = message;
         for (const extension of this.#engine.extensions.values()) copy = extension.relocating?.(copy) ?? copy;
         const headers = relocatedHeaders(copy);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { StreamCursor } from '../../actors/amqp/coordinator/stream-cursor.ts';
 
-test('a stream consumer gets a message although the first reads after its arrival are empty', (t) => {
+test('a stream consumer gets a message that arrives while an empty read is completing', (t) => {
   const reads: ((read: object) => void)[] = [];
   const delivered: object[] = [];
   const host = {
@@ -15,7 +15,7 @@ test('a stream consumer gets a message although the first reads after its arriva
   cursor.wake();
   Object.assign(queue, { ready: 1, nextPosition: 1 });
   cursor.wake();
-  for (const value of [[], [], [message], []]) reads.shift()?.({ ok: true, value });
+  for (const value of [[], [message], []]) reads.shift()?.({ ok: true, value });
   t.deepEqual(delivered, [message]);
   t.is(reads.length, 0);
 });

@@ -9,8 +9,6 @@ import { shortText } from '../../../src/protocols/amqp/wire.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 
 const READ_MESSAGES_MAX = 1_000;
-/** The delay doubles from 1 ms. The retries end, because the remaining records may be gone for good. */
-const RETRY_MS_MAX = 16_384;
 
 export class StreamCursor {
   readonly #host: ExtensionHost;
@@ -22,8 +20,8 @@ export class StreamCursor {
   /** Older messages are skipped. 0 once a message is delivered. */
   #since = 0;
   #state: 'idle' | 'reading' | 'closed' = 'idle';
-  #retryMs = 1;
-  #isRetryDue = false;
+  /** A message may have arrived after the running read looked at the queue. */
+  #isWoken = false;
   position = 0;
 
   constructor(
@@ -50,6 +48,7 @@ export class StreamCursor {
 
   wake(): void {
     const credit = creditOf(this.#consumer);
+    this.#isWoken = this.#state === 'reading';
     if (this.#state !== 'idle') return;
     if (credit === 0) {
       this.#consumer.starved?.();
@@ -95,23 +94,7 @@ export class StreamCursor {
       }
     }
     if (messages.length > 0) this.#consumer.deliver(messages, []);
-    if (read.length > 0) {
-      this.#retryMs = 1;
-      this.wake();
-      return;
-    }
-    this.#consumer.drained?.();
-    this.#retryIfBehind();
-  }
-
-  /** A message can arrive during a read, or reach the queue before the shard's reader has learned that the log has grown. */
-  #retryIfBehind(): void {
-    if (!this.isBehind || this.#isRetryDue || this.#retryMs > RETRY_MS_MAX) return;
-    this.#isRetryDue = true;
-    this.#host.after(this.#retryMs, () => {
-      this.#isRetryDue = false;
-      this.#retryMs *= 2;
-      if (this.#state !== 'closed') this.wake();
-    });
+    if (read.length > 0 || (this.#isWoken && this.isBehind)) this.wake();
+    else this.#consumer.drained?.();
   }
 }

@@ -10,7 +10,7 @@ import type { PublishedMessage, StoredMessage } from '../../../src/model/message
 import type { HeldMessage, MessageState } from '../../../src/model/queue.ts';
 import type { BrowseRequest } from '../../../src/requests/queues.ts';
 import { type Task, wait } from '../../messaging/task.ts';
-import { browse } from '../browsing.ts';
+import { browse, lookupEntry } from '../browsing.ts';
 import type { DeadLetterWriter } from '../dead-letter-writer.ts';
 import type { Engine } from '../engine.ts';
 import { runOf } from '../job-records.ts';
@@ -145,7 +145,7 @@ function load(
         pages.load(queue, entry, waiter);
         return false;
       }
-      const message = entry === undefined ? 'end' : reader.lookup(entry.log, entry.logOffset, waiter);
+      const message = entry === undefined ? 'end' : lookupEntry(reader, queue, entry, waiter);
       if (message === 'loading') return false;
       then(message === 'end' || 'next' in message ? null : { message, index });
       return true;
