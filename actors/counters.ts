@@ -20,6 +20,11 @@ const connectionCounters = [
   { name: 'requests_refused', kind: 'counter', help: 'Requests rejected as a whole with an error.' },
 ] as const;
 
+const clockCounters = [
+  { name: 'clock_skew_seconds', kind: 'gauge', help: "How far the machine's clock is ahead of the broker's time." },
+  { name: 'clock_steps', kind: 'counter', help: "Steps of the clock that the broker's time has followed." },
+] as const;
+
 const storageCounters = [
   { name: 'journal_writes', kind: 'counter', help: 'Write groups written to the journal.' },
   { name: 'journal_bytes', kind: 'counter', help: 'Bytes written to the journal.' },
@@ -129,6 +134,7 @@ const amqpCounters = [
 export const nodeCounters = [
   ...clusterCounters,
   ...connectionCounters,
+  ...clockCounters,
   ...storageCounters,
   ...schedulerCounters,
   ...queueCounters,

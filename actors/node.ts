@@ -6,6 +6,7 @@ import { deadLetters } from '../runtime/dead-letters.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import type { ListenerName } from '../src/model/listeners.ts';
 import { type CatalogInit, makeCatalog } from './catalog/catalog.ts';
+import { type ClockKeeperInit, makeClockKeeper } from './clock-keeper.ts';
 import { makeConnection } from './connection/connection.ts';
 import { makePushConnection } from './connection/push-connection.ts';
 import type { CoordinatorInit } from './coordinator/coordinator.ts';
@@ -37,6 +38,7 @@ export type NodeInit = CatalogInit &
   QueueCoordinatorInit &
   SchedulerInit &
   StorageInit &
+  ClockKeeperInit &
   TransactionsInit;
 
 /**
@@ -231,6 +233,14 @@ export function nodeTree<Init extends NodeInit>(
       place: onShardOfKey,
       begins: 'start',
       keys: everyShard,
+      mailboxMax: 1_024,
+    },
+    'clock-keeper': {
+      make: makeClockKeeper,
+      control: true,
+      supervision: fromLog,
+      place: () => 0,
+      begins: 'start',
       mailboxMax: 1_024,
     },
     'shard-status': {

@@ -5,6 +5,7 @@
 
 import type { NodeId, ShardId } from '../src/model/ids.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
+import type { BrokerTime } from './broker-time.ts';
 import type {
   ClientTls,
   CounterName,
@@ -103,7 +104,9 @@ export interface Context<In extends Message = Message> {
   readonly log: Logger;
   /** Null on a standalone node. */
   readonly peers: Peers | null;
-  /** Wall clock, ms. */
+  /** Says how to treat the steps of {@link now}. */
+  readonly time: BrokerTime;
+  /** The broker's time of day, in Unix ms. The nodes of a cluster agree on it, and it seldom steps. */
   now(): number;
   /** Monotonic clock, ms. */
   monotonic(): number;

@@ -4,9 +4,11 @@
  * kernel turns into messages. A callback is never invoked synchronously.
  */
 
+import type { BrokerTime } from './broker-time.ts';
+
 /** Times in milliseconds. */
 export interface Clock {
-  /** Wall clock, ms since 1970; may jump. */
+  /** The machine's wall clock, in Unix ms. It may be wrong, and may step. Actors use {@link Ports.time}. */
   now(): number;
   /** Monotonic time, possibly fractional. Only differences are meaningful. */
   monotonic(): number;
@@ -242,6 +244,8 @@ export interface Counters {
 /** The ports of one shard. */
 export interface Ports {
   readonly clock: Clock;
+  /** Without it, the broker's time is that of `clock`. */
+  readonly time?: BrokerTime;
   readonly random: Random;
   readonly disk: Disk;
   readonly network: Network;

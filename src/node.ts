@@ -9,6 +9,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { nodeCounters } from '../actors/counters.ts';
+import type { BrokerTime } from '../runtime/broker-time.ts';
 import {
   CLUSTER_FILE,
   type DataFolder,
@@ -21,6 +22,7 @@ import { probeDirect } from '../runtime/disk/direct-io.ts';
 import { WriteFence } from '../runtime/disk/write-fence.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import { reach } from '../runtime/net/reachability.ts';
+import { brokerNow, brokerTime, createBrokerTime, useBrokerTime } from '../runtime/platform/broker-now.ts';
 import { NodeClock } from '../runtime/platform/clock.ts';
 import { createLogger, createSharedLevel, type LoggerOptions, setLevel } from '../runtime/platform/logger.ts';
 import { NodeRandom } from '../runtime/platform/random.ts';
@@ -39,6 +41,7 @@ import type { HttpPorts } from './node/http-ports.ts';
 import { resolvePorts } from './node/listen-ports.ts';
 import { MemoryGuard } from './node/memory-guard.ts';
 import { UseSaver } from './node/save-uses.ts';
+import { keepTime } from './node/saved-time.ts';
 import type { ShardPlan } from './node/shard.ts';
 import type { CreateConnectors } from './plugins/host/host.ts';
 import { PluginService } from './plugins/service.ts';
@@ -167,10 +170,12 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
   const logger = createLogger({ ...log, fields: {} });
   const { promise: failure, resolve: failed } = deferred<Error>();
   const fence = new WriteFence();
+  const time = createBrokerTime();
+  const releaseTime = useBrokerTime(time);
   const guard: MemoryGuard = new MemoryGuard(settings, (name) => system.counters.values(name));
   // Created first, so that the workers load their modules while this thread opens the data folder.
   const system = new System({
-    ...systemOf(settings, fence, log),
+    ...systemOf(settings, fence, time, log),
     treeUrl: options.shardUrl ?? here(isClustered(settings) ? 'cluster/shard' : 'shard'),
     here: options.here === true,
     logger,
@@ -186,12 +191,14 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
   try {
     await plugins.load();
     security.addAuthenticator(plugins.authenticate);
-    const folder = await openFolder(
+    const opened = await openFolder(
       settings.data,
       { nodeId: settings.node, formatMax: FOLDER_FORMAT },
       { clock: new NodeClock(), random: new NodeRandom() },
       fence,
     );
+    const saveTime = keepTime(time, opened.path, fence, isClustered(settings));
+    const folder = { ...opened, release: () => saveTime().then(releaseTime).then(opened.release) };
     void folder.lost.then(async (error) => {
       // Writes already fail, so there is nothing to flush.
       await system.stop(0);
@@ -209,6 +216,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     warnIfUnreachable(settings, node, logger);
     return node;
   } catch (error) {
+    releaseTime();
     await plugins.stop();
     await system.stop(STOP_MS_MAX);
     await security.close();
@@ -361,7 +369,8 @@ async function planOf(
     settings,
     version: VERSION,
     cluster: folder.identity.clusterId,
-    startedAt: id<Timestamp>(Date.now()),
+    // A member's time is not set yet, and may be that of its last run.
+    startedAt: id<Timestamp>(brokerNow() + (isClustered(settings) ? Math.max(0, brokerTime().skewMs) : 0)),
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,
     raisedIdentities: raisedIdentities(folder, FOLDER_FORMAT),
@@ -378,6 +387,7 @@ async function planOf(
 function systemOf(
   settings: Settings,
   fence: WriteFence,
+  time: BrokerTime,
   log: LoggerOptions,
 ): Omit<SystemOptions, 'here' | 'treeUrl' | 'logger' | 'failed'> {
   const { shards } = settings;
@@ -391,6 +401,7 @@ function systemOf(
     ports: {
       folder: resolve(settings.data),
       fence: fence.memory,
+      time: time.memory,
       log,
       jobs: Object.fromEntries(JOBS.map((job) => [job, here('jobs')])),
       jobThreadsMax: 1,

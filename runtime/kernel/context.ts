@@ -14,6 +14,7 @@ import type {
   Sent,
   Timer,
 } from '../actor.ts';
+import type { BrokerTime } from '../broker-time.ts';
 import type { CounterName, GaugeName, Logger, Ports, Random, SocketHandlers } from '../ports.ts';
 import { type IoOwner, TrackedDisk, TrackedNetwork } from './actor-io.ts';
 import type { Host, KernelCell, KernelContext, Watch } from './host.ts';
@@ -54,6 +55,9 @@ export class ActorContext implements KernelContext, IoOwner {
   get ports(): Ports {
     return this.#host.ports;
   }
+  get time(): BrokerTime {
+    return this.#host.time;
+  }
   get random(): Random {
     return this.#host.ports.random;
   }
@@ -71,7 +75,7 @@ export class ActorContext implements KernelContext, IoOwner {
   }
 
   now(): number {
-    return this.#host.ports.clock.now();
+    return this.#host.time.now();
   }
   monotonic(): number {
     return this.#host.ports.clock.monotonic();

@@ -2,6 +2,7 @@
 
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { ActorSummary, ActorVisitor, Address, Context, Down, Kind, Message, Peers, Sent } from '../actor.ts';
+import type { BrokerTime } from '../broker-time.ts';
 import type { Arena } from '../memory/arena.ts';
 import type { Ports } from '../ports.ts';
 
@@ -48,6 +49,7 @@ export interface Host {
   readonly shard: ShardId;
   readonly shards: number;
   readonly ports: Ports;
+  readonly time: BrokerTime;
   readonly arena: Arena;
   readonly router: KernelRouter;
   readonly remote: Peers | null;

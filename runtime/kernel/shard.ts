@@ -10,6 +10,7 @@ import { assert } from '../../src/model/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { ActorSummary, ActorVisitor, Address, Kind, Message, Tree } from '../actor.ts';
 import { nameOf, type Placement, Placements } from '../address.ts';
+import { BrokerTime } from '../broker-time.ts';
 import type { Arena } from '../memory/arena.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import type { Ports, TimerHandle } from '../ports.ts';
@@ -76,6 +77,7 @@ export class Shard implements Host {
   readonly node: NodeId;
   readonly shard: ShardId;
   readonly shards: number;
+  readonly time: BrokerTime;
   readonly ports: Ports;
   readonly arena: Arena;
   readonly router: Router;
@@ -104,6 +106,7 @@ export class Shard implements Host {
     this.shard = parts.shard;
     this.shards = parts.shards;
     this.ports = parts.ports;
+    this.time = parts.ports.time ?? new BrokerTime(parts.ports.clock);
     this.arena = parts.arena;
     this.#placements = new Placements(parts.tree, parts.shards);
     const layouts = new Layouts();

@@ -7,6 +7,7 @@ import { type CounterDefinition, ShardCounters } from '../kernel/counters.ts';
 import { NodeNetwork } from '../net/listener.ts';
 import type { Ports } from '../ports.ts';
 import { ThreadPool } from '../threads/pool.ts';
+import { createBrokerTime } from './broker-now.ts';
 import { NodeClock } from './clock.ts';
 import { createLogger, type LoggerOptions } from './logger.ts';
 import { NodeRandom } from './random.ts';
@@ -16,6 +17,8 @@ export interface PortSettings {
   readonly folder: string;
   /** The memory of the directory's `WriteFence`. Without it, writes do not depend on a lease. */
   readonly fence?: SharedArrayBuffer;
+  /** The memory of the node's `BrokerTime`. */
+  readonly time?: SharedArrayBuffer;
   readonly log: Pick<LoggerOptions, 'level' | 'format'>;
   /** Maps each job name to the URL of the module that exports it. */
   readonly jobs: Readonly<Record<string, string>>;
@@ -42,6 +45,7 @@ export function createPorts(settings: PortSettings, counters: CounterRows, shard
   });
   return {
     clock: new NodeClock(),
+    time: createBrokerTime(settings.time),
     random: new NodeRandom(),
     disk: settings.fence === undefined ? disk : new FencedDisk(disk, new WriteFence(settings.fence)),
     network: new NodeNetwork((reason) => logger.warn({ reason }, 'a listener could not accept')),

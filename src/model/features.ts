@@ -58,6 +58,8 @@ export const FEATURES = {
   apps: { title: 'apps', level: 7, format: 7, marker: '7/apps' },
   selections: { title: 'selections of records for queue coordinators', level: 8 },
   replicationBatches: { title: 'batches of replication messages', level: 8 },
+  /** Also the shift of a schedule, which earlier releases ignore. */
+  agreedTime: { title: "the cluster's time", level: 8 },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

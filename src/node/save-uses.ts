@@ -1,5 +1,7 @@
 /** Writes the last uses that this node's shards have counted to the metadata. See model/activity/saved-uses.ts. */
+
 import { setTimeout } from 'node:timers/promises';
+import { brokerNow } from '../../runtime/platform/broker-now.ts';
 import { SINCE, USE_DOCUMENTS } from '../model/activity/use.ts';
 import type { Fault } from '../model/faults.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
@@ -62,7 +64,7 @@ export class UseSaver {
   /** Returns true if the shard may have more. */
   async #saveSome(shard: number): Promise<boolean> {
     const { result } = await this.#ask(`monitor/${shard}`, { type: 'monitor', query: { kind: 'unsavedUses' } });
-    if (result?.writes === null) this.#since = Date.now();
+    if (result?.writes === null) this.#since = brokerNow();
     if (result === undefined || !result.writes?.length) return false;
     const start = result.isFirst ? [{ key: SINCE, json: String(this.#since), ifVersion: 0 }] : [];
     const fault = await this.#write([...start, ...result.writes]);
@@ -79,7 +81,7 @@ export class UseSaver {
   async #noteGap({ message }: Fault): Promise<void> {
     if (!this.#isFull) this.#host.logger.warn({ error: message }, 'failed to save the last uses');
     this.#isFull = true;
-    await this.#write([{ key: SINCE, json: String(Date.now()) }]);
+    await this.#write([{ key: SINCE, json: String(brokerNow()) }]);
   }
 
   async #write(writes: readonly DocumentWrite[]): Promise<Fault | undefined> {

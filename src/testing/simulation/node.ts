@@ -8,6 +8,7 @@ import type { NodeInit } from '../../../actors/node.ts';
 import { preloaded } from '../../../actors/preloaded.ts';
 import type { Address, Message, Tree } from '../../../runtime/actor.ts';
 import { BRIDGE, type BridgeCall } from '../../../runtime/bridge.ts';
+import { BrokerTime, type MachineClock, type SavedTime } from '../../../runtime/broker-time.ts';
 import type { CreateRemote } from '../../../runtime/kernel/remote.ts';
 import type { Shard } from '../../../runtime/kernel/shard.ts';
 import type { CounterName, GaugeName, Ports } from '../../../runtime/ports.ts';
@@ -79,6 +80,13 @@ export class SimulatedNode {
   readonly name: string;
   /** The `init` of each shard of the latest start. */
   inits: NodeInit[] = [];
+  /** How far the machine's wall clock is ahead. It outlasts restarts. */
+  clockErrorMs = 0;
+  /** Of the latest start. */
+  time: BrokerTime;
+  readonly #machine: MachineClock;
+  /** Stands for `clock.json`. */
+  #savedTime: SavedTime | null = null;
   readonly #options: SimulatedNodeOptions;
   readonly #listeners: readonly SimulatedListener[];
   #system: InProcessShards | null = null;
@@ -95,6 +103,12 @@ export class SimulatedNode {
     this.id = id(1 + (options.membership?.seeds.indexOf(name) ?? 0));
     this.name = name;
     this.#options = options;
+    const { world } = options;
+    this.#machine = {
+      now: () => world.hostClock(name).now() + this.clockErrorMs,
+      monotonic: () => world.clock.monotonic(),
+    };
+    this.time = new BrokerTime(this.#machine);
     this.#listeners = [NATIVE, ...options.listeners];
   }
 
@@ -144,8 +158,14 @@ export class SimulatedNode {
     if (this.up) return;
     this.#starts = [...this.#starts, ++this.#startCount];
     this.inits = [];
+    this.#startTime();
     const { world, membership, settings, adjustInit = unchanged, adjustTree = unchanged } = this.#options;
-    const plan = planOf({ ...settings, node: this.id, shards }, this.#listeners, world.clock.now(), this.#startCount);
+    const plan = planOf(
+      { ...settings, node: this.id, shards },
+      this.#listeners,
+      this.time.now() + (membership ? Math.max(0, this.time.skewMs) : 0),
+      this.#startCount,
+    );
     const clusterInit = membership && { cluster: this.#config(membership) };
     const protocols = Object.fromEntries(
       this.#listeners.map(({ name, setup }): [string, LoadProtocol] => [name, (done) => done(setup(plan.settings))]),
@@ -188,7 +208,14 @@ export class SimulatedNode {
     system.start();
   }
 
+  #startTime(): void {
+    this.time = new BrokerTime(this.#machine);
+    this.time.start(this.#savedTime);
+    if (this.#options.membership === null) this.time.settle(this.time.skewMs);
+  }
+
   crash(kind: CrashKind): void {
+    if (this.up && this.time.isSet) this.#savedTime = this.time.saved;
     if (this.up && this.metadata?.registered) this.#hostCrashed = false;
     if (kind === 'power') this.#hostCrashed = true;
     for (const shard of this.shards) shard.abandon();
@@ -224,6 +251,7 @@ export class SimulatedNode {
   wipe(): void {
     this.crash('power');
     this.#options.world.replaceDisk(this.name);
+    this.#savedTime = null;
     this.#disks++;
   }
 
@@ -296,7 +324,11 @@ export class SimulatedNode {
           this.#options.violate(`${this.name} logged without a cause: ${message} ${JSON.stringify(fields)}`);
       };
     const { adjustPorts = unchanged } = this.#options;
-    return adjustPorts({ ...ports, logger: { ...ports.logger, warn: checked('warn'), error: checked('error') } });
+    return adjustPorts({
+      ...ports,
+      time: this.time,
+      logger: { ...ports.logger, warn: checked('warn'), error: checked('error') },
+    });
   }
 
   #checkError(where: string, error: unknown): void {

@@ -1,0 +1,223 @@
+/**
+ * The broker's time of day, which all threads of a node read from shared memory. It advances with the monotonic clock, so
+ * a step of the machine's clock does not move it. Only the `clock-keeper` actor does; see docs/contributing/time.md.
+ */
+
+export interface MachineClock {
+  /** The wall clock, in Unix ms. */
+  now(): number;
+  /** Has the same origin in all threads. */
+  monotonic(): number;
+  /** Unlike the monotonic clock, this goes on while the machine sleeps. */
+  uptimeMs?(): number;
+}
+
+/** The broker's time went forward by `by` ms, and was `to` afterwards. */
+export type ForwardStep = readonly [to: number, by: number];
+
+/** What a node remembers for its next start. */
+export interface SavedTime {
+  readonly at: number;
+  readonly pendingMs: number;
+  /** The clock keeper may not have noticed the latest step yet. */
+  readonly skewMs: number;
+  readonly steps: readonly ForwardStep[];
+}
+
+/** A larger difference between two clocks is a step or a skew. A smaller one is followed at once. */
+export const SKEW_MS_MIN = 1_000;
+/** 2025-01-01. An earlier date comes from a machine that has lost its clock. */
+export const EARLIEST_TIME = 1_735_689_600_000;
+export const TICK_MS = 1_000;
+
+/** A machine's clock that is this close is used as it is, so that the broker agrees with local clients to the millisecond. */
+const SAME_MS = 20;
+/** A longer time between two ticks means that the process did not run. */
+const STALL_MS = 3 * TICK_MS;
+const STEPS_MAX = 8;
+/** A deadline that lies more than a year into a step was set by another clock, which was right. */
+const LIFETIME_MS_MAX = 365 * 24 * 3_600_000;
+
+/** The time is the monotonic clock plus BASE, SLEPT and STEPPED. Each change writes one of them, so no read is torn. */
+const [STATE, BASE, SLEPT, STEPPED, STALLED] = [0, 1, 2, 3, 4];
+const [TICKED_AT, UPTIME, PENDING, SAVED_SKEW, STEP_COUNT, STEPS] = [5, 6, 7, 8, 9, 10];
+/** FOLLOWING: no node was started, so it is the machine's time. GUESSED: the same at the start. RESUMED: that of the last run. */
+const [FOLLOWING, GUESSED, RESUMED, SET] = [0, 1, 2, 3];
+
+export class BrokerTime {
+  /** Pass this to the constructor in another thread. */
+  readonly memory: SharedArrayBuffer;
+  readonly #machine: MachineClock;
+  readonly #slots: Float64Array;
+
+  constructor(machine: MachineClock, memory = new SharedArrayBuffer(8 * (STEPS + 2 * STEPS_MAX))) {
+    this.memory = memory;
+    this.#machine = machine;
+    this.#slots = new Float64Array(memory);
+  }
+
+  /** In Unix ms. */
+  now(): number {
+    const wall = this.#machine.now();
+    if (this.#slots[STATE] === FOLLOWING) return wall;
+    const own = this.#machine.monotonic() + this.#get(BASE) + this.#get(SLEPT) + this.#get(STEPPED);
+    return Math.abs(wall - own) <= SAME_MS ? wall : Math.floor(own);
+  }
+
+  /** Like {@link now}, without {@link steppedMs}. */
+  steadyNow(): number {
+    const { steppedMs } = this;
+    const now = this.now();
+    return steppedMs === this.steppedMs ? now - steppedMs : this.steadyNow();
+  }
+
+  /** The sum of the forward steps within the last `ms`. They must not count towards a lifetime of that length. */
+  stepsWithin(ms: number): number {
+    let sum = 0;
+    for (let step = this.#get(STEP_COUNT) - 1; step >= 0; step--)
+      if (this.now() - sum - ms < this.#get(STEPS + 2 * step)) sum += this.#get(STEPS + 2 * step + 1);
+    return sum;
+  }
+
+  /** Use this in place of {@link now} to decide whether something with this lifetime has expired. */
+  expiryTime(lifetimeMs: number): number {
+    return this.now() - this.stepsWithin(lifetimeMs);
+  }
+
+  /** Like {@link expiryTime}, for the timestamps of clients, which may already follow a step back that is still pending. */
+  retentionTime(lifetimeMs: number): number {
+    return this.expiryTime(lifetimeMs) + Math.min(0, this.pendingMs);
+  }
+
+  /** For a deadline whose start is unknown. Moves it behind the forward steps that have passed over it. */
+  restated(deadline: number): number {
+    let moved = deadline;
+    for (let step = 0; step < this.#get(STEP_COUNT); step++) {
+      const by = this.#get(STEPS + 2 * step + 1);
+      if (moved < this.#get(STEPS + 2 * step) - Math.max(0, by - LIFETIME_MS_MAX)) moved += by;
+    }
+    return moved;
+  }
+
+  /** The sum of the steps since the start. A running timer must move by as much as this changes. */
+  get steppedMs(): number {
+    return this.#get(STEPPED);
+  }
+
+  /** Like {@link steppedMs}, plus the time for which the machine slept or the process was stopped. */
+  get skippedMs(): number {
+    return this.#get(STEPPED) + this.#get(SLEPT) + this.#get(STALLED) + this.#stallMs;
+  }
+
+  /** How far the machine's clock is ahead. */
+  get skewMs(): number {
+    const skewMs = this.#machine.now() - this.now();
+    return Math.abs(skewMs) <= SAME_MS ? 0 : skewMs;
+  }
+
+  /** The step that the broker's time will take unless the clocks return, or 0. */
+  get pendingMs(): number {
+    return this.#get(PENDING);
+  }
+
+  set pendingMs(ms: number) {
+    this.#slots[PENDING] = ms;
+  }
+
+  get isStarted(): boolean {
+    return this.#slots[STATE] !== FOLLOWING;
+  }
+
+  /** False from {@link start} until {@link settle} or {@link adopt}. Meanwhile the time may be too early. */
+  get isSet(): boolean {
+    return this.#slots[STATE] === SET || !this.isStarted;
+  }
+
+  get steps(): ForwardStep[] {
+    const stepAt = (step: number): ForwardStep => [this.#get(STEPS + 2 * step), this.#get(STEPS + 2 * step + 1)];
+    return Array.from({ length: this.#get(STEP_COUNT) }, (_, step) => stepAt(step));
+  }
+
+  get saved(): SavedTime {
+    return { at: this.now(), pendingMs: this.pendingMs, skewMs: this.skewMs, steps: this.steps };
+  }
+
+  // ---- changes
+
+  /** Continues where the last run ended, because no earlier time can be right. */
+  start(saved: SavedTime | null): void {
+    this.#slots[BASE] = (saved?.at ?? this.#machine.now()) - this.#machine.monotonic();
+    this.pendingMs = saved?.pendingMs ?? 0;
+    this.#slots[SAVED_SKEW] = saved?.skewMs ?? 0;
+    this.#setSteps(saved?.steps ?? []);
+    this.#slots[STATE] = saved === null ? GUESSED : RESUMED;
+  }
+
+  /** Ends the start, given how far the trusted clock is ahead. Only the part that can be downtime is taken at once. */
+  settle(aheadMs: number): void {
+    const lasting = [this.pendingMs, this.#get(SAVED_SKEW)].filter((stepMs) => stepMs <= aheadMs + SKEW_MS_MIN);
+    const downMs = this.now() < EARLIEST_TIME ? 0 : Math.max(0, aheadMs - Math.max(0, ...lasting));
+    const takenMs = this.#slots[STATE] === GUESSED || Math.abs(aheadMs - downMs) <= SKEW_MS_MIN ? aheadMs : downMs;
+    this.adjust(takenMs);
+    this.pendingMs = aheadMs - takenMs;
+    this.#slots[STATE] = SET;
+  }
+
+  /** Ends the start with the time of another node. */
+  adopt(aheadMs: number, steps: readonly ForwardStep[]): void {
+    this.#setSteps(steps);
+    this.adjust(aheadMs);
+    this.#slots[STATE] = SET;
+  }
+
+  /** Corrects a drift. Timers are not told. */
+  adjust(ms: number): void {
+    this.#slots[BASE] = this.now() + ms - this.#machine.monotonic() - this.#get(SLEPT) - this.#get(STEPPED);
+  }
+
+  step(ms: number): void {
+    const to = this.now() + ms;
+    if (ms > 0) this.#setSteps([...this.steps, [to, ms]]);
+    this.#slots[STEPPED] = this.#get(STEPPED) + ms;
+    this.pendingMs = 0;
+    if (ms < 0) this.#setSteps(undone(this.steps, to, -ms));
+  }
+
+  /** Call every {@link TICK_MS}. Time in which the machine slept has really passed, so it is not a step. */
+  tick(): void {
+    const [now, uptimeMs] = [this.#machine.monotonic(), this.#machine.uptimeMs?.() ?? 0];
+    const sleptMs = Math.min(uptimeMs - this.#get(UPTIME) - (now - this.#get(TICKED_AT)), this.skewMs - this.pendingMs);
+    if (this.#get(UPTIME) > 0 && sleptMs > SKEW_MS_MIN) this.#slots[SLEPT] = this.#get(SLEPT) + sleptMs;
+    this.#slots[STALLED] = this.#get(STALLED) + this.#stallMs;
+    this.#slots[TICKED_AT] = now;
+    this.#slots[UPTIME] = uptimeMs;
+  }
+
+  get #stallMs(): number {
+    const tickedAt = this.#get(TICKED_AT);
+    const sinceMs = tickedAt === 0 ? 0 : this.#machine.monotonic() - tickedAt;
+    return sinceMs > STALL_MS ? sinceMs - TICK_MS : 0;
+  }
+
+  #get(slot: number): number {
+    return this.#slots[slot] as number;
+  }
+
+  #setSteps(steps: readonly ForwardStep[]): void {
+    const kept = steps.slice(-STEPS_MAX);
+    this.#slots.set(kept.flat(), STEPS);
+    this.#slots[STEP_COUNT] = kept.length;
+  }
+}
+
+/** What is left of the forward steps after a step back to `time`. */
+function undone(steps: readonly ForwardStep[], time: number, backMs: number): ForwardStep[] {
+  let leftMs = backMs;
+  const left: ForwardStep[] = [];
+  for (const [to, by] of steps.toReversed()) {
+    const undoneMs = to > time ? Math.min(by, leftMs) : 0;
+    leftMs -= undoneMs;
+    if (by - undoneMs > SKEW_MS_MIN) left.unshift([Math.min(to, time), by - undoneMs]);
+  }
+  return left;
+}
