@@ -21,6 +21,8 @@ const EVERYTHING = ['bin/', 'src/', 'actors/', 'runtime/', 'package.json'];
 /** The internal request API and the session interface, which all protocols share. */
 const COMMON = 'src/(requests/|protocols/[^/]+$)';
 
+const BROKER_NOW = 'runtime/platform/broker-now\\.ts$';
+
 /** From the bottom up. A file imports only from its own layer and those below, and the import rules narrow that. */
 const LAYERS: readonly RegExp[] = [
   /^src\/(model\/|version\.ts$)/,
@@ -82,6 +84,7 @@ const importRules: readonly ImportRule[] = [
       'src/core/access/',
       'src/client/',
       'src/services/cron.ts',
+      BROKER_NOW,
       'src/model/',
       'src/services/rabbitmq/',
       'src/schemas/',
@@ -113,7 +116,7 @@ const importRules: readonly ImportRule[] = [
   },
   {
     from: /^src\/settings\//,
-    ours: ['src/settings/', 'src/model/'],
+    ours: ['src/settings/', 'src/model/', BROKER_NOW],
     others: ['node:', 'yaml'],
     why: 'settings depend only on the model',
   },
@@ -191,7 +194,7 @@ const importRules: readonly ImportRule[] = [
     ours: [
       'actors/',
       'src/(model|requests|protocols|core)/',
-      'runtime/(actor|ports|address|bridge|dead-letters)\\.ts$',
+      'runtime/(actor|ports|address|bridge|broker-time|dead-letters)\\.ts$',
     ],
     others: [],
     why: 'actors use Node and packages only through ports',
@@ -461,6 +464,37 @@ test('the broker evaluates no code and spawns processes from at most one runtime
 
 test('state machines and actors use no nondeterministic globals', (t) => {
   t.deepEqual(all.flatMap(checkPurity), []);
+});
+
+/** The broker's files that may read the machine's wall clock, and why. All others use the broker's time. */
+const WALL_CLOCK_READERS = {
+  'runtime/platform/broker-now.ts': "the source of the broker's time",
+  'runtime/platform/clock.ts': 'the port',
+  'runtime/platform/logger.ts': "log lines are compared with the machine's other logs",
+  'runtime/disk/directory-lease.ts': 'only a change of the file time matters',
+  'runtime/disk/write-fence.ts': 'it notices that the machine has slept',
+  'runtime/net/certificates.ts': "TLS judges certificates by the machine's clock",
+  'src/services/admin/metrics.ts': "Prometheus compares the process's start with the machine's other metrics",
+  'src/services/connectors/kinds/http/endpoint.ts': 'it exchanges dates with another server',
+  'src/services/connectors/map/sandbox-process.ts': 'a time slice in a sandbox, which has no other clock',
+  'src/services/security/audit-log.ts': 'as for log lines',
+};
+/** These run in clients and commands. */
+const OUTSIDE_THE_BROKER = /^src\/(backup|cli|client|portal|testing)\//;
+
+function readsWallClock(file: Source): boolean {
+  if (!/\bDate\b|clock\.now/.test(file.text)) return false;
+  const isPort = /^runtime\/(kernel|remote|threads|net)\//.test(file.path);
+  const code = file.text.replace(/\/\*[\s\S]*?\*\/|^\s*\/\/.*$/gm, '');
+  return /\bDate\.now\b|\bnew Date\(\)/.test(code) || (isPort && /\bclock\.now\(/.test(code));
+}
+
+test("only the listed files of the broker read the machine's wall clock", (t) => {
+  const readers = all.filter(({ path }) => PRODUCT.test(path) && !OUTSIDE_THE_BROKER.test(path)).filter(readsWallClock);
+  t.deepEqual(readers.map(({ path }) => path).sort(), Object.keys(WALL_CLOCK_READERS).sort());
+  t.true(readsWallClock({ path: 'src/services/a.ts', text: 'const options = { now: Date.now };' }));
+  t.true(readsWallClock({ path: 'runtime/kernel/a.ts', text: 'ports.clock.now();' }));
+  t.false(readsWallClock({ path: 'src/services/a.ts', text: '/** Unlike Date.now. */ new Date(at);' }));
 });
 
 test('the import check detects violations in every import syntax', (t) => {

@@ -13,6 +13,7 @@ import {
   transactionsAddress,
 } from '../../actors/transactions/contract.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
+import { brokerNow } from '../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../client/errors.ts';
 import { coordinatorOf } from '../core/group/hash.ts';
 import type { Writer } from '../core/transaction/decide.ts';
@@ -81,7 +82,7 @@ export class Broker {
   async group<Request extends GroupRequest & { group: string }>(ask: Request): Promise<ReplyOf<Request['call']>> {
     const log = coordinatorOf(ask.group) as PartitionId;
     const to = coordinatorAddress(await this.leaderOf(log), log);
-    const request = { type: 'ask', client: ask.group, host: '', openedAt: Date.now(), ask } as const;
+    const request = { type: 'ask', client: ask.group, host: '', openedAt: brokerNow(), ask } as const;
     const { reply }: { reply: ReplyOf<Request['call']> } = await this.ask(to, request);
     return reply;
   }
@@ -90,7 +91,7 @@ export class Broker {
   async transact(call: Undated<Extract<TransactionsCall, { call: 'open' | 'end' }>>): Promise<Writer> {
     const log = transactionsOf(call.transaction) as PartitionId;
     const to = transactionsAddress(await this.leaderOf(log), log);
-    const ask = { ...call, openedAt: Date.now() };
+    const ask = { ...call, openedAt: brokerNow() };
     const { result }: TransactionsResponse = await this.ask(to, { type: 'transact', ask });
     if (!result.ok) throw CallboardError.from(result.fault);
     const { producer, epoch } = result.value as Writer;

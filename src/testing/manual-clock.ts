@@ -10,6 +10,10 @@ export class ManualClock implements PluginClock {
     this.#now = now;
   }
 
+  monotonic(): number {
+    return this.#now;
+  }
+
   now(): number {
     return this.#now;
   }

@@ -1,6 +1,8 @@
 /** Lists, adds, removes, reloads, disables and enables plugins on all nodes. */
+
 import { basename } from 'node:path';
 import type { ManageCall } from '../../../actors/plugins/contract.ts';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
@@ -105,7 +107,7 @@ export class PluginAdministration {
     if (stored && stored.file !== basename(file))
       throw invalid(`${stored.file} was already added under the name ${name}; remove it first`);
     if (!stored) await this.#writeDisabled(name, false);
-    const now = Date.now();
+    const now = brokerNow();
     const added: AddedPlugin = {
       ...{ file: basename(file), manifest },
       ...(await this.#roster.options.seal(name, parsed.value)),

@@ -1,5 +1,7 @@
 /** A plugin actor: a mailbox whose asynchronous handlers run one at a time, with timers and supervised children. */
+
 import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import type { ActorAddress, ActorContext, Behavior, Delivery, Timer } from '../index.ts';
 import { expect, NAME, NAME_HELP } from './definition.ts';
 
@@ -15,11 +17,14 @@ type Context = ActorContext<unknown, unknown>;
 export interface PluginClock {
   /** Unix ms. */
   now(): number;
+  /** For durations. */
+  monotonic(): number;
   after(ms: number, run: () => void): Timer;
 }
 
 export const SYSTEM_CLOCK: PluginClock = {
-  now: Date.now,
+  now: brokerNow,
+  monotonic: () => performance.now(),
   after(ms, run) {
     const timeout = setTimeout(run, ms);
     return { cancel: () => clearTimeout(timeout) };

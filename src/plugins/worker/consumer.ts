@@ -106,7 +106,7 @@ export class ConsumerCursor implements Cursor {
     this.#partition = partition;
     this.#ledger = ledger;
     this.offset = ledger.offset;
-    this.#committedAt = tools.clock.now();
+    this.#committedAt = tools.clock.monotonic();
     this.#endPassedStall();
     const stall = stalls.get(partition.id);
     if (stall !== undefined) this.#holdBack(stall);
@@ -114,26 +114,26 @@ export class ConsumerCursor implements Cursor {
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
     const { plan, clock } = this.#tools;
-    if (clock.now() >= this.#retryAt)
+    if (clock.monotonic() >= this.#retryAt)
       await this.#ledger.exclusively(async () => {
-        let startedAt = clock.now();
+        let startedAt = clock.monotonic();
         let isFinished = true;
         for (const batch of inBatches(messages, (first) => (first.offset < this.#aloneUntil ? 1 : plan.batchMax))) {
           isFinished = await this.#deliver(batch);
           if (!isFinished) break;
-          const isDue = clock.now() - startedAt >= TRANSACTION_MS || this.#uncommittedBytes >= TRANSACTION_BYTES;
+          const isDue = clock.monotonic() - startedAt >= TRANSACTION_MS || this.#uncommittedBytes >= TRANSACTION_BYTES;
           if (this.#ledger.isTransactional && !isDue) continue;
           await this.#commit();
-          startedAt = clock.now();
+          startedAt = clock.monotonic();
         }
         if (isFinished && next > this.offset) this.offset = next;
         await this.#commit();
       });
-    return Math.max(0, this.#retryAt - clock.now());
+    return Math.max(0, this.#retryAt - clock.monotonic());
   }
 
   async #commit(): Promise<void> {
-    const now = this.#tools.clock.now();
+    const now = this.#tools.clock.monotonic();
     if (this.offset === this.#ledger.offset && now - this.#committedAt <= RECOMMIT_MS) return;
     await this.#ledger.commit(this.offset, this.#changes, this.#outputs);
     this.#changes = new Map();
@@ -187,7 +187,7 @@ export class ConsumerCursor implements Cursor {
     const { plan, clock } = this.#tools;
     const waits = attempts > 0 && attempts < plan.deliveriesMax;
     this.#aloneUntil = aloneUntil;
-    this.#retryAt = waits ? clock.now() + retryDelayMs(plan.backoff, attempts, 0) : 0;
+    this.#retryAt = waits ? clock.monotonic() + retryDelayMs(plan.backoff, attempts, 0) : 0;
   }
 
   /** Returns why the call failed, or null. */

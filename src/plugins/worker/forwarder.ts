@@ -5,7 +5,9 @@
  * a partition has sequence n. After a crash or failover it counts again from its checkpoint and skips the sequences
  * that each target already has. Two forwarders that overlap produce the same sequences, so they need no fencing.
  */
+
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { crc32c } from '../../client/checksum.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import { SEQUENCE_MAX } from '../../model/batch.ts';
@@ -129,7 +131,7 @@ class Forwarder implements Cursor {
     for (const run of runsOf(records.slice(count - first), Math.min(settings.batchBytesMax, MIB))) {
       const { producerId } = this.#position;
       const bytes = buildBatch(run, { producerId, producerEpoch: 0 as ProducerEpoch, baseSequence: count % SEQUENCES });
-      if (settings.timestamps === 'append') stampTime(bytes, Date.now(), crc32c);
+      if (settings.timestamps === 'append') stampTime(bytes, brokerNow(), crc32c);
       await this.#broker.partition(id, { type: 'append', acks: 'all', bytes });
       count += run.length;
     }

@@ -64,7 +64,7 @@ export class Singleton {
     if (!leads) {
       this.#run?.stopping.abort();
       this.#recover();
-    } else if (this.#run === undefined && clock.now() >= this.#retryAt) {
+    } else if (this.#run === undefined && clock.monotonic() >= this.#retryAt) {
       const stopping = new AbortController();
       this.#run = { stopping, ended: this.#runOnce(stopping).finally(() => (this.#run = undefined)) };
     }
@@ -102,7 +102,7 @@ export class Singleton {
       ++this.#failures,
       0,
     );
-    this.#retryAt = clock.now() + waitMs;
+    this.#retryAt = clock.monotonic() + waitMs;
     this.error = reason;
     api.log.warn(`${reason} (retrying in ${waitMs} ms)`);
   }

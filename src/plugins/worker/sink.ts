@@ -91,7 +91,7 @@ export class SinkCursor implements Cursor {
     this.#ledger = ledger;
     this.#holds = new Holds(tools.broker, tools.plan.group, partition.index);
     this.offset = ledger.offset;
-    this.#committedAt = tools.clock.now();
+    this.#committedAt = tools.clock.monotonic();
   }
 
   get idleMs(): number | undefined {
@@ -102,7 +102,7 @@ export class SinkCursor implements Cursor {
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
     const { clock } = this.#tools;
     if (next > this.offset && (await this.#holds.isHeld(this.#partition.topic.name, clock.now()))) return HELD_MS;
-    if (clock.now() >= this.#retryAt)
+    if (clock.monotonic() >= this.#retryAt)
       await this.#ledger.exclusively(async () => {
         const session = this.#session;
         try {
@@ -116,7 +116,7 @@ export class SinkCursor implements Cursor {
         if (this.#ledgerFailure !== undefined) throw this.#ledgerFailure.error;
         await this.#holds.release();
       });
-    return Math.max(0, this.#retryAt - clock.now());
+    return Math.max(0, this.#retryAt - clock.monotonic());
   }
 
   async close(): Promise<void> {
@@ -203,7 +203,7 @@ export class SinkCursor implements Cursor {
     } while (batch.length > 0);
     const isWaiting = next === from && readEnd > from;
     this.#keyWaitMs = isWaiting ? Math.min(2 * this.#keyWaitMs || KEY_WAIT_MS.min, KEY_WAIT_MS.max) : 0;
-    if (isWaiting) this.#retryAt = clock.now() + this.#keyWaitMs;
+    if (isWaiting) this.#retryAt = clock.monotonic() + this.#keyWaitMs;
   }
 
   #contextOf(
@@ -284,7 +284,7 @@ export class SinkCursor implements Cursor {
       await this.#ledger.lock?.(topic, log);
     });
     if (planned === undefined) {
-      if (this.#isLocked) this.#retryAt = clock.now() + TARGET_WAIT_MS;
+      if (this.#isLocked) this.#retryAt = clock.monotonic() + TARGET_WAIT_MS;
       return postpone();
     }
     const results = await publisher.prepareEach(
@@ -325,7 +325,7 @@ export class SinkCursor implements Cursor {
       .filter(([message]) => heldBytes > REJECTED_BYTES_MAX || (takesChanges && message.offset < offset))
       .sort(([one], [other]) => one.offset - other.offset);
     const isUnchanged = offset === ledger.offset && outputs.length + changes.size + dead.length === 0;
-    if (isUnchanged && !this.#isLocked && clock.now() - this.#committedAt <= RECOMMIT_MS) return [];
+    if (isUnchanged && !this.#isLocked && clock.monotonic() - this.#committedAt <= RECOMMIT_MS) return [];
     const letters = dead.length === 0 ? [] : await deadLettersOf(broker, plan, dead);
     if (ledger.isTransactional)
       for (const output of await publisher.prepare(letters.map((letter) => draftOf(letter, clock.now()))))
@@ -336,7 +336,7 @@ export class SinkCursor implements Cursor {
       throw error;
     });
     this.#isLocked = false;
-    this.#committedAt = clock.now();
+    this.#committedAt = clock.monotonic();
     if (takesChanges) store?.changes.clear();
     for (const [message] of dead) rejected.delete(message);
     api.count('dead_letters', letters.length);
@@ -368,7 +368,7 @@ export class SinkCursor implements Cursor {
     const stall = { partition: id, place: `${topic.name}/${index}`, offset: this.offset, aloneUntil: 0, attempts };
     const askedMs = Math.min(Number((error as { retryAfterMs?: number })?.retryAfterMs) || 0, RETRY_AFTER_MS_MAX);
     const waitMs = Math.max(retryDelayMs(plan.backoff, attempts, 0), askedMs);
-    this.#retryAt = clock.now() + waitMs;
+    this.#retryAt = clock.monotonic() + waitMs;
     this.#stalls.set({ ...stall, error: errorText(error) });
     api.count('consume_failures');
     api.log.warn(`${errorText(error)} (retrying ${stall.place} offset ${stall.offset} in ${waitMs} ms)`);

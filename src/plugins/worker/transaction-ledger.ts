@@ -8,6 +8,7 @@
 
 import { setTimeout } from 'node:timers/promises';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Writer } from '../../core/transaction/decide.ts';
@@ -210,7 +211,7 @@ export class Task {
     let end: Offset | undefined;
     for (const run of runsOf(records, Math.min(settings.batchBytesMax, MIB))) {
       const bytes = buildBatch(run, { ...identity, baseSequence }, TRANSACTIONAL_FLAG);
-      if (settings.timestamps === 'append') stampTime(bytes, Date.now(), crc32c);
+      if (settings.timestamps === 'append') stampTime(bytes, brokerNow(), crc32c);
       const request = { type: 'append', acks: 'all', bytes, transaction } as const;
       end = ((await this.#tools.broker.partition<'appended'>(log, request)).baseOffset + run.length) as Offset;
       baseSequence += run.length;
@@ -220,7 +221,7 @@ export class Task {
 }
 
 function recordsOf(changes: StoreChanges): TimedContent[] {
-  const timestamp = Date.now();
+  const timestamp = brokerNow();
   return Array.from(changes, ([key, json]) => ({
     key: Buffer.from(key),
     value: json === null ? null : Buffer.from(json),

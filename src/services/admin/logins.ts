@@ -1,6 +1,8 @@
 /** Identifies HTTP callers by password, token or client certificate, and keeps the portal's logins. */
+
 import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Credentials, Origin, Principal, ServiceSecurity } from '../../model/access.ts';
 import type { Lazy } from './lazy.ts';
@@ -40,7 +42,7 @@ export class Logins {
   /** Returns a bearer token for this node, so that a browser need not keep the password. */
   async open(user: string, password: string, request: IncomingMessage): Promise<{ token: string; expiresAt: number }> {
     const principal = await this.#authenticate({ type: 'password', user, password }, request);
-    const expiresAt = Math.min(Date.now() + LOGIN_MS, principal.expiresAt ?? Number.POSITIVE_INFINITY);
+    const expiresAt = Math.min(brokerNow() + LOGIN_MS, principal.expiresAt ?? Number.POSITIVE_INFINITY);
     const token = TOKEN_PREFIX + Buffer.from(crypto.getRandomValues(new Uint8Array(32))).toString('base64url');
     if (this.#principals.size >= LOGINS_MAX) this.#makeRoom();
     this.#principals.set(token, { ...principal, expiresAt });

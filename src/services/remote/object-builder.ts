@@ -1,4 +1,5 @@
 /** Builds a data object from a partition's committed batches. */
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { isFarFuture } from '../../core/log/partition/segment-age.ts';
 import { batchesIn, readMaxTimestamp, readNextOffset } from '../../model/batch.ts';
@@ -62,7 +63,7 @@ export class ObjectBuilder {
 
   async #addBlock(base: number, limit: number): Promise<Block> {
     const reads: RemoteRecords[] = [];
-    const now = Date.now();
+    const now = brokerNow();
     let end = base;
     let maxTimestamp = -1;
     for (let size = 0; end < limit && size < BLOCK_BYTES / 2; ) {

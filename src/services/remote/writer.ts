@@ -2,7 +2,9 @@
  * Changes remote logs. A change uploads new objects under unique names, verifies them, and then replaces the log's head by
  * compare-and-set. A writer with an outdated head can therefore only leave orphans.
  */
+
 import { randomBytes, randomUUID } from 'node:crypto';
+import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import { OBJECT_BYTES, type RemoteHead, type SyncCall } from '../../model/remote.ts';
 import { type DataObject, frame, type Index, newestOf, type Summary, totalBytes } from './format.ts';
 import { ObjectBuilder, type ReadPartition } from './object-builder.ts';
@@ -91,7 +93,7 @@ export class RemoteWriter {
     let { bytes } = head;
     const dropExpired = (list: DataObject[]): void => {
       for (let first = list[0]; first !== undefined; first = list[0]) {
-        const tooOld = retentionMs >= 0 && Date.now() - first.agesFrom > retentionMs;
+        const tooOld = retentionMs >= 0 && brokerTime().retentionTime(retentionMs) - first.agesFrom > retentionMs;
         const tooMuch = retentionBytes >= 0 && bytes - first.bytes >= retentionBytes;
         if (first.end > head.begin && (first.end > keepFrom || !(tooOld || tooMuch))) return;
         bytes -= first.bytes;

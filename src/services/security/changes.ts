@@ -1,5 +1,7 @@
 /** Validates changes to accounts, rules and bans, and turns them into document writes. Invalid changes throw a `Refusal`. */
+
 import crypto, { randomBytes, randomUUID } from 'node:crypto';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES } from '../../client/network/scram-keys.ts';
 import { type Account, documentKeys, type Policy } from '../../core/access/policy.ts';
 import { checkRule, isUserName, USER_NAME_RULE } from '../../core/access/rules.ts';
@@ -154,7 +156,7 @@ export function removeRules(policy: Policy, rules: readonly AclRule[]): Document
   return [...new Set(keys)].map((key) => ({ key, json: null }));
 }
 
-export const isActive = ({ until }: Ban): boolean => until === undefined || until > Date.now();
+export const isActive = ({ until }: Ban): boolean => until === undefined || until > brokerNow();
 
 /** Also removes expired bans. */
 export function alterBan(policy: Policy, ban: Ban, caller: Principal | undefined): DocumentWrite[] {

@@ -1,7 +1,9 @@
 /** Asks the service at `auth.httpUrl` about logins, and remembers those that it accepts. */
+
 import { createHmac, randomBytes } from 'node:crypto';
 import * as http from 'node:http';
 import * as https from 'node:https';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { loginRulesOf } from '../../core/access/login-rules.ts';
 import type { Authenticator, Credentials, Identity, Origin } from '../../model/access.ts';
@@ -33,7 +35,7 @@ class Answers {
   get(key: string, ageMsMax: number): Identity | undefined {
     const entry = this.#entries.get(key);
     if (entry === undefined || performance.now() - entry.at >= ageMsMax) return undefined;
-    return Date.now() < (entry.identity.expiresAt ?? Number.POSITIVE_INFINITY) ? entry.identity : undefined;
+    return brokerNow() < (entry.identity.expiresAt ?? Number.POSITIVE_INFINITY) ? entry.identity : undefined;
   }
 
   set(key: string, identity: Identity | null): void {

@@ -1,5 +1,7 @@
 /** Verifies JSON Web Tokens. A token must be signed and must expire. */
+
 import { decodeProtectedHeader, errors, type JWTPayload, jwtVerify } from 'jose';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { loginFailure, Refusal } from '../../model/refusal.ts';
 import type { AuthSettings } from '../../settings/auth.ts';
@@ -26,7 +28,7 @@ export function jwtVerifier(settings: AuthSettings, logger: Pick<Logger, 'warn'>
     let failure: unknown = new Error('no configured key matches its header');
     for (const key of keys ? await keys.candidates(decodeProtectedHeader(token)) : [Buffer.from(secret)]) {
       try {
-        return (await jwtVerify(token, key, options)).payload;
+        return (await jwtVerify(token, key, { ...options, currentDate: new Date(brokerNow()) })).payload;
       } catch (error) {
         failure = error;
         // Claims are checked after the signature, so this was the right key.
@@ -42,7 +44,7 @@ export function jwtVerifier(settings: AuthSettings, logger: Pick<Logger, 'warn'>
     });
     const expiresAt = (payload.exp as number) * 1_000;
     // A login ends with its token, so the tolerance cannot apply to the expiry.
-    if (expiresAt <= Date.now()) throw loginFailure('invalid token: "exp" claim timestamp check failed');
+    if (expiresAt <= brokerNow()) throw loginFailure('invalid token: "exp" claim timestamp check failed');
     return { user: payload[claim] as string, expiresAt };
   };
 }

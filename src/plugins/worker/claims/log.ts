@@ -5,7 +5,9 @@
  *
  * The state topic's second partition is a lock, so that the claims and the records have the same order.
  */
+
 import { setTimeout } from 'node:timers/promises';
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import type { OutgoingMessage } from '../../../client/message.ts';
 import type { ReceivedMessage } from '../../../client/received-message.ts';
 import type { Offset, PartitionId, PartitionIndex } from '../../../model/ids.ts';
@@ -156,7 +158,7 @@ export class ClaimLog {
         const record =
           typeof content === 'number'
             ? (copies.get(content) as TimedContent)
-            : (content ?? draftOf({ ...tombstone, topic, key, value: null }, Date.now(), toBuffer));
+            : (content ?? draftOf({ ...tombstone, topic, key, value: null }, brokerNow(), toBuffer));
         drafts.push(this.#copyOf(step, record));
         // A tombstone for a deleted topic would create it.
         if (isShown && !withheld.has(step) && partition < (keyed.get(topic)?.partitions.length ?? 0))
@@ -207,7 +209,7 @@ export class ClaimLog {
     // An idle node may have missed tombstones, and a full table may hold expired claims.
     if (
       view?.log !== log ||
-      Date.now() - view.readAt > state.settings.tombstoneRetentionMs / 2 ||
+      brokerNow() - view.readAt > state.settings.tombstoneRetentionMs / 2 ||
       (view.isFull && view.from < begin)
     ) {
       const table = new ClaimTable(this.#targets.bytesMax);
@@ -215,7 +217,7 @@ export class ClaimLog {
       const foreign = new ForeignRecords(this.#broker, this.#group, table, readClaims);
       view = { log, table, foreign, from: begin, next: begin, begin, readAt: 0, isFull: false };
     }
-    this.#view = Object.assign(view, { begin, next: Math.max(view.next, begin), readAt: Date.now() });
+    this.#view = Object.assign(view, { begin, next: Math.max(view.next, begin), readAt: brokerNow() });
     while (view.next < end) {
       if (performance.now() > endAt) return undefined;
       const read = await this.#broker.partition<'records'>(log, { type: 'read', offset: view.next, bytesMax: MIB });
@@ -235,7 +237,13 @@ export class ClaimLog {
   /** Retention goes by a copy's own timestamp, so that of its record is its first header. */
   #copyOf(step: Step, { value, headers, timestamp }: TimedContent): Draft {
     return {
-      ...{ topic: this.#name, partition: CLAIMS, key: Buffer.from(idOf(step), 'latin1'), value, timestamp: Date.now() },
+      ...{
+        topic: this.#name,
+        partition: CLAIMS,
+        key: Buffer.from(idOf(step), 'latin1'),
+        value,
+        timestamp: brokerNow(),
+      },
       headers: value === null ? [] : [textHeader('time', String(timestamp)), ...headers],
     };
   }

@@ -1,5 +1,7 @@
 /** The `repeats` section: repeating messages. An entry is the whole definition, so an omitted field has its default. */
+
 import { isDeepStrictEqual } from 'node:util';
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { crc32c } from '../../../client/checksum.ts';
 import { buffersOf, contentOf } from '../../../client/queue/content.ts';
 import type { RepeatOptions } from '../../../client/queue/repeats.ts';
@@ -64,7 +66,7 @@ function timingOf(item: Entry, fields: Record<(typeof TIMING)[number], Entry>): 
   const [cron, timeZone] = [fields.cron.text(), fields.timeZone.text('UTC')];
   const next = compileCron(cron, timeZone);
   if (!next.ok) return item.refuse(next.fault.message);
-  if (next.value(Date.now()) === null) fields.cron.refuse('matches no future time');
+  if (next.value(brokerNow()) === null) fields.cron.refuse('matches no future time');
   return { cron, timeZone, catchUpMs };
 }
 

@@ -1,4 +1,5 @@
 /** Reads the current state of nodes, consumer groups and replicas. Null stands for a part that did not respond. */
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { BACKUP_DOCUMENTS, RESTORED, SUCCEEDED } from '../../../model/backup.ts';
 import type { GroupSummary } from '../../../model/group.ts';
 import { type MetricName, queueSamples, type Sample } from '../../../model/metrics.ts';
@@ -108,7 +109,7 @@ export async function readQueues(broker: Broker): Promise<Sample[]> {
 export async function readBackupAge(broker: Broker): Promise<Sample[]> {
   const marks = new Map((await broker.readDocuments(BACKUP_DOCUMENTS)).map(({ key, json }) => [key, JSON.parse(json)]));
   const at: number | undefined = marks.get(SUCCEEDED) ?? marks.get(RESTORED)?.startedAt;
-  return at === undefined ? [] : [['backup_age_seconds', [], Math.max(0, Math.round((Date.now() - at) / 1_000))]];
+  return at === undefined ? [] : [['backup_age_seconds', [], Math.max(0, Math.round((brokerNow() - at) / 1_000))]];
 }
 
 export function replicationOf({ groups, moves }: ClusterStatus) {

@@ -1,4 +1,5 @@
 /** Takes snapshots of the whole cluster for alerts and the portal. All readers share them, so their number adds no load. */
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { LATENCY_BOUNDS_MS, METRICS, type Sample } from '../../../model/metrics.ts';
 import type { ClusterStatus } from '../../../requests/cluster.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
@@ -77,7 +78,7 @@ export class Sampler {
     const before = this.#latest?.nodes;
     const seconds = (now - this.#latestAt) / 1_000;
     const rates = before ? [...nodes].flatMap(([node, reading]) => ratesOf(before.get(node), reading, seconds)) : null;
-    const snapshot = { at: Date.now(), cluster, nodes, groups, samples, complete, rates };
+    const snapshot = { at: brokerNow(), cluster, nodes, groups, samples, complete, rates };
     this.#latest = snapshot;
     this.#latestAt = now;
     const items = samples.length + (local?.status.topics ?? 0) + 20 * (groups?.length ?? 0);

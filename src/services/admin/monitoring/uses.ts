@@ -1,4 +1,5 @@
 /** Gathers who uses which topic, from the saved record and from every shard. All readers share one recent result. */
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { savedUses } from '../../../model/activity/saved-uses.ts';
 import { SINCE, USE_DOCUMENTS, type Use, type UseRates } from '../../../model/activity/use.ts';
 import type { ConnectionCount } from '../../../requests/monitoring.ts';
@@ -88,9 +89,9 @@ async function collect(broker: Broker): Promise<ClusterUses> {
   const saved = documents.find(({ key }) => key === SINCE);
   // Until the first save, the record is as old as the youngest node.
   const startedAt = Math.max(...nodes.flat().map((reading) => reading.startedAt));
-  const since = Number(saved?.json ?? (missing.length > 0 ? Date.now() : startedAt));
+  const since = Number(saved?.json ?? (missing.length > 0 ? brokerNow() : startedAt));
   return {
-    since: earlierNodes.length > 0 ? Date.now() : since,
+    since: earlierNodes.length > 0 ? brokerNow() : since,
     missing: missing.sort((a, b) => a.node - b.node),
     uses: uses.sort((a, b) => b.lastAt - a.lastAt),
     connections: nodes.flat().flatMap(({ node, connections }) => connections.map((count) => ({ ...count, node }))),

@@ -2,8 +2,10 @@
  * The authorization code flow with an OpenID Connect provider. A node keeps nothing between its two steps: the state,
  * the nonce and the PKCE verifier derive from a secret that only the browser's tab holds.
  */
+
 import { createHmac, randomBytes } from 'node:crypto';
 import * as oidc from 'openid-client';
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { MIB } from '../../../model/limits.ts';
 import { type OidcSettings, portalUrlsOf } from '../../../settings/oidc.ts';
@@ -96,7 +98,7 @@ export class Provider {
       });
       const claims = tokens.claims() as oidc.IDToken;
       // The library's tolerance is needed only for a provider whose clock is ahead.
-      if (claims.exp * 1_000 <= Date.now()) throw refusal('the ID token has expired');
+      if (claims.exp * 1_000 <= brokerNow()) throw refusal('the ID token has expired');
       const user = await userOf(this.#settings, claims, async () =>
         configuration.serverMetadata().userinfo_endpoint === undefined
           ? {}

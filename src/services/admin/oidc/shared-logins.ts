@@ -1,5 +1,7 @@
 /** Logins that every node accepts. Each is a metadata document under the hash of its token, so the log holds no token. */
+
 import { createHash, randomBytes } from 'node:crypto';
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { FORMATS_DOCUMENTS, markerOf, notSupported } from '../../../model/features.ts';
 import { MIB } from '../../../model/limits.ts';
@@ -63,7 +65,7 @@ export class SharedLogins {
     await this.#refresh();
     const secret = randomBytes(32).toString('base64url');
     const version = await this.#broker.writeDocuments(NAMESPACE, [
-      ...surplusOf([...this.#documents.values()], Date.now()).map((key) => ({ key, json: null })),
+      ...surplusOf([...this.#documents.values()], brokerNow()).map((key) => ({ key, json: null })),
       { key: this.#keyOf(secret), json: JSON.stringify(login) },
     ]);
     return `sso.${version}.${secret}`;

@@ -1,4 +1,5 @@
 /** The routes that describe nodes and their resources. */
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import type { Sample } from '../../../model/metrics.ts';
 import type { NodeResources } from '../../../requests/monitoring.ts';
 import type { NodeReply } from '../../../requests/request.ts';
@@ -42,7 +43,7 @@ const nodeView = ({ node, status, samples, drained }: NodeState) => ({
   being_drained: drained,
   partitions: [],
   ...(status && {
-    uptime: Date.now() - status.startedAt,
+    uptime: brokerNow() - status.startedAt,
     processors: status.shards.length,
     disk_free: status.storage.freeBytes,
     disk_free_limit:

@@ -1,6 +1,7 @@
 /** Finds the copies that a queue or group has made of a message: its dead letters and its retries. */
 
 import { isUtf8 } from 'node:buffer';
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { foundMessages } from '../../../client/fetch/find.ts';
 import type { Message } from '../../../client/message.ts';
 import { originHeaders } from '../../../model/derived-topics.ts';
@@ -53,7 +54,7 @@ function queryFor(message: Message, keepsKey: boolean): MessageQuery {
   const messageId = messageIdOf(message);
   if (messageId !== undefined && messageId.length <= QUERY_CHARS_MAX) return { messageId };
   if (keepsKey && key !== null && key.length <= QUERY_CHARS_MAX && isUtf8(key)) return { key: key.toString() };
-  return { since: Math.max(0, Math.min(timestamp, Date.now()) - CLOCK_SKEW_MS) };
+  return { since: Math.max(0, Math.min(timestamp, brokerNow()) - CLOCK_SKEW_MS) };
 }
 
 /** Searches with the caller's rights, for a limited time. A topic that cannot be read gives an incomplete result. */

@@ -1,6 +1,8 @@
 /** One connector on this node: the plugin that runs it, and its progress across that plugin's restarts. */
+
 import { fileURLToPath } from 'node:url';
 import type { LedPartition } from '../../../../actors/plugins/contract.ts';
+import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../../runtime/ports.ts';
 import { type ConnectorState, namesOfConnector } from '../../../model/connectors.ts';
 import type { Sample } from '../../../model/metrics.ts';
@@ -183,7 +185,7 @@ export class Connector {
   }
 
   #noteError(text: string): void {
-    this.#lastError = { text: this.#secrets.scrub(text), at: Date.now() };
+    this.#lastError = { text: this.#secrets.scrub(text), at: brokerNow() };
   }
 
   /** Each process counts from 0. */
