@@ -376,8 +376,10 @@ export class GroupCalls {
     this.#shares.expire(this.#context.monotonic());
     this.#unscanned ??= this.#groups.all();
     const step = takeNext(this.#unscanned, GROUPS_PER_EXPIRY_STEP);
+    const { time } = this.#context;
+    const { offsetRetentionMs: keptMs } = this.#rules;
     for (const group of step)
-      this.#log.propose(expire(this.#groups, this.topics, group, this.#context.now(), this.#rules.offsetRetentionMs));
+      this.#log.propose(expire(this.#groups, this.topics, group, time.now(), keptMs, time.expiryTime(keptMs)));
     if (step.length < GROUPS_PER_EXPIRY_STEP) this.#unscanned = null;
     return this.#unscanned !== null;
   }

@@ -10,7 +10,7 @@ import type { Engine } from './engine.ts';
 const DEAD_LETTER_RETRY_MS = 20;
 /** How often a queue with parked messages looks for a change of rights. */
 const RIGHTS_POLL_MS = 1_000;
-/** Deadlines are wall-clock times, so long timers are checked against the clock now and then. */
+/** Timers stop while the machine sleeps, so long ones are checked against the clock now and then. */
 const TIMER_MS_MAX = 60_000;
 /** Each queue may trim half of what the others have left of this in a turn, and a few messages in any case. */
 const TRIMMED_PER_TURN = 12_000;
@@ -112,7 +112,7 @@ export class Dispatcher {
     if (queue.consumers.length === 0) window.shrink();
     this.#engine.turns.served(queue);
     state.recharge(queue);
-    if (wakeAt < (this.#timers.get(queue)?.at ?? NEVER)) this.#setTimer(queue, wakeAt);
+    if (wakeAt - this.#steppedMs < (this.#timers.get(queue)?.at ?? NEVER)) this.#setTimer(queue, wakeAt);
     if (queue.remains !== undefined && !queue.owesDeadLetters) this.#engine.delete(queue);
   }
 
@@ -190,13 +190,18 @@ export class Dispatcher {
     for (const queue of [...others, first]) queue?.wake();
   }
 
+  /** The timers' times leave this out, so that they can be compared across a step of the clock. */
+  get #steppedMs(): number {
+    return this.#engine.client.context.time.steppedMs;
+  }
+
   #setTimer(queue: Queue, at: number): void {
     this.#cancelTimer(queue);
     const timer = this.#engine.client.after(Math.min(TIMER_MS_MAX, Math.max(1, at - this.#engine.now)), () => {
       this.#cancelTimer(queue);
       queue.wake();
     });
-    this.#timers.set(queue, { at, timer });
+    this.#timers.set(queue, { at: at - this.#steppedMs, timer });
     this.#engine.state.charge(TIMER_BYTES);
   }
 

@@ -4,6 +4,7 @@
  * checkpoint, so the log always describes one moment.
  */
 
+import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import type { CounterName } from '../../runtime/ports.ts';
 import type { DispatchSource, QueueFilter } from '../../src/core/delivery/dispatch.ts';
 import type { Page } from '../../src/core/delivery/index/page.ts';
@@ -121,6 +122,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   topicsVersion = 0;
   /** Callbacks that wait for a commit. */
   awaitingCommit = 0;
+  /** What the timers have been shifted for. */
+  #clock = { skippedMs: 0, steppedMs: 0 };
   readonly #stateLog: StateLog<CoordinatorRecord>;
   readonly #checkpointTimer: FirstDeadline;
   readonly #filters = new WeakMap<QueueSettings, QueueFilter>();
@@ -437,8 +440,39 @@ export class Engine implements QueueEnvironment, DispatchSource {
     return this.spiller.lags || this.#stateLog.uncommitted > UNCOMMITTED_RECORDS_MAX;
   }
 
+  /** Leases go on after a step of the clock or a pause of the process, during which no worker could renew them. */
+  readClock(): void {
+    const { time } = this.client.context;
+    this.now = time.now();
+    const { skippedMs, steppedMs } = time;
+    const [skipped, stepped] = [skippedMs - this.#clock.skippedMs, steppedMs - this.#clock.steppedMs];
+    if (stepped === 0 && skipped <= SKEW_MS_MIN) return;
+    this.#clock = { skippedMs, steppedMs };
+    this.now = time.now();
+    if (!this.replaying) this.#shiftTimers(Math.round(skipped), 0, stepped === 0);
+  }
+
+  /** Call once the log is replayed. Each lease keeps the time that it had left when the log was last written. */
+  resumeTimers(): void {
+    const { writtenAt } = this.#stateLog;
+    const downMs = this.now - writtenAt;
+    if (writtenAt > 0 && Math.abs(downMs) > SKEW_MS_MIN) this.#shiftTimers(downMs, writtenAt, downMs > 0);
+  }
+
+  #shiftTimers(ms: number, from: number, isDowntime: boolean): void {
+    for (const queue of this.state.queues.values()) {
+      queue.shiftTimers(ms, from, isDowntime);
+      if (queue.window.size > 0 || !isDowntime) queue.wake();
+    }
+  }
+
+  restated(expiresAt: number, lifetimeMs: number): number {
+    const { time } = this.client.context;
+    return lifetimeMs < 0 ? time.restated(expiresAt) : expiresAt + time.stepsWithin(lifetimeMs);
+  }
+
   beginTurn(): void {
-    this.now = this.client.context.now();
+    this.readClock();
     if (!this.spills && supports(this.client.metadata.cluster, 'spilling')) {
       this.spills = true;
       for (const queue of this.state.queues.values()) this.state.recharge(queue);

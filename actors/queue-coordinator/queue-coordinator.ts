@@ -134,7 +134,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       message.lease?.release();
       return;
     }
-    engine.now = this.#context.now();
+    engine.readClock();
     if (message.type === 'queueRequest' || message.type === 'retentionQuery' || message.type === 'handOver')
       this.#admit(message as Incoming, from);
     else if (message.type === 'drain') this.#drain();
@@ -291,8 +291,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   #start(): void {
     const { engine, router, calls } = this.#parts;
     this.#phase = 'serving';
+    engine.readClock();
     engine.replaying = false;
     this.#parts.notes.restoreWindows(this.#notes);
+    engine.resumeTimers();
     for (const queue of engine.state.queues.values()) {
       queue.beginRecovery();
       queue.wake();

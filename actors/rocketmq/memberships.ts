@@ -130,7 +130,7 @@ export class Memberships {
   }
 
   #forgetExpired(): void {
-    const now = this.#session.connection.context.now();
+    const now = this.#session.connection.context.time.expiryTime(SESSION_MS);
     for (const membership of [...this.#joined.values()].flat())
       if (now - membership.renewedAt > SESSION_MS) this.#forget(membership);
   }

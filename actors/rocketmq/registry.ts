@@ -203,13 +203,17 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
     return ok(this.#newest.get(roster) ?? []);
   }
 
+  /** A lock that seems to last much too long was taken before a step back of the clock. */
+  #hasEnded(until: number): boolean {
+    const { time } = this.#host.context;
+    return until <= time.expiryTime(LOCK_MS) || until > time.now() + 2 * LOCK_MS;
+  }
+
   #lock(record: LockRecord): boolean {
     const [key, clientId, until] = record;
     const held = this.#locks.get(key);
     const allowed =
-      held === undefined
-        ? until > 0 && this.#hasRoomFor(record)
-        : held[1] === clientId || held[2] <= this.#host.context.now();
+      held === undefined ? until > 0 && this.#hasRoomFor(record) : held[1] === clientId || this.#hasEnded(held[2]);
     if (allowed) this.#host.propose(record);
     assert(!allowed || until === 0 || this.#locks.get(key)?.[1] === clientId, 'a granted lock has another holder');
     return allowed;
@@ -258,7 +262,7 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
       this.#sweeping = false;
       this.#removeWhere(({ until }) => until <= context.monotonic());
       for (const [key, clientId, until] of this.#locks.values())
-        if (until <= context.now()) this.#host.propose([key, clientId, 0]);
+        if (this.#hasEnded(until)) this.#host.propose([key, clientId, 0]);
       this.#scheduleSweep();
     });
   }

@@ -1,5 +1,6 @@
 /** Serves the scheduling requests of one term, and runs its delivery and cleaning. */
 
+import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import { Review } from '../../src/core/access/review.ts';
 import { checkDueTime, type Measure, measureRecords } from '../../src/core/delivery/schedule/admission.ts';
@@ -10,6 +11,7 @@ import { storageRefusal } from '../../src/model/app.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { definitionOf } from '../../src/model/named-queue.ts';
@@ -63,8 +65,20 @@ export class SchedulerCalls {
     this.#halves = new HalfMessageCalls(term, limits, this.#payloads, this.#dispatcher);
     this.#repeater = new Repeater(term, limits, this.#payloads, this.#dispatcher);
     this.#deduplication = new Deduplication(term, limits);
+    this.#catchUpWithClock();
+    this.followClock();
+    this.#repeater.start();
     for (const target of term.schedule.targets()) this.#dispatcher.wake(target);
     this.#cleanLater();
+  }
+
+  /** The log's last write shows the steps that no leader has followed: forward ones lie after it, and one back before it. */
+  #catchUpWithClock(): void {
+    const { log, context } = this.#term.services;
+    const { time } = context;
+    const behindMs = log.writtenAt - time.now();
+    const missedMs = behindMs > SKEW_MS_MIN ? -behindMs : time.restated(log.writtenAt) - log.writtenAt;
+    this.#term.steppedMs = time.steppedMs - (log.writtenAt === 0 ? 0 : missedMs);
   }
 
   /** The caller must hold the outcome back until the log has committed. */
@@ -110,9 +124,22 @@ export class SchedulerCalls {
     }
   }
 
+  /** Makes everything that waits keep its remaining time after a step of the clock. Call it between other work. */
+  followClock(): void {
+    const { schedule, services } = this.#term;
+    const shiftMs = services.context.time.steppedMs - this.#term.steppedMs;
+    if (shiftMs === 0) return;
+    this.#term.steppedMs += shiftMs;
+    if (supports(services.client.metadata.cluster, 'agreedTime')) {
+      services.log.propose({ type: 'payloadEnd', offset: schedule.payloadEnd, shiftMs });
+      services.log.requestSnapshot();
+    }
+    this.#repeater.realign(shiftMs);
+  }
+
   /** The clock is truncated to milliseconds, so delays count from the next one. */
   get #nextMillisecond(): number {
-    return Math.floor(this.#term.services.context.now()) + 1;
+    return this.#term.now + 1;
   }
 
   #prepare(ask: PrepareMessageRequest, done: (outcome: Outcome) => void): void {
@@ -125,8 +152,9 @@ export class SchedulerCalls {
   }
 
   #schedule(ask: ScheduleRequest, done: (outcome: Result<ScheduleReply>) => void): void {
-    const baseTime = ask.relative === true ? this.#nextMillisecond : 0;
     this.#term.lookUp(ask.topic, (topic) => {
+      const baseTime = ask.relative === true ? this.#nextMillisecond : 0;
+      const { steppedMs } = this.#term;
       const repeated = this.#repeated(ask);
       if (repeated !== null) return done(repeated);
       const sizes = topic.ok ? this.#admit(ask, baseTime, topic.value) : topic;
@@ -157,7 +185,8 @@ export class SchedulerCalls {
         if (retried !== null) return done(retried);
         if (ask.claim !== undefined && ask.claim !== this.#claims.get(ask.topic))
           return done(failed('UNAVAILABLE', 'the lookup of the ids of these jobs is out of date'));
-        const reply = this.#enter(ask, baseTime, offset.value, sizes.value, this.#deduplication.duplicates(ask));
+        const shiftedBase = baseTime && baseTime + this.#term.steppedMs - steppedMs;
+        const reply = this.#enter(ask, shiftedBase, offset.value, sizes.value, this.#deduplication.duplicates(ask));
         this.#addOffsets(ask, reply, (whole) => done(ok(whole)));
       });
     });
@@ -271,8 +300,9 @@ export class SchedulerCalls {
 
   #cancel({ call, ...handle }: CancelScheduledRequest): Outcome {
     const { schedule, services } = this.#term;
-    if (schedule.target(handle)?.waiting.has(handle) !== true) return notWaiting(handle);
-    services.log.propose({ ...handle, type: 'cancelled' });
+    const waiting = schedule.find(handle);
+    if (waiting === undefined) return notWaiting(handle);
+    services.log.propose({ ...waiting, type: 'cancelled' });
     services.context.count('scheduled_cancelled', 1);
     return ok({ call });
   }
@@ -283,10 +313,10 @@ export class SchedulerCalls {
     const deliverAt = relative === true ? now + to : to;
     const refusal = checkDueTime(deliverAt, now, this.#limits.delayMsMax);
     if (refusal !== null) return { ok: false, fault: refusal };
-    const target = schedule.target(handle);
-    if (target?.waiting.has(handle) !== true) return notWaiting(handle);
-    services.log.propose({ ...handle, type: 'rescheduled', to: deliverAt });
-    this.#dispatcher.wake(target);
+    const waiting = schedule.find(handle);
+    if (waiting === undefined) return notWaiting(handle);
+    services.log.propose({ ...waiting, type: 'rescheduled', to: deliverAt });
+    this.#dispatcher.wake(schedule.target(handle) as Target);
     return ok({ call, handle: { ...handle, deliverAt } });
   }
 

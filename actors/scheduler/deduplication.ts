@@ -26,7 +26,7 @@ export class Deduplication {
   }
 
   get #now(): number {
-    return Math.floor(this.#term.services.context.now());
+    return this.#term.now;
   }
 
   /** Tells for each message whether its id is in an open window, or earlier in the request. */

@@ -30,7 +30,7 @@ const MOVES_MAX = 32;
 /** A message takes about 500 bytes of heap while it is read. Beyond this many, further moves are small. */
 const MOVING_MAX = 2_000;
 const SMALL_MOVE = 32;
-/** Timers are monotonic, so they must wake this often to notice a jump of the wall clock. */
+/** Timers are monotonic, so they must wake this often to notice that the machine has slept. */
 const SLEEP_MS_MAX = 1_000;
 const RETRY_MS = 100;
 /** For faults that need an operator, such as a lowered batch size limit. */
@@ -58,7 +58,7 @@ export class Dispatcher {
   /** Starts the target's next move or sets its timer. Call whenever its earliest due time may have dropped. */
   wake(target: Target): void {
     if (this.#active.has(target) || this.#term.schedule.target(target.id) !== target) return;
-    const waitMs = target.moving.length > 0 ? 0 : target.waiting.nextDue - this.#term.services.context.now();
+    const waitMs = target.moving.length > 0 ? 0 : target.waiting.nextDue - this.#term.now;
     if (waitMs > 0) this.#wakeAfter(target, waitMs === Infinity ? null : Math.min(waitMs, SLEEP_MS_MAX));
     else if (this.#isDeferred(target)) this.#wakeAfter(target, RETRY_MS);
     else if (this.#active.size >= MOVES_MAX) this.#queued.add(target);
@@ -120,7 +120,7 @@ export class Dispatcher {
 
   #start(target: Target, topic: Topic): void {
     if (target.moving.length === 0) {
-      const now = this.#term.services.context.now();
+      const { now } = this.#term;
       const bytesMax = Math.min(MOVE_BYTES_MAX, topic.settings.batchBytesMax - BATCH_HEADER_BYTES);
       const isCrowded = [...this.#active].reduce((sum, { moving }) => sum + moving.length, 0) >= MOVING_MAX;
       const due = takeEntries(target.waiting.dueBy(now), bytesMax, isCrowded ? SMALL_MOVE : undefined);
@@ -156,7 +156,7 @@ export class Dispatcher {
       refusals.set(delegation, denyIndirect(security, delegation?.runAs, rights));
     }
     const { jobs } = definitionOf(this.#term.services.client.metadata.documents, topic.name).settings;
-    const to = Math.floor(context.now()) + POSTPONE_MS;
+    const to = this.#term.now + POSTPONE_MS;
     return ok(
       due.filter(({ id, deliverAt }) => {
         const refusal = refusals.get(target.senders.of(id));

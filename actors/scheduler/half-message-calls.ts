@@ -44,7 +44,7 @@ export class HalfMessageCalls {
   }
 
   get #now(): number {
-    return Math.floor(this.#term.services.context.now());
+    return this.#term.now;
   }
 
   refusal({ checkAfterMs = 0, delegation }: PrepareMessageRequest): Fault | null {

@@ -52,7 +52,7 @@ const BYTES_MAX = 16 * MIB;
 const BATCH_BYTES = 128 * KIB;
 const TICKS_PER_BATCH = 16;
 const PARALLEL_BATCHES = 32;
-/** Timers are monotonic, so they must wake this often to notice a jump of the wall clock. */
+/** Timers are monotonic, so they must wake this often to notice that the machine has slept. */
 const SLEEP_MS_MAX = 1_000;
 /** Bounds how often all definitions are scanned. */
 const SLEEP_MS_MIN = 10;
@@ -76,11 +76,15 @@ export class Repeater {
     this.#limits = limits;
     this.#payloads = payloads;
     this.#dispatcher = dispatcher;
+  }
+
+  start(): void {
+    this.realign(0);
     this.#scan();
   }
 
   get #now(): number {
-    return Math.floor(this.#term.services.context.now());
+    return this.#term.now;
   }
 
   put(ask: RepeatRequest, topic: Topic): Outcome {
@@ -148,6 +152,24 @@ export class Repeater {
       const rights = [onTopic('write', topic.name)];
       const runAs = review.visit('delayed', topic.name, repeat.delegation?.runAs, rights);
       if (runAs !== undefined) services.log.propose({ ...repeat, delegation: { runAs, rights } });
+    }
+  }
+
+  /**
+   * After a step of the clock, an interval keeps its remaining time, and the cron ticks that were skipped become one. A next
+   * tick that is more than two ticks away stems from a clock that was ahead.
+   */
+  realign(shiftMs: number): void {
+    const now = this.#now;
+    for (const repeat of this.#term.schedule.repeats.all()) {
+      const next = this.#compile(repeat.timing);
+      if (!next.ok) continue;
+      let { nextAt } = repeat;
+      if (repeat.timing.everyMs !== undefined) nextAt += shiftMs;
+      else if (shiftMs > 0) nextAt = Math.max(nextAt, Math.min(now, nextAt + shiftMs));
+      const first = next.value(now) ?? Infinity;
+      if (first < nextAt && (next.value(first) ?? Infinity) < nextAt) nextAt = first;
+      if (nextAt !== repeat.nextAt) this.#advance(repeat, nextAt, 0);
     }
   }
 

@@ -91,6 +91,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   }
 
   afterTurn(): void {
+    if (this.#log.refusal === null) this.#calls?.followClock();
     this.#serveQueued();
     this.#log.flush();
     this.#client.afterTurn();

@@ -36,12 +36,19 @@ export class Term {
   /** For the requests that are admitted, and wait for their payloads to be stored. */
   readonly admitted: HeapCharge;
   readonly services: SchedulerServices;
+  /** The steps of the clock that the schedule has followed. */
+  steppedMs = 0;
   #ended = false;
 
   constructor(services: SchedulerServices) {
     this.services = services;
     this.schedule = new Schedule(services.budget);
     this.admitted = new HeapCharge(services.budget);
+  }
+
+  /** In Unix ms. After a step of the clock, it keeps to the earlier time until the schedule has been shifted. */
+  get now(): number {
+    return Math.floor(this.services.context.time.steadyNow()) + this.steppedMs;
   }
 
   end(): void {

@@ -81,6 +81,8 @@ function forOwner(reason: Fault): Fault {
 type Phase = 'loading' | 'ready' | 'backoff' | 'failed' | 'standby' | 'isolated';
 
 export class StateLog<Entry> {
+  /** When the last replayed record was written, in Unix ms. 0 for an empty log. */
+  writtenAt = 0;
   readonly #context: Context<StateLogMessage>;
   readonly #machine: StateMachine<Entry>;
   readonly #codec: StateCodec;
@@ -213,6 +215,11 @@ export class StateLog<Entry> {
       offset: id<Offset>(0),
       rolls: true,
     });
+    this.#proposals.requestSnapshot();
+  }
+
+  /** Takes a snapshot after the next write. */
+  requestSnapshot(): void {
     this.#proposals.requestSnapshot();
   }
 
@@ -507,6 +514,7 @@ export class StateLog<Entry> {
       return;
     }
     this.#context.log.debug({ log: this.#name, end: this.#next }, 'state log replayed');
+    this.writtenAt = this.#replay.writtenAt;
     this.#replay = null;
     if (this.#fault === null) this.#phase = 'ready';
     else {

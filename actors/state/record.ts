@@ -2,7 +2,7 @@
  * The disk format of state logs. Each state record is one Kafka record whose value is the msgpack of `[format, marker,
  * record]`. A snapshot is a run of ordinary records between a begin and an end marker, so it needs no separate format.
  */
-import { BATCH_HEADER_BYTES, batchesIn } from '../../src/model/batch.ts';
+import { BATCH_HEADER_BYTES, batchesIn, readMaxTimestamp } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -97,6 +97,8 @@ export interface Replayed<Entry> {
 export class Replay<Entry> {
   readonly #codec: StateCodec;
   readonly #machine: Replayed<Entry>;
+  /** The timestamp of the latest batch. */
+  writtenAt = 0;
   #isInSnapshot = false;
   /**
    * A snapshot may replace earlier state only once it is complete. Until then its records wait here, in batches, because
@@ -130,6 +132,7 @@ export class Replay<Entry> {
       const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
       while (records.next()) {
         if (records.control || records.offset < from) continue;
+        this.writtenAt = readMaxTimestamp(batch);
         const taken = this.#take(records.value);
         if (taken === 'snapshot') yield* this.#restore();
         else if (!taken)

@@ -353,13 +353,15 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       this.#awaitingEndRecord.delete(one);
       this.#markersWritten(one);
     }
-    for (const record of takeNext(overdue(this.#transactions, this.#context.now()), ENDED_PER_TICK)) {
+    const { time } = this.#context;
+    const timedOut = overdue(this.#transactions, time.now(), (timeoutMs) => time.expiryTime(timeoutMs));
+    for (const record of takeNext(timedOut, ENDED_PER_TICK)) {
       this.#context.log.info({ transaction: record.transaction }, 'transaction aborted: timeout exceeded');
       this.#propose(record);
     }
     if (now < this.#expiryAt) return;
     const idle = takeNext(
-      expired(this.#transactions, this.#context.now(), this.#init.transactionalIdMs),
+      expired(this.#transactions, time.expiryTime(this.#init.transactionalIdMs), this.#init.transactionalIdMs),
       ENDED_PER_TICK,
     );
     for (const record of idle) this.#propose(record);

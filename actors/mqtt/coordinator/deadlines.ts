@@ -1,8 +1,12 @@
-/** Wall-clock deadlines, in a binary heap with one timer, because each offline session has one. */
+/** Deadlines that no step of the clock affects, in a binary heap with one timer, because each offline session has one. */
+
 import type { Timer } from '../../../runtime/actor.ts';
+import type { BrokerTime } from '../../../runtime/broker-time.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 
-type Host = Pick<ExtensionHost, 'after' | 'whenCommitted'> & { readonly context: { now(): number } };
+type Host = Pick<ExtensionHost, 'after' | 'whenCommitted'> & {
+  readonly context: { readonly time: Pick<BrokerTime, 'steadyNow' | 'steppedMs'> };
+};
 
 interface Deadline<T> {
   readonly item: T;
@@ -14,7 +18,7 @@ interface Deadline<T> {
 
 /** Deadlines are rounded up to this, so that neighbours share a commit. */
 const GRANULE_MS = 100;
-/** Long waits are split, which also follows adjustments of the clock. */
+/** Long waits are split, because timers stop while the machine sleeps. */
 const WAIT_MS_MAX = 3_600_000;
 const DUE_PER_COMMIT = 250;
 
@@ -40,7 +44,7 @@ export class Deadlines<T> {
     this.delete(item);
     const deadline = {
       item,
-      at: Math.ceil(at / GRANULE_MS) * GRANULE_MS,
+      at: Math.ceil((at - this.#host.context.time.steppedMs) / GRANULE_MS) * GRANULE_MS,
       order: this.#added++,
       index: this.#heap.length,
     };
@@ -84,12 +88,12 @@ export class Deadlines<T> {
     const [first] = this.#heap;
     this.#timer?.cancel();
     if (first === undefined) return;
-    const waitMs = Math.max(1, Math.ceil(first.at - this.#host.context.now()));
+    const waitMs = Math.max(1, Math.ceil(first.at - this.#host.context.time.steadyNow()));
     this.#timer = this.#host.after(Math.min(WAIT_MS_MAX, waitMs), () => void (this.#isFiring || this.#fire()));
   }
 
   #fire(): void {
-    const now = this.#host.context.now();
+    const now = this.#host.context.time.steadyNow();
     this.#isFiring = true;
     for (let left = DUE_PER_COMMIT; left > 0; left--) {
       const [first] = this.#heap;

@@ -58,6 +58,11 @@ export class Environment {
     this.metadata = init.requests.metadata;
   }
 
+  /** Whether a message's expiry has passed. A forward step of the clock does not count. */
+  hasExpired(expiresAt: number, now: number): boolean {
+    return expiresAt < now && this.host.context.time.restated(expiresAt) < now;
+  }
+
   get now(): number {
     return this.host.context.now();
   }

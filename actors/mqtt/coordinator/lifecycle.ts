@@ -244,7 +244,7 @@ export class Lifecycle {
   }
 
   #check({ clientId, principal, will }: ConnectCommand): Fault | null {
-    const { host, options, security, now } = this.#environment;
+    const { host, options, security } = this.#environment;
     const { sessions } = this.#store;
     if (!sessions.has(clientId)) {
       if (host.full) this.#flapping.trim();
@@ -263,7 +263,11 @@ export class Lifecycle {
     // Bridges have a will under $SYS by default. Like every will, it is checked when it is due.
     const needsRight = will !== null && options.onDenied === 'refuse' && !isSystemName(will.topic);
     const denial = needsRight ? authorizePublish(security, principal, will.topic, this.#sources.mappings) : null;
-    return denial ?? (will && this.#wills.appRefusal(will)) ?? this.#flapping.connecting(clientId, now);
+    return (
+      denial ??
+      (will && this.#wills.appRefusal(will)) ??
+      this.#flapping.connecting(clientId, host.context.time.steadyNow())
+    );
   }
 
   #attach(command: ConnectCommand, from: Address, respond: Respond<Connected>): void {
@@ -375,8 +379,7 @@ export class Lifecycle {
       this.disconnect(current, isRetry ? 'discard' : 'publish', cleanStart ? 'discarded' : 'takenover');
     }
     const session = this.#store.sessions.get(clientId);
-    if (session === undefined || (!cleanStart && (expiresAt(session) ?? Number.POSITIVE_INFINITY) > now))
-      return session;
+    if (session === undefined || (!cleanStart && this.#deadlineOf(session) > now)) return session;
     this.#end(session);
     return undefined;
   }
@@ -391,8 +394,14 @@ export class Lifecycle {
   }
 
   #scheduleExpiry(session: Session): void {
-    const at = expiresAt(session);
-    if (at !== null) this.#expiries.set(session, at);
+    if (expiresAt(session) !== null) this.#expiries.set(session, this.#deadlineOf(session));
+  }
+
+  /** A forward step of the clock does not count towards the time that a session has been offline. */
+  #deadlineOf(session: Session): number {
+    const { time } = this.#environment.host.context;
+    const { offlineAt, expiry } = session;
+    return expiresAt(session) === null ? Number.POSITIVE_INFINITY : time.restated(offlineAt) + expiry * 1_000;
   }
 
   #end(session: Session): void {

@@ -354,7 +354,7 @@ export class Outbox {
     const resentId = isOwn ? this.#toResend?.get(position) : undefined;
     if (resentId !== undefined) this.#toResend?.delete(position);
     const packetId = qos === 0 ? 0 : (resentId ?? this.#inflight.freeId(this.borrowed));
-    const hasExpired = resentId === undefined && expiryOf(message.headers) < now; // [MQTT-3.3.2-5]
+    const hasExpired = resentId === undefined && this.#environment.hasExpired(expiryOf(message.headers), now); // [MQTT-3.3.2-5]
     const dup = resentId !== undefined || (qos === 1 && message.isRepeated === true);
     const isSent = !hasExpired && this.#encode(message, packetId, dup, now);
     if (isSent && qos === 1 && resentId === undefined) this.#started++;

@@ -291,7 +291,11 @@ export class RetainedStore implements Consumer {
 
   #deleteStale(): void {
     const { host, now } = this.#environment;
-    const all = this.#index.stale(now, (storedIn) => host.topics.get(storedIn) !== undefined);
+    const all = this.#index.stale(
+      now,
+      (storedIn) => host.topics.get(storedIn) !== undefined,
+      (expiresAt) => host.context.time.restated(expiresAt),
+    );
     const stale = this.#sources.retainedTopic === undefined ? [] : takeNext(all, EXPIRED_PER_STEP);
     let failure: Fault | null = null;
     for (const { name } of stale) failure ??= this.delete(name);
@@ -312,7 +316,10 @@ export class RetainedStore implements Consumer {
 
   *#visit(filter: string, visit: (entry: Retained) => void, done: (failure: null) => void): Generator<void> {
     const { now } = this.#environment;
-    yield* this.#index.match(filter, (entry) => entry.expiresAt >= now && entry.offset >= 0 && visit(entry));
+    yield* this.#index.match(
+      filter,
+      (entry) => !this.#environment.hasExpired(entry.expiresAt, now) && entry.offset >= 0 && visit(entry),
+    );
     done(null);
   }
 
@@ -365,12 +372,12 @@ export class RetainedStore implements Consumer {
         const { name, offset, expiresAt, sourceLog, sourceOffset } = entry;
         // An in-memory partition restarts at offset 0, so only offsets routed since the barrier count as newer.
         const isNewer = sourceOffset >= (ends.get(sourceLog) ?? 0) && sourceOffset < (host.routedTo(sourceLog) ?? 0);
-        if (expiresAt < now || isNewer || (unsaved.size > 0 && unsaved.has(name))) return;
+        if (this.#environment.hasExpired(expiresAt, now) || isNewer || (unsaved.size > 0 && unsaved.has(name))) return;
         if (offset < 0) found.isComplete = false;
         else builder.add(entry);
       });
       for (const [name, { value, headers }] of unsaved) {
-        if (value === null || expiryOf(headers) < now) continue;
+        if (value === null || this.#environment.hasExpired(expiryOf(headers), now)) continue;
         found.unsaved.push([index, name, value, headers]);
         room -= (UNSAVED_MATCH_BYTES + name.length + value.length) / MATCH_BYTES;
       }

@@ -167,7 +167,10 @@ export class PartitionCompaction {
     const { log, flushing, producers, keepsRecords } = this.#parts;
     if (this.#busy || this.#stopped || !this.#swept || !flushing.settled) return null;
     if (keepsRecords() || this.isPostponed?.()) return null;
-    return planCompaction(log, producers.transactions.stable(log.highWatermark), this.#context.now());
+    const now = this.#context.time.retentionTime(
+      Math.max(log.settings.tombstoneRetentionMs, log.settings.compactionLagMsMin),
+    );
+    return planCompaction(log, producers.transactions.stable(log.highWatermark), now);
   }
 
   #end(run: Run | null): void {
@@ -347,6 +350,7 @@ export class PartitionCompaction {
       position: output.bytes,
       end,
       now: this.#context.now(),
+      expiryTime: this.#context.time.expiryTime(settings.tombstoneRetentionMs),
       tombstoneRetentionMs: settings.tombstoneRetentionMs,
       tombstonesMayGo: !hasDamageBefore(log, end),
       open: run.open,

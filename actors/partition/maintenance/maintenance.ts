@@ -255,7 +255,9 @@ export class PartitionMaintenance {
   retain(): void {
     const { log, mirror } = this.#parts;
     // A mirrored log starts where its source does.
-    this.#forget(retain(log, this.#context.now(), this.expires && !log.settings.keepUnconsumed && !mirror.isReadOnly));
+    const { time } = this.#context;
+    const expires = this.expires && !log.settings.keepUnconsumed && !mirror.isReadOnly;
+    this.#forget(retain(log, time.now(), expires, (limitMs) => time.retentionTime(limitMs)));
     this.unconsumed?.request();
     this.#segmentsSeen = log.segments.length;
   }

@@ -92,7 +92,7 @@ export class UnconsumedRetention {
     const nearLimit = this.#bytesFrom(this.#counted) > NEAR_LIMIT * this.#bytesMax;
     if (!nearLimit && !this.#requested) return;
     this.#requested = false;
-    const expired = expiredBefore(log, this.#context.now());
+    const expired = expiredBefore(log, (limitMs) => this.#context.time.retentionTime(limitMs));
     if (nearLimit || this.#isEarly || expired > log.logStartOffset) this.#begin(expired, nearLimit, this.#isEarly);
     this.#isEarly = false;
   }

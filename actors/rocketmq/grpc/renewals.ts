@@ -68,6 +68,7 @@ export class Renewals {
       settle(caller, group, topic, receipt, { action: 'extend', delayMs: RENEWED_LEASE_MS }),
     );
     const isLost = outcome instanceof RocketmqError && outcome.kind !== 'unavailable' && outcome.kind !== 'busy';
-    if (isLost || caller.now - receipt.leaseId > HELD_MS_MAX) this.remove(group, topic, receipt);
+    if (isLost || caller.session.connection.context.time.expiryTime(HELD_MS_MAX) - receipt.leaseId > HELD_MS_MAX)
+      this.remove(group, topic, receipt);
   }
 }

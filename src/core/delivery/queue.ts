@@ -28,6 +28,8 @@ import { DeliveryWindow, type IndexChange, type Slot } from './window.ts';
 export interface QueueEnvironment {
   /** Unix ms. It does not advance between the routing of a message and the first attempt to deliver it. */
   readonly now: number;
+  /** Moves an expiry behind the clock's forward steps. The lifetime is negative if it is unknown. */
+  restated(expiresAt: number, lifetimeMs: number): number;
   /** All nodes can read spilled indexes. Until then, indexes take queue memory. */
   readonly spills: boolean;
   /** Spilling fails, as it does on a full disk. */
@@ -396,6 +398,11 @@ export class Queue {
     return Math.max(1, expiresAt === timestamp && this.window.backlog.indexed ? now : expiresAt);
   }
 
+  /** When a message with this expiry really expires. 0 stands for never. */
+  deadlineOf(expiresAt: number): number {
+    return expiresAt === 0 ? NEVER : this.#environment.restated(expiresAt, this.settings.messageTtlMs);
+  }
+
   #expiryAfter(ttlMs: number): number {
     const { messageTtlMs } = this.settings;
     const shortest = messageTtlMs < 0 ? ttlMs : Math.min(ttlMs, messageTtlMs);
@@ -687,6 +694,22 @@ export class Queue {
     }
   }
 
+  /**
+   * Moves the timers by a time that did not pass for the workers. Only leases wait for downtime.
+   * @param from a timer that had ended by then stays.
+   */
+  shiftTimers(ms: number, from: number, isDowntime: boolean): void {
+    const { window } = this;
+    for (const slot of window.counts.leased + window.counts.delayed > 0 ? window.slots : [])
+      if (slot.until > from && (slot.state === 'leased' || !isDowntime))
+        window.transition(slot, slot.state, slot.until + ms);
+    if (isDowntime) return;
+    if (this.throttledUntil > 0) this.throttledUntil += ms;
+    if (this.recentDeliveries.length === 0) return;
+    this.recentDeliveries = this.recentDeliveries.map(([at, deliveries]) => [at + ms, deliveries]);
+    this.isSummaryStale = true;
+  }
+
   #endLease(slot: Slot): void {
     this.#noteError(slot, LEASE_ENDED);
     this.#retry(slot, 0);
@@ -780,7 +803,8 @@ export class Queue {
       const entry = lane === null ? this.window.firstReady()?.entry : lane.peek();
       if (entry === undefined || entry.expiresAt === 0) break;
       // A message whose last moment is now has had its chance in the dispatch before this call.
-      if (entry.expiresAt > now) return entry.expiresAt;
+      const deadline = this.deadlineOf(entry.expiresAt);
+      if (deadline > now) return deadline;
       if (!this.#discardHead(entry, 'expired')) break;
     }
     return NEVER;

@@ -85,7 +85,7 @@ export type WindowNote = Pick<QueueIndex, 'end' | 'recoveredEnd'> | Splice | { r
 /** Only the window itself blocks a message, in place of making it ready. */
 function mayBecome(from: SlotState, to: SlotState): boolean {
   if (to === 'leased') return from === 'ready' || from === 'blocked' || from === 'leased';
-  if (to === 'delayed') return from === 'leased';
+  if (to === 'delayed') return from === 'leased' || from === 'delayed';
   if (to === 'parked') return from === 'leased' || from === 'dead';
   return to === 'ready' || (to === 'dead' && from !== 'dead');
 }

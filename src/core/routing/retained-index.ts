@@ -197,11 +197,15 @@ export class RetainedIndex {
   }
 
   /** The entries that have expired, or whose topic is gone. The index may change between two of them. */
-  *stale(now: number, exists: (topic: TopicId) => boolean): Generator<Retained> {
+  *stale(
+    now: number,
+    exists: (topic: TopicId) => boolean,
+    restated = (expiresAt: number): number => expiresAt,
+  ): Generator<Retained> {
     for (const { packed, entries, expiresAt, topic } of [...this.#blocks]) {
       if (packed !== null && expiresAt >= now && topic !== null && exists(topic)) continue;
       const all = entries ?? unpack(packed as PackedEntries);
-      yield* all.filter((entry) => entry.expiresAt < now || !exists(entry.topic));
+      yield* all.filter((entry) => restated(entry.expiresAt) < now || !exists(entry.topic));
     }
   }
 

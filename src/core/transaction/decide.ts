@@ -281,9 +281,15 @@ function decided(txn: Transaction, { commit, protocol }: End, { now: at, fresh }
 
 // ---- timeouts
 
-/** Aborts the transactions that have exceeded their timeout. */
-export function* overdue(all: Transactions, now: number): Generator<TransactionRecord> {
-  for (const txn of [...all.ongoing]) if (now - txn.startedAt >= txn.timeoutMs) yield fence(txn, now);
+/** Aborts the transactions that have exceeded their timeout, or would block their readers after a step back of the clock. */
+export function* overdue(
+  all: Transactions,
+  now: number,
+  expiryTime = (_timeoutMs: number): number => now,
+): Generator<TransactionRecord> {
+  for (const txn of [...all.ongoing])
+    if (Math.max(expiryTime(txn.timeoutMs) - txn.startedAt, txn.startedAt - now) >= txn.timeoutMs)
+      yield fence(txn, now);
 }
 
 export function* expired(all: Transactions, now: number, idMs: number): Generator<TransactionRecord> {

@@ -6,7 +6,7 @@ import { SeededRandom } from '../../../runtime/simulated/random.ts';
 
 class Host {
   readonly pending = new Set<() => void>();
-  readonly context = { now: () => 50_000 };
+  readonly context = { time: { steadyNow: () => 50_000, steppedMs: 0 } };
 
   after(_ms: number, run: () => void) {
     this.pending.add(run);

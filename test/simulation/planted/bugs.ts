@@ -242,8 +242,8 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'tombstone removed too early',
     file: 'src/core/log/compaction/cleaner.ts',
-    old: '<= now;\n    this.#horizonPassed',
-    planted: '<= now + 3_600_000;\n    this.#horizonPassed',
+    old: 'hasExpired(batch, expiryTime);',
+    planted: 'hasExpired(batch, expiryTime + 3_600_000);',
     why: 'a consumer within the tombstone retention time misses a deletion',
     test: 'test/actors/partition/maintenance/compaction.test.ts',
   },
@@ -282,8 +282,8 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'transactions never time out',
     file: 'src/core/transaction/decide.ts',
-    old: 'now - txn.startedAt >= txn.timeoutMs',
-    planted: 'now - txn.startedAt >= 1_000 * txn.timeoutMs',
+    old: 'txn.startedAt - now) >= txn.timeoutMs',
+    planted: 'txn.startedAt - now) >= 1_000 * txn.timeoutMs',
     why: 'read_committed consumers wait for a dead producer',
     test: 'test/transaction/scripts.test.ts',
   },

@@ -6,7 +6,7 @@
  * 0 due time u48 | 6 id u48 | 12 payload offset u48 | 18 payload size u32    (big-endian; part of the storage format)
  * ```
  */
-import type { DueKey } from '../../../model/schedule.ts';
+import { type DueKey, HELD } from '../../../model/schedule.ts';
 
 export interface DueEntry extends DueKey {
   /** Offset of the record in the payload log. */
@@ -147,6 +147,13 @@ class Block {
     if ((this.count + 2 * GROWTH_ENTRIES) * ENTRY_BYTES < this.#bytes.length) this.#resize();
   }
 
+  shift(ms: number): void {
+    for (let at = 0; at < this.count * ENTRY_BYTES; at += ENTRY_BYTES) {
+      const deliverAt = read48(this.#view, at);
+      if (deliverAt !== HELD) write48(this.#view, at, deliverAt + ms);
+    }
+  }
+
   split(): Block[] {
     const part = (from: number, to: number): Block =>
       new Block(
@@ -234,6 +241,14 @@ export class DueIndex {
     this.#count--;
     this.#payloadBytes -= entry.size;
     return entry;
+  }
+
+  /** Moves all due times, but none below 0. */
+  shift(ms: number): void {
+    const overdue = [...this.dueBy(-ms)];
+    for (const entry of overdue) this.remove(entry);
+    for (const block of this.#blocks) block.shift(ms);
+    for (const entry of overdue) this.insert({ ...entry, deliverAt: 0 });
   }
 
   /** Yields the entries at or after `key`, in order. The index must not change meanwhile. */

@@ -86,6 +86,11 @@ export class HalfMessages {
     this.apply({ type: 'decided', topic, partition, id, group, committed });
   }
 
+  shift(ms: number): void {
+    for (const half of this.#undecided.values())
+      this.apply({ ...half, preparedAt: half.preparedAt + ms, checkAt: half.checkAt + ms });
+  }
+
   *snapshot(): Generator<HalfRecord> {
     yield* this.#undecided.values();
     yield* this.decisions.entries.values();

@@ -73,7 +73,15 @@ export type ScheduleRecord =
   | SeenRecord
   | (TargetId & TargetChange)
   | ({ readonly type: 'receipt'; readonly token: string } & Receipt)
-  | { readonly type: 'payloadEnd'; readonly offset: number };
+  /** Earlier releases ignore the other fields, so a snapshot must follow a shift. */
+  | {
+      readonly type: 'payloadEnd';
+      readonly offset: number;
+      /** The clock has stepped by this much, and everything that waits moves with it. */
+      readonly shiftMs?: number;
+      /** Only in snapshots. */
+      readonly shifts?: readonly number[];
+    };
 
 const RECORD_TYPES: readonly unknown[] = [
   'scheduled',
@@ -106,6 +114,8 @@ const TARGET_BYTES = 1_200;
 const MOVING_ENTRY_BYTES = 100;
 /** Keeps a record below the batch limit even with MQTT names of 64 KiB. */
 const RUNS_PER_RECORD = 64;
+/** A handle stays valid for this many shifts. */
+const SHIFTS_MAX = 16;
 
 /** Kept while its topic exists, even if empty, because ids and producer sequences must not restart. */
 export interface Target {
@@ -137,6 +147,8 @@ export class Schedule {
   #targetBytes = 0;
   #count = 0;
   #payloadEnd = 0;
+  /** Newest first. */
+  #shifts: readonly number[] = [];
 
   constructor(budget = new HeapBudget()) {
     this.#budget = budget;
@@ -169,13 +181,26 @@ export class Schedule {
     return [...this.#targets.values()];
   }
 
+  /** The handle with its message's present due time, or undefined if that no longer waits. */
+  find<Handle extends TargetId & DueKey>(handle: Handle): Handle | undefined {
+    let { deliverAt } = handle;
+    for (const ms of [0, ...this.#shifts]) {
+      deliverAt += ms;
+      if (this.target(handle)?.waiting.has({ deliverAt, id: handle.id })) return { ...handle, deliverAt };
+    }
+    return undefined;
+  }
+
   receipt(token: string): Receipt | undefined {
     return this.#receipts.entries.get(token);
   }
 
   apply(record: ScheduleRecord): void {
-    if (record.type === 'payloadEnd') this.#payloadEnd = record.offset;
-    else if (record.type === 'half' || record.type === 'decided') this.halves.apply(record);
+    if (record.type === 'payloadEnd') {
+      this.#payloadEnd = record.offset;
+      this.#shifts = record.shifts ?? this.#shifts;
+      if (record.shiftMs !== undefined) this.#shift(record.shiftMs);
+    } else if (record.type === 'half' || record.type === 'decided') this.halves.apply(record);
     else if (record.type === 'repeat' || record.type === 'repeatTicked' || record.type === 'repeatRemoved')
       this.repeats.apply(record);
     else if (record.type === 'idsSeen' || record.type === 'idsExpired') this.seen.apply(record);
@@ -203,7 +228,7 @@ export class Schedule {
   }
 
   *snapshot(): Generator<ScheduleRecord> {
-    yield { type: 'payloadEnd', offset: this.#payloadEnd };
+    yield { type: 'payloadEnd', offset: this.#payloadEnd, ...(this.#shifts.length > 0 && { shifts: this.#shifts }) };
     yield* this.halves.snapshot();
     yield* this.repeats.all();
     yield* this.seen.snapshot();
@@ -222,6 +247,17 @@ export class Schedule {
           sequence,
           senders: runs.slice(at, at + RUNS_PER_RECORD).map((run) => ({ ...run })),
         };
+    }
+  }
+
+  #shift(ms: number): void {
+    this.#shifts = [ms, ...this.#shifts].slice(0, SHIFTS_MAX);
+    this.seen.shift(ms);
+    this.halves.shift(ms);
+    for (const target of this.#targets.values()) {
+      this.#targetBytes -= bytesOf(target);
+      target.waiting.shift(ms);
+      this.#targetBytes += bytesOf(target);
     }
   }
 

@@ -50,6 +50,19 @@ export class SeenIds {
     }
   }
 
+  shift(ms: number): void {
+    this.nextExpiry += ms;
+    for (const ids of this.#byTopic.values())
+      for (const [
+        messageId,
+        {
+          row: [, until, ...handle],
+          user,
+        },
+      ] of ids)
+        ids.set(messageId, { row: [messageId, until + ms, ...handle], user });
+  }
+
   *snapshot(): Generator<SeenRecord> {
     for (const [topic, ids] of this.#byTopic) {
       const byUser = new Map<string | undefined, SeenRow[]>();

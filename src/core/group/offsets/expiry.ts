@@ -14,17 +14,24 @@ import { type PartitionKey, packPartitions, topicOf } from '../partition-sets.ts
 const PLACES_MAX = 5_000;
 
 /** @param at Unix time in ms. */
-export function* expire(groups: Groups, topics: Topics, group: Group, at: number, retentionMs: number): Steps {
+export function* expire(
+  groups: Groups,
+  topics: Topics,
+  group: Group,
+  at: number,
+  retentionMs: number,
+  expiryTime = at,
+): Steps {
   const vacant = groups.vacant(group.name);
   // An empty group survives the scan that first finds it, so that clients have time to describe or delete it.
   const wasEmpty = group.emptiedAt !== null;
   if (vacant && !wasEmpty) yield { group: group.name, type: 'emptied', at };
   const since = vacant ? (group.emptiedAt ?? at) : 0;
   const old: PartitionKey[] = [];
-  if (at - since >= retentionMs)
+  if (expiryTime - since >= retentionMs)
     for (const [key, committed] of group.offsets)
       if (
-        at - committed.at >= retentionMs &&
+        expiryTime - committed.at >= retentionMs &&
         !group.pending.has(key) &&
         !hasStore(topics, group, key) &&
         (vacant || isUnread(groups, topics, group, key))

@@ -93,6 +93,8 @@ export interface FilterPiece extends ScanPiece {
   readonly end: Offset;
   /** In ms since the Unix epoch. */
   readonly now: number;
+  /** The delete horizons up to this time have passed. Default: `now`. */
+  readonly expiryTime?: number;
   readonly tombstoneRetentionMs: number;
   /** False if a damaged earlier segment may hold deleted keys. Tombstones and markers are then kept. */
   readonly tombstonesMayGo: boolean;
@@ -142,7 +144,7 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
       isMarker ? filterMarker(one, effective, open, tools) : filterBatch(one, effective, table, tools);
     const filtered = opened === null ? { batch, until: -1, removed: 0 } : filter(opened);
     removed += filtered.removed;
-    purged ||= filtered.removed > 0 && hasExpired(batch, piece.now);
+    purged ||= filtered.removed > 0 && hasExpired(batch, piece.expiryTime ?? piece.now);
     if (filtered.until >= 0 && !sealed)
       tombstonesUntil = tombstonesUntil < 0 ? filtered.until : Math.min(tombstonesUntil, filtered.until);
     if (filtered.batch === null && isMarker) markers.push(readBaseOffset(batch));
@@ -187,7 +189,8 @@ function filterMarker(marker: OpenBatch, piece: FilterPiece, open: Set<number>, 
   if (!isEmpty || stays || !piece.tombstonesMayGo || readMarker(batch) === null) return untouched;
   const until = readBaseTimestamp(batch);
   const hadHorizon = (readAttributes(batch) & DELETE_HORIZON_FLAG) !== 0;
-  if (hadHorizon) return until <= piece.now ? { batch: null, until: -1, removed: 1 } : { ...untouched, until };
+  if (hadHorizon)
+    return until <= (piece.expiryTime ?? piece.now) ? { batch: null, until: -1, removed: 1 } : { ...untouched, until };
   const horizon = horizonOf(piece);
   if (horizon < 0) return untouched;
   return {
@@ -231,14 +234,14 @@ class RecordFilter {
   constructor(
     batch: Uint8Array,
     aborted: boolean,
-    { now, tombstonesMayGo }: FilterPiece,
+    { now, expiryTime = now, tombstonesMayGo }: FilterPiece,
     table: OffsetMap,
     hash: HashKey,
   ) {
     this.allNoted = tombstonesMayGo;
     this.#base = readBaseOffset(batch);
     this.#aborted = aborted;
-    const horizonPassed = (readAttributes(batch) & DELETE_HORIZON_FLAG) !== 0 && readBaseTimestamp(batch) <= now;
+    const horizonPassed = hasExpired(batch, expiryTime);
     this.#horizonPassed = horizonPassed && tombstonesMayGo;
     this.#table = table;
     this.#hash = hash;

@@ -20,15 +20,23 @@ const PRESET_RETENTION_MS = 3_600_000;
 /** A smaller active segment is not worth a roll to free space. */
 const RECLAIMED_BYTES_MIN = MIB;
 
+/** The time from which an age is counted back, for a limit of this length. */
+type AgeClock = (limitMs: number) => number;
+
 /** Removes expired, excess and fully deleted segments, and returns them so that their files can be deleted. */
-export function retain(log: PartitionLog, now: number, expires = true): readonly Segment[] {
-  rollIfOld(log, now);
-  return take(log, expired(log, now, expires));
+export function retain(
+  log: PartitionLog,
+  now: number,
+  expires = true,
+  clock: AgeClock = () => now,
+): readonly Segment[] {
+  rollIfOld(log, now, clock);
+  return take(log, expired(log, clock, expires));
 }
 
 /** The offset below which retention by age and size would delete. */
-export function expiredBefore(log: PartitionLog, now: number): Offset {
-  return expired(log, now, true).at(-1)?.end ?? log.logStartOffset;
+export function expiredBefore(log: PartitionLog, clock: AgeClock): Offset {
+  return expired(log, clock, true).at(-1)?.end ?? log.logStartOffset;
 }
 
 /** Whether the log keeps consumed records only by the broker's own choice, so that a full disk may take them. */
@@ -63,12 +71,12 @@ function localRetention(settings: TopicSettings): typeof KEPT {
   };
 }
 
-function expired(log: PartitionLog, now: number, expires: boolean): readonly Segment[] {
+function expired(log: PartitionLog, clock: AgeClock, expires: boolean): readonly Segment[] {
   const { retentionMs, retentionBytes } = expires ? localRetention(log.settings) : KEPT;
   const removed: Segment[] = [];
   let bytes = log.sizeBytes;
   for (const segment of log.segments) {
-    const tooOld = retentionMs >= 0 && ageOf(segment, now) > retentionMs;
+    const tooOld = retentionMs >= 0 && ageOf(segment, clock(retentionMs)) > retentionMs;
     const tooMuch = retentionBytes >= 0 && bytes - segment.bytes >= retentionBytes;
     const isDeleted = segment.end <= log.logStartOffset;
     if (!isDeletable(log, segment) || !(tooOld || tooMuch || isDeleted)) break;
@@ -100,11 +108,11 @@ export function removeBefore(log: PartitionLog, to: number): readonly Segment[] 
  * Rolls the active segment if it has expired or reached its maximum age, so that it can be deleted later. It may be rolled
  * already, because its empty successor does not survive a restart.
  */
-function rollIfOld(log: PartitionLog, now: number): void {
+function rollIfOld(log: PartitionLog, now: number, clock: AgeClock): void {
   const active = log.active;
   if (active === undefined || active.entries === 0) return;
   const { retentionMs } = localRetention(log.settings);
-  const outlived = retentionMs >= 0 && ageOf(active, now) > retentionMs;
+  const outlived = retentionMs >= 0 && ageOf(active, clock(retentionMs)) > retentionMs;
   if (outlived || now - active.openedAt >= segmentMsOf(log.settings)) log.roll(log.logEndOffset, now);
 }
 

@@ -47,5 +47,9 @@ export function estimateAges(segments: readonly Segment[], now: number): boolean
   return anyUnknown;
 }
 
-/** Age in ms. Negative if the segment has future timestamps, and zero while unknown. */
-export const ageOf = (segment: Segment, now: number): number => now - (segment.agesFrom ?? now);
+/**
+ * Age in ms. Negative if the segment has future timestamps, and zero while unknown. A timestamp that looked like a mistake
+ * counts once it no longer does, because the mistake may have been the broker's clock.
+ */
+export const ageOf = ({ agesFrom, maxTimestamp }: Segment, now: number): number =>
+  agesFrom === null ? 0 : now - (isFarFuture(maxTimestamp, now) ? agesFrom : Math.max(agesFrom, maxTimestamp));
