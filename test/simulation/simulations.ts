@@ -46,7 +46,7 @@ export const CLUSTER_SIMULATIONS: readonly Simulation[] = [
       flags: ['--cluster', '--workload', workload.name],
       modes: modesOf(workload),
       coverage: (mode = 'cluster') => [
-        ...(workload.maintenance ? [] : [...faultsOf(mode), ...OWN_FAULTS]),
+        ...(workload.maintenance ? [] : [...faultsOf(mode, workload), ...OWN_FAULTS]),
         ...marksOf(workload, mode),
       ],
       simulate: (options) => simulateWorkload(workload, options),

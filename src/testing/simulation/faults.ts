@@ -7,6 +7,7 @@ import type { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { FIRST_USER_PARTITION } from '../../model/ids.ts';
 import { GIB, KIB, MIB } from '../../model/limits.ts';
 import { THROTTLES_NAMESPACE, throttleWrites } from '../../model/metadata/throttles.ts';
+import { CLOCK_FAULTS } from './clock-faults.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
 import { DISK_DAMAGE, damageDisk } from './disk-damage.ts';
 import type { SimulatedNode } from './node.ts';
@@ -107,6 +108,7 @@ const FAULTS = {
       cluster.start(node);
     };
   },
+  ...CLOCK_FAULTS,
   // Flushes make partitions without a quorum write checkpoints.
   'forced flushes': (cluster) => {
     let isActive = true;
@@ -157,6 +159,7 @@ export const STANDALONE_FAULTS: readonly SimulatedFault[] = [
   'slow disk',
   'write error',
   'clean restart',
+  'clock-step',
   'forced flushes',
 ];
 

@@ -4,6 +4,7 @@ import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
 import { HEAP_KINDS, HeapBudget, type HeapKind } from '../../../src/model/heap-account.ts';
 import type { Settings } from '../../../src/settings/settings.ts';
+import { CLOCK_FAULTS } from '../../../src/testing/simulation/clock-faults.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import {
   chooseFaults,
@@ -29,6 +30,8 @@ export interface ClusterWorkload {
    * before it writes a state record of the given type, or of the second type right after the first.
    */
   readonly crashPoints: Readonly<Record<string, number>>;
+  /** Every seed has the clock faults, and the broker follows a step after this long. The checks allow for late timers. */
+  readonly stepWaitMs?: number;
   /** Every seed has little index memory, instead of every fourth. */
   readonly spills?: boolean;
   /** The cases that the clients count with {@link Run.mark}. A few seeds must reach them all. */
@@ -55,7 +58,11 @@ export interface WorkloadOptions {
   readonly trace?: (line: string) => void;
 }
 
-export const faultsOf = (mode: Mode) => (mode === 'standalone' ? STANDALONE_FAULTS : SIMULATED_FAULTS);
+/** After a restart during a step, the broker's time lags, which only the checks of a workload with `stepWaitMs` allow for. */
+export const faultsOf = (mode: Mode, { stepWaitMs }: ClusterWorkload) =>
+  (mode === 'standalone' ? STANDALONE_FAULTS : SIMULATED_FAULTS).filter(
+    (kind) => kind !== 'clock-step' || stepWaitMs !== undefined,
+  );
 
 export const modesOf = ({ maintenance }: ClusterWorkload): readonly Mode[] => (maintenance ? ['cluster'] : MODES);
 
@@ -78,7 +85,7 @@ export function simulateWorkload(
   workload: ClusterWorkload,
   { seed, mode = seed % 3 === 0 ? 'standalone' : 'cluster', packs, shards, trace }: WorkloadOptions,
 ): SimulationResult {
-  const { settings = {}, listeners = [], maintenance } = workload;
+  const { settings = {}, listeners = [], maintenance, stepWaitMs } = workload;
   const faults: Record<string, number> = {};
   const count: Count = (fault, where) => {
     cluster.trace(`fault: ${fault} at ${where}`);
@@ -98,6 +105,7 @@ export function simulateWorkload(
   const adjustInit = (init: NodeInit): NodeInit => ({
     ...withCrashPoints(withAudit(usesPacks(seed, packs) ? withPacks(init, seed) : init), reachPoint),
     ...(indexBytes && { indexBudget: new HeapBudget(indexBytes) }),
+    ...(stepWaitMs && { stepWaitMs }),
   });
   const standalone = mode === 'standalone' && maintenance === undefined;
   const nodes = maintenance?.nodes ?? 3;
@@ -112,9 +120,9 @@ export function simulateWorkload(
     adjustInit,
   });
   const run: Run = new Run(cluster);
-  const chosen = maintenance
-    ? []
-    : [...new Set(['process crash', ...chooseFaults(run.random, faultsOf(mode))] as const)];
+  const possible = faultsOf(mode, workload);
+  const always = possible.filter((kind) => kind === 'process crash' || (stepWaitMs && kind in CLOCK_FAULTS));
+  const chosen = maintenance ? [] : [...new Set([...always, ...chooseFaults(run.random, possible)])];
   const clients = new Map<string, () => boolean>();
 
   function* phases(): Task {

@@ -2,6 +2,7 @@
 import { amqp } from '../amqp/workload.ts';
 import { apps } from '../apps.ts';
 import { backup } from '../backup/workload.ts';
+import { clocks } from '../clocks/workload.ts';
 import { fetches } from '../fetches/workload.ts';
 import { jobs } from '../jobs/workload.ts';
 import { standby } from '../mirror/standby.ts';
@@ -26,6 +27,7 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   fetches,
   settings,
   apps,
+  clocks,
   backup,
   mirror,
   standby,

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bugs, type PlantedBug } from './bugs.ts';
+import { clockBugs } from './clock-bugs.ts';
 import { clusterBugs } from './cluster-bugs.ts';
 import { jobBugs } from './job-bugs.ts';
 import { packBugs } from './pack-bugs.ts';
@@ -17,6 +18,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...packBugs,
   ...queueBugs,
   ...jobBugs,
+  ...clockBugs,
   ...rightsBugs,
   ...waitBugs,
   ...selectionBugs,

@@ -1,0 +1,245 @@
+/** Scripted steps and skews of the clocks, with the real time that the broker waits before it follows a step. */
+import test, { type ExecutionContext } from 'ava';
+import { crc32c } from '../../../src/client/checksum.ts';
+import { BatchBuilder } from '../../../src/model/batch-builder.ts';
+import { id, type PartitionIndex } from '../../../src/model/ids.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
+import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
+import { Run } from '../cluster/run.ts';
+import { Broker } from '../queues/broker.ts';
+
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+const FOLLOWED_MS = 2 * MINUTE + 3_000;
+
+function batchOf(timestamp = 0): Uint8Array {
+  const builder = new BatchBuilder(0);
+  builder.add(timestamp, null, 'x');
+  return builder.finish(crc32c);
+}
+
+class Scene {
+  readonly cluster: SimulatedCluster;
+  readonly broker: Broker;
+  readonly #t: ExecutionContext;
+
+  /** @param errors of each node's clock at its first start. */
+  constructor(t: ExecutionContext, ...errors: number[]) {
+    this.#t = t;
+    this.cluster = new SimulatedCluster({ seed: 1, standalone: errors.length === 1, shards: () => 1 });
+    this.broker = new Broker(new Run(this.cluster));
+    for (const [index, node] of this.cluster.nodes.entries()) {
+      node.wipe();
+      node.clockErrorMs = errors[index] as number;
+    }
+    this.start();
+  }
+
+  get node(): SimulatedNode {
+    return this.cluster.nodes[0] as SimulatedNode;
+  }
+
+  /** How far each running node's time is from the true time, in whole seconds. */
+  get errors(): number[] {
+    const now = this.cluster.world.clock.now();
+    return this.cluster.nodes.filter(({ up }) => up).map(({ time }) => Math.round((time.now() - now) / 1_000) + 0);
+  }
+
+  start(): void {
+    for (const node of this.cluster.nodes) this.cluster.start(node);
+    this.cluster.runUntil(() => this.cluster.problems.length === 0, MINUTE, 'the start');
+  }
+
+  do<T>(task: Task<T>): T {
+    let result: T | undefined;
+    function* keep(): Task {
+      result = yield* task;
+    }
+    this.cluster.runUntil(this.cluster.spawn(keep()), MINUTE, 'a request');
+    this.#t.deepEqual(this.cluster.violations, []);
+    return result as T;
+  }
+
+  wait(ms: number): void {
+    this.cluster.world.clock.advance(ms);
+  }
+
+  step(ms: number): void {
+    for (const node of this.cluster.nodes) node.clockErrorMs += ms;
+  }
+
+  count(topic: Topic): number {
+    return this.do(this.broker.messagesOf(topic)).length;
+  }
+
+  schedule(topic: Topic, delayMs: number) {
+    const place = { topic: topic.id, partition: id<PartitionIndex>(0) };
+    const request = { call: 'schedule', ...place, batch: batchOf(), times: [delayMs], relative: true } as const;
+    return this.do(this.cluster.call(this.cluster.client('test'), request)).handles[0] ?? this.#t.fail('no handle');
+  }
+
+  /** Returns the function that tells how often a message has been delivered, after it was leased once. */
+  lease(leaseMs: number): () => number {
+    const topic = this.do(this.broker.createTopic('jobs'));
+    const queue = { name: 'jobs', topic: topic.id, partition: id<PartitionIndex>(0) };
+    this.do(this.broker.call({ call: 'declareQueue', queue, settings: { leaseMs } }));
+    this.do(this.broker.publish(topic, 1));
+    let deliveries = 0;
+    const acquire = (waitMs: number): number => {
+      const { messages } = this.do(this.broker.call({ call: 'acquire', queue, messagesMax: 1, bytesMax: MIB, waitMs }));
+      deliveries += messages.length;
+      return deliveries;
+    };
+    this.#t.is(acquire(1_000), 1);
+    return () => acquire(200);
+  }
+}
+
+for (const [direction, stepMs] of [
+  ['forward', DAY],
+  ['back', -DAY],
+] as const) {
+  test(`a step ${direction} is followed after two minutes, and timers keep their remaining time`, (t) => {
+    const scene = new Scene(t, 0);
+    const [delayed, ticks] = [
+      scene.do(scene.broker.createTopic('delayed')),
+      scene.do(scene.broker.createTopic('ticks')),
+    ];
+    const client = scene.cluster.client('test');
+    const deliveries = scene.lease(3 * MINUTE);
+    const [cancelled] = [scene.schedule(delayed, 3 * MINUTE), scene.schedule(delayed, 3 * MINUTE)];
+    for (const timing of [{ everyMs: 10_000 }, { cron: '*/10 * * * * *' }]) {
+      const name = Object.keys(timing).join();
+      scene.do(
+        scene.cluster.call(client, {
+          call: 'repeat',
+          topic: ticks.id,
+          name,
+          ...timing,
+          catchUpMs: HOUR,
+          batch: batchOf(),
+        }),
+      );
+    }
+    scene.step(stepMs);
+    scene.wait(MINUTE);
+    t.deepEqual([scene.errors, scene.node.gauge('clock_skew_seconds')], [[0], stepMs / 1_000]);
+    scene.wait(110_000);
+    t.deepEqual([scene.errors, scene.node.gauge('clock_skew_seconds')], [[stepMs / 1_000], 0]);
+    t.deepEqual([deliveries(), scene.count(delayed)], [1, 0]);
+    scene.node.crash('process');
+    scene.start();
+    scene.do(scene.cluster.call(client, { call: 'cancelScheduled', ...cancelled }));
+    scene.wait(15_000);
+    t.is(scene.count(delayed), 1);
+    const count = scene.count(ticks);
+    t.true(count >= 2 * 18 && count <= 2 * 19 + 1, `${count} ticks`);
+    scene.wait(MINUTE);
+    t.is(deliveries(), 2);
+  });
+
+  test(`a scheduler that was not running during a step ${direction} catches up with it`, (t) => {
+    const scene = new Scene(t, 0);
+    const topic = scene.do(scene.broker.createTopic('delayed'));
+    scene.schedule(topic, 10_000);
+    scene.step(stepMs);
+    scene.node.time.step(stepMs);
+    scene.node.crash('process');
+    scene.start();
+    scene.wait(5_000);
+    t.is(scene.count(topic), 0);
+    scene.wait(10_000);
+    t.is(scene.count(topic), 1);
+  });
+}
+
+test('records of a node that booted without a date stay for their retention time after the correction', (t) => {
+  const scene = new Scene(t, -50 * 365 * DAY);
+  const topic = scene.do(scene.broker.createTopic('orders', { retentionMs: 5 * MINUTE }));
+  scene.do(scene.broker.publish(topic, 3));
+  const countAfterStart = (): number => {
+    scene.node.crash('process');
+    scene.start();
+    scene.wait(2_000);
+    return scene.count(topic);
+  };
+  scene.node.clockErrorMs = 0;
+  scene.wait(FOLLOWED_MS);
+  t.deepEqual([scene.errors, countAfterStart()], [[0], 3]);
+  scene.wait(3 * MINUTE);
+  t.is(countAfterStart(), 0);
+});
+
+test('a node that has lost its date keeps the time of its last run', (t) => {
+  const scene = new Scene(t, 0);
+  scene.node.crash('power');
+  scene.step(-50 * 365 * DAY);
+  scene.start();
+  scene.wait(FOLLOWED_MS);
+  t.deepEqual(scene.errors, [0]);
+});
+
+test('downtime does not end a lease, but counts for a delay', (t) => {
+  const scene = new Scene(t, 0);
+  const topic = scene.do(scene.broker.createTopic('delayed'));
+  scene.schedule(topic, MINUTE);
+  const deliveries = scene.lease(30_000);
+  scene.node.crash('power');
+  scene.wait(HOUR);
+  scene.start();
+  scene.wait(20_000);
+  t.deepEqual([deliveries(), scene.count(topic)], [1, 1]);
+  scene.wait(15_000);
+  t.is(deliveries(), 2);
+});
+
+for (const errors of [
+  [DAY, 0, 0],
+  [-DAY, 0, 0],
+  [DAY, 0, -DAY],
+])
+  test(`a cluster starts with the middle clock if they are off by ${errors.map((ms) => ms / DAY)} days`, (t) => {
+    const scene = new Scene(t, ...errors);
+    t.deepEqual(scene.errors, [0, 0, 0]);
+    for (const node of scene.cluster.nodes) node.crash('power');
+    scene.wait(HOUR);
+    scene.start();
+    scene.wait(2_000);
+    t.deepEqual(scene.errors, [0, 0, 0]);
+    t.deepEqual(
+      scene.cluster.nodes.map((node) => 1_000 * node.gauge('clock_skew_seconds')),
+      errors,
+    );
+  });
+
+test('two nodes that disagree start with the earlier clock, and serve', (t) => {
+  const scene = new Scene(t, 0, 0, 0);
+  for (const node of scene.cluster.nodes) node.crash('power');
+  scene.wait(HOUR);
+  scene.node.clockErrorMs = DAY;
+  for (const node of scene.cluster.nodes.slice(0, 2)) scene.cluster.start(node);
+  scene.wait(15_000);
+  t.deepEqual(scene.errors, [0, 0]);
+  t.deepEqual(
+    scene.cluster.nodes.map((node) => node.gauge('cluster_ready')),
+    [1, 1, 0],
+  );
+});
+
+test('a cluster follows a lasting step of the majority, also on a node that was down', (t) => {
+  const scene = new Scene(t, 0, 0, 0);
+  const deliveries = scene.lease(HOUR);
+  scene.node.crash('power');
+  for (const node of scene.cluster.nodes.slice(1)) node.clockErrorMs = DAY;
+  scene.wait(FOLLOWED_MS + 5_000);
+  scene.start();
+  t.deepEqual(scene.errors, [86_400, 86_400, 86_400]);
+  t.deepEqual(
+    scene.cluster.nodes.map(({ time }) => time.steps.length),
+    [1, 1, 1],
+  );
+  t.is(deliveries(), 1);
+});
