@@ -1,17 +1,18 @@
 /**
  * Periodically starts and scrubs every partition on disk, so that retention and topic deletion also reach unused ones.
- * Monitors free space and makes the journal reject writes before the disk fills, and the partitions free what they may.
+ * Monitors free space and makes the partitions reject writes before the disk fills, and free what they may.
  * Kind `janitor`, keyed by shard, started with the node.
  * Lives on: every shard. View: the directories of its shard's partitions, and the disk.
  */
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskSpace } from '../runtime/ports.ts';
 import { PARTITIONS_FOLDER, parsePartitionName, RESERVE_PATH } from '../src/core/log/format/paths.ts';
+import { FreeSpace } from '../src/core/log/free-space.ts';
 import { unreachable } from '../src/model/assert.ts';
-import { type Fault, fault } from '../src/model/faults.ts';
+import { fault } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
-import { journalAddress, type StorageInit } from './journal/contract.ts';
+import type { StorageInit } from './journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume } from './messaging/continuation.ts';
 import { type PartitionResponse, partitionAddress, type Reclaim } from './partition/contract.ts';
 import { shardStatusAddress } from './shard-status.ts';
@@ -44,7 +45,7 @@ const RESERVE_FROM_BYTES = 64 * MIB;
 class Janitor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #init: StorageInit;
-  #refusing: Fault | null = null;
+  readonly #space: FreeSpace;
   /** Whether the reserve file is assumed to exist; rechecked every round. */
   #reserved = true;
   /** Partitions remaining in this round; the first is being scrubbed. */
@@ -55,6 +56,7 @@ class Janitor implements Actor<Inbox> {
   constructor(context: Context<Inbox>, init: StorageInit) {
     this.#context = context;
     this.#init = init;
+    this.#space = FreeSpace.of(init.metadata);
     this.#checkSpace();
     context.after(
       FIRST_ROUND_MS,
@@ -92,7 +94,7 @@ class Janitor implements Actor<Inbox> {
   }
 
   inspect(): unknown {
-    return { refusing: this.#refusing?.message ?? null, toVisit: this.#round.length };
+    return { refusing: this.#space.refusal?.message ?? null, toVisit: this.#round.length };
   }
 
   // ---- free space
@@ -114,18 +116,14 @@ class Janitor implements Actor<Inbox> {
     const least = Math.max(this.#init.freeBytesMin, this.#init.freeRatioMin * totalBytes);
     this.#context.gauge('disk_free_bytes', freeBytes);
     const margin = HYSTERESIS * Math.max(0, Math.min(least, totalBytes - least));
-    const wanted = this.#refusing === null ? least : least + margin;
+    const wanted = this.#space.refusal === null ? least : least + margin;
     const refusing =
       freeBytes >= wanted
         ? null
         : fault('DISK_FULL', `${freeBytes} bytes are free; at least ${Math.ceil(least + margin)} are required`);
-    const changed = (refusing === null) !== (this.#refusing === null);
-    this.#refusing = refusing;
-    const { node, shard } = this.#context;
-    // Sent on every check, because a restarted journal has lost this state.
-    const journal = journalAddress(node, shard);
-    const gatekeeper = this.#init.metadata.clustered ? { ...journal, name: `replica-manager/${shard}` } : journal;
-    this.#context.send(gatekeeper, { type: 'refuse', fault: refusing });
+    const changed = (refusing === null) !== (this.#space.refusal === null);
+    const { node, shard, shards } = this.#context;
+    this.#space.measured(refusing, freeBytes, shards);
     this.#context.send(shardStatusAddress(node, shard), { type: 'writes', refused: refusing !== null });
     if (shard === 0) this.#keepReserve(freeBytes);
     if (this.#toReclaim.length === 0 && (refusing !== null || this.#hasFullPeer)) this.#beginReclaim();
@@ -165,7 +163,7 @@ class Janitor implements Actor<Inbox> {
     if (freeBytes < RESERVE_BYTES) {
       this.#reserved = false;
       disk.remove(RESERVE_PATH, IGNORE_RESULT);
-    } else if (!this.#reserved && this.#refusing === null && freeBytes >= RESERVE_FROM_BYTES) {
+    } else if (!this.#reserved && this.#space.refusal === null && freeBytes >= RESERVE_FROM_BYTES) {
       this.#reserved = true;
       disk.open(RESERVE_PATH, { mode: 'read' }, (error, file) =>
         resume(() => {

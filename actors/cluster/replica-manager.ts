@@ -97,7 +97,6 @@ class ReplicaManager implements Actor<Inbox> {
     else if (message.type === 'metadataChanged') this.#notifyPartitions();
     else if (message.type === 'shardProgress') this.#combine(message);
     else if (message.type === 'command') this.#command(message.command);
-    else if (message.type === 'refuse') this.#shard.diskFull = message.fault;
     else if (message.type === 'reopen') this.#open(partitionOf(from));
     else if (message.type === 'elect') this.#elect(partitionOf(from));
     else if (message.type === 'down') this.#isSubscribed = false;

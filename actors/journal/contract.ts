@@ -59,8 +59,6 @@ export type JournalRequest =
   | { readonly type: 'hurry' }
   /** Like `hurry`, from a partition that needs memory to start. It is repeated until there is some. */
   | { readonly type: 'starved' }
-  /** Rejects writes to user partitions with this fault until the next `refuse`. Null accepts writes again. */
-  | { readonly type: 'refuse'; readonly fault: Fault | null }
   /** `shard` no longer needs the file `name`, which was written with a different shard count. */
   | { readonly type: 'released'; readonly name: string; readonly shard: number };
 

@@ -12,7 +12,7 @@ import { GROUPS_IN_FLIGHT } from '../../src/core/log/journal/groups-in-flight.ts
 import { GROUP_BYTES_MAX, Journal } from '../../src/core/log/journal/journal.ts';
 import { partitionsIn } from '../../src/core/log/journal/pack-set.ts';
 import { unreachable } from '../../src/model/assert.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
@@ -51,7 +51,6 @@ class JournalActor implements Actor<Inbox> {
   /** Requests that arrived before the packs were read. */
   readonly #early: (readonly [PackRequest, Address])[] = [];
   readonly #file: JournalFile;
-  #writeFault: Fault | null = null;
   #draining = false;
   /** Deadline of the next fsync for topics with `interval` durability. */
   readonly #sync: FirstDeadline;
@@ -114,10 +113,6 @@ class JournalActor implements Actor<Inbox> {
         break;
       case 'starved':
         this.#starved();
-        break;
-      case 'refuse':
-        this.#writeFault = message.fault;
-        this.#journal?.refuse(message.fault);
         break;
       case 'released':
         this.#release(message.name, message.shard);
@@ -207,7 +202,6 @@ class JournalActor implements Actor<Inbox> {
       nextSequence: start.nextSequence,
       durable: start.durable,
     });
-    this.#journal.refuse(this.#writeFault);
     this.#journal.files.packPartitionsMin = this.#init.packs.limits.partitionsMin;
     this.#packs = new Packs(this.#context, this.#init, packs, {
       keepBytes: () => this.#cacheBytes(this.#journal?.keepBytes ?? 0),

@@ -7,6 +7,7 @@
 import type { Actor, Address, Context, Down, Drain, Lease } from '../../runtime/actor.ts';
 import type { Manifest } from '../../src/core/log/format/manifest.ts';
 import { partitionFolder } from '../../src/core/log/format/paths.ts';
+import { FreeSpace, needsSpace } from '../../src/core/log/free-space.ts';
 import { Flushing } from '../../src/core/log/partition/flushing.ts';
 import { PartitionLog } from '../../src/core/log/partition/partition-log.ts';
 import { finishRecovery } from '../../src/core/log/partition/replay.ts';
@@ -82,6 +83,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   readonly #context: Context<Inbox>;
   readonly #partition: PartitionId;
   readonly #init: StorageInit;
+  readonly #space: FreeSpace;
   #state: State = 'surplus';
   /** Topic and partition index from the metadata cache; null for internal logs. */
   #identity: PartitionIdentity | null = null;
@@ -108,6 +110,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     this.#context = context;
     this.#partition = partition;
     this.#init = init;
+    this.#space = FreeSpace.of(init.metadata);
     this.#startupQueue = new HeldRequests(init.pendingAppends);
     this.#claim = new JournalClaim(context, partition);
     // A replica cannot decline the partitions that the controller has placed on its node.
@@ -485,8 +488,18 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     return message.type !== 'append' || message.lease === undefined || !this.#init.pendingAppends.isFull;
   }
 
-  #serve({ producers, appends, reads, maintenance }: Parts, message: PartitionRequest, from: Address): void {
-    const refusal = this.#restoreRefusal(message) ?? appends.mirror.refusal(message) ?? this.#remote?.refusal(message);
+  #spaceRefusal(log: PartitionLog, message: PartitionRequest): Fault | null {
+    if (this.#space.refusal === null || !needsSpace(log)) return null;
+    if (message.type === 'append') return this.#space.admit(message.bytes);
+    return message.type === 'appendAt' ? this.#space.refusal : null;
+  }
+
+  #serve({ log, producers, appends, reads, maintenance }: Parts, message: PartitionRequest, from: Address): void {
+    const refusal =
+      this.#restoreRefusal(message) ??
+      appends.mirror.refusal(message) ??
+      this.#remote?.refusal(message) ??
+      this.#spaceRefusal(log, message);
     if (refusal) this.#refuse(message, from, refusal);
     if (refusal || this.#remote?.serve(message, from)) return;
     switch (message.type) {

@@ -264,6 +264,31 @@ test('nearly full disks refuse writes, but a failover, reads and deletions still
   t.deepEqual(scenario.keys(scenario.leader), ['b', 'c']);
 });
 
+test('a full follower gets no batches that commit without it, but deletes what its leader deletes', (t) => {
+  const scenario = new Scenario();
+  const full = NODES.find((node) => node !== scenario.leader) as number;
+  scenario.append(['a', 'b']);
+  scenario.disk(full).resize(scenario.disk(full).usedBytes + 32 * MIB);
+  scenario.wait(4_000);
+  scenario.append(['c']);
+  scenario.wait(3_000);
+  t.is(outcomeOf(scenario.ask(scenario.leader, { type: 'trim', offset: id(1) })), 'trimmed');
+  scenario.wait(3_000);
+  t.like(scenario.ask(full, { type: 'describe' }), { begin: 1, end: 2 });
+  scenario.disk(full).resize(100 * GIB);
+  scenario.wait(6_000);
+  t.deepEqual(scenario.keys(full), ['b', 'c']);
+});
+
+test('a leader with room refuses writes that its full followers could not store', (t) => {
+  const scenario = new Scenario();
+  scenario.append(['a']);
+  for (const node of NODES.filter((one) => one !== scenario.leader))
+    scenario.disk(node).resize(scenario.disk(node).usedBytes + 32 * MIB);
+  scenario.wait(4_000);
+  t.is(outcomeOf(scenario.ask(scenario.leader, scenario.batch(['x']))), 'DISK_FULL');
+});
+
 test('a rebuild covers unused partitions and closes them again, and an idle one keeps only its retention timer', (t) => {
   const scenario = new Scenario();
   const unused = scenario.createTopic('unused', new Array(40).fill(NODES));

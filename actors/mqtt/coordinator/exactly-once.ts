@@ -4,6 +4,7 @@
  * could be taken for a duplicate.
  */
 
+import { FreeSpace } from '../../../src/core/log/free-space.ts';
 import { storageRefusal } from '../../../src/model/app.ts';
 import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
@@ -77,8 +78,11 @@ export function receiveExactlyOnce(
     if (message.deliverAt !== undefined) return schedule(packetId, message, outcomes.length);
     const result = intercepted.get(message) as Result<NewMessage>;
     if (!result.ok) return result.fault;
+    const topic = host.topics.get(message.topic);
     const failure =
-      storageRefusal(metadata.documents, host.topics.get(message.topic)?.name) ?? host.move(result.value, settled);
+      storageRefusal(metadata.documents, topic?.name) ??
+      FreeSpace.of(metadata).refusalOf(topic) ??
+      host.move(result.value, settled);
     // The connection's node may have heard of a new partition first.
     if (failure !== null) return failure.code === 'OVERLOADED' || failure.code === 'UNKNOWN_PARTITION' ? null : failure;
     open++;

@@ -3,13 +3,12 @@
 import type { Address } from '../../../runtime/actor.ts';
 import { SharedUsage } from '../../../src/core/log/budgets.ts';
 import type { LogOrigin } from '../../../src/core/log/format/checkpoint.ts';
-import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
+import { FreeSpace } from '../../../src/core/log/free-space.ts';
 import { CopyPacer } from '../../../src/core/replication/copy-pacer.ts';
 import type { Range, ReplicaMessage } from '../../../src/core/replication/protocol.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { Epoch, NodeId, Offset, PartitionId } from '../../../src/model/ids.ts';
-import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { NodeCommand } from '../../../src/model/metadata/cluster-commands.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -39,8 +38,6 @@ export type ReplicaNotice =
 export type ReplicatorRequest = PeerMessage | { readonly type: 'awaitPeer' };
 
 export type ManagerRequest =
-  /** From the janitor, which on a standalone node sends it to the journal. */
-  | { readonly type: 'refuse'; readonly fault: Fault | null }
   | { readonly type: 'caughtUp'; readonly request: number }
   | { readonly type: 'command'; readonly command: NodeCommand }
   /** The sending partition stops to complete a reset or a repair, and must be started again. */
@@ -85,12 +82,12 @@ export class ShardReplicas {
   readonly uncommittedBytes = new SharedUsage();
   /** Bytes received from leaders and not yet appended. */
   readonly inboxBytes = new SharedUsage();
-  /** Set while free space is low. Replicas check it before they append, because they cannot take a batch back. */
-  diskFull: Fault | null = null;
+  readonly space: FreeSpace;
   readonly pacer: CopyPacer;
   readonly #metadata: ShardMetadata;
 
   constructor(metadata: ShardMetadata) {
+    this.space = FreeSpace.of(metadata);
     this.pacer = new CopyPacer(metadata);
     this.#metadata = metadata;
   }
@@ -101,9 +98,8 @@ export class ShardReplicas {
     return supports(cluster, 'replicationBatches') ? (cluster.nodes.get(peer)?.shardTokens.length ?? 0) : 0;
   }
 
-  /** Internal logs stay writable. */
-  diskFullFor({ partition, inMemory }: PartitionLog): Fault | null {
-    return inMemory || partition < FIRST_USER_PARTITION ? null : this.diskFull;
+  get diskFull(): Fault | null {
+    return this.space.refusal;
   }
 
   static readonly #byShard = new WeakMap<ShardMetadata, ShardReplicas>();

@@ -1,5 +1,6 @@
 /** Applies the client guarantees of one leader epoch: when requests are served, acknowledged or refused. */
 import type { Address, Context } from '../../../runtime/actor.ts';
+import { REPLICAS_FULL, servesConsumers } from '../../../src/core/log/free-space.ts';
 import { uncommittedBytes } from '../../../src/core/log/partition/reading.ts';
 import type { Leader } from '../../../src/core/replication/leader.ts';
 import { TICK_MS } from '../../../src/core/replication/progress.ts';
@@ -143,10 +144,14 @@ export class LeaderRequests implements AppendQuorum {
     const { leader } = this;
     if (message.type === 'append' || message.type === 'appendAt' || message.type === 'mark') {
       const shortage = this.#shortage(message.type === 'append' ? message.acks : 'all');
-      const diskFull = message.type === 'mark' ? null : this.#shard.diskFullFor(log);
-      if (diskFull !== null) this.#handler.refuse(message, from, diskFull);
-      else if (shortage === null) this.#handler.serve(message, from);
-      else this.#giveUp({ message, from }, shortage);
+      if (shortage !== null) this.#giveUp({ message, from }, shortage);
+      else if (
+        leader.lacksSpace &&
+        message.type !== 'mark' &&
+        !(message.type === 'append' && servesConsumers(message.bytes))
+      )
+        this.#handler.refuse(message, from, this.#shard.space.refusal ?? REPLICAS_FULL);
+      else this.#handler.serve(message, from);
     } else if (message.type === 'trim' && message.offset <= log.highWatermark) {
       // The log start moves before the handler sees the request.
       const refusal = this.#parts.appends.mirror.refusal(message);

@@ -4,6 +4,8 @@
  */
 import type { Address, Context, Message } from '../../../runtime/actor.ts';
 import { onNode } from '../../../runtime/address.ts';
+import { type FreeSpace, needsSpace } from '../../../src/core/log/free-space.ts';
+import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import type { CopyPacer } from '../../../src/core/replication/copy-pacer.ts';
 import type { ReplicaNetwork } from '../../../src/core/replication/protocol.ts';
 import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
@@ -32,17 +34,23 @@ export class PartitionNetwork implements ReplicaNetwork {
   readonly #partition: PartitionId;
   readonly #queuedBytes: Map<NodeId, number>;
   readonly #pacer: CopyPacer;
+  readonly #space: FreeSpace | null;
   readonly #routes = new Map<NodeId, Route>();
 
-  constructor(context: Context<Continuation>, partition: PartitionId, shard: ShardReplicas) {
+  constructor(context: Context<Continuation>, log: PartitionLog, shard: ShardReplicas) {
     this.node = context.node;
     this.#context = context;
-    this.#partition = partition;
+    this.#partition = log.partition;
+    this.#space = needsSpace(log) ? shard.space : null;
     this.#queuedBytes = shard.queuedBytes;
     this.#pacer = shard.pacer;
   }
 
   readonly isReachable = (node: NodeId): boolean => this.#context.peers?.isReachable(node) ?? false;
+
+  isFull(node: NodeId): boolean {
+    return this.#space?.isFull(node) === true;
+  }
 
   maySend(node: NodeId): boolean {
     const route = this.#route(node);

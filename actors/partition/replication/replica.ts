@@ -102,7 +102,7 @@ export class PartitionReplica implements RunningReplica {
         partition: identity?.index ?? log.partition,
       }),
     });
-    this.#network = new PartitionNetwork(context, log.partition, this.#shard);
+    this.#network = new PartitionNetwork(context, log, this.#shard);
     this.#machine = new Replica(this.#store, this.#network, this.#shard.ledEpochs.get(log.partition) ?? -1);
     this.#repair = new PartitionRepair(context, parts, this.#store, this.#network);
     this.#ticker = new FirstDeadline(context, () => this.#tick());

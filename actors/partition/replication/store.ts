@@ -9,6 +9,7 @@ import {
 } from '../../../src/core/log/format/checkpoint.ts';
 import { checkpointPath } from '../../../src/core/log/format/paths.ts';
 import type { SetAsideHeader } from '../../../src/core/log/format/set-aside.ts';
+import { needsSpace } from '../../../src/core/log/free-space.ts';
 import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/core/log/partition/partition-log.ts';
 import type { ProducersSnapshot } from '../../../src/core/log/producers/producers.ts';
 import {
@@ -36,7 +37,7 @@ import { SetAside } from './set-aside.ts';
 const MEMORY_RETRY_MS = 20;
 const DISK_RETRY_MS = 500;
 const SET_ASIDE_RETRY_MS = 5_000;
-/** What a replica still accepts on a nearly full disk, so that a new leader can commit its log and serve reads. */
+/** What a replica still accepts below the floor of a full disk, so that a new leader can commit its log and serve reads. */
 const RECOVERY_RESERVE_BYTES = 16 * MIB;
 
 export interface StoreOwner {
@@ -91,15 +92,17 @@ export class PartitionStore implements ReplicaStore {
   }
 
   append(range: Range): boolean {
-    if (!this.#hasDiskSpace(range)) return false;
     return this.#appendAll(batchesOfRange(range, this.log.logEndOffset, this.log.tools.crc32c), range.batchEpoch);
   }
 
-  #hasDiskSpace({ bytes, batchEpoch }: Range): boolean {
-    if (bytes === undefined || this.#shard.diskFullFor(this.log) === null) {
+  /** The leader has already appended the range, and refuses new records once too few replicas have room. */
+  hasSpaceFor({ bytes, batchEpoch }: Range): boolean {
+    const { space } = this.#shard;
+    if (space.refusal === null || !needsSpace(this.log)) {
       this.#reserveUsed = 0;
       return true;
     }
+    if (bytes === undefined || space.take(bytes.length)) return true;
     if (batchEpoch === this.log.epoch && !isControl(bytes)) return false;
     this.#reserveUsed += bytes.length;
     return this.#reserveUsed <= RECOVERY_RESERVE_BYTES;

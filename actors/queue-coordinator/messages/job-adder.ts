@@ -7,6 +7,7 @@
 import { delegationOf, onTopic } from '../../../src/core/access/indirect.ts';
 import { admit } from '../../../src/core/delivery/admission.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
+import { FreeSpace } from '../../../src/core/log/free-space.ts';
 import { storageRefusal } from '../../../src/model/app.ts';
 import { assert } from '../../../src/model/assert.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
@@ -119,7 +120,7 @@ export class JobAdder {
     if (client.topics.get(topicId) === undefined) yield* wait((then) => client.topics.refresh(topicId, () => then()));
     const topic = client.topics.get(topicId);
     refuseIf(topic === undefined ? fault('UNKNOWN_TOPIC', `topic ${topicId} does not exist`) : writeRefusal(topic));
-    refuseIf(storageRefusal(client.metadata.documents, topic?.name));
+    refuseIf(storageRefusal(client.metadata.documents, topic?.name) ?? FreeSpace.of(client.metadata).refusalOf(topic));
     if (!state.followers.get(topicId)?.has(queue.id))
       refuseIf(fault('UNKNOWN_QUEUE', `queue ${queue.ref.name} is not bound to topic ${topic?.name}`));
     const addressed = messages.map((message) => ({ ...message, topic: topicId }));

@@ -13,7 +13,7 @@ import {
   type Replicate,
   type Reset,
 } from './protocol.ts';
-import { hasRecoveryQuorum, isIntact, reachedByQuorum } from './quorum.ts';
+import { hasRecoveryQuorum, hasSpaceOnQuorum, isIntact, reachedByQuorum } from './quorum.ts';
 import { Receiver } from './receiver.ts';
 
 /** The copy of a better log during recovery. */
@@ -80,6 +80,13 @@ export class Leader {
   /** The latest round in which a write quorum still accepted this epoch. */
   get confirmedRound(): number {
     return reachedByQuorum(this.#placement, (node) => (this.followers.get(node) ?? this).round);
+  }
+
+  /** Full disks keep new batches from reaching a write quorum. */
+  get lacksSpace(): boolean {
+    for (const node of this.followers.keys())
+      if (this.#network.isFull?.(node)) return !hasSpaceOnQuorum(this.#placement, this.#network);
+    return false;
   }
 
   get durableOnQuorum(): number {

@@ -3,7 +3,7 @@ import type { NodeId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import type { PartitionPlacement } from '../../model/metadata/cluster.ts';
 import type { Acknowledgement, LogPosition, ReplicaNetwork, Replicate, Reset } from './protocol.ts';
-import { isLearner } from './quorum.ts';
+import { hasSpaceOnQuorum, isLearner } from './quorum.ts';
 import { type Cursor, cursorOf, mustStartOver, nextTransfer, replicateMessage, type Sender } from './transfer.ts';
 
 export const TICK_MS = 250;
@@ -133,7 +133,7 @@ export class Progress implements Acknowledgement {
     const cursor = this.#cursor;
     while (this.#cursor === cursor && !this.#isReading) {
       const hasRoom = this.#inFlightBytes < WINDOW_BYTES && this.#inFlight.length < WINDOW_RANGES;
-      const hasBatches = (hasRoom && cursor.next < log.logEndOffset) || mustStartOver(cursor, log);
+      const hasBatches = (hasRoom && cursor.next < log.logEndOffset && !this.#isSpared) || mustStartOver(cursor, log);
       this.#hasReachedEnd ||= !hasBatches && cursor.next >= log.logEndOffset;
       const hasNews = this.#sentRound < round || this.#sentLogStart < log.logStartOffset;
       if (!(hasBatches || hasNews) || !this.#network.maySend(this.#node)) return;
@@ -145,6 +145,11 @@ export class Progress implements Acknowledgement {
       else if (hasBatches) nextTransfer(this.#leader, cursor, (message) => this.#send(cursor, message));
       else this.#send(cursor, replicateMessage(this.#leader, cursor.next, cursor.next));
     }
+  }
+
+  /** A replica with a full disk gets batches only if they cannot commit without it. It still learns of deletions. */
+  get #isSpared(): boolean {
+    return this.#network.isFull?.(this.#node) === true && hasSpaceOnQuorum(this.#leader.placement, this.#network);
   }
 
   #sendCopy(cursor: Cursor, message: Replicate | Reset | null): void {

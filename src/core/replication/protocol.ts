@@ -116,6 +116,8 @@ export interface ReplicaStore {
   readonly storedLogStart: number;
   /** Names the replica that this log copies from now on. Must precede any position that is sent to it. */
   copyFrom(source: NodeId, epoch: Epoch): void;
+  /** Whether the disk may take the range. Default: true. */
+  hasSpaceFor?(range: Range): boolean;
   /** Appends the part of the range that lies beyond the log's end. */
   append(range: Range): boolean;
   appendEpochMarker(epoch: Epoch): boolean;
@@ -137,6 +139,8 @@ export interface ReplicaStore {
 export interface ReplicaNetwork {
   readonly node: NodeId;
   isReachable(node: NodeId): boolean;
+  /** Whether the node's disk is too full for this log's new batches. Default: false. */
+  isFull?(node: NodeId): boolean;
   /** After returning false, the owner advances the state machine once there is room. */
   maySend(node: NodeId): boolean;
   /** Whether the next range of a learner's backlog may be read now. If so, {@link copied} follows. */

@@ -1,6 +1,7 @@
 /** Quorum arithmetic over a partition's placement. */
 import type { NodeId } from '../../model/ids.ts';
 import { type PartitionPlacement, recoveryQuorum, writeQuorum } from '../../model/metadata/cluster.ts';
+import type { ReplicaNetwork } from './protocol.ts';
 
 type Measure = (node: NodeId) => number;
 
@@ -27,6 +28,12 @@ export function reachedByQuorum(placement: PartitionPlacement, measure: Measure)
   const ofMembers = reachedBy(group.members, writeQuorum(group.members.length), counted);
   if (target === null) return ofMembers;
   return Math.min(ofMembers, reachedBy(target, writeQuorum(target.length), counted));
+}
+
+/** Whether a write quorum is reachable and has disk space. */
+export function hasSpaceOnQuorum(placement: PartitionPlacement, network: ReplicaNetwork): boolean {
+  const hasSpace = (node: NodeId): boolean => network.isReachable(node) && !network.isFull?.(node);
+  return reachedByQuorum(placement, (node) => (hasSpace(node) ? 0 : -1)) === 0;
 }
 
 /** R2. A recovery quorum overlaps every write quorum. */

@@ -10,21 +10,28 @@ export class Receiver {
   matched = -1;
   #sourceHighWatermark = 0;
   #sourceLogStart = 0;
+  /** A range was dropped for lack of disk space, so those that follow it do not continue the log. */
+  #hasDropped = false;
 
   constructor(store: ReplicaStore) {
     this.#store = store;
   }
 
-  /** After `blocked`, the same message must be offered again. */
+  /**
+   * After `blocked`, the same message must be offered again. A range without disk space is dropped instead, and sent
+   * again after the source's timeout. Otherwise it would hold up the confirmations and deletions behind it.
+   */
   accept(message: Replicate | Reset): 'accepted' | 'mismatch' | 'blocked' {
     if (message.type === 'reset') return this.#reset(message);
     const { log } = this.#store;
     const { start, end, previousEpoch } = message;
+    if (start > log.logEndOffset && this.#hasDropped) return 'accepted';
     if (start > log.logEndOffset || epochAt(log.epochs, start - 1) !== previousEpoch) return 'mismatch';
     const conflict = this.#firstConflict(message);
     if (conflict !== null && conflict < log.highWatermark) return 'mismatch';
     if (conflict !== null && !this.#store.truncate(conflict)) return 'blocked';
-    const isComplete = end <= log.logEndOffset || this.#store.append(message);
+    if (end > log.logEndOffset) this.#hasDropped = this.#store.hasSpaceFor?.(message) === false;
+    const isComplete = end <= log.logEndOffset || this.#hasDropped || this.#store.append(message);
     this.matched = Math.max(this.matched, Math.min(end, log.logEndOffset));
     this.observe(message);
     return isComplete ? 'accepted' : 'blocked';

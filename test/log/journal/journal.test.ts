@@ -348,15 +348,6 @@ test('a failure to prepare a file in advance is retried when the file is needed'
   t.deepEqual(kinds(take(journal)), ['failed'], 'a batch is waiting for the file this time');
 });
 
-test('internal logs stay writable when disk space is low', (t) => {
-  const journal = begin();
-  journal.refuse(fault('DISK_FULL', 'nearly full'));
-  give(journal, store(64, 0));
-  t.like(take(journal)[0], { kind: 'failed', client: 'client 64' });
-  give(journal, store(3, 0));
-  t.deepEqual(kinds(take(journal)), ['prepare']);
-});
-
 test('ENOSPC scans the queue once, not once per rejected batch', (t) => {
   const journal = begin();
   const refused = Array.from({ length: 100 }, (_, at) => store(64 + at, 0));

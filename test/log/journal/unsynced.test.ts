@@ -77,15 +77,6 @@ test('a replacement chain is acknowledged only when its last group is durable', 
   t.deepEqual(clientsOf(take(journal)), ['client 64', 'client 65', 'client 66']);
 });
 
-test('resubmitted batches and their successors are written despite low disk space', (t) => {
-  const journal = failed(t);
-  journal.refuse({ code: 'DISK_FULL', message: 'nearly' } as never);
-  for (const partition of LAZY) journal.store(again(partition));
-  journal.store({ ...store(66, 1), era: 2 });
-  journal.advance();
-  t.true(kinds(take(journal)).includes('write'));
-});
-
 test('a replacement chain stays in one file beyond the size limit', (t) => {
   const journal = failed(t);
   const body = new Uint8Array(450 * KIB);

@@ -6,7 +6,7 @@
 import { assert } from '../../../model/assert.ts';
 import { isControl, readMarker } from '../../../model/control.ts';
 import { type Fault, fault } from '../../../model/faults.ts';
-import { holdsPayloads, type Offset, type PartitionId } from '../../../model/ids.ts';
+import type { Offset, PartitionId } from '../../../model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../../model/limits.ts';
 import { readEntryDurable, readEntryLength, readEntryNext } from '../format/entry.ts';
 import {
@@ -56,7 +56,6 @@ export class Journal<Client> {
   readonly #reuse: JournalReuse<Client>;
   /** The current file is to be retired as soon as it can be. */
   #flushForced = false;
-  #refusing: Fault | null = null;
   /** Rejections to deliver once in-flight writes have settled; see {@link #refuse}. */
   #refused: [BatchOwner<Client>, Fault][] = [];
 
@@ -78,13 +77,6 @@ export class Journal<Client> {
   /** True if nothing remains to be flushed or stored again. */
   get empty(): boolean {
     return this.files.empty && !this.#unsynced.anyLost;
-  }
-
-  /**
-   * Rejects writes to user partitions while disk space is low. Internal logs stay writable, so topics can be deleted.
-   */
-  refuse(reason: Fault | null): void {
-    this.#refusing = reason;
   }
 
   /** Queues a batch for the next write group. The outcome is a `stored` or `failed` effect. */
@@ -118,7 +110,6 @@ export class Journal<Client> {
 
   #refusal(partition: PartitionId): Fault | null {
     if (this.#unsynced.hasLostData(partition)) return null;
-    if (this.#refusing !== null && holdsPayloads(partition)) return this.#refusing;
     if (!this.#queue.isFull) return null;
     return fault('OVERLOADED', 'the journal has too many batches waiting');
   }
