@@ -26,6 +26,14 @@ function cutLinks({ network }: SimulatedCluster, node: SimulatedNode, peers: rea
   return () => network.heal();
 }
 
+/** Leaves each disk less space than the limit, but enough for the state logs. Returns the function that makes room. */
+export function fillDisks({ nodes, world }: SimulatedCluster, freeBytes = 64 * MIB): () => void {
+  for (const { name } of nodes) world.disk(name).resize(world.disk(name).usedBytes + freeBytes);
+  return () => {
+    for (const { name } of nodes) world.disk(name).resize(1_024 * GIB);
+  };
+}
+
 const CHANGES = ['write', 'sync', 'truncate', 'rename', 'remove', 'syncFolder'] as const;
 
 /** The node keeps running and its clients still reach it, but it cannot do its job. */
@@ -87,6 +95,7 @@ const FAULTS = {
     return null;
   },
   ...PARTIAL_FAULTS,
+  'all-disks-full': (cluster) => fillDisks(cluster),
   'one-way partition': (cluster, node) => {
     cluster.network.cut(node.name, cluster.pick(others(cluster, node)).name);
     return () => cluster.network.heal();
@@ -156,6 +165,7 @@ export const STANDALONE_FAULTS: readonly SimulatedFault[] = [
   'hung disk',
   'failing disk',
   'full disk',
+  'all-disks-full',
   'slow disk',
   'write error',
   'clean restart',

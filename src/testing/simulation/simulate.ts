@@ -4,6 +4,7 @@ import type { NodeInit } from '../../../actors/node.ts';
 import type { TopicSettings } from '../../model/topic.ts';
 import { SimulatedCluster, type Task } from './cluster.ts';
 import { chooseFaults, injectFaults, isPartial, type SimulatedFault } from './faults.ts';
+import { checkFullDisks, partitionUser } from './full-disks.ts';
 import { checkLiveness } from './liveness.ts';
 import { usesPacks, withPacks } from './packs.ts';
 import { PartitionWorkload } from './partition-workload.ts';
@@ -83,6 +84,10 @@ export function simulateCluster({
     if (cluster.violations.length === 0)
       finish([cluster.spawn(checkLiveness(cluster, kind, workloads))], 'the liveness check');
   }
+  if (chosen.includes('all-disks-full')) {
+    settle();
+    finish([cluster.spawn(useFullDisks(cluster))], 'the check of full disks');
+  }
   for (const workload of workloads) workload.stopping = true;
   finish(clients, 'the clients to finish');
   settle();
@@ -115,6 +120,10 @@ export function simulateCluster({
     recordsRead,
     faults,
   };
+}
+
+function* useFullDisks(cluster: SimulatedCluster): Task {
+  yield* checkFullDisks(cluster, [yield* partitionUser(cluster)]);
 }
 
 function* createTopics(cluster: SimulatedCluster, workloads: PartitionWorkload[]): Task {

@@ -4,6 +4,7 @@ import { apps } from '../apps.ts';
 import { backup } from '../backup/workload.ts';
 import { clocks } from '../clocks/workload.ts';
 import { fetches } from '../fetches/workload.ts';
+import { fullDisks } from '../full-disks/workload.ts';
 import { jobs } from '../jobs/workload.ts';
 import { standby } from '../mirror/standby.ts';
 import { mirror } from '../mirror/workload.ts';
@@ -28,6 +29,7 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   settings,
   apps,
   clocks,
+  fullDisks,
   backup,
   mirror,
   standby,

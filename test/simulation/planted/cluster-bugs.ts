@@ -9,6 +9,16 @@ const PARTLY_BROKEN = 'test/replication/partly-broken.test.ts';
 
 export const clusterBugs: readonly PlantedBug[] = [
   {
+    name: 'full followers hold up the last batches',
+    file: 'actors/partition/replication/store.ts',
+    old: '  append(range: Range): boolean {',
+    planted: `  append(range: Range): boolean {
+    const isNew = range.bytes !== undefined && range.batchEpoch === this.log.epoch && !isControl(range.bytes);
+    if (isNew && this.#shard.diskFull !== null && needsSpace(this.log)) return false;`,
+    why: 'when all disks are full, purges and deletions wait for batches that cannot commit',
+    workload: 'full-disks',
+  },
+  {
     name: 'R1: old epochs are accepted',
     file: 'src/core/replication/replica.ts',
     old: 'const isFenced = message.epoch < epoch;',
