@@ -1,6 +1,6 @@
 /** The options and the report of a chaos run, shared by the harness and the CLI. */
 
-/** The faults of one node, which a run injects by default. */
+/** The faults that a run injects by default. */
 export const CHAOS_SCENARIOS = [
   'kill-leader',
   'partition',
@@ -8,6 +8,7 @@ export const CHAOS_SCENARIOS = [
   'slow-disk',
   'restart',
   'full-disk',
+  'all-disks-full',
   'hung-disk',
   'broken-link',
   'corrupt-file',

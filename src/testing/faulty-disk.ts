@@ -1,8 +1,10 @@
 /** Makes a real disk slow, hung or full. */
 import type { Disk, DiskError, Done } from '../../runtime/ports.ts';
+import { MIB } from '../model/limits.ts';
 import type { InjectedFaults } from './injected-faults.ts';
 
 const HUNG_POLL_MS = 20;
+const NEARLY_FULL_BYTES = 64 * MIB;
 const NO_SPACE: DiskError = { code: 'ENOSPC', message: 'no space left on device' };
 
 /** Changes the disk in place. Every operation reads the current faults. */
@@ -21,6 +23,10 @@ export function injectInto(disk: Disk, faults: () => InjectedFaults): Disk {
   disk.replace = (path, bytes, done) => grow((next) => replace.call(disk, path, bytes, next), done);
   disk.sync = (file, done) => run((next) => sync.call(disk, file, next), done);
   disk.space = (done) =>
-    space.call(disk, (error, found) => done(error, found && faults().diskFull ? { ...found, freeBytes: 0 } : found));
+    space.call(disk, (error, found) => {
+      const { diskFull, diskNearlyFull } = faults();
+      const isLow = found !== undefined && (diskFull || diskNearlyFull);
+      done(error, isLow ? { ...found, freeBytes: diskFull ? 0 : NEARLY_FULL_BYTES } : found);
+    });
   return disk;
 }

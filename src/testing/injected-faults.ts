@@ -11,6 +11,14 @@ export interface InjectedFaults {
   readonly diskHung: boolean;
   /** Writes fail with ENOSPC, and no space is free. */
   readonly diskFull: boolean;
+  /** Less space is free than the default limit, but writes succeed. */
+  readonly diskNearlyFull?: boolean;
 }
 
-export const NO_FAULTS: InjectedFaults = { blocked: [], diskDelayMs: 0, diskHung: false, diskFull: false };
+export const NO_FAULTS: InjectedFaults = {
+  blocked: [],
+  diskDelayMs: 0,
+  diskHung: false,
+  diskFull: false,
+  diskNearlyFull: false,
+};

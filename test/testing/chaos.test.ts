@@ -58,7 +58,7 @@ needs('ci')('a consumer that commits too early is caught', async (t) => {
 });
 
 needs('ci')('no message is lost to broken disks and links', async (t) => {
-  const scenarios = ['full-disk', 'hung-disk', 'broken-link', 'corrupt-file', 'restore-backup'];
+  const scenarios = ['full-disk', 'all-disks-full', 'hung-disk', 'broken-link', 'corrupt-file', 'restore-backup'];
   const { code, stdout, stderr } = await chaos(`--scenario=${scenarios}`);
   t.is(code, 0, stdout + stderr);
   t.deepEqual(

@@ -7,6 +7,7 @@ import { CHAOS_SCENARIOS, type ChaosOptions, type ChaosReport, type FaultScenari
 import { checkName, type Topic } from '../../model/topic.ts';
 import { startCluster, type TestCluster } from '../cluster.ts';
 import { readBacklog } from './backlog.ts';
+import { checkFullDisks } from './full-disks.ts';
 import { History, messageValue } from './history.ts';
 import { Program } from './program.ts';
 import { leadershipsReturned, restartInTurn } from './rolling-restart.ts';
@@ -37,6 +38,10 @@ export const SCENARIOS: Readonly<Record<FaultScenario, (cluster: TestCluster, no
     restart: (cluster, node) => cluster.node(node).stop(),
     'full-disk': (cluster, node) => {
       cluster.fullDisk(node);
+      return sleep(DETECTION_MS);
+    },
+    'all-disks-full': (cluster) => {
+      for (const node of cluster.nodes) node.inject({ diskNearlyFull: true });
       return sleep(DETECTION_MS);
     },
     'hung-disk': (cluster, node) => {
@@ -244,6 +249,10 @@ class ChaosRun {
         this.#program.start();
       }
       const kind = scenarios[round % scenarios.length] as FaultScenario;
+      if (kind === 'all-disks-full') {
+        await this.#fillDisks(round);
+        continue;
+      }
       const node = await this.#leaderOf(random.below(PARTITIONS));
       const fromMs = history.elapsedMs;
       this.#show(`${kind} on node ${node}${round < scenarios.length ? ` (${round + 1} of ${scenarios.length})` : ''}`);
@@ -253,6 +262,22 @@ class ChaosRun {
       await this.#cluster.heal().finally(() => history.faults.push({ kind, node, fromMs, toMs: history.elapsedMs }));
       this.#waitingFor = '';
     }
+  }
+
+  /** The disks stay full until the check has consumed and deleted. */
+  async #fillDisks(round: number): Promise<void> {
+    const history = this.#history;
+    const cluster = this.#cluster;
+    const kind = 'all-disks-full';
+    const fromMs = history.elapsedMs;
+    this.#show(kind);
+    const failure = await checkFullDisks(
+      this.#client,
+      `chaos-full-${round}`,
+      () => SCENARIOS[kind](cluster, 0),
+      () => cluster.heal(),
+    ).finally(() => history.faults.push({ kind, node: null, fromMs, toMs: history.elapsedMs }));
+    if (failure !== null) history.errors.add(failure);
   }
 
   async #restartNodes(): Promise<void> {

@@ -24,15 +24,14 @@ const EXPECTED_ERRORS: Partial<Record<FaultScenario, RegExp>> = {
   'restore-backup': /has lost (data|stored records)/,
 };
 
+/** This load needs a cluster that goes on accepting messages. */
+const KINDS = CHAOS_SCENARIOS.filter((kind) => kind !== 'all-disks-full');
+
 const options = new Command('npm run chaos:protocols --')
   .option('--minutes <n>', 'how long to inject faults; each scenario runs at least once', upTo(60), 10)
   .option('--rate <n>', 'messages per second; each is delivered to 15 clients', upTo(1_000), 60)
   .option('--seed <n>', 'determines the targets and lengths of the faults', upTo(1e9), randomInt(1, 1e9))
-  .addOption(
-    new Option('--scenario <names...>', 'the faults to inject')
-      .choices(CHAOS_SCENARIOS)
-      .default(CHAOS_SCENARIOS, 'all'),
-  )
+  .addOption(new Option('--scenario <names...>', 'the faults to inject').choices(KINDS).default(KINDS, 'all'))
   .option('--logs <folder>', 'saves the logs of the nodes and the errors of the clients')
   .parse()
   .opts<{ minutes: number; rate: number; seed: number; scenario: FaultScenario[]; logs?: string }>();
