@@ -5,6 +5,7 @@
 
 import type { Address } from '../../runtime/actor.ts';
 import { countFitting } from '../../src/core/delivery/admission.ts';
+import { FreeSpace } from '../../src/core/log/free-space.ts';
 import { SEQUENCE_MAX, stampProducer } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { copyBytes } from '../../src/model/copy.ts';
@@ -20,8 +21,6 @@ import {
 } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { MessageContent } from '../../src/model/message.ts';
-import { isUsable } from '../../src/model/metadata/health.ts';
-import { isAlive } from '../../src/model/metadata/replicas.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import type { ProduceReply, RefusedReply } from '../../src/requests/request.ts';
@@ -165,22 +164,13 @@ export class PartitionProducer {
     );
   }
 
-  /** A leader with a full disk soon hands over to a replica that has room. Devices rarely retry a refused message. */
-  get #mayFindRoom(): boolean {
-    const { cluster } = this.#client.metadata;
-    const members = cluster.groupOf(this.#log)?.members ?? [];
-    return (
-      members.length > 1 &&
-      members.some((node) => isAlive(cluster, node) && isUsable(cluster.nodes.get(node)?.impaired))
-    );
-  }
-
   #refused(batch: Uint8Array, reason: Fault): void {
     const now = this.#client.context.monotonic();
     const hasTime = ({ publication }: Pending): boolean => now < publication.deadline;
     // A topic without fsync has lost earlier batches, and so does not have this one either.
     const lostSequence = reason.code === 'OUT_OF_ORDER_SEQUENCE';
-    const isTemporary = reason.code === 'DISK_FULL' ? this.#mayFindRoom : reason.retryable;
+    const isTemporary =
+      reason.code === 'DISK_FULL' ? FreeSpace.of(this.#client.metadata).mayFindRoom(this.#log) : reason.retryable;
     const retry = (lostSequence || isTemporary) && this.#inFlight.every(hasTime);
     if (lostSequence || !retry) {
       // The new epoch also fences an abandoned batch that is still on its way.

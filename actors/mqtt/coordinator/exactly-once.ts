@@ -79,10 +79,10 @@ export function receiveExactlyOnce(
     const result = intercepted.get(message) as Result<NewMessage>;
     if (!result.ok) return result.fault;
     const topic = host.topics.get(message.topic);
-    const failure =
-      storageRefusal(metadata.documents, topic?.name) ??
-      FreeSpace.of(metadata).refusalOf(topic) ??
-      host.move(result.value, settled);
+    const space = FreeSpace.of(metadata);
+    const diskFull = space.refusalOf(topic);
+    if (diskFull !== null && topic?.partitions.some((log) => space.mayFindRoom(log))) return null;
+    const failure = storageRefusal(metadata.documents, topic?.name) ?? diskFull ?? host.move(result.value, settled);
     // The connection's node may have heard of a new partition first.
     if (failure !== null) return failure.code === 'OVERLOADED' || failure.code === 'UNKNOWN_PARTITION' ? null : failure;
     open++;

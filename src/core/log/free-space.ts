@@ -9,6 +9,8 @@ import { type Fault, fault } from '../../model/faults.ts';
 import { holdsPayloads, id, type NodeId, type PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { writeQuorum } from '../../model/metadata/cluster.ts';
+import { isUsable } from '../../model/metadata/health.ts';
+import { isAlive } from '../../model/metadata/replicas.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../model/queue.ts';
 import type { Topic } from '../../model/topic.ts';
@@ -78,6 +80,16 @@ export class FreeSpace {
   /** Whether the controller has recorded the node's disk as full. */
   isFull(node: NodeId): boolean {
     return this.#metadata.cluster.nodes.get(node)?.impaired === 'disk-full';
+  }
+
+  /** A leader with a full disk soon hands over to a replica that has room. Devices rarely retry a refused message. */
+  mayFindRoom(log: PartitionId): boolean {
+    const { cluster } = this.#metadata;
+    const members = cluster.groupOf(log)?.members ?? [];
+    return (
+      members.length > 1 &&
+      members.some((node) => isAlive(cluster, node) && isUsable(cluster.nodes.get(node)?.impaired))
+    );
   }
 
   /** Code that stores a client's new message through a mover must ask this first, because its batches pass. */
