@@ -13,6 +13,8 @@ export const CHAOS_SCENARIOS = [
   'broken-link',
   'corrupt-file',
   'restore-backup',
+  'clock-skew',
+  'clock-step',
 ] as const;
 export type FaultScenario = (typeof CHAOS_SCENARIOS)[number];
 export type ChaosScenario = (typeof CHAOS_SCENARIOS)[number] | 'rolling-restart';

@@ -117,6 +117,11 @@ export class TestCluster {
     this.node(id).inject({ diskFull: true });
   }
 
+  /** The node's wall clock is ahead by `ms`, or behind if that is negative, until {@link heal}. */
+  shiftClock(id: number, ms: number): void {
+    this.node(id).inject({ clockErrorMs: ms });
+  }
+
   /** Drops the traffic between two nodes, in addition to any other broken links. Both still reach the others. */
   brokenLink(one: number, other: number): void {
     if (one === other) throw new RangeError(`a link needs two different nodes, but both are ${one}`);
@@ -156,7 +161,7 @@ export class TestCluster {
     await replaceFolder(dataOf(node), this.#backupOf(id));
   }
 
-  /** Ends all pauses and all network and disk faults, starts the nodes that are down, and resolves once every node is ready. */
+  /** Ends all pauses and all network, disk and clock faults, starts the nodes that are down, and resolves once every node is ready. */
   async heal(): Promise<void> {
     for (const node of this.nodes) {
       node.resume();

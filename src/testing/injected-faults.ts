@@ -13,6 +13,8 @@ export interface InjectedFaults {
   readonly diskFull: boolean;
   /** Less space is free than the default limit, but writes succeed. */
   readonly diskNearlyFull?: boolean;
+  /** How far the wall clock is ahead. */
+  readonly clockErrorMs?: number;
 }
 
 export const NO_FAULTS: InjectedFaults = {
@@ -21,4 +23,11 @@ export const NO_FAULTS: InjectedFaults = {
   diskHung: false,
   diskFull: false,
   diskNearlyFull: false,
+  clockErrorMs: 0,
 };
+
+/** Makes `Date.now` obey the faults in this thread. */
+export function injectIntoClock(faults: () => InjectedFaults): void {
+  const { now } = Date;
+  Date.now = () => now() + (faults().clockErrorMs ?? 0);
+}

@@ -1,11 +1,11 @@
 /** Entry point of a test node's process. It takes its settings and faults from its parent, and ends when the parent does. */
 
 import { once } from 'node:events';
-import { BroadcastChannel, setEnvironmentData } from 'node:worker_threads';
+import { BroadcastChannel, getEnvironmentData, setEnvironmentData } from 'node:worker_threads';
 import { installModuleResolver } from '../../runtime/module-resolver.ts';
 import { keepCompiled, tuneEngine } from '../../runtime/threads/v8-tuning.ts';
 
-import { FAULT_CHANNEL, type InjectedFaults } from './injected-faults.ts';
+import { FAULT_CHANNEL, type InjectedFaults, injectIntoClock } from './injected-faults.ts';
 
 process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));
 installModuleResolver();
@@ -17,6 +17,7 @@ process.send?.('configure');
 const [{ flags, faults }] = await once(process, 'message');
 const channel = new BroadcastChannel(FAULT_CHANNEL);
 setEnvironmentData(FAULT_CHANNEL, faults);
+injectIntoClock(() => getEnvironmentData(FAULT_CHANNEL) as InjectedFaults);
 process.on('message', (changed: InjectedFaults) => {
   setEnvironmentData(FAULT_CHANNEL, changed);
   channel.postMessage(changed);

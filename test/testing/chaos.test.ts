@@ -57,8 +57,17 @@ needs('ci')('a consumer that commits too early is caught', async (t) => {
   t.regex(JSON.parse(stdout).failures.join(), /^the consumer never processed/);
 });
 
-needs('ci')('no message is lost to broken disks and links', async (t) => {
-  const scenarios = ['full-disk', 'all-disks-full', 'hung-disk', 'broken-link', 'corrupt-file', 'restore-backup'];
+needs('ci')('no message is lost to broken disks, links and clocks', async (t) => {
+  const scenarios = [
+    'full-disk',
+    'all-disks-full',
+    'hung-disk',
+    'broken-link',
+    'corrupt-file',
+    'restore-backup',
+    'clock-skew',
+    'clock-step',
+  ];
   const { code, stdout, stderr } = await chaos(`--scenario=${scenarios}`);
   t.is(code, 0, stdout + stderr);
   t.deepEqual(

@@ -7,6 +7,7 @@ import { CHAOS_SCENARIOS, type ChaosOptions, type ChaosReport, type FaultScenari
 import { checkName, type Topic } from '../../model/topic.ts';
 import { startCluster, type TestCluster } from '../cluster.ts';
 import { readBacklog } from './backlog.ts';
+import { checkClocks } from './clocks.ts';
 import { checkFullDisks } from './full-disks.ts';
 import { History, messageValue } from './history.ts';
 import { Program } from './program.ts';
@@ -28,6 +29,7 @@ const LOG_CHARS_MAX = 20_000;
 const BACKUP_AGE_MS = 2_000;
 /** A partial fault lasts this much longer, because the cluster tolerates a short one. */
 const DETECTION_MS = 2_000;
+const CLOCK_ERROR_MS = 24 * 3_600_000;
 
 export const SCENARIOS: Readonly<Record<FaultScenario, (cluster: TestCluster, node: number) => void | Promise<void>>> =
   {
@@ -58,7 +60,23 @@ export const SCENARIOS: Readonly<Record<FaultScenario, (cluster: TestCluster, no
       await sleep(BACKUP_AGE_MS);
       await cluster.restoreBackup(node);
     },
+    'clock-skew': async (cluster, node) => {
+      await cluster.node(node).stop();
+      cluster.shiftClock(node, CLOCK_ERROR_MS);
+      await cluster.restart(node);
+    },
+    'clock-step': (cluster) => {
+      for (const { id } of cluster.nodes) cluster.shiftClock(id, CLOCK_ERROR_MS);
+    },
   };
+
+/** These scenarios last until a check of their own has ended. */
+const CHECKS: Partial<Record<FaultScenario, typeof checkClocks>> = {
+  'all-disks-full': checkFullDisks,
+  'clock-skew': checkClocks,
+  'clock-step': checkClocks,
+};
+const ON_ALL_NODES: readonly FaultScenario[] = ['all-disks-full', 'clock-step'];
 
 /**
  * @throws RangeError or ConfigError for invalid options, and the reason of an aborted signal. A failed check, and a run
@@ -249,35 +267,30 @@ class ChaosRun {
         this.#program.start();
       }
       const kind = scenarios[round % scenarios.length] as FaultScenario;
-      if (kind === 'all-disks-full') {
-        await this.#fillDisks(round);
-        continue;
-      }
-      const node = await this.#leaderOf(random.below(PARTITIONS));
+      const node = ON_ALL_NODES.includes(kind) ? null : await this.#leaderOf(random.below(PARTITIONS));
       const fromMs = history.elapsedMs;
-      this.#show(`${kind} on node ${node}${round < scenarios.length ? ` (${round + 1} of ${scenarios.length})` : ''}`);
-      await SCENARIOS[kind](this.#cluster, node);
-      await this.#sleep(random.between(1_500, 3_500));
-      this.#waitingFor = 'for the nodes to be ready';
-      await this.#cluster.heal().finally(() => history.faults.push({ kind, node, fromMs, toMs: history.elapsedMs }));
-      this.#waitingFor = '';
+      const progress = round < scenarios.length ? ` (${round + 1} of ${scenarios.length})` : '';
+      this.#show(`${kind} on ${node === null ? 'all nodes' : `node ${node}`}${progress}`);
+      const inject = (): void | Promise<void> => SCENARIOS[kind](this.#cluster, node ?? 0);
+      const heal = async (): Promise<void> => {
+        this.#waitingFor = 'for the nodes to be ready';
+        await this.#cluster.heal();
+        this.#waitingFor = '';
+      };
+      try {
+        const check = CHECKS[kind];
+        if (check === undefined) {
+          await inject();
+          await this.#sleep(random.between(1_500, 3_500));
+          await heal();
+        } else {
+          const failure = await check(this.#client, `chaos-check-${round}`, inject, heal);
+          if (failure !== null) history.errors.add(failure);
+        }
+      } finally {
+        history.faults.push({ kind, node, fromMs, toMs: history.elapsedMs });
+      }
     }
-  }
-
-  /** The disks stay full until the check has consumed and deleted. */
-  async #fillDisks(round: number): Promise<void> {
-    const history = this.#history;
-    const cluster = this.#cluster;
-    const kind = 'all-disks-full';
-    const fromMs = history.elapsedMs;
-    this.#show(kind);
-    const failure = await checkFullDisks(
-      this.#client,
-      `chaos-full-${round}`,
-      () => SCENARIOS[kind](cluster, 0),
-      () => cluster.heal(),
-    ).finally(() => history.faults.push({ kind, node: null, fromMs, toMs: history.elapsedMs }));
-    if (failure !== null) history.errors.add(failure);
   }
 
   async #restartNodes(): Promise<void> {

@@ -16,7 +16,7 @@ import { upTo } from './options.ts';
 /** A restart would hide a leak, so this node is paused, cut off and slowed down, but never stopped. */
 const SURVIVOR = 1;
 const MEMORY_BYTES = 384 * MIB;
-const STOPPING: readonly FaultScenario[] = ['kill-leader', 'restart', 'corrupt-file', 'restore-backup'];
+const STOPPING: readonly FaultScenario[] = ['kill-leader', 'restart', 'corrupt-file', 'restore-backup', 'clock-skew'];
 /** The errors that a node may log once it has had this fault. */
 const EXPECTED_ERRORS: Partial<Record<FaultScenario, RegExp>> = {
   'full-disk': /no space left on device|the disk is nearly full/,
