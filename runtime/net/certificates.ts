@@ -31,14 +31,14 @@ const IS_AUTHORITY = extension('551d13', sequence(hex('0101ff')));
 const FOR_LOCALHOST = extension('551d11', sequence(der(0x82, Buffer.from('localhost')), der(0x87, hex('7f000001'))));
 
 /** Without an issuer, the result is a self-signed authority. */
-export function issue(name: string, issuer?: Identity): Identity {
+export function issue(name: string, issuer?: Identity, validMs = VALID_MS): Identity {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const body = sequence(
     VERSION_3,
     der(2, hex('01'), randomBytes(8)),
     ECDSA_SHA256,
     commonName(issuer?.name ?? name),
-    sequence(time(Date.now() - DAY_MS), time(Date.now() + VALID_MS)),
+    sequence(time(Date.now() - DAY_MS), time(Date.now() + validMs)),
     commonName(name),
     publicKey.export({ type: 'spki', format: 'der' }),
     der(0xa3, sequence(issuer ? FOR_LOCALHOST : IS_AUTHORITY)),

@@ -3,10 +3,11 @@
  * are no subscriptions and no routing, because every message is for this shard.
  */
 
-import { hash, timingSafeEqual } from 'node:crypto';
 import { createServer, type Socket } from 'node:net';
-import { createServer as createTlsServer } from 'node:tls';
+import { createServer as createTlsServer, Server as TlsServer } from 'node:tls';
 import { owning, readAs, readingInto } from '../net/socket.ts';
+import type { Pem } from '../net/tls.ts';
+import { accepts, type Credentials } from './credentials.ts';
 import { PEER_FRAME_BYTES_MAX } from './peer-transport.ts';
 import type { Warn } from './rate-limited-log.ts';
 
@@ -18,18 +19,22 @@ const KEEP_ALIVE_MS = 30_000;
 const READ_BYTES = 4 * PEER_FRAME_BYTES_MAX;
 const LINE_FEED = 10;
 
-export interface EndpointOptions {
+export interface EndpointOptions extends Credentials {
   readonly host: string;
   readonly port: number;
-  /** Digest of `cluster.token`. */
-  readonly credential: string;
-  /** PEM texts. With `ca`, peers must present a certificate that it signed. */
-  readonly tls: { readonly cert?: string; readonly key?: string; readonly ca?: string } | null;
+  /** With `ca`, peers must present a certificate that it signed. */
+  readonly tls: Pem | null;
 }
 
-/** Returns a function that closes the listener and its connections. */
-export function listenForPeers(options: EndpointOptions, receive: (frame: Uint8Array) => void, warn: Warn): () => void {
-  const { host, port, tls, credential } = options;
+export interface Endpoint {
+  /** New connections use these certificates. */
+  renew(tls: Pem): void;
+  /** Closes the listener and its connections. */
+  close(): void;
+}
+
+export function listenForPeers(options: EndpointOptions, receive: (frame: Uint8Array) => void, warn: Warn): Endpoint {
+  const { host, port, tls } = options;
   const info = { server_id: 'callboard', version: '2.10.0', proto: 1, headers: true, auth_required: true };
   const sockets = new Set<Socket>();
   const track = (socket: Socket): void => void sockets.add(socket.on('close', () => sockets.delete(socket)));
@@ -39,7 +44,7 @@ export function listenForPeers(options: EndpointOptions, receive: (frame: Uint8A
     track(socket);
     // The server counts the original socket towards its connection limit until that is destroyed.
     socket.on('close', () => raw.destroy());
-    const parser = new NatsParser(credential, receive, () => socket.writableNeedDrain || socket.write('PONG\r\n'));
+    const parser = new NatsParser(options, receive, () => socket.writableNeedDrain || socket.write('PONG\r\n'));
     const reject = (reason: string): void => {
       warn({ from: socket.remoteAddress, reason }, 'rejected a connection to the cluster port');
       socket.owner = null;
@@ -73,17 +78,22 @@ export function listenForPeers(options: EndpointOptions, receive: (frame: Uint8A
     if (!server.listening) retry = setTimeout(() => server.listen(port, host), LISTEN_RETRY_MS);
   });
   server.listen(port, host);
-  return () => {
-    clearTimeout(retry);
-    server.close();
-    for (const socket of sockets) socket.destroy();
+  return {
+    renew(renewed) {
+      if (server instanceof TlsServer) server.setSecureContext(renewed);
+    },
+    close() {
+      clearTimeout(retry);
+      server.close();
+      for (const socket of sockets) socket.destroy();
+    },
   };
 }
 
 /** Parses one client's byte stream. Lengths are checked, and the client is authenticated, before anything is allocated. */
 export class NatsParser {
   authenticated = false;
-  readonly #credential: string;
+  readonly #credentials: Credentials;
   readonly #receive: (frame: Uint8Array) => void;
   readonly #pong: () => void;
   #line = '';
@@ -93,8 +103,8 @@ export class NatsParser {
   #payload: Buffer | null = null;
   #filled = 0;
 
-  constructor(credential: string, receive: (frame: Uint8Array) => void, pong: () => void) {
-    this.#credential = credential;
+  constructor(credentials: Credentials, receive: (frame: Uint8Array) => void, pong: () => void) {
+    this.#credentials = credentials;
     this.#receive = receive;
     this.#pong = pong;
   }
@@ -157,8 +167,7 @@ export class NatsParser {
 
   #hasToken(json: string): boolean {
     try {
-      const given = hash('sha256', JSON.parse(json).auth_token, 'buffer');
-      return timingSafeEqual(given, hash('sha256', this.#credential, 'buffer'));
+      return accepts(this.#credentials, JSON.parse(json).auth_token);
     } catch {
       return false;
     }

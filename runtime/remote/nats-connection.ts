@@ -22,7 +22,9 @@ const addressOf = (server: string): { host: string; port?: number | undefined } 
   parseHostPort(server) ?? { host: server };
 
 export interface NatsConnectionOptions {
-  readonly client: Pick<ConnectionOptions, 'servers' | 'token' | 'user' | 'pass' | 'tls' | 'pingInterval'>;
+  readonly client: Pick<ConnectionOptions, 'servers' | 'token' | 'user' | 'pass' | 'pingInterval'>;
+  /** Called for each attempt, which so gets the current certificates. */
+  readonly tls?: () => ConnectionOptions['tls'];
   /** The first attempt dials this IP address instead of looking up the server's name. */
   readonly firstAddress?: string | undefined;
   /** A payload is only valid during the call. */
@@ -118,7 +120,7 @@ export class NatsConnection {
 
   /** Without TLS options the server may still ask for TLS, and then only the dialled name can be checked. */
   #dialsByName(server: string): boolean {
-    return this.#options.client.tls === undefined && isIP(addressOf(server).host) === 0;
+    return this.#options.tls?.() === undefined && isIP(addressOf(server).host) === 0;
   }
 
   async #connectTo(server: string): Promise<Client> {
@@ -126,11 +128,12 @@ export class NatsConnection {
     const { host, port = NATS_PORT } = addressOf(server);
     const target = (this.#held !== null && firstAddress) || host;
     const addresses = (await lookUp(target)).map((address) => formatHostPort(address, port));
+    const tls = this.#options.tls?.();
     const client = await connect(
       {
         ...options,
         servers: this.#dialsByName(server) ? server : addresses,
-        ...(options.tls && { tls: { ...options.tls, ...(isIP(host) === 0 && { servername: host }) } }),
+        ...(tls !== undefined && { tls: tls && { ...tls, ...(isIP(host) === 0 && { servername: host }) } }),
         name: 'callboard',
         // The client's own reconnect would buffer frames of sessions that have ended.
         reconnect: false,

@@ -1,6 +1,8 @@
 /** The two NATS implementations of the peer transport: through external servers, and directly between shards. */
 import { formatHostPort, parseHostPort } from '../../src/model/host-port.ts';
-import { type EndpointOptions, listenForPeers } from './embedded-endpoint.ts';
+import { type Pem, pemOf, watchCertificates } from '../net/tls.ts';
+import type { TlsFiles } from '../ports.ts';
+import { type Endpoint, type EndpointOptions, listenForPeers } from './embedded-endpoint.ts';
 import { NatsConnection } from './nats-connection.ts';
 import type { Channel, PeerEndpoint, PeerTransport, PeerTransportHandlers } from './peer-transport.ts';
 import type { Warn } from './rate-limited-log.ts';
@@ -12,6 +14,8 @@ export interface NatsTransportOptions extends EndpointOptions {
   /** URLs of the NATS servers; empty for the embedded endpoint. */
   readonly servers: readonly string[];
   readonly failureTimeoutMs: number;
+  /** The files from which `tls` was read when the node started. */
+  readonly tlsFiles?: TlsFiles | undefined;
 }
 
 /** A connection that has sent nothing for this long, or for a failure timeout, belongs to a link that rests. */
@@ -19,6 +23,17 @@ const UNUSED_MS = 5_000;
 
 export function createNatsTransport(options: NatsTransportOptions, shard: number, warn: Warn): PeerTransport {
   return options.servers.length > 0 ? throughServers(options, shard, warn) : direct(options, shard, warn);
+}
+
+/** Calls `renew` whenever the files hold other valid certificates than before. Returns a function that stops watching. */
+function followTls({ tls, tlsFiles }: NatsTransportOptions, warn: Warn, renew: (tls: Pem) => void): () => void {
+  if (tls === null || tlsFiles === undefined) return () => {};
+  return watchCertificates(
+    tlsFiles,
+    (renewed) => renew(pemOf(renewed)),
+    (reason) => warn({}, reason),
+    tls,
+  );
 }
 
 const encodeEndpoint = ({ name, shard, channel }: PeerEndpoint): string =>
@@ -38,12 +53,17 @@ function throughServers(options: NatsTransportOptions, shard: number, warn: Warn
   const user = decodeURIComponent(urls[0]?.username ?? '');
   const pass = decodeURIComponent(urls[0]?.password ?? '');
   const credentials = pass ? { user, pass } : user ? { token: user } : {};
-  const tls = options.tls ?? (urls[0]?.protocol === 'tls:' ? {} : undefined);
+  let tls = options.tls ?? (urls[0]?.protocol === 'tls:' ? {} : undefined);
+  let stopFollowing: (() => void) | undefined;
   return {
     open(handlers) {
+      stopFollowing = followTls(options, warn, (renewed) => {
+        tls = renewed;
+      });
       for (const channel of shard === 0 ? (['control', 'data'] as const) : (['data'] as const)) {
         const connection = new NatsConnection({
-          client: { servers, ...credentials, ...(tls && { tls }), pingInterval: options.failureTimeoutMs / 4 },
+          client: { servers, ...credentials, pingInterval: options.failureTimeoutMs / 4 },
+          tls: () => tls,
           subscriptions: {
             [ownSubject(channel)]: (_subject, frame) => handlers.frame(frame),
             [`${ownSubject(channel)}.>`]: (subject) => {
@@ -62,6 +82,7 @@ function throughServers(options: NatsTransportOptions, shard: number, warn: Warn
     },
     send: (to, frame) => connections.get(to.channel)?.publish(subjectOf(to), frame, replySubject(to)),
     close() {
+      stopFollowing?.();
       for (const connection of connections.values()) connection.close();
     },
   };
@@ -75,7 +96,9 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
   const used = new Set<NatsConnection>();
   let handlers: PeerTransportHandlers | undefined;
   let sweeper: NodeJS.Timeout | undefined;
-  let stopListening: (() => void) | undefined;
+  let endpoint: Endpoint | undefined;
+  let stopFollowing: (() => void) | undefined;
+  let { tls } = options;
   const dial = (to: PeerEndpoint): NatsConnection => {
     const { host, port = options.port } = parseHostPort(to.name) ?? { host: to.name };
     return new NatsConnection({
@@ -83,8 +106,8 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
         servers: formatHostPort(host, port + to.shard),
         token: options.credential,
         pingInterval: options.failureTimeoutMs,
-        tls: options.tls && { ...options.tls, handshakeFirst: true },
       },
+      tls: () => tls && { ...tls, handshakeFirst: true },
       // A link must be able to wake while the name service is down.
       firstAddress: connections.get(keyOf({ name: to.name, shard: 0, channel: 'data' }))?.address,
       disconnected: () => handlers?.unreachable(to, true),
@@ -100,7 +123,11 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
     open(given) {
       handlers = given;
       sweeper = setInterval(closeUnused, Math.max(UNUSED_MS, options.failureTimeoutMs)).unref();
-      stopListening = listenForPeers({ ...options, port: options.port + shard }, (frame) => given.frame(frame), warn);
+      endpoint = listenForPeers({ ...options, port: options.port + shard }, (frame) => given.frame(frame), warn);
+      stopFollowing = followTls(options, warn, (renewed) => {
+        endpoint?.renew(renewed);
+        tls = renewed;
+      });
     },
     send(to, frame) {
       if (handlers === undefined) return;
@@ -115,7 +142,8 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
     close() {
       handlers = undefined;
       clearInterval(sweeper);
-      stopListening?.();
+      stopFollowing?.();
+      endpoint?.close();
       for (const connection of connections.values()) connection.close();
     },
   };

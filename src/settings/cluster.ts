@@ -46,6 +46,14 @@ export const clusterRules = {
     ...setting('Shared secret that nodes must present to each other.', optionalText, ''),
     secret: true,
   },
+  'cluster.acceptedToken': {
+    ...setting(
+      'A second token that other nodes may present while cluster.token is being changed. "none" accepts nodes without a token.',
+      optionalText,
+      '',
+    ),
+    secret: true,
+  },
   'cluster.tlsCert': setting('PEM certificate file for TLS between nodes or to the NATS servers.', optionalText, ''),
   'cluster.tlsKey': setting('PEM private key file of cluster.tlsCert.', optionalText, ''),
   'cluster.tlsCa': setting(
@@ -68,6 +76,18 @@ type ClusterSettings = SettingsOf<typeof clusterRules>;
 export const isClustered = (settings: ClusterSettings): boolean => settings['cluster.join'] !== '';
 export const usesEmbeddedEndpoint = (settings: ClusterSettings): boolean =>
   isClustered(settings) && settings['cluster.nats'] === '';
+
+/** Undefined if the traffic between nodes uses no certificate file. */
+export function clusterTlsOf(settings: ClusterSettings): { cert: string; key: string; ca: string } | undefined {
+  const files = { cert: settings['cluster.tlsCert'], key: settings['cluster.tlsKey'], ca: settings['cluster.tlsCa'] };
+  return isClustered(settings) && (files.cert || files.ca) ? files : undefined;
+}
+
+/** The token that a peer may present instead of `cluster.token`. Empty for a peer that has none. */
+export function acceptedTokenOf(settings: ClusterSettings): string {
+  const token = settings['cluster.acceptedToken'];
+  return token === 'none' ? '' : token || settings['cluster.token'];
+}
 
 /** Canonical names. With the embedded endpoint they are addresses and always include the port. */
 export function clusterNames(settings: ClusterSettings): { readonly name: string; readonly seeds: string[] } {
@@ -114,6 +134,8 @@ export function checkCluster(
   if (!usesEmbeddedEndpoint(settings)) return;
   if (settings['cluster.tlsCa'] !== '' && settings['cluster.tlsCert'] === '')
     refuse('cluster.tlsCa', 'needs cluster.tlsCert and cluster.tlsKey');
+  if (!mayBeOpen && settings['cluster.acceptedToken'] === 'none')
+    refuse('cluster.acceptedToken', 'is "none", so any machine could join. Accept the risk with --insecure');
   if (!mayBeOpen && settings['cluster.token'] === '')
     refuse(
       'cluster.host',

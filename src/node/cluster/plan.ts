@@ -1,18 +1,18 @@
 /** Turns a cluster node's settings and data folder into the plain configuration that its shards receive. */
 
 import { hash, randomInt } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import type { ClusterConfig } from '../../../actors/cluster/contract.ts';
 import type { DataFolder } from '../../../runtime/disk/data-directory.ts';
+import { type Pem, pemOf, tlsOptions } from '../../../runtime/net/tls.ts';
+import type { TlsFiles } from '../../../runtime/ports.ts';
 import type { NatsTransportOptions } from '../../../runtime/remote/nats-transports.ts';
 import type { RemoteOptions } from '../../../runtime/remote/remote-router.ts';
 import { REPLICA_BYTES } from '../../core/log/partition-memory.ts';
 import { FEATURE_LEVEL } from '../../model/features.ts';
 import { parseHostPort } from '../../model/host-port.ts';
 import { id } from '../../model/ids.ts';
-import { decodePem } from '../../model/text-file.ts';
-import { clusterNames } from '../../settings/cluster.ts';
+import { acceptedTokenOf, clusterNames, clusterTlsOf } from '../../settings/cluster.ts';
 import { planMemory } from '../../settings/memory.ts';
 import { splitList } from '../../settings/parsers.ts';
 import type { Settings } from '../../settings/settings.ts';
@@ -35,6 +35,7 @@ export function planCluster(
     heartbeatMs: settings['cluster.heartbeatMs'],
     failureTimeoutMs: settings['cluster.failureTimeoutMs'],
   };
+  const tlsFiles = clusterTlsOf(settings);
   const transport = {
     ...timing,
     name,
@@ -42,8 +43,10 @@ export function planCluster(
     servers: splitList(settings['cluster.nats']),
     host: settings['cluster.host'],
     port: settings['cluster.port'],
-    credential: hash('sha256', `callboard cluster token:${settings['cluster.token']}`),
-    tls: readTls(settings),
+    credential: credentialOf(settings['cluster.token']),
+    acceptedCredential: credentialOf(acceptedTokenOf(settings)),
+    tls: tlsFiles ? readTls(tlsFiles) : null,
+    tlsFiles,
     incarnationBase: randomInt(2 ** 30),
   };
   const registration = {
@@ -80,15 +83,13 @@ function endpointsOf(
   return endpoints;
 }
 
-function readTls(settings: Settings): NatsTransportOptions['tls'] {
-  const tls: Record<string, string> = {};
-  for (const part of ['Cert', 'Key', 'Ca'] as const) {
-    const key = `cluster.tls${part}` as const;
-    try {
-      if (settings[key] !== '') tls[part.toLowerCase()] = decodePem(readFileSync(settings[key]));
-    } catch (error) {
-      throw new Error(`cannot read ${key}: ${(error as Error).message}`, { cause: error });
-    }
+const credentialOf = (token: string): string => hash('sha256', `callboard cluster token:${token}`);
+
+function readTls(files: TlsFiles): Pem {
+  try {
+    return pemOf(tlsOptions(files));
+  } catch (error) {
+    const keys = 'cluster.tlsCert, cluster.tlsKey and cluster.tlsCa';
+    throw new Error(`${keys} must be readable, matching PEM files: ${(error as Error).message}`, { cause: error });
   }
-  return Object.keys(tls).length === 0 ? null : tls;
 }

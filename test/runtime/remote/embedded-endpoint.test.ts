@@ -8,7 +8,7 @@ const CONNECT = 'CONNECT {"auth_token":"secret"}\r\n';
 function parse(stream: string, chunkBytes = 65_536) {
   const frames: string[] = [];
   const parser = new NatsParser(
-    'secret',
+    { credential: 'secret' },
     (frame) => frames.push(Buffer.from(frame).toString('latin1')),
     () => undefined,
   );

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { issue } from '../../../runtime/net/certificates.ts';
 import { limitedLookup } from '../../../runtime/remote/host-lookups.ts';
+import type { ConnectionOptions } from '../../../runtime/remote/nats-client.ts';
 import { NatsConnection } from '../../../runtime/remote/nats-connection.ts';
 import { PEER_FRAME_BYTES_MAX } from '../../../runtime/remote/peer-transport.ts';
 import { startNatsServers } from '../../support/nats-servers.ts';
@@ -16,7 +17,11 @@ import { until } from '../../support/until.ts';
 
 const test = needs('ci');
 
-function open(t: ExecutionContext, urls: readonly string[], login = {}) {
+function open(
+  t: ExecutionContext,
+  urls: readonly string[],
+  { tls, ...login }: Pick<ConnectionOptions, 'user' | 'pass' | 'tls'> = {},
+) {
   const seen = {
     warnings: [] as string[],
     disconnections: 0,
@@ -26,6 +31,7 @@ function open(t: ExecutionContext, urls: readonly string[], login = {}) {
   };
   const connection = new NatsConnection({
     client: { servers: urls.map((url) => new URL(url).host), ...login },
+    tls: () => tls,
     subscriptions: {
       'cb.own': () => void seen.received++,
       'cb.data': (_subject, payload) => {
