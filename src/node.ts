@@ -30,6 +30,7 @@ import type { Logger } from '../runtime/ports.ts';
 import { System, type SystemOptions } from '../runtime/threads/system.ts';
 import type { RunningNode } from './cli/index.ts';
 import { partitionFolder } from './core/log/format/paths.ts';
+import { CERTIFICATE_SETTINGS } from './model/certificates.ts';
 import { FOLDER_FORMAT } from './model/features.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
@@ -49,7 +50,7 @@ import type { AdminHost } from './services/admin/broker.ts';
 import { NodeSecurity } from './services/security/node-security.ts';
 import { checkTransports } from './services/security/transports.ts';
 import { hasEncryptionKeys, tlsOf } from './settings/auth.ts';
-import { isClustered } from './settings/cluster.ts';
+import { clusterTlsOf, isClustered } from './settings/cluster.ts';
 import { resolveSettings, thisMachine } from './settings/config.ts';
 import type { GivenSettings } from './settings/given.ts';
 import { LiveSettings } from './settings/live.ts';
@@ -267,6 +268,8 @@ async function runIn(
   const settings = live.current;
   if (!isClustered(settings) && existsSync(join(folder.path, CLUSTER_FILE)))
     throw new FolderError('OTHER_CLUSTER', `${folder.path} belongs to a cluster node. Start it with cluster.join.`);
+  if (!isClustered(settings) && settings['cluster.advertised'] !== '')
+    logger.warn({}, 'cluster.advertised is set, but cluster.join is not, so this node runs standalone');
   guard.checkFolder();
   await checkTransports(settings);
   const { ports, listeners } = await resolvePorts(settings);
@@ -280,14 +283,19 @@ async function runIn(
     clustering: cluster?.plan,
     securityChannel: security.channel,
     pluginHooks: plugins.hooks,
+    certificateExpiries: new Float64Array(new SharedArrayBuffer(8 * CERTIFICATE_SETTINGS.length)),
     remoteChannel: settings['remote.url'] ? `${security.channel}.remote` : undefined,
   };
   const host = adminHostOf({ ...plan, settings: live.view((current) => ({ ...current })) }, system, security, logger);
   const remote = plan.remoteChannel
     ? await (await import('./services/remote/service.ts')).RemoteService.open(host, plan.remoteChannel)
     : undefined;
+  const ending = new AbortController();
+  if (tlsOf(settings) || clusterTlsOf(settings))
+    (await import('./node/certificate-expiries.ts')).followExpiries(settings, plan.certificateExpiries, ending.signal);
   const admin = await serve(plan, system, security, { ...host, searchArchive: remote?.searchArchive }, failure).catch(
     (error: unknown) => {
+      ending.abort();
       remote?.stop();
       throw error;
     },
@@ -295,7 +303,6 @@ async function runIn(
   plugins.start(() => host.connect());
   const uses = new UseSaver(host, plan.startedAt);
   const stopGuard = guard.follow(logger);
-  const ending = new AbortController();
   void followSettings(live, system, ending.signal);
   cluster?.folder.clearCrashOnce(() => hasJoined(system));
   const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();

@@ -11,10 +11,13 @@ import { type ShardStatusReport, type ShardStatusRequest, shardStatusAddress } f
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 export function node(context: RequestContext, done: Done): void {
-  context.topics.list((topics) => {
-    if (topics.ok) countShards(context, topics.value, done);
-    else refuse(done, topics.fault);
-  });
+  // A node that cannot join its cluster would wait for the list forever.
+  if (context.metadata.clustered && !context.metadata.loaded) countShards(context, [], done);
+  else
+    context.topics.list((topics) => {
+      if (topics.ok) countShards(context, topics.value, done);
+      else refuse(done, topics.fault);
+    });
 }
 
 function countShards(context: RequestContext, topics: readonly Topic[], done: Done): void {
@@ -49,7 +52,7 @@ function storageOf(
 }
 
 function replyOf(
-  { node: number, facts: { version, cluster, startedAt, listeners = [] } }: RequestContext,
+  { node: number, metadata, facts: { version, cluster, startedAt, listeners = [], certificates = [] } }: RequestContext,
   topics: readonly Topic[],
   responses: readonly (ShardStatusReport | Refused)[],
   storage: NodeReply['storage'],
@@ -61,6 +64,7 @@ function replyOf(
       ? { shard, incarnation: response.incarnation, state: 'running' as const }
       : { shard, incarnation: 0, state: 'starting' as const },
   );
+  const outage = metadata.outage ?? (metadata.registered ? null : 'joining');
   return {
     call: 'node',
     version,
@@ -72,5 +76,8 @@ function replyOf(
     partitions,
     storage,
     listeners,
+    ...(outage && { outage }),
+    ...(metadata.impairment && { impaired: metadata.impairment }),
+    ...(certificates.length > 0 && { certificates }),
   };
 }

@@ -33,6 +33,7 @@ export interface NodeFacts {
   /** Whether the data folder supports direct I/O. */
   readonly direct: boolean;
   readonly listeners?: NodeReply['listeners'];
+  readonly certificates?: NodeReply['certificates'];
   readonly admin?: RoutesReply['admin'] | undefined;
   /** The largest batch that fits both a frame and the shard's memory. */
   readonly batchBytesMax?: number;

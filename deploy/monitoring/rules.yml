@@ -103,6 +103,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Connector {{ $labels.connector }} is retrying, invalid or mismatched on {{ $labels.instance }}; see callboard connector list."
+      - alert: CallboardCertificateExpiring
+        expr: min by (job, instance, setting) (callboard_certificate_expiry_seconds) < 1209600
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate in {{ $labels.setting }} of {{ $labels.instance }} expires within 14 days; see docs/guides/tls.md."
       - alert: CallboardBackupOverdue
         expr: min by (job) (callboard_backup_age_seconds) > 93600
         for: 1m

@@ -43,6 +43,7 @@ export const METRICS = {
   queue_retried_messages: counter(['queue'], 'Messages returned for another delivery.'),
   queue_dead_lettered_messages: counter(['queue'], 'Messages moved to a dead-letter topic.'),
   disk_used_ratio: gauge([], 'Used fraction of the data disk.'),
+  certificate_expiry_seconds: gauge(['setting'], 'Time until the certificate in use expires. Negative afterwards.'),
   shard_load_ratio: gauge(['shard'], 'Fraction of the last 10 to 20 s in which the thread of the shard has worked.'),
   heap_used_ratio: gauge(['shard'], 'Used fraction of the heap account. From 1 on, new things are refused.'),
   heap_used_bytes: gauge(['kind'], 'Estimated heap of each kind of state.'),
@@ -81,7 +82,8 @@ export const METRICS = {
 export type MetricName = keyof typeof METRICS;
 
 /** Nodes up to 0.2.0 fail on a sample of a metric that they do not know. These are the metrics that 0.2.0 lacks. */
-export const isNewMetric = (name: MetricName): boolean => /^(heap|user|backup|shard|protocol_unroutable)_/.test(name);
+export const isNewMetric = (name: MetricName): boolean =>
+  /^(heap|user|backup|shard|certificate|protocol_unroutable)_/.test(name);
 
 /** Upper bounds of the latency buckets. One more bucket takes everything above. */
 export const LATENCY_BOUNDS_MS = [0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];

@@ -25,6 +25,7 @@ import { FlushPace } from '../core/log/partition/flush-pace.ts';
 import { PartitionMemory } from '../core/log/partition-memory.ts';
 import { ShardProducers } from '../core/log/producers/shard-producers.ts';
 import { detailedUsesFor, ShardActivity } from '../model/activity/shard-activity.ts';
+import { CERTIFICATE_SETTINGS } from '../model/certificates.ts';
 import { HeapAccount, type HeapPlan } from '../model/heap-account.ts';
 import { type HostPort, parseHostPort } from '../model/host-port.ts';
 import type { Epoch, Timestamp } from '../model/ids.ts';
@@ -47,6 +48,8 @@ import { setUpProtocols } from './protocol-loaders.ts';
 
 /** Startup parameters that the main thread posts to every shard. */
 export interface ShardPlan {
+  /** By the position in `CERTIFICATE_SETTINGS`, and 0 for an unused setting. The main thread keeps it current. */
+  readonly certificateExpiries?: Float64Array;
   readonly settings: Settings;
   readonly version: string;
   readonly cluster: string;
@@ -114,6 +117,13 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     direct: plan.direct,
     keyIds: plan.keyIds ?? [],
     listeners: plan.listeners,
+    get certificates() {
+      const all = CERTIFICATE_SETTINGS.map((setting, at) => ({
+        setting,
+        expiresAt: plan.certificateExpiries?.[at] ?? 0,
+      }));
+      return all.filter(({ expiresAt }) => expiresAt > 0);
+    },
     get admin() {
       const port = plan.adminPort?.[0];
       return port && settings['admin.api'] ? { port, tls: tlsOf(settings, 'admin') !== undefined } : undefined;

@@ -322,6 +322,12 @@ export interface NodeReply {
   readonly partitions: number;
   /** Absent in the replies of older nodes. */
   readonly listeners?: readonly ListenerStatus[];
+  /** Why this cluster node is out of service. */
+  readonly outage?: string;
+  /** Why it leads only the partitions that no other node can. */
+  readonly impaired?: string;
+  /** When the certificates in use expire, by the setting that names their file. Absent without TLS. */
+  readonly certificates?: readonly { readonly setting: string; readonly expiresAt: number }[];
   readonly storage: {
     readonly folder: string;
     readonly direct: boolean;

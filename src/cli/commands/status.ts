@@ -1,6 +1,8 @@
 /** `callboard status`: prints the node's identity, uptime, shard states, topic counts and disk usage. */
 import type { Command } from 'commander';
+import { expiresSoon } from '../../model/certificates.ts';
 import { formatListener } from '../../model/listeners.ts';
+import { describeOutage } from '../../model/metadata/health.ts';
 import type { NodeReply } from '../../requests/request.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
@@ -23,6 +25,7 @@ export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
   const free = `${gib(storage.freeBytes)} of ${gib(storage.totalBytes)} free`;
   return [
     `node        ${node.node} of cluster ${node.cluster}, Callboard ${node.version}`,
+    ...serviceLines(node),
     `up          ${duration(now - node.startedAt)}, since ${new Date(node.startedAt).toISOString()}`,
     `shards      ${shards.length}, ${state}`,
     `topics      ${node.topics} with ${node.partitions} partitions`,
@@ -32,12 +35,26 @@ export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
     ...(node.listeners ?? []).map(
       (one) => `listener    ${one.error === undefined ? formatListener(one) : `${one.title} IS OFF: ${one.error}`}`,
     ),
+    ...(node.certificates ?? []).map(
+      ({ setting, expiresAt }) => `certificate ${setting} ${expiryText(expiresAt, now)}`,
+    ),
   ].join('\n');
+}
+
+function serviceLines({ outage, impaired }: Pick<NodeReply, 'outage' | 'impaired'>): string[] {
+  if (outage) return [`service     OUT OF SERVICE (${outage}): ${describeOutage(outage)}; see the node's log`];
+  return impaired ? [`service     IMPAIRED (${impaired}): ${describeOutage(impaired)}`] : [];
+}
+
+function expiryText(expiresAt: number, now: number): string {
+  const date = new Date(expiresAt).toISOString();
+  if (expiresAt <= now) return `HAS EXPIRED at ${date}`;
+  return `${expiresSoon(expiresAt - now) ? 'EXPIRES SOON,' : 'expires'} in ${duration(expiresAt - now)}, at ${date}`;
 }
 
 const gib = (bytes: number): string => `${(bytes / 1024 ** 3).toFixed(1)} GiB`;
 
-function duration(ms: number): string {
+export function duration(ms: number): string {
   const seconds = Math.max(0, Math.floor(ms / 1_000));
   const parts = [Math.floor(seconds / 86_400), Math.floor(seconds / 3_600) % 24, Math.floor(seconds / 60) % 60];
   const [days, hours, minutes] = parts as [number, number, number];

@@ -40,6 +40,9 @@ export const node: Call<'node'> = {
       partitions: natural(),
       storage,
       listeners: optional(list(listener, 256)),
+      outage: optional(anyString),
+      impaired: optional(anyString),
+      certificates: optional(list(struct({ setting: anyString, expiresAt: natural() }), 256)),
     }),
   ),
 };

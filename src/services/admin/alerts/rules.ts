@@ -1,4 +1,5 @@
 /** Alert rules, and the values that they can watch. */
+import { expiresSoon } from '../../../model/certificates.ts';
 import type { MetricName } from '../../../model/metrics.ts';
 import { diskUsed, replicationOf, sum, totalLag, totalsBy } from '../monitoring/collect.ts';
 import type { Snapshot } from '../monitoring/sampler.ts';
@@ -90,6 +91,20 @@ export const MEASURES = {
           [...totalsBy(reading?.samples ?? [], 'shard_load_ratio')].map(([shard, ratio]) => [
             `node-${node}/shard-${shard}`,
             100 * ratio,
+          ]),
+        ),
+      ),
+      complete: ![...nodes.values()].includes(null),
+    }),
+  },
+  certificatesExpiring: {
+    unit: 'certificate that expires within 14 days',
+    read: ({ nodes }) => ({
+      values: new Map(
+        [...nodes].flatMap(([node, reading]) =>
+          [...totalsBy(reading?.samples ?? [], 'certificate_expiry_seconds')].map(([setting, seconds]) => [
+            `node-${node}/${setting}`,
+            Number(expiresSoon(1_000 * seconds)),
           ]),
         ),
       ),
@@ -192,6 +207,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('node-down', 'nodesDown', 0, 60_000, 'critical'),
   rule('node-impaired', 'nodeImpairments', 0, 15_000, 'critical'),
   rule('records-set-aside', 'setAsideFiles', 0, 0, 'critical'),
+  rule('certificate-expiring', 'certificatesExpiring', 0, 0, 'warning'),
   rule('mirror-failing', 'mirrorProblems', 0, 15_000, 'critical'),
   rule('mirror-lag', 'mirrorLagSeconds', 300, 60_000, 'warning'),
   rule('backup-overdue', 'backupAgeSeconds', 26 * 3_600, 0, 'warning'),

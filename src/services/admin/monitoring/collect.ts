@@ -48,7 +48,14 @@ export async function readNode(broker: Broker, node: number): Promise<NodeReadin
   const shards = await Promise.all(
     status.shards.map(({ shard }) => broker.monitor({ kind: 'samples' }, { node, shard })),
   );
-  return { status, samples: [...shards.flat(), ['disk_used_ratio', [], diskUsed(status)]] };
+  const expiries = (status.certificates ?? []).map(
+    ({ setting, expiresAt }): Sample => [
+      'certificate_expiry_seconds',
+      [setting],
+      Math.round((expiresAt - Date.now()) / 1_000),
+    ],
+  );
+  return { status, samples: [...shards.flat(), ...expiries, ['disk_used_ratio', [], diskUsed(status)]] };
 }
 
 /** Partitions without a committed offset have no lag. */
