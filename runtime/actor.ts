@@ -317,6 +317,11 @@ export type Tree<Init = unknown> = Readonly<Record<string, Kind<Init>>>;
 
 // ---- other nodes
 
+export interface Member {
+  readonly id: NodeId;
+  readonly name: string;
+}
+
 export interface PeerStatus {
   readonly node: NodeId;
   readonly name: string;
@@ -328,14 +333,26 @@ export interface PeerStatus {
   readonly reachable: boolean;
 }
 
+/** A handshake that failed although the other node is running. */
+export interface Dispute {
+  /** The other node's name. */
+  readonly name: string;
+  /** `refusal`: it has refused this node. `claim`: it belongs to another cluster, which has this node as a member. */
+  readonly kind: 'refusal' | 'claim';
+  /** The reason of a refusal, or the id of the claiming cluster. */
+  readonly detail: string;
+}
+
 /**
  * A shard's links to other nodes. `send`, `reply` and `watch` accept addresses on those nodes (see `onNode`). Messages
  * to an unreachable node are dropped, and watchers get `down` whenever a message may have been lost.
  */
 export interface Peers {
-  /** Sets this node's cluster id and the names of the nodes to connect to. Links open with the first call. */
-  connect(cluster: string, names: readonly string[]): void;
+  /** Sets this node's cluster id, and connects to the seeds and the registered members. Links open with the first call. */
+  connect(cluster: string, seeds: readonly string[], members?: readonly Member[]): void;
   status(): PeerStatus[];
+  /** The disputes of the last few seconds. Only shard 0 has them. */
+  disputes(): Dispute[];
   /** True for this node. */
   isReachable(node: NodeId): boolean;
   /** The node became unreachable within the last 1.5 s, so clients are probably still failing over. */

@@ -11,7 +11,7 @@ import type { Continuation } from '../messaging/continuation.ts';
 import { partitionAddress } from '../partition/contract.ts';
 import { StateLog, type StateLogMessage } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
-import type { ClusterInit } from './contract.ts';
+import { type ClusterInit, LISTEN_MS } from './contract.ts';
 
 export type BootstrapInit = ClusterInit & { readonly codec: StateCodec; readonly memoryEpoch: Epoch };
 
@@ -31,6 +31,7 @@ export class Bootstrap {
   #catalog = new Catalog();
   #isLoaded = false;
   #isTaken = false;
+  #listenedMs = 0;
 
   constructor(context: Context<StateLogMessage | Continuation>, init: BootstrapInit) {
     this.#context = context;
@@ -56,15 +57,22 @@ export class Bootstrap {
     return this.#standaloneLog?.receive(message, from) ?? false;
   }
 
+  /** Counts timer intervals, not time, because a thread that was stalled has not heard its peers. */
+  tick(intervalMs: number): void {
+    this.#listenedMs += intervalMs;
+  }
+
   /**
    * Returns the snapshot once, when this node may create the cluster. An empty first node waits until all the other
-   * seeds say that they belong to no cluster, so that a lost disk cannot create a second one.
+   * seeds say that they belong to no cluster, so that a lost disk cannot create a second one. It also listens for
+   * members that joined later and are not among its seeds.
    */
   takeSnapshot(): CatalogRecord[] | null {
     const { seeds, registration, migrated } = this.#init.cluster;
     if (this.#isTaken || seeds[0] !== registration.name) return null;
     const peers = this.#context.peers?.status() ?? [];
     const othersAreEmpty =
+      this.#listenedMs > LISTEN_MS &&
       peers.every(({ cluster }) => cluster === '') &&
       seeds.slice(1).every((seed) => peers.some(({ name, connected }) => connected && name === seed));
     if (!(migrated ? this.#isLoaded : othersAreEmpty)) return null;

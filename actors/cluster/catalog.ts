@@ -215,6 +215,7 @@ class ClusterCatalog implements Actor<Inbox> {
   #tick(): void {
     const now = this.#context.monotonic();
     this.#mustReconcile = true;
+    this.#bootstrap?.tick(TICK_MS);
     const before = this.#absent.join();
     this.#absent = this.#absences.update(this.#catalog.shared.cluster, now);
     if (this.#absent.join() !== before) this.#configureRaft();

@@ -44,9 +44,30 @@ export interface NodeReport {
 /** Between the `membership` actors of two nodes: what the sender's metadata says about the receiver. */
 export interface Standing extends Pick<ClusterNode, 'alive' | 'impaired'> {
   readonly type: 'standing';
-  /** The version of that metadata. */
+  /** The version of that metadata, or 0 if the sender has none. */
   readonly version: number;
 }
+
+/** What a node knows about its own copy of the metadata when no controller responds. */
+export interface Staleness {
+  readonly type: 'staleness';
+  readonly request: number;
+  /** The time since the node last had a controller, or since it started. */
+  readonly staleMs: number;
+  /** The running nodes that have no metadata, including this one. */
+  readonly emptyNodes: readonly NodeId[];
+}
+
+export interface DescribeStaleness {
+  readonly type: 'describeStaleness';
+  readonly request: number;
+}
+
+/**
+ * How long a starting node listens before it concludes that no cluster is looking for it. The members of a cluster dial
+ * a missing one four times a second, and need two attempts to be heard.
+ */
+export const LISTEN_MS = 1_000;
 
 /** What the Raft actor shares with the other actors of shard 0. It outlives their restarts. */
 export class RaftStatus {
@@ -89,6 +110,10 @@ export interface RaftUpdate {
   readonly voters: readonly ServerId[];
 }
 
-export const membershipAddress = (node: NodeId): Address<Standing> => ({ node, name: 'membership', incarnation: 0 });
+export const membershipAddress = (node: NodeId): Address<Standing | DescribeStaleness> => ({
+  node,
+  name: 'membership',
+  incarnation: 0,
+});
 
 export const raftAddress = (node: NodeId): Address<RaftRequest> => ({ node, name: 'raft', incarnation: 0 });

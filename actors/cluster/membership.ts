@@ -4,9 +4,10 @@
  * `membership`, started with a cluster node.
  * Lives on: shard 0. View: this node, its disk and its links.
  */
-import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../runtime/actor.ts';
+import type { Actor, Address, Context, Down, Drain, PeerStatus, PeersChanged } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import { isSetAsideName, SET_ASIDE_FOLDER } from '../../src/core/log/format/set-aside.ts';
+import { FatalError } from '../../src/model/assert.ts';
 import type { HeapAccount } from '../../src/model/heap-account.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
@@ -26,7 +27,16 @@ import {
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
 } from '../queue-coordinator/contract.ts';
-import { type ClusterInit, membershipAddress, type NodeReport, RaftStatus, type Standing } from './contract.ts';
+import {
+  type ClusterInit,
+  type DescribeStaleness,
+  LISTEN_MS,
+  membershipAddress,
+  type NodeReport,
+  RaftStatus,
+  type Staleness,
+  type Standing,
+} from './contract.ts';
 import { DiskProbe } from './disk-probe.ts';
 import { ServiceStatus } from './service-status.ts';
 
@@ -35,6 +45,7 @@ type Inbox =
   | CatalogResponse
   | QueueCoordinatorResponse
   | Standing
+  | DescribeStaleness
   | PeersChanged
   | Down
   | Drain
@@ -52,6 +63,9 @@ const SET_ASIDE_MS = 2_000;
 const SAVE_MS_MAX = 2_000;
 /** Health is checked four times per failure timeout, but disks are not held to a shorter timeout than the default. */
 const CHECK_MS_MIN = 250;
+
+const ONLY_SEED =
+  'cluster.join names only this node. Add the others, or it may create a second cluster if it loses its disk while they are away';
 
 export const makeMembership = (context: Context<Inbox>, _key: string, init: MembershipInit): Actor<Inbox> =>
   new Membership(context, init);
@@ -73,12 +87,16 @@ class Membership implements Actor<Inbox> {
   #addressProblem: string | null = null;
   #rejection: string | undefined;
   #warnAt: number;
+  #listenedMs = 0;
+  /** When this node last had a controller, or started. */
+  #controlledAt: number;
   #stopDeadline: number | null = null;
 
   constructor(context: Context<Inbox>, init: MembershipInit) {
     this.#context = context;
     this.#init = init;
     this.#warnAt = context.monotonic() + WARN_MS / 2;
+    this.#controlledAt = context.monotonic();
     this.#probe = new DiskProbe(context as Context<Continuation>);
     this.#status = new ServiceStatus(context, init.metadata);
     for (const cause of OUTAGE_CAUSES) context.gauge(`cluster_node_fault.${cause}`, 0);
@@ -92,6 +110,7 @@ class Membership implements Actor<Inbox> {
     else if (message.type === 'resume') message.run();
     else if (message.type === 'checkHealth') this.#checkHealth();
     else if (message.type === 'standing') this.#status.record(from.node, message);
+    else if (message.type === 'describeStaleness') this.#describeStaleness(message, from);
     else if (message.type === 'metadataChanged') this.#shardTokens.set(from.name, message.shardToken ?? '');
     else if (message.type === 'down') this.#shardTokens.delete(message.address.name);
     else if (message.type === 'peersChanged') this.#repeat();
@@ -204,7 +223,9 @@ class Membership implements Actor<Inbox> {
     const context = this.#context;
     const isFull = ShardReplicas.of(this.#init).diskFull !== null;
     const disk = this.#probe.impairment ?? (isFull ? 'disk-full' : undefined);
-    this.#status.update({ isRegistered, disk, hasController: RaftStatus.of(this.#init).hasController() });
+    const hasController = RaftStatus.of(this.#init).hasController();
+    if (hasController) this.#controlledAt = context.monotonic();
+    this.#status.update({ isRegistered, disk, hasController });
     const { outage } = this.#status;
     const impairment = this.#reportedImpairment;
     const health = `${outage} ${impairment}`;
@@ -221,6 +242,34 @@ class Membership implements Actor<Inbox> {
       context.gauge(`cluster_node_fault.${cause}`, 1);
       context.log.warn({ cause }, `this node cannot do its job: ${OUTAGES[cause]}`);
     }
+  }
+
+  get #connected(): PeerStatus[] {
+    return this.#context.peers?.status().filter(({ connected }) => connected) ?? [];
+  }
+
+  #describeStaleness({ request }: DescribeStaleness, to: Address): void {
+    const emptyNodes = this.#connected.map(({ node }) => node).filter((node) => this.#status.isEmpty(node));
+    if (!this.#init.metadata.loaded) emptyNodes.push(this.#context.node);
+    emptyNodes.sort((a, b) => a - b);
+    const staleMs = Math.round(this.#context.monotonic() - this.#controlledAt);
+    this.#context.reply(to, { type: 'staleness', request, staleMs, emptyNodes } satisfies Staleness);
+  }
+
+  /**
+   * A node that lost its data while its peers were away may have created a second cluster. It must stop acknowledging
+   * writes once they return. Fewer claims than members stop nothing, because they may come from a forgotten machine.
+   */
+  #stopIfClaimed(): void {
+    const { info, members } = this.#init.metadata.cluster;
+    const claims = this.#context.peers?.disputes().filter(({ kind }) => kind === 'claim') ?? [];
+    if (claims.length === 0 || claims.length < members.length) return;
+    throw new FatalError(
+      `this node is a member of cluster ${claims[0]?.detail} according to ${claims.map(({ name }) => name).join(', ')}, ` +
+        `but its data folder belongs to cluster ${info.id}. To rejoin, keep this folder for the records that only it has, ` +
+        'and start with an empty one. To stay apart, give this node another cluster.token. ' +
+        'See "A node has created a second cluster" in docs/guides/troubleshooting.md.',
+    );
   }
 
   #sendStandings(): void {
@@ -246,7 +295,9 @@ class Membership implements Actor<Inbox> {
     const { registration, hostCrashed, starts, seeds } = this.#init.cluster;
     const isRegistered = this.#registered !== undefined;
     this.#repeat();
-    context.after(isRegistered || this.#rejection ? REPORT_MS : RETRY_MS, { type: 'tick' });
+    this.#stopIfClaimed();
+    const intervalMs = isRegistered || this.#rejection ? REPORT_MS : RETRY_MS;
+    context.after(intervalMs, { type: 'tick' });
     if (isRegistered) {
       this.#warnOfAddresses();
       return;
@@ -257,32 +308,40 @@ class Membership implements Actor<Inbox> {
       context.watch(cache);
       context.send(cache, { type: 'watchMetadata' });
     }
+    const connected = this.#connected;
+    const standing: Standing = { type: 'standing', version: 0, alive: false };
+    if (!this.#init.metadata.loaded)
+      for (const { node } of connected) context.send(onNode(context.node, membershipAddress(node)), standing);
+    // A node on its own leads as soon as it registers, so it first listens for the claims of another cluster.
+    this.#listenedMs += intervalMs;
+    const hasListened = connected.length > 0 || this.#listenedMs > LISTEN_MS;
     // An unregistered node may not know the controller, so it asks every node.
     const { directory } = RaftStatus.of(this.#init);
-    if (directory !== null && this.#shardTokens.size === context.shards) {
+    if (hasListened && directory !== null && this.#shardTokens.size === context.shards) {
       const node = { ...registration, directory, start: starts.at(-1), shardTokens: this.#tokens };
       this.#broadcast({ type: 'cluster', request: 0, command: { kind: 'register', node, hostCrashed, starts } });
     }
     if (context.monotonic() < this.#warnAt) return;
     this.#warnAt = context.monotonic() + WARN_MS;
-    const connected = context.peers?.status().flatMap((peer) => (peer.connected ? [peer.name] : [])) ?? [];
+    const refusals = context.peers?.disputes().filter(({ kind }) => kind === 'refusal') ?? [];
     const removed = [...this.#init.metadata.cluster.nodes.values()].filter(({ state }) => state === 'removed');
-    const known = [registration.name, ...connected, ...removed.map(({ name }) => name)];
+    const known = [registration, ...connected, ...refusals, ...removed].map(({ name }) => name);
     const unreachable = seeds.filter((name) => !known.includes(name));
-    context.log.warn({ unreachable, reason: this.#rejection }, 'waiting to join the cluster');
+    context.log.warn({ unreachable, reason: this.#rejection ?? refusals[0]?.detail }, 'waiting to join the cluster');
   }
 
   #warnOfAddresses(): void {
     const { cluster, node } = this.#init.metadata;
-    const problem = addressProblem(cluster, node);
+    const { seeds, registration } = this.#init.cluster;
+    const isOnlySeed = seeds.join() === registration.name && cluster.members.length > 1;
+    const problem = addressProblem(cluster, node) ?? (isOnlySeed ? ONLY_SEED : null);
     if (problem !== null && problem !== this.#addressProblem) this.#context.log.warn({}, problem);
     this.#addressProblem = problem;
   }
 
   #broadcast(message: NodeReport | CatalogRequest): void {
-    const { node, peers } = this.#context;
-    const others = peers?.status().flatMap((peer) => (peer.connected ? [peer.node] : [])) ?? [];
-    for (const target of [node, ...others])
+    const { node } = this.#context;
+    for (const target of [node, ...this.#connected.map((peer) => peer.node)])
       this.#context.send(onNode(node, catalogAddress(target)) as Address<typeof message>, message);
   }
 }

@@ -40,6 +40,11 @@ export class ServiceStatus {
     this.#standings.set(peer, standing);
   }
 
+  /** Whether the peer's latest message says that it has no metadata. */
+  isEmpty(peer: NodeId): boolean {
+    return this.#standings.get(peer)?.version === 0;
+  }
+
   tick(): void {
     const { version } = this.#metadata.cluster.info;
     const isBehind = version === this.#stale.version && this.#newest().version > version;
@@ -63,8 +68,8 @@ export class ServiceStatus {
   #trouble({ isRegistered, hasController, disk }: LocalState): Outage | null {
     const { members, nodes } = this.#metadata.cluster;
     if (isRegistered && nodes.get(this.#context.node)?.state === 'removed') return 'removed';
-    const reached = members.filter(({ id }) => this.#context.peers?.isReachable(id)).length;
-    if (!hasController && 2 * reached <= members.length) return 'no-quorum';
+    const reached = members.filter(({ id }) => this.#context.peers?.isReachable(id) && !this.isEmpty(id)).length;
+    if (!hasController && 2 * reached <= members.length) return this.#metadata.loaded ? 'no-quorum' : 'joining';
     const { alive, impaired } = this.#newest();
     if (alive || (!isRegistered && hasController && disk === undefined)) return null;
     return impaired ?? disk ?? (this.#hasJoined ? 'cut-off' : 'joining');

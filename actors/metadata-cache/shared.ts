@@ -42,10 +42,7 @@ export class SharedMetadataUpdater {
     }
     const { cluster, documents } = this.#metadata;
     const isJoining = !cluster.info.formed || !this.#metadata.registered;
-    this.#context.peers?.connect(cluster.info.id, [
-      ...(isJoining ? this.#seeds : []),
-      ...cluster.members.map(({ name }) => name),
-    ]);
+    this.#context.peers?.connect(cluster.info.id, isJoining ? this.#seeds : [], cluster.members);
     for (const watcher of this.#watchers.values()) this.#notify(watcher);
     for (const [{ namespace, knownVersion }, respond] of this.#longPolls)
       if (documents.version(namespace) !== knownVersion) respond();

@@ -25,6 +25,7 @@ import type {
   ActorStatus,
   ClusterChange,
   ClusterRequest,
+  ClusterStatus,
   MoveStatus,
   NodeRoute,
   NodeStatus,
@@ -34,6 +35,7 @@ import type {
   ShardTree,
 } from '../../src/requests/cluster.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { type DescribeStaleness, membershipAddress, type Staleness } from '../cluster/contract.ts';
 import { gather } from '../messaging/gather.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../plugins/contract.ts';
@@ -66,28 +68,47 @@ function describeCluster(context: RequestContext, done: Done): void {
     catalogAddress(context.node),
     (request) => ({ type: 'describeQuorum', request }),
     (response) => {
-      const { cluster, documents, outage } = context.metadata;
-      const throttles = listThrottles(documents);
-      // A node may never learn of its own removal, but the controller knows.
-      const isMember = ({ id }: ClusterNode): boolean =>
-        response.type !== 'quorum' || response.quorum.nodes.some(({ node }) => node === id);
-      const status = {
-        cluster: context.facts.cluster,
-        node: context.node,
-        ...(outage && { outage }),
-        nodes: cluster.members.filter(isMember).map((node) => nodeStatus(context, node)),
-        groups: [...cluster.groups.values()].map((group) => groupStatus(context, group)),
-        ...(throttles.length > 0 && { throttles }),
-        ...(response.type === 'quorum' ? { quorum: { ...response.quorum, at: context.now() } } : {}),
-      };
-      const running = [...cluster.moving].flatMap((partition) => {
-        const move = cluster.assignments.get(partition)?.move;
-        return move ? [{ partition, to: cluster.groups.get(move.group)?.replicas ?? [], phase: move.phase }] : [];
-      });
-      describeMoves(context, running, done, (moves) => done({ call: 'describeCluster', ...status, moves }, NO_HOLDS));
+      if (response.type === 'quorum') describe(context, { quorum: { ...response.quorum, at: context.now() } }, done);
+      else if (context.metadata.clustered) describeWithoutController(context, done);
+      else describe(context, {}, done);
     },
     context.monotonic() + STATUS_WAIT_MS,
   );
+}
+
+function describeWithoutController(context: RequestContext, done: Done): void {
+  context.tracker.ask<DescribeStaleness, Staleness>(
+    membershipAddress(context.node),
+    (request) => ({ type: 'describeStaleness', request }),
+    (own) =>
+      describe(context, own.type === 'refused' ? {} : { staleMs: own.staleMs, emptyNodes: own.emptyNodes }, done),
+    context.monotonic() + STATUS_WAIT_MS,
+  );
+}
+
+function describe(
+  context: RequestContext,
+  control: Pick<ClusterStatus, 'quorum' | 'staleMs' | 'emptyNodes'>,
+  done: Done,
+): void {
+  const { cluster, documents, outage } = context.metadata;
+  const throttles = listThrottles(documents);
+  // A node may never learn of its own removal, but the controller knows.
+  const isMember = ({ id }: ClusterNode): boolean => control.quorum?.nodes.some(({ node }) => node === id) ?? true;
+  const status = {
+    cluster: context.facts.cluster,
+    node: context.node,
+    ...(outage && { outage }),
+    nodes: cluster.members.filter(isMember).map((node) => nodeStatus(context, node)),
+    groups: [...cluster.groups.values()].map((group) => groupStatus(context, group, control.emptyNodes ?? [])),
+    ...(throttles.length > 0 && { throttles }),
+    ...control,
+  };
+  const running = [...cluster.moving].flatMap((partition) => {
+    const move = cluster.assignments.get(partition)?.move;
+    return move ? [{ partition, to: cluster.groups.get(move.group)?.replicas ?? [], phase: move.phase }] : [];
+  });
+  describeMoves(context, running, done, (moves) => done({ call: 'describeCluster', ...status, moves }, NO_HOLDS));
 }
 
 const impairmentOf = ({ node: self, cluster, impairment }: ShardMetadata, node: NodeId): Impairment | undefined =>
@@ -118,12 +139,14 @@ function nodeStatus({ metadata, isReachable }: RequestContext, node: ClusterNode
 function groupStatus(
   { node: self, metadata, isReachable }: RequestContext,
   group: PartitionGroup,
+  emptyNodes: readonly number[],
 ): PartitionGroupStatus {
   const { id, storage, leader, epoch, replicas, members, inSync, rebuilding } = group;
   const { cluster, outage } = metadata;
   const canStore = (node: NodeId): boolean => {
     const impaired = impairmentOf(metadata, node);
-    return !(node === self && outage !== null) && (isUsable(impaired) || impaired === 'link-broken');
+    if (emptyNodes.includes(node) || (node === self && outage !== null)) return false;
+    return isUsable(impaired) || impaired === 'link-broken';
   };
   const isUp = (node: NodeId | null): boolean =>
     isAlive(cluster, node) && isReachable(node) && canStore(node) && !rebuilding.includes(node);

@@ -15,9 +15,9 @@ const SHARDS_MAX = 1_024;
 
 /**
  * `hello` asks for a `welcome`. A `data` frame without payload is a heartbeat. A link that rests responds to it with
- * `resting`, which is a heartbeat that gets no response.
+ * `resting`, which is a heartbeat that gets no response. A `refusal` returns a hello to its sender, with the reason.
  */
-const TYPES = ['data', 'hello', 'welcome', 'resting'] as const;
+const TYPES = ['data', 'hello', 'welcome', 'resting', 'refusal'] as const;
 const CHANNELS = ['data', 'control'] as const;
 
 export interface FrameHeader {
@@ -40,6 +40,12 @@ export interface Hello {
   readonly credential: string;
   /** False for releases up to 0.3, which expect heartbeats on every link. */
   readonly linksRest: boolean;
+  /** Tells two processes with the same name apart. Releases up to 0.3 send none, which reads as -1. */
+  readonly instance: number;
+  /** The receiver is a member of the sender's cluster. Assumed for releases up to 0.3. */
+  readonly claims: boolean;
+  /** Only in a `refusal`, whose `name` is that of the refusing node. */
+  readonly reason?: string;
 }
 
 export function writeFrameHeader(frame: Buffer, header: FrameHeader): Buffer {
@@ -84,10 +90,21 @@ export function handshakeFrame(header: Omit<FrameHeader, 'position' | 'acknowled
 export function readHello(payload: Uint8Array): Hello | null {
   if (payload.length > HELLO_BYTES_MAX) return null;
   try {
-    const { name, shards, cluster, credential, linksRest } = JSON.parse(Buffer.from(payload).toString());
-    const hasText = [name, cluster, credential].every((field) => typeof field === 'string');
+    const fields = JSON.parse(Buffer.from(payload).toString());
+    const { name, shards, cluster, credential, linksRest, instance = -1, claims, reason = '' } = fields;
+    const hasText = [name, cluster, credential, reason].every((field) => typeof field === 'string');
     const hasShards = Number.isInteger(shards) && shards >= 1 && shards <= SHARDS_MAX;
-    return hasText && hasShards ? { name, shards, cluster, credential, linksRest: linksRest === true } : null;
+    if (!hasText || !hasShards || typeof instance !== 'number') return null;
+    return {
+      name,
+      shards,
+      cluster,
+      credential,
+      linksRest: linksRest === true,
+      instance,
+      claims: claims !== false,
+      reason,
+    };
   } catch {
     return null;
   }

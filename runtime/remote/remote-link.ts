@@ -37,7 +37,7 @@ export interface LinkOwner {
   readonly transport: PeerTransport;
   readonly buffers: ReceiveBuffers;
   readonly failureTimeoutMs: number;
-  hello(): Hello;
+  hello(to: string): Hello;
   /** Returns false if the receiver's mailbox is full; the record is offered again later. */
   deliver(link: RemoteLink, record: Uint8Array): boolean;
   sessionEnded(link: RemoteLink, reason: string): void;
@@ -327,7 +327,7 @@ export class RemoteLink {
   #sendHandshake(type: 'hello' | 'welcome', targetSession: number): void {
     const { node, shard } = this.#owner;
     const header = { type, channel: this.endpoint.channel, node, shard, sourceSession: this.#session, targetSession };
-    this.#transmit(handshakeFrame(header, this.#owner.hello()));
+    this.#transmit(handshakeFrame(header, this.#owner.hello(this.endpoint.name)));
   }
 
   #transmit(frame: Uint8Array): void {

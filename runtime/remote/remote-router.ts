@@ -4,14 +4,14 @@
  * The links of either node's shard 0, and those between equal shard numbers, are **standing**: they always carry
  * heartbeats. So every shard notices a lost node, and shard 0 notices a hung shard. The others rest unless they are used.
  */
-import { timingSafeEqual } from 'node:crypto';
 import type { NodeId } from '../../src/model/ids.ts';
-import type { Address, Message, PeerStatus } from '../actor.ts';
+import type { Address, Dispute, Member, Message, PeerStatus } from '../actor.ts';
 import { onNode, Placements } from '../address.ts';
 import type { Remote, RemoteHost } from '../kernel/remote.ts';
 import type { TimerHandle } from '../ports.ts';
 import { type Envelope, EnvelopeWriter, readEnvelope } from '../transport/envelope.ts';
 import { DOWN, REQUEST } from '../transport/link.ts';
+import { accepts, type Credentials } from './credentials.ts';
 import {
   FRAME_HEADER_BYTES,
   type FrameHeader,
@@ -32,10 +32,11 @@ const NAMES_KEPT_MAX = 1_024;
 const DISCOVERY_SESSION = -1;
 /** A link rests after one to two such periods without a record or a watch. */
 const IDLE_MS = 15_000;
+/** A dispute is forgotten after this long. While it lasts, each handshake renews it. */
+const DISPUTE_MS = 3_000;
 
-export interface RemoteOptions {
+export interface RemoteOptions extends Credentials {
   readonly name: string;
-  readonly credential: string;
   readonly heartbeatMs: number;
   readonly failureTimeoutMs: number;
   readonly incarnationBase: number;
@@ -67,7 +68,9 @@ export class RemoteRouter implements Remote {
   readonly #writer = new EnvelopeWriter(null, 0);
   readonly #peers = new Map<number, Peer>();
   readonly #unflushed = new Set<RemoteLink>();
+  readonly #disputes = new Map<string, Dispute & { readonly at: number }>();
   #names: readonly string[] = [];
+  #members: readonly Member[] = [];
   #cluster = '';
   #timer: TimerHandle | null = null;
   #tickedAt = 0;
@@ -91,12 +94,14 @@ export class RemoteRouter implements Remote {
       transport,
       buffers: new ReceiveBuffers(),
       failureTimeoutMs: options.failureTimeoutMs,
-      hello: () => ({
+      hello: (to) => ({
         name: options.name,
         shards: host.shards,
         cluster: this.#cluster,
         credential: options.credential,
         linksRest: true,
+        instance: options.incarnationBase,
+        claims: this.#members.some(({ name }) => name === to),
       }),
       deliver: (link, record) => this.#deliver(link, record),
       sessionEnded: (link, reason) => {
@@ -113,9 +118,10 @@ export class RemoteRouter implements Remote {
     };
   }
 
-  connect(cluster: string, names: readonly string[]): void {
+  connect(cluster: string, seeds: readonly string[], members: readonly Member[] = []): void {
     this.#cluster = cluster;
-    this.#names = names.filter((name) => name !== this.#options.name);
+    this.#members = members;
+    this.#names = [...seeds, ...members.map(({ name }) => name)].filter((name) => name !== this.#options.name);
     for (const peer of this.#peers.values()) if (this.#isOtherCluster(peer.hello)) this.#remove(peer);
     if (this.#timer !== null || this.#closed) return;
     this.#owner.transport.open({
@@ -133,6 +139,12 @@ export class RemoteRouter implements Remote {
       connected: control?.suspected === false,
       reachable: this.isReachable(node),
     }));
+  }
+
+  disputes(): Dispute[] {
+    const now = this.#owner.clock.monotonic();
+    for (const [key, { at }] of this.#disputes) if (now - at > DISPUTE_MS) this.#disputes.delete(key);
+    return [...this.#disputes.values()];
   }
 
   isReachable(node: NodeId): boolean {
@@ -214,7 +226,10 @@ export class RemoteRouter implements Remote {
     if (now - this.#sweptAt >= (this.#options.idleMs ?? IDLE_MS)) this.#restIdleLinks(now);
     for (const name of undiscovered) {
       const sessions = { sourceSession: DISCOVERY_SESSION, targetSession: 0 };
-      const frame = handshakeFrame({ type: 'hello', channel: 'data', node, shard, ...sessions }, this.#owner.hello());
+      const frame = handshakeFrame(
+        { type: 'hello', channel: 'data', node, shard, ...sessions },
+        this.#owner.hello(name),
+      );
       transport.send({ name, shard: 0, channel: 'data' }, frame);
     }
     this.#timer = clock.after(intervalMs, this.#tick);
@@ -248,17 +263,20 @@ export class RemoteRouter implements Remote {
     const header = readFrameHeader(frame);
     const payload = frame.subarray(FRAME_HEADER_BYTES);
     if (header === null) this.#warn({}, 'dropped a malformed cluster frame');
+    else if (header.type === 'refusal') this.#refused(readHello(payload));
     else if (header.type === 'hello' || header.type === 'welcome')
       linkOf(this.#admit(header, payload), header.shard, header.channel)?.receiveHandshake(header);
     else if (!linkOf(this.#peers.get(header.node), header.shard, header.channel)?.receiveData(header, payload))
       this.#host.ports.counters.add('peer_frames_dropped', 1);
   }
 
-  #admit({ node }: FrameHeader, payload: Uint8Array): Peer | undefined {
+  #admit(header: FrameHeader, payload: Uint8Array): Peer | undefined {
+    const { node } = header;
     const hello = readHello(payload);
     const reason = hello === null ? 'its handshake is malformed' : this.#rejection(node, hello);
     if (hello === null || reason !== null) {
       this.#warn({ peer: node, address: hello?.name }, `rejected a peer: ${reason}`);
+      if (hello !== null && this.#host.shard === 0 && header.shard === 0) this.#refuse(header, hello, reason as string);
       return undefined;
     }
     const known = this.#peers.get(node);
@@ -283,15 +301,49 @@ export class RemoteRouter implements Remote {
     return peer;
   }
 
+  /** The reason describes the peer, and appears in the logs of both nodes. */
   #rejection(node: number, hello: Hello): string | null {
-    const [given, expected] = [Buffer.from(hello.credential), Buffer.from(this.#options.credential)];
-    if (given.length !== expected.length || !timingSafeEqual(given, expected)) return 'its cluster.token differs';
+    if (!accepts(this.#options, hello.credential)) return 'its cluster.token differs';
     if (this.#isOtherCluster(hello))
-      return `it belongs to cluster ${hello.cluster} and this node to ${this.#cluster} (OTHER_CLUSTER); a node joins with an empty data folder`;
+      return `it belongs to cluster ${hello.cluster} and its peer to ${this.#cluster} (OTHER_CLUSTER); a node joins with an empty data folder`;
+    const owner = node === this.#host.node ? this.#options.name : this.#members.find(({ id }) => id === node)?.name;
+    const isEmpty = hello.cluster === '';
+    // A member that has moved to another address brings its data. The controller then registers the new name.
+    if (node === this.#host.node || (isEmpty && owner !== undefined && owner !== hello.name))
+      return `node id ${node} belongs to ${owner}; start it with another --node`;
     const known = this.#peers.get(node);
-    const isTaken = known?.hello.name !== hello.name && known?.links.some((link) => !link.suspected && !link.isResting);
-    if (node === this.#host.node || isTaken) return `node id ${node} is in use; start it with another --node`;
+    // The registered node displaces any other that has its id.
+    if (known !== undefined && isLive(known) && known.hello.name !== hello.name && owner !== hello.name)
+      return `node id ${node} is in use by ${known.hello.name}; start it with another --node`;
+    const isNamesake = (peer: Peer): boolean =>
+      peer.hello.name === hello.name && peer.hello.instance !== hello.instance && isLive(peer);
+    // After the replacement of a disk, this lasts only until the links to the previous process have failed.
+    if (hello.name === this.#options.name || (isEmpty && [...this.#peers.values()].some(isNamesake)))
+      return `a running node has its name ${hello.name}; check its cluster.advertised`;
     return known === undefined && this.#peers.size >= PEERS_MAX ? `the limit is ${PEERS_MAX} peers` : null;
+  }
+
+  /** The frame carries the peer's own credential, so a peer with a wrong token does not learn the right one. */
+  #refuse(header: FrameHeader, hello: Hello, reason: string): void {
+    if (hello.claims && this.#isOtherCluster(hello) && accepts(this.#options, hello.credential))
+      this.#noteDispute({ name: hello.name, kind: 'claim', detail: hello.cluster });
+    // Releases up to 0.3 do not know the frame.
+    if (hello.instance < 0) return;
+    const refusal = { ...hello, name: this.#options.name, reason };
+    const frame = handshakeFrame({ ...header, type: 'refusal', node: this.#host.node }, refusal);
+    this.#owner.transport.send({ name: hello.name, shard: 0, channel: 'data' }, frame);
+  }
+
+  #refused(refusal: Hello | null): void {
+    if (refusal?.instance !== this.incarnationBase || !accepts(this.#options, refusal.credential)) return;
+    const { name, reason = '' } = refusal;
+    this.#warn({ address: name }, `a peer has refused this node: ${reason}`);
+    this.#noteDispute({ name, kind: 'refusal', detail: reason });
+  }
+
+  #noteDispute(dispute: Dispute): void {
+    if (this.disputes().length < 2 * PEERS_MAX)
+      this.#disputes.set(`${dispute.kind} ${dispute.name}`, { ...dispute, at: this.#owner.clock.monotonic() });
   }
 
   #isOtherCluster({ cluster }: Hello): boolean {
@@ -349,6 +401,7 @@ function renamed(address: Address, names: ReadonlyMap<string, string>): Address 
   return name === undefined ? address : { node: address.node, name, incarnation: address.incarnation };
 }
 
+const isLive = ({ links }: Peer): boolean => links.some((link) => !link.suspected && !link.isResting);
 const isLost = ({ data }: Peer): boolean => data[0]?.suspected === true;
 
 function linkOf(peer: Peer | undefined, shard: number, channel: Channel): RemoteLink | undefined {

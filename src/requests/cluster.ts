@@ -71,6 +71,10 @@ export interface ClusterStatus {
   readonly throttles?: readonly MoveThrottle[];
   /** Absent if no controller responded. */
   readonly quorum?: QuorumReport;
+  /** Without `quorum`: for how long the responding node has had no controller. The state is at least this old. */
+  readonly staleMs?: number;
+  /** Without `quorum`: the running nodes that have no data. Those that are in `nodes` have lost it. */
+  readonly emptyNodes?: readonly number[];
 }
 
 // ---- changes

@@ -22,6 +22,14 @@ import { startNatsServers } from '../support/nats-servers.ts';
 import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 
+interface Identity {
+  readonly cluster?: string;
+  readonly port?: number;
+  readonly failureTimeoutMs?: number;
+  readonly credential?: string;
+  readonly acceptedCredential?: string;
+}
+
 /** Node `n` has `n` shards, and its only actor lives on the last one. */
 async function setUp(t: ExecutionContext, mode: string) {
   const nats = mode === 'nats-server' ? await startNatsServers(1) : null;
@@ -32,12 +40,22 @@ async function setUp(t: ExecutionContext, mode: string) {
   const network = new PeerNetwork(clock, new SeededRandom(1));
   network.duplication = 0.2;
   const logs: string[] = [];
-  const start = async (node: number, { cluster = 'one', credential = 'secret', failureTimeoutMs = 5_000 } = {}) => {
+  const start = async (
+    node: number,
+    { cluster = 'one', port = first + node - 1, failureTimeoutMs = 5_000, ...credentials }: Identity = {},
+  ) => {
     const name = names[node - 1] as string;
-    const options = { name, credential, heartbeatMs: 20, failureTimeoutMs, incarnationBase: randomInt(2 ** 30) };
+    const options = {
+      name,
+      credential: 'secret',
+      ...credentials,
+      heartbeatMs: 20,
+      failureTimeoutMs,
+      incarnationBase: randomInt(2 ** 30),
+    };
     const endpoint = {
       host: '127.0.0.1',
-      port: first + node - 1,
+      port,
       tls: null,
       namespace: 'test',
       servers: nats?.urls ?? [],
@@ -137,6 +155,30 @@ for (const [mode, need] of [['simulated'], ['embedded'], ['nats-server', 'nats']
       t.false(a.connected() || b.connected());
     });
   }
+
+  needs(need)(`${mode}: nodes with different tokens connect if each accepts the other's`, async (t) => {
+    const { start } = await setUp(t, mode);
+    const nodes = [
+      await start(1, { credential: 'old', acceptedCredential: 'new' }),
+      await start(2, { credential: 'new', acceptedCredential: 'old' }),
+    ];
+    await t.notThrowsAsync(until(() => nodes.every(({ connected }) => connected())));
+  });
+
+  // The simulated network has one receiver for each name.
+  if (mode === 'simulated') continue;
+  needs(need)(`${mode}: an empty node with the name of a running one does not disturb its links`, async (t) => {
+    const { start, logs } = await setUp(t, mode);
+    const [a, b] = [await start(1), await start(2)];
+    await until(() => a.connected() && b.connected());
+    a.context.watch(a.other);
+    await start(2, { cluster: '', port: await freePorts(2) });
+    await until(() => logs.some((line) => line.includes('rejected a peer: a running node has its name')));
+    a.context.send(a.other, { type: 'ping' });
+    await until(() => b.received.some(({ message }) => message.type === 'ping'));
+    t.false(a.received.some(({ message }) => message.type === 'down'));
+    t.deepEqual(b.context.peers?.disputes(), []);
+  });
 }
 
 needs()('embedded: frames wait for a new connection, and an unused connection is closed', async (t) => {

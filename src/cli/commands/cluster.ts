@@ -11,6 +11,7 @@ import { parseCount } from '../parse.ts';
 import { localClusterCommand } from './cluster-local.ts';
 import { salvageCommand } from './cluster-salvage.ts';
 import { throttleCommand, throttlesText } from './cluster-throttle.ts';
+import { duration } from './status.ts';
 
 export function clusterCommand(context: CommandContext): Command {
   const self = new Command('cluster').description('Inspect, rebalance and recover a cluster.');
@@ -26,6 +27,7 @@ function status(context: CommandContext): Command {
     await withTimedClient(invoked, context, async (client, limits) => {
       const cluster = await client.admin().describeCluster(limits);
       if (cluster.nodes.length > 0) return print(context, json, cluster, () => statusText(cluster));
+      if (cluster.emptyNodes) return print(context, json, cluster, () => notJoinedText(cluster));
       const { version } = await client.admin().node(limits);
       const text = `Node ${cluster.node} is not part of a cluster; see --cluster-join.\nIt runs Callboard ${version}.`;
       print(context, json, { ...cluster, version }, () => text);
@@ -33,7 +35,15 @@ function status(context: CommandContext): Command {
   });
 }
 
-function statusText({ cluster, node: self, outage, nodes, groups, moves, throttles, quorum }: ClusterStatus): string {
+function notJoinedText({ node, staleMs = 0, emptyNodes = [] }: ClusterStatus): string {
+  return [
+    `NO CONTROLLER HAS ANSWERED for ${duration(staleMs)}; node ${node} has not joined its cluster, and its log says why.`,
+    `Nodes without data: ${emptyNodes.join(', ') || 'none'}. Unless the cluster is new, ask a node that has its data.`,
+  ].join('\n');
+}
+
+function statusText(status: ClusterStatus): string {
+  const { cluster, node: self, outage, nodes, groups, moves, throttles, quorum, staleMs, emptyNodes = [] } = status;
   const roleOf = (id: number): string => {
     if (quorum === undefined) return '?';
     if (quorum.controller === id) return 'controller';
@@ -45,17 +55,22 @@ function statusText({ cluster, node: self, outage, nodes, groups, moves, throttl
     rack: rack || '-',
     role: roleOf(node),
     state,
-    health: impaired ?? (!alive ? 'down' : reachable ? 'up' : 'unreachable'),
+    health: emptyNodes.includes(node) ? 'empty' : (impaired ?? (!alive ? 'down' : reachable ? 'up' : 'unreachable')),
     version,
     leaders,
     replicas,
   }));
   const control = quorum
     ? `controller ${quorum.controller}, term ${quorum.term}`
-    : `NO CONTROLLER HAS ANSWERED; last state known to node ${self}`;
+    : `NO CONTROLLER HAS ANSWERED; last state known to node ${self}${staleMs ? `, at least ${duration(staleMs)} old` : ''}`;
   const problems = nodes.flatMap(({ node, alive, impaired }) =>
     impaired ? [`Node ${node} is ${alive ? 'impaired' : 'fenced'}: ${describeOutage(impaired)}.`] : [],
   );
+  const lost = emptyNodes.filter((id) => nodes.some(({ node }) => node === id));
+  if (lost.length > 0)
+    problems.push(
+      `Nodes that have lost their data: ${lost.join(', ')}. See "After losing a majority for good" in docs/guides/recovery.md.`,
+    );
   for (const { node, setAside } of nodes)
     if (setAside)
       problems.push(

@@ -120,7 +120,7 @@ const rebalance = (dryRun: boolean) => request<{ moves: MoveStatus[] }>('POST', 
 export function ClusterPage() {
   const { data, error } = useApi<ClusterStatus>('/cluster');
   if (data === undefined) return <Pending error={error} />;
-  const { cluster, nodes, groups, moves, throttles, quorum } = data;
+  const { cluster, nodes, groups, moves, throttles, quorum, staleMs, emptyNodes = [] } = data;
   if (nodes.length === 0)
     return (
       <Page title="Cluster" about={`Id ${cluster}`} error={error}>
@@ -159,7 +159,9 @@ export function ClusterPage() {
     >
       {!quorum && (
         <div class="notice warn">
-          <strong>No controller is responding.</strong> This view may be out of date.
+          <strong>No controller is responding.</strong> This view{' '}
+          {staleMs ? `is at least ${Math.round(staleMs / 1_000)} s old.` : 'may be out of date.'}
+          {emptyNodes.length > 0 && ` Nodes without data: ${emptyNodes.join(', ')}.`}
         </div>
       )}
       {quorum?.unbalanced && (

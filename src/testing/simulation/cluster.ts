@@ -18,6 +18,8 @@ export interface SimulatedClusterOptions
   readonly standalone?: boolean;
   /** Default: 3. */
   readonly nodes?: number;
+  /** Each node's `cluster.join` ends with its own name, as in a cluster that has grown from one node. */
+  readonly grown?: boolean;
   /** The rack of each node, in order. Default: none. */
   readonly racks?: readonly string[];
   /** Called at each start of a node. Default: one or two shards, which keeps scripted tests fast. */
@@ -41,6 +43,7 @@ export class SimulatedCluster {
     seed,
     standalone = false,
     nodes = 3,
+    grown = false,
     racks = [],
     shards = (random) => 1 + random.below(2),
     trace,
@@ -60,7 +63,9 @@ export class SimulatedCluster {
       (name, index) =>
         new SimulatedNode(name, {
           world,
-          membership: standalone ? null : { network, seeds, rack: racks[index] ?? '' },
+          membership: standalone
+            ? null
+            : { network, seeds: grown ? seeds.slice(0, index + 1) : seeds, rack: racks[index] ?? '' },
           settings,
           listeners,
           adjustInit,

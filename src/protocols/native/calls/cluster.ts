@@ -127,6 +127,8 @@ const describeCluster: Call<'describeCluster'> = {
       moves,
       throttles: optional(many(struct<Omit<MoveThrottle, 'folders'>>(throttle))),
       quorum: optional(quorum),
+      staleMs: optional(count),
+      emptyNodes: optional(nodes),
     }),
   ),
 };
