@@ -133,7 +133,7 @@ needs('long')('a real first node that ran standalone on a new disk does not serv
 
   first.settings = settings;
   // It may exit before or after it has opened its ports.
-  await first.start().catch(() => {});
+  await first.start().catch((error: Error) => t.regex(error.message, /exited/));
   await until(() => first.pid === undefined);
   t.regex(first.log, /this node is a member of cluster \S+ according to/);
 });
