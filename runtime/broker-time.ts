@@ -39,8 +39,8 @@ const STEPS_MAX = 8;
 const LIFETIME_MS_MAX = 365 * 24 * 3_600_000;
 
 /** The time is the monotonic clock plus BASE, SLEPT and STEPPED. Each change writes one of them, so no read is torn. */
-const [STATE, BASE, SLEPT, STEPPED, STALLED] = [0, 1, 2, 3, 4];
-const [TICKED_AT, UPTIME, PENDING, SAVED_SKEW, STEP_COUNT, STEPS] = [5, 6, 7, 8, 9, 10];
+const [STATE, BASE, SLEPT, STEPPED, STALLED, STARTED_AT] = [0, 1, 2, 3, 4, 5];
+const [TICKED_AT, UPTIME, PENDING, SAVED_SKEW, STEP_COUNT, STEPS] = [6, 7, 8, 9, 10, 11];
 /** FOLLOWING: no node was started, so it is the machine's time. GUESSED: the same at the start. RESUMED: that of the last run. */
 const [FOLLOWING, GUESSED, RESUMED, SET] = [0, 1, 2, 3];
 
@@ -124,6 +124,11 @@ export class BrokerTime {
     this.#slots[PENDING] = ms;
   }
 
+  /** The time since {@link start}. */
+  get runningMs(): number {
+    return this.#machine.monotonic() - this.#get(STARTED_AT) + this.#get(SLEPT);
+  }
+
   get isStarted(): boolean {
     return this.#slots[STATE] !== FOLLOWING;
   }
@@ -147,6 +152,7 @@ export class BrokerTime {
   /** Continues where the last run ended, because no earlier time can be right. */
   start(saved: SavedTime | null): void {
     this.#slots[BASE] = (saved?.at ?? this.#machine.now()) - this.#machine.monotonic();
+    this.#slots[STARTED_AT] = this.#machine.monotonic();
     this.pendingMs = saved?.pendingMs ?? 0;
     this.#slots[SAVED_SKEW] = saved?.skewMs ?? 0;
     this.#setSteps(saved?.steps ?? []);

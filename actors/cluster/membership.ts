@@ -317,7 +317,9 @@ class Membership implements Actor<Inbox> {
     const hasListened = connected.length > 0 || this.#listenedMs > LISTEN_MS;
     // An unregistered node may not know the controller, so it asks every node.
     const { directory } = RaftStatus.of(this.#init);
-    if (hasListened && directory !== null && this.#shardTokens.size === context.shards) {
+    // It also needs the cluster's time, which only a cluster that has formed can have.
+    const hasTime = context.time.isSet || !this.#init.metadata.cluster.info.formed;
+    if (hasListened && hasTime && directory !== null && this.#shardTokens.size === context.shards) {
       const node = { ...registration, directory, start: starts.at(-1), shardTokens: this.#tokens };
       this.#broadcast({ type: 'cluster', request: 0, command: { kind: 'register', node, hostCrashed, starts } });
     }

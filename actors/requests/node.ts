@@ -2,13 +2,18 @@
  * Handles the `node` request by collecting the status of all shards. A shard that does not reply is reported as
  * starting.
  */
+import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
+import { id } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { NodeReply } from '../../src/requests/request.ts';
 import { gather } from '../messaging/gather.ts';
 import type { Refused } from '../messaging/request-tracker.ts';
 import { type ShardStatusReport, type ShardStatusRequest, shardStatusAddress } from '../shard-status.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+
+/** A smaller difference is the time that the start itself took. */
+const START_ERROR_MS_MIN = 60_000;
 
 export function node(context: RequestContext, done: Done): void {
   // A node that cannot join its cluster would wait for the list forever.
@@ -52,7 +57,7 @@ function storageOf(
 }
 
 function replyOf(
-  { node: number, metadata, facts: { version, cluster, startedAt, listeners = [], certificates = [] } }: RequestContext,
+  context: RequestContext,
   topics: readonly Topic[],
   responses: readonly (ShardStatusReport | Refused)[],
   storage: NodeReply['storage'],
@@ -64,13 +69,16 @@ function replyOf(
       ? { shard, incarnation: response.incarnation, state: 'running' as const }
       : { shard, incarnation: 0, state: 'starting' as const },
   );
+  const { node: number, metadata, facts, time } = context;
+  const { version, cluster, listeners = [], certificates = [] } = facts;
+  const clockSkewMs = time?.skewMs ?? 0;
   const outage = metadata.outage ?? (metadata.registered ? null : 'joining');
   return {
     call: 'node',
     version,
     node: number,
     cluster,
-    startedAt,
+    startedAt: startOf(context),
     shards,
     topics: topics.length,
     partitions,
@@ -79,5 +87,12 @@ function replyOf(
     ...(outage && { outage }),
     ...(metadata.impairment && { impaired: metadata.impairment }),
     ...(certificates.length > 0 && { certificates }),
+    ...(Math.abs(clockSkewMs) > SKEW_MS_MIN && { clockSkewMs }),
   };
+}
+
+/** The clock may have been wrong at the start. */
+function startOf({ facts, time, now }: RequestContext): NodeReply['startedAt'] {
+  const startedAt = time?.isStarted ? Math.floor(now() - time.runningMs) : facts.startedAt;
+  return Math.abs(startedAt - facts.startedAt) > START_ERROR_MS_MIN ? id(startedAt) : facts.startedAt;
 }

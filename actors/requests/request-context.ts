@@ -1,6 +1,7 @@
 /** The per-connection context of request handlers, with helpers for budgeting requests and assembling responses. */
 
 import type { Address, Lease } from '../../runtime/actor.ts';
+import type { BrokerTime } from '../../runtime/broker-time.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { ShardActivity } from '../../src/model/activity/shard-activity.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
@@ -106,8 +107,9 @@ export interface RequestContext extends RequestServices, RequestSource {
   lease(length: number): Lease | null;
   /** Monotonic clock, ms. */
   monotonic(): number;
-  /** Wall clock, ms. */
+  /** The broker's time, in Unix ms. */
   now(): number;
+  readonly time?: Pick<BrokerTime, 'isStarted' | 'runningMs' | 'skewMs'>;
   /** Generates a random UUID. */
   freshId(): string;
 }

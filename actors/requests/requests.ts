@@ -209,6 +209,7 @@ export class Requests {
       inFlightBudget: this.#inFlightBudget,
       monotonic,
       now: () => context.now(),
+      time: context.time,
       freshId: () => freshUuid(context.random),
     };
     this.#fetches = new Fetches(this.#context);

@@ -109,6 +109,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate in {{ $labels.setting }} of {{ $labels.instance }} expires within 14 days; see docs/guides/tls.md."
+      - alert: CallboardClockSkewed
+        expr: abs(callboard_clock_skew_seconds) > 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the broker's time; see docs/guides/clocks.md."
       - alert: CallboardBackupOverdue
         expr: min by (job) (callboard_backup_age_seconds) > 93600
         for: 1m

@@ -326,6 +326,8 @@ export interface NodeReply {
   readonly outage?: string;
   /** Why it leads only the partitions that no other node can. */
   readonly impaired?: string;
+  /** How far the machine's clock is ahead of the broker's time. Absent up to a second. */
+  readonly clockSkewMs?: number;
   /** When the certificates in use expire, by the setting that names their file. Absent without TLS. */
   readonly certificates?: readonly { readonly setting: string; readonly expiresAt: number }[];
   readonly storage: {

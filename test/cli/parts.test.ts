@@ -265,12 +265,13 @@ test('status shows restarting shards, refused writes and buffered I/O', (t) => {
   t.regex(text, /shards {6}2, 1 restarting/);
   t.regex(text, /writes {6}buffered/);
   t.regex(text, /1\.0 GiB of 2\.0 GiB free; WRITES ARE REFUSED/);
-  t.notRegex(text, /^service|^certificate/m);
+  t.notRegex(text, /^service|^certificate|^clock/m);
   t.regex(
     statusText({ ...node, outage: 'joining' }, NOW),
     /^service {5}OUT OF SERVICE \(joining\): it has not joined/m,
   );
   t.regex(statusText({ ...node, impaired: 'disk-slow' }, NOW), /^service {5}IMPAIRED \(disk-slow\)/m);
+  t.regex(statusText({ ...node, clockSkewMs: -3_599_990 }, NOW), /^clock {7}SKEWED: .* is 1 h 0 min behind/m);
   const certificates = [{ setting: 'tls.ca', expiresAt: NOW - 1 }];
   t.regex(statusText({ ...node, certificates }, NOW), /^certificate tls\.ca HAS EXPIRED at 2026-11-21/m);
 });

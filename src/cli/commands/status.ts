@@ -26,6 +26,7 @@ export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
   return [
     `node        ${node.node} of cluster ${node.cluster}, Callboard ${node.version}`,
     ...serviceLines(node),
+    ...clockLines(node),
     `up          ${duration(now - node.startedAt)}, since ${new Date(node.startedAt).toISOString()}`,
     `shards      ${shards.length}, ${state}`,
     `topics      ${node.topics} with ${node.partitions} partitions`,
@@ -44,6 +45,12 @@ export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
 function serviceLines({ outage, impaired }: Pick<NodeReply, 'outage' | 'impaired'>): string[] {
   if (outage) return [`service     OUT OF SERVICE (${outage}): ${describeOutage(outage)}; see the node's log`];
   return impaired ? [`service     IMPAIRED (${impaired}): ${describeOutage(impaired)}`] : [];
+}
+
+function clockLines({ clockSkewMs: ms }: Pick<NodeReply, 'clockSkewMs'>): string[] {
+  if (ms === undefined) return [];
+  const skew = `${duration(Math.abs(ms) + 500)} ${ms > 0 ? 'ahead of' : 'behind'}`;
+  return [`clock       SKEWED: the machine's clock is ${skew} the broker's time; see docs/guides/clocks.md`];
 }
 
 function expiryText(expiresAt: number, now: number): string {

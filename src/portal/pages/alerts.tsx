@@ -27,6 +27,7 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   connectorsFailing: 'Nodes on which a connector is failing',
   pluginsFailing: 'Nodes on which a plugin is down or stalled',
   certificatesExpiring: 'Certificates that expire within 14 days',
+  clockSkewSeconds: 'Skew of a node’s clock in seconds',
   mirrorProblems: 'Problems of a mirror',
   backupAgeSeconds: 'Age of the last backup in seconds',
   mirrorLagSeconds: 'Mirror lag in seconds',

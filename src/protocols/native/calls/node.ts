@@ -3,7 +3,7 @@ import type { ListenerStatus } from '../../../model/listeners.ts';
 import type { NodeReply, NodeRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing } from '../common-shapes.ts';
-import { anyString, flag, list, natural, oneOf, optional, struct } from '../shape.ts';
+import { anyString, flag, integer, list, natural, oneOf, optional, struct } from '../shape.ts';
 
 const shard = struct<NodeReply['shards'][number]>({
   shard: natural(),
@@ -42,6 +42,7 @@ export const node: Call<'node'> = {
       listeners: optional(list(listener, 256)),
       outage: optional(anyString),
       impaired: optional(anyString),
+      clockSkewMs: optional(integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)),
       certificates: optional(list(struct({ setting: anyString, expiresAt: natural() }), 256)),
     }),
   ),

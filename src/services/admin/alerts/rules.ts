@@ -111,6 +111,18 @@ export const MEASURES = {
       complete: ![...nodes.values()].includes(null),
     }),
   },
+  clockSkewSeconds: {
+    unit: "seconds between its clock and the broker's time",
+    read: ({ nodes }) => ({
+      values: new Map(
+        [...nodes].map(([node, reading]) => [
+          `node-${node}`,
+          reading && Math.round(Math.abs(reading.status.clockSkewMs ?? 0) / 1_000),
+        ]),
+      ),
+      complete: true,
+    }),
+  },
   errorsPerMinute: {
     unit: 'server errors per minute',
     read: ({ rates }) =>
@@ -208,6 +220,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('node-impaired', 'nodeImpairments', 0, 15_000, 'critical'),
   rule('records-set-aside', 'setAsideFiles', 0, 0, 'critical'),
   rule('certificate-expiring', 'certificatesExpiring', 0, 0, 'warning'),
+  rule('clock-skewed', 'clockSkewSeconds', 1, 15_000, 'warning'),
   rule('mirror-failing', 'mirrorProblems', 0, 15_000, 'critical'),
   rule('mirror-lag', 'mirrorLagSeconds', 300, 60_000, 'warning'),
   rule('backup-overdue', 'backupAgeSeconds', 26 * 3_600, 0, 'warning'),

@@ -52,7 +52,7 @@ export async function readNode(broker: Broker, node: number): Promise<NodeReadin
     ({ setting, expiresAt }): Sample => [
       'certificate_expiry_seconds',
       [setting],
-      Math.round((expiresAt - Date.now()) / 1_000),
+      Math.round((expiresAt - brokerNow()) / 1_000),
     ],
   );
   return { status, samples: [...shards.flat(), ...expiries, ['disk_used_ratio', [], diskUsed(status)]] };
