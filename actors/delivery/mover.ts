@@ -53,6 +53,9 @@ export class Mover {
   readonly #sending = new Set<PartitionId>();
   readonly #tickets = new Map<PartitionId, Tickets>();
   readonly #callbacks = new Map<MovedMessage, (() => void)[]>();
+  /** The targets whose batch in flight a full disk has refused. */
+  readonly #refused = new Set<PartitionId>();
+  readonly #onRefusal = new Map<PartitionId, Set<() => void>>();
 
   constructor(owner: MoverOwner) {
     this.#owner = owner;
@@ -91,20 +94,48 @@ export class Mover {
     const lasts = this.#lastMoves(topic);
     let missing = lasts.length;
     if (missing === 0) then();
-    for (const last of lasts) {
-      const callbacks = this.#callbacks.get(last) ?? [];
-      callbacks.push(() => void (--missing === 0 && then()));
-      this.#callbacks.set(last, callbacks);
+    for (const [, last] of lasts) this.#after(last, () => void (--missing === 0 && then()));
+  }
+
+  /** Like {@link whenMoved}, but does not wait for a full disk. The callback gets the topics that it has not waited for. */
+  whenMovedOrRefused(then: (refused: readonly TopicId[]) => void, topic?: TopicId): void {
+    const lasts = this.#lastMoves(topic);
+    const refused: TopicId[] = [];
+    let missing = lasts.length;
+    if (missing === 0) then(refused);
+    for (const [log, last] of lasts) {
+      const waiting = this.#onRefusal.get(log) ?? new Set();
+      const end = (): void => {
+        if (!waiting.delete(end)) return;
+        if (waiting.size === 0) this.#onRefusal.delete(log);
+        const owner = this.#owner.client.topics.ownerOf(log);
+        if (owner !== undefined && this.#refused.has(log)) refused.push(owner.topic.id);
+        if (--missing === 0) then(refused);
+      };
+      this.#onRefusal.set(log, waiting.add(end));
+      if (this.#refused.has(log)) end();
+      else this.#after(last, end);
     }
   }
 
+  /** Whether any move waits for a full disk. */
+  get lacksSpace(): boolean {
+    return this.#refused.size > 0;
+  }
+
+  #after(message: MovedMessage, then: () => void): void {
+    const callbacks = this.#callbacks.get(message) ?? [];
+    callbacks.push(then);
+    this.#callbacks.set(message, callbacks);
+  }
+
   /** The last pending message of each target. */
-  #lastMoves(topic: TopicId | undefined): MovedMessage[] {
+  #lastMoves(topic: TopicId | undefined): (readonly [PartitionId, MovedMessage])[] {
     if (this.state.bytes === 0) return [];
     const { topics } = this.#owner.client;
     return [...this.state.targets]
       .filter(([log]) => topic === undefined || topics.ownerOf(log)?.topic.id === topic)
-      .flatMap(([, { messages }]) => messages.at(-1) ?? []);
+      .flatMap(([log, { messages }]) => messages.slice(-1).map((last) => [log, last] as const));
   }
 
   /** Starts a batch for each idle target, or resumes the one that an earlier leader started. */
@@ -189,6 +220,9 @@ export class Mover {
         if (retryMs === RETRY_MS)
           client.context.log.warn({ partition: log, fault: response.fault.code }, 'move refused; retrying');
         client.after(retryMs, () => this.#send(log, target, batch, Math.min(2 * retryMs, RETRY_MS_MAX)));
+        if (response.fault.code !== 'DISK_FULL') return;
+        this.#refused.add(log);
+        for (const end of [...(this.#onRefusal.get(log) ?? [])]) end();
       }
     });
   }
@@ -197,6 +231,7 @@ export class Mover {
     assert(this.#sending.has(record.target), 'only a batch in flight can end');
     this.#owner.propose(record);
     this.#sending.delete(record.target);
+    this.#refused.delete(record.target);
     for (const message of messages) {
       for (const then of this.#callbacks.get(message) ?? []) then();
       this.#callbacks.delete(message);

@@ -231,6 +231,8 @@ export interface ExtensionHost<Entry = unknown> {
   isMovingTo(topic: TopicId): boolean;
   /** Calls back once the pending moves, to all topics by default, are appended. May call back at once. */
   whenMoved(then: () => void, topic?: TopicId): void;
+  /** Like {@link whenMoved}, but does not wait for a full disk. The callback gets the topics that it has not waited for. */
+  whenMovedOrRefused(then: (refused: readonly TopicId[]) => void, topic?: TopicId): void;
   /** A client's message must pass through this before `move`, which applies no plugins or schemas. May call back at once. */
   intercept(
     messages: readonly NewMessage[],

@@ -64,6 +64,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     intercept: (messages, then, origin) => engine.client.intercept(messages, then, origin),
     isMovingTo: (topic) => engine.mover.isMovingTo(topic),
     whenMoved: (then, topic) => engine.mover.whenMoved(then, topic),
+    whenMovedOrRefused: (then, topic) => engine.mover.whenMovedOrRefused(then, topic),
     move: (message, appended) => engine.mover.move(message, appended),
   };
 }

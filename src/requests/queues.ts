@@ -90,7 +90,10 @@ export interface ConsumeRequest extends Call<'consume'> {
 
 /** Lists the messages that the queue holds, from a position on. Without a state, it lists those of any. */
 export interface BrowseRequest extends Call<'browseQueue'> {
-  /** In place of listing messages: the reply has the `count` of these positions that are unfinished. */
+  /**
+   * In place of listing messages: the reply has the `count` of these positions that are unfinished. If it is empty and
+   * `state` is a final one, `count` is that of the jobs in the state whose records wait for disk space.
+   */
   readonly among?: readonly number[];
   readonly state?: MessageState;
   readonly from: number;

@@ -5,7 +5,7 @@ import { fault } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
 import { isUnchecked, resultsTopicOf, tokenOf } from '../../../src/model/job.ts';
 import { retryTopicOf } from '../../../src/model/named-queue.ts';
-import type { HeldMessage } from '../../../src/model/queue.ts';
+import type { HeldMessage, MessageState } from '../../../src/model/queue.ts';
 import { HELD } from '../../../src/model/schedule.ts';
 import type {
   BrowseRequest,
@@ -88,25 +88,48 @@ export class MessageCalls {
   }
 
   *#browse(queue: Queue, request: BrowseRequest, caller: Caller): Task<QueueReply> {
+    if (request.among?.length === 0 && request.state !== undefined)
+      return { call: request.call, messages: [], count: yield* this.#countUnstored(queue, request.state) };
     if (request.among !== undefined)
       return { call: request.call, messages: [], count: request.among.filter((at) => queue.window.find(at)).length };
     yield* this.#catchUp(queue);
     const page = yield* listHeld(this.#engine, queue, request);
     // A dead letter that is missing here because of a redrive must be in its retry topic by now.
     const { name } = queue.ref;
-    if (request.state === undefined && name.endsWith('.dlq'))
-      yield* awaitMoves(this.#engine, [retryTopicOf(name.slice(0, -'.dlq'.length))]);
+    if (request.state === undefined && name.endsWith('.dlq')) {
+      const hasSpace = yield* awaitMoves(this.#engine, [retryTopicOf(name.slice(0, -'.dlq'.length))]);
+      refuseIf(hasSpace ? null : fault('DISK_FULL', 'redriven dead letters are waiting for disk space'));
+    }
     this.#recheck(queue, caller, page.messages);
     return { call: request.call, ...page };
+  }
+
+  /** Unless a disk is full, it waits until the records of the finished jobs are stored, and returns 0. */
+  *#countUnstored(queue: Queue, state: MessageState): Task<number> {
+    if (!queue.settings.jobs || (state !== 'completed' && state !== 'cancelled' && state !== 'failed')) return 0;
+    const topic = state === 'failed' ? queue.settings.deadLetterTopic : resultsTopicOf(queue.ref.name);
+    yield* awaitMoves(this.#engine, [topic]);
+    return this.#engine.mover.lacksSpace ? yield* this.#finder.countUnstored(queue, state) : 0;
   }
 
   *#find(queue: Queue, { call, ids }: FindJobsRequest, caller: Caller): Task<QueueReply> {
     const found = yield* this.#finder.find(queue, ids);
     this.#resumeCancellations(queue, found);
-    const sightings = [...found.values()];
+    const gone = [...found.keys()].filter((id) => found.get(id)?.held === undefined);
+    const topics = gone.length > 0 ? [resultsTopicOf(queue.ref.name), queue.settings.deadLetterTopic] : [];
+    let unstored: ReadonlyMap<string, HeldMessage | null> = new Map();
+    if (!(yield* awaitMoves(this.#engine, topics))) unstored = yield* this.#finder.findUnstored(queue, gone);
+    const sightings: Sighting[] = [];
+    for (const [id, sighting] of found) {
+      const held = unstored.get(id);
+      if (held === null) break;
+      // The id may have been used again by a job whose end is stored.
+      const { record } = sighting;
+      const isEarlier =
+        held?.run && record && !isUnchecked(record) && held.run !== runOf(this.#engine.client.topics, record);
+      sightings.push(held === undefined || isEarlier ? sighting : { ...sighting, held });
+    }
     const messages = sightings.flatMap(({ held }) => held ?? []);
-    if (messages.length < sightings.length)
-      yield* awaitMoves(this.#engine, [resultsTopicOf(queue.ref.name), queue.settings.deadLetterTopic]);
     this.#recheck(queue, caller, messages);
     return {
       call,

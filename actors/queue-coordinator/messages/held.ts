@@ -2,7 +2,7 @@
 import { Page } from '../../../src/core/delivery/index/page.ts';
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
-import { isDeadShelf } from '../../../src/core/delivery/shelves.ts';
+import { isDeadShelf, subjectOf } from '../../../src/core/delivery/shelves.ts';
 import type { Slot } from '../../../src/core/delivery/window.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { JOB } from '../../../src/model/job.ts';
@@ -25,8 +25,22 @@ function stateOfSlot({ state, reason }: Slot): MessageState {
   return state === 'leased' ? 'running' : state === 'delayed' ? 'retrying' : 'waiting';
 }
 
-const stateOnShelf = (shelf: string | undefined): MessageState =>
-  shelf !== undefined && isDeadShelf(shelf) ? 'failed' : 'waiting';
+function stateOnShelf(shelf: string | undefined): MessageState {
+  if (shelf === undefined || !isDeadShelf(shelf)) return 'waiting';
+  const reason = subjectOf(shelf);
+  return reason === 'completed' || reason === 'cancelled' ? reason : 'failed';
+}
+
+const deadShelves = ({ window }: Queue, state: MessageState | undefined): QueueIndex[] =>
+  [...(window.shelves?.dead.byName.values() ?? [])].filter(({ shelf }) => stateOnShelf(shelf) === state);
+
+/** Counts the messages that have ended in this state and wait for the mover, unless they are reported as parked. */
+export function countEnding(queue: Queue, state: MessageState): number {
+  const { window } = queue;
+  const shelves = window.counts.dead === 0 && queue.refused > 0 ? [] : deadShelves(queue, state);
+  const slots = [...window.dead].filter((slot) => stateOfSlot(slot) === state);
+  return shelves.flatMap(({ pieces }) => pieces).reduce((sum, { length }) => sum + length, slots.length);
+}
 
 /** A message of which nothing is known but its state. */
 export function plainlyHeld(message: PublishedMessage, state: MessageState, position = -1): HeldMessage {
@@ -68,7 +82,7 @@ export function* listHeld(
   const indexesOf = () =>
     state === 'waiting'
       ? [window.backlog, ...(window.shelves?.blocked.byName.values() ?? [])]
-      : [...((state === 'failed' && window.shelves?.dead.byName.values()) || [])];
+      : deadShelves(queue, state);
   const entriesFrom = (position: number) =>
     state === undefined
       ? window.from(position)
@@ -98,7 +112,7 @@ export function* cancelHeld(engine: Engine, queue: Queue, position: number, rech
     checkExists(engine, queue);
     recheck();
     const slot = queue.window.get(position);
-    if (found === null || stateOnShelf(found.index?.shelf) === 'failed') return false;
+    if (found === null || stateOnShelf(found.index?.shelf) !== 'waiting') return false;
     if (slot !== undefined && (slot.state === 'dead' || slot.reason === 'completed' || slot.reason === 'cancelled'))
       return false;
     if (slot === undefined && !queue.window.backlog.indexed && engine.full)

@@ -4,6 +4,7 @@
  */
 import { digestOf } from '../../../src/core/delivery/dispatch.ts';
 import { Page } from '../../../src/core/delivery/index/page.ts';
+import type { MovedMessage } from '../../../src/core/delivery/move.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { keyShelf } from '../../../src/core/delivery/shelves.ts';
 import type { Slot } from '../../../src/core/delivery/window.ts';
@@ -11,6 +12,7 @@ import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import {
   isUnchecked,
+  JOB,
   JOBS_PER_REQUEST_MAX,
   type JobOutcome,
   ownIdOf,
@@ -19,7 +21,9 @@ import {
   resultsTopicOf,
   tokenOf,
 } from '../../../src/model/job.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import type { PublishedMessage, StoredMessage } from '../../../src/model/message.ts';
+import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
 import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
 import { Records } from '../../../src/model/record.ts';
 import type { ScheduleHandle } from '../../../src/model/schedule.ts';
@@ -32,7 +36,7 @@ import { homeSchedulerOf, schedulerOf } from '../../scheduler/contract.ts';
 import type { Engine } from '../engine.ts';
 import { runOf } from '../job-records.ts';
 import type { Router } from '../router.ts';
-import { heldMessage, plainlyHeld } from './held.ts';
+import { countEnding, heldMessage, plainlyHeld } from './held.ts';
 import { all, ask, askScheduler, checkExists, pause } from './steps.ts';
 
 export interface Sighting {
@@ -69,6 +73,7 @@ interface FindOptions {
 const SEARCHED_IDS_MAX = 2_000;
 const NO_BATCH = new Uint8Array(0);
 const LOCATED_PER_TURN = 100;
+const UNSTORED_BYTES_MAX = 4 * MIB;
 
 export const isUnfinished = ({ held }: Sighting): boolean =>
   held !== undefined && held.state !== 'completed' && held.state !== 'cancelled' && held.state !== 'failed';
@@ -190,13 +195,17 @@ export class JobFinder {
 
   /** Includes the token of the last job with each id that has ended in this state. */
   *finishedTokens(queue: Queue, state: JobOutcome['state'], ids: readonly string[]): Task<Set<string>> {
+    const tokens = new Set<string>();
+    for (const place of this.#finishedPlaces(queue, state))
+      for (const token of yield* this.#tokensIn(place, ids)) tokens.add(token);
+    return tokens;
+  }
+
+  #finishedPlaces(queue: Queue, state: JobOutcome['state']): Place[] {
     const name = state === 'failed' ? queue.settings.deadLetterTopic : resultsTopicOf(queue.ref.name);
     const topic = this.#engine.client.topics.get(name);
-    const tokens = new Set<string>();
-    for (const place of topic === undefined ? [] : placesOf(topic))
-      if (state === 'failed' || place.partition === RESULT_PARTITIONS[state])
-        for (const token of yield* this.#tokensIn(place, ids)) tokens.add(token);
-    return tokens;
+    const places = topic === undefined ? [] : placesOf(topic);
+    return places.filter(({ partition }) => state === 'failed' || partition === RESULT_PARTITIONS[state]);
   }
 
   *#tokensIn(place: Place, ids: readonly string[]): Task<string[]> {
@@ -209,6 +218,67 @@ export class JobFinder {
       done += answered;
     }
     return tokens.filter((token) => token !== undefined);
+  }
+
+  /** The mover's records of jobs that have ended in this state, by partition. The first `sent` of them are in flight. */
+  #unstored(queue: Queue, state: JobOutcome['state']): { place: Place; messages: MovedMessage[]; sent: number }[] {
+    const isIts = ({ headers }: MovedMessage): boolean =>
+      state !== 'failed' || headerText(headers, DEAD_LETTER.queue) === queue.ref.name;
+    return this.#finishedPlaces(queue, state).map((place) => {
+      const { messages = [], count = 0 } = this.#engine.mover.state.targets.get(place.log) ?? {};
+      return { place, messages: messages.filter(isIts), sent: messages.slice(0, count).filter(isIts).length };
+    });
+  }
+
+  /** Counts the jobs that have ended in this state, and whose records are not in their topic yet. */
+  *countUnstored(queue: Queue, state: JobOutcome['state']): Task<number> {
+    let count = countEnding(queue, state);
+    for (const { place, messages, sent } of this.#unstored(queue, state)) {
+      count += messages.length;
+      const last = messages[sent - 1];
+      if (last === undefined) continue;
+      // The batch in flight may be stored although the mover has not learnt of that.
+      const [stored] = (yield* this.#search(place, { latest: [ownIdOf(last.headers) ?? ''] })).messages;
+      const outcome = headerText(last.headers, JOB.outcome);
+      if (stored && stored.timestamp >= last.timestamp && headerText(stored.headers, JOB.outcome) === outcome)
+        count -= sent;
+    }
+    return count;
+  }
+
+  /** The latest end of each of these jobs that is still in the mover, up to about 4 MiB. Null marks the first beyond that. */
+  *findUnstored(queue: Queue, ids: readonly string[]): Task<Map<string, HeldMessage | null>> {
+    const found = new Map<string, HeldMessage | null>();
+    const wanted = new Set(ids);
+    const latest = new Map<string, readonly [JobOutcome['state'], Place, MovedMessage]>();
+    for (const state of ['failed', 'cancelled', 'completed'] as const)
+      for (const { place, messages } of this.#unstored(queue, state))
+        for (const message of messages) {
+          const jobId = ownIdOf(message.headers) ?? '';
+          if (wanted.has(jobId) && message.timestamp >= (latest.get(jobId)?.[2].timestamp ?? 0))
+            latest.set(jobId, [state, place, message]);
+        }
+    let bytes = 0;
+    for (const jobId of ids.filter((one) => latest.has(one))) {
+      const [state, place, message] = latest.get(jobId) as [JobOutcome['state'], Place, MovedMessage];
+      found.set(jobId, null);
+      if (bytes >= UNSTORED_BYTES_MAX) break;
+      bytes += message.size;
+      const { valueFrom, headers } = message;
+      const source = valueFrom
+        ? yield* wait<StoredMessage | null>((then) => this.#engine.reader.read(valueFrom, then))
+        : message;
+      const outcome: JobOutcome = JSON.parse(headerText(headers, JOB.outcome) ?? '{}');
+      const { attempts = 0, history = '', queuedAt: timestamp = message.timestamp, run } = outcome;
+      found.set(jobId, {
+        ...plainlyHeld(
+          { ...message, ...place, offset: NO_OFFSET, timestamp: id(timestamp), value: source?.value ?? null },
+          state,
+        ),
+        ...{ attempts, history, error: headerText(headers, DEAD_LETTER.error) ?? '', ...(run && { run }) },
+      });
+    }
+    return found;
   }
 
   /** Jobs with ids of their own reach their topic through the mover. */

@@ -87,8 +87,12 @@ export function* askScheduler<R extends SchedulingRequest>(
   return reply as Extract<SchedulingReply, { call: R['call'] }>;
 }
 
-/** Waits until this coordinator's pending moves to the topics have arrived, so that the caller finds them there. */
-export function* awaitMoves({ client, mover }: Engine, topics: readonly (TopicId | string)[]): Task {
+/**
+ * Waits until this coordinator's pending moves to the topics have arrived, so that the caller finds them there.
+ * Returns false if it has not waited for some, because a full disk refuses them.
+ */
+export function* awaitMoves({ client, mover }: Engine, topics: readonly (TopicId | string)[]): Task<boolean> {
+  let hasSpace = true;
   for (const name of topics) {
     const topic = client.topics.get(name);
     if (topic === undefined || !mover.isMovingTo(topic.id)) continue;
@@ -101,8 +105,12 @@ export function* awaitMoves({ client, mover }: Engine, topics: readonly (TopicId
         call?.(outcome);
       };
       const timer = client.after(MOVES_MS_MAX, () => end(false));
-      mover.whenMoved(() => end(true), topic.id);
+      mover.whenMovedOrRefused((refused) => {
+        hasSpace &&= refused.length === 0;
+        end(true);
+      }, topic.id);
     });
     refuseIf(hasArrived ? null : fault('UNAVAILABLE', `topic ${topic.name} does not accept the queue's messages now`));
   }
+  return hasSpace;
 }

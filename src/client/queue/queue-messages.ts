@@ -44,6 +44,7 @@ const PAGE_BYTES = 4 * MIB;
 const READS_MAX = 32;
 const RANK_LENGTH = 3;
 const COUNTED_MAX = 20;
+const FINAL_STATES: readonly MessageState[] = ['completed', 'cancelled', 'failed'];
 
 const compare = (one: readonly number[], other: readonly number[]): number =>
   one.slice(0, RANK_LENGTH).reduce((order, number, index) => order || number - (other[index] ?? 0), 0);
@@ -103,13 +104,31 @@ export class QueueMessages {
   async counts(queue: string, options: CallOptions = {}): Promise<MessageCounts> {
     const view = await this.#open('counts()', queue, options);
     const states = MESSAGE_STATES.filter((state) => view.isJobs || (state !== 'completed' && state !== 'cancelled'));
-    const count = async (state: MessageState) => {
+    const countListed = async (state: MessageState): Promise<number> => {
       let sum = 0;
       for (const source of await sourcesOf(view, state))
         if (source.markers !== undefined && source.count > 0)
           sum += Math.max(0, source.count - (await source.markers()));
         else sum += state === 'failed' ? await countFew(source) : source.count;
-      return [state, sum] as const;
+      return sum;
+    };
+    const count = async (state: MessageState) => {
+      if (!view.isJobs || !FINAL_STATES.includes(state)) return [state, await countListed(state)] as const;
+      // On a full disk, finished jobs wait in their coordinator. The sum is exact if none was stored meanwhile.
+      const request = {
+        call: 'browseQueue',
+        queue: { name: queue },
+        state,
+        among: [],
+        from: 0,
+        messagesMax: 1,
+      } as const;
+      for (let before = -1, reads = 1; ; reads++) {
+        const { count: unstored = 0 } = await view.call(request);
+        const listed = await countListed(state);
+        if (unstored === 0 || listed === before || reads === READS_MAX) return [state, listed + unstored] as const;
+        before = listed;
+      }
     };
     return Object.fromEntries(await Promise.all(states.map(count))) as MessageCounts;
   }
