@@ -46,6 +46,11 @@ const LINK_BYTES = 2_000;
 export const expiresAt = ({ offlineAt, expiry }: Session): number | null =>
   offlineAt === 0 || expiry === NEVER_EXPIRES ? null : offlineAt + expiry * 1_000;
 
+const NO_SPACE_TO_RESUME: Fault = {
+  ...fault('DISK_FULL', 'the session cannot resume while earlier messages wait for disk space'),
+  retryable: false,
+};
+
 export class Lifecycle {
   /** By the name of the connection actor. */
   readonly connected = new Map<string, Session>();
@@ -130,14 +135,23 @@ export class Lifecycle {
     });
   }
 
-  /** Waits for the pending moves, because the connection's next message must not overtake its QoS 2 messages. */
+  /**
+   * Waits for the pending moves, because the connection's next message must not overtake its QoS 2 messages. If a full
+   * disk may hold those up, the client has to connect again: a new connection consumes while its publishes wait.
+   */
   resume(command: ResumeCommand, from: Address, respond: Respond<Resumed>): void {
     const { host } = this.#environment;
     // The sources wait for routing, which must therefore not wait for this connection any longer.
     host.arrivals.forget(from);
     this.#sources.whenReady((unready) => {
-      if (unready === null) host.whenMoved(() => this.#resume(command, from, respond));
-      else respond(refusal(unready));
+      if (unready !== null) respond(refusal(unready));
+      else
+        host.whenMovedOrRefused((refused) => {
+          const { topics, retainedTopic } = this.#sources;
+          if (refused.some((topic) => topic !== retainedTopic && topics.includes(topic)))
+            respond(refusal(NO_SPACE_TO_RESUME));
+          else this.#resume(command, from, respond);
+        });
     });
   }
 

@@ -32,6 +32,7 @@ export function listRetained(
   let first: Retained[] = [];
   const items: RetainedReport[] = [];
   const visit = (entry: Retained): void => {
+    if (entry.offset < 0) return;
     total++;
     if (entry.name > after && first.push(entry) >= 2 * limit) first = first.sort(byName).slice(0, limit);
   };

@@ -303,7 +303,10 @@ export class RetainedStore implements Consumer {
     if (this.#isSweeping) host.after(MOVE_RETRY_MS, () => host.whenMoved(() => this.#deleteStale()));
   }
 
-  /** Visits the messages that match, including all that were acknowledged before the call. */
+  /**
+   * Visits the messages that match, including all that were acknowledged before the call. A message that only the mover
+   * has so far, as on a full disk, has the offset -1.
+   */
   search(filter: string, visit: (entry: Retained) => void, done: (failure: Fault | null) => void): void {
     const match = (): void => this.#searches.enqueue(this.#visit(filter, visit, done));
     const { host } = this.#environment;
@@ -311,15 +314,12 @@ export class RetainedStore implements Consumer {
       host.barrier((failure) => (failure === null ? this.#afterBacklog(match) : done(failure)));
     this.saveNow();
     if (this.#queue === undefined) done(null);
-    else host.whenMoved(catchUp, this.#sources.retainedTopic);
+    else host.whenMovedOrRefused(catchUp, this.#sources.retainedTopic);
   }
 
   *#visit(filter: string, visit: (entry: Retained) => void, done: (failure: null) => void): Generator<void> {
     const { now } = this.#environment;
-    yield* this.#index.match(
-      filter,
-      (entry) => !this.#environment.hasExpired(entry.expiresAt, now) && entry.offset >= 0 && visit(entry),
-    );
+    yield* this.#index.match(filter, (entry) => !this.#environment.hasExpired(entry.expiresAt, now) && visit(entry));
     done(null);
   }
 
