@@ -1,6 +1,8 @@
 /** Hands a published message with `deliverAt` to its scheduler. */
+import { FreeSpace } from '../../src/core/log/free-space.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
+import type { Fault } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { formatHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { ScheduleReply, ScheduleRequest } from '../../src/requests/scheduling.ts';
@@ -30,6 +32,8 @@ export function publishDelayed(
     ...(delayMsAllowed && { delayMsAllowed }),
     ...(delegation && { delegation }),
   };
+  const isTemporary = ({ code, retryable }: Fault): boolean =>
+    code === 'DISK_FULL' ? FreeSpace.of(client.metadata).mayFindRoom(schedulerOf(ask)) : retryable;
   const attempt = (): void =>
     client.ask<SchedulerRequest, SchedulerResponse>(
       leaderAddress(client.metadata, schedulerOf(ask), schedulerAddress),
@@ -37,7 +41,7 @@ export function publishDelayed(
       (response) => {
         if (response.type !== 'refused')
           then({ handle: formatHandle((response.reply as ScheduleReply).handles[0] as ScheduleHandle) });
-        else if (response.fault.retryable && client.context.monotonic() < deadline) client.after(RETRY_MS, attempt);
+        else if (isTemporary(response.fault) && client.context.monotonic() < deadline) client.after(RETRY_MS, attempt);
         else then({ fault: response.fault });
       },
     );
