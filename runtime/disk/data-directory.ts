@@ -13,7 +13,7 @@ import { type FolderLock, isLockName, takeLock } from './lock.ts';
 import type { WriteFence } from './write-fence.ts';
 
 /** Node has it since 20.15. The package is only the fallback, because loading it slows the start. */
-const crc32: typeof zlib.crc32 = zlib.crc32 ?? createRequire(import.meta.url)('@node-rs/crc32').crc32;
+export const crc32: typeof zlib.crc32 = zlib.crc32 ?? createRequire(import.meta.url)('@node-rs/crc32').crc32;
 
 /** Every start raises a folder to this format. It gets a higher one only once its data needs that. */
 const STARTED_FORMAT = 2;

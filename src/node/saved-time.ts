@@ -3,7 +3,9 @@ import { readFileSync } from 'node:fs';
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type BrokerTime, type SavedTime, SKEW_MS_MIN, TICK_MS } from '../../runtime/broker-time.ts';
+import { crc32 } from '../../runtime/disk/data-directory.ts';
 import type { WriteFence } from '../../runtime/disk/write-fence.ts';
+import { checkedText, readChecked } from '../model/checked-text.ts';
 
 const CLOCK_FILE = 'clock.json';
 const SAVE_MS = 60_000;
@@ -26,7 +28,7 @@ export function keepTime(
       Math.abs(saved.at - last.at) >= SAVE_MS ||
       Math.abs(saved.pendingMs - last.pendingMs) + Math.abs(saved.skewMs - last.skewMs) > SKEW_MS_MIN;
     if (!(isDue || isLast) || !time.isSet || fence.state !== 'valid') return;
-    await writeFile(`${path}.new`, JSON.stringify(saved), { mode: 0o640, flush: true });
+    await writeFile(`${path}.new`, checkedText({ ...saved }, crc32), { mode: 0o640, flush: true });
     await rename(`${path}.new`, path);
     last = saved;
   };
@@ -46,10 +48,8 @@ export function keepTime(
 /** A node without a usable file starts from the machine's clock. */
 function readSaved(path: string): SavedTime | null {
   try {
-    const { at, pendingMs, skewMs, steps } = JSON.parse(readFileSync(path, 'utf8')) as SavedTime;
-    const isValid =
-      steps.every(({ length }) => length === 2) && [at, pendingMs, skewMs, ...steps.flat()].every(Number.isFinite);
-    return isValid ? { at, pendingMs, skewMs, steps } : null;
+    const { value, wrong } = readChecked(readFileSync(path, 'utf8'), crc32);
+    return wrong === null ? (value as unknown as SavedTime) : null;
   } catch {
     return null;
   }

@@ -7,7 +7,7 @@
  *
  * Not verified, because they hold no live data: old contents of recycled journal files, and segment bytes that neither
  * the index nor the journal points to. If non-zero they count as `bytesUncovered`, with a note after a clean shutdown.
- * opening.json is not verified either, since the node can fall back to the clock.
+ * opening.json and clock.json are not verified either, since the node can fall back to the clock.
  */
 
 import { crc32 } from '@node-rs/crc32';
@@ -117,7 +117,7 @@ function partitionsOf(files: readonly FoundFile[], journaled: readonly Partition
 function reportUnknownFiles({ files, report }: Verification): void {
   for (const { path } of files) {
     // A running or killed node has a lease file, which holds no data.
-    if (/^(lease\.[0-9a-f]+|audit\.log(\.\d)?|remote\.owner|state-size\.json)$/.test(path)) continue;
+    if (/^(lease\.[0-9a-f]+|audit\.log(\.\d)?|remote\.owner|(state-size|clock)\.json)$/.test(path)) continue;
     if ([IDENTITY_FILE, OPENING_FILE, ...CLUSTER_FILES].includes(path)) continue;
     if (/^(journal|pack-directories|set-aside|partitions\/\d+)\//.test(path)) continue;
     const [folder, name = ''] = path.split('/');
