@@ -41,6 +41,7 @@ const ROUND_INTERVAL_MS = 500;
 const ROUND_TIMEOUT_MS = 5_000;
 /** From this fraction of `unconsumedBytesMax` on, rounds run continuously and sparse records are relocated. */
 const NEAR_LIMIT = 0.75;
+const EARLY_SEGMENTS = 2;
 
 export class UnconsumedRetention {
   readonly #context: Context<Continuation>;
@@ -109,7 +110,11 @@ export class UnconsumedRetention {
     this.#overLimit = this.#bytesFrom(round.counted) - this.#bytesFrom(round.query.end) > this.#bytesMax;
     const { end, dropBefore } = round.query;
     this.#owner.deleteBefore(Math.min(round.lowest, round.isEarly ? end : Math.max(round.expired, dropBefore)));
-    if (round.isEarly) rollToReclaim(this.#owner.log, round.lowest, this.#context.now(), this.#rollsAnySize);
+    const { log } = this.#owner;
+    // Only sealed segments are offered for relocation, so one forgotten message would pin an active one among the first.
+    const unneededTo = log.segments.length <= EARLY_SEGMENTS ? log.logEndOffset : round.lowest;
+    if (round.isEarly)
+      rollToReclaim(log, unneededTo, this.#context.now(), this.#rollsAnySize && round.lowest > (log.active?.base ?? 0));
     this.#pausing = true;
     this.#after(ROUND_INTERVAL_MS, () => {
       this.#pausing = false;
@@ -122,7 +127,7 @@ export class UnconsumedRetention {
     const usual = Math.max(expired, nearLimit ? this.#boundaryKeeping(this.#bytesMax / 4) : 0);
     // Relocation needs space before it frees any. So an early round offers only two segments, of which all coordinators
     // together may copy half.
-    const early = isEarly && identity !== null ? ((log.segments[2] ?? log.active)?.base ?? 0) : 0;
+    const early = isEarly && identity !== null ? ((log.segments[EARLY_SEGMENTS] ?? log.active)?.base ?? 0) : 0;
     const before = Math.max(usual, early);
     const shares = early > usual ? Math.max(1, queueLogs.length) : 1;
     const drops = this.#overLimit && log.settings.unconsumedOverflow === 'drop-oldest';

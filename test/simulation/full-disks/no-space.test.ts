@@ -92,10 +92,10 @@ class Scene {
     );
   }
 
-  /** Leaves no more than the lowest floor. Returns the function that makes room again. */
-  fill(): () => void {
+  /** By default, leaves no more than the lowest floor. Returns the function that makes room again. */
+  fill(freeBytes = 4 * MIB): () => void {
     this.sleep(15_000);
-    const makeRoom = fillDisks(this.cluster, 4 * MIB);
+    const makeRoom = fillDisks(this.cluster, freeBytes);
     this.sleep(5_000);
     return makeRoom;
   }
@@ -331,4 +331,24 @@ for (const standalone of [true, false])
       pull('%RETRY%readers', 0).map(({ body }) => body),
       ['first'],
     );
+  });
+
+for (const mode of ['standalone', 'cluster'])
+  test(`${mode}: one forgotten AMQP message does not keep the space of a purged queue`, (t) => {
+    const scene = new Scene(mode === 'standalone');
+    const { world, nodes } = scene.cluster;
+    const used = (): number[] => nodes.map(({ name }) => world.disk(name).usedBytes);
+    const channel = scene.do(Channel.open(scene.run, 'client', 'confirm.select'));
+    for (const queue of ['old', 'big']) scene.do(channel.call('queue.declare', { queue, durable: true }));
+    for (const [queue, body] of [['old', 'kept'], ...Array(80).fill(['big', 'x'.repeat(100_000)])]) {
+      channel.publish('', queue, body);
+      t.is(scene.do(channel.confirms()).length, 1);
+    }
+    scene.fill(32 * MIB);
+    const before = used();
+    const consumer = scene.do(Channel.open(scene.run, 'consumer'));
+    scene.do(consumer.call('queue.purge', { queue: 'big' }));
+    scene.sleep(15_000);
+    for (const [index, bytes] of used().entries()) t.true((before[index] as number) - bytes > 4 * MIB);
+    t.is(scene.do(scene.do(Channel.open(scene.run, 'reader')).get('old')).length, 1);
   });
