@@ -151,3 +151,17 @@ test('without a controller, the status has its age and names the nodes that have
   t.deepEqual([...new Set(survivor.groups.map(({ health }) => health))], ['unavailable']);
   t.like(ask(scenario, scenario.node(2), 'describeCluster'), { nodes: [], emptyNodes: [2, 3], outage: 'joining' });
 });
+
+needs('ci')('a real node without metadata refuses a login with the reason', async (t) => {
+  const login = { user: 'admin', password: 'a-password-for-this-test' };
+  const cluster = await startCluster({
+    nodes: 2,
+    settings: { 'auth.enabled': true, 'admin.password': login.password },
+  });
+  t.teardown(() => cluster.stop());
+  await Promise.all([cluster.kill(1), cluster.node(2).wipe()]);
+  await cluster.node(2).start();
+  await t.throwsAsync(connect({ server: cluster.node(2).server, ...login, connectTimeoutMs: 8_000 }), {
+    message: /has not joined its cluster, so it knows no accounts/,
+  });
+});

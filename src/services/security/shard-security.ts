@@ -14,6 +14,8 @@ import { identify } from './identify.ts';
 
 const LOAD_POLL_MS = 5;
 const LOAD_MS_MAX = 10_000;
+/** Less than a command waits for its connection, so that it can show the reason. */
+const JOIN_MS_MAX = 3_000;
 
 export type SecurityCall =
   | { readonly type: 'authenticate'; readonly credentials: Credentials; readonly origin: Origin }
@@ -55,6 +57,17 @@ export function shardSecurity(live: LiveSettings, metadata: ShardMetadata, chann
     else respond(failed('OVERLOADED', 'too many logins are in progress'));
   };
 
+  /** A node without metadata may never get any, as when its cluster has no majority. */
+  const logIn = <T>(message: SecurityCall, done: (result: Result<T>) => void): void =>
+    whenLoaded(
+      () => {
+        if (metadata.loaded || !metadata.clustered) call(message, done);
+        else
+          done(failed('UNAVAILABLE', 'the node has not joined its cluster, so it knows no accounts; ask another node'));
+      },
+      metadata.clustered ? JOIN_MS_MAX : 0,
+    );
+
   return {
     enabled: options.enabled,
     audits,
@@ -76,11 +89,11 @@ export function shardSecurity(live: LiveSettings, metadata: ShardMetadata, chann
     revoked: (principal) => policy().revoked(principal),
     authenticate(credentials, origin, done) {
       const anonymous = options.enabled ? null : identify(settings, origin);
-      if (anonymous === null) return call({ type: 'authenticate', credentials, origin }, done);
+      if (anonymous === null) return logIn({ type: 'authenticate', credentials, origin }, done);
       const fault = policy().revoked(anonymous);
       done(fault === null ? ok(anonymous) : { ok: false, fault });
     },
-    sasl: (input, origin, done) => call({ type: 'sasl', input, origin }, done),
+    sasl: (input, origin, done) => logIn({ type: 'sasl', input, origin }, done),
     execute: (request, caller, done) => call({ type: 'execute', request, caller }, done),
     audit(principal, event) {
       if (audits) call({ type: 'audit', principal, event }, () => {});
