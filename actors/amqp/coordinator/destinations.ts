@@ -7,7 +7,7 @@ import { DELAY_MS_MAX, delayOf, withDelayServed } from '../../../src/protocols/a
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import type { AmqpQueue, VirtualHost } from './virtual-host.ts';
 
-type Clock = { now(): number };
+type Clock = { now(): number; readonly time: { restated(deadline: number): number } };
 
 /** Quorum queues tell two priorities apart: up to this one, and above. */
 const ORDINARY_PRIORITY_MAX = 4;
@@ -48,7 +48,7 @@ function ttlOf({ headers, timestamp }: PublishedMessage, clock: Clock): number {
   if (own !== undefined) return own;
   const expiresAt = headerNumber(headers, PROPERTY.expiresAt) ?? FOREVER;
   if (expiresAt === FOREVER) return FOREVER;
-  return expiresAt === timestamp ? 0 : expiresAt - Math.floor(clock.now());
+  return expiresAt === timestamp ? 0 : clock.time.restated(expiresAt) - Math.floor(clock.now());
 }
 
 export function enqueueOptionsOf(

@@ -383,7 +383,12 @@ export class Outbox {
 
   #propertiesOf({ headers, ids }: Outgoing, now: number): Properties {
     const { context } = this.#environment.host;
-    return { ...propertiesOf(headers, now, () => context.count('mqtt_properties_omitted', 1)), subscriptionIds: ids };
+    const expiresAt = expiryOf(headers);
+    const steppedMs = Number.isFinite(expiresAt) ? context.time.restated(expiresAt) - expiresAt : 0;
+    return {
+      ...propertiesOf(headers, now - steppedMs, () => context.count('mqtt_properties_omitted', 1)),
+      subscriptionIds: ids,
+    };
   }
 
   /** Returns false, and writes nothing, if no alias is free or the packet would be too large with one. */

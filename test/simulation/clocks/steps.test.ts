@@ -8,6 +8,8 @@ import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { Run } from '../cluster/run.ts';
+import { Link, persistent } from '../mqtt/client.ts';
+import { mqtt } from '../mqtt/workload.ts';
 import { Broker } from '../queues/broker.ts';
 
 const MINUTE = 60_000;
@@ -242,4 +244,38 @@ test('a cluster follows a lasting step of the majority, also on a node that was 
     [1, 1, 1],
   );
   t.is(deliveries(), 1);
+});
+
+test('an MQTT message that a forward step passes over keeps its remaining lifetime', (t) => {
+  const { settings = {}, listeners = [] } = mqtt;
+  const cluster = new SimulatedCluster({ seed: 1, standalone: true, shards: () => 1, settings, listeners });
+  const run = new Run(cluster);
+  const intervals: unknown[] = [];
+  function* script(): Task {
+    yield* cluster.sleep(1_000);
+    const sender = new Link(run, persistent('sender'));
+    yield* sender.accepted();
+    const properties = { messageExpiryInterval: 3_600 };
+    sender.send({
+      cmd: 'publish',
+      topic: 'a',
+      payload: 'x',
+      qos: 1,
+      messageId: 1,
+      retain: true,
+      dup: false,
+      properties,
+    });
+    yield* cluster.sleep(1_000);
+    for (const node of cluster.nodes) node.clockErrorMs = DAY;
+    yield* cluster.sleep(FOLLOWED_MS);
+    const reader = new Link(run, persistent('reader'), (packet) => {
+      if (packet.cmd === 'publish') intervals.push(Math.floor((packet.properties?.messageExpiryInterval ?? 0) / 60));
+    });
+    yield* reader.accepted();
+    yield* reader.subscribe('a', 1);
+    yield* cluster.sleep(1_000);
+  }
+  cluster.runUntil(cluster.spawn(script()), HOUR, 'the script');
+  t.deepEqual([cluster.violations, intervals], [[], [57]]);
 });
