@@ -193,8 +193,16 @@ class ClockKeeper implements Actor<Inbox> {
     this.#loggedSkewMs = isWrong ? skewMs : 0;
     const fields = { aheadSeconds: secondsOf(skewMs) };
     if (!isWrong) log.info({}, "this machine's clock agrees with the broker's time again");
-    else if (this.#metadata.clustered) log.warn(fields, "this machine's clock is skewed; using the cluster's time");
-    else log.warn(fields, "this machine's clock has stepped; keeping the earlier time in case it returns");
+    else if (this.#metadata.clustered)
+      log.warn(
+        fields,
+        "this machine's clock is skewed; using the cluster's time, which follows a majority of the clocks after two minutes",
+      );
+    else
+      log.warn(
+        fields,
+        "this machine's clock has stepped; the broker's time follows in two minutes, unless the clock returns",
+      );
   }
 }
 

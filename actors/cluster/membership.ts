@@ -237,7 +237,7 @@ class Membership implements Actor<Inbox> {
     if (cause === this.#shownCause) return;
     if (this.#shownCause !== null) context.gauge(`cluster_node_fault.${this.#shownCause}`, 0);
     this.#shownCause = cause;
-    if (cause === null) context.log.info({}, 'this node is sound again');
+    if (cause === null) context.log.info({}, 'this node is healthy again');
     else {
       context.gauge(`cluster_node_fault.${cause}`, 1);
       context.log.warn({ cause }, `this node cannot do its job: ${OUTAGES[cause]}`);
@@ -329,7 +329,10 @@ class Membership implements Actor<Inbox> {
     const removed = [...this.#init.metadata.cluster.nodes.values()].filter(({ state }) => state === 'removed');
     const known = [registration, ...connected, ...refusals, ...removed].map(({ name }) => name);
     const unreachable = seeds.filter((name) => !known.includes(name));
-    context.log.warn({ unreachable, reason: this.#rejection ?? refusals[0]?.detail }, 'waiting to join the cluster');
+    const waitsForQuorum = connected.length > 0 && !RaftStatus.of(this.#init).hasController();
+    const reason =
+      this.#rejection ?? refusals[0]?.detail ?? (waitsForQuorum ? 'no controller has contacted it' : undefined);
+    context.log.warn({ unreachable, reason }, 'waiting to join the cluster');
   }
 
   #warnOfAddresses(): void {

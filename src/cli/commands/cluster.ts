@@ -69,7 +69,8 @@ function statusText(status: ClusterStatus): string {
   const lost = emptyNodes.filter((id) => nodes.some(({ node }) => node === id));
   if (lost.length > 0)
     problems.push(
-      `Nodes that have lost their data: ${lost.join(', ')}. See "After losing a majority for good" in docs/guides/recovery.md.`,
+      `${lost.map((id) => `Node ${id}`).join(', ')} ${lost.length > 1 ? 'have' : 'has'} come back without data. Start the other nodes. ` +
+        'Only if no majority has its data, see "After losing a majority for good" in docs/guides/recovery.md.',
     );
   for (const { node, setAside } of nodes)
     if (setAside)
