@@ -10,6 +10,7 @@ import { EARLIEST_TIME, type ForwardStep, SKEW_MS_MIN, TICK_MS } from '../runtim
 import { supports } from '../src/model/features.ts';
 import type { NodeId } from '../src/model/ids.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
+import { RaftStatus } from './cluster/contract.ts';
 
 interface Reading {
   readonly type: 'time';
@@ -154,7 +155,9 @@ class ClockKeeper implements Actor<Inbox> {
     let majority = ((others.length + 1) >> 1) + 1;
     if (!context.time.isSet) {
       const agree = clocks.some((ms, index) => (clocks[index + majority - 1] ?? Infinity) - ms <= SKEW_MS_MIN);
-      const hasWaited = context.monotonic() - this.#controllingSince >= START_WAIT_MS && this.#peers.length > 0;
+      // A node that is cut off may only have been the controller in its last run.
+      const isElected = RaftStatus.of({ metadata: this.#metadata }).hasController();
+      const hasWaited = isElected && context.monotonic() - this.#controllingSince >= START_WAIT_MS;
       if (!agree && clocks.length <= others.length && !hasWaited) return;
       // The voters may be a minority of the members.
       if (clocks.length < majority) majority = (clocks.length >> 1) + 1;

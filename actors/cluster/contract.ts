@@ -77,7 +77,7 @@ export class RaftStatus {
 
   static readonly #byShard = new WeakMap<ShardMetadata, RaftStatus>();
 
-  static of({ metadata }: ClusterInit): RaftStatus {
+  static of({ metadata }: Pick<ClusterInit, 'metadata'>): RaftStatus {
     const status = RaftStatus.#byShard.get(metadata) ?? new RaftStatus();
     RaftStatus.#byShard.set(metadata, status);
     return status;
