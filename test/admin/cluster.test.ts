@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import anyTest, { type ExecutionContext } from 'ava';
 import { parse, stringify } from 'yaml';
+import { issue } from '../../runtime/net/certificates.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import type { AlertEvent } from '../../src/services/admin/alerts/evaluator.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
@@ -32,9 +33,15 @@ const webhook = createServer(async (request, response) => {
   else received.push(event);
   response.end();
 }).listen(webhookPort, '127.0.0.1');
+const folder = await mkdtemp(join(tmpdir(), 'callboard-certificates-'));
+const authority = issue('test authority');
+const { cert, key } = issue('node', authority);
+const files = { 'cluster.tlsCert': cert, 'cluster.tlsKey': key, 'cluster.tlsCa': authority.cert };
+for (const [setting, text] of Object.entries(files)) await writeFile(join(folder, setting), text);
 const cluster = await startCluster({
   settings: (node) => ({
-    // Shipped rules need the metrics of a plugin and a connector.
+    // Shipped rules need the metrics of a certificate, a plugin and a connector.
+    ...Object.fromEntries(Object.keys(files).map((setting) => [setting, join(folder, setting)])),
     ...(node === 1 &&
       missing('ci', 'prometheus') === null && {
         plugins: example('redact'),
@@ -46,6 +53,7 @@ const cluster = await startCluster({
   }),
 });
 anyTest.after.always(() => cluster.stop().finally(() => webhook.close()));
+anyTest.after.always(() => rm(folder, { recursive: true }));
 let api = apiClient(cluster.node(1).adminUrl);
 
 anyTest.before(async () => {
