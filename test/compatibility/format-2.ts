@@ -19,6 +19,8 @@ export async function startOneNodeCluster(data?: string) {
     settings: {
       ...(data === undefined ? { 'admin.password': ADMIN.password } : { data }),
       'cluster.name': 'recorded',
+      // With the default, a busy machine can take the node out of service, which closes its connections.
+      'cluster.failureTimeoutMs': 20_000,
       'auth.enabled': true,
       'mqtt.port': 0,
       'topics.partitions': 1,

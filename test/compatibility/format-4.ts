@@ -16,6 +16,8 @@ export async function startRecorded(data?: string) {
     settings: {
       ...(data !== undefined && { data }),
       'cluster.name': 'recorded',
+      // With the default, a busy machine can take the node out of service, which closes its connections.
+      'cluster.failureTimeoutMs': 20_000,
       'topics.partitions': 1,
       'topics.retentionMs': -1,
       'groups.offsetRetentionMs': 100 * WINDOW_MS,
