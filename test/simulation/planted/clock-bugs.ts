@@ -1,4 +1,4 @@
-/** Bugs that the clock simulation must catch. */
+/** Bugs that the clock simulation or its scripted tests must catch. */
 import type { PlantedBug } from './bugs.ts';
 
 const workload = 'clocks';
@@ -10,7 +10,7 @@ export const clockBugs: readonly PlantedBug[] = [
     old: 'if (!time.isSet) time.adopt(aheadMs, broker.steps);',
     planted: 'if (!time.isSet) time.adopt(time.skewMs, broker.steps);',
     why: 'a node whose clock is ahead expires what it leads',
-    workload,
+    test: 'test/simulation/clocks/steps.test.ts',
   },
   {
     name: 'clocks: a step counts as age',
