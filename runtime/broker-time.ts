@@ -99,6 +99,18 @@ export class BrokerTime {
     return moved;
   }
 
+  /** Like {@link restated}, and also moves a deadline that lies beyond a step if its message is older than that step. */
+  restatedSince(deadline: number, timestamp: number): number {
+    return Math.max(this.restated(deadline), timestamp < 0 ? 0 : deadline + this.restated(timestamp) - timestamp);
+  }
+
+  /** How much later than {@link restated} the result of {@link restatedSince} can be, for a lifetime of up to a year. */
+  get doubtMs(): number {
+    if (this.#get(STEP_COUNT) === 0) return 0;
+    const since = this.now() - LIFETIME_MS_MAX;
+    return this.steps.reduce((sum, [to, by]) => sum + (to > since && by < LIFETIME_MS_MAX ? by : 0), 0);
+  }
+
   /** The sum of the steps since the start. A running timer must move by as much as this changes. */
   get steppedMs(): number {
     return this.#get(STEPPED);

@@ -7,6 +7,7 @@
 import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import type { CounterName } from '../../runtime/ports.ts';
 import type { DispatchSource, QueueFilter } from '../../src/core/delivery/dispatch.ts';
+import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
 import type { Page } from '../../src/core/delivery/index/page.ts';
 import { isMoveRecord, type MoveRecord } from '../../src/core/delivery/move.ts';
 import type { Queue, QueueEnvironment } from '../../src/core/delivery/queue.ts';
@@ -466,9 +467,16 @@ export class Engine implements QueueEnvironment, DispatchSource {
     }
   }
 
-  restated(expiresAt: number, lifetimeMs: number): number {
+  timestampOf(queue: Queue, { log, logOffset }: IndexEntry): number | null {
+    if (this.client.context.time.doubtMs === 0) return -1;
+    const message = this.reader.lookup(log, logOffset, queue);
+    if (typeof message === 'string') return null;
+    return 'next' in message ? -1 : message.timestamp;
+  }
+
+  restated(expiresAt: number, lifetimeMs: number, timestamp: number): number {
     const { time } = this.client.context;
-    return lifetimeMs < 0 ? time.restated(expiresAt) : expiresAt + time.stepsWithin(lifetimeMs);
+    return lifetimeMs < 0 ? time.restatedSince(expiresAt, timestamp) : expiresAt + time.stepsWithin(lifetimeMs);
   }
 
   beginTurn(): void {

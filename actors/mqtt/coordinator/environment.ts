@@ -58,9 +58,15 @@ export class Environment {
     this.metadata = init.requests.metadata;
   }
 
-  /** Whether a message's expiry has passed. A forward step of the clock does not count. */
+  /** Whether an expiry has passed, however old its message is. The outbox decides the rest by the message's timestamp. */
   hasExpired(expiresAt: number, now: number): boolean {
-    return expiresAt < now && this.host.context.time.restated(expiresAt) < now;
+    return expiresAt < now && this.latestExpiry(expiresAt) < now;
+  }
+
+  /** A forward step of the clock does not count towards a message's lifetime. */
+  latestExpiry(expiresAt: number): number {
+    const { time } = this.host.context;
+    return Math.max(time.restated(expiresAt), expiresAt + time.doubtMs);
   }
 
   get now(): number {

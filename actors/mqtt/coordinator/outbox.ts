@@ -354,7 +354,7 @@ export class Outbox {
     const resentId = isOwn ? this.#toResend?.get(position) : undefined;
     if (resentId !== undefined) this.#toResend?.delete(position);
     const packetId = qos === 0 ? 0 : (resentId ?? this.#inflight.freeId(this.borrowed));
-    const hasExpired = resentId === undefined && this.#environment.hasExpired(expiryOf(message.headers), now); // [MQTT-3.3.2-5]
+    const hasExpired = resentId === undefined && expiryOf(message.headers) < now && this.#expiryOf(message) < now; // [MQTT-3.3.2-5]
     const dup = resentId !== undefined || (qos === 1 && message.isRepeated === true);
     const isSent = !hasExpired && this.#encode(message, packetId, dup, now);
     if (isSent && qos === 1 && resentId === undefined) this.#started++;
@@ -381,10 +381,16 @@ export class Outbox {
     return isSent;
   }
 
-  #propertiesOf({ headers, ids }: Outgoing, now: number): Properties {
+  /** A forward step of the clock does not count towards a message's lifetime. */
+  #expiryOf({ headers, timestamp }: Outgoing): number {
+    return this.#environment.host.context.time.restatedSince(expiryOf(headers), timestamp);
+  }
+
+  #propertiesOf(message: Outgoing, now: number): Properties {
+    const { headers, ids } = message;
     const { context } = this.#environment.host;
     const expiresAt = expiryOf(headers);
-    const steppedMs = Number.isFinite(expiresAt) ? context.time.restated(expiresAt) - expiresAt : 0;
+    const steppedMs = Number.isFinite(expiresAt) ? this.#expiryOf(message) - expiresAt : 0;
     return {
       ...propertiesOf(headers, now - steppedMs, () => context.count('mqtt_properties_omitted', 1)),
       subscriptionIds: ids,

@@ -294,7 +294,7 @@ export class RetainedStore implements Consumer {
     const all = this.#index.stale(
       now,
       (storedIn) => host.topics.get(storedIn) !== undefined,
-      (expiresAt) => host.context.time.restated(expiresAt),
+      (expiresAt) => this.#environment.latestExpiry(expiresAt),
     );
     const stale = this.#sources.retainedTopic === undefined ? [] : takeNext(all, EXPIRED_PER_STEP);
     let failure: Fault | null = null;

@@ -210,7 +210,7 @@ export class Dispatch {
       if (passes === 'loading') return passes;
       if (passes === false) window.finish(slot);
       else if (slot.state !== 'ready' && !this.#continuesRun(slot)) continue;
-      else if (queue.deadlineOf(expiresAt) < now) queue.discard(slot, 'expired');
+      else if (queue.deadlineOf(expiresAt, message.timestamp) < now) queue.discard(slot, 'expired');
       else if (window.keyLimit?.admits(slot) === false) {
         window.setWaiting(slot, 'blocked');
         this.#steps += BLOCKING_STEPS;

@@ -29,7 +29,9 @@ export interface QueueEnvironment {
   /** Unix ms. It does not advance between the routing of a message and the first attempt to deliver it. */
   readonly now: number;
   /** Moves an expiry behind the clock's forward steps. The lifetime is negative if it is unknown. */
-  restated(expiresAt: number, lifetimeMs: number): number;
+  restated(expiresAt: number, lifetimeMs: number, timestamp: number): number;
+  /** Reads the timestamp only if a step makes it matter, and is -1 otherwise. After null, it wakes the queue. */
+  timestampOf(queue: Queue, entry: IndexEntry): number | null;
   /** All nodes can read spilled indexes. Until then, indexes take queue memory. */
   readonly spills: boolean;
   /** Spilling fails, as it does on a full disk. */
@@ -399,8 +401,8 @@ export class Queue {
   }
 
   /** When a message with this expiry really expires. 0 stands for never. */
-  deadlineOf(expiresAt: number): number {
-    return expiresAt === 0 ? NEVER : this.#environment.restated(expiresAt, this.settings.messageTtlMs);
+  deadlineOf(expiresAt: number, timestamp = -1): number {
+    return expiresAt === 0 ? NEVER : this.#environment.restated(expiresAt, this.settings.messageTtlMs, timestamp);
   }
 
   #expiryAfter(ttlMs: number): number {
@@ -805,6 +807,11 @@ export class Queue {
       // A message whose last moment is now has had its chance in the dispatch before this call.
       const deadline = this.deadlineOf(entry.expiresAt);
       if (deadline > now) return deadline;
+      if (!(entry instanceof Page) && this.settings.messageTtlMs < 0 && this.remains === undefined) {
+        const timestamp = this.#environment.timestampOf(this, entry);
+        if (timestamp === null) break;
+        if (this.deadlineOf(entry.expiresAt, timestamp) > now) return this.deadlineOf(entry.expiresAt, timestamp);
+      }
       if (!this.#discardHead(entry, 'expired')) break;
     }
     return NEVER;

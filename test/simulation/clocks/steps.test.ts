@@ -4,6 +4,7 @@ import { crc32c } from '../../../src/client/checksum.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
@@ -246,36 +247,59 @@ test('a cluster follows a lasting step of the majority, also on a node that was 
   t.is(deliveries(), 1);
 });
 
-test('an MQTT message that a forward step passes over keeps its remaining lifetime', (t) => {
-  const { settings = {}, listeners = [] } = mqtt;
-  const cluster = new SimulatedCluster({ seed: 1, standalone: true, shards: () => 1, settings, listeners });
-  const run = new Run(cluster);
-  const intervals: unknown[] = [];
-  function* script(): Task {
-    yield* cluster.sleep(1_000);
-    const sender = new Link(run, persistent('sender'));
-    yield* sender.accepted();
-    const properties = { messageExpiryInterval: 3_600 };
-    sender.send({
-      cmd: 'publish',
-      topic: 'a',
-      payload: 'x',
-      qos: 1,
-      messageId: 1,
-      retain: true,
-      dup: false,
-      properties,
-    });
-    yield* cluster.sleep(1_000);
-    for (const node of cluster.nodes) node.clockErrorMs = DAY;
-    yield* cluster.sleep(FOLLOWED_MS);
-    const reader = new Link(run, persistent('reader'), (packet) => {
-      if (packet.cmd === 'publish') intervals.push(Math.floor((packet.properties?.messageExpiryInterval ?? 0) / 60));
-    });
-    yield* reader.accepted();
-    yield* reader.subscribe('a', 1);
-    yield* cluster.sleep(1_000);
-  }
-  cluster.runUntil(cluster.spawn(script()), HOUR, 'the script');
-  t.deepEqual([cluster.violations, intervals], [[], [57]]);
+for (const stepMs of [DAY, 59 * MINUTE])
+  test(`an MQTT message keeps its remaining lifetime after a forward step of ${stepMs / MINUTE} minutes`, (t) => {
+    const { settings = {}, listeners = [] } = mqtt;
+    const cluster = new SimulatedCluster({ seed: 1, standalone: true, shards: () => 1, settings, listeners });
+    const run = new Run(cluster);
+    const intervals: unknown[] = [];
+    function* script(): Task {
+      yield* cluster.sleep(1_000);
+      const sender = new Link(run, persistent('sender'));
+      yield* sender.accepted();
+      const properties = { messageExpiryInterval: 3_600 };
+      sender.send({
+        cmd: 'publish',
+        topic: 'a',
+        payload: 'x',
+        qos: 1,
+        messageId: 1,
+        retain: true,
+        dup: false,
+        properties,
+      });
+      yield* cluster.sleep(1_000);
+      for (const node of cluster.nodes) node.clockErrorMs = stepMs;
+      yield* cluster.sleep(FOLLOWED_MS);
+      const reader = new Link(run, persistent('reader'), (packet) => {
+        if (packet.cmd === 'publish') intervals.push(Math.floor((packet.properties?.messageExpiryInterval ?? 0) / 60));
+      });
+      yield* reader.accepted();
+      yield* reader.subscribe('a', 1);
+      yield* cluster.sleep(1_000);
+    }
+    cluster.runUntil(cluster.spawn(script()), HOUR, 'the script');
+    t.deepEqual([cluster.violations, intervals], [[], [57]]);
+  });
+
+test("a forward step does not shorten a message's own expiry, nor lengthen that of a later message", (t) => {
+  const scene = new Scene(t, 0);
+  const { broker } = scene;
+  const topic = scene.do(broker.createTopic('expiring'));
+  const queue = { name: 'expiring' };
+  scene.do(broker.call({ call: 'declareQueue', queue }));
+  scene.do(broker.call({ call: 'bind', queue, topic: topic.id }));
+  const publish = (lifetimeMs: number): void => {
+    const headers = [textHeader(PROPERTY.expiresAt, scene.node.time.now() + lifetimeMs)];
+    scene.do(broker.send([{ topic: topic.id, key: null, value: Buffer.from('x'), headers }]));
+  };
+  const readyAfter = (ms: number): number => {
+    scene.wait(ms);
+    return scene.do(broker.call({ call: 'describeQueue', queue })).report.ready;
+  };
+  publish(5 * MINUTE);
+  scene.step(2 * MINUTE);
+  t.deepEqual([readyAfter(290_000), readyAfter(20_000)], [1, 0]);
+  publish(10_000);
+  t.deepEqual([readyAfter(5_000), readyAfter(10_000)], [1, 0]);
 });
