@@ -60,6 +60,8 @@ export const FEATURES = {
   replicationBatches: { title: 'batches of replication messages', level: 8 },
   /** Also the shift of a schedule, which earlier releases ignore. */
   agreedTime: { title: "the cluster's time", level: 8 },
+  /** Also the shelves of messages that wait for a retry, in any native queue. */
+  ownedJobs: { title: 'this feature of jobs', level: 8, format: 8, marker: '8/owned-jobs' },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;
