@@ -28,6 +28,7 @@ interface Wanted extends Hits {
 /** After this many batches, or with this much found for later ids, a reply covers only the ids so far. */
 const READS_MAX = 256;
 const HELD_BYTES_MAX = 4 * MIB;
+const HITS_MAX = 16;
 
 const isIn = ({ range: [from = 0, end = Infinity] = [] }: Wanted, offset: number): boolean =>
   offset >= from && offset < end;
@@ -58,6 +59,12 @@ export class LatestSearch {
     const { call, topic, partition } = this.#ask;
     const end = yield* this.#replica.offsetAt('end', true);
     const begin = yield* findHits({ replica: this.#replica, crc32c: this.#crc32c, indexed, onGap }, this.#wanted, end);
+    if (this.#ask.hits) {
+      const hits = this.#wanted.flatMap(({ hits }) =>
+        hits.length > HITS_MAX ? [[hits[0] as number, hits.at(-1) as number]] : hits.map((hit) => [hit]),
+      );
+      return { call, messages: [], hits, answered: this.#wanted.length };
+    }
     for (const wanted of this.#wanted)
       if (wanted.range) wanted.hits = wanted.hits.filter((hit) => hit >= begin && isIn(wanted, hit)).reverse();
     let bytes = 0;

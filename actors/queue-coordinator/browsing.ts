@@ -1,6 +1,7 @@
 /** Reads and moves a queue's messages by position, outside of delivery. */
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
+import { ASIDE_START } from '../../src/core/delivery/aside.ts';
 import { LANE_POSITIONS, laneOf } from '../../src/core/delivery/backlog.ts';
 import { deliveryOf } from '../../src/core/delivery/dispatch.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
@@ -36,10 +37,10 @@ export interface Browsing {
 export function lookupEntry(
   reader: RecordReader,
   queue: Queue,
-  { log, logOffset }: IndexEntry,
+  { position, log, logOffset }: IndexEntry,
   waiter: Waiter,
 ): Lookup {
-  return queue.window.backlog.indexed
+  return queue.window.backlog.indexed || position >= ASIDE_START
     ? reader.lookupCommitted(log, logOffset, waiter)
     : reader.lookup(log, logOffset, waiter);
 }
@@ -60,6 +61,7 @@ export function browse(
       // Only its log knows where a partition queue ends.
       const isAtEnd = (): boolean =>
         !queue.window.backlog.indexed &&
+        queue.window.asideFrom === Number.POSITIVE_INFINITY &&
         !(entry instanceof Page) &&
         reader.lookup(entry.log, entry.logOffset, waiter) === 'end';
       if (count >= messagesMax || bytes >= PEEK_BYTES) {
@@ -72,10 +74,10 @@ export function browse(
         return false;
       }
       const found = lookupEntry(reader, queue, entry, waiter);
-      if (found === 'end') break;
       if (found === 'loading') return false;
-      cursor.position = entry.position + 1;
-      if (!('next' in found)) {
+      cursor.position = found === 'end' ? ASIDE_START : entry.position + 1;
+      if (found === 'end') entries = entriesFrom(ASIDE_START);
+      else if (!('next' in found)) {
         visit(found, entry);
         count++;
         bytes += contentBytes(found);
@@ -105,7 +107,7 @@ export function peek(
     browsing,
     () => then(messages),
     (message, entry) => {
-      const deliveries = window.get(entry.position)?.deliveries ?? 0;
+      const deliveries = (window.get(entry.position) ?? entry.past)?.deliveries ?? 0;
       messages.push(deliveryOf(message, entry, 0, deliveries, deliveries > 0));
     },
   );

@@ -3,8 +3,9 @@
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { keyOf } from '../../src/core/delivery/queue-state.ts';
+import { WORKER_CLOSED } from '../../src/model/attempt-history.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
-import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, failed, fault, MOVED, ok, type Result } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { readsValue } from '../../src/model/filter/filter.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
@@ -76,6 +77,12 @@ export class QueueCalls {
       if (invalid === null) this.#locate(request, caller);
       else caller.respond(invalid);
     }
+  }
+
+  /** Sends the waiting polls to the coordinator's successor. */
+  redirectPolls(): void {
+    this.consumers.redirectAcquires();
+    this.#messages.dismissWatchers(MOVED);
   }
 
   #command({ extension: name, command }: RequestOf<'queueCommand'>, { from, respond, commit }: Caller): void {
@@ -232,13 +239,15 @@ export class QueueCalls {
         else this.#catchUp(queue, caller, () => consumers.acquire(queue, request, caller));
         break;
       case 'settle':
-        if (queue.settings.jobs) this.#messages.settleJobs(queue, request, caller);
+        if (queue.settings.jobs && !request.silent) this.#messages.settleJobs(queue, request, caller);
         else settle(this.#engine, queue, request, caller);
         break;
       case 'browseQueue':
       case 'changeMessage':
       case 'findJobs':
       case 'addJobs':
+      case 'confirmJobs':
+      case 'awaitJobs':
         this.#messages.handle(queue, request, caller);
         break;
       case 'consume':
@@ -256,7 +265,7 @@ export class QueueCalls {
         if (call === 'releaseLeases' || request.abandoned) consumers.withholdUnsent(queue, request.owner);
         for (const owner of [request.owner, boundOwner(from, request.owner)]) {
           consumers.cancelAcquires(queue, owner);
-          if (call === 'releaseLeases') queue.release(owner);
+          if (call === 'releaseLeases') queue.release(owner, queue.settings.jobs ? WORKER_CLOSED : undefined);
         }
         commit({ call });
         break;

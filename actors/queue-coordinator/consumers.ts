@@ -2,6 +2,7 @@
 
 import type { Address } from '../../runtime/actor.ts';
 import type { Consumer } from '../../src/core/delivery/consumer.ts';
+import { digestOf } from '../../src/core/delivery/dispatch.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import type { Principal } from '../../src/model/access.ts';
 import { assert } from '../../src/model/assert.ts';
@@ -48,6 +49,10 @@ const CONSUMERS_PER_QUEUE_MAX = 10_000;
 const CONSUMER_BYTES = 2_500;
 /** How long after its `waitMs` an acquire still waits for a read. */
 const READ_GRACE_MS = 2_000;
+const NAME_BYTES = 60;
+const encoder = new TextEncoder();
+
+const bytesOf = ({ names }: Consumer): number => CONSUMER_BYTES + NAME_BYTES * (names?.size ?? 0);
 
 /** The owner of a connection-bound lease. */
 export const boundOwner = ({ name, incarnation }: Address, consumer = ''): string =>
@@ -138,6 +143,8 @@ export class Consumers {
       wholeBatches: raw,
       uncommitted: request.uncommitted === true,
       takesRuns: request.takesRuns === true,
+      reportsStarts: request.reportsStarts === true,
+      names: request.names && new Set(request.names.map((name) => digestOf(encoder.encode(name)))),
       denial: recheck,
       deliver: (messages, stored) =>
         close({ ...empty, leases: leasesOf(messages), ...(raw ? { batches: batchesOf(stored) } : { messages }) }),
@@ -214,8 +221,10 @@ export class Consumers {
     if (sender === undefined || (incarnation !== 0 && incarnation !== sender.address.incarnation)) return;
     this.#senders.delete(name);
     sender.isClosed = true;
-    for (const [consumer, queue] of sender.consumers) queue.unsubscribe(consumer);
-    this.#engine.state.charge(-CONSUMER_BYTES * sender.consumers.size);
+    for (const [consumer, queue] of sender.consumers) {
+      queue.unsubscribe(consumer);
+      this.#engine.state.charge(-bytesOf(consumer));
+    }
     const prefix = boundOwner(sender.address);
     for (const id of sender.bound)
       this.#engine.state.queues.get(id)?.releaseWhere(({ owner, until }) => until === 0 && owner.startsWith(prefix));
@@ -231,7 +240,7 @@ export class Consumers {
       return fault('GROUP_FULL', `queue ${queue.ref.name} has ${CONSUMERS_PER_QUEUE_MAX} consumers`);
     const sender = this.#senderOf(from);
     sender.consumers.set(consumer, queue);
-    this.#engine.state.charge(CONSUMER_BYTES);
+    this.#engine.state.charge(bytesOf(consumer));
     if (!consumer.leaseMs) sender.bound.add(queue.id);
     queue.subscribe(consumer);
     return null;
@@ -249,7 +258,7 @@ export class Consumers {
   }
 
   #remove(from: Address, consumer: Consumer, queue: Queue): void {
-    if (this.#senders.get(from.name)?.consumers.delete(consumer)) this.#engine.state.charge(-CONSUMER_BYTES);
+    if (this.#senders.get(from.name)?.consumers.delete(consumer)) this.#engine.state.charge(-bytesOf(consumer));
     queue.unsubscribe(consumer);
   }
 }

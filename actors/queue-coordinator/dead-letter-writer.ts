@@ -2,15 +2,24 @@
 
 import { denyIndirect, moveRights } from '../../src/core/access/indirect.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
+import type { Slot } from '../../src/core/delivery/window.ts';
 import type { Principal, Security } from '../../src/model/access.ts';
 import { storageRefusal } from '../../src/model/app.ts';
 import { withAttempt } from '../../src/model/attempt-history.ts';
 import { deadLetterRetention, originHeaders } from '../../src/model/derived-topics.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionIndex } from '../../src/model/ids.ts';
-import { REPORT_BYTES_MAX, REPORTS_BYTES_MAX, RESULT_PARTITIONS, resultsTopicOf } from '../../src/model/job.ts';
+import {
+  addressOf,
+  JOB,
+  REPORT_BYTES_MAX,
+  REPORTS_BYTES_MAX,
+  RESULT_PARTITIONS,
+  type ReportEvent,
+  resultsTopicOf,
+} from '../../src/model/job.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
-import type { MessageContent, RecordLocation, StoredMessage } from '../../src/model/message.ts';
+import type { MessageContent, NewMessage, RecordLocation, StoredMessage } from '../../src/model/message.ts';
 import { writeRefusal } from '../../src/model/mirror/link.ts';
 import { definitionOf, type QueueDefinition } from '../../src/model/named-queue.ts';
 import { DEAD_LETTER, PROPERTY, textHeader } from '../../src/model/properties.ts';
@@ -107,12 +116,18 @@ export class DeadLetterWriter {
   }
 
   /** Stores a report on an attempt that has not finished its job. The job goes on even if that is refused. */
-  writeReport(queue: Queue, job: RecordLocation, attempt: number, report: Uint8Array): void {
+  writeReport(queue: Queue, job: RecordLocation, attempt: number, report: Uint8Array, event: ReportEvent): void {
     const name = resultsTopicOf(queue.ref.name);
     const { topics, context } = this.#client;
     const topic = topics.get(name);
-    const source = topics.ownerOf(job.log)?.topic.id;
-    if (source === undefined) return;
+    const owner = topics.ownerOf(job.log);
+    if (owner === undefined) return;
+    const source = owner.topic.id;
+    const address = addressOf(owner.topic.name, { partition: owner.index, offset: job.logOffset });
+    const withEvent = ({ headers, ...record }: NewMessage): NewMessage => ({
+      ...record,
+      headers: [...headers, textHeader(JOB.event, event), textHeader(JOB.source, address)],
+    });
     const refusal =
       this.#deny(queue, { topic: source }, name) ??
       (topic === undefined
@@ -120,8 +135,14 @@ export class DeadLetterWriter {
           fault('UNKNOWN_TOPIC', `topic ${name} does not exist`))
         : (writeRefusal(topic) ??
           storageRefusal(this.#client.metadata.documents, topic.name) ??
-          this.#mover.move(reportRecord(topic.id, runOf(this.#client.topics, job), attempt, report))));
+          this.#mover.move(withEvent(reportRecord(topic.id, runOf(topics, job), attempt, report)))));
     if (refusal !== null) noteRefusal(context, 'dead_letter', queue.ref.name, refusal);
+  }
+
+  /** Its attempt is 0, so that it does not hide the worker's latest report. */
+  writeStall(queue: Queue, { entry, deliveries }: Slot): void {
+    const report = new TextEncoder().encode(JSON.stringify({ attempt: deliveries }));
+    if (this.takesReports(queue)) this.writeReport(queue, entry, 0, report, 'stalled');
   }
 
   #refuse(queue: Queue, refusal: Fault, uncreated?: Target): 'refused' {

@@ -3,7 +3,9 @@ import type { Timer } from '../../runtime/actor.ts';
 import { declarersOf } from '../../src/core/access/indirect.ts';
 import { Dispatch } from '../../src/core/delivery/dispatch.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
+import { releaseDue, setAside, unshelve } from '../../src/core/delivery/setting-aside.ts';
 import { tendShelves } from '../../src/core/delivery/shelving.ts';
+import type { Slot } from '../../src/core/delivery/window.ts';
 import { APP_DOCUMENTS } from '../../src/model/app.ts';
 import type { Engine } from './engine.ts';
 
@@ -71,6 +73,7 @@ export class Dispatcher {
     else {
       this.#cancelTimer(queue);
       this.#engine.turns.leave(queue);
+      if (queue.settings.jobs) this.#engine.jobs?.deleted(queue);
     }
   }
 
@@ -84,25 +87,31 @@ export class Dispatcher {
       const denied = consumer.denial?.();
       if (denied) consumer.cancelled(denied);
     }
-    let wakeAt = NEVER;
+    let wakeAt = releaseDue(queue, this.#engine);
+    let passed: ReadonlySet<Slot> | null = null;
     // A request that does not wait must find the messages whose turn has come.
     if (window.shelves?.due.size || window.keyLimit?.due.size) {
       tendShelves(queue, this.#engine);
     }
     if (queue.consumers.length > 0 && !queue.isTrimming) {
-      const end = new Dispatch(queue, this.#engine).run();
+      const dispatch = new Dispatch(queue, this.#engine);
+      const end = dispatch.run();
       if (end !== 'drained' && (queue.ready > 0 || !window.backlog.indexed)) init.recordCache.keepTail();
       if (end === 'yield') queue.wake();
-      else if (end === 'throttled') wakeAt = Math.ceil(queue.resumesAt);
+      else if (end === 'throttled') wakeAt = Math.min(wakeAt, Math.ceil(queue.resumesAt));
       else if (end === 'drained' && window.size > 0 && this.#engine.isOverdrawn) {
-        wakeAt = this.#engine.now + MEMORY_POLL_MS;
+        wakeAt = Math.min(wakeAt, this.#engine.now + MEMORY_POLL_MS);
         init.queueBudget.refusal('QUEUE_FULL', 'more unacknowledged messages');
       }
       if (!state.has(queue)) return;
+      if (dispatch.wanted !== null) unshelve(queue, dispatch.wanted.shelf, dispatch.wanted.count, this.#engine);
+      passed = dispatch.passed;
     }
     const size = window.size;
+    setAside(queue, passed, this.#engine);
     wakeAt = Math.min(wakeAt, this.#trim(queue));
     tendShelves(queue, this.#engine);
+    if (queue.settings.jobs) wakeAt = Math.min(wakeAt, this.#engine.jobs?.tend(queue) ?? NEVER);
     wakeAt = Math.min(wakeAt, this.#moveDead(queue), window.nextDeadline);
     if (window.counts.parked > 0 && queue.settings.deadLetterTopic !== '')
       wakeAt = Math.min(wakeAt, this.#retryRefused(queue));
@@ -174,9 +183,11 @@ export class Dispatcher {
       if (this.#moves >= MOVES_PER_COMMIT) this.#engine.whenCommitted(() => this.#resumeMoves());
       if (outcome === 'refused' && queue.window.counts.parked === 0)
         this.#refusedUnder.set(queue, this.#conditionsOf(queue));
+      if (outcome !== 'refused' && queue.settings.jobs && !('next' in message))
+        this.#engine.jobs?.ended(queue, message, null);
       if (outcome === 'refused') queue.window.transition(slot, 'parked');
       else if (reason === 'completed') queue.window.finish(slot);
-      else queue.finish(slot, outcome === 'moved' ? 'deadLettered' : 'dropped');
+      else queue.finish(slot, outcome === 'moved' && reason !== 'cancelled' ? 'deadLettered' : 'dropped');
       queue.wake();
     }
     return NEVER;

@@ -13,7 +13,7 @@ import { isMoveRecord, type MoveRecord } from '../../src/core/delivery/move.ts';
 import type { Queue, QueueEnvironment } from '../../src/core/delivery/queue.ts';
 import { type QueueRecord, QueueState } from '../../src/core/delivery/queue-state.ts';
 import type { Lookup, RecordCache } from '../../src/core/delivery/record-cache.ts';
-import type { IndexChange } from '../../src/core/delivery/window.ts';
+import type { IndexChange, Slot } from '../../src/core/delivery/window.ts';
 import type { Principal } from '../../src/model/access.ts';
 import { assert } from '../../src/model/assert.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
@@ -23,7 +23,7 @@ import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
-import type { QueueRef, QueueSettings, QueueTotals } from '../../src/model/queue.ts';
+import type { MessageState, QueueRef, QueueSettings, QueueTotals } from '../../src/model/queue.ts';
 import { mergeQueueSettings, overriddenSettings } from '../../src/model/queue-settings.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
@@ -69,6 +69,15 @@ export type CoordinatorRecord =
   | NoteRecord
   | { readonly type: 'extension'; readonly name: string; readonly record: unknown };
 
+/** What a job queue needs besides the rules of any queue. */
+export interface JobHooks {
+  /** Called whenever the queue is served, before its finished jobs leave. Returns when to call again, in Unix ms. */
+  tend(queue: Queue): number;
+  /** The job leaves the queue, or is cancelled while it runs. Its state is null if it leaves no record. */
+  ended(queue: Queue, message: StoredMessage, state: MessageState | null, slot?: Slot): void;
+  deleted(queue: Queue): void;
+}
+
 /** How long changes that no response waits for may stay unlogged. */
 const QUEUE_CHECKPOINT_MS = 50;
 const OFFSET_CHECKPOINT_MS = 1_000;
@@ -110,6 +119,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly deadLetters: DeadLetterWriter;
   readonly arrivals: Arrivals;
   readonly extensions = new Map<string, QueueExtension>();
+  jobs: JobHooks | undefined;
   /** Queues to dispatch at the end of the turn. */
   touched = new Set<Queue>();
   /** Metrics must not count replayed events again. */
@@ -133,6 +143,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly #committed: (() => void)[][] = [];
   readonly #sparse: SparseReads = new SparseReads(this);
   readonly #waitingToShelve = new Set<Queue>();
+  readonly #waitingToExtend = new Set<Queue>();
+  readonly #atEndOfTurn: (() => void)[] = [];
   #mustCheckpoint = false;
   #checkpointing = false;
 
@@ -199,11 +211,35 @@ export class Engine implements QueueEnvironment, DispatchSource {
     return this.init.queueBudget.checkShare(withMargin, 'QUEUE_FULL') !== null;
   }
 
-  isCrowding({ window, runAs }: Queue): boolean {
+  isCrowding(queue: Queue): boolean {
+    const { window } = queue;
+    return !this.hasRoomFor(queue, FREE_PER_QUEUE_BYTE * (window.memoryBytes + (this.spills ? 0 : window.indexBytes)));
+  }
+
+  /** Whether queue memory, and the share of the queue's user, have this much room. */
+  hasRoomFor({ runAs }: Queue, bytes: number): boolean {
     const { queueBudget } = this.init;
-    const bytes = FREE_PER_QUEUE_BYTE * (window.memoryBytes + (this.spills ? 0 : window.indexBytes));
-    if (bytes > queueBudget.freeBytes) return true;
-    return runAs !== undefined && queueBudget.checkShare(this.security.allowance(runAs), 'QUEUE_FULL', bytes) !== null;
+    if (bytes > queueBudget.freeBytes) return false;
+    return runAs === undefined || queueBudget.checkShare(this.security.allowance(runAs), 'QUEUE_FULL', bytes) === null;
+  }
+
+  mayExtend(queue: Queue): boolean {
+    if (queue.isExtended) return true;
+    if (!supports(this.client.metadata.cluster, 'ownedJobs')) return false;
+    if (this.features.enable('ownedJobs', this.#wakeToExtend)) {
+      queue.isExtended = true;
+      queue.noteExtension();
+    } else this.#waitingToExtend.add(queue);
+    return queue.isExtended;
+  }
+
+  readonly #wakeToExtend = (): void => {
+    for (const queue of this.#waitingToExtend) queue.wake();
+    this.#waitingToExtend.clear();
+  };
+
+  stalled(queue: Queue, slot: Slot): void {
+    if (queue.settings.jobs) this.deadLetters.writeStall(queue, slot);
   }
 
   mayShelve(queue: Queue): boolean {
@@ -426,6 +462,11 @@ export class Engine implements QueueEnvironment, DispatchSource {
     this.awaitingCommit++;
   }
 
+  /** Lets one callback deal with all that a turn has collected. */
+  atEndOfTurn(run: () => void): void {
+    this.#atEndOfTurn.push(run);
+  }
+
   /** Calls back once a quorum has confirmed that this coordinator still leads its log. */
   whenConfirmed(then: (failure: Fault | null) => void): void {
     this.#stateLog.whenConfirmed(then);
@@ -516,6 +557,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
    */
   endTurn(isHeld: boolean): boolean {
     if (!isHeld) this.#sparse.endTurn();
+    if (this.#atEndOfTurn.length > 0) for (const run of this.#atEndOfTurn.splice(0)) run();
     this.mover.flush();
     this.spiller.run();
     this.#resumeReaders();

@@ -313,7 +313,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   #work(): void {
     const { engine, router, dispatcher, publisher, calls, departure } = this.#parts;
     engine.beginTurn();
-    if (departure.step !== 'none') calls.consumers.redirectAcquires();
+    if (departure.step !== 'none') calls.redirectPolls();
     if (
       departure.step === 'flushing' ||
       engine.arrivals.holdsMessages ||

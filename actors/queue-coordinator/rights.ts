@@ -29,6 +29,7 @@ export const QUEUE_RIGHTS: Readonly<Record<SingleQueueRequest['call'], 'read' | 
   browseQueue: 'read',
   changeMessage: 'read',
   findJobs: 'read',
+  awaitJobs: 'read',
   removeMessages: 'read',
   unparkQueue: 'read',
   resetQueue: 'read',
@@ -40,6 +41,7 @@ export const QUEUE_RIGHTS: Readonly<Record<SingleQueueRequest['call'], 'read' | 
   unbind: null,
   enqueue: null,
   addJobs: null,
+  confirmJobs: null,
   cancelConsumer: null,
   cancelAcquire: null,
   releaseLeases: null,
@@ -59,7 +61,8 @@ export function recheckOf(engine: Engine, { ask, principal, rightsVersion }: Que
   if (rightsVersion === undefined || !('queue' in ask)) return () => null;
   const { security } = engine;
   // A login may be renewed during a long poll, so the connection checks its expiry when the messages arrive.
-  const expiresAt = (ask.call === 'acquire' ? undefined : principal?.expiresAt) ?? Number.POSITIVE_INFINITY;
+  const expiresAt =
+    (ask.call === 'acquire' || ask.call === 'awaitJobs' ? undefined : principal?.expiresAt) ?? Number.POSITIVE_INFINITY;
   let allowedUnder = rightsVersion;
   return () => {
     const { version } = security;
@@ -76,7 +79,8 @@ function neededBy({ state, security }: Engine, request: SingleQueueRequest): Rig
     [...new Set(topics)].flatMap((topic) => security.topic(topic)?.name ?? []);
   if (request.call === 'enqueue')
     return namesOf(request.messages.map(({ topic }) => topic)).map((name) => onTopic('write', name));
-  if (request.call === 'addJobs') return namesOf([request.topic]).map((name) => onTopic('write', name));
+  if (request.call === 'addJobs' || request.call === 'confirmJobs')
+    return namesOf([request.topic]).map((name) => onTopic('write', name));
   const action = actionOf(request);
   if (action === null) return [];
   const ref = request.queue;

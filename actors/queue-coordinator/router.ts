@@ -6,7 +6,7 @@ import type { Span } from '../../src/core/delivery/record-cache.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import type { RecordLocation, StoredMessage } from '../../src/model/message.ts';
+import type { StoredMessage } from '../../src/model/message.ts';
 import { isOrdered } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';
@@ -40,10 +40,10 @@ const RECORD_BYTES = KIB;
 
 /** Decides which records may enter a job queue. */
 export interface Screen {
-  /** The offset up to which it has decided. If that is `from`, it wakes the waiter later. */
+  /** The offset up to which it has decided, for now. If that is `from`, it wakes the waiter later. */
   screenedTo(queue: Queue, span: Span, from: number, waiter: Waiter): number;
-  isDuplicate(queue: Queue, record: RecordLocation): boolean;
-  routed(queue: Queue, record: RecordLocation): void;
+  /** Null for a duplicate. */
+  admit(queue: Queue, message: StoredMessage): EnqueueOptions | null;
   /** Call when a log may use its offsets again. */
   reset(): void;
 }
@@ -376,13 +376,12 @@ export class Router {
     source.read(this.#routeMessage);
   }
 
-  /** Without a key index, each lookup would read the whole topic. */
   readonly #screenedTo = (span: Span, source: Source): number => {
-    const { state, client } = this.#engine;
+    const { state } = this.#engine;
     let end = Number.POSITIVE_INFINITY;
     for (const follower of this.#followers) {
       const queue = typeof follower === 'number' ? state.queues.get(follower) : undefined;
-      if (!queue?.settings.jobs || !client.topics.ownerOf(span.log)?.topic.settings.keyIndex) continue;
+      if (!queue?.settings.jobs) continue;
       const from = this.routedTo(follower, span.log) as number;
       if (from < span.next) end = Math.min(end, this.screen?.screenedTo(queue, span, from, source) ?? end);
     }
@@ -400,9 +399,9 @@ export class Router {
       if (this.#isBeforeStart(follower, message)) continue;
       if (typeof follower === 'number') {
         const queue = state.queues.get(follower);
-        if (queue?.settings.jobs && this.screen?.isDuplicate(queue, message)) this.#matched = true;
-        else this.#add(queue);
-        if (queue?.settings.jobs) this.screen?.routed(queue, message);
+        const options = queue?.settings.jobs ? this.screen?.admit(queue, message) : undefined;
+        if (options === null) this.#matched = true;
+        else this.#add(queue, options);
         continue;
       }
       const elsewhere = extensions.get(follower)?.route?.(message, this.#add);

@@ -68,12 +68,16 @@ function settleWithReport(
   settlement: Settlement,
   holder: string | undefined,
 ): Result<number> {
-  const { report, first } = settlement;
+  const { report, first, action } = settlement;
   const slot = report && queue.window.get(first);
   const attempt = slot?.deliveries ?? 0;
   const settled = queue.settle(settlement, holder);
   if (!settled.ok || report === undefined || slot === undefined) return settled;
   if (slot.state === 'dead') queue.window.setReport(slot, report);
-  else engine.deadLetters.writeReport(queue, slot.entry, attempt, report);
+  else {
+    const failure = slot.state === 'parked' ? 'failed' : 'retrying';
+    const event = action === 'extend' ? 'progress' : action === 'release' ? 'postponed' : failure;
+    if (slot.reason !== 'cancelled') engine.deadLetters.writeReport(queue, slot.entry, attempt, report, event);
+  }
   return settled;
 }

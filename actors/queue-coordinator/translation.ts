@@ -150,6 +150,7 @@ export function* copyQueues(engine: Engine, locations: Locations, routes: Readon
       case 'window':
       case 'spliced':
       case 'summary':
+      case 'extended':
       case 'deleted': {
         const output = routes.get(record.id)?.output;
         const rewriter = rewriters.get(record.id);
@@ -158,6 +159,10 @@ export function* copyQueues(engine: Engine, locations: Locations, routes: Readon
         yield* output.add(rewriter === undefined ? record : yield* rewriter.translate(record));
         break;
       }
+      // No client asks this cluster about a record that it has added to the other.
+      case 'duplicates':
+        if (!rewriters.has(record.id)) yield* routes.get(record.id)?.output.add(record) ?? [];
+        break;
       // The binding of a topic that this cluster has deleted applies to the next topic of its name.
       case 'followed':
       case 'unfollowed': {
@@ -182,7 +187,9 @@ export function* copyQueues(engine: Engine, locations: Locations, routes: Readon
     }
 }
 
-type SnapshotRecord = QueueRecord & { readonly type: 'declared' | 'window' | 'spliced' | 'summary' | 'deleted' };
+type SnapshotRecord = QueueRecord & {
+  readonly type: 'declared' | 'window' | 'spliced' | 'summary' | 'extended' | 'deleted';
+};
 
 /** Gives one queue its new id, and rewrites its references to records, including those in spilled pages. */
 class QueueRewriter {
@@ -215,6 +222,7 @@ class QueueRewriter {
       case 'spliced':
         return { ...record, id, pieces: (yield* this.#pieces(record.pieces)).map((piece) => piece.stored()) };
       case 'summary':
+      case 'extended':
       case 'deleted':
         return { ...record, id };
     }

@@ -1,6 +1,6 @@
 /** Checks the values of a queue request. The protocols have already checked its shape. */
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { REPORT_BYTES_MAX, REPORTS_BYTES_MAX } from '../../src/model/job.ts';
+import { JOB_ATTEMPTS_MAX, REPORT_BYTES_MAX, REPORTS_BYTES_MAX } from '../../src/model/job.ts';
 import { WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { isIntegerIn, LEASE_MS_MAX, UNACKED_MAX } from '../../src/model/queue-settings.ts';
 import { checkName, isInternal } from '../../src/model/topic.ts';
@@ -23,11 +23,12 @@ function checkTarget(moveTo: string | undefined): Fault | null {
 function checkSettle({ settlements, owner, moveTo }: SettleRequest): Fault | null {
   let messages = 0;
   let reportBytes = 0;
-  for (const { first, last, delayMs, leaseId, report } of settlements) {
+  for (const { first, last, delayMs, leaseId, report, stallsMax } of settlements) {
     const invalid =
       range('first', first, 0) ??
       range('last', last, first, report === undefined ? undefined : first) ??
       range('delayMs', delayMs, 0, LEASE_MS_MAX) ??
+      range('stallsMax', stallsMax, 0, JOB_ATTEMPTS_MAX) ??
       range('the size of a report', report?.length, 0, REPORT_BYTES_MAX);
     reportBytes += report?.length ?? 0;
     if (invalid !== null) return invalid;
@@ -83,6 +84,10 @@ export function checkQueueRequest(request: SingleQueueRequest): Fault | null {
       return request.ids.length > 0 && new Set(request.ids).size === request.ids.length
         ? null
         : fault('INVALID_REQUEST', 'ids must have at least one id, and none twice');
+    case 'confirmJobs':
+      return range('the number of offsets', request.offsets.length, 1);
+    case 'awaitJobs':
+      return range('waitMs', request.waitMs, 0, WAIT_MS_MAX);
     case 'resetQueue':
       return 'topic' in request.queue ? null : fault('INVALID_REQUEST', 'only a partition queue can be reset');
     case 'bind':

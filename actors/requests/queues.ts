@@ -4,7 +4,7 @@ import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
-import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
+import type { QueueReply, QueueRequest, SettleRequest } from '../../src/requests/queues.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gather } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
@@ -29,6 +29,7 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
   else if (request.call === 'queueCommand' && request.extension === TRACE_COMMAND) trace(context, request, done);
   else if (request.call === 'queueCommand')
     askCoordinator(context, coordinatorOfScope(request.scope), request, respond);
+  else if (request.call === 'settle' && request.silent) tellCoordinator(context, request, done);
   else if ('topic' in request.queue)
     context.topics.locate(request.queue, (log) =>
       log.ok
@@ -43,6 +44,29 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
       respond,
     );
 }
+
+/** The client does not wait for it, so it is not repeated after a move either. */
+function tellCoordinator(context: RequestContext, ask: SettleRequest, done: Done): void {
+  const { queue, settlements } = ask;
+  const { metadata, tracker } = context;
+  const partition = 'topic' in queue ? metadata.topic(queue.topic)?.partitions[queue.partition] : undefined;
+  const log = 'topic' in queue ? partition && coordinatorOfPartition(partition) : coordinatorOfScope(queue.name);
+  const principal = context.principal?.();
+  if (settlements.some(({ action }) => action !== 'start')) {
+    refuse(done, fault('INVALID_REQUEST', 'silent is only for the action start'));
+    return;
+  }
+  if (log !== undefined)
+    tracker.tell(leaderAddress(metadata, log, queueCoordinatorAddress), {
+      type: 'queueRequest',
+      request: NO_REPLY,
+      ask,
+      ...(principal && { principal }),
+    });
+  done(null, NO_HOLDS);
+}
+
+const waitOf = (request: QueueRequest): number => ('waitMs' in request ? request.waitMs : 0);
 
 function withOrigin(context: RequestContext, request: QueueRequest): QueueRequest {
   const publishes = request.call === 'enqueue' || request.call === 'addJobs';
@@ -99,7 +123,7 @@ export function askCoordinator(
   rightsVersion = context.security.version,
 ): void {
   const startedAt = context.monotonic();
-  const waitMs = call.call === 'acquire' ? call.waitMs : 0;
+  const waitMs = waitOf(call);
   const follows = call.call !== 'queueCommand' || call.extension !== MQTT_EXTENSION;
   const answered = (reply: Result<QueueReply>): void => {
     if (reply.ok || !reply.fault.moved || !follows || context.monotonic() >= startedAt + waitMs + RETURN_MS_MAX)
@@ -122,7 +146,7 @@ function askOnce(
   then: (reply: Result<QueueReply>) => void,
   rightsVersion: number | undefined,
 ): void {
-  const waitMs = call.call === 'acquire' ? call.waitMs : 0;
+  const waitMs = waitOf(call);
   const principal = (call.call === 'acquire' && call.declare?.principal) || context.principal?.();
   const origin = call.call === 'acquire' ? context.origin?.() : undefined;
   const worker = origin && { origin: principal ? { ...origin, user: principal.user } : origin };

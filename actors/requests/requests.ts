@@ -121,6 +121,8 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   changeMessage: queueCall,
   findJobs: queueCall,
   addJobs: queueCall,
+  confirmJobs: queueCall,
+  awaitJobs: queueCall,
   removeMessages: queueCall,
   bind: queueCall,
   unbind: queueCall,

@@ -4,6 +4,7 @@ const LINE_CHARS_MAX = 200;
 const CHARS_MAX = 1_000;
 
 export const LEASE_ENDED = 'the lease ended before the worker finished';
+export const WORKER_CLOSED = 'the worker was closed before its handler finished';
 
 /** Forgets the oldest lines that do not fit. */
 export function withAttempt(history: string, attempt: number, error: string): string {

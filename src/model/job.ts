@@ -3,8 +3,9 @@
  * to its dead-letter topic. The header names, the partitions and the JSON are part of the storage format.
  */
 import { id, type PartitionIndex } from './ids.ts';
+import { hashKey } from './key-hash.ts';
 import { KIB } from './limits.ts';
-import { headerText, PROPERTY } from './properties.ts';
+import { headerBytes, headerText, PROPERTY } from './properties.ts';
 import type { RecordHeader } from './record.ts';
 
 export const JOB = {
@@ -13,6 +14,16 @@ export const JOB = {
   attempts: 'job.attempts',
   /** Overrides the queue's `backoff`, in the syntax of the command line. The worker applies it. */
   backoff: 'job.backoff',
+  /** The job is `delayed` for this many ms, from when the queue reads its record. */
+  delay: 'job.delay',
+  /** What to do if an unfinished job has the id: `keep` that job, or `replace` it. */
+  ifExists: 'job.if-exists',
+  /** The time limit of an attempt in ms, and the option `stallsMax`. The worker applies them. */
+  runMs: 'job.run-ms',
+  stalls: 'job.stalls',
+  /** In a report: a {@link ReportEvent}, and the address of the job's record. */
+  event: 'job.event',
+  source: 'job.source',
   /** Identifies the `add` call that made a job. */
   token: 'job.token',
   /** A {@link JobOutcome}, as JSON. */
@@ -20,6 +31,9 @@ export const JOB = {
   /** The worker's report on one attempt. The broker does not read it. */
   report: 'job.report',
 } as const;
+
+/** `failed` is for a job that is parked, and so has no dead letter. */
+export type ReportEvent = 'progress' | 'retrying' | 'postponed' | 'failed' | 'stalled';
 
 export interface JobOutcome {
   readonly state: 'completed' | 'failed' | 'cancelled';
@@ -46,6 +60,11 @@ export const RESULT_PARTITIONS = {
   reports: id<PartitionIndex>(2),
 } as const;
 
+/** The name of a job that has no `job.name` header. */
+export const DEFAULT_JOB_NAME = 'default';
+export const JOB_NAMES_PER_WORKER_MAX = 1_000;
+/** A longer `job.delay` counts as this, which is 1,000 years. */
+export const JOB_DELAY_MS_MAX = 1_000 * 365 * 86_400_000;
 export const JOB_ID_CHARS_MAX = 256;
 export const JOBS_PER_REQUEST_MAX = 1_000;
 export const JOB_ATTEMPTS_MAX = 1_000_000;
@@ -73,10 +92,23 @@ export function ownIdOf(headers: readonly RecordHeader[]): string | undefined {
 export const tokenOf = ({ headers }: { readonly headers: readonly RecordHeader[] }): string | undefined =>
   headerText(headers, JOB.token);
 
-/** Whether the record's id may be in use, because it comes from an ordinary producer or from a redrive. */
-export function isUnchecked({ headers }: { readonly headers: readonly RecordHeader[] }): boolean {
-  const isAdded = headers.some(({ key }) => key === JOB.token) && !headers.some(({ key }) => key === JOB.outcome);
-  return !isAdded && ownIdOf(headers) !== undefined;
+type Headed = { readonly headers: readonly RecordHeader[] };
+
+/** A redriven job has the outcome of its earlier run, and its delay and its rule for its id no longer apply. */
+export const isRedriven = ({ headers }: Headed): boolean => headers.some(({ key }) => key === JOB.outcome);
+
+/** Whether the record comes from an ordinary producer or from a redrive, neither of which learns what becomes of it. */
+export const isForeign = (message: Headed): boolean =>
+  !message.headers.some(({ key }) => key === JOB.token) || isRedriven(message);
+
+/** Whether the record's id may be in use. The other ids are random, or were checked by a coordinator of 0.3.0. */
+export const isUnchecked = (message: Headed): boolean =>
+  isForeign(message) || message.headers.some(({ key }) => key === JOB.ifExists);
+
+/** The hash that the key index has for the record's `message-id`, or 0. */
+export function idHashOf({ headers }: Headed): number {
+  const bytes = headerBytes(headers, PROPERTY.messageId);
+  return bytes === undefined ? 0 : hashKey(bytes);
 }
 
 /** The `message-id` of a report in the results topic. */

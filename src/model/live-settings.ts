@@ -100,4 +100,6 @@ export interface NodeSettings {
   follow(documents: Pick<Documents, 'version' | 'list'>): readonly string[];
   report(altered: AlteredDefaults): SettingValue[];
   plan(changes: readonly SettingChange[]): Result<SettingsPlan>;
+  /** The present value of `scheduler.delayMsMax`. */
+  delayMsMax(): number;
 }

@@ -149,9 +149,11 @@ export interface Settlement {
   readonly last: number;
   /** If absent, the lease must belong to the request's `owner`. */
   readonly leaseId?: number;
-  /** `release` returns a message without counting the delivery. `reject` dead-letters it. */
-  readonly action: 'ack' | 'nack' | 'release' | 'reject' | 'extend';
-  /** `nack`: overrides the backoff. `extend`: the new duration from now, by default the queue's `leaseMs`. */
+  /** `release` returns a message without counting the delivery. `reject` dead-letters it. `start` only brings `stallsMax`. */
+  readonly action: 'ack' | 'nack' | 'release' | 'reject' | 'extend' | 'start';
+  /** Says that a handler has begun, and how many of the message's leases may end unsettled without counting. */
+  readonly stallsMax?: number;
+  /** `nack`: overrides the backoff. `release`: postpones the message. `extend`: the new duration from now, by default the queue's `leaseMs`. */
   readonly delayMs?: number;
   /** `extend`: replace the lease id. */
   readonly renewId?: boolean;
@@ -178,7 +180,7 @@ export const NO_OFFSET = -1 as Offset;
 
 /** A message that a queue still has. If it is finished, its copy has yet to be written. */
 export interface HeldMessage extends PublishedMessage {
-  /** -1 for a delayed job, like its offset. */
+  /** -1 for a job that is in a scheduler, like its offset. */
   readonly position: number;
   readonly state: MessageState;
   readonly attempts: number;
@@ -220,6 +222,8 @@ export interface QueueReport {
   readonly ready: number;
   readonly leased: number;
   readonly delayed: number;
+  /** The delayed jobs, if there are any. `delayed` counts the messages that wait for a retry. */
+  readonly scheduled?: number;
   readonly parked: number;
   /** Why the broker cannot move dead letters, while some are parked for that. */
   readonly parkedReason?: string;

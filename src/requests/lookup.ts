@@ -15,6 +15,8 @@ export interface FindMessagesRequest extends TopicIdPartition, MessageQuery {
   readonly latest?: readonly string[];
   /** With `latest`: for each id a start offset and an exclusive end, between which its first message is wanted instead. */
   readonly firstIn?: readonly (readonly number[])[];
+  /** With `latest`, in place of messages: finds the offsets at which those ids may be. Only the broker asks for it. */
+  readonly hits?: true;
   /** In place of messages: finds the offsets from `offset` on that markers take. */
   readonly markers?: boolean;
 }
@@ -27,4 +29,6 @@ export interface FindMessagesReply {
   /** How many of the leading ids of `latest` the reply covers; at least one. */
   readonly answered?: number;
   readonly markers?: readonly number[];
+  /** Single offsets, and for an id with many, the first and the last. */
+  readonly hits?: readonly (readonly number[])[];
 }

@@ -6,7 +6,7 @@ import type { TopicId } from '../model/ids.ts';
 import type { QueueDefinition, ShareSettings } from '../model/named-queue.ts';
 import type { QueueRef, QueueSettings } from '../model/queue.ts';
 import type { SessionOutcome, SessionStep, ShareGroupReport, ShareHeartbeat } from '../model/share-group.ts';
-import type { AcquireReply } from './queues.ts';
+import type { AcquireReply, AcquireRequest } from './queues.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 
 /** Changes a definition, applies it to all parts of the queue, and adds topics. Idempotent. */
@@ -29,7 +29,7 @@ export interface DefineQueueRequest {
 }
 
 /** Leases messages from whichever of the partitions has some. An owner runs one such request at a time. */
-export interface ReceiveRequest {
+export interface ReceiveRequest extends Pick<AcquireRequest, 'names' | 'reportsStarts'> {
   readonly call: 'receive';
   readonly name: string;
   readonly owner: string;
@@ -56,6 +56,8 @@ export interface ReceivedPart
 export interface ReceiveReply {
   readonly call: 'receive';
   readonly leaseMs: number;
+  /** For a request with `reportsStarts`. */
+  readonly deliveriesMax?: number;
   /** The parts with messages or an error. */
   readonly parts: readonly ReceivedPart[];
 }
@@ -85,7 +87,12 @@ export type NamedQueueReply =
   | ReceiveReply
   | { readonly call: 'shareSession'; readonly leaseMs: number; readonly outcome: SessionOutcome }
   | ({ readonly call: 'limitGroup' } & GroupLimits)
-  | { readonly call: 'queueDefinitions'; readonly definitions: readonly QueueDefinition[] }
+  | {
+      readonly call: 'queueDefinitions';
+      readonly definitions: readonly QueueDefinition[];
+      /** For a request with `name`, once all nodes have the feature `ownedJobs`. */
+      readonly ownedJobs?: { readonly delayMsMax: number };
+    }
   | { readonly call: 'dropQueue' };
 
 /** Served by the group coordinator. */

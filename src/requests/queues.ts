@@ -2,7 +2,7 @@
 
 import type { Principal } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
-import type { TopicId } from '../model/ids.ts';
+import type { Offset, PartitionIndex, TopicId } from '../model/ids.ts';
 import type { MessageContent, NewMessage, PublishOutcome } from '../model/message.ts';
 import type { RecordOrigin } from '../model/plugins.ts';
 import type {
@@ -54,6 +54,10 @@ export interface AcquireRequest extends Call<'acquire'> {
   readonly takesRuns?: boolean;
   /** The owner has lost the reply to its last request, if any. Those leases end first, without counting as deliveries. */
   readonly resumes?: boolean;
+  /** Job queues: leases only the jobs with these names. */
+  readonly names?: readonly string[];
+  /** A lease counts as a delivery only once a settlement has brought its `stallsMax`. */
+  readonly reportsStarts?: boolean;
 }
 
 export interface AcquireReply {
@@ -70,6 +74,8 @@ export interface SettleRequest extends Call<'settle'> {
   readonly settlements: readonly Settlement[];
   /** Moves the acked messages to this topic, exactly once. The topic is created if necessary. */
   readonly moveTo?: string;
+  /** The request gets no response, unless its connection refuses it. It is for the action `start`. */
+  readonly silent?: boolean;
 }
 
 export interface SettleReply {
@@ -100,9 +106,12 @@ export interface BrowseRequest extends Call<'browseQueue'> {
   readonly messagesMax: number;
 }
 
-/** Cancels a message, or makes it ready now. It is named by its position, or in a job queue by its id. */
+/**
+ * Cancels a message, or makes it ready now. `remove` spares a running one, and leaves no record of a job. The message is
+ * named by its position, or in a job queue by its id.
+ */
 export interface ChangeMessageRequest extends Call<'changeMessage'> {
-  readonly action: 'cancel' | 'retry';
+  readonly action: 'cancel' | 'retry' | 'remove';
   readonly position?: number;
   readonly id?: string;
 }
@@ -122,7 +131,38 @@ export interface AddJobsRequest extends Call<'addJobs'> {
   readonly origin?: RecordOrigin;
 }
 
-export type MessageRequest = BrowseRequest | ChangeMessageRequest | FindJobsRequest | AddJobsRequest;
+/** Asks whether records that the client has just produced have become jobs. */
+export interface ConfirmJobsRequest extends Call<'confirmJobs'> {
+  readonly topic: TopicId;
+  readonly partition: PartitionIndex;
+  readonly offsets: readonly number[];
+}
+
+/** Where the record of a job is. */
+export interface JobPlace {
+  readonly topic: TopicId;
+  readonly partition: PartitionIndex;
+  readonly offset: Offset;
+}
+
+/** Adds jobs to those of a watcher, and waits until one of them has ended. It ends the watcher's earlier request. */
+export interface AwaitJobsRequest extends Call<'awaitJobs'> {
+  readonly watcher: string;
+  /** Otherwise an unknown watcher is refused with UNKNOWN_MEMBER, and must begin again. */
+  readonly isNew: boolean;
+  readonly jobs: readonly JobPlace[];
+  /** Whether it wants the results and errors, or only the states. */
+  readonly reports: boolean;
+  readonly waitMs: number;
+}
+
+export type MessageRequest =
+  | BrowseRequest
+  | ChangeMessageRequest
+  | FindJobsRequest
+  | AddJobsRequest
+  | ConfirmJobsRequest
+  | AwaitJobsRequest;
 
 /** Requests for one queue. */
 export type SingleQueueRequest =
@@ -180,7 +220,9 @@ export type QueueReply =
   /** `runs` covers the leading ids, at least one. It has the run of each one's latest job, if that is known, or the empty string. */
   | Replies<'findJobs', { readonly messages: readonly HeldMessage[]; readonly runs: readonly string[] }>
   /** `tokens` is set if a job was not added. It has that of the job with each id, or the empty string. */
-  | Replies<'addJobs', { readonly added: readonly boolean[]; readonly tokens?: readonly string[] }>
+  | Replies<'addJobs' | 'confirmJobs', { readonly added: readonly boolean[]; readonly tokens?: readonly string[] }>
+  /** The messages have no data. The client must look up the jobs that are `gone`. */
+  | Replies<'awaitJobs', { readonly messages: readonly HeldMessage[]; readonly gone: readonly JobPlace[] }>
   | Replies<'enqueue', { readonly outcomes: readonly PublishOutcome[] }>
   | Replies<'bind' | 'unbind' | 'consume' | 'credit' | 'cancelConsumer' | 'cancelAcquire' | 'releaseLeases'>
   | Replies<'listQueues', { readonly queues: readonly QueueReport[] }>

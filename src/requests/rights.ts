@@ -146,9 +146,12 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   peekQueue: { needs: onQueue('read'), rechecked: true },
   browseQueue: { needs: onQueue('read'), rechecked: true },
   findJobs: { needs: onQueue('read'), rechecked: true },
-  // The coordinator also demands `delete` on the topic of a delayed job.
+  // The coordinator also demands `delete` on the topic of a job that is in a scheduler.
   changeMessage: { needs: onQueue('read'), audit: true },
   addJobs: { needs: (r) => onTopics('write', [r]) },
+  confirmJobs: { needs: (r) => onTopics('write', [r]) },
+  // The coordinator withholds the results from a user who may not read their topics.
+  awaitJobs: { needs: onQueue('read'), rechecked: true },
   resetQueue: { needs: onQueue('read'), audit: true },
   unparkQueue: { needs: onQueue('read'), audit: true },
   purgeQueue: { needs: onQueue('delete'), audit: true },

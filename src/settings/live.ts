@@ -69,6 +69,10 @@ export class LiveSettings implements NodeSettings {
     return () => latest;
   }
 
+  delayMsMax(): number {
+    return this.current['scheduler.delayMsMax'];
+  }
+
   follow(documents: Pick<Documents, 'version' | 'list'>): readonly string[] {
     const version = documents.version(SETTINGS_DOCUMENTS);
     if (version === this.#version) return [];

@@ -217,6 +217,8 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     browseQueue: readsQueue({ from: 0, messagesMax: 1 }),
     changeMessage: readsQueue({ action: 'retry', position: 0 }),
     findJobs: readsQueue({ ids: ['a'] }),
+    awaitJobs: readsQueue({ watcher: 'w', isNew: true, jobs: [], reports: true, waitMs: 0 }),
+    confirmJobs: [[WRITE, { queue, topic, partition: 0, offsets: [0] }]],
     addJobs: [[WRITE, { queue, topic, messages: [], delaysMs: [] }]],
     removeMessages: [[`${QUEUE}, ${READ}, write topic dead`, { queue, positions: [], moveTo: 'dead' }]],
     enqueue: [[WRITE, { queue, messages: [{ topic, key: null, value: null, headers: [] }] }]],

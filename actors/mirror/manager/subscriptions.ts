@@ -65,14 +65,15 @@ export function* restoreSubscriptions(host: MirrorHost, mirror: Mirror): Task {
   });
 }
 
-/** It ends at the first message that is on disk or beyond the window's limit, because each one before takes memory. */
+/** It ends at the first message that is set aside, on disk or beyond the window's limit, because each one before takes memory. */
 function progressOf({ window, settings }: Queue): { to: number; unfinished: number[]; holes: number[] } {
   const { next, holes } = window.backlog as PartitionBacklog;
   const unfinished: number[] = [];
-  let to = next;
+  const end = Math.min(next, window.asideFrom);
+  let to = end;
   for (const entry of window.from(0)) {
-    to = entry.position;
-    if (entry instanceof Page || to >= next || unfinished.length >= settings.unackedMax) break;
+    to = Math.min(entry.position, end);
+    if (entry instanceof Page || to >= end || unfinished.length >= settings.unackedMax) break;
     unfinished.push(to);
   }
   return { to, unfinished, holes: [...(holes ?? [])].slice(0, UNACKED_MAX) };

@@ -11,6 +11,7 @@ import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import { Records } from '../../../src/model/record.ts';
 import { type PartitionReply, RETRY_MS } from '../../delivery/broker-client.ts';
 import type { Waiter } from '../../delivery/record-reader.ts';
+import { type Task, wait } from '../../messaging/task.ts';
 import { type BacklogOwner, hasReplicas } from './owner.ts';
 
 type Owner = BacklogOwner & { readonly spiller: { readonly lags: boolean; readonly isFailing: boolean } };
@@ -78,6 +79,30 @@ export class PageLoader {
     this.#loadOf(queue, page).isHead = true;
   }
 
+  /**
+   * Reads a page and leaves it on disk. Returns null if that has failed.
+   * @param top the page in the queue's index that has this one. Once that is replaced, retention may delete both.
+   */
+  *read(queue: Queue, top: Page, page: Page): Task<readonly StoredPiece[] | null> {
+    const { client } = this.#owner;
+    const source = { queue, page, offset: page.offset };
+    for (let offset = -1; offset !== source.offset; ) {
+      offset = source.offset;
+      const response = yield* wait<PartitionReply<'records'>>((then) =>
+        client.partition<'records'>(
+          RELOCATION_LOG,
+          (request) => ({ type: 'read', request, offset: id(offset), bytesMax: 1 }),
+          then,
+        ),
+      );
+      const isGone = response.type === 'refused' && this.#indexOf({ queue, page: top }) === undefined;
+      const pieces = isGone ? null : this.#piecesIn(response, source);
+      if (response.type === 'records') response.lease?.release();
+      if (pieces !== null) return pieces;
+    }
+    return null;
+  }
+
   /** Call when records are gone. Stale pages are then read in the background, which corrects the queues' lengths. */
   refreshStale(): void {
     for (const queue of this.#owner.state.queues.values()) if (queue.window.indexBytes > 0) this.#stale.add(queue);
@@ -119,7 +144,7 @@ export class PageLoader {
   }
 
   /** Undefined if the page has been purged or replaced. */
-  #indexOf({ queue, page }: Load): QueueIndex | undefined {
+  #indexOf({ queue, page }: Pick<Load, 'queue' | 'page'>): QueueIndex | undefined {
     const index = queue.window.indexOf(page);
     return index?.has([page]) && this.#owner.state.has(queue) ? index : undefined;
   }
@@ -142,7 +167,10 @@ export class PageLoader {
   }
 
   /** Null if another attempt may succeed. A damaged replica is repaired from the others, so it is never given up. */
-  #piecesIn(response: PartitionReply<'records'>, load: Load): readonly StoredPiece[] | null {
+  #piecesIn(
+    response: PartitionReply<'records'>,
+    load: Pick<Load, 'queue' | 'page' | 'offset'>,
+  ): readonly StoredPiece[] | null {
     const { queue, page, offset } = load;
     const { client, init } = this.#owner;
     if (response.type === 'refused') {

@@ -1,12 +1,14 @@
 /** Handles the requests about single messages of a native queue, and about jobs. */
-import { denyIndirect, moveRights, onTopic } from '../../../src/core/access/indirect.ts';
+import { denyIndirect, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
-import { fault } from '../../../src/model/faults.ts';
+import type { Slot } from '../../../src/core/delivery/window.ts';
+import { type Fault, fault } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
-import { isUnchecked, resultsTopicOf, tokenOf } from '../../../src/model/job.ts';
+import { isForeign, isUnchecked, resultsTopicOf, tokenOf } from '../../../src/model/job.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import { contentBytes, type StoredMessage } from '../../../src/model/message.ts';
 import { retryTopicOf } from '../../../src/model/named-queue.ts';
 import type { HeldMessage, MessageState } from '../../../src/model/queue.ts';
-import { HELD } from '../../../src/model/schedule.ts';
 import type {
   BrowseRequest,
   ChangeMessageRequest,
@@ -17,35 +19,76 @@ import type {
 } from '../../../src/requests/queues.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { Caller } from '../consumers.ts';
-import type { Engine } from '../engine.ts';
+import type { Engine, JobHooks } from '../engine.ts';
 import { runOf } from '../job-records.ts';
 import type { Router } from '../router.ts';
 import { settle } from '../settling.ts';
-import { cancelHeld, isWritten, listHeld } from './held.ts';
+import { countUnstored, findUnstored } from './finished-jobs.ts';
+import { endHeld, factsOf, heldMessage, listHeld, locateHeld, plainlyHeld, retryHeld } from './held.ts';
 import { JobAdder } from './job-adder.ts';
-import { JobFinder, type Sighting, type Sightings } from './job-finder.ts';
-import { JobScreen } from './job-screen.ts';
-import { askScheduler, attempt, awaitMoves, checkExists, IN_TRANSIT, Refusal, refuseIf, serve } from './steps.ts';
+import { JobIntake } from './job-intake.ts';
+import { findHolders, type Holder, type Holders, isUnfinished } from './job-search.ts';
+import { JobWatchers } from './job-watchers.ts';
+import { findScheduled, type ScheduledJob, ScheduledJobs } from './scheduled-jobs.ts';
+import {
+  awaitMoves,
+  catchUp,
+  checkExists,
+  IN_TRANSIT,
+  latestRecords,
+  placesOfQueue,
+  type RecordSummary,
+  refuseIf,
+  serve,
+} from './steps.ts';
 
-type Scheduled = NonNullable<Sighting['scheduled']>;
+const FOUND_BYTES_MAX = 4 * MIB;
+/** A job can move to another shelf while its page is loaded. */
+const CHANGE_ATTEMPTS_MAX = 20;
 
-export class MessageCalls {
+export class MessageCalls implements JobHooks {
   readonly #engine: Engine;
   readonly #router: Router;
-  readonly #finder: JobFinder;
+  readonly #scheduled: ScheduledJobs;
+  readonly #intake: JobIntake;
   readonly #adder: JobAdder;
-  readonly #screen: JobScreen;
-  /** The delayed jobs that are being cancelled, by queue and id. */
-  readonly #cancelling = new Set<string>();
+  readonly #watchers: JobWatchers;
 
   constructor(engine: Engine, router: Router) {
     this.#engine = engine;
     this.#router = router;
-    this.#finder = new JobFinder(engine, router);
-    this.#adder = new JobAdder(engine, this.#finder, (queue, found) => this.#resumeCancellations(queue, found));
-    this.#screen = new JobScreen(engine, router, this.#finder, this.#adder);
-    router.screen = this.#screen;
+    this.#scheduled = new ScheduledJobs(engine);
+    this.#intake = new JobIntake(engine, router, this.#scheduled);
+    this.#adder = new JobAdder(engine, router, this.#intake, this.#scheduled);
+    this.#watchers = new JobWatchers(engine, router);
+    router.screen = this.#intake;
+    engine.jobs = this;
   }
+
+  // ---- JobHooks
+
+  tend(queue: Queue): number {
+    this.#watchers.tend(queue);
+    if (queue.remains !== undefined) return Number.POSITIVE_INFINITY;
+    this.#intake.idsOf(queue).tend();
+    return queue.duplicates?.age(this.#engine.now) ?? Number.POSITIVE_INFINITY;
+  }
+
+  ended(queue: Queue, message: StoredMessage, state: MessageState | null, slot?: Slot): void {
+    this.#watchers.ended(queue, message, state, slot);
+    if (queue.remains === undefined) this.#intake.idsOf(queue).remove(message);
+  }
+
+  deleted(queue: Queue): void {
+    this.#intake.leave(queue);
+    this.#watchers.dismiss(this.#engine.whyDeleted(queue), queue);
+  }
+
+  dismissWatchers(reason: Fault): void {
+    this.#watchers.dismiss(reason);
+  }
+
+  // ---- requests
 
   /** Leaves each lease half of its remaining time. */
   settleJobs(queue: Queue, request: SettleRequest, caller: Caller): void {
@@ -55,7 +98,7 @@ export class MessageCalls {
         (ms, { first }) => Math.min(ms, ((queue.window.get(first)?.until || Infinity) - engine.now) / 2),
         Infinity,
       );
-    this.#screen.whenScreened(queue, msMax, () => {
+    this.#intake.whenScreened(queue, msMax, () => {
       const refusal = engine.state.has(queue) ? caller.recheck() : engine.whyDeleted(queue);
       if (refusal === null) settle(engine, queue, request, caller);
       else caller.respond(refusal);
@@ -63,19 +106,15 @@ export class MessageCalls {
   }
 
   handle(queue: Queue, request: MessageRequest, caller: Caller): void {
-    const isAboutJobs = request.call === 'addJobs' || request.call === 'findJobs' || 'id' in request;
+    const isAboutJobs = request.call === 'changeMessage' ? 'id' in request : request.call !== 'browseQueue';
     if (isAboutJobs && !queue.settings.jobs)
       caller.respond(fault('INVALID_REQUEST', `queue ${queue.ref.name} is not a job queue`));
     else if (request.call === 'addJobs') this.#adder.add(queue, request, caller);
+    else if (request.call === 'confirmJobs') this.#intake.confirm(queue, request, caller);
+    else if (request.call === 'awaitJobs') this.#watchers.poll(queue, request, caller);
     else if (request.call === 'browseQueue') serve(this.#browse(queue, request, caller), caller);
     else if (request.call === 'findJobs') serve(this.#find(queue, request, caller), caller);
     else serve(this.#change(queue, request, caller), caller);
-  }
-
-  *#catchUp(queue: Queue): Task {
-    if (!queue.window.backlog.indexed) return;
-    yield* awaitMoves(this.#engine, queue.settings.jobs ? this.#engine.state.bindingsOf(queue) : []);
-    refuseIf(yield* wait((then) => this.#router.barrier(queue.extension ?? queue.id, then)));
   }
 
   /** A topic may have been bound, or a right revoked, while the request waited. */
@@ -92,7 +131,7 @@ export class MessageCalls {
       return { call: request.call, messages: [], count: yield* this.#countUnstored(queue, request.state) };
     if (request.among !== undefined)
       return { call: request.call, messages: [], count: request.among.filter((at) => queue.window.find(at)).length };
-    yield* this.#catchUp(queue);
+    yield* catchUp(this.#engine, this.#router, queue);
     const page = yield* listHeld(this.#engine, queue, request);
     // A dead letter that is missing here because of a redrive must be in its retry topic by now.
     const { name } = queue.ref;
@@ -109,121 +148,129 @@ export class MessageCalls {
     if (!queue.settings.jobs || (state !== 'completed' && state !== 'cancelled' && state !== 'failed')) return 0;
     const topic = state === 'failed' ? queue.settings.deadLetterTopic : resultsTopicOf(queue.ref.name);
     yield* awaitMoves(this.#engine, [topic]);
-    return this.#engine.mover.lacksSpace ? yield* this.#finder.countUnstored(queue, state) : 0;
+    return this.#engine.mover.lacksSpace ? yield* countUnstored(this.#engine, queue, state) : 0;
   }
 
-  *#find(queue: Queue, { call, ids }: FindJobsRequest, caller: Caller): Task<QueueReply> {
-    const found = yield* this.#finder.find(queue, ids);
-    this.#resumeCancellations(queue, found);
-    const gone = [...found.keys()].filter((id) => found.get(id)?.held === undefined);
-    const topics = gone.length > 0 ? [resultsTopicOf(queue.ref.name), queue.settings.deadLetterTopic] : [];
-    let unstored: ReadonlyMap<string, HeldMessage | null> = new Map();
-    if (!(yield* awaitMoves(this.#engine, topics))) unstored = yield* this.#finder.findUnstored(queue, gone);
-    const sightings: Sighting[] = [];
-    for (const [id, sighting] of found) {
-      const held = unstored.get(id);
-      if (held === null) break;
-      // The id may have been used again by a job whose end is stored.
-      const { record } = sighting;
-      const isEarlier =
-        held?.run && record && !isUnchecked(record) && held.run !== runOf(this.#engine.client.topics, record);
-      sightings.push(held === undefined || isEarlier ? sighting : { ...sighting, held });
+  /** Searches the places in the order in which a job passes them, so that none is missed. It covers a prefix of the ids. */
+  *#locate(queue: Queue, wanted: readonly string[]) {
+    const engine = this.#engine;
+    const { jobs: scheduled, answered } = yield* findScheduled(engine, queue, wanted, { withValues: true });
+    const ids = wanted.slice(0, answered);
+    this.#scheduled.resumeCancellations(queue, scheduled);
+    yield* catchUp(engine, this.#router, queue);
+    // A scheduler keeps a job until it learns of the append.
+    const due = ids.filter((id) => (scheduled.get(id)?.held.until ?? Infinity) <= engine.now);
+    for (const [id, record] of yield* latestRecords(engine, queue, due))
+      if (record.token !== undefined && record.token === tokenOf((scheduled.get(id) as ScheduledJob).held))
+        scheduled.delete(id);
+    if (due.length > 0) yield* catchUp(engine, this.#router, queue);
+    const routed = new Map(placesOfQueue(engine, queue).map(({ log }) => [log, this.#router.routedTo(queue.id, log)]));
+    const holders: Holders = yield* findHolders(engine, queue, this.#intake.idsOf(queue), ids);
+    return { ids, scheduled, holders, routed };
+  }
+
+  *#find(queue: Queue, { call, ids: wanted }: FindJobsRequest, caller: Caller): Task<QueueReply> {
+    const engine = this.#engine;
+    const { ids, scheduled, holders, routed } = yield* this.#locate(queue, wanted);
+    const chosen = ids.map((id) => {
+      const all = holders.get(id) ?? [];
+      const holder = all.findLast(isUnfinished) ?? (scheduled.has(id) ? undefined : all.at(-1));
+      return holder && { entry: holder.entry, facts: factsOf(queue, holder) };
+    });
+    const found: (HeldMessage | undefined)[] = [];
+    for (let bytes = 0; found.length < ids.length && bytes < FOUND_BYTES_MAX; ) {
+      const { entry, facts } = chosen[found.length] ?? {};
+      const record = entry && (yield* wait<StoredMessage | null>((then) => engine.reader.read(entry, then)));
+      const held = record && facts ? heldMessage(engine, queue, record, facts) : undefined;
+      found.push(held ?? scheduled.get(ids[found.length] as string)?.held);
+      bytes += record ? contentBytes(record) : 0;
     }
-    const messages = sightings.flatMap(({ held }) => held ?? []);
+    const gone = ids.slice(0, found.length).filter((_, index) => found[index] === undefined);
+    const latest = yield* latestRecords(engine, queue, gone);
+    const topics = gone.length > 0 ? [resultsTopicOf(queue.ref.name), queue.settings.deadLetterTopic] : [];
+    const unstored = (yield* awaitMoves(engine, topics)) ? null : yield* findUnstored(engine, queue, gone);
+    const messages: HeldMessage[] = [];
+    const runs: string[] = [];
+    for (const [index, held] of found.entries()) {
+      const id = ids[index] as string;
+      const ending = unstored?.get(id);
+      // A record that was added during the lookup does not hide the job before it.
+      const [newest, isPaused] = [latest.get(id), this.#router.paused];
+      const isRouted = newest !== undefined && newest.logOffset < (routed.get(newest.log) ?? 0);
+      const record = isRouted ? newest : undefined;
+      if (ending === null) break;
+      const run = record && this.#hasBecomeJob(queue, record) ? runOf(engine.client.topics, record) : '';
+      // The id may have been used again by a job whose end is stored.
+      const isEarlier = run !== '' && ending?.run !== undefined && ending.run !== run;
+      const message =
+        held ?? (newest && !isRouted && isPaused ? yield* this.#unrouted(newest) : isEarlier ? undefined : ending);
+      if (message !== undefined) messages.push(message);
+      runs.push(held?.run ?? run);
+    }
     this.#recheck(queue, caller, messages);
-    return {
-      call,
-      messages,
-      runs: sightings.map(({ record }) =>
-        record === undefined || isUnchecked(record) ? '' : runOf(this.#engine.client.topics, record),
-      ),
-    };
+    return { call, messages, runs };
+  }
+
+  /** False if the record may have been dropped as a duplicate. */
+  #hasBecomeJob({ duplicates }: Queue, record: RecordSummary): boolean {
+    return !isUnchecked(record) || (!isForeign(record) && duplicates?.holderOf(record.log, record.logOffset) === null);
+  }
+
+  *#unrouted(record: RecordSummary): Task<HeldMessage | undefined> {
+    const { reader, client } = this.#engine;
+    const message = yield* wait<StoredMessage | null>((then) => reader.read(record, then));
+    return message ? { ...plainlyHeld(message, 'waiting'), run: runOf(client.topics, message) } : undefined;
   }
 
   *#change(queue: Queue, request: ChangeMessageRequest, caller: Caller): Task<QueueReply> {
     const engine = this.#engine;
-    const { call, action, id } = request;
+    const { call, action, id, position } = request;
     refuseIf(supports(engine.client.metadata.cluster, 'singleMessages') ? null : notSupported('singleMessages'));
-    if (action === 'cancel') yield* wait((then) => engine.features.enable('singleMessages', then) && then());
-    let { position } = request;
-    if (id !== undefined) {
-      yield* wait((then) =>
-        this.#screen.whenScreened(
-          queue,
-          () => Infinity,
-          () => then(),
-        ),
-      );
-      let sighting = (yield* this.#finder.find(queue, [id])).get(id) as Sighting;
-      if (sighting.held?.position === -1 && sighting.scheduled === undefined) {
-        yield* this.#catchUp(queue);
-        sighting = (yield* this.#finder.find(queue, [id])).get(id) as Sighting;
-      }
-      if (sighting.scheduled !== undefined)
-        return { call, changed: yield* this.#changeDelayed(queue, request, sighting, caller) };
-      position = sighting.held?.position;
-      refuseIf(position === -1 ? IN_TRANSIT : null);
-    }
-    if (position === undefined) return { call, changed: false };
+    if (action !== 'retry') yield* wait((then) => engine.features.enable('singleMessages', then) && then());
+    if (id !== undefined) return { call, changed: yield* this.#changeJob(queue, action, id, caller) };
+    const present = yield* locateHeld(engine, queue, position as number);
+    return { call, changed: yield* this.#changeAt(queue, action, present, caller) };
+  }
+
+  #changeAt(queue: Queue, action: ChangeMessageRequest['action'], position: number, caller: Caller): Task<boolean> {
     const recheck = (): void => this.#recheck(queue, caller);
-    if (action === 'cancel') return { call, changed: yield* cancelHeld(engine, queue, position, recheck) };
-    recheck();
-    const slot = queue.window.get(position);
-    return { call, changed: slot !== undefined && queue.retryNow(slot) };
+    return action === 'retry'
+      ? retryHeld(this.#engine, queue, position, recheck)
+      : endHeld(this.#engine, queue, position, action, recheck);
   }
 
-  *#changeDelayed(
-    queue: Queue,
-    { action, id }: ChangeMessageRequest,
-    sighting: Sighting,
-    caller: Caller,
-  ): Task<boolean> {
-    const { client, security } = this.#engine;
-    const { scheduler, handle } = sighting.scheduled as Scheduled;
-    const right = onTopic('delete', client.topics.get(handle.topic)?.name);
-    this.#recheck(queue, caller);
-    refuseIf(caller.principal && denyIndirect(security, caller.principal, [right]));
-    if (action === 'retry' && (handle.deliverAt === HELD || handle.deliverAt === 0)) return false;
-    try {
-      if (action === 'cancel') yield* this.#cancelDelayed(queue, id as string, sighting);
-      else yield* askScheduler(this.#engine, scheduler, { call: 'reschedule', ...handle, to: 0 });
-      return true;
-    } catch (error) {
-      throw error instanceof Refusal && error.fault.code === 'UNKNOWN_SCHEDULED' ? new Refusal(IN_TRANSIT) : error;
-    }
-  }
-
-  /** Holds the job, records it and then deletes it, so that it can be repeated after any step. */
-  *#cancelDelayed(queue: Queue, id: string, sighting: Sighting): Task {
+  /** An id has two unfinished jobs if one waits behind the other. The later one goes first, so that it does not start. */
+  *#changeJob(queue: Queue, action: ChangeMessageRequest['action'], id: string, caller: Caller): Task<boolean> {
     const engine = this.#engine;
-    const { client, security, deadLetters } = engine;
-    const { scheduler, handle } = sighting.scheduled as Scheduled;
-    const message = sighting.held as HeldMessage;
-    const { name } = queue.ref;
-    const key = `${queue.id}/${id}`;
-    // A job that is held and cannot be recorded would neither run nor end.
-    const rights = moveRights(security, name, [client.topics.get(handle.topic)?.name], resultsTopicOf(name));
-    refuseIf(denyIndirect(security, deadLetters.runAsOf(queue), rights));
-    refuseIf(this.#cancelling.has(key) ? fault('UNAVAILABLE', 'the job is being cancelled') : null);
-    this.#cancelling.add(key);
-    try {
-      yield* askScheduler(engine, scheduler, { call: 'reschedule', ...handle, to: HELD });
-      const letter = { message, reason: 'cancelled', error: '', history: '', deliveryCount: 0 } as const;
-      const isRecorded =
-        handle.deliverAt === HELD &&
-        (yield* this.#finder.finishedTokens(queue, 'cancelled', [id])).has(tokenOf(message) ?? '');
-      for (let attempts = 1; !isRecorded && !(yield* isWritten(engine, queue, letter, attempts)); ) attempts++;
-      yield* wait((then) => engine.whenCommitted(then));
-      yield* askScheduler(engine, scheduler, { call: 'cancelScheduled', ...handle, deliverAt: HELD });
-    } finally {
-      this.#cancelling.delete(key);
+    const located = yield* this.#locate(queue, [id]);
+    const scheduled = located.scheduled.get(id);
+    let { holders } = located;
+    let changed = false;
+    for (let attempts = 0; ; attempts++) {
+      const all = holders.get(id) ?? [];
+      if (attempts === 0 && scheduled !== undefined && !all.some(isUnfinished)) {
+        this.#recheck(queue, caller);
+        return yield* this.#scheduled.change(queue, action, scheduled, caller);
+      }
+      const candidates: readonly Holder[] = all.some(isUnfinished)
+        ? all.filter(isUnfinished)
+        : changed
+          ? []
+          : all.slice(-1);
+      const holder = candidates.findLast((one) => isSubjectOf(action, one, queue));
+      if (holder === undefined) return changed;
+      refuseIf(attempts < CHANGE_ATTEMPTS_MAX ? null : IN_TRANSIT);
+      const isDone: boolean = yield* this.#changeAt(queue, action, holder.entry.position, caller);
+      changed ||= isDone;
+      if (isDone && (action === 'retry' || candidates.length === 1)) return true;
+      holders = yield* findHolders(engine, queue, this.#intake.idsOf(queue), [id]);
     }
   }
+}
 
-  /** The client of an interrupted cancellation may never ask again. A held message without a token is a transaction's. */
-  #resumeCancellations(queue: Queue, sightings: Sightings): void {
-    for (const [id, sighting] of sightings)
-      if (sighting.scheduled?.handle.deliverAt === HELD && tokenOf(sighting.held as HeldMessage) !== undefined)
-        attempt(this.#cancelDelayed(queue, id, sighting), () => {});
-  }
+function isSubjectOf(action: ChangeMessageRequest['action'], { state, entry }: Holder, { window }: Queue): boolean {
+  const slot = window.get(entry.position);
+  if (state === 'failed') return action === 'retry' ? slot !== undefined : slot?.state === 'parked';
+  if (action === 'retry') return state === 'delayed' || state === 'retrying';
+  return isUnfinished({ state }) && (action === 'cancel' || state !== 'running');
 }

@@ -1,4 +1,6 @@
-/** Lists the messages that a queue holds by their state, and cancels one by its position. */
+/** Lists the messages that a queue holds by their state, and cancels, removes or retries one by its position. */
+import { ASIDE_START, asideKindOf } from '../../../src/core/delivery/aside.ts';
+import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import { Page } from '../../../src/core/delivery/index/page.ts';
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
@@ -10,6 +12,7 @@ import type { PublishedMessage, StoredMessage } from '../../../src/model/message
 import type { HeldMessage, MessageState } from '../../../src/model/queue.ts';
 import type { BrowseRequest } from '../../../src/requests/queues.ts';
 import { type Task, wait } from '../../messaging/task.ts';
+import { type Found, IndexScan, OffsetRanges } from '../backlog/index-scan.ts';
 import { browse, lookupEntry } from '../browsing.ts';
 import type { DeadLetterWriter } from '../dead-letter-writer.ts';
 import type { Engine } from '../engine.ts';
@@ -26,9 +29,16 @@ function stateOfSlot({ state, reason }: Slot): MessageState {
 }
 
 function stateOnShelf(shelf: string | undefined): MessageState {
+  const kind = asideKindOf(shelf);
+  if (kind === 'delayed' || kind === 'retrying') return kind;
   if (shelf === undefined || !isDeadShelf(shelf)) return 'waiting';
   const reason = subjectOf(shelf);
   return reason === 'completed' || reason === 'cancelled' ? reason : 'failed';
+}
+
+export function stateOf({ window }: Queue, { entry, index }: Found): MessageState {
+  const slot = window.get(entry.position);
+  return slot === undefined ? stateOnShelf(index?.shelf) : stateOfSlot(slot);
 }
 
 const deadShelves = ({ window }: Queue, state: MessageState | undefined): QueueIndex[] =>
@@ -49,40 +59,77 @@ export function plainlyHeld(message: PublishedMessage, state: MessageState, posi
   return { topic, partition, offset, timestamp, key, value, headers, position, state, ...untried };
 }
 
+type Facts = Omit<HeldMessage, keyof PublishedMessage | 'run'> & { readonly report?: Uint8Array | null };
+
+/** What the queue knows of a message without its record. One that was set aside goes by the position that it had. */
+export function factsOf(queue: Queue, found: Found, state = stateOf(queue, found)): Facts {
+  const { window } = queue;
+  const { position, past } = found.entry;
+  const slot = window.get(position);
+  if (slot !== undefined) {
+    const { deliveries: attempts, until, error, history, holder, report } = slot;
+    return {
+      position,
+      state,
+      attempts,
+      until,
+      error,
+      history,
+      report,
+      ...(state === 'running' && holder && { worker: holder }),
+    };
+  }
+  const { deliveries: attempts = 0, error = '', history = '', dueAt = 0, home = position } = past ?? {};
+  const until = state === 'delayed' || state === 'retrying' ? Math.max(0, Math.ceil(dueAt + window.shiftMs)) : 0;
+  return {
+    position: position >= ASIDE_START && !queue.settings.jobs ? home : position,
+    state,
+    attempts,
+    until,
+    error,
+    history,
+  };
+}
+
 export function heldMessage(
-  { topics }: Engine['client'],
+  engine: Engine,
   queue: Queue,
   message: StoredMessage,
-  position: number,
-  shelf?: string,
+  { report, ...facts }: Facts,
 ): HeldMessage {
-  const slot = queue.window.get(position);
-  const plain = {
-    ...plainlyHeld(message, stateOnShelf(shelf), position),
-    ...(queue.settings.jobs && { run: runOf(topics, message) }),
-  };
-  if (slot === undefined) return plain;
-  const { deliveries: attempts, until, error, history, holder, report } = slot;
-  const state = stateOfSlot(slot);
   return {
-    ...plain,
-    ...{ state, attempts, until, error, history },
-    ...(report !== null && { headers: [...message.headers, { key: JOB.report, value: report }] }),
-    ...(state === 'running' && holder && { worker: holder }),
+    ...plainlyHeld(message, facts.state),
+    ...facts,
+    ...(queue.settings.jobs && { run: runOf(engine.client.topics, message) }),
+    ...(report && { headers: [...message.headers, { key: JOB.report, value: report }] }),
   };
+}
+
+/** The present position of a message, which differs while it is set aside. */
+export function* locateHeld(engine: Engine, queue: Queue, position: number): Task<number> {
+  const { backlog, shelves } = queue.window;
+  if (queue.window.find(position) !== undefined || !(shelves?.retrying.length || shelves?.returning.length))
+    return position;
+  const ranges = backlog.indexed
+    ? new OffsetRanges().add(0, Number.MAX_SAFE_INTEGER)
+    : new OffsetRanges().add(position);
+  const isIts = (entry: IndexEntry): boolean => entry.position >= ASIDE_START && entry.past?.home === position;
+  const [found] = yield* new IndexScan(engine, queue, ranges, isIts, (index) => index.end > ASIDE_START).complete();
+  return found?.entry.position ?? position;
 }
 
 /** Without a state, it lists messages of any. `next` is absent at the end. */
 export function* listHeld(
   engine: Engine,
   queue: Queue,
-  { state, from, messagesMax }: BrowseRequest,
+  { state, from: start, messagesMax }: BrowseRequest,
 ): Task<{ messages: HeldMessage[]; next?: number }> {
   const { window } = queue;
-  const indexesOf = () =>
-    state === 'waiting'
-      ? [window.backlog, ...(window.shelves?.blocked.byName.values() ?? [])]
-      : deadShelves(queue, state);
+  const from = state === undefined && messagesMax === 1 && start > 0 ? yield* locateHeld(engine, queue, start) : start;
+  const indexesOf = () => {
+    const shelves = window.shelves?.all.filter(({ shelf }) => stateOnShelf(shelf) === state) ?? [];
+    return state === 'waiting' ? [window.backlog, ...shelves] : shelves;
+  };
   const entriesFrom = (position: number) =>
     state === undefined
       ? window.from(position)
@@ -90,46 +137,54 @@ export function* listHeld(
   const filter = engine.filterOf(queue);
   const messages: HeldMessage[] = [];
   const next = yield* wait<number | null>((then) =>
-    browse(engine, queue, { from, messagesMax, entriesFrom }, then, (message, { position }) => {
+    browse(engine, queue, { from, messagesMax, entriesFrom }, then, (message, entry) => {
       if (filter?.(message, queue) === false) return;
-      const held = heldMessage(
-        engine.client,
-        queue,
-        message,
-        position,
-        state === undefined ? window.find(position)?.index?.shelf : undefined,
-      );
-      messages.push(state === undefined ? held : { ...held, state });
+      const found = { entry, ...(state === undefined && (window.find(entry.position) as Found | undefined)) };
+      messages.push(heldMessage(engine, queue, message, factsOf(queue, found, state)));
     }),
   );
   return { messages, ...(next !== null && { next }) };
 }
 
-/** Returns false if the message is finished, or is on its way to another topic. */
-export function* cancelHeld(engine: Engine, queue: Queue, position: number, recheck: () => void): Task<boolean> {
+/**
+ * Returns false if the message is finished, or is on its way to another topic.
+ * @param action only `cancel` ends a running message, and `remove` leaves no record of a job.
+ */
+export function* endHeld(
+  engine: Engine,
+  queue: Queue,
+  position: number,
+  action: 'cancel' | 'replace' | 'remove',
+  recheck?: () => void,
+): Task<boolean> {
   for (let attempts = 1; ; attempts++) {
     const found = yield* load(engine, queue, position);
     checkExists(engine, queue);
-    recheck();
+    recheck?.();
     const slot = queue.window.get(position);
-    if (found === null || stateOnShelf(found.index?.shelf) !== 'waiting') return false;
+    if (found === null || isDeadShelf(found.index?.shelf ?? '')) return false;
     if (slot !== undefined && (slot.state === 'dead' || slot.reason === 'completed' || slot.reason === 'cancelled'))
       return false;
+    if (slot?.state === 'leased' && action !== 'cancel') return false;
     if (slot === undefined && !queue.window.backlog.indexed && engine.full)
       throw new Refusal(engine.init.queueBudget.refusal('QUEUE_FULL', 'another cancelled message'));
-    const letter = { message: found.message, reason: 'cancelled', ...pastOf(slot) } as const;
-    if (!queue.settings.jobs || (yield* isWritten(engine, queue, letter, attempts))) {
-      queue.cancel(position, found.index);
-      return true;
-    }
+    const { error, history, attempts: deliveryCount } = factsOf(queue, found);
+    const letter = { message: found.message, reason: 'cancelled', error, history, deliveryCount } as const;
+    const isRecorded = queue.settings.jobs && action !== 'remove';
+    if (isRecorded && !(yield* isWritten(engine, queue, letter, attempts))) continue;
+    if (queue.settings.jobs) engine.jobs?.ended(queue, found.message, isRecorded ? 'cancelled' : null, slot);
+    queue.cancel(position, found.index);
+    return true;
   }
 }
 
-const pastOf = (slot: Slot | undefined) => ({
-  error: slot?.error ?? '',
-  history: slot?.history ?? '',
-  deliveryCount: slot?.deliveries ?? 0,
-});
+/** Makes a message ready that is delayed, waits for a retry or has failed. */
+export function* retryHeld(engine: Engine, queue: Queue, position: number, recheck: () => void): Task<boolean> {
+  const found = position >= ASIDE_START ? yield* load(engine, queue, position) : null;
+  recheck();
+  const slot = queue.window.get(position);
+  return found?.index ? queue.hurry(found.entry, found.index) : slot !== undefined && queue.retryNow(slot);
+}
 
 /** Returns true without waiting, or false after a pause. */
 export function* isWritten(
@@ -151,7 +206,7 @@ function load(
   { pages, reader, state }: Engine,
   queue: Queue,
   position: number,
-): Task<{ message: StoredMessage; index: QueueIndex | undefined } | null> {
+): Task<(Found & { readonly message: StoredMessage }) | null> {
   return wait((then) =>
     pages.browse(queue, position, (waiter) => {
       const { entry, index } = (state.has(queue) && queue.window.find(position)) || {};
@@ -161,7 +216,11 @@ function load(
       }
       const message = entry === undefined ? 'end' : lookupEntry(reader, queue, entry, waiter);
       if (message === 'loading') return false;
-      then(message === 'end' || 'next' in message ? null : { message, index });
+      then(
+        message === 'end' || 'next' in message
+          ? null
+          : { message, entry: entry as IndexEntry, ...(index && { index }) },
+      );
       return true;
     }),
   );

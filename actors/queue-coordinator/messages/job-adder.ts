@@ -1,36 +1,54 @@
 /**
- * Adds jobs unless their ids are unfinished. A queue has one round at a time, which looks up the ids of all waiting
- * requests. The jobs then go through the mover, so a deposed coordinator adds none. Delayed jobs go to a scheduler, which
- * takes them only if no other round has looked there since.
+ * Serves `addJobs`, which the outbox connector and clients of 0.3.0 send. They repeat a request whose response is lost, so
+ * each round first looks for its tokens. The new jobs go through the mover, and the queue decides about their records.
  */
 
 import { delegationOf, onTopic } from '../../../src/core/access/indirect.ts';
 import { admit } from '../../../src/core/delivery/admission.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
+import { checkDueTime } from '../../../src/core/delivery/schedule/admission.ts';
 import { FreeSpace } from '../../../src/core/log/free-space.ts';
 import { storageRefusal } from '../../../src/model/app.ts';
 import { assert } from '../../../src/model/assert.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
-import { JOBS_PER_REQUEST_MAX, ownIdOf, tokenOf } from '../../../src/model/job.ts';
+import { isForeign, isUnchecked, JOB, JOBS_PER_REQUEST_MAX, ownIdOf, tokenOf } from '../../../src/model/job.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../../src/model/message.ts';
 import { writeRefusal } from '../../../src/model/mirror/link.ts';
 import { BROKER_ORIGIN } from '../../../src/model/plugins.ts';
+import { textHeader } from '../../../src/model/properties.ts';
 import type { AddJobsRequest, QueueReply } from '../../../src/requests/queues.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { homeSchedulerOf } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
 import type { Engine } from '../engine.ts';
-import { isUnfinished, type JobFinder, type Sightings } from './job-finder.ts';
-import { all, askScheduler, attempt, checkExists, confirmLeadership, pause, refuseIf, unwrap } from './steps.ts';
+import type { Router } from '../router.ts';
+import { finishedTokens } from './finished-jobs.ts';
+import type { JobIntake } from './job-intake.ts';
+import { findHolders, hashOfId, isUnfinished } from './job-search.ts';
+import { findScheduled, type ScheduledJobs } from './scheduled-jobs.ts';
+import {
+  all,
+  askScheduler,
+  attempt,
+  catchUp,
+  checkExists,
+  confirmLeadership,
+  latestRecords,
+  pause,
+  refuseIf,
+  unwrap,
+} from './steps.ts';
 
 interface NewJob {
   readonly id: string;
   /** A request that is sent again has the same one. */
   readonly token: string | undefined;
   readonly message: NewMessage;
+  /** Positive if it goes to a scheduler, as it must while a node runs 0.3.0. */
   readonly delayMs: number;
 }
 
@@ -40,18 +58,9 @@ interface Addition {
   readonly jobs: readonly NewJob[];
 }
 
-/** What a round knows of an id. */
-interface Use {
-  /** Those of the requests that have added a job with it. The unfinished job's is the last. */
-  readonly tokens: (string | undefined)[];
-  readonly isUnfinished: boolean;
-}
-
-/** Other work that needs the ids of a queue to stay as it finds them. */
-type Interlude = () => void;
-
 const WAITING_BYTES_MAX = 8 * MIB;
 const TOKEN_CHARS_MAX = 64;
+const IF_FREE = textHeader(JOB.ifExists, 'keep');
 const JOB_BYTES = 600;
 /** The scheduler reads a whole batch to deliver one of its messages. */
 const SCHEDULED_BATCH_BYTES = 16 * KIB;
@@ -63,16 +72,21 @@ const bytesOf = ({ messages }: AddJobsRequest): number =>
 
 export class JobAdder {
   readonly #engine: Engine;
-  readonly #finder: JobFinder;
-  readonly #onFound: (queue: Queue, found: Sightings) => void;
+  readonly #router: Router;
+  readonly #intake: JobIntake;
+  readonly #scheduled: ScheduledJobs;
   /** Has an entry for each queue with a round in progress. */
-  readonly #waiting = new Map<Queue, (Addition | Interlude)[]>();
+  readonly #waiting = new Map<Queue, Addition[]>();
+  /** For those rounds, by the token of a job that is not added: that of the job with its id. */
+  readonly #refused = new Map<Queue, Map<string, string>>();
   #bytes = 0;
 
-  constructor(engine: Engine, finder: JobFinder, onFound: (queue: Queue, found: Sightings) => void) {
+  constructor(engine: Engine, router: Router, intake: JobIntake, scheduled: ScheduledJobs) {
     this.#engine = engine;
-    this.#finder = finder;
-    this.#onFound = onFound;
+    this.#router = router;
+    this.#intake = intake;
+    this.#scheduled = scheduled;
+    intake.onDuplicate = (queue, token, holder) => this.#refused.get(queue)?.set(token, holder);
   }
 
   add(queue: Queue, request: AddJobsRequest, { commit, ...rest }: Caller): void {
@@ -93,23 +107,11 @@ export class JobAdder {
     charge(1);
     attempt(this.#admit(queue, request), (jobs) => {
       if (!Array.isArray(jobs)) return finish(jobs);
-      this.#enqueue(queue, { request, jobs, caller: { ...rest, commit: finish } });
+      const addition = { request, jobs, caller: { ...rest, commit: finish } };
+      if (this.#waiting.get(queue)?.push(addition) !== undefined) return;
+      this.#waiting.set(queue, [addition]);
+      this.#nextRound(queue);
     });
-  }
-
-  betweenRounds(queue: Queue, task: Task<undefined>, done: (failure: Fault | undefined) => void): void {
-    this.#enqueue(queue, () =>
-      attempt(task, (failure) => {
-        done(failure);
-        this.#nextRound(queue);
-      }),
-    );
-  }
-
-  #enqueue(queue: Queue, work: Addition | Interlude): void {
-    if (this.#waiting.get(queue)?.push(work) !== undefined) return;
-    this.#waiting.set(queue, [work]);
-    this.#nextRound(queue);
   }
 
   *#admit(
@@ -125,7 +127,13 @@ export class JobAdder {
       refuseIf(fault('UNKNOWN_QUEUE', `queue ${queue.ref.name} is not bound to topic ${topic?.name}`));
     const addressed = messages.map((message) => ({ ...message, topic: topicId }));
     const results = yield* wait<readonly Result<NewMessage>[]>((then) => client.intercept(addressed, then, origin));
-    return results.map(unwrap).map((message, index) => {
+    const now = this.#engine.now;
+    for (const delayMs of delaysMs)
+      refuseIf(checkDueTime(now + delayMs, now, this.#engine.init.requests.settings?.delayMsMax() ?? Infinity));
+    return results.map(unwrap).map((given, index) => {
+      const delayMs = delaysMs[index] ?? 0;
+      const delay = delayMs > 0 && this.#ownsDelays ? [textHeader(JOB.delay, delayMs)] : [];
+      const message = { ...given, headers: [...given.headers, IF_FREE, ...delay] };
       const admitted = admit(message, topic, this.#engine.now, 0);
       const jobId = ownIdOf(message.headers);
       refuseIf('code' in admitted ? admitted : null);
@@ -136,102 +144,113 @@ export class JobAdder {
         id: jobId as string,
         token: tokenOf(message),
         message,
-        delayMs: delaysMs[index] ?? 0,
+        delayMs: delay.length > 0 ? 0 : delayMs,
       };
     });
   }
 
+  get #ownsDelays(): boolean {
+    return supports(this.#engine.client.metadata.cluster, 'ownedJobs');
+  }
+
+  /** A request that shares an id with an earlier one waits for the next round. */
   #nextRound(queue: Queue): void {
     const waiting = this.#waiting.get(queue);
     assert(waiting !== undefined, 'a queue has one round of adds at a time');
-    if (waiting.length === 0) {
+    const ids = new Set<string>();
+    const round: Addition[] = [];
+    while (waiting[0]?.jobs.every(({ id }) => !ids.has(id)) && ids.size < JOBS_PER_REQUEST_MAX) {
+      round.push(waiting[0]);
+      for (const { id } of (waiting.shift() as Addition).jobs) ids.add(id);
+    }
+    if (round.length === 0) {
       this.#waiting.delete(queue);
+      this.#refused.delete(queue);
       return;
     }
-    if (typeof waiting[0] === 'function') {
-      (waiting.shift() as Interlude)();
-      return;
-    }
-    let count = 0;
-    for (let jobs = 0; typeof waiting[count] === 'object' && jobs < JOBS_PER_REQUEST_MAX; count++)
-      jobs += (waiting[count] as Addition).jobs.length;
-    const round = waiting.splice(0, count) as Addition[];
-    attempt(this.#round(queue, round), (failure) => {
-      if (failure !== undefined) for (const { caller } of round) caller.commit(failure);
+    attempt(this.#round(queue, round, [...ids]), (replies) => {
+      for (const [index, { caller }] of round.entries())
+        caller.commit(Array.isArray(replies) ? (replies[index] as QueueReply | Fault) : replies);
       this.#nextRound(queue);
     });
   }
 
-  *#round(queue: Queue, round: readonly Addition[]): Task<undefined> {
-    const uses = new Map<string, Use>();
-    const hidden = new Set<string>();
-    const newJobs = round.flatMap(({ jobs }) => jobs);
-    const ids = [...new Set(newJobs.map((job) => job.id))];
-    const claim = this.#engine.random();
-    const claims = new Map(round.map(({ request }) => [request.topic, claim]));
-    while (uses.size < ids.length) {
-      const found = yield* this.#finder.find(queue, ids.slice(uses.size, uses.size + JOBS_PER_REQUEST_MAX), { claims });
-      this.#onFound(queue, found);
-      for (const [one, sighting] of found) {
-        const { held, tokens = [] } = sighting;
-        uses.set(one, { tokens: [...tokens, held && tokenOf(held)], isUnfinished: isUnfinished(sighting) });
-        if (sighting.mayHideToken) hidden.add(one);
+  *#round(queue: Queue, round: readonly Addition[], ids: readonly string[]): Task<(QueueReply | Fault)[]> {
+    const engine = this.#engine;
+    const jobs = round.flatMap((addition) => addition.jobs);
+    const claim = engine.random();
+    const refused = new Map<string, string>();
+    this.#refused.set(queue, refused);
+    const { known, holders } = yield* this.#lookUp(queue, jobs, ids, claim, refused);
+    // The claim of a deposed coordinator may be later than that of its successor.
+    if (jobs.some(({ delayMs }) => delayMs > 0)) yield* confirmLeadership(engine);
+    const refusals = new Map<NewJob, string>();
+    const failures = new Map<Addition, Fault>();
+    for (const addition of round) {
+      const fresh: NewJob[] = [];
+      for (const job of addition.jobs) {
+        const holder = holders.get(job.id);
+        if (job.token !== undefined && known.has(job.token)) continue;
+        if (holder !== undefined) refusals.set(job, holder);
+        else holders.set(job.id, fresh[fresh.push(job) - 1]?.token ?? '');
+      }
+      const failure = yield* wait<Fault | undefined>((then) =>
+        attempt(this.#store(queue, addition, fresh, claim), then),
+      );
+      if (failure !== undefined) failures.set(addition, failure);
+    }
+    yield* catchUp(engine, this.#router, queue);
+    const holderOf = (job: NewJob): string | undefined => {
+      const holder = refusals.get(job) ?? refused.get(job.token ?? '');
+      return holder === job.token ? undefined : holder;
+    };
+    return round.map((addition) => failures.get(addition) ?? replyOf(addition.jobs.map(holderOf)));
+  }
+
+  /** The tokens of the jobs that were added before, and for each id in use, the token of its job. */
+  *#lookUp(queue: Queue, jobs: readonly NewJob[], ids: readonly string[], claim: number, refused: Map<string, string>) {
+    const engine = this.#engine;
+    const table = this.#intake.idsOf(queue);
+    const known = new Set<string | undefined>();
+    const holders = new Map<string, string>();
+    if (table.mayBeScheduled || !this.#ownsDelays) {
+      const { jobs: scheduled } = yield* findScheduled(engine, queue, ids, { claim });
+      this.#scheduled.resumeCancellations(queue, scheduled);
+      for (const [id, { held }] of scheduled) {
+        known.add(tokenOf(held));
+        if (!isForeign(held) && held.until > engine.now) holders.set(id, tokenOf(held) ?? '');
       }
     }
-    for (const state of ['cancelled', 'completed', 'failed'] as const) {
-      // A job that was cancelled during its delay has left no record in the topic.
-      const doubtful = newJobs.filter((job) => hidden.has(job.id) || (state === 'cancelled' && job.delayMs > 0));
-      if (doubtful.length === 0) continue;
-      const finished = yield* this.#finder.finishedTokens(queue, state, [...new Set(doubtful.map((job) => job.id))]);
-      for (const job of doubtful) if (finished.has(job.token ?? '')) uses.get(job.id)?.tokens.unshift(job.token);
+    yield* catchUp(engine, this.#router, queue);
+    for (const [id, all] of yield* findHolders(engine, queue, table, ids)) {
+      for (const { token } of all) known.add(token);
+      if (all.some(isUnfinished)) holders.set(id, all.findLast(isUnfinished)?.token ?? '');
     }
-    // The claim of a deposed coordinator may be later than that of its successor.
-    if (newJobs.some(({ delayMs }) => delayMs > 0)) yield* confirmLeadership(this.#engine);
-    // A request that shares an id with an earlier one must know whether that has succeeded.
-    for (let rest = round; rest.length > 0; ) {
-      const taken = new Set<string>();
-      const shares = ({ jobs }: Addition): boolean => {
-        const isShared = jobs.some((job) => taken.has(job.id));
-        for (const job of jobs) taken.add(job.id);
-        return isShared;
-      };
-      const count = rest.findIndex(shares);
-      const independent = count < 0 ? rest : rest.slice(0, count);
-      rest = rest.slice(independent.length);
-      yield* all(independent.map((addition) => this.#respondTo(queue, addition, uses, claim)));
+    const latest = yield* latestRecords(engine, queue, ids);
+    for (const record of latest.values()) {
+      const holder = queue.duplicates?.holderOf(record.log, record.logOffset);
+      known.add(record.token);
+      if (typeof holder === 'string') refused.set(record.token ?? '', holder);
     }
-    return undefined;
+    // A dropped duplicate may hide a job's record, and a job that was cancelled in a scheduler has left none.
+    const doubtful = jobs.filter(({ id, token, delayMs }) => {
+      const record = latest.get(id);
+      return !known.has(token) && (delayMs > 0 || (record !== undefined && isUnchecked(record)));
+    });
+    for (const state of doubtful.length > 0 ? (['cancelled', 'completed', 'failed'] as const) : [])
+      for (const token of yield* finishedTokens(engine, queue, state, [...new Set(doubtful.map(({ id }) => id))]))
+        known.add(token);
+    return { known, holders };
   }
 
-  #respondTo(queue: Queue, addition: Addition, uses: Map<string, Use>, claim: number): Task {
-    return wait((then) =>
-      attempt(this.#store(queue, addition, uses, claim), (reply) => {
-        addition.caller.commit(reply);
-        then();
-      }),
-    );
-  }
-
-  *#store(queue: Queue, { request, caller, jobs }: Addition, uses: Map<string, Use>, claim: number): Task<QueueReply> {
+  *#store(queue: Queue, { request, caller }: Addition, jobs: readonly NewJob[], claim: number): Task<undefined> {
     checkExists(this.#engine, queue);
     refuseIf(caller.recheck());
-    const fresh: NewJob[] = [];
-    const seen = new Set<string>();
-    const added = jobs.map((job) => {
-      const use = uses.get(job.id) as Use;
-      if (use === UNCERTAIN) refuseIf(fault('UNAVAILABLE', `another request may be adding job ${job.id}`));
-      if (seen.size === seen.add(job.id).size) return false;
-      if (job.token !== undefined && use.tokens.includes(job.token)) return true;
-      return !use.isUnfinished && fresh.push(job) > 0;
-    });
-    for (const job of fresh) uses.set(job.id, UNCERTAIN);
-    const delayed = fresh.filter(({ delayMs }) => delayMs > 0);
+    const delayed = jobs.filter(({ delayMs }) => delayMs > 0);
+    for (const { id } of delayed) this.#intake.idsOf(queue).addScheduled(hashOfId(id));
     yield* all([...batchesOf(delayed)].map((some) => this.#schedule(request, caller, some, claim)));
-    for (const { message, delayMs } of fresh) if (delayMs === 0) yield* this.#move(message);
-    for (const job of fresh) uses.set(job.id, { tokens: [job.token], isUnfinished: true });
-    if (!added.includes(false)) return { call: 'addJobs', added };
-    const tokens = jobs.map((job) => uses.get(job.id)?.tokens.at(-1) ?? '');
-    return { call: 'addJobs', added, tokens: tokens.map((token) => (token.length > TOKEN_CHARS_MAX ? '' : token)) };
+    for (const { message, delayMs } of jobs) if (delayMs === 0) yield* this.#move(message);
+    return undefined;
   }
 
   *#schedule({ topic }: AddJobsRequest, { principal }: Caller, jobs: readonly NewJob[], claim: number): Task {
@@ -260,8 +279,12 @@ export class JobAdder {
   }
 }
 
-/** A request has failed while it stored the job. */
-const UNCERTAIN: Use = { tokens: [], isUnfinished: true };
+/** @param holders for each job that was not added, the token of the one with its id. */
+function replyOf(holders: readonly (string | undefined)[]): QueueReply {
+  const added = holders.map((holder) => holder === undefined);
+  const tokens = holders.map((holder = '') => (holder.length > TOKEN_CHARS_MAX ? '' : holder));
+  return { call: 'addJobs', added, ...(added.includes(false) && { tokens }) };
+}
 
 function* batchesOf(jobs: readonly NewJob[]): Generator<NewJob[]> {
   let batch: NewJob[] = [];

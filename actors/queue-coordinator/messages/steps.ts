@@ -2,9 +2,15 @@
 import type { Address, Message } from '../../../runtime/actor.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
-import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
+import { JOB, JOBS_PER_REQUEST_MAX, ownIdOf, tokenOf } from '../../../src/model/job.ts';
+import type { RecordLocation } from '../../../src/model/message.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { FindMessagesReply, FindMessagesRequest } from '../../../src/requests/lookup.ts';
 import type { QueueReply } from '../../../src/requests/queues.ts';
 import type { SchedulingReply, SchedulingRequest } from '../../../src/requests/scheduling.ts';
+import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
 import { gather } from '../../messaging/gather.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import type { Answer, Numbered, Refused } from '../../messaging/request-tracker.ts';
@@ -12,10 +18,26 @@ import { catching, runTask, type Task, wait } from '../../messaging/task.ts';
 import { type SchedulerRequest, type SchedulerResponse, schedulerAddress } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
 import type { Engine } from '../engine.ts';
+import type { Router } from '../router.ts';
 
 const MOVES_MS_MAX = 5_000;
 
 export const IN_TRANSIT = fault('UNAVAILABLE', 'the job is on its way into the queue');
+
+export interface Place {
+  readonly topic: TopicId;
+  readonly partition: PartitionIndex;
+  readonly log: PartitionId;
+}
+
+export const placesOf = ({ id: topic, partitions }: Topic): Place[] =>
+  partitions.map((log, index) => ({ topic, partition: id(index), log }));
+
+export const placesOfQueue = ({ state, client }: Engine, queue: Queue): Place[] =>
+  state
+    .bindingsOf(queue)
+    .flatMap((topic) => client.topics.get(topic) ?? [])
+    .flatMap(placesOf);
 
 /** Ends a task with an expected failure. */
 export class Refusal extends Error {
@@ -71,6 +93,63 @@ export function* ask<To extends Message, Reply extends Answer>(
   const response = yield* wait<Reply | Refused>((then) => client.ask<To, Reply>(to, make, then));
   if (response.type === 'refused') throw new Refusal((response as Refused).fault);
   return response as Exclude<Reply, Refused>;
+}
+
+export function* searchTopic(
+  engine: Engine,
+  { topic, partition, log }: Place,
+  query: Partial<FindMessagesRequest>,
+): Task<FindMessagesReply> {
+  const { metadata, topics } = engine.client;
+  const indexed = topics.get(topic)?.settings.keyIndex === true;
+  const { reply } = yield* ask<LookupRequest, LookupResponse>(
+    engine,
+    leaderAddress(metadata, log, lookupAddress),
+    (request) => ({
+      type: 'search',
+      request,
+      log,
+      indexed,
+      ask: { call: 'findMessages', topic, partition, countMax: 1, ...query },
+    }),
+  );
+  return reply;
+}
+
+/** Of the headers, it has the names of those that tell how the record was added. */
+export interface RecordSummary extends RecordLocation {
+  readonly timestamp: number;
+  readonly token: string | undefined;
+  readonly headers: readonly RecordHeader[];
+}
+
+const TELLING: ReadonlySet<string> = new Set([JOB.token, JOB.outcome, JOB.ifExists]);
+
+/** The latest record with each id in the queue's topics. */
+export function* latestRecords(engine: Engine, queue: Queue, ids: readonly string[]): Task<Map<string, RecordSummary>> {
+  const latest = new Map<string, RecordSummary>();
+  function* search(place: Place): Task {
+    for (let done = 0; done < ids.length; ) {
+      const reply = yield* searchTopic(engine, place, { latest: ids.slice(done, done + JOBS_PER_REQUEST_MAX) });
+      for (const message of reply.messages) {
+        const { offset: logOffset, timestamp } = message;
+        const jobId = ownIdOf(message.headers) ?? '';
+        const headers = message.headers.flatMap(({ key }) => (TELLING.has(key) ? { key, value: null } : []));
+        if (timestamp >= (latest.get(jobId)?.timestamp ?? Number.NEGATIVE_INFINITY))
+          latest.set(jobId, { log: place.log, logOffset, timestamp, token: tokenOf(message), headers });
+      }
+      done += reply.answered ?? 0;
+    }
+  }
+  if (ids.length > 0) yield* all(placesOfQueue(engine, queue).map(search));
+  return latest;
+}
+
+/** Waits until an indexed queue has every message that is committed. */
+export function* catchUp(engine: Engine, router: Router, queue: Queue): Task {
+  if (!queue.window.backlog.indexed) return;
+  yield* awaitMoves(engine, queue.settings.jobs ? engine.state.bindingsOf(queue) : []);
+  refuseIf(yield* wait((then) => router.barrier(queue.extension ?? queue.id, then)));
 }
 
 export function* askScheduler<R extends SchedulingRequest>(

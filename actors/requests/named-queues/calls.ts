@@ -14,6 +14,7 @@ import {
   NO_GROUP_LIMITS,
 } from '../../../src/model/group-limits.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
+import { JOB_DELAY_MS_MAX } from '../../../src/model/job.ts';
 import {
   addsTopic,
   declaredSettings,
@@ -65,7 +66,11 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
               .map(({ key }) => definitionOf(documents, key))
               .filter(({ kind }) => kind !== 'unused' || request.unused)
           : [definitionOf(documents, request.name)];
-      done({ call: request.call, definitions: definitions.map(withoutUser) }, NO_HOLDS);
+      const owned = request.name !== undefined &&
+        supports(context.metadata.cluster, 'ownedJobs') && {
+          ownedJobs: { delayMsMax: context.settings?.delayMsMax() ?? JOB_DELAY_MS_MAX },
+        };
+      done({ call: request.call, definitions: definitions.map(withoutUser), ...owned }, NO_HOLDS);
       break;
     }
     case 'dropQueue':

@@ -10,6 +10,7 @@ import {
   definitionOf,
   isolationOf,
   QUEUE_DOCUMENTS,
+  retryTopicOf,
   SHARE_DEFAULTS,
 } from '../../../src/model/named-queue.ts';
 import type { QueueRef } from '../../../src/model/queue.ts';
@@ -28,6 +29,7 @@ const SLOW_PART_MS = 500;
 const LATE_PART_MS = 3_000;
 /** How long the other parts are still polled after one has failed, whose messages wait for the next request. */
 const POLL_AFTER_ERROR_MS = 1_000;
+const CIRCUMSTANCES_MS = 2_000;
 
 export function receive(context: RequestContext, request: ReceiveRequest, done: Done): void {
   const { name, places } = request;
@@ -44,18 +46,34 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
     from: typeof reset === 'number' ? { timestamp: id(Math.max(0, context.now() - reset)) } : reset,
   };
   const queues = definition.kind === 'indexed' ? [{ name }] : places.map((place) => ({ name, ...place }));
+  const { names, reportsStarts } = request;
+  const limit = reportsStarts && { deliveriesMax: settings.deliveriesMax };
   const respond = (received: ReceivedPart[]): void =>
     recheck(context, request, received, (parts) =>
       parts.ok
-        ? done({ call: 'receive', leaseMs: settings.leaseMs, parts: parts.value }, NO_HOLDS)
+        ? done({ call: 'receive', leaseMs: settings.leaseMs, ...limit, parts: parts.value }, NO_HOLDS)
         : refuse(done, parts.fault),
     );
   const uncommitted = request.share === true && isolationOf(definition) === 'read_uncommitted';
-  new Reception(context, request, { declare, ...(uncommitted && { uncommitted }) }, respond).start(queues);
+  const terms = {
+    declare,
+    ...(uncommitted && { uncommitted }),
+    ...(names && { names }),
+    ...(reportsStarts && { reportsStarts }),
+  };
+  new Reception(context, request, terms, respond).start(queues);
+}
+
+/** What a long poll ends for, so that its worker can ask for the new partitions, or with the new settings. */
+function circumstancesOf({ metadata, security }: RequestContext, { name, places }: ReceiveRequest): string {
+  const topics = [...new Set(places.map(({ topic }) => topic)), retryTopicOf(name)].map((topic) =>
+    security.topic(topic),
+  );
+  return JSON.stringify([definitionOf(metadata.documents, name).settings, topics.map((topic) => topic?.partitions)]);
 }
 
 /** What the queue's definition contributes to each `acquire`. */
-type Terms = Pick<AcquireRequest, 'declare' | 'uncommitted'>;
+type Terms = Pick<AcquireRequest, 'declare' | 'uncommitted' | 'names' | 'reportsStarts'>;
 
 class Reception {
   readonly #context: RequestContext;
@@ -70,6 +88,7 @@ class Reception {
   /** Set once all parts are polled: the monotonic time at which their wait ends. */
   #pollEndsAt: number | null = null;
   #alarm: number | null = null;
+  #circumstancesAlarm: number | null = null;
   #hasResponded = false;
 
   constructor(
@@ -106,7 +125,16 @@ class Reception {
     this.#cancelAlarm();
     this.#pollEndsAt = this.#context.monotonic() + waitMs;
     for (const queue of idle) this.#waiting.add(queue);
+    if (this.#request.reportsStarts && waitMs > CIRCUMSTANCES_MS)
+      this.#watch(circumstancesOf(this.#context, this.#request));
     for (const queue of idle) this.#acquire(queue, queues.length, waitMs, (reply) => this.#polled(queue, reply));
+  }
+
+  #watch(circumstances: string): void {
+    this.#circumstancesAlarm = this.#context.tracker.alarm(this.#context.monotonic() + CIRCUMSTANCES_MS, () => {
+      if (circumstancesOf(this.#context, this.#request) === circumstances) this.#watch(circumstances);
+      else if (this.#leased === 0) this.#cancelPolls();
+    });
   }
 
   #polled(queue: QueueRef, reply: Result<AcquireReply>): void {
@@ -135,6 +163,7 @@ class Reception {
   #finish(): void {
     const respond = (): void => this.#respond(this.#parts);
     this.#hasResponded = true;
+    if (this.#circumstancesAlarm !== null) this.#context.tracker.forget(this.#circumstancesAlarm);
     this.#cancelAlarm();
     if (this.#leased > 0 || this.#parts.length === 0) respond();
     else this.#setAlarm(this.#context.monotonic() + ERROR_DELAY_MS, respond);

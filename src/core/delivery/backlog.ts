@@ -1,5 +1,6 @@
 /** The messages of a queue that its delivery window has not reached. Each lane is delivered in the order of positions. */
 import type { PartitionId } from '../../model/ids.ts';
+import { ASIDE_START } from './aside.ts';
 import type { IndexEntry } from './index/entry.ts';
 import { Page } from './index/page.ts';
 import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
@@ -51,7 +52,7 @@ export class PartitionBacklog {
   }
 
   has(offset: number): boolean {
-    return offset >= this.next && !this.holes?.has(offset);
+    return offset >= this.next && offset < ASIDE_START && !this.holes?.has(offset);
   }
 
   lengthUpTo(end: number): number {
@@ -77,7 +78,8 @@ export class PartitionBacklog {
   }
 
   *from(position: number): Generator<IndexEntry, undefined> {
-    for (let offset = Math.max(position, this.next); ; offset++) if (this.has(offset)) yield this.entryAt(offset);
+    for (let offset = Math.max(position, this.next); offset < ASIDE_START; offset++)
+      if (this.has(offset)) yield this.entryAt(offset);
   }
 
   entryAt(offset: number): IndexEntry {

@@ -34,6 +34,10 @@ export interface Consumer {
   readonly uncommitted?: boolean;
   /** In an ordered queue, one delivery may have several messages with the same key. */
   readonly takesRuns?: boolean;
+  /** It takes only the jobs whose names have these digests. */
+  readonly names?: ReadonlySet<string> | undefined;
+  /** It reports when a handler begins. Until then, the end of a lease does not count as a delivery. */
+  readonly reportsStarts?: boolean;
   /** Called before each round. A fault cancels the consumer. */
   denial?(): Fault | null;
   deliver(messages: Delivery[], stored: StoredMessage[]): void;
@@ -57,6 +61,11 @@ export interface EnqueueOptions {
   readonly ttlMs?: number;
   /** In a queue without priorities: two such messages are delivered for each ordinary one. */
   readonly urgent?: boolean;
+  /** These three need a queue that is extended. The first is that of the entry. */
+  readonly idHash?: number;
+  readonly delayMs?: number | undefined;
+  /** The position of a running job, for whose end this one waits. */
+  readonly behind?: number | undefined;
 }
 
 /** Rules that an extension sets for a queue. They are not logged. */

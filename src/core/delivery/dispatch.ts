@@ -1,16 +1,22 @@
 /** One round of handing a queue's messages to its consumers, within their credit and the queue's limits. */
 import { assert } from '../../model/assert.ts';
 import type { PartitionId } from '../../model/ids.ts';
+import { DEFAULT_JOB_NAME, JOB } from '../../model/job.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../model/message.ts';
+import { headerBytes } from '../../model/properties.ts';
 import type { Delivery } from '../../model/queue.ts';
+import { laneOfShelf } from './aside.ts';
+import { LANE_POSITIONS } from './backlog.ts';
 import type { Consumer } from './consumer.ts';
 import type { IndexEntry } from './index/entry.ts';
 import { Page } from './index/page.ts';
+import type { QueueIndex } from './index/queue-index.ts';
 import { creditOf, type Queue } from './queue.ts';
 import { withDelivery } from './rate-window.ts';
 import type { Gap, Lookup } from './record-cache.ts';
-import type { Slot } from './window.ts';
+import { subjectOf } from './shelves.ts';
+import { NOT_BEGUN, type Slot } from './window.ts';
 
 export interface QueueFilter {
   (message: StoredMessage, queue: Queue): boolean | 'loading';
@@ -60,6 +66,10 @@ const BURST_MS = 200;
 /** A lease id that is further ahead is from another clock. */
 const LEAD_MS_MAX = 10;
 
+/** How many messages return from a shelf at once. */
+const RETURNED_MAX = 500;
+const DEFAULT_NAME = new TextEncoder().encode(DEFAULT_JOB_NAME);
+
 const hasCredit = (consumer: Consumer): boolean => creditOf(consumer) > 0;
 const topPriority = (max: number, { priority = 0 }: Consumer): number => Math.max(max, priority);
 
@@ -101,7 +111,28 @@ export function digestOf(key: Uint8Array): string {
   return String.fromCharCode(a & 0x7fff, a >>> 17, b & 0x7fff, b >>> 17);
 }
 
+const hasSameNames = ({ names }: Consumer, { names: others }: Consumer): boolean =>
+  names !== undefined && names.size === others?.size && [...names].every((name) => others.has(name));
+
+/** The position to which the first message of a returning shelf goes. For a page, it is just before its lane. */
+function rankOf(shelf: QueueIndex): number {
+  const head = shelf.peek() as IndexEntry | Page;
+  return head instanceof Page ? laneOfShelf(shelf.shelf as string) * LANE_POSITIONS - 0.5 : (head.past?.home ?? 0);
+}
+
+function nameOf(slot: Slot, { headers }: StoredMessage): string {
+  slot.name ??= digestOf(headerBytes(headers, JOB.name) ?? DEFAULT_NAME);
+  return slot.name;
+}
+
 export class Dispatch {
+  /** The jobs that a consumer has left, because it does not know their names. */
+  passed: Set<Slot> | null = null;
+  /** Set if the round has ended because the next messages must first return from this shelf. */
+  wanted: { readonly shelf: QueueIndex; readonly count: number } | null = null;
+  /** The consumer that is being served, and the first of the returning shelves that it may take from. */
+  #served: Consumer | null = null;
+  #shelf: QueueIndex | undefined;
   readonly #queue: Queue;
   readonly #source: DispatchSource;
   readonly #filter: ReturnType<DispatchSource['filterOf']>;
@@ -129,6 +160,7 @@ export class Dispatch {
   run(): DispatchEnd {
     const queue = this.#queue;
     const end = queue.stopped ? 'drained' : this.#leaseAll();
+    queue.window.endPassing();
     if (this.#last !== null && queue.consumers.length > 1 && !queue.settings.singleActiveConsumer) {
       const next = queue.consumers.indexOf(this.#last.consumer) + 1;
       queue.consumers = [...queue.consumers.slice(next), ...queue.consumers.slice(0, next)];
@@ -157,18 +189,51 @@ export class Dispatch {
     // Once the keys are known, shelved messages may return, and those go first.
     if (window.keyLimit !== null && window.hasUnkeyed) return this.#assignKeys() ? 'yield' : 'loading';
     let eligible = this.#active;
+    let idle: DispatchEnd = 'no credit';
     for (;;) {
       if (!eligible.every(hasCredit)) eligible = eligible.filter(hasCredit);
-      if (eligible.length === 0) return 'no credit';
-      const top = eligible.reduce(topPriority, Number.NEGATIVE_INFINITY);
-      for (const consumer of eligible) {
-        while ((consumer.priority ?? 0) === top && hasCredit(consumer)) {
-          const end = this.#leaseNext(consumer);
-          if (end !== null) return end;
-          if (!consumer.once && eligible.length > 1) break;
-        }
+      if (eligible.length === 0) return idle;
+      const stop = this.#takeTurns(eligible);
+      if (stop === null) continue;
+      const [end, consumer] = stop;
+      if (end !== 'drained' || consumer.names === undefined) return end;
+      // There may be jobs for consumers with other names.
+      eligible = eligible.filter((other) => !hasSameNames(consumer, other));
+      idle = end;
+    }
+  }
+
+  #takeTurns(eligible: readonly Consumer[]): readonly [DispatchEnd, Consumer] | null {
+    const top = eligible.reduce(topPriority, Number.NEGATIVE_INFINITY);
+    for (const consumer of eligible) {
+      while ((consumer.priority ?? 0) === top && hasCredit(consumer)) {
+        const end = this.#leaseNext(consumer);
+        if (end !== null) return [end, consumer];
+        if (!consumer.once && eligible.length > 1) break;
       }
     }
+    return null;
+  }
+
+  #turnTo(consumer: Consumer): void {
+    const { window } = this.#queue;
+    this.#served = consumer;
+    this.#shelf = undefined;
+    window.endPassing();
+    if (!window.shelves?.returning.length) return;
+    for (const [name, shelf] of window.shelves.returning.byName)
+      if (consumer.names?.has(subjectOf(name)) !== false && (!this.#shelf || rankOf(shelf) < rankOf(this.#shelf)))
+        this.#shelf = shelf;
+  }
+
+  #precedes(shelf: QueueIndex, entry: IndexEntry | Page | undefined): boolean {
+    const { window, windowMax } = this.#queue;
+    return window.size < Math.min(windowMax, this.#affordable) && rankOf(shelf) < (entry?.position ?? Infinity);
+  }
+
+  #pass(slot: Slot): void {
+    this.#queue.window.pass(slot);
+    this.passed = (this.passed ?? new Set<Slot>()).add(slot);
   }
 
   /** Returns null after leasing one message, or after ending the consumer's credit. */
@@ -183,10 +248,23 @@ export class Dispatch {
       this.#runs = undefined;
       if (ordered && consumer.takesRuns && !this.#isLoadedFor(consumer)) return 'loading';
     }
+    if (this.#served !== consumer) this.#turnTo(consumer);
+    const { names } = consumer;
     while (this.#steps++ < STEPS_MAX && this.#bytes < BYTES_MAX) {
       if (ordered && !this.#assignKeys()) return 'loading';
       const entry = this.#nextInRun()?.entry ?? this.#candidate(consumer);
+      if (this.#shelf !== undefined && this.#precedes(this.#shelf, entry)) {
+        const room = Math.min(queue.windowMax, this.#affordable) - window.size;
+        this.wanted = { shelf: this.#shelf, count: Math.min(RETURNED_MAX, room, creditOf(consumer)) };
+        return 'loading';
+      }
       if (entry === undefined) return 'drained';
+      const known = names && window.get(entry.position);
+      if (known?.name !== undefined && !names?.has(known.name)) {
+        this.#pass(known);
+        this.#steps--;
+        continue;
+      }
       if (entry instanceof Page) {
         this.#source.loadHead(queue, entry);
         return 'loading';
@@ -211,7 +289,11 @@ export class Dispatch {
       if (passes === false) window.finish(slot);
       else if (slot.state !== 'ready' && !this.#continuesRun(slot)) continue;
       else if (queue.deadlineOf(expiresAt, message.timestamp) < now) queue.discard(slot, 'expired');
-      else if (window.keyLimit?.admits(slot) === false) {
+      else if (names !== undefined && !names.has(nameOf(slot, message))) {
+        this.#pass(slot);
+        this.#steps += BLOCKING_STEPS;
+        if (window.size >= queue.windowMax) break;
+      } else if (window.keyLimit?.admits(slot) === false) {
         window.setWaiting(slot, 'blocked');
         this.#steps += BLOCKING_STEPS;
         // Shelving makes room. A full window would deliver its own messages before those of a higher priority.
@@ -305,6 +387,7 @@ export class Dispatch {
     }
     this.#throttle(bytes);
     slot.deliveries++;
+    slot.stallsMax = consumer.reportsStarts ? NOT_BEGUN : 0;
     slot.owner = consumer.owner;
     slot.holder = consumer.holder;
     this.#queue.window.transition(slot, 'leased', leaseMs ? this.#source.now + leaseMs : 0);

@@ -17,6 +17,7 @@ interface Window<Slot> {
   readonly slots: Iterable<Slot>;
   readonly backlog: Backlog;
   readonly shelves: Shelves | null;
+  isPassed(slot: Slot): boolean;
 }
 
 export interface KeyLoad<Slot> {
@@ -28,7 +29,7 @@ export interface KeyLoad<Slot> {
   failed: number;
 }
 
-/** Failed messages cannot be shelved, so a key may fill only this share of the window with them. */
+/** Not all failed messages can leave the window, so a key may fill only this share of it with them. */
 const FAILED_SHARE = 0.1;
 
 function placeOf(slots: readonly Counted[], { entry }: Counted): number {
@@ -81,11 +82,12 @@ export class KeyLimit<Slot extends Counted> {
     return undefined;
   }
 
-  /** Whether the slot's key has room, and no earlier message that waits for it. */
+  /** Whether the slot's key has room, and no earlier message that waits for it and that the consumer can take. */
   admits(slot: Slot): boolean {
     const load = this.#bySlot.get(slot) as KeyLoad<Slot> | null;
     if (load === null) return true;
-    return this.roomOf(load) > 0 && load.waiting[0] === slot && slot.entry.position < firstOf(this.shelfOf(load.key));
+    const first = load.waiting.find((one) => !this.#window.isPassed(one));
+    return this.roomOf(load) > 0 && first === slot && slot.entry.position < firstOf(this.shelfOf(load.key));
   }
 
   assign(slot: Slot, key: string | null): void {

@@ -7,6 +7,7 @@ import { QUEUE_DEFAULTS, type QueueRef, type QueueSettings, RELOCATION_LOG } fro
 import { overriddenSettings } from '../../model/queue-settings.ts';
 import { Usage } from '../../model/usage.ts';
 import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
+import { Duplicates, type DuplicatesChange } from './duplicates.ts';
 import { type Follower, Following, type FollowRecord } from './following.ts';
 import { Queue, type QueueEnvironment, type Remains } from './queue.ts';
 import { NO_SLICES, RATE_BYTES, type RateSlices } from './rate-window.ts';
@@ -36,6 +37,15 @@ export type QueueRecord =
       readonly values: readonly [number[], number, boolean];
       readonly recentDeliveries?: RateSlices;
     }
+  /** The queue is extended. Only a snapshot has the window's `asideEnd`. */
+  | {
+      readonly type: 'extended';
+      readonly id: number;
+      readonly isSoleOwner: boolean;
+      readonly shiftMs: number;
+      readonly asideEnd?: number;
+    }
+  | ({ readonly type: 'duplicates'; readonly id: number } & DuplicatesChange)
   | FollowRecord
   /** The next offset to route; -1 ends the routing of a partition. */
   | { readonly type: 'routed'; readonly offsets: readonly (readonly [PartitionId, number])[] }
@@ -62,6 +72,8 @@ export const QUEUE_RECORD_TYPES: ReadonlySet<string> = new Set<QueueRecord['type
   'shelved',
   'unshelved',
   'summary',
+  'extended',
+  'duplicates',
   'followed',
   'unfollowed',
   'routed',
@@ -95,6 +107,9 @@ function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer, recentDeliver
     ...(recentDeliveries.length > 0 && { recentDeliveries }),
   };
 }
+
+const extensionOf = ({ id, isSoleOwner, window }: Queue) =>
+  ({ type: 'extended', id, isSoleOwner, shiftMs: window.shiftMs }) as const;
 
 /** Removes the entries whose records, from `from` up to `before`, no longer exist. */
 function dropEntries(queue: Queue, log: PartitionId, from: number, before: number): void {
@@ -176,7 +191,8 @@ export class QueueState {
     const { window } = queue;
     const exists = this.has(queue);
     const indexBytes = exists && this.#environment.spills ? window.indexBytes : 0;
-    const bytes = exists ? idleBytesOf(queue) + window.memoryBytes + window.indexBytes - indexBytes : 0;
+    const fixed = idleBytesOf(queue) + (queue.duplicates?.memoryBytes ?? 0);
+    const bytes = exists ? fixed + window.memoryBytes + window.indexBytes - indexBytes : 0;
     this.#chargeIndex(indexBytes - queue.indexBytes);
     queue.indexBytes = indexBytes;
     this.charge(bytes - queue.charged, queue.runAs?.user);
@@ -234,6 +250,17 @@ export class QueueState {
         for (const [index, name] of TOTALS.entries()) queue.totals[name] = record.values[0][index] ?? 0;
         break;
       }
+      case 'extended': {
+        const queue = this.queues.get(record.id) as Queue;
+        queue.isExtended = true;
+        queue.isSoleOwner = record.isSoleOwner;
+        queue.window.shiftMs = record.shiftMs;
+        queue.window.asideEnd = Math.max(queue.window.asideEnd, record.asideEnd ?? 0);
+        break;
+      }
+      case 'duplicates':
+        this.queues.get(record.id)?.duplicates?.apply(record);
+        break;
       case 'followed': {
         const { topic, follower } = record;
         this.following.apply(record);
@@ -250,8 +277,8 @@ export class QueueState {
         break;
       case 'routed':
         for (const [log, offset] of record.offsets) {
-          if (offset < 0) this.routed.delete(log);
-          else this.routed.set(log, offset);
+          if (offset >= 0) this.routed.set(log, offset);
+          else if (this.routed.delete(log)) for (const queue of this.queues.values()) queue.duplicates?.close(log);
         }
         break;
       case 'relocated':
@@ -272,6 +299,10 @@ export class QueueState {
   *checkpoint(): Generator<QueueRecord> {
     for (const queue of this.changedQueues) {
       if (!this.has(queue) || !(queue.changed || queue.window.hasChanges)) continue;
+      if (queue.isExtensionStale) yield extensionOf(queue);
+      queue.isExtensionStale = false;
+      for (const change of queue.duplicates?.takeChanges() ?? [])
+        if (queue.isExtended) yield { type: 'duplicates', id: queue.id, ...change };
       for (const change of queue.window.takeChanges()) yield { type: 'window', id: queue.id, ...change };
       if ((queue.changed || queue.isSummaryStale) && queue.remains === undefined) yield summaryOf(queue);
       queue.changed = false;
@@ -292,6 +323,10 @@ export class QueueState {
       const start = window.backlog.indexed ? undefined : ([window.backlog.log, window.backlog.next] as const);
       const declared = { type: 'declared', id, ref, settings: overriddenSettings(settings), start } as const;
       yield { ...declared, ...(began !== undefined && { began }), ...(runAs && { runAs }) };
+      if (queue.isExtended) {
+        yield { ...extensionOf(queue), asideEnd: window.asideEnd };
+        for (const change of queue.duplicates?.snapshot() ?? []) yield { type: 'duplicates', id, ...change };
+      }
       for (const change of window.snapshot())
         yield 'type' in change ? { id, ...change } : { type: 'window', id, ...change };
       // A later queue of the same name follows it in the map.
@@ -325,6 +360,7 @@ export class QueueState {
     queue.settings = settings;
     queue.runAs = runAs;
     queue.began ??= began;
+    if (settings.jobs) queue.duplicates ??= new Duplicates();
     this.attribute(runAs?.user, queue.charged);
     queue.throttledUntil = 0;
     this.queues.set(id, queue);
@@ -342,7 +378,11 @@ export class QueueState {
     if (remains === undefined) this.queues.delete(id);
     else {
       // It is another object, so that the requests that wait for the queue find it deleted.
-      const rest = Object.assign(new Queue(this.#environment, queue, queue.window), { remains, runAs: remains.runAs });
+      const rest = Object.assign(new Queue(this.#environment, queue, queue.window), {
+        remains,
+        runAs: remains.runAs,
+        isExtended: queue.isExtended,
+      });
       this.queues.set(id, rest);
       this.recharge(rest);
     }
@@ -370,6 +410,7 @@ export class QueueState {
     for (const queue of this.queues.values()) {
       const { backlog } = queue.window;
       dropEntries(queue, log, end, Number.POSITIVE_INFINITY);
+      queue.duplicates?.truncate(log, end);
       if (!backlog.indexed && backlog.log === log) backlog.truncate(end);
     }
   }

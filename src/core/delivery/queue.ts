@@ -16,14 +16,16 @@ import type {
   Settlement,
 } from '../../model/queue.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
+import { ASIDE_START, type AsideEntry, asideKindOf, followerShelf, timedShelf, untried } from './aside.ts';
 import { type Backlog, type IndexedBacklog, laneOf, URGENT_LANE } from './backlog.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from './consumer.ts';
+import type { Duplicates } from './duplicates.ts';
 import { type IndexEntry, isInRange, type LogRange } from './index/entry.ts';
 import { headOf, Page, type Piece } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import { deliveriesLeft, NO_SLICES, nextDeliveryAt } from './rate-window.ts';
 import { deadShelf, firstOf } from './shelves.ts';
-import { DeliveryWindow, type IndexChange, type Slot } from './window.ts';
+import { DeliveryWindow, type IndexChange, NOT_BEGUN, type Slot } from './window.ts';
 
 export interface QueueEnvironment {
   /** Unix ms. It does not advance between the routing of a message and the first attempt to deliver it. */
@@ -48,6 +50,10 @@ export interface QueueEnvironment {
   isFullFor(queue: Queue): boolean;
   /** After false, it wakes the queue. */
   mayShelve(queue: Queue): boolean;
+  /** Extends the queue if it can. After false, it wakes the queue unless a node runs an earlier release. */
+  mayExtend(queue: Queue): boolean;
+  /** A lease has ended while its handler ran. Call before the message changes its state. */
+  stalled(queue: Queue, slot: Slot): void;
   /** Applies and logs a change. Not allowed during routing. */
   change(queue: Queue, change: IndexChange): void;
   /** Wakes the queue once the first entry of the page's index is in memory. */
@@ -144,6 +150,14 @@ export class Queue {
   isTrimming = false;
   /** Set if the queue is deleted. No client sees it, and it ends once its dead letters are moved. */
   remains: Remains | undefined;
+  /** Its entries may have hashes and pasts, which need format 8. */
+  isExtended = false;
+  /** No scheduler has jobs that the queue has accepted. */
+  isSoleOwner = false;
+  /** One of those two or the window's `shiftMs` awaits a checkpoint. */
+  isExtensionStale = false;
+  /** Only in a job queue. */
+  duplicates: Duplicates | undefined;
   /** The lane ends below which deliveries may have been forgotten; `all` until re-routing is complete. */
   recovered: readonly number[] | 'all' | null = null;
   readonly #environment: QueueEnvironment;
@@ -171,7 +185,12 @@ export class Queue {
 
   get #waiting(): number {
     const { backlog, counts, shelves } = this.window;
-    return backlog.length + counts.ready + counts.blocked + (shelves?.blocked.length ?? 0);
+    return backlog.length + counts.ready + counts.blocked + (shelves?.sum('length', shelves.waiting) ?? 0);
+  }
+
+  /** Whether a length limit removes the oldest messages. */
+  get dropsExcess(): boolean {
+    return !this.#rejectsOverflow && (this.settings.lengthMax >= 0 || this.settings.lengthBytesMax >= 0);
   }
 
   /** How many dead letters the window may hold. */
@@ -196,7 +215,7 @@ export class Queue {
   /** The bytes of the values of the ready messages. */
   get readyBytes(): number {
     const { backlog, readyBytes, shelves } = this.window;
-    return backlog.bytes + readyBytes + (shelves?.blocked.bytes ?? 0);
+    return backlog.bytes + readyBytes + (shelves?.sum('bytes', shelves.waiting) ?? 0);
   }
 
   get leasedBytes(): number {
@@ -281,7 +300,8 @@ export class Queue {
     const { backlog, counts, slots } = this.window;
     let start = backlog.peek()?.position ?? (backlog.indexed ? (backlog.lanes.at(-1)?.end ?? 0) : 0);
     for (const { entry } of slots) start = Math.min(start, entry.position);
-    for (const shelf of this.window.shelves?.all ?? []) start = Math.min(start, firstOf(shelf));
+    const { shelves, asideFrom } = this.window;
+    for (const shelf of shelves?.all ?? []) start = Math.min(start, asideFrom, firstOf(shelf));
     const ready = this.ready + (backlog.indexed ? 0 : backlog.lengthUpTo(end));
     const { leased, delayed, parked } = counts;
     const { ref: queue, id, settings, consumerCount: consumers } = this;
@@ -291,7 +311,8 @@ export class Queue {
       settings,
       ready,
       leased,
-      delayed,
+      delayed: delayed + (shelves?.retrying.length ?? 0),
+      ...(shelves?.delayed.length && { scheduled: shelves.delayed.length }),
       parked: parked + this.#parkedOnShelves,
       consumers,
       start,
@@ -353,7 +374,8 @@ export class Queue {
 
   // ---- admission
 
-  enqueue(message: Enqueued, { tag = 0, transient = false, ttlMs, urgent }: EnqueueOptions = NO_OPTIONS): boolean {
+  enqueue(message: Enqueued, options: EnqueueOptions = NO_OPTIONS): boolean {
+    const { tag = 0, transient = false, ttlMs, urgent } = options;
     const { backlog } = this.window;
     const { rerouting } = this.#environment;
     if (!backlog.indexed || (transient && (rerouting || this.consumers.length === 0))) return true;
@@ -369,10 +391,25 @@ export class Queue {
     const position = backlog.lane(urgent && priorityMax === 0 ? URGENT_LANE : this.laneFor(message)).end;
     const expiresAt = ttlMs === undefined ? this.expiryOf(message) : this.#expiryAfter(ttlMs);
     const { log, logOffset } = message;
-    // A job's tag is its own limit of attempts.
-    const own = this.settings.jobs ? Math.min(JOB_ATTEMPTS_MAX, headerNumber(message.headers, JOB.attempts) ?? 0) : tag;
-    this.window.add({ position, log, logOffset, size, expiresAt, tag: own, transient });
+    const entry = { position, log, logOffset, size, expiresAt, tag, transient };
+    if (this.settings.jobs) this.#addJob(entry, message, options);
+    else this.window.add(entry);
     return true;
+  }
+
+  /** A job's tag is its own limit of attempts. Its delay counts from now, because the producer's clock may be wrong. */
+  #addJob(plain: IndexEntry, { headers }: Enqueued, { idHash, delayMs = 0, behind }: EnqueueOptions): void {
+    const { window } = this;
+    const tag = Math.min(JOB_ATTEMPTS_MAX, headerNumber(headers, JOB.attempts) ?? 0);
+    const entry = idHash === undefined ? { ...plain, tag } : { ...plain, tag, idHash };
+    const now = this.#environment.now - window.shiftMs;
+    const shelf = behind === undefined ? timedShelf('delayed', now + delayMs, now) : followerShelf(behind);
+    if (shelf === undefined) window.add(entry);
+    else {
+      const isOwnExpiry = headerNumber(headers, PROPERTY.expiresAt) === entry.expiresAt;
+      const expiresAt = entry.expiresAt === 0 || isOwnExpiry ? entry.expiresAt : entry.expiresAt + delayMs;
+      window.addAside(shelf, { ...entry, expiresAt, past: untried(entry.position, Math.ceil(now + delayMs)) });
+    }
   }
 
   laneFor({ headers }: Pick<Enqueued, 'headers'>): number {
@@ -461,29 +498,33 @@ export class Queue {
     return ok(slots);
   }
 
+  /** Returns the lease id, or 0 if the settlement has only ended the lease of a cancelled message. */
   settle(settlement: Settlement, owner?: string): Result<number> {
     const held = this.held(settlement, owner);
     if (!held.ok) return held;
     const slots = held.value;
-    const { action, delayMs, reason } = settlement;
+    const { action, delayMs, reason, stallsMax } = settlement;
     const { now } = this.#environment;
     const renewedId = action === 'extend' && settlement.renewId ? this.nextLeaseId(slots) : undefined;
-    const cancelled = action === 'extend' ? slots.find((slot) => slot.reason === 'cancelled') : undefined;
+    const cancelled = slots.find((slot) => slot.reason === 'cancelled');
     for (const slot of slots) {
       slot.leaseId = renewedId ?? slot.leaseId;
+      slot.stallsMax = stallsMax ?? slot.stallsMax;
       if (reason !== undefined) this.#noteError(slot, reason, reason.slice(0, ERROR_CHARS_MAX));
-      if (slot.reason === 'cancelled') this.window.finish(slot);
+      if (action === 'start') this.window.transition(slot, 'leased', slot.until);
+      else if (slot.reason === 'cancelled') this.window.finish(slot);
       else if (action === 'ack') this.#complete(slot);
       else if (action === 'reject') this.discard(slot, 'rejected');
       else if (action === 'nack')
         this.#retry(slot, delayMs ?? retryDelayMs(this.settings.backoff, slot.deliveries, this.#environment.random()));
       else if (action === 'release') {
         slot.deliveries--;
-        this.window.transition(slot, 'ready');
+        this.#return(slot, delayMs ?? 0);
       } else if (slot.until > 0) this.window.transition(slot, 'leased', now + (delayMs ?? this.settings.leaseMs));
     }
     this.wake();
     if (cancelled === undefined) return ok(slots[0]?.leaseId ?? 0);
+    if (action !== 'extend') return ok(0);
     return failed('STALE_LEASE', `message ${cancelled.entry.position} of queue ${this.ref.name} was cancelled`);
   }
 
@@ -511,8 +552,8 @@ export class Queue {
     return leaseId;
   }
 
-  release(owner: string): void {
-    this.releaseWhere((slot) => slot.owner === owner);
+  release(owner: string, why?: string): void {
+    this.releaseWhere((slot) => slot.owner === owner, why);
   }
 
   /** Returns the owner's leased messages as if they had never been delivered. */
@@ -522,8 +563,8 @@ export class Queue {
         this.settle({ first: entry.position, last: entry.position, action: 'release' }, owner);
   }
 
-  releaseWhere(matches: (slot: Slot) => boolean): void {
-    for (const slot of this.window.slots) if (slot.state === 'leased' && matches(slot)) this.#endLease(slot);
+  releaseWhere(matches: (slot: Slot) => boolean, why?: string): void {
+    for (const slot of this.window.slots) if (slot.state === 'leased' && matches(slot)) this.#endLease(slot, why);
     this.wake();
   }
 
@@ -560,9 +601,28 @@ export class Queue {
       this.count('dropped');
       this.wake();
     } else {
-      const isDistant = slot === undefined && this.window.backlog.distanceTo(position) > CANCEL_REACH;
+      const isDistant =
+        slot === undefined && (position >= ASIDE_START || this.window.backlog.distanceTo(position) > CANCEL_REACH);
       this.takeOut(position, index, 'dropped', isDistant || this.isFar(position, index));
     }
+  }
+
+  /** Cancels a job that has returned from its worker, because a later one with its id is waiting for it. */
+  supersede(slot: Slot): void {
+    if (slot.state === 'dead' || slot.state === 'parked') return;
+    slot.reason = 'cancelled';
+    this.window.transition(slot, 'dead');
+  }
+
+  /** Makes a message ready that waits on a timed shelf. Returns false for any other. */
+  hurry(entry: IndexEntry, index: QueueIndex): boolean {
+    const kind = asideKindOf(index.shelf);
+    if (kind !== 'delayed' && kind !== 'retrying') return false;
+    const { position } = entry;
+    this.#environment.change(this, { type: 'spliced', ...index.spliceOf({ position, last: position }, []) });
+    this.window.release(entry as AsideEntry);
+    this.wake();
+    return true;
   }
 
   /** Makes a message ready that waits for a retry or has failed. Returns false for any other. */
@@ -571,6 +631,7 @@ export class Queue {
     if (!hasFailed && slot.state !== 'delayed') return false;
     if (hasFailed) {
       slot.deliveries = 0;
+      slot.stalls = 0;
       slot.reason = '';
       this.window.setError(slot, slot.error, '');
       this.window.setReport(slot, null);
@@ -623,7 +684,9 @@ export class Queue {
   purge(end = 0): number {
     const { backlog, shelves, length } = this.window;
     const before = this.totals.dropped;
-    for (const shelf of (this.#parkedOnShelves > 0 ? shelves?.all : shelves?.blocked.byName.values()) ?? [])
+    const sets = shelves === null ? [] : [...shelves.waiting, shelves.retrying];
+    if (shelves !== null && this.#parkedOnShelves > 0) sets.push(shelves.dead);
+    for (const shelf of sets.flatMap((set) => set.shelves))
       this.#environment.change(this, { type: 'spliced', ...shelf.spliceOf({ position: 0, last: shelf.end }, []) });
     this.count('dropped', length - this.window.length);
     for (const slot of this.window.slots)
@@ -674,16 +737,24 @@ export class Queue {
     return this.settings.deadLetterTopic !== '' && (reason !== 'expired' || this.settings.deadLetterExpired);
   }
 
+  /** Whether a failure of the present delivery is final. */
+  isLastDelivery({ entry, deliveries }: Slot): boolean {
+    const deliveriesMax = (this.settings.jobs && entry.tag) || this.settings.deliveriesMax;
+    return deliveriesMax >= 0 && deliveries >= deliveriesMax;
+  }
+
   #retry(slot: Slot, delayMs: number): void {
-    const { poison, jobs } = this.settings;
-    const deliveriesMax = (jobs && slot.entry.tag) || this.settings.deliveriesMax;
     if (slot.reason === 'cancelled') this.window.finish(slot);
-    else if (deliveriesMax < 0 || slot.deliveries < deliveriesMax) {
+    else if (!this.isLastDelivery(slot)) {
       this.count('retried');
-      if (delayMs > 0) this.window.transition(slot, 'delayed', this.#environment.now + delayMs);
-      else this.window.transition(slot, 'ready');
-    } else if (poison === 'dead-letter') this.discard(slot, 'delivery-limit');
+      this.#return(slot, delayMs);
+    } else if (this.settings.poison === 'dead-letter') this.discard(slot, 'delivery-limit');
     else this.window.transition(slot, 'parked');
+  }
+
+  #return(slot: Slot, delayMs: number): void {
+    if (delayMs > 0) this.window.transition(slot, 'delayed', this.#environment.now + delayMs);
+    else this.window.transition(slot, 'ready');
   }
 
   // ---- timers and limits
@@ -706,15 +777,36 @@ export class Queue {
       if (slot.until > from && (slot.state === 'leased' || !isDowntime))
         window.transition(slot, slot.state, slot.until + ms);
     if (isDowntime) return;
+    if (this.isExtended) {
+      window.shiftMs += ms;
+      this.noteExtension();
+    }
     if (this.throttledUntil > 0) this.throttledUntil += ms;
     if (this.recentDeliveries.length === 0) return;
     this.recentDeliveries = this.recentDeliveries.map(([at, deliveries]) => [at + ms, deliveries]);
     this.isSummaryStale = true;
   }
 
-  #endLease(slot: Slot): void {
-    this.#noteError(slot, LEASE_ENDED);
-    this.#retry(slot, 0);
+  /** Has the next checkpoint cover the fields of an extended queue. */
+  noteExtension(): void {
+    this.isExtensionStale = true;
+    this.changed = true;
+    this.wake();
+  }
+
+  /** The delivery counts only if a handler had begun, and the worker allows no further stall. */
+  #endLease(slot: Slot, why = LEASE_ENDED): void {
+    const hasBegun = slot.stallsMax !== NOT_BEGUN;
+    if (hasBegun && slot.reason !== 'cancelled') this.#environment.stalled(this, slot);
+    if (slot.reason === 'cancelled' || (hasBegun && slot.stalls >= slot.stallsMax)) {
+      this.#noteError(slot, why);
+      this.#retry(slot, 0);
+      return;
+    }
+    if (hasBegun) slot.stalls++;
+    slot.deliveries--;
+    this.count('retried');
+    this.#return(slot, 0);
   }
 
   /** Removes expired and excess messages from the head. Returns when to call again, in Unix ms. */

@@ -1,8 +1,9 @@
 /**
  * A shelf is an index of messages that have left the backlog, but would only fill the window: those behind a parked or
  * delayed message of their key or beyond its concurrency limit, and dead letters that wait to be moved. Unlike slots,
- * shelves can be spilled.
+ * shelves can be spilled. aside.ts has further kinds.
  */
+import { asideKindOf, numberOfShelf } from './aside.ts';
 import { laneOf } from './backlog.ts';
 import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
 
@@ -21,6 +22,10 @@ export class ShelfSet implements IndexTotals {
   memoryBytes = 0;
   readonly byName = new Map<string, QueueIndex>();
 
+  get shelves(): QueueIndex[] {
+    return [...this.byName.values()];
+  }
+
   get lowest(): QueueIndex | undefined {
     let lowest: QueueIndex | undefined;
     for (const shelf of this.byName.values()) if (firstOf(shelf) < firstOf(lowest)) lowest = shelf;
@@ -31,15 +36,50 @@ export class ShelfSet implements IndexTotals {
 export class Shelves {
   readonly blocked = new ShelfSet();
   readonly dead = new ShelfSet();
+  readonly delayed = new ShelfSet();
+  readonly retrying = new ShelfSet();
+  readonly following = new ShelfSet();
+  readonly returning = new ShelfSet();
   /** The shelves of keys whose turn may have come, or that have gone. */
   readonly due = new Set<string>();
+  readonly #sets = [this.blocked, this.dead, this.delayed, this.retrying, this.following, this.returning];
+  /** The timed shelves with the starts of their periods, earliest first. Null after one has come or gone. */
+  #timed: (readonly [number, QueueIndex])[] | null = null;
 
   get count(): number {
-    return this.blocked.byName.size + this.dead.byName.size;
+    return this.#sets.reduce((sum, { byName }) => sum + byName.size, 0);
   }
 
   get all(): QueueIndex[] {
-    return [...this.blocked.byName.values(), ...this.dead.byName.values()];
+    return this.#sets.flatMap(({ shelves }) => shelves);
+  }
+
+  /** The sets whose messages count as ready. */
+  get waiting(): readonly ShelfSet[] {
+    return [this.blocked, this.following, this.returning];
+  }
+
+  sum(field: keyof IndexTotals, sets: readonly ShelfSet[] = this.#sets): number {
+    return sets.reduce((sum, set) => sum + set[field], 0);
+  }
+
+  get nextDueAt(): number {
+    return this.nextDueAfter(Number.NEGATIVE_INFINITY);
+  }
+
+  nextDueAfter(time: number): number {
+    return this.#byTime.find(([start]) => start > time)?.[0] ?? Number.POSITIVE_INFINITY;
+  }
+
+  dueBy(time: number): QueueIndex[] {
+    return this.#byTime.flatMap(([start, shelf]) => (start <= time ? shelf : []));
+  }
+
+  get #byTime(): readonly (readonly [number, QueueIndex])[] {
+    this.#timed ??= [...this.delayed.byName, ...this.retrying.byName]
+      .map(([name, shelf]) => [numberOfShelf(name), shelf] as const)
+      .sort(([one], [other]) => one - other);
+    return this.#timed;
   }
 
   get(name: string): QueueIndex | undefined {
@@ -50,7 +90,9 @@ export class Shelves {
   change(name: string, change: (shelf: QueueIndex) => void): void {
     const set = this.#setOf(name);
     const shelf = set.byName.get(name) ?? new QueueIndex(0, set, name);
+    const wasEmpty = shelf.isEmpty;
     change(shelf);
+    if (wasEmpty !== shelf.isEmpty && (set === this.delayed || set === this.retrying)) this.#timed = null;
     if (shelf.isEmpty) set.byName.delete(name);
     else set.byName.set(name, shelf);
     if (set === this.blocked) this.due.add(name);
@@ -63,6 +105,6 @@ export class Shelves {
   }
 
   #setOf(name: string): ShelfSet {
-    return isDeadShelf(name) ? this.dead : this.blocked;
+    return this[asideKindOf(name) ?? (isDeadShelf(name) ? 'dead' : 'blocked')];
   }
 }

@@ -1,10 +1,10 @@
-/** Decides when messages move between a queue's window and its shelves. Only those that were never delivered do. */
+/** Decides when messages move between a queue's window and its shelves. See also setting-aside.ts. */
 import { laneOf } from './backlog.ts';
 import { packEntries } from './index/block.ts';
-import { Page } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import type { KeyLimit } from './key-limit.ts';
 import type { Queue, QueueEnvironment } from './queue.ts';
+import { unshelve } from './setting-aside.ts';
 import { deadShelf, firstOf, keyShelf, type Shelves, subjectOf } from './shelves.ts';
 import { byPosition, type Slot } from './window.ts';
 
@@ -31,7 +31,8 @@ function tendLimitedKeys(queue: Queue, limit: KeyLimit<Slot>, environment: Queue
   if (queue.window.size < Math.min(queue.windowMax / 2, CROWDED_SLOTS)) return;
   for (const load of limit.stuck) {
     const blocked = load.waiting.filter(({ state }) => state === 'blocked');
-    if (!shelve(queue, blocked, ({ entry }) => keyShelf(load.key, laneOf(entry.position)), environment)) return;
+    const nameOf = ({ entry }: Slot): string => keyShelf(load.key, laneOf(entry.position));
+    if (!shelve(queue, blocked, nameOf, environment, queue.isExtended)) return;
     limit.stuck.delete(load);
   }
 }
@@ -110,12 +111,16 @@ function returnKeys(queue: Queue, shelves: Shelves, environment: QueueEnvironmen
   } else if (window.counts.ready < KEY_RUN_MAX && window.size < queue.windowMax) take(lowest, '', KEY_RUN_MAX);
 }
 
-/** Returns false if shelves cannot grow now. The queue is then woken. */
+/**
+ * Returns false if shelves cannot grow now. The queue is then woken.
+ * @param takesTried messages that have had a delivery go too.
+ */
 function shelve(
   queue: Queue,
   slots: readonly Slot[],
   nameOf: (slot: Slot) => string,
   environment: QueueEnvironment,
+  takesTried = false,
 ): boolean {
   const byShelf = new Map<string, Slot[]>();
   for (const slot of slots) {
@@ -123,23 +128,16 @@ function shelve(
     const name = nameOf(slot);
     const shelf = queue.window.shelves?.get(name);
     const isAtAnEnd = position < firstOf(shelf) || position > (shelf?.pieces.at(-1)?.last ?? 0);
-    if (slot.leaseId > 0 || transient || !isAtAnEnd) continue;
+    if ((slot.leaseId > 0 && !takesTried) || transient || !isAtAnEnd) continue;
     if (byShelf.get(name)?.push(slot) === undefined) byShelf.set(name, [slot]);
   }
   if (byShelf.size > 0 && !environment.mayShelve(queue)) return false;
   for (const [shelf, moved] of byShelf) {
-    const entries = packEntries(moved.sort(byPosition).map(({ entry }) => entry));
+    const entries = packEntries(
+      moved.sort(byPosition).map((slot) => (slot.leaseId > 0 ? queue.window.withPast(slot) : slot.entry)),
+    );
     environment.change(queue, { type: 'shelved', shelf, entries });
     queue.wake();
   }
   return true;
-}
-
-function unshelve(queue: Queue, shelf: QueueIndex, count: number, environment: QueueEnvironment): void {
-  const head = shelf.peek();
-  if (head instanceof Page) environment.loadHead(queue, head);
-  else {
-    environment.change(queue, { type: 'unshelved', shelf: shelf.shelf as string, count });
-    queue.wake();
-  }
 }

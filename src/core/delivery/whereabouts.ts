@@ -5,6 +5,7 @@
 import type { PartitionId } from '../../model/ids.ts';
 import { type QueueSettings, RELOCATION_LOG } from '../../model/queue.ts';
 import { oneOfStates, type TraceState, type Whereabouts } from '../../model/trace.ts';
+import { asideKindOf } from './aside.ts';
 import type { Enqueued } from './consumer.ts';
 import type { IndexEntry, LogUsage } from './index/entry.ts';
 import type { Queue } from './queue.ts';
@@ -38,6 +39,7 @@ export function unfinishedState(queue: Queue, inquiry: Inquiry): Whereabouts | n
   if (inquiry.indexed !== undefined) {
     const { entry, shelf } = inquiry.indexed;
     if (shelf === undefined) return waiting(queue, inquiry, entry);
+    if (asideKindOf(shelf) !== undefined) return stateAside(queue, shelf, entry);
     if (!isDeadShelf(shelf)) return BLOCKED;
     return queue.refused > 0
       ? { state: 'parked', reason: 'its dead letter cannot be moved' }
@@ -62,6 +64,15 @@ function waiting(queue: Queue, { message, now, passesFilter }: Inquiry, entry?: 
     state: 'waiting',
     reason: queue.settings.paused ? 'the queue is paused' : 'a parked message blocks the queue',
   };
+}
+
+function stateAside({ window }: Queue, shelf: string, { past }: IndexEntry): Whereabouts {
+  const { deliveries = 0, error = '', dueAt = 0 } = past ?? {};
+  const history = { ...(deliveries > 0 && { deliveries }), ...(error && { error }) };
+  const state = asideKindOf(shelf);
+  if (state === 'delayed' || state === 'retrying') return { state, ...history, until: dueAt + window.shiftMs };
+  if (state === 'following') return { state: 'waiting', reason: 'a job with its id is running' };
+  return { state: 'waiting', ...history, ...(subjectOf(shelf) && { reason: 'no free worker handles its name' }) };
 }
 
 function stateOfSlot(queue: Queue, slot: Slot, inquiry: Inquiry): Whereabouts {

@@ -9,6 +9,7 @@
 import { assert } from '../../model/assert.ts';
 import type { RecordOrigin } from '../../model/plugins.ts';
 import type { DeadLetterReason, QueueSettings } from '../../model/queue.ts';
+import { ASIDE_START, type AsideEntry, asideKindOf, returningShelf, timedShelf, withoutPast } from './aside.ts';
 import { type Backlog, type EntrySink, laneOf, type PartitionBacklog } from './backlog.ts';
 import { Block, packEntries, unpackEntries } from './index/block.ts';
 import { addUsage, type IndexEntry, isInRange, type LogRange, type LogUsage, type Rewrite } from './index/entry.ts';
@@ -43,7 +44,16 @@ export interface Slot {
   report: Uint8Array | null;
   /** The ordering key, once it is known. */
   key: string | null;
+  /** The leases that have ended during a handler without counting as deliveries. */
+  stalls: number;
+  /** Of a leased message: how many such leases its worker allows, or {@link NOT_BEGUN}. */
+  stallsMax: number;
+  /** The digest of a job's name, once a worker with certain names has needed it. */
+  name?: string;
 }
+
+/** The worker reports when a handler begins, and has not done so for this lease. */
+export const NOT_BEGUN = -1;
 
 type Range = [first: number, last: number];
 type LoggedState = [
@@ -56,6 +66,8 @@ type LoggedState = [
   error: string,
   history?: string,
   report?: Uint8Array | null,
+  stalls?: number,
+  stallsMax?: number,
 ];
 
 /** Part of the storage format. The fields are applied in this order. */
@@ -63,6 +75,8 @@ export interface WindowChange {
   /** Packed entries for the backlog and, in snapshots, for the window. */
   readonly added?: Uint8Array;
   readonly slots?: Uint8Array;
+  /** Packed entries for the shelves of aside.ts. */
+  readonly aside?: readonly (readonly [shelf: string, entries: Uint8Array])[];
   /** In snapshots: the next position of each lane. */
   readonly ends?: readonly number[];
   /** Finished offsets of a partition queue, which the window has not reached. */
@@ -76,8 +90,8 @@ export type IndexChange =
   | ({ readonly type: 'spliced' } & Splice)
   /** Packed entries of the window go before or after those of a shelf. */
   | { readonly type: 'shelved'; readonly shelf: string; readonly entries: Uint8Array }
-  /** The first entries of a shelf return, as far as they are in memory. */
-  | { readonly type: 'unshelved'; readonly shelf: string; readonly count: number };
+  /** The first entries of a shelf return, as far as they are in memory. With `now`, they go on by their due times. */
+  | { readonly type: 'unshelved'; readonly shelf: string; readonly count: number; readonly now?: number };
 
 /** For a planned move: an emptied lane, one of its pieces, or packed entries of the window. */
 export type WindowNote = Pick<QueueIndex, 'end' | 'recoveredEnd'> | Splice | { readonly slots: Uint8Array };
@@ -90,7 +104,7 @@ function mayBecome(from: SlotState, to: SlotState): boolean {
   return to === 'ready' || (to === 'dead' && from !== 'dead');
 }
 
-const SLOT_BYTES = 390;
+const SLOT_BYTES = 410;
 const HOLE_BYTES = 50;
 /** What a slot adds in an ordered queue. */
 const KEY_BYTES = 150;
@@ -100,7 +114,7 @@ const KEY_LIMIT_BYTES = 1_000;
 /** Heap of the empty collections for slots, for keys and for shelves. */
 const SLOTS_BYTES = 330;
 const ORDER_BYTES = 460;
-const SHELVES_BYTES = 700;
+const SHELVES_BYTES = 1_900;
 /** Heap of a lane or shelf without its pieces. */
 const INDEX_BYTES = 200;
 const SLOTS_PER_RECORD = 1_000;
@@ -121,9 +135,21 @@ export class DeliveryWindow implements EntrySink {
   /** The keys that may have slots behind a parked, delayed or shelved message. */
   stuckKeys: Set<string> | null = null;
   keyLimit: KeyLimit<Slot> | null = null;
+  /** The position of the next message that is set aside. */
+  asideEnd = ASIDE_START;
+  /** How far steps of the clock have moved the due times of those messages. */
+  shiftMs = 0;
+  /** The ready slots that {@link firstReady} leaves out until {@link endPassing}. */
+  #passed: Set<number> | null = null;
   #slots: Map<number, Slot> | null = null;
   #dead: Set<Slot> | null = null;
-  #unlogged: { added: Block; finished: Range[]; changed: Set<Slot> | null; holes?: number[] } | null = null;
+  #unlogged: {
+    added: Block;
+    finished: Range[];
+    changed: Set<Slot> | null;
+    holes?: number[];
+    aside?: Map<string, Block>;
+  } | null = null;
   /** A heap. It may hold positions that are no longer ready. */
   readonly #ready: number[] = [];
   #order: { readonly unkeyed: Set<Slot>; readonly byKey: Map<string, Slot[]> } | null;
@@ -144,7 +170,7 @@ export class DeliveryWindow implements EntrySink {
   /** The unfinished messages, except for the backlog of a partition queue. */
   get length(): number {
     const { size, backlog, shelves } = this;
-    return size + backlog.length + (shelves === null ? 0 : shelves.blocked.length + shelves.dead.length);
+    return size + backlog.length + (shelves?.sum('length') ?? 0);
   }
 
   /** The memory that spilling does not free. */
@@ -159,7 +185,7 @@ export class DeliveryWindow implements EntrySink {
 
   get indexBytes(): number {
     const { backlog, shelves } = this;
-    return backlog.memoryBytes + (shelves === null ? 0 : shelves.blocked.memoryBytes + shelves.dead.memoryBytes);
+    return backlog.memoryBytes + (shelves?.sum('memoryBytes') ?? 0);
   }
 
   /** The lanes, and then the shelves. */
@@ -227,16 +253,49 @@ export class DeliveryWindow implements EntrySink {
   firstReady(): Slot | undefined {
     for (; this.#ready.length > 0; popPosition(this.#ready)) {
       const slot = this.get(this.#ready[0] as number);
-      if (slot?.state === 'ready') return slot;
+      if (slot?.state === 'ready' && !this.#passed?.has(slot.entry.position)) return slot;
     }
     return undefined;
   }
 
-  /** The unfinished messages from a position on, in order. By default from all slots, the backlog and all shelves. */
+  /** Skips a ready slot that the present consumer cannot take. */
+  pass({ entry }: Slot): void {
+    this.#passed = (this.#passed ?? new Set<number>()).add(entry.position);
+  }
+
+  isPassed({ entry }: Slot): boolean {
+    return this.#passed?.has(entry.position) === true;
+  }
+
+  endPassing(): void {
+    for (const position of this.#passed ?? []) pushPosition(this.#ready, position);
+    this.#passed = null;
+  }
+
+  /** The lowest offset that a partition queue has set aside. */
+  get asideFrom(): number {
+    const { backlog, shelves } = this;
+    const usage = { lowest: Number.POSITIVE_INFINITY, bytes: 0 };
+    for (const shelf of shelves?.all ?? [])
+      if (!backlog.indexed && asideKindOf(shelf.shelf))
+        shelf.measure({ log: backlog.log, before: Number.POSITIVE_INFINITY }, usage);
+    return usage.lowest;
+  }
+
+  /** The entry with which a slot can leave the window, and return as it is now. */
+  withPast({ entry, until, deliveries, stalls, leaseId, error, history }: Slot): AsideEntry {
+    const dueAt = until === 0 ? 0 : Math.ceil(until - this.shiftMs);
+    return { ...entry, past: { home: entry.position, dueAt, deliveries, stalls, leaseId, error, history } };
+  }
+
+  /** The unfinished messages from a position on, in order. By default all but the delayed jobs. */
   from(
     position: number,
     includes: (slot: Slot) => boolean = () => true,
-    indexes: readonly (Backlog | QueueIndex)[] = [this.backlog, ...(this.shelves?.all ?? [])],
+    indexes: readonly (Backlog | QueueIndex)[] = [
+      this.backlog,
+      ...(this.shelves?.all.filter(({ shelf }) => asideKindOf(shelf) !== 'delayed') ?? []),
+    ],
   ): Generator<IndexEntry | Page, undefined> {
     const slots = [...this.slots].filter((slot) => slot.entry.position >= position && includes(slot)).sort(byPosition);
     const rest = indexes.map((index) => index.from(position));
@@ -250,6 +309,21 @@ export class DeliveryWindow implements EntrySink {
     assert(isAdded, 'a new message must follow the last one of its lane');
     if (entry.transient) this.#hadTransient = true;
     else this.#changes?.added.push(entry);
+  }
+
+  addAside(shelf: string, entry: AsideEntry): void {
+    const placed = this.#pushAside(shelf, entry);
+    const changes = this.#changes;
+    if (changes === null) return;
+    changes.aside ??= new Map();
+    if (!changes.aside.has(shelf)) changes.aside.set(shelf, new Block());
+    changes.aside.get(shelf)?.push(placed);
+  }
+
+  /** Makes a message ready that the caller has taken off a shelf of aside.ts. */
+  release(entry: AsideEntry): void {
+    if (this.backlog.indexed) this.add(this.#atEndOfLane(entry));
+    else this.addAside(returningShelf(0), entry);
   }
 
   /** Extends the window to a position. Returns undefined if that message is finished. */
@@ -357,7 +431,7 @@ export class DeliveryWindow implements EntrySink {
     if (this.keyLimit === null && settings.keyConcurrencyMax < 0) return;
     this.keyLimit = null;
     this.reorder(false);
-    if (settings.keyConcurrencyMax > 0) this.keyLimit = new KeyLimit(this, settings);
+    if (settings.keyConcurrencyMax > 0) this.keyLimit = new KeyLimit<Slot>(this, settings);
   }
 
   /** For the limit per key. Not logged. */
@@ -414,8 +488,9 @@ export class DeliveryWindow implements EntrySink {
   /** Returns the changes since the last call, in pieces that each fit a record. */
   *takeChanges(): Generator<WindowChange> {
     if (this.#unlogged === null) return;
-    const { added, finished, changed, holes } = this.#unlogged;
+    const { added, finished, changed, holes, aside } = this.#unlogged;
     this.#unlogged = null;
+    if (aside !== undefined) yield { aside: [...aside].map(([shelf, block]) => [shelf, block.stored()]) };
     if (holes !== undefined) yield { holes };
     if (finished.length === 0 && changed === null) return yield { added: added.stored() };
     const states = statesOf([...(changed ?? [])].sort(byPosition));
@@ -465,7 +540,9 @@ export class DeliveryWindow implements EntrySink {
   }
 
   applyToIndex(change: IndexChange, isReplay: boolean): void {
-    if (change.type === 'shelved') this.#changeShelf(change.shelf, (shelf) => this.#shelve(shelf, change.entries));
+    if (change.type === 'shelved' && asideKindOf(change.shelf)) this.#setAside(change.shelf, change.entries);
+    else if (change.type === 'shelved') this.#changeShelf(change.shelf, (shelf) => this.#shelve(shelf, change.entries));
+    else if (change.type === 'unshelved' && change.now !== undefined) this.#advance(change, change.now);
     else if (change.type === 'unshelved') this.#changeShelf(change.shelf, (shelf) => this.#unshelve(shelf, change));
     else if (change.shelf !== undefined) this.#changeShelf(change.shelf, (shelf) => shelf.splice(change));
     else {
@@ -478,6 +555,43 @@ export class DeliveryWindow implements EntrySink {
   #changeShelf(name: string, change: (shelf: QueueIndex) => void): void {
     this.shelves ??= new Shelves();
     this.shelves.change(name, change);
+  }
+
+  #pushAside(name: string, entry: IndexEntry, position = this.asideEnd): IndexEntry {
+    const placed = { ...entry, position };
+    this.#changeShelf(name, (shelf) => shelf.push(placed));
+    this.asideEnd = Math.max(this.asideEnd, position + 1);
+    return placed;
+  }
+
+  #setAside(shelf: string, packed: Uint8Array): void {
+    for (const entry of unpackEntries(packed) as AsideEntry[]) {
+      const slot = this.reach(entry.past.home);
+      if (slot !== undefined) this.#close(slot);
+      this.#pushAside(shelf, entry, entry.position);
+    }
+  }
+
+  /** A partition queue has no lanes, so its due messages wait on another shelf for their return. */
+  #advance({ shelf: name, count }: IndexChange & { type: 'unshelved' }, now: number): void {
+    const entries: AsideEntry[] = [];
+    this.#changeShelf(name, (shelf) => {
+      for (let head = shelf.peek(); head && !(head instanceof Page) && entries.length < count; head = shelf.peek()) {
+        entries.push(head as AsideEntry);
+        shelf.shift();
+      }
+    });
+    const kind = asideKindOf(name) === 'retrying' ? 'retrying' : 'delayed';
+    for (const entry of entries.sort((one, other) => one.past.dueAt - other.past.dueAt)) {
+      const shelf = timedShelf(kind, entry.past.dueAt, now);
+      if (shelf === undefined && this.backlog.indexed) this.#push(this.#atEndOfLane(entry));
+      else this.#pushAside(shelf ?? returningShelf(0), entry);
+    }
+  }
+
+  #atEndOfLane(entry: AsideEntry): IndexEntry {
+    const position = (this.#laneAt(entry.past.home) as QueueIndex).end;
+    return entry.past.leaseId === 0 ? withoutPast(entry, position) : { ...entry, position };
   }
 
   #shelve(shelf: QueueIndex, packed: Uint8Array): void {
@@ -496,7 +610,7 @@ export class DeliveryWindow implements EntrySink {
       const entry = shelf.peek();
       if (entry === undefined || entry instanceof Page) return;
       shelf.shift();
-      const slot = this.open(entry);
+      const slot = this.open(asideKindOf(name) ? { ...entry, position: (entry as AsideEntry).past.home } : entry);
       if (!isDeadShelf(name)) continue;
       this.#order?.unkeyed.delete(slot);
       slot.reason = subjectOf(name) as Slot['reason'];
@@ -504,7 +618,11 @@ export class DeliveryWindow implements EntrySink {
     }
   }
 
-  apply({ added, slots, ends = [], holes = [], finished = [], states = [] }: WindowChange): void {
+  apply({ added, slots, aside = [], ends = [], holes = [], finished = [], states = [] }: WindowChange): void {
+    const { asideEnd } = this;
+    for (const [shelf, packed] of aside)
+      for (const entry of unpackEntries(packed))
+        if (entry.position >= asideEnd) this.#pushAside(shelf, entry, entry.position);
     for (const entry of added ? unpackEntries(added) : []) if (!entry.transient) this.#push(entry);
     for (const entry of slots ? unpackEntries(slots) : []) if (!entry.transient) this.open(entry);
     if (this.backlog.indexed) for (const end of ends) this.backlog.lane(laneOf(end)).end = end;
@@ -513,10 +631,12 @@ export class DeliveryWindow implements EntrySink {
       for (const slot of this.#between(first, last)) this.#close(slot);
       this.backlog.cut(first, last, this);
     }
-    for (const [first, last, [state, deliveries, leaseId, until, owner, reason, error, history, report]] of states) {
+    for (const [first, last, logged] of states) {
+      const [state, deliveries, leaseId, until, owner, reason, error, history, report, stalls = 0, stallsMax = 0] =
+        logged;
       this.reach(last);
       for (const slot of this.#between(first, last)) {
-        Object.assign(slot, { deliveries, leaseId, owner, reason });
+        Object.assign(slot, { deliveries, leaseId, owner, reason, stalls, stallsMax });
         this.setError(slot, error, history ?? '');
         this.setReport(slot, report ? new Uint8Array(report) : null);
         this.#setState(slot, state, until);
@@ -556,11 +676,12 @@ export class DeliveryWindow implements EntrySink {
 
   /** Takes an entry that has left the backlog. */
   open(entry: IndexEntry): Slot {
+    const { past } = entry;
     const slot: Slot = {
-      entry,
+      entry: past === undefined ? entry : withoutPast(entry, entry.position),
       state: 'ready',
-      deliveries: 0,
-      leaseId: 0,
+      deliveries: past?.deliveries ?? 0,
+      leaseId: past?.leaseId ?? 0,
       until: 0,
       owner: '',
       holder: undefined,
@@ -569,7 +690,10 @@ export class DeliveryWindow implements EntrySink {
       history: '',
       report: null,
       key: null,
+      stalls: past?.stalls ?? 0,
+      stallsMax: 0,
     };
+    if (past !== undefined) this.setError(slot, past.error, past.history);
     this.#slots ??= new Map();
     this.#slots.set(entry.position, slot);
     this.#order?.unkeyed.add(slot);
@@ -629,7 +753,9 @@ export class DeliveryWindow implements EntrySink {
   }
 }
 
-function loggedState({ state, deliveries, leaseId, until, owner, reason, error, history, report }: Slot): LoggedState {
+function loggedState(slot: Slot): LoggedState {
+  const { state, deliveries, leaseId, until, owner, reason, error, history, report, stalls } = slot;
+  const stallsMax = state === 'leased' ? slot.stallsMax : 0;
   const logged: LoggedState =
     state === 'leased' && until === 0
       ? ['ready', deliveries - 1, leaseId, 0, '', reason, error]
@@ -642,7 +768,8 @@ function loggedState({ state, deliveries, leaseId, until, owner, reason, error, 
           reason,
           error,
         ];
-  if (history !== '' || report !== null) logged.push(history, report);
+  if (stalls > 0 || stallsMax !== 0) logged.push(history, report, stalls, stallsMax);
+  else if (history !== '' || report !== null) logged.push(history, report);
   return logged;
 }
 

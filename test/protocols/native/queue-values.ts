@@ -56,6 +56,7 @@ const settling = {
 };
 const settlement = fc.oneof(record(settling), record({ ...settling, report: bytes }));
 const state = fc.constantFrom(...MESSAGE_STATES);
+const jobPlaces = some(record({ ...place, offset: count }));
 const held = some(
   record({
     ...place,
@@ -103,6 +104,11 @@ const CALLS = {
   addJobs: [
     { queue, topic: count, messages: pair(record(content)), delaysMs: pair(count) },
     { added: some(fc.boolean()) },
+  ],
+  confirmJobs: [{ queue, ...place, offsets: some(count) }, { added: some(fc.boolean()) }],
+  awaitJobs: [
+    { queue, watcher: fc.uuid(), isNew: fc.boolean(), jobs: jobPlaces, reports: fc.boolean(), waitMs: fc.nat(60_000) },
+    { messages: held, gone: jobPlaces },
   ],
   removeMessages: [{ queue, positions: some(count), moveTo: name }, { count }],
   enqueue: [

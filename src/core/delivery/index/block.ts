@@ -1,10 +1,11 @@
 /**
  * A run of index entries in memory, at about 7 bytes each. An entry is six varints, of which the first four are
- * differences from the previous entry. The encoding is part of the storage format.
+ * differences from the previous entry. If the last is negative, an id's hash and perhaps a past follow. The encoding is
+ * part of the storage format.
  */
 import { id, type PartitionId } from '../../../model/ids.ts';
 import { VarintReader, writeVarint } from '../../../model/varint.ts';
-import { type Extent, extend, type IndexEntry, RECORD_OVERHEAD_BYTES } from './entry.ts';
+import { type Extent, extend, type IndexEntry, type Past, RECORD_OVERHEAD_BYTES } from './entry.ts';
 
 /** Heap of a block with one entry, and what its decoded tail and an empty buffer add. */
 const BLOCK_BYTES = 250;
@@ -16,7 +17,12 @@ const ENTRY_BYTES_MAX = 48;
 const ENTRIES_PER_EXTENT_MIN = 32;
 const NO_BYTES = new Uint8Array(0);
 const ORIGIN: IndexEntry = { position: 0, log: id(0), logOffset: 0, size: 0, expiresAt: 0, tag: 0, transient: false };
-const scratch = new Uint8Array(ENTRY_BYTES_MAX);
+const NO_PAST: Past = { home: 0, dueAt: 0, deliveries: 0, stalls: 0, leaseId: 0, error: '', history: '' };
+/** The two texts of a past have up to 1,000 characters each. */
+const scratch = new Uint8Array(8_192);
+const SAME_TEXT = -1;
+const encoder = new TextEncoder();
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 const reader = new VarintReader();
 
 /** Writes to `scratch`, and returns the length. */
@@ -26,8 +32,49 @@ function encode(entry: IndexEntry, previous: IndexEntry): number {
   at = writeVarint(scratch, at, entry.logOffset - previous.logOffset);
   at = writeVarint(scratch, at, entry.expiresAt - previous.expiresAt);
   at = writeVarint(scratch, at, entry.size);
-  return writeVarint(scratch, at, 2 * entry.tag + Number(entry.transient));
+  const flags = 2 * entry.tag + Number(entry.transient);
+  const { idHash, past } = entry;
+  if (idHash === undefined && past === undefined) return writeVarint(scratch, at, flags);
+  at = writeVarint(scratch, at, -1 - (2 * flags + Number(past !== undefined)));
+  at = writeVarint(scratch, at, idHash ?? -1);
+  if (past === undefined) return at;
+  const before = previous.past ?? NO_PAST;
+  at = writeVarint(scratch, at, past.home - before.home);
+  at = writeVarint(scratch, at, past.dueAt - before.dueAt);
+  at = writeVarint(scratch, at, past.leaseId - before.leaseId);
+  at = writeVarint(scratch, at, past.deliveries);
+  at = writeVarint(scratch, at, past.stalls);
+  return writeText(writeText(at, past.error, before.error), past.history, before.history);
 }
+
+function writeText(at: number, text: string, previous: string): number {
+  if (text === previous) return writeVarint(scratch, at, SAME_TEXT);
+  const bytes = encoder.encode(text);
+  const start = writeVarint(scratch, at, bytes.length);
+  scratch.set(bytes, start);
+  return start + bytes.length;
+}
+
+function readText(previous: string): string {
+  const length = reader.varlong();
+  if (length === SAME_TEXT) return previous;
+  reader.position += length;
+  return decoder.decode(reader.bytes.subarray(reader.position - length, reader.position));
+}
+
+const readPast = (before: Past): Past => ({
+  home: before.home + reader.varlong(),
+  dueAt: before.dueAt + reader.varlong(),
+  leaseId: before.leaseId + reader.varlong(),
+  deliveries: reader.varlong(),
+  stalls: reader.varlong(),
+  error: readText(before.error),
+  history: readText(before.history),
+});
+
+/** An upper bound on the bytes of an entry's past, in memory and in storage. */
+const pastBytesOf = ({ past }: IndexEntry): number =>
+  past === undefined ? 0 : 120 + 3 * (past.error.length + past.history.length);
 
 /** Reads from `reader`. */
 function decode(previous: IndexEntry): IndexEntry {
@@ -37,7 +84,14 @@ function decode(previous: IndexEntry): IndexEntry {
   const expiresAt = previous.expiresAt + reader.varlong();
   const size = reader.varlong();
   const flags = reader.varlong();
-  return { position, log, logOffset, size, expiresAt, tag: Math.floor(flags / 2), transient: flags % 2 === 1 };
+  if (flags >= 0)
+    return { position, log, logOffset, size, expiresAt, tag: Math.floor(flags / 2), transient: flags % 2 === 1 };
+  const bits = -1 - flags;
+  const idHash = reader.varlong();
+  const entry = { position, log, logOffset, size, expiresAt, tag: Math.floor(bits / 4), transient: bits % 4 >= 2 };
+  if (idHash >= 0) (entry as { idHash?: number }).idHash = idHash;
+  if (bits % 2 === 1) (entry as { past?: Past }).past = readPast(previous.past ?? NO_PAST);
+  return entry;
 }
 
 export function unpackEntries(bytes: Uint8Array): IndexEntry[] {
@@ -62,6 +116,8 @@ export class Block {
   #from = 0;
   #to = 0;
   #extents: readonly Extent[] | null = null;
+  /** What the pasts of the head and the tail can take. It never falls, so that an index need not count again. */
+  #pastBytes = 0;
 
   static of(entries: readonly IndexEntry[]): Block {
     const block = new Block();
@@ -79,11 +135,11 @@ export class Block {
 
   /** An upper bound, which includes the entries that have left. */
   get storedBytes(): number {
-    return ENTRY_BYTES_MAX + this.#to;
+    return ENTRY_BYTES_MAX + this.#pastBytes + this.#to;
   }
 
   get memoryBytes(): number {
-    return BLOCK_BYTES + (this.#buffer.length === 0 ? 0 : BUFFER_BYTES + this.#buffer.length);
+    return BLOCK_BYTES + 2 * this.#pastBytes + (this.#buffer.length === 0 ? 0 : BUFFER_BYTES + this.#buffer.length);
   }
 
   get extents(): readonly Extent[] {
@@ -100,10 +156,11 @@ export class Block {
     if (this.length++ === 0) this.head = entry;
     else {
       const length = encode(entry, this.tail);
-      if (this.#to + length > this.#buffer.length) this.#grow();
+      while (this.#to + length > this.#buffer.length) this.#grow();
       for (let at = 0; at < length; at++) this.#buffer[this.#to++] = scratch[at] as number;
     }
     this.tail = entry;
+    if (entry.past !== undefined) this.#pastBytes = Math.max(this.#pastBytes, pastBytesOf(entry));
     this.bytes += entry.size;
     this.#extents = null;
   }

@@ -11,6 +11,22 @@ export interface IndexEntry {
   readonly expiresAt: number;
   readonly tag: number;
   readonly transient: boolean;
+  /** In a job queue: the hash of the job's own id, or 0. Entries of format 7 have none. */
+  readonly idHash?: number;
+  readonly past?: Past;
+}
+
+/** What a message takes along when it leaves the window before it is finished. */
+export interface Past {
+  /** The position that it had, or the start of its lane. */
+  readonly home: number;
+  /** The end of its delay, without the window's `shiftMs`. */
+  readonly dueAt: number;
+  readonly deliveries: number;
+  readonly stalls: number;
+  readonly leaseId: number;
+  readonly error: string;
+  readonly history: string;
 }
 
 export type Rewrite = (entry: IndexEntry) => IndexEntry;

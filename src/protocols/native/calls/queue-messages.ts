@@ -2,9 +2,11 @@
 
 import type { Offset, TopicId } from '../../../model/ids.ts';
 import { JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX } from '../../../model/job.ts';
+import { WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { MessageContent } from '../../../model/message.ts';
 import type { RecordOrigin } from '../../../model/plugins.ts';
 import { type HeldMessage, MESSAGE_STATES, type QueueRef } from '../../../model/queue.ts';
+import type { JobPlace } from '../../../requests/queues.ts';
 import type { Call, Direction } from '../call.ts';
 import { partitionFields } from '../common-shapes.ts';
 import { packContents, unpackContents, withContents, withoutContent } from '../message-list.ts';
@@ -100,14 +102,36 @@ const addJobs: Call<'addJobs'> = {
   reply: plainFields('addJobs', { added: some(flag), tokens: optional(some(anyString)) }),
 };
 
+const jobPlaces = some(struct<JobPlace>({ ...partitionFields, offset: natural() }));
+
+const awaitJobs: Call<'awaitJobs'> = {
+  kind: 68,
+  request: plainFields('awaitJobs', {
+    queue,
+    watcher: text(1, 64),
+    isNew: flag,
+    jobs: jobPlaces,
+    reports: flag,
+    waitMs: integer(0, WAIT_MS_MAX),
+  }),
+  reply: withHeld('awaitJobs', { gone: jobPlaces }),
+};
+
 export const queueMessageCalls = {
   browseQueue,
   changeMessage: plainCall(
     'changeMessage',
     56,
-    { queue, action: oneOf('cancel', 'retry'), position: optional(natural()), id: optional(jobId) },
+    { queue, action: oneOf('cancel', 'retry', 'remove'), position: optional(natural()), id: optional(jobId) },
     { changed: flag },
   ),
   findJobs,
   addJobs,
+  confirmJobs: plainCall(
+    'confirmJobs',
+    59,
+    { queue, ...partitionFields, offsets: some(natural()) },
+    { added: some(flag), tokens: optional(some(anyString)) },
+  ),
+  awaitJobs,
 };

@@ -3,6 +3,7 @@
 import { batchesIn } from '../../../model/batch.ts';
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../../model/ids.ts';
+import { JOB_ID_CHARS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../../model/job.ts';
 import { FETCH_BYTES_MAX, NAMES_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import { QUEUE_BATCH_MAX, type QueueDefinition } from '../../../model/named-queue.ts';
 import type { RecordOrigin } from '../../../model/plugins.ts';
@@ -105,6 +106,7 @@ const report = struct<QueueReport>({
   ready: count,
   leased: count,
   delayed: count,
+  scheduled: optional(count),
   parked: count,
   parkedReason: optional(anyString),
   consumers: count,
@@ -137,14 +139,21 @@ const settlement = struct<SettlementFields>({
   first: natural(),
   last: natural(),
   leaseId: optional(natural()),
-  action: oneOf('ack', 'nack', 'release', 'reject', 'extend'),
+  action: oneOf('ack', 'nack', 'release', 'reject', 'extend', 'start'),
+  stallsMax: optional(natural()),
   delayMs: optional(natural()),
   renewId: optional(flag),
   reason: optional(text(0, 1_000)),
   reportBytes: optional(natural()),
 });
 
-const settling = struct<{ queue: QueueRef; owner?: string; settlements: readonly SettlementFields[] }>({
+const settling = struct<{
+  queue: QueueRef;
+  owner?: string;
+  silent?: boolean;
+  settlements: readonly SettlementFields[];
+}>({
+  silent: optional(flag),
   queue,
   owner: optional(clientId),
   settlements: batchOf(settlement),
@@ -184,8 +193,9 @@ const leases = batchOf(
   struct<MessageLease>({ first: natural(), last: natural(), deliveryCount: count, leaseId: natural() }),
 );
 
-const received = struct<{ leaseMs: number; parts: readonly PartFields[] }>({
+const received = struct<{ leaseMs: number; deliveriesMax?: number; parts: readonly PartFields[] }>({
   leaseMs: natural(),
+  deliveriesMax: optional(offsetOrNone),
   parts: parts(
     struct<PartFields>({
       queue,
@@ -207,6 +217,8 @@ const receive: Call<'receive'> = {
     bytesMax: integer(1, FETCH_BYTES_MAX),
     waitMs: integer(0, WAIT_MS_MAX),
     stored: optional(flag),
+    names: optional(list(text(1, JOB_ID_CHARS_MAX), JOB_NAMES_PER_WORKER_MAX)),
+    reportsStarts: optional(flag),
   }),
   reply: {
     write(reply) {
@@ -218,7 +230,11 @@ const receive: Call<'receive'> = {
         ...(part.batches?.length ? { leases: part.leases } : {}),
         length: raw[index]?.reduce((sum, bytes) => sum + bytes.length, 0),
       }));
-      return { fields: { leaseMs: reply.leaseMs, parts: fields }, raw: raw.flat() };
+      const { leaseMs, deliveriesMax } = reply;
+      return {
+        fields: { leaseMs, ...(deliveriesMax !== undefined && { deliveriesMax }), parts: fields },
+        raw: raw.flat(),
+      };
     },
     read(fields, raw, context) {
       const value = received.read(fields, context);
@@ -230,7 +246,7 @@ const receive: Call<'receive'> = {
           : { messages: [], batches: [...batchesIn(bytes)] }),
       }));
       if (joined === undefined || joined.some(({ messages }) => messages === undefined)) return undefined;
-      return { call: 'receive', leaseMs: value.leaseMs, parts: joined as readonly ReceivedPart[] };
+      return { call: 'receive', ...value, parts: joined as readonly ReceivedPart[] };
     },
   },
 };
@@ -309,7 +325,12 @@ export const queueCalls = {
     },
     { definition },
   ),
-  queueDefinitions: plainCall('queueDefinitions', 41, { name: optional(queueName) }, { definitions: all(definition) }),
+  queueDefinitions: plainCall(
+    'queueDefinitions',
+    41,
+    { name: optional(queueName) },
+    { definitions: all(definition), ownedJobs: optional(struct<{ delayMsMax: number }>({ delayMsMax: natural() })) },
+  ),
   dropQueue: plainCall('dropQueue', 42, { name: queueName }, {}),
   receive,
   settle,

@@ -1,0 +1,59 @@
+/**
+ * Messages that cannot be delivered for a while are set aside, on shelves whose positions only number their arrivals. So
+ * any message can join any of them, with its attempts so far. The names are part of the storage format.
+ *
+ * The shelves for due times form a hierarchical timing wheel. A message goes to a coarse shelf if its time is far away.
+ * When the period of a shelf begins, its messages go to finer ones, and finally back to the queue.
+ */
+import type { IndexEntry, Past } from './index/entry.ts';
+
+/** Above the positions of all lanes. */
+export const ASIDE_START = 2 ** 52;
+
+/** `following`: a job that waits for the end of a running one. `returning`: it waits for a worker, or for room. */
+export type AsideKind = 'delayed' | 'retrying' | 'following' | 'returning';
+
+const KINDS: Readonly<Record<string, AsideKind>> = { w: 'delayed', b: 'retrying', f: 'following', n: 'returning' };
+
+/** A message is released at most this much after its due time. */
+const TICK_MS = 8;
+/** The shelves on each level of the wheel. */
+const SPOKES = 16;
+
+export type AsideEntry = IndexEntry & { readonly past: Past };
+
+export const asideKindOf = (shelf: string | undefined): AsideKind | undefined => KINDS[shelf?.charAt(0) ?? ''];
+
+/** @param name the digest of a job's name. Without one, any consumer takes the messages. */
+export const returningShelf = (lane: number, name = ''): string => `n${lane}/${name}`;
+export const followerShelf = (position: number): string => `f/${position}`;
+
+/** The lane of a returning shelf. */
+export const laneOfShelf = (shelf: string): number => Number.parseInt(shelf.slice(1), 10);
+/** When the period of a timed shelf begins, or the position of the job that a follower waits for. */
+export const numberOfShelf = (shelf: string): number => Number(shelf.slice(2));
+
+/** Undefined if the time has come. */
+export function timedShelf(kind: 'delayed' | 'retrying', dueAt: number, now: number): string | undefined {
+  if (dueAt <= now) return undefined;
+  const due = Math.ceil(dueAt / TICK_MS);
+  const present = Math.floor(now / TICK_MS);
+  let width = 1;
+  while (Math.floor(due / (width * SPOKES)) !== Math.floor(present / (width * SPOKES))) width *= SPOKES;
+  return `${kind === 'delayed' ? 'w' : 'b'}/${Math.floor(due / width) * width * TICK_MS}`;
+}
+
+/** The past of a message that has had no delivery. */
+export const untried = (home: number, dueAt: number): Past => ({
+  home,
+  dueAt,
+  deliveries: 0,
+  stalls: 0,
+  leaseId: 0,
+  error: '',
+  history: '',
+});
+
+export function withoutPast({ past: _, ...entry }: IndexEntry, position: number): IndexEntry {
+  return { ...entry, position };
+}

@@ -1,0 +1,98 @@
+/** Decides when messages move between a queue's window and the shelves of aside.ts. */
+import { type AsideEntry, numberOfShelf, returningShelf, timedShelf } from './aside.ts';
+import { laneOf } from './backlog.ts';
+import { packEntries } from './index/block.ts';
+import { Page } from './index/page.ts';
+import type { QueueIndex } from './index/queue-index.ts';
+import type { Queue, QueueEnvironment } from './queue.ts';
+import { byPosition, type Slot } from './window.ts';
+
+/** More messages than this leave the window if they wait for a retry, or for a worker that knows their name. */
+const RETRYING_MAX = 250;
+const PASSED_MAX = 100;
+/** Jobs of further names stay in the window. Each priority of a name counts. */
+export const NAME_SHELVES_MAX = 1_000;
+/** What one turn sets aside, and what it takes from one shelf. Error texts make entries large. */
+const SLOTS_PER_TURN = 500;
+const SLOTS_PER_RECORD = 100;
+const RELEASED_PER_TURN = 2_000;
+const NEVER = Number.POSITIVE_INFINITY;
+
+/** Releases the messages whose wait has ended. Returns when to call again, in Unix ms. */
+export function releaseDue(queue: Queue, environment: QueueEnvironment): number {
+  const { window } = queue;
+  const { shelves } = window;
+  if (shelves === null || queue.remains !== undefined) return NEVER;
+  const now = environment.now - window.shiftMs;
+  const release = (shelf: QueueIndex): void => unshelve(queue, shelf, RELEASED_PER_TURN, environment, now);
+  for (const [name, shelf] of shelves.following.length > 0 ? [...shelves.following.byName] : []) {
+    const leader = window.get(numberOfShelf(name));
+    if (leader?.state === 'leased') continue;
+    if (leader !== undefined) queue.supersede(leader);
+    release(shelf);
+  }
+  if (shelves.nextDueAt <= now && environment.mayShelve(queue)) for (const shelf of shelves.dueBy(now)) release(shelf);
+  // A shelf that is still due waits for a page or for the spiller, either of which wakes the queue.
+  return shelves.nextDueAfter(now) + window.shiftMs;
+}
+
+/** @param now is given for the shelves whose messages do not return to the window. */
+export function unshelve(
+  queue: Queue,
+  shelf: QueueIndex,
+  count: number,
+  environment: QueueEnvironment,
+  now?: number,
+): void {
+  const head = shelf.peek();
+  if (head instanceof Page) environment.loadHead(queue, head);
+  else {
+    const time = now !== undefined && { now };
+    environment.change(queue, { type: 'unshelved', shelf: shelf.shelf as string, count, ...time });
+    queue.wake();
+  }
+}
+
+/**
+ * Makes room in the window. In an ordered queue, a message stays there to hold back its key.
+ * @param passed the ready jobs that a worker has left, because it does not know their names.
+ */
+export function setAside(queue: Queue, passed: ReadonlySet<Slot> | null, environment: QueueEnvironment): void {
+  const { window } = queue;
+  if (window.counts.delayed === 0 && passed === null) return;
+  if (queue.extension !== undefined || queue.settings.ordered !== 'none') return;
+  const room = environment.isFullFor(queue) ? 0 : Math.floor(queue.windowMax / 4);
+  const moves: [Slot, string][] = [];
+  const now = environment.now - window.shiftMs;
+  if (window.counts.delayed > Math.min(RETRYING_MAX, room))
+    for (const slot of window.slots) {
+      const shelf = slot.state === 'delayed' ? timedShelf('retrying', slot.until - window.shiftMs, now) : undefined;
+      if (shelf !== undefined && moves.push([slot, shelf]) === SLOTS_PER_TURN) break;
+    }
+  // A length limit drops the head of the backlog, and would spare shelved jobs at the expense of the others.
+  if (passed !== null && passed.size > Math.min(PASSED_MAX, room) && !queue.dropsExcess) {
+    const names = new Set(window.shelves?.returning.byName.keys());
+    for (const slot of [...passed].sort(byPosition)) {
+      const shelf = returningShelf(laneOf(slot.entry.position), slot.name);
+      if (window.get(slot.entry.position) !== slot || slot.state !== 'ready') continue;
+      if (!names.has(shelf) && names.size >= NAME_SHELVES_MAX) continue;
+      names.add(shelf);
+      if (moves.push([slot, shelf]) >= 3 * SLOTS_PER_TURN) break;
+    }
+  }
+  if (moves.length > 0 && environment.mayExtend(queue) && environment.mayShelve(queue)) move(queue, moves, environment);
+}
+
+function move(queue: Queue, moves: readonly (readonly [Slot, string])[], environment: QueueEnvironment): void {
+  const { window } = queue;
+  const byShelf = new Map<string, Slot[]>();
+  for (const [slot, shelf] of moves) if (byShelf.get(shelf)?.push(slot) === undefined) byShelf.set(shelf, [slot]);
+  for (const [shelf, slots] of byShelf)
+    while (slots.length > 0) {
+      const entries = slots
+        .splice(0, SLOTS_PER_RECORD)
+        .map((slot, index): AsideEntry => ({ ...window.withPast(slot), position: window.asideEnd + index }));
+      environment.change(queue, { type: 'shelved', shelf, entries: packEntries(entries) });
+    }
+  queue.wake();
+}
