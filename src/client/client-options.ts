@@ -121,7 +121,7 @@ const QUEUE_ADVICE = {
 export const QUEUE_OPTIONS = rulesOf<QueueOptions>(QUEUE, { advised: { ...QUEUE_ADVICE, ...OF_RUN } });
 
 export const RESPOND_OPTIONS = rulesOf<QueueOptions & QueueRunOptions>(
-  { ...QUEUE, ...CALL_NAMES, concurrency: 1 },
+  { ...QUEUE, ...CALL_NAMES, concurrency: 1, stallsMax: 1 },
   { advised: QUEUE_ADVICE },
 );
 

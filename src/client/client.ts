@@ -29,7 +29,7 @@ import { Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
 import { type FindOptions, find } from './fetch/find.ts';
-import { checkHandler, RUN_OPTIONS } from './handlers.ts';
+import { checkHandler } from './handlers.ts';
 import { checkInterceptors, type Interceptor, type InterceptorOptions, interceptSend } from './interceptors.ts';
 import type { JobsHost } from './jobs/host.ts';
 import { JOBS_OPTIONS, Jobs } from './jobs/jobs.ts';
@@ -51,7 +51,7 @@ import { TransactionalProducer, type TransactionalProducerOptions } from './prod
 import { withOwnTimestamp } from './queue/content.ts';
 import { enqueue } from './queue/enqueue.ts';
 import { HalfMessageProducer, type HalfMessageProducerOptions } from './queue/half-message-producer.ts';
-import { QueueConsumer, type QueueOptions, type QueueRunOptions } from './queue/queue-consumer.ts';
+import { QUEUE_RUN_OPTIONS, QueueConsumer, type QueueOptions, type QueueRunOptions } from './queue/queue-consumer.ts';
 import { isRepeat, REPEAT_ADVICE, type Repeating, type RepeatOptions, repeat } from './queue/repeats.ts';
 import { type RequestOptions, RequestReply, type Responder } from './queue/request-reply.ts';
 import { type DueTime, type Scheduled, ScheduleSender } from './queue/schedule-sender.ts';
@@ -375,7 +375,7 @@ export class Client {
     const { failed } = this.#connection.reporter.sink(`responder ${options.queue}`, options.onError);
     const worker = this.queue(pick(options, QUEUE_OPTIONS));
     await worker
-      .run((request) => exchange.respond(request, responder, failed), pick(options, RUN_OPTIONS))
+      .run((request) => exchange.respond(request, responder, failed), pick(options, QUEUE_RUN_OPTIONS))
       .finally(() => worker.close());
   }
 
@@ -442,13 +442,14 @@ export class Client {
       interceptors: this.#interceptors,
       closed: this.#jobsEnded.signal,
       checkOpen: () => this.#checkOpen(),
+      newConnection: this.#newConnection,
       producer: () =>
         (producer ??= this.#keep(new Producer(connection, topics, { createTopics: false }, this.#forget))),
       scheduler: () => (scheduler ??= new ScheduleSender(connection, topics, { createTopics: false })),
       reader: (options) => new Reader(this.#newConnection, topics, options, ignore),
-      worker: (options, declare) => {
+      worker: (options, hooks) => {
         this.#checkMayConsume();
-        return this.#keep(new QueueConsumer(this.#newConnection, this.#intercepted(options), this.#forget, declare));
+        return this.#keep(new QueueConsumer(this.#newConnection, this.#intercepted(options), this.#forget, hooks));
       },
       track: (work) => {
         const forget = (): void => void this.#adding.delete(work);

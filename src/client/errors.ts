@@ -38,7 +38,7 @@ const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hi
   INVALID_OPTION: { retryable: false, hint: 'Correct the named option.' },
   JOB_CANCELLED: { retryable: false, hint: 'Add the job again to run it.' },
   JOB_FAILED: { retryable: false, hint: "The job's errors are in get(id), and retry(id) runs it again." },
-  UNKNOWN_JOB: { retryable: false, hint: 'The job was never added, was purged, or its result has expired.' },
+  UNKNOWN_JOB: { retryable: false, hint: 'The job was never added, was removed, or is no longer kept.' },
   LOCAL_FAILURE: { retryable: false, hint: 'See the cause: a file, a callback or a handler of this program failed.' },
   OUTCOME_UNKNOWN: {
     retryable: false,
@@ -66,6 +66,21 @@ export class CallboardError extends Error {
   readonly retryable: boolean;
   /** A one-sentence suggested fix. */
   readonly hint: string;
+  /** In `onError`: the job whose handler has failed. If `isFinal` is true, it gets no further attempt. */
+  declare readonly job?: {
+    readonly id: string;
+    readonly name: string;
+    readonly attempt: number;
+    readonly isFinal: boolean;
+  };
+  /** The same for a message of a plain queue. */
+  declare readonly delivery?: {
+    readonly topic: string;
+    readonly partition: number;
+    readonly offset: number;
+    readonly deliveryCount: number;
+    readonly isFinal: boolean;
+  };
 
   constructor(
     code: FaultCode | ClientCode,

@@ -26,6 +26,10 @@ export class Fifo<T> {
     return item;
   }
 
+  *[Symbol.iterator](): Generator<T> {
+    for (let at = this.#first; at < this.#items.length; at++) yield this.#items[at] as T;
+  }
+
   /** Removes the given items from any position and returns how many were removed. */
   remove(items: ReadonlySet<T>): number {
     const before = this.size;

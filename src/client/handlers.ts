@@ -56,17 +56,27 @@ function controllerOf(message: Message): AbortController {
   return controller;
 }
 
-export const signalOf = (message: Message): AbortSignal => controllerOf(message).signal;
+/** The messages whose handlers have taken the signal, and so may fail because of it. */
+const heeded = new WeakSet<Message>();
+
+export function signalOf(message: Message): AbortSignal {
+  heeded.add(message);
+  return controllerOf(message).signal;
+}
+
+export const abortReasonOf = (message: Message): CallboardError | undefined => controllers.get(message)?.signal.reason;
 export const abortMessage = (message: Message, reason: CallboardError): void => controllerOf(message).abort(reason);
 
-/** Whether a handler ended only because its consumer is closing, or no longer has the message. */
+/**
+ * Whether a handler may have failed only because its consumer is closing, or no longer has the message. Libraries throw all
+ * kinds of errors when a signal aborts.
+ */
 export function wasInterrupted(messages: readonly Message[], thrown: unknown): boolean {
   return messages.some((message) => {
-    const reason = controllers.get(message)?.signal.reason as CallboardError | undefined;
+    const reason = abortReasonOf(message);
     if (reason === undefined || reason.code === 'TIMED_OUT') return false;
-    return (
-      thrown === reason || (isInstance(thrown, Error) && (thrown.cause === reason || thrown.name === 'AbortError'))
-    );
+    const name = isInstance(thrown, Error) ? thrown.name : '';
+    return thrown === reason || name === 'AbortError' || (heeded.has(message) && name !== 'UnrecoverableError');
   });
 }
 
@@ -105,7 +115,9 @@ export class RunningHandlers {
           : this.#clock.after(timeoutMs, () => {
               const { topic, partition, offset } = messages[0] as Message;
               const text = `the handler of ${topic}/${partition} offset ${offset} did not finish within ${timeoutMs} ms`;
-              const error = new CallboardError('TIMED_OUT', text, { hint: 'Raise the timeoutMs of run().' });
+              const error = new CallboardError('TIMED_OUT', text, {
+                hint: "Raise the timeoutMs of run() or work(), or the job's runMsMax.",
+              });
               giveUp(error);
               for (const message of messages) abortMessage(message, error);
             });

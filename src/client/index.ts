@@ -55,6 +55,9 @@ export { type JobScheduleOptions, Jobs, type WorkOptions } from './jobs/jobs.ts'
 export {
   type Job,
   type JobData,
+  type JobEvent,
+  type JobEventName,
+  type JobEvents,
   type JobHandlers,
   type JobInfo,
   type JobName,
@@ -68,6 +71,7 @@ export {
   type RunningJob,
   UnrecoverableError,
   type UntypedJobs,
+  type WorkerListeners,
 } from './jobs/types.ts';
 export type { Deduplication, Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export type { MirrorAdmin, MirrorCallOptions } from './mirrors.ts';
@@ -107,6 +111,7 @@ export {
   type QueueOptions,
   type QueueRunOptions,
   type ReceiveOptions,
+  type WorkerCloseOptions,
 } from './queue/queue-consumer.ts';
 export { QueueMessage, type RetryOptions } from './queue/queue-message.ts';
 export type { ListMessagesOptions, MessageCounts, QueueMessages } from './queue/queue-messages.ts';

@@ -86,6 +86,9 @@ function messageRow(message: OutboxMessage): object {
 function jobRow(queue: string, job: NewJob<UntypedJobs>): object {
   const { name, data, id, delayMs, priority, attempts } = job;
   const { headers, ...message } = jobMessage(queue, name, data, job);
+  const unstorable = (['replace', 'runMsMax', 'stallsMax'] as const).find((option) => job[option]);
+  if (unstorable)
+    throw invalid(`an outbox has no column for ${unstorable}; add the job with client.jobs(), or set it in work()`);
   const problem = jobQueueNameProblem(queue);
   if (problem !== undefined) throw invalid(`in job queue ${queue}, ${problem}`);
   if (id !== undefined) checkId(id);

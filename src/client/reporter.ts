@@ -96,6 +96,8 @@ export class Reporter {
   }
 }
 
-function describeFailure({ code, message, cause }: CallboardError): string {
-  return code === 'LOCAL_FAILURE' && isInstance(cause, Error) ? thrownStack(cause) : `${code}: ${message}`;
+function describeFailure({ code, message, cause, job }: CallboardError): string {
+  const text = code === 'LOCAL_FAILURE' && isInstance(cause, Error) ? thrownStack(cause) : `${code}: ${message}`;
+  if (job === undefined) return text;
+  return `job ${job.id} (${JSON.stringify(job.name)}), ${job.isFinal ? 'final ' : ''}attempt ${job.attempt}: ${text}`;
 }

@@ -1,19 +1,25 @@
 /** One attempt at a job: what its handler gets, and the report that goes with each settlement. */
 
-import { JOB } from '../../model/job.ts';
+import { notSupported } from '../../model/features.ts';
+import { DEFAULT_JOB_NAME, JOB, JOB_ATTEMPTS_MAX } from '../../model/job.ts';
 import { KIB } from '../../model/limits.ts';
-import { retryDelayMs } from '../../model/queue-settings.ts';
+import { headerNumber } from '../../model/properties.ts';
+import { LEASE_MS_MAX, retryDelayMs } from '../../model/queue-settings.ts';
 import { CallboardError, toError } from '../errors.ts';
-import { abortMessage } from '../handlers.ts';
+import { abortMessage, abortReasonOf } from '../handlers.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { type Duration, duration } from '../options.ts';
 import type { World } from '../ports.ts';
 import { errorText } from '../queue/content.ts';
 import { jobIdOf } from '../queue/entries.ts';
-import { type AttemptReport, DEFAULT_JOB_NAME } from '../queue/job-lookup.ts';
-import { amendSettlements, type QueueMessage } from '../queue/queue-message.ts';
-import type { Decision } from '../queue/settler.ts';
+import type { AttemptReport } from '../queue/job-lookup.ts';
+import { amendSettlements, type QueueMessage, reportsStarts } from '../queue/queue-message.ts';
+import { type Decision, wasOvertaken } from '../queue/settler.ts';
+import type { Reporter } from '../reporter.ts';
 import { isInstance, thrownMessage, thrownStack } from '../thrown.ts';
+import { ignore } from '../wait.ts';
 import { toJson, validBackoff } from './record.ts';
-import { type RunningJob, UnrecoverableError } from './types.ts';
+import { type JobEvent, type RunningJob, UnrecoverableError, type WorkerListeners } from './types.ts';
 
 /** With the longest error, these stay below REPORT_BYTES_MAX. They count JSON. */
 const RESULT_BYTES_MAX = 64 * KIB;
@@ -36,14 +42,28 @@ function isUnrecoverable(error: unknown): boolean {
   }
 }
 
+/** What the message of a job tells about an attempt. */
+export function factsOf(message: QueueMessage) {
+  const own = Math.min(JOB_ATTEMPTS_MAX, headerNumber(message.headers, JOB.attempts) ?? 0);
+  const limit = own || message.deliveriesMax;
+  const attemptsMax = limit < 0 ? Number.POSITIVE_INFINITY : limit;
+  const attempt = message.deliveryCount;
+  const name = message.header(JOB.name) ?? DEFAULT_JOB_NAME;
+  return { id: jobIdOf(message.topic, message), name, attempt, attemptsMax, isLastAttempt: attempt >= attemptsMax };
+}
+
 export class Attempt implements RunningJob {
   readonly id: string;
   readonly name: string;
   readonly key: string | undefined;
   readonly attempt: number;
+  readonly attemptsMax: number;
+  readonly isLastAttempt: boolean;
   readonly message: QueueMessage;
   data: unknown;
   readonly #world: World;
+  readonly #reporter: Reporter;
+  readonly #listeners: WorkerListeners;
   readonly #startedAt: number;
   #progress: string | undefined;
   #result: string | undefined;
@@ -51,17 +71,34 @@ export class Attempt implements RunningJob {
   #logBytes = 0;
   #droppedLines = 0;
   #hasNews = false;
+  #hasProgressed = false;
+  #postponedMs: number | undefined;
+  /** For the listeners. */
+  #outcome: { result?: unknown; error?: unknown } = {};
+  #hasStalled = false;
   #cancelReport: (() => void) | null = null;
 
-  constructor(message: QueueMessage, world: World) {
-    this.id = jobIdOf(message.topic, message);
-    this.name = message.header(JOB.name) ?? DEFAULT_JOB_NAME;
+  constructor(
+    message: QueueMessage,
+    { options: { world }, reporter }: ReconnectingConnection,
+    listeners: WorkerListeners,
+  ) {
+    const facts = factsOf(message);
+    this.id = facts.id;
+    this.name = facts.name;
     this.key = message.key?.toString();
-    this.attempt = message.deliveryCount;
+    this.attempt = facts.attempt;
+    this.attemptsMax = facts.attemptsMax;
+    this.isLastAttempt = facts.isLastAttempt;
     this.message = message;
     this.#world = world;
+    this.#reporter = reporter;
+    this.#listeners = listeners;
     this.#startedAt = Math.floor(world.clock.now());
-    amendSettlements(message, (decision, error) => this.#amend(decision, error));
+    amendSettlements(message, {
+      amend: (decision, error) => this.#amend(decision, error),
+      sent: (decision, committed) => this.#sent(decision, committed),
+    });
   }
 
   get signal(): AbortSignal {
@@ -69,7 +106,7 @@ export class Attempt implements RunningJob {
   }
 
   readonly progress = (value: unknown): void => {
-    const json = toJson('progress', value);
+    const json = toJson('progress', value, this.#reporter);
     const bytes = Buffer.byteLength(json);
     if (bytes > PROGRESS_BYTES_MAX)
       throw new CallboardError(
@@ -77,7 +114,18 @@ export class Attempt implements RunningJob {
         `progress has ${bytes} bytes of JSON; the limit is ${PROGRESS_BYTES_MAX}`,
       );
     this.#progress = json;
+    this.#hasProgressed = true;
     this.#reportLater();
+    this.#listeners.onProgress?.({ ...this.#event, progress: value });
+  };
+
+  readonly postpone = (delayMs: Duration): never => {
+    const ms = Math.ceil(duration('delayMs', delayMs));
+    if (ms > LEASE_MS_MAX)
+      throw new CallboardError('INVALID_OPTION', `a job can be postponed by at most 7 days, not ${delayMs}`);
+    if (!reportsStarts(this.message)) throw CallboardError.from(notSupported('ownedJobs'));
+    this.#postponedMs = ms;
+    throw new CallboardError('ABORTED', `job ${this.id} is postponed`, { hint: 'Let the handler end.' });
   };
 
   readonly log = (line: string): void => {
@@ -93,12 +141,46 @@ export class Attempt implements RunningJob {
   /** Another attempt would not help with data or a result that does not fit, and would repeat the handler's effects. */
   async run(handler: (job: RunningJob) => unknown): Promise<void> {
     this.data = unrecoverably(() => this.message.json());
-    const result = await handler(this);
-    const json = result === undefined ? undefined : unrecoverably(() => toJson('the result', result));
+    let result: unknown;
+    try {
+      result = await handler(this);
+    } catch (error) {
+      if (this.#postponedMs === undefined) throw error;
+    }
+    if (this.#postponedMs !== undefined) return;
+    const json = result === undefined ? undefined : unrecoverably(() => toJson('the result', result, this.#reporter));
     const bytes = Buffer.byteLength(json ?? '');
     if (bytes > RESULT_BYTES_MAX)
       throw new UnrecoverableError(`the result has ${bytes} bytes of JSON; the limit is ${RESULT_BYTES_MAX}`);
     this.#result = json;
+    this.#outcome = { result };
+  }
+
+  get #event(): JobEvent {
+    const { id, name, data, key, attempt } = this;
+    return { id, name, data, key, attempt };
+  }
+
+  #sent(decision: Decision, committed: Promise<void>): void {
+    const { action, reason = '' } = decision;
+    const { onCompleted, onFailed, onStalled } = this.#listeners;
+    if (!onCompleted && !onFailed && !onStalled) return;
+    const { result, error } = this.#outcome;
+    const stored = (): void => {
+      if (wasOvertaken(decision)) return;
+      if (action === 'ack') onCompleted?.({ ...this.#event, result });
+      else if (action === 'nack' || action === 'reject') {
+        const failure = { error: isInstance(error, Error) ? error : { message: reason } };
+        onFailed?.({ ...this.#event, ...failure, isFinal: action === 'reject' || this.isLastAttempt });
+      }
+    };
+    const refused = ({ code, message }: CallboardError): void => {
+      if (code !== 'STALE_LEASE' || message.endsWith('was cancelled') || this.#hasStalled) return;
+      if (action === 'extend' && this.message.settled) return;
+      this.#hasStalled = true;
+      onStalled?.(this.#event);
+    };
+    committed.then(stored, refused).catch(ignore);
   }
 
   #reportLater(): void {
@@ -107,22 +189,31 @@ export class Attempt implements RunningJob {
     const delayMs = Math.max(REPORT_DELAY_MS, this.#logBytes / REPORT_BYTES_PER_MS);
     this.#cancelReport ??= this.#world.clock.after(delayMs, () => {
       this.#cancelReport = null;
-      if (!this.#hasNews || this.message.settled || this.signal.aborted) return;
+      if (!this.#hasNews || this.message.settled || this.#isLost) return;
       this.message.extend().catch((thrown) => {
         const error = toError(thrown);
         if (error.retryable) this.#reportLater();
-        else if (!this.message.settled) abortMessage(this.message, error);
+        else if (!this.message.settled) abortMessage(this.message, whyLost(error, this.message));
       });
     });
+  }
+
+  /** An abort for another reason, such as closing, lets the handler go on reporting. */
+  get #isLost(): boolean {
+    const code = abortReasonOf(this.message)?.code;
+    return code !== undefined && code !== 'CLOSED';
   }
 
   #amend(decision: Decision, error: unknown): Decision {
     const { action } = decision;
     if (action === 'extend') return this.#hasNews ? { ...decision, report: this.#report() } : decision;
     this.#cancelReport?.();
+    if (this.#postponedMs !== undefined)
+      return { action: 'release', delayMs: this.#postponedMs, report: this.#report() };
     if (action === 'release') return decision;
     if (action === 'ack') return { action, report: this.#report() };
     const message = errorText(error);
+    this.#outcome = { error };
     const stack = isInstance(error, Error) ? thrownStack(error).slice(0, STACK_CHARS_MAX) : undefined;
     const failure = { reason: message, report: this.#report({ message, stack }) };
     if (action === 'reject' || isUnrecoverable(error)) return { action: 'reject', ...failure };
@@ -137,15 +228,24 @@ export class Attempt implements RunningJob {
     const fields: Record<keyof AttemptReport, string | undefined> = {
       startedAt: String(this.#startedAt),
       progress: this.#progress,
+      hasProgressed: this.#hasProgressed ? 'true' : undefined,
       log: log.length > 0 ? JSON.stringify(log) : undefined,
       result: error === undefined ? this.#result : undefined,
       error: JSON.stringify(error),
     };
     const members = Object.entries(fields).flatMap(([name, json]) => (json === undefined ? [] : `"${name}":${json}`));
     this.#hasNews = false;
+    this.#hasProgressed = false;
     return Buffer.from(`{${members.join()}}`);
   }
 }
+
+export const cancellationOf = (message: QueueMessage): CallboardError =>
+  new CallboardError('JOB_CANCELLED', `job ${factsOf(message).id} was cancelled`);
+
+/** A renewal may be the first to bring the news of a cancellation. */
+export const whyLost = (error: CallboardError, message: QueueMessage): CallboardError =>
+  error.code === 'STALE_LEASE' && error.message.endsWith('was cancelled') ? cancellationOf(message) : error;
 
 function unrecoverably<T>(work: () => T): T {
   try {

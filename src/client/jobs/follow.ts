@@ -10,28 +10,28 @@ export interface Follower extends Pick<ReaderOptions, 'topic' | 'partitions'> {
   readonly signal: AbortSignal;
   /** Every later record reaches `onMessage`, until this is called again. Null if it has started. */
   onStart(failure: CallboardError | null): void;
-  onMessage(message: ReceivedMessage): void;
+  onMessage(message: ReceivedMessage): Promise<void> | undefined;
 }
 
 const RETRY_MS = 2_000;
-const POLL_MS = 10_000;
+const POLL_MS = 25_000;
 
 export async function follow(host: JobsHost, { signal, onStart, onMessage, ...source }: Follower): Promise<void> {
   const { clock } = host.connection.options.world;
   while (!signal.aborted && !host.closed.aborted) {
     const reader = host.reader({ ...source, from: 'end', onError: ignore });
-    const leave = onAbort(signal, () => void reader.close());
+    const leaves = [signal, host.closed].map((one) => onAbort(one, () => void reader.close()));
     try {
       await reader.open({ signal });
       onStart(null);
-      for (;;) for (const message of await reader.poll({ waitMs: POLL_MS, signal })) onMessage(message);
+      for (;;) for (const message of await reader.poll({ waitMs: POLL_MS, signal })) await onMessage(message);
     } catch (error) {
       host.topics.forget(source.topic);
-      if (!signal.aborted) onStart(toError(error));
+      if (!signal.aborted && !host.closed.aborted) onStart(toError(error));
     } finally {
-      leave();
+      for (const leave of leaves) leave();
       await reader.close();
     }
-    await pause(clock, RETRY_MS, signal).catch(ignore);
+    if (!host.closed.aborted) await pause(clock, RETRY_MS, signal).catch(ignore);
   }
 }

@@ -1,11 +1,10 @@
 /** What jobs use of their client. */
 
-import type { QueueDefinition } from '../../model/named-queue.ts';
 import type { Reader, ReaderOptions } from '../consumer/reader.ts';
 import type { Interceptor } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { Producer } from '../producer/producer.ts';
-import type { QueueConsumer, QueueOptions } from '../queue/queue-consumer.ts';
+import type { QueueConsumer, QueueOptions, WorkerHooks } from '../queue/queue-consumer.ts';
 import type { ScheduleSender } from '../queue/schedule-sender.ts';
 import type { Topics } from '../topics.ts';
 
@@ -16,11 +15,12 @@ export interface JobsHost {
   /** Aborts when the client has closed its workers, or its closing is forced. */
   readonly closed: AbortSignal;
   checkOpen(): void;
+  newConnection(): ReconnectingConnection;
   /** These two are shared by all job queues. They run no interceptors, and create no topics. */
   producer(): Producer;
   scheduler(): ScheduleSender;
   reader(options: ReaderOptions): Reader;
-  worker(options: QueueOptions, declare: () => Promise<QueueDefinition>): QueueConsumer;
+  worker(options: QueueOptions, hooks: WorkerHooks): QueueConsumer;
   /** Makes the client's `close` wait for the work. */
   track<T>(work: Promise<T>): Promise<T>;
 }

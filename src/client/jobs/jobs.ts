@@ -3,33 +3,34 @@
 import { JOB } from '../../model/job.ts';
 import { PROPERTY } from '../../model/properties.ts';
 import { CallboardError, toError } from '../errors.ts';
-import { type HandlerOptions, RUN_OPTIONS } from '../handlers.ts';
 import { type Interceptor, interceptSend } from '../interceptors.ts';
 import type { OutgoingMessage } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
-import {
-  advice,
-  CALL_NAMES,
-  checkOptions,
-  DESTRUCTIVE_CALL_OPTIONS,
-  pick,
-  rulesOf,
-  SIGNAL_OPTION,
-} from '../option-check.ts';
+import { advice, CALL_NAMES, checkOptions, DESTRUCTIVE_CALL_OPTIONS, pick, rulesOf } from '../option-check.ts';
 import { duration, positive } from '../options.ts';
-import { contentOf } from '../queue/content.ts';
-import type { QueueConsumer } from '../queue/queue-consumer.ts';
+import {
+  QUEUE_RUN_OPTIONS,
+  type QueueConsumer,
+  type QueueRunOptions,
+  WORKER_CLOSE_OPTIONS,
+  type WorkerCloseOptions,
+} from '../queue/queue-consumer.ts';
 import { checkId, type ListMessagesOptions, type MessageCounts, QueueMessages } from '../queue/queue-messages.ts';
 import { QueueView } from '../queue/queue-view.ts';
 import { isRepeat, REPEAT_ADVICE, RepeatAdmin, type Repeating, type RepeatOptions, repeat } from '../queue/repeats.ts';
+import type { ErrorSink } from '../reporter.ts';
 import { abortable, withinTime } from '../wait.ts';
+import { EventFeed, isJobEventName } from './events.ts';
 import type { JobsHost } from './host.ts';
 import { ADD_OPTIONS, JOB_OPTION_NAMES, JOB_RULES, type JobMessage, jobInfo, jobMessage } from './record.ts';
-import { ResultWaiters } from './result-waiters.ts';
+import { type AwaitedJob, ResultWaiters } from './result-waiters.ts';
+import { type Addition, JobSender } from './sender.ts';
 import { Setup } from './setup.ts';
 import type {
   Job,
   JobData,
+  JobEventName,
+  JobEvents,
   JobHandlers,
   JobInfo,
   JobName,
@@ -41,14 +42,18 @@ import type {
   NewJob,
   RunningJob,
   UntypedJobs,
+  WorkerListeners,
 } from './types.ts';
-import { UniqueSender } from './unique-sender.ts';
-import { handlerOf, JobRunner } from './worker.ts';
+import { JobRunner } from './worker.ts';
 
 /** `name` identifies the schedule, and is by default that of the job. */
-export type JobScheduleOptions = RepeatOptions & Pick<JobOptions, 'attempts' | 'backoff' | 'priority' | 'key'>;
+export type JobScheduleOptions = RepeatOptions &
+  Pick<JobOptions, 'attempts' | 'backoff' | 'priority' | 'key' | 'runMsMax' | 'stallsMax'> & {
+    /** Skips a tick while the schedule's last job is unfinished. Its jobs then all have the id `schedule:NAME`. */
+    readonly skipIfUnfinished?: boolean | undefined;
+  };
 
-export interface WorkOptions extends HandlerOptions {
+export interface WorkOptions extends QueueRunOptions, WorkerListeners {
   /** Jobs leased per request, up to 5,000. By default a worker leases only what it will start soon. */
   readonly prefetch?: number;
 }
@@ -58,6 +63,7 @@ interface Prepared {
   readonly message: JobMessage;
   readonly id: string;
   readonly hasOwnId: boolean;
+  readonly replace: boolean;
   readonly delayMs: number;
   readonly priority: number;
 }
@@ -72,16 +78,20 @@ export const JOBS_OPTIONS = rulesOf<JobsOptions>(
         'limiter concurrencyMax keyConcurrencyMax rateMax',
         'use settings: { concurrencyMax, keyConcurrencyMax, rateMax }',
       ),
-      concurrency: 'it is an option of work()',
+      ...advice('concurrency stallsMax', 'it is an option of work()'),
     },
   },
 );
 const BULK_MEMBERS = rulesOf<NewJob<UntypedJobs>>({ ...JOB_OPTION_NAMES, name: 1, data: 1 }, JOB_RULES);
+const LISTENERS = { onCompleted: 1, onFailed: 1, onStalled: 1, onProgress: 1 } as const;
 const WORK_OPTIONS = rulesOf<WorkOptions>(
-  { concurrency: 1, timeoutMs: 1, signal: 1, prefetch: 1 },
+  { concurrency: 1, timeoutMs: 1, signal: 1, prefetch: 1, stallsMax: 1, ...LISTENERS },
   {
     strict: true,
-    advised: advice('limiter settings onError', 'it is an option of client.jobs(), or one of its settings'),
+    advised: {
+      ...advice('limiter settings onError', 'it is an option of client.jobs(), or one of its settings'),
+      maxStalledCount: 'use stallsMax',
+    },
   },
 );
 const SCHEDULE_OPTIONS = {
@@ -95,11 +105,23 @@ const SCHEDULE_OPTIONS = {
     'backoff',
     'priority',
     'key',
+    'runMsMax',
+    'stallsMax',
+    'skipIfUnfinished',
     ...Object.keys(CALL_NAMES),
   ]),
   strict: true,
-  advised: { ...REPEAT_ADVICE, ...advice('id jobId', 'use name'), delayMs: 'use add() for a single job' },
+  advised: {
+    ...REPEAT_ADVICE,
+    ...advice('id jobId', 'use name, and skipIfUnfinished to keep one job at a time'),
+    delayMs: 'use add() for a single job',
+  },
 };
+const RESULT_OPTIONS = {
+  ...DESTRUCTIVE_CALL_OPTIONS,
+  names: new Set([...DESTRUCTIVE_CALL_OPTIONS.names, 'arrivalMs']),
+};
+const ARRIVAL_MS = 2_000;
 const GONE: readonly CallboardError['code'][] = ['UNKNOWN_TOPIC', 'UNKNOWN_QUEUE'];
 
 /**
@@ -117,11 +139,13 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
   readonly #options: JobsOptions;
   readonly #interceptors: readonly Interceptor[];
   readonly #setup: Setup;
-  readonly #unique: UniqueSender;
+  readonly #sender: JobSender;
+  readonly #events: EventFeed;
   readonly #messages: QueueMessages;
   readonly #waiters: ResultWaiters;
   readonly #workers = new Set<QueueConsumer>();
   readonly #tokenPrefix: string;
+  readonly #errors: ErrorSink;
   #tokens = 0;
 
   /** Use `client.jobs()` instead. */
@@ -129,9 +153,11 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     this.name = name;
     this.#host = host;
     this.#options = options;
+    this.#errors = host.connection.reporter.sink(`jobs ${name}`, options.onError);
     this.#interceptors = [...host.interceptors, ...(options.interceptors ?? [])];
     this.#setup = new Setup(host, name, options);
-    this.#unique = new UniqueSender(host, name);
+    this.#sender = new JobSender(host, name);
+    this.#events = new EventFeed(host, name, (error) => this.#errors.transient(error));
     this.#messages = new QueueMessages(host.connection, host.topics);
     this.#waiters = new ResultWaiters(host, name);
     this.#tokenPrefix = host.connection.options.world.random.uuid().replaceAll('-', '').slice(-15);
@@ -176,8 +202,13 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     const { connection, topics } = this.#host;
     checkOptions(connection.reporter, 'schedule()', options, SCHEDULE_OPTIONS);
     if (!isRepeat(options)) throw new CallboardError('INVALID_OPTION', 'schedule() needs cron or everyMs');
-    const { attempts, backoff, priority, key, ...timing } = options;
-    const message = jobMessage(this.name, name, data, { attempts, backoff, priority, key });
+    const { attempts, backoff, priority, key, runMsMax, stallsMax, skipIfUnfinished, ...timing } = options;
+    const own = { attempts, backoff, priority, key, runMsMax, stallsMax };
+    const message = jobMessage(this.name, name, data, own, connection.reporter);
+    if (flagOf('skipIfUnfinished', skipIfUnfinished)) {
+      message.headers[PROPERTY.messageId] = `schedule:${timing.name ?? name}`;
+      checkId(message.headers[PROPERTY.messageId]);
+    }
     await this.#ready(options, priority);
     return interceptSend(this.#interceptors, message, (final) =>
       repeat(connection, topics, final, { ...timing, name: timing.name ?? name }),
@@ -191,7 +222,8 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
   }
 
   /**
-   * Runs jobs until {@link close}, the client's `close` or the signal. It takes a handler for each name, or one for all.
+   * Runs jobs until {@link close}, the client's `close` or the signal. It takes a handler for each name, and then gets
+   * only jobs with those names, or one handler for all.
    * A job may run again after a worker has died, but only one result is stored.
    */
   async work(handlers: JobHandlers<Types> | ((job: RunningJob) => unknown), options: WorkOptions = {}): Promise<void> {
@@ -199,20 +231,19 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     const { name } = this;
     const { onError, interceptors } = this.#options;
     checkOptions(host.connection.reporter, 'work()', options, WORK_OPTIONS);
-    const runner = new JobRunner(host, name, handlerOf(handlers));
-    const stopped = new AbortController();
-    const { transient } = host.connection.reporter.sink(`jobs ${name}`, onError);
-    let watching: Promise<void> | undefined;
     const declare = async () => {
       await this.#setUp(0);
       const { definition } = await this.#againIfGone(
         () => QueueView.open(host.connection, host.topics, name, {}),
         () => this.#setUp(0),
       );
-      watching ??= runner.watchCancellations(stopped.signal);
-      await watching;
       return definition;
     };
+    const listeners = Object.keys(LISTENERS).flatMap((key) => {
+      const listener = options[key as keyof WorkerListeners];
+      return listener === undefined ? [] : [[key, this.#guarded(key, listener)]];
+    });
+    const runner = new JobRunner(host.connection, name, handlers, Object.fromEntries(listeners), declare);
     const { prefetch } = options;
     const worker = host.worker(
       {
@@ -220,39 +251,66 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
         topics: name,
         interceptors,
         ...(prefetch !== undefined && { prefetch }),
-        ...(onError && { onError: transient }),
+        ...(onError && { onError: this.#errors.transient }),
       },
-      declare,
+      runner,
     );
     this.#workers.add(worker);
     try {
-      await worker.run(runner.handle, pick(options, RUN_OPTIONS));
+      await worker.run(runner.handle, pick(options, QUEUE_RUN_OPTIONS));
     } finally {
-      stopped.abort();
+      runner.close();
       await worker.close();
       this.#workers.delete(worker);
     }
   }
 
   /**
+   * Calls the listener for that event of every job of the queue, whichever process runs it. Resolves once no later event is
+   * missed, with a function that ends the subscription.
+   * @example const off = await mails.on('failed', ({ id, error, isFinal }) => console.log(id, error.message, isFinal));
+   */
+  async on<Event extends JobEventName>(event: Event, listener: (event: JobEvents[Event]) => void): Promise<() => void> {
+    if (!isJobEventName(event))
+      throw new CallboardError(
+        'INVALID_OPTION',
+        `the event must be completed, failed, stalled or progress, not ${String(event)}`,
+      );
+    const guarded = this.#guarded(`the listener for ${event}`, listener);
+    await this.#ready({});
+    if (event !== 'completed') await this.#sender.check(0, true);
+    return this.#events.subscribe(event, guarded);
+  }
+
+  /** What a listener throws, or rejects with, goes to `onError`. */
+  #guarded(what: string, listener: (event: never) => unknown): (event: never) => void {
+    if (typeof listener !== 'function') throw new CallboardError('INVALID_OPTION', `${what} must be a function`);
+    return (event) => void (async () => listener(event))().catch((error) => this.#errors.failed(toError(error)));
+  }
+
+  /**
    * Waits for a job, which any process may have added, and resolves with its result.
-   * @throws CallboardError JOB_FAILED, JOB_CANCELLED, or UNKNOWN_JOB if it does not exist or its result has expired.
+   * @throws CallboardError JOB_FAILED, JOB_CANCELLED, or UNKNOWN_JOB if it does not exist or is no longer kept.
    */
   result<Name extends JobName<Types> = JobName<Types>>(
     id: string,
     options: JobResultOptions = {},
   ): Promise<JobResult<Types[Name]>> {
-    return this.#result(id, '', options) as Promise<JobResult<Types[Name]>>;
+    return this.#result({ id, token: '', arrivalMs: ARRIVAL_MS }, options) as Promise<JobResult<Types[Name]>>;
   }
 
-  async #result(id: string, token: string, options: JobResultOptions = {}): Promise<unknown> {
-    checkOptions(this.#host.connection.reporter, 'result()', options, DESTRUCTIVE_CALL_OPTIONS);
-    checkId(id);
+  async #result(job: AwaitedJob, options: JobResultOptions = {}): Promise<unknown> {
+    checkOptions(this.#host.connection.reporter, 'result()', options, RESULT_OPTIONS);
+    checkId(job.id);
     const { signal } = options;
     const timeoutMs = timeoutOf(options);
+    const arrivalMs =
+      options.arrivalMs === undefined
+        ? Math.min(job.arrivalMs ?? 0, (timeoutMs ?? Infinity) / 4)
+        : duration('arrivalMs', options.arrivalMs);
     await this.#ready({ signal, timeoutMs });
     this.#host.checkOpen();
-    return this.#waiters.wait(id, token, timeoutMs, signal);
+    return this.#waiters.wait({ ...job, arrivalMs }, timeoutMs, signal);
   }
 
   /** The latest job with this id, or undefined if there is none or its result has expired. */
@@ -285,11 +343,12 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     return this.#inQueue(options, () => this.#messages.retry(this.name, id, options));
   }
 
-  /** Stops this object's workers like `QueueConsumer.close`, and then ends its waits for results. It stays usable. */
-  async close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    checkOptions(this.#host.connection.reporter, 'close()', options, SIGNAL_OPTION);
+  /** Stops this object's workers like `QueueConsumer.close`, and then ends its waits and events. It stays usable. */
+  async close(options: WorkerCloseOptions = {}): Promise<void> {
+    checkOptions(this.#host.connection.reporter, 'close()', options, WORKER_CLOSE_OPTIONS);
     await Promise.all([...this.#workers].map((worker) => worker.close(options)));
     this.#waiters.close();
+    this.#events.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -339,14 +398,16 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
   }
 
   #prepare(name: string, data: unknown, options: JobOptions): Prepared {
-    const message = jobMessage(this.name, name, data, options);
+    const message = jobMessage(this.name, name, data, options, this.#host.connection.reporter);
     const hasOwnId = options.id !== undefined;
+    const replace = flagOf('replace', options.replace);
+    if (replace && !hasOwnId) throw new CallboardError('INVALID_OPTION', 'replace needs an id');
     if (hasOwnId) checkId(options.id);
     const id = options.id ?? this.#host.connection.options.world.random.uuid();
     const delayMs = options.delayMs === undefined ? 0 : duration('delayMs', options.delayMs);
     message.headers[PROPERTY.messageId] = id;
     message.headers[JOB.token] = `${this.#tokenPrefix}${(this.#tokens++).toString(36)}`;
-    return { message, id, hasOwnId, delayMs, priority: options.priority ?? 0 };
+    return { message, id, hasOwnId, replace, delayMs, priority: options.priority ?? 0 };
   }
 
   #addAll(jobs: readonly Prepared[], options: CallOptions): Promise<Job[]> {
@@ -354,36 +415,38 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     this.#host.checkOpen();
     const add = async (): Promise<Job[]> => {
       await this.#setUp(jobs.reduce((most, { priority }) => Math.max(most, priority), 0));
+      const delayMs = jobs.reduce((most, job) => Math.max(most, job.delayMs), 0);
+      const isOwned = await this.#sender.check(
+        delayMs,
+        jobs.some(({ replace }) => replace),
+      );
       signal?.throwIfAborted();
-      return Promise.all(jobs.map((job) => this.#add(job, signal)));
+      return Promise.all(jobs.map((job) => this.#add(job, signal, isOwned)));
     };
     return this.#limited(this.#host.track(add()), options);
   }
 
-  async #add(job: Prepared, signal: AbortSignal | undefined): Promise<Job> {
-    const { id, message } = job;
-    const send = (final: OutgoingMessage): Promise<string | null> =>
+  async #add(job: Prepared, signal: AbortSignal | undefined, isOwned: boolean): Promise<Job> {
+    const { id, message, hasOwnId, replace, delayMs } = job;
+    const send = (final: OutgoingMessage): Promise<Addition> =>
       this.#againIfGone(
-        () => this.#send(job, final, signal),
+        () => this.#sender.send(final, { hasOwnId, replace, delayMs, signal }, isOwned),
         () => this.#setUp(0),
       );
-    const holder = await interceptSend(this.#interceptors, message, send);
-    const token = holder ?? (job.hasOwnId ? String(message.headers[JOB.token]) : '');
-    return { id, duplicate: holder !== null, result: (options) => this.#result(id, token, options) };
+    const { holder, place } = await interceptSend(this.#interceptors, message, send);
+    const own = hasOwnId ? String(message.headers[JOB.token]) : '';
+    const { cluster } = this.#host.connection;
+    const { generation } = cluster;
+    const result = (options?: JobResultOptions): Promise<unknown> =>
+      this.#result({ id, token: holder ?? own, place: cluster.generation === generation ? place : undefined }, options);
+    // The job is its own duplicate if its queue had to be created again.
+    return { id, duplicate: holder !== null && holder !== own, result };
   }
+}
 
-  /** Only an id of the caller's can be taken, so other jobs take the ordinary paths. */
-  async #send(
-    { hasOwnId, delayMs }: Prepared,
-    message: OutgoingMessage,
-    signal: AbortSignal | undefined,
-  ): Promise<string | null> {
-    const host = this.#host;
-    if (hasOwnId) return this.#unique.send(contentOf(message, host.connection.reporter), delayMs, signal);
-    if (delayMs > 0) await host.scheduler().send({ ...message, partition: 0 }, { delayMs });
-    else await host.producer().send(message, signal && { signal });
-    return null;
-  }
+function flagOf(name: string, value: unknown = false): boolean {
+  if (typeof value === 'boolean') return value;
+  throw new CallboardError('INVALID_OPTION', `${name} must be true or false, not a ${typeof value}`);
 }
 
 const timeoutOf = ({ timeoutMs }: JobResultOptions): number | undefined =>

@@ -8,8 +8,10 @@ import { isIntegerIn, mergeQueueSettings, PRIORITY_MAX } from '../../model/queue
 import { CallboardError } from '../errors.ts';
 import type { OutgoingMessage } from '../message.ts';
 import { advice, CALL_NAMES, type OptionRules, rulesOf } from '../option-check.ts';
+import { duration } from '../options.ts';
 import type { QueueEntry } from '../queue/entries.ts';
 import type { ReceivedMessage } from '../received-message.ts';
+import type { Reporter } from '../reporter.ts';
 import { thrownMessage } from '../thrown.ts';
 import type { JobInfo, JobOptions } from './types.ts';
 
@@ -17,22 +19,35 @@ export interface JobMessage extends OutgoingMessage {
   readonly headers: Record<string, string>;
 }
 
-export const JOB_OPTION_NAMES = { id: 1, attempts: 1, backoff: 1, delayMs: 1, priority: 1, key: 1 } as const;
+export const JOB_OPTION_NAMES = {
+  id: 1,
+  attempts: 1,
+  backoff: 1,
+  delayMs: 1,
+  priority: 1,
+  key: 1,
+  replace: 1,
+  runMsMax: 1,
+  stallsMax: 1,
+} as const;
 
 /** What BullMQ's users would write. */
 export const JOB_RULES: Omit<OptionRules, 'names'> = {
   strict: true,
   advised: {
-    ...advice('jobId deduplication', 'use id'),
+    jobId: 'use id',
+    ...advice('deduplication debounce', 'use id, and replace: true to debounce; the manual shows how to throttle'),
+    ...advice('timeout ttl', 'use runMsMax, or the timeoutMs of work() for all jobs'),
+    maxStalledCount: 'use stallsMax',
     ...advice('opts options', 'give the options beside name and data'),
     ...advice('repeat cron everyMs', 'use schedule()'),
-    ...advice(
-      'removeOnComplete removeOnFail',
-      'give resultsMs to client.jobs(); failed jobs stay until they are resolved',
-    ),
+    ...advice('removeOnComplete removeOnFail', 'give keepCompleted and keepFailed to client.jobs()'),
   },
 };
 export const ADD_OPTIONS = rulesOf<JobOptions & typeof CALL_NAMES>({ ...JOB_OPTION_NAMES, ...CALL_NAMES }, JOB_RULES);
+
+/** The longest that a timer can wait. */
+const RUN_MS_MAX = 2 ** 31 - 1;
 
 const invalid = (text: string): CallboardError => new CallboardError('INVALID_OPTION', text);
 
@@ -50,9 +65,23 @@ export function validBackoff(given: unknown): Backoff | undefined {
   return backoff !== undefined && mergeQueueSettings(undefined, { backoff }, true).ok ? backoff : undefined;
 }
 
-export function toJson(what: string, value: unknown): string {
+/** A Set or a Map becomes `{}`, so only such text is worth a second look. */
+function warnOfCollections(what: string, value: unknown, reporter: Reporter): void {
+  JSON.stringify(value, (_, member) => {
+    const kind = member instanceof Set ? 'Set' : member instanceof Map ? 'Map' : '';
+    if (kind !== '' && member.size > 0)
+      reporter.mistake(
+        `${kind} in ${what}`,
+        () => `${what} has a ${kind}, which JSON stores as {}; convert it to an array or an object`,
+      );
+    return member;
+  });
+}
+
+export function toJson(what: string, value: unknown, reporter?: Reporter): string {
   try {
     const json = JSON.stringify(value ?? null);
+    if (reporter && json?.includes('{}')) warnOfCollections(what, value, reporter);
     if (json !== undefined) return json;
   } catch (cause) {
     throw new CallboardError('INVALID_OPTION', `${what} cannot be written as JSON: ${thrownMessage(cause)}`, { cause });
@@ -61,21 +90,30 @@ export function toJson(what: string, value: unknown): string {
 }
 
 /** The message has no id yet. @throws CallboardError INVALID_OPTION */
-export function jobMessage(topic: string, name: string, data: unknown, options: JobOptions): JobMessage {
-  const { attempts, backoff, priority, key } = options;
+export function jobMessage(
+  topic: string,
+  name: string,
+  data: unknown,
+  options: JobOptions,
+  reporter?: Reporter,
+): JobMessage {
+  const { attempts, backoff, priority, key, runMsMax, stallsMax } = options;
   if (!isJobId(name))
     throw invalid(`a job's name must be a string of 1 to ${JOB_ID_CHARS_MAX} characters without control characters`);
   if (key !== undefined && typeof key !== 'string') throw invalid(`key must be a string, not a ${typeof key}`);
   const headers: Record<string, string> = { [JOB.name]: name };
   if (attempts !== undefined) headers[JOB.attempts] = wholeNumber('attempts', attempts, 1, JOB_ATTEMPTS_MAX);
   if (priority !== undefined) headers[PROPERTY.priority] = wholeNumber('priority', priority, 0, PRIORITY_MAX);
+  if (stallsMax !== undefined) headers[JOB.stalls] = wholeNumber('stallsMax', stallsMax, 0, JOB_ATTEMPTS_MAX);
+  if (runMsMax !== undefined)
+    headers[JOB.runMs] = wholeNumber('runMsMax', Math.ceil(duration('runMsMax', runMsMax)), 1, RUN_MS_MAX);
   if (backoff !== undefined) {
     const valid = validBackoff(backoff);
     if (valid === undefined)
       throw invalid('backoff must be ms, or text such as 5s, 1s..10min or 1s,5s,1min, of at most 7 days');
     headers[JOB.backoff] = showBackoff(valid);
   }
-  return { topic, value: toJson("the job's data", data), headers, ...(key !== undefined && { key }) };
+  return { topic, value: toJson("the job's data", data, reporter), headers, ...(key !== undefined && { key }) };
 }
 
 function dataOf(message: ReceivedMessage): unknown {

@@ -39,11 +39,22 @@ export interface JobOptions {
   readonly priority?: number | undefined;
   /** What the queue's `keyConcurrencyMax` counts, such as a customer. */
   readonly key?: string | undefined;
+  /**
+   * With an `id` that is in use: cancels that job if it is not running, and otherwise adds this one behind it. A job that is
+   * already behind it is cancelled too.
+   */
+  readonly replace?: boolean | undefined;
+  /** The time limit of each attempt, in place of the `timeoutMs` of `work`. */
+  readonly runMsMax?: Duration | undefined;
+  /** How often the job's worker may die, or lose its lease, without that using an attempt. By default that of `work`. */
+  readonly stallsMax?: number | undefined;
 }
 
 export interface JobResultOptions {
   /** Rejects with TIMED_OUT after this time. By default it waits for as long as the job takes. */
   readonly timeoutMs?: Duration | undefined;
+  /** How long `jobs.result(id)` waits for a job that does not exist yet, such as one in an outbox; default 2 s. */
+  readonly arrivalMs?: Duration | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -90,6 +101,12 @@ export interface RunningJob<Data = unknown, Name extends string = string> {
   readonly key: string | undefined;
   /** 1 for the first. */
   readonly attempt: number;
+  /** The job's `attempts`, or else the queue's `deliveriesMax`. It is infinite if the queue has no limit. */
+  readonly attemptsMax: number;
+  /** True if the job fails for good when this attempt fails. */
+  readonly isLastAttempt: boolean;
+  /** Ends the handler by throwing, and runs the job again after this time, of up to 7 days. It uses no attempt. */
+  readonly postpone: (delayMs: Duration) => never;
   /** Aborts when the job is cancelled or times out, the worker loses its lease, or the worker starts to close. */
   readonly signal: AbortSignal;
   /** Replaces the job's progress with a JSON value of up to 4 KiB, such as a percentage. It is stored within 250 ms. */
@@ -101,6 +118,39 @@ export interface RunningJob<Data = unknown, Name extends string = string> {
     QueueMessage,
     'topic' | 'partition' | 'offset' | 'timestamp' | 'headers' | 'header' | 'leaseId'
   >;
+}
+
+/** What every event tells about its job. */
+export interface JobEvent {
+  readonly id: string;
+  readonly name: string;
+  readonly data: unknown;
+  readonly key: string | undefined;
+  /** 1 for the first, and 0 if a job has failed without one. */
+  readonly attempt: number;
+}
+
+/** The events of jobs, by name. */
+export interface JobEvents {
+  readonly completed: JobEvent & { readonly result: unknown };
+  /** An attempt has failed. If `isFinal` is true, so has the job. */
+  readonly failed: JobEvent & {
+    readonly error: { readonly message: string; readonly stack?: string | undefined };
+    readonly isFinal: boolean;
+  };
+  /** A lease has ended while its handler ran, because the worker died or did not renew it. */
+  readonly stalled: JobEvent;
+  readonly progress: JobEvent & { readonly progress: unknown };
+}
+export type JobEventName = keyof JobEvents;
+
+/** Called for the jobs of one worker. An outcome is stored before its listener is called. */
+export interface WorkerListeners {
+  readonly onCompleted?: ((event: JobEvents['completed']) => void) | undefined;
+  /** `error` is what the handler has thrown, if that is an Error. */
+  readonly onFailed?: ((event: JobEvents['failed']) => void) | undefined;
+  readonly onStalled?: ((event: JobEvents['stalled']) => void) | undefined;
+  readonly onProgress?: ((event: JobEvents['progress']) => void) | undefined;
 }
 
 /** Returning completes the job with that result, and throwing fails the attempt. */

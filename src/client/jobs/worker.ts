@@ -1,86 +1,115 @@
-/** Runs the handlers of jobs in a queue worker, and aborts the jobs that are cancelled. */
+/** Runs the handlers of jobs in a queue worker, aborts the jobs that are cancelled, and tells what becomes of each attempt. */
 
-import { JOB, type JobOutcome, ownIdOf, RESULT_PARTITIONS, resultsTopicOf } from '../../model/job.ts';
-import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
+import { isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../model/job.ts';
+import { headerNumber } from '../../model/properties.ts';
 import { CallboardError } from '../errors.ts';
-import { abortMessage } from '../handlers.ts';
-import { parsedHeader } from '../queue/entries.ts';
-import type { QueueMessage } from '../queue/queue-message.ts';
-import type { ReceivedMessage } from '../received-message.ts';
-import { Attempt } from './attempt.ts';
-import { follow } from './follow.ts';
-import type { JobsHost } from './host.ts';
-import type { RunningJob } from './types.ts';
+import { abortMessage, abortReasonOf } from '../handlers.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import type { WorkerHooks } from '../queue/queue-consumer.ts';
+import { placeOf, type QueueMessage } from '../queue/queue-message.ts';
+import { Attempt, cancellationOf, factsOf, whyLost } from './attempt.ts';
+import type { RunningJob, WorkerListeners } from './types.ts';
+import { JobWatch } from './watch.ts';
 
 export type AnyHandler = (job: RunningJob) => unknown;
 
-/** The time at which a job was queued tells it from the others with its id. */
-const keyOf = (id: string | undefined, queuedAt: number | undefined): string => `${queuedAt}/${id}`;
+/** A job that ends sooner needs no poll for its cancellation. */
+const WATCH_DELAY_MS = 50;
 
-export function handlerOf(handlers: unknown): AnyHandler {
-  if (typeof handlers === 'function') return handlers as AnyHandler;
+/** A worker with one function for all jobs has no names. */
+export function handlerOf(handlers: unknown): { handler: AnyHandler; names: string[] | undefined } {
+  if (typeof handlers === 'function') return { handler: handlers as AnyHandler, names: undefined };
   const named = new Map(Object.entries(Object(handlers)));
   if (named.size === 0 || [...named.values()].some((handler) => typeof handler !== 'function'))
     throw new CallboardError(
       'INVALID_OPTION',
       'work() takes an object with a function for each name of job, or one function',
     );
-  // The attempt fails like any other, because a worker of another version may know the name.
-  return (job) => {
-    const handler = named.get(job.name) as AnyHandler | undefined;
-    if (handler === undefined) throw new Error(`the worker has no handler for jobs named ${job.name}`);
-    return handler.call(handlers, job);
+  const handler: AnyHandler = (job) => {
+    const own = named.get(job.name) as AnyHandler | undefined;
+    if (own === undefined) throw new Error(`the worker has no handler for jobs named ${job.name}`);
+    return own.call(handlers, job);
   };
+  return { handler, names: named.size > JOB_NAMES_PER_WORKER_MAX ? undefined : [...named.keys()].filter(isJobId) };
 }
 
-export class JobRunner {
-  readonly #host: JobsHost;
+export class JobRunner implements WorkerHooks {
+  readonly names: string[] | undefined;
+  readonly declare: WorkerHooks['declare'];
+  readonly whyLost = whyLost;
   readonly #name: string;
   readonly #handler: AnyHandler;
-  readonly #running = new Map<string, QueueMessage>();
-  /** The latest cancellations of other jobs, which this worker may have leased and not started yet. */
-  readonly #cancelled = new Set<string>();
+  readonly #listeners: WorkerListeners;
+  readonly #main: ReconnectingConnection;
+  #watch: JobWatch | undefined;
+  #unwatched: QueueMessage[] = [];
+  /** Ends the watch for the cancellation of each job. */
+  readonly #watched = new Map<QueueMessage, () => void>();
+  #cancelDelay: (() => void) | null = null;
 
-  constructor(host: JobsHost, name: string, handler: AnyHandler) {
-    this.#host = host;
+  constructor(
+    connection: ReconnectingConnection,
+    name: string,
+    handlers: unknown,
+    listeners: WorkerListeners,
+    declare: WorkerHooks['declare'],
+  ) {
+    ({ handler: this.#handler, names: this.names } = handlerOf(handlers));
+    this.declare = declare;
     this.#name = name;
-    this.#handler = handler;
-  }
-
-  /** Resolves once that has started or failed. Without it, a job learns of its cancellation when its lease is renewed. */
-  watchCancellations(signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      void follow(this.#host, {
-        topic: resultsTopicOf(this.#name),
-        partitions: [RESULT_PARTITIONS.cancelled],
-        signal,
-        onStart: () => resolve(),
-        onMessage: (record) => this.#cancel(record),
-      }).then(resolve);
-    });
+    this.#listeners = listeners;
+    this.#main = connection;
   }
 
   readonly handle = async (message: QueueMessage): Promise<void> => {
-    const attempt = new Attempt(message, this.#host.connection.options.world);
-    const key = keyOf(attempt.id, message.timestamp);
-    if (this.#cancelled.delete(key)) return void message.release();
-    this.#running.set(key, message);
+    const isCancelled = (): boolean => abortReasonOf(message)?.code === 'JOB_CANCELLED';
+    if (isCancelled()) return void message.release();
     try {
-      await attempt.run(this.#handler);
+      await new Attempt(message, this.#main, this.#listeners).run(this.#handler);
     } catch (error) {
-      if (message.signal.reason?.code !== 'JOB_CANCELLED') throw error;
+      if (!isCancelled()) throw error;
       if (!message.settled) void message.release();
-    } finally {
-      if (this.#running.get(key) === message) this.#running.delete(key);
     }
   };
 
-  #cancel(record: ReceivedMessage): void {
-    const id = ownIdOf(record.headers);
-    const { queuedAt, attempts } = parsedHeader<JobOutcome>(record, JOB.outcome);
-    const message = this.#running.get(keyOf(id, queuedAt));
-    if (message !== undefined) abortMessage(message, new CallboardError('JOB_CANCELLED', `job ${id} was cancelled`));
-    else if (attempts && this.#cancelled.add(keyOf(id, queuedAt)).size > QUEUE_BATCH_MAX)
-      this.#cancelled.delete(this.#cancelled.values().next().value as string);
+  timeoutOf({ headers }: QueueMessage): number | undefined {
+    return headerNumber(headers, JOB.runMs) || undefined;
+  }
+
+  stallsMaxOf({ headers }: QueueMessage): number | undefined {
+    const stallsMax = headerNumber(headers, JOB.stalls);
+    return stallsMax && Math.min(JOB_ATTEMPTS_MAX, stallsMax);
+  }
+
+  explain(error: CallboardError, message: QueueMessage): void {
+    const { id, name, attempt, isLastAttempt } = factsOf(message);
+    const isFinal = isLastAttempt || Object(error.cause).name === 'UnrecoverableError';
+    Object.assign(error, { job: { id, name, attempt, isFinal } });
+  }
+
+  /** Without the watch, as in a cluster that is being upgraded, a job learns of its cancellation at the next renewal. */
+  received(messages: readonly QueueMessage[], connection: ReconnectingConnection): void {
+    this.#watch ??= new JobWatch(connection, this.#name, false);
+    for (const message of messages) this.#unwatched.push(message);
+    this.#cancelDelay ??= connection.options.world.clock.after(WATCH_DELAY_MS, () => this.#watchUnsettled());
+  }
+
+  #watchUnsettled(): void {
+    this.#cancelDelay = null;
+    for (const [message, leave] of this.#watched) if (message.settled && this.#watched.delete(message)) leave();
+    for (const message of this.#unwatched.splice(0)) {
+      if (message.settled) continue;
+      const leave = (this.#watch as JobWatch).add(placeOf(message), (ending) => {
+        this.#watched.delete(message);
+        if (ending?.state === 'cancelled') abortMessage(message, cancellationOf(message));
+      });
+      this.#watched.set(message, leave);
+    }
+  }
+
+  close(): void {
+    this.#cancelDelay?.();
+    this.#cancelDelay = () => {};
+    this.#watch?.close();
   }
 }

@@ -58,6 +58,7 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'changeMessage',
   'findJobs',
   'addJobs',
+  'confirmJobs',
   'receive',
   'settle',
   'releaseLeases',
@@ -79,7 +80,9 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
 
 /** Whether a retry cannot make up for a lost response. Producers and fetchers have their own retries. */
 export const needsItsResponse = ({ call }: Request): boolean =>
-  call === 'receive' || call === 'settle' || !(IDEMPOTENT_CALLS.has(call) || call === 'produce' || call === 'fetch');
+  call === 'receive' ||
+  call === 'settle' ||
+  !(IDEMPOTENT_CALLS.has(call) || call === 'produce' || call === 'fetch' || call === 'awaitJobs');
 
 /** The request fields that can hold the ids of topics, producers or leases. */
 const ID_FIELDS = ['topic', 'topics', 'ids', 'parts', 'places', 'offsets', 'queue', 'epoch', 'before'];

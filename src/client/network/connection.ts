@@ -51,6 +51,8 @@ interface Entry {
   dueMs: number;
 }
 
+/** For the requests whose only response is a refusal, which nothing waits for. */
+const SILENT_CORRELATION = 0xffff_ffff;
 /** Interval between checks for overdue responses. */
 const SWEEP_MS = 1_000;
 /** Release 0.2.0 does not say that a node is stopping, so any node that is down gets this long to respond. */
@@ -194,6 +196,7 @@ export class Connection {
 
   #onResponse({ correlation, reply }: Answered): void {
     const entry = this.#pending.get(correlation);
+    if (correlation === SILENT_CORRELATION) return;
     if (entry !== undefined) {
       this.#pending.delete(correlation);
       entry.handler.done(reply);
@@ -226,7 +229,7 @@ export class Connection {
   }
 
   #write(entry: Entry): void {
-    const correlation = this.#nextCorrelation();
+    const correlation = isSilent(entry.request) ? SILENT_CORRELATION : this.#nextCorrelation();
     const frames = writeRequest(correlation, entry.request);
     if (expectsResponse(entry.request)) {
       entry.dueMs = this.#options.clock.monotonicMs() + waitOf(entry.request) + this.#options.requestTimeoutMs;
@@ -238,9 +241,9 @@ export class Connection {
     }
   }
 
-  /** Cycles from 1 to 2^32 - 1. Id 0 is reserved for the handshake. */
+  /** Cycles from 1 to 2^32 - 2. Id 0 is reserved for the handshake. */
   #nextCorrelation(): number {
-    this.#correlation = this.#correlation === 0xffff_ffff ? 1 : this.#correlation + 1;
+    this.#correlation = this.#correlation === SILENT_CORRELATION - 1 ? 1 : this.#correlation + 1;
     return this.#correlation;
   }
 
@@ -285,10 +288,12 @@ const startsLikeHttp = (chunk: Uint8Array): boolean => HTTP.equals(chunk.subarra
 /** How long the request allows the node to delay its response, in ms. */
 function waitOf(request: Request): number {
   if (request.call === 'produce') return request.timeoutMs;
-  if (request.call === 'fetch' || request.call === 'heartbeat' || request.call === 'receive') return request.waitMs;
-  return 0;
+  const { call } = request;
+  return call === 'fetch' || call === 'heartbeat' || call === 'receive' || call === 'awaitJobs' ? request.waitMs : 0;
 }
 
+const isSilent = (request: Request): boolean => request.call === 'settle' && request.silent === true;
+
 function expectsResponse(request: Request): boolean {
-  return request.call !== 'produce' || request.acks !== 'none';
+  return request.call === 'produce' ? request.acks !== 'none' : !isSilent(request);
 }

@@ -1,6 +1,13 @@
 /** Finds jobs by their ids, first in their queue and then among the finished ones, and adds their workers' reports. */
 
-import { JOB, JOBS_PER_REQUEST_MAX, RESULT_PARTITIONS, reportIdOf, tokenOf } from '../../model/job.ts';
+import {
+  DEFAULT_JOB_NAME,
+  JOB,
+  JOBS_PER_REQUEST_MAX,
+  RESULT_PARTITIONS,
+  reportIdOf,
+  tokenOf,
+} from '../../model/job.ts';
 import { headerText } from '../../model/properties.ts';
 import type { Topic } from '../../model/topic.ts';
 import {
@@ -18,13 +25,13 @@ import type { QueueView } from './queue-view.ts';
 export interface AttemptReport {
   readonly startedAt: number;
   readonly progress?: unknown;
+  /** The progress has changed since the attempt's previous report. */
+  readonly hasProgressed?: boolean | undefined;
   readonly log?: readonly string[] | undefined;
   readonly result?: unknown;
   readonly error?: { readonly message: string; readonly stack?: string | undefined } | undefined;
 }
 
-/** The name of a job that has no `job.name` header. */
-export const DEFAULT_JOB_NAME = 'default';
 const REPORTED_ATTEMPTS_MAX = 10;
 
 /** Leaves out the jobs that do not exist. @param ids are distinct. */

@@ -18,6 +18,11 @@ export class LeaseSize {
     this.#hasBacklog = count >= asked;
   }
 
+  /** How many messages the handlers are likely to start within this time. */
+  startedWithin(ms: number, concurrency: number): number {
+    return Math.min(AHEAD_MAX, Math.floor((concurrency * ms) / this.#handlerMs));
+  }
+
   /** Messages to lease beyond those that can start now. The jobs that follow a pause may be of another kind. */
   ahead(concurrency: number): number {
     const perHandler = Math.min(AHEAD_PER_HANDLER_MAX, AHEAD_MS / this.#handlerMs);

@@ -1,11 +1,14 @@
 /** A worker of a queue. Workers share partitions message by message, and each message is settled on its own. */
 
+import { JOB_ATTEMPTS_MAX } from '../../model/job.ts';
 import { QUEUE_BATCH_MAX, type QueueDefinition } from '../../model/named-queue.ts';
+import { isIntegerIn } from '../../model/queue-settings.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import {
   abortMessage,
+  abortReasonOf,
   BATCH_MESSAGES_DEFAULT,
   BATCH_OPTIONS,
   type BatchOptions,
@@ -19,14 +22,14 @@ import {
 } from '../handlers.ts';
 import { type InterceptorOptions, isSkipped, wrapHandler } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { checkOptions, rulesOf, SIGNAL_OPTION } from '../option-check.ts';
-import { notNegative, positive, requiredName } from '../options.ts';
+import { checkOptions, type OptionRules, rulesOf, SIGNAL_OPTION } from '../option-check.ts';
+import { type Duration, duration, notNegative, positive, requiredName } from '../options.ts';
 import type { Clock } from '../ports.ts';
 import type { ErrorSink } from '../reporter.ts';
 import { abortable, EventLoopYield, forceOnAbort, Gate, ignore, onAbort, pause } from '../wait.ts';
 import { LeaseSize } from './lease-size.ts';
 import { type DeclareQueueOptions, topicNames } from './queue-admin.ts';
-import { type QueueMessage, requestedLeaseEnd } from './queue-message.ts';
+import { announce, isAnnounced, type QueueMessage, requestedLeaseEnd } from './queue-message.ts';
 import { QueueSource } from './source.ts';
 
 /** The options of `client.queue()`. */
@@ -50,7 +53,30 @@ export interface ReceiveOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export type QueueRunOptions = HandlerOptions;
+export interface QueueRunOptions extends HandlerOptions {
+  /** How often a message's worker may die, or lose its lease, without that counting as a delivery; default 0. */
+  readonly stallsMax?: number;
+}
+
+export interface WorkerCloseOptions {
+  /** How long running handlers may go on before their signals abort; default 0. No further handler starts. */
+  readonly graceMs?: Duration;
+  /** Ends the wait for the handlers. */
+  readonly signal?: AbortSignal;
+}
+
+/** What a worker of jobs adds to one of a plain queue. */
+export interface WorkerHooks {
+  readonly declare: () => Promise<QueueDefinition>;
+  readonly names: readonly string[] | undefined;
+  /** These two override the options of `run`. */
+  timeoutOf(message: QueueMessage): number | undefined;
+  stallsMaxOf(message: QueueMessage): number | undefined;
+  /** Adds to a handler's error which job it is about. */
+  explain(error: CallboardError, message: QueueMessage): void;
+  whyLost(error: CallboardError, message: QueueMessage): CallboardError;
+  received(messages: readonly QueueMessage[], connection: ReconnectingConnection): void;
+}
 
 /** Returning acknowledges the message, and throwing retries it. */
 export type QueueHandler<Extra = unknown> = (message: QueueMessage & Extra) => void | Promise<void>;
@@ -62,6 +88,7 @@ interface Run {
   readonly concurrency: number;
   readonly messagesMax: number;
   readonly timeoutMs: number | undefined;
+  readonly stallsMax: number;
   /** Aborts with the caller's signal, or when one of the run's loops fails. */
   readonly signal: AbortSignal;
   readonly leaseSize: LeaseSize;
@@ -72,8 +99,19 @@ const RECEIVE_OPTIONS = rulesOf<ReceiveOptions>(
   { messagesMax: 1, waitMs: 1, signal: 1 },
   { advised: { max: 'use messagesMax', timeoutMs: 'use waitMs' } },
 );
+const withStallsMax = (rules: OptionRules): OptionRules => ({
+  ...rules,
+  names: new Set([...rules.names, 'stallsMax']),
+});
+export const QUEUE_RUN_OPTIONS = withStallsMax(RUN_OPTIONS);
+const QUEUE_BATCH_OPTIONS = withStallsMax(BATCH_OPTIONS);
+export const WORKER_CLOSE_OPTIONS: OptionRules = { ...SIGNAL_OPTION, names: new Set(['signal', 'graceMs']) };
 const PREFETCH_DEFAULT = 10;
 const POLL_MS = 2_000;
+/** For a node that ends a poll when the queue's partitions or settings change. */
+const LONG_POLL_MS = 25_000;
+/** A plain queue hears at once of the first deliveries that will start within this time, unless they are also the last. */
+const ANNOUNCED_AHEAD_MS = 2;
 const RETRY_MS = 200;
 const BUFFERED_MS_MAX = 500;
 /** After this time, closing leaves the remaining messages to their lease timeouts. */
@@ -91,6 +129,7 @@ export class QueueConsumer<Extra = unknown> {
   readonly #options: QueueOptions;
   readonly #errors: ErrorSink;
   readonly #handlers: RunningHandlers;
+  readonly #hooks: WorkerHooks | undefined;
   readonly #force = new AbortController();
   readonly #onClose: (consumer: QueueConsumer) => void;
   readonly #buffer = new Fifo<QueueMessage>();
@@ -98,23 +137,28 @@ export class QueueConsumer<Extra = unknown> {
   readonly #held = new Set<QueueMessage>();
   /** The latest time at which a renewed lease can end. */
   readonly #expiries = new WeakMap<QueueMessage, number>();
+  /** The running messages whose leases could not be renewed in time. The broker may have been down. */
+  readonly #cutOff = new WeakSet<QueueMessage>();
   readonly #workers = new Set<Promise<unknown>>();
   readonly #polled = new Gate();
   /** The calls of `run` and `receive`, and the iterators, that still take messages. */
   #takers = 0;
+  #runs = 0;
   #isLoggingInAgain = false;
   #polling: Promise<void> | null = null;
   #polledAtMs = 0;
   #cancelRenewal: (() => void) | null = null;
   #cancelReturn = ignore;
   #closing: Promise<void> | null = null;
+  /** The grace period of `close` is over. */
+  #isInterrupting = false;
 
   /** Use `client.queue()` instead. The consumer opens and owns one connection. */
   constructor(
     newConnection: () => ReconnectingConnection,
     options: QueueOptions,
     onClose: (consumer: QueueConsumer) => void,
-    declare?: () => Promise<QueueDefinition>,
+    hooks?: WorkerHooks,
   ) {
     topicNames(options.topics);
     requiredName('queue', options.queue);
@@ -125,7 +169,9 @@ export class QueueConsumer<Extra = unknown> {
     this.#clock = this.#connection.options.world.clock;
     this.#errors = this.#connection.reporter.sink(`queue ${options.queue}`, options.onError);
     this.#handlers = new RunningHandlers(this.#clock);
-    this.#source = new QueueSource(this.#connection, options.queue, options, this.#errors.transient, declare);
+    this.#source = new QueueSource(this.#connection, options.queue, options, this.#errors.transient, hooks);
+    this.#source.settler.persists = () => this.#runs > 0 && !this.#isInterrupting;
+    this.#hooks = hooks;
     this.#connection.onReplaced = (error) => {
       this.#source.reset();
       while (this.#buffer.size > 0) this.#take();
@@ -150,7 +196,9 @@ export class QueueConsumer<Extra = unknown> {
       do await this.#fill(messagesMax, deadline - this.#clock.monotonicMs(), signal);
       while (this.#buffer.size === 0 && this.#closing === null && this.#clock.monotonicMs() < deadline);
       const count = this.#closing === null ? Math.min(messagesMax, this.#buffer.size) : 0;
-      return Array.from({ length: count }, () => this.#take());
+      const messages = Array.from({ length: count }, () => this.#take());
+      this.#announce(messages, 0, 0);
+      return messages;
     } finally {
       this.#removeTaker();
     }
@@ -160,12 +208,19 @@ export class QueueConsumer<Extra = unknown> {
   async *[Symbol.asyncIterator](): AsyncGenerator<QueueMessage & Extra, void, undefined> {
     this.#checkOpen();
     const eventLoop = new EventLoopYield(this.#clock);
+    const pace = new LeaseSize();
     this.#addTaker();
     try {
       while (this.#closing === null) {
         if (eventLoop.due) await eventLoop.nextTurn();
-        else if (this.#buffer.size > 0) yield this.#take();
-        else await this.#fill(this.#prefetch, POLL_MS, undefined);
+        else if (this.#buffer.size === 0) await this.#fill(this.#prefetch, Infinity, undefined);
+        else {
+          const message = this.#take();
+          const startedMs = this.#clock.monotonicMs();
+          this.#announce([message], 0, pace.startedWithin(ANNOUNCED_AHEAD_MS, 1));
+          yield message;
+          pace.handled(this.#clock.monotonicMs() - startedMs);
+        }
       }
     } finally {
       this.#removeTaker();
@@ -178,27 +233,28 @@ export class QueueConsumer<Extra = unknown> {
    */
   async run(handler: QueueHandler<Extra>, options: QueueRunOptions = {}): Promise<void> {
     checkHandler('run()', handler);
-    checkOptions(this.#connection.reporter, 'run()', options, RUN_OPTIONS);
+    checkOptions(this.#connection.reporter, 'run()', options, QUEUE_RUN_OPTIONS);
     const wrapped = wrapHandler(this.#options, handler as QueueHandler);
     await this.#run((messages) => wrapped(messages[0] as QueueMessage), 1, options);
   }
 
   /** Like {@link run}, for several messages at a time. If the handler throws, it gets the unsettled ones again, one by one. */
-  async runBatch(handler: QueueBatchHandler<Extra>, options: BatchOptions = {}): Promise<void> {
+  async runBatch(handler: QueueBatchHandler<Extra>, options: BatchOptions & QueueRunOptions = {}): Promise<void> {
     checkHandler('runBatch()', handler);
-    checkOptions(this.#connection.reporter, 'runBatch()', options, BATCH_OPTIONS);
+    checkOptions(this.#connection.reporter, 'runBatch()', options, QUEUE_BATCH_OPTIONS);
     const messagesMax = batchSize('messagesMax', options.messagesMax ?? BATCH_MESSAGES_DEFAULT);
     await this.#run((messages) => (handler as QueueBatchHandler)([...messages]), messagesMax, options);
   }
 
   /**
-   * Aborts the signals of the messages in handlers, waits for those handlers and for pending settlements, and returns
+   * Aborts the signals of the messages in handlers after `graceMs`, waits for those handlers and for pending settlements, and returns
    * unsettled messages to the queue. Aborting `signal` ends the wait. Inside a handler it resolves early, and the
    * consumer closes before `run` settles.
    */
-  close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'close()', options, SIGNAL_OPTION);
-    this.#closing ??= this.#close();
+  close(options: WorkerCloseOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'close()', options, WORKER_CLOSE_OPTIONS);
+    const graceMs = duration('graceMs', options.graceMs ?? 0);
+    this.#closing ??= this.#close(graceMs);
     forceOnAbort(options.signal, this.#force, this.#closing);
     return isInCallback(this) ? Promise.resolve() : this.#closing;
   }
@@ -207,16 +263,23 @@ export class QueueConsumer<Extra = unknown> {
     return this.close();
   }
 
-  async #close(): Promise<void> {
+  async #close(graceMs: number): Promise<void> {
     // Yield so that `#closing` is set before any listener of a signal runs.
     await Promise.resolve();
     const { signal } = this.#force;
     const closed = new CallboardError('CLOSED', 'the queue consumer is closing');
     this.#polled.open();
-    this.#handlers.interrupt(closed);
+    const interrupt = (): void => {
+      this.#isInterrupting = true;
+      this.#handlers.interrupt(closed);
+    };
+    const cancelGrace = graceMs > 0 ? this.#clock.after(graceMs, interrupt) : interrupt();
     const leave = onAbort(signal, () => this.#handlers.abandon(closed));
+    this.#returnBuffered();
     await Promise.all(this.#workers);
     leave();
+    cancelGrace?.();
+    this.#isInterrupting = true;
     this.#cancelRenewal?.();
     this.#cancelReturn();
     const cancelTimeout = this.#clock.after(CLOSE_MS_MAX, () => this.#connection.close());
@@ -259,9 +322,10 @@ export class QueueConsumer<Extra = unknown> {
     });
   }
 
-  async #run(handler: QueueBatchHandler, messagesMax: number, options: HandlerOptions): Promise<void> {
+  async #run(handler: QueueBatchHandler, messagesMax: number, options: QueueRunOptions): Promise<void> {
     this.#checkOpen();
-    const { signal } = options;
+    const { signal, stallsMax = 0 } = options;
+    checkStallsMax(stallsMax);
     const concurrency = batchSize('concurrency', options.concurrency ?? 1);
     const timeoutMs = handlerTimeout(options);
     const stop = new AbortController();
@@ -270,6 +334,7 @@ export class QueueConsumer<Extra = unknown> {
       concurrency,
       messagesMax,
       timeoutMs,
+      stallsMax,
       signal: stop.signal,
       leaseSize: new LeaseSize(),
       busy: 0,
@@ -286,7 +351,9 @@ export class QueueConsumer<Extra = unknown> {
     };
     const workers = Promise.all(Array.from({ length: concurrency }, () => this.#work(run).catch(fail)));
     this.#workers.add(workers);
+    this.#runs++;
     await workers;
+    this.#runs--;
     leave();
     this.#workers.delete(workers);
     await (this.#closing ?? this.#source.settler.flush());
@@ -317,35 +384,65 @@ export class QueueConsumer<Extra = unknown> {
   }
 
   #lease({ concurrency, busy, messagesMax, leaseSize, signal }: Run): Promise<void> {
-    if (this.#options.prefetch !== undefined) return this.#fill(Math.max(this.#prefetch, messagesMax), POLL_MS, signal);
+    if (this.#options.prefetch !== undefined)
+      return this.#fill(Math.max(this.#prefetch, messagesMax), Infinity, signal);
     const ahead = messagesMax === 1 ? leaseSize.ahead(concurrency) : 0;
     const count = Math.min(QUEUE_BATCH_MAX, (concurrency - busy) * messagesMax + ahead);
     // Leasing ahead pays off only with a backlog, so such a request does not wait.
-    return this.#fill(count, ahead > 0 ? 0 : POLL_MS, signal, leaseSize);
+    return this.#fill(count, ahead > 0 ? 0 : Infinity, signal, leaseSize);
   }
 
   async #handle(run: Run, messages: QueueMessage[]): Promise<void> {
     const startedMs = this.#clock.monotonicMs();
+    const hooks = this.#hooks;
+    const first = messages[0] as QueueMessage;
     try {
-      await this.#handlers.run(messages, run.timeoutMs, () => runCallback(this, run.handler, messages));
+      const ahead = hooks === undefined ? run.leaseSize.startedWithin(ANNOUNCED_AHEAD_MS, run.concurrency) : 0;
+      await this.#handlers.run(messages, hooks?.timeoutOf(first) ?? run.timeoutMs, () => {
+        this.#announce(messages, hooks?.stallsMaxOf(first) ?? run.stallsMax, ahead);
+        return runCallback(this, run.handler, messages);
+      });
       for (const message of messages) if (!message.settled) void message.ack();
     } catch (error) {
       const open = (): QueueMessage[] => messages.filter((message) => !message.settled && this.#held.has(message));
       if (this.#closing !== null && wasInterrupted(messages, error)) {
         // A handler that `close` has given up on may hang again, so its delivery counts.
         if (!this.#force.signal.aborted) for (const message of open()) void message.release();
+      } else if (this.#cutOff.has(first) && wasInterrupted(messages, error)) {
+        for (const message of open()) void message.release();
+        this.#errors.transient(abortReasonOf(first) as CallboardError);
       } else if (maySplit(messages, error)) {
         for (const message of open())
           if (this.#closing === null) await this.#handle(run, [message]);
           else void message.release();
       } else {
         for (const message of open()) void message.nack({ error });
-        this.#errors.failed(toError(error));
+        this.#errors.failed(this.#explained(toError(error), first));
       }
     } finally {
       run.leaseSize.handled(this.#clock.monotonicMs() - startedMs);
       for (const message of messages) this.#held.delete(message);
     }
+  }
+
+  /** @param ahead how many of the buffered messages may be announced too, which saves a write for each. */
+  #announce(messages: readonly QueueMessage[], stallsMax: number, ahead: number): void {
+    if (messages.every(isAnnounced)) return;
+    const all = messages.filter((message) => !isAnnounced(message));
+    for (const message of ahead > 0 ? this.#buffer : []) {
+      if (all.length > ahead || message.deliveryCount > 1 || message.deliveriesMax === 1) break;
+      if (!isAnnounced(message)) all.push(message);
+    }
+    announce(all, stallsMax);
+  }
+
+  #explained(error: CallboardError, message: QueueMessage): CallboardError {
+    const { topic, partition, offset, deliveryCount, deliveriesMax } = message;
+    const isFinal = deliveriesMax >= 0 && deliveryCount >= deliveriesMax;
+    if (!Object.isExtensible(error)) return error;
+    if (this.#hooks !== undefined) this.#hooks.explain(error, message);
+    else Object.assign(error, { delivery: { topic, partition, offset, deliveryCount, isFinal } });
+    return error;
   }
 
   #take(): QueueMessage & Extra {
@@ -362,15 +459,23 @@ export class QueueConsumer<Extra = unknown> {
     leaseSize?: LeaseSize,
   ): Promise<void> {
     if (this.#buffer.size > 0) return;
-    this.#polling ??= this.#poll(messagesMax, Math.ceil(Math.max(0, Math.min(waitMs, POLL_MS))), leaseSize);
-    await this.#polled.wait({ clock: this.#clock, signal });
+    // An earlier caller may have begun a poll that outlasts this one's wait.
+    const cancel =
+      this.#polling !== null && waitMs < Infinity
+        ? this.#clock.after(Math.max(POLL_MS, waitMs), () => this.#polled.open())
+        : ignore;
+    this.#polling ??= this.#poll(messagesMax, waitMs, leaseSize);
+    await this.#polled.wait({ clock: this.#clock, signal }).finally(cancel);
   }
 
   async #poll(messagesMax: number, waitMs: number, leaseSize: LeaseSize | undefined): Promise<void> {
     try {
       this.#polledAtMs = this.#clock.monotonicMs();
       await this.#source.prepare();
-      const received = this.#closing === null ? await this.#source.receive(messagesMax, waitMs) : [];
+      const { reportsStarts } = this.#source.settler;
+      const pollMs = Math.ceil(Math.max(0, Math.min(waitMs, reportsStarts ? LONG_POLL_MS : POLL_MS)));
+      const received = this.#closing === null ? await this.#source.receive(messagesMax, pollMs) : [];
+      if (reportsStarts && received.length > 0) this.#hooks?.received(received, this.#connection);
       this.#isLoggingInAgain = false;
       leaseSize?.received(received.length, messagesMax);
       for (const message of received) {
@@ -382,6 +487,7 @@ export class QueueConsumer<Extra = unknown> {
         this.#held.add(message);
       }
       if (this.#closing === null) this.#renewLater();
+      else this.#returnBuffered();
       if (this.#takers === 0 || leaseSize !== undefined) this.#returnLater();
     } catch (thrown) {
       const error = toError(thrown);
@@ -426,8 +532,15 @@ export class QueueConsumer<Extra = unknown> {
     // A worker that is cut off gets no refusal, but its lease ends all the same.
     const expiresMs = this.#expiries.get(message) ?? sentMs + leaseMs;
     if (sentMs >= Math.max(expiresMs, requestedLeaseEnd(message))) {
-      this.#lost(message, new CallboardError('STALE_LEASE', `the lease could not be renewed within ${leaseMs} ms`));
-      return;
+      const error = new CallboardError('STALE_LEASE', `the lease could not be renewed within ${leaseMs} ms`);
+      if (this.#buffer.remove(new Set([message])) > 0) {
+        this.#lost(message, error);
+        void message.release();
+        return;
+      }
+      // If the broker was down, the lease goes on when it returns.
+      this.#cutOff.add(message);
+      abortMessage(message, error);
     }
     this.#expiries.set(message, expiresMs);
     message.extend(leaseMs > this.#source.leaseMs ? leaseMs : undefined).then(
@@ -439,7 +552,7 @@ export class QueueConsumer<Extra = unknown> {
   /** A prefetched message whose lease has ended may be with another worker by now. */
   #lost(message: QueueMessage, error: CallboardError): void {
     if (error.retryable || message.settled) return;
-    abortMessage(message, error);
+    abortMessage(message, this.#hooks?.whyLost(error, message) ?? error);
     this.#held.delete(message);
     this.#buffer.remove(new Set([message]));
   }
@@ -447,6 +560,14 @@ export class QueueConsumer<Extra = unknown> {
   #checkOpen(): void {
     if (this.#closing !== null) throw new CallboardError('CLOSED', 'the queue consumer was closed');
   }
+}
+
+export function checkStallsMax(stallsMax: number): void {
+  if (!isIntegerIn(stallsMax, 0, JOB_ATTEMPTS_MAX))
+    throw new CallboardError(
+      'INVALID_OPTION',
+      `stallsMax must be a whole number from 0 to ${JOB_ATTEMPTS_MAX}, not ${stallsMax}`,
+    );
 }
 
 function batchSize(name: string, value: number): number {

@@ -1,6 +1,7 @@
 /** A message leased from a queue, with the methods that settle it. */
 
-import type { Delivery, QueueRef } from '../../model/queue.ts';
+import type { Delivery, QueueRef, Settlement } from '../../model/queue.ts';
+import type { JobPlace } from '../../requests/queues.ts';
 import { CallboardError } from '../errors.ts';
 import { signalOf } from '../handlers.ts';
 import { checkOptions, rulesOf } from '../option-check.ts';
@@ -22,6 +23,7 @@ export const RETRY_OPTIONS = rulesOf<RetryOptions>(
   { advised: { requeue: 'nack() delivers the message again, and reject() dead-letters it' } },
 );
 
+const STARTED_RANGES_MAX = 500;
 const ACK: Decision = { action: 'ack' };
 const RELEASE: Decision = { action: 'release' };
 
@@ -30,13 +32,30 @@ const requestedEnds = new WeakMap<QueueMessage, number>();
 
 export const requestedLeaseEnd = (message: QueueMessage): number => requestedEnds.get(message) ?? -Infinity;
 
-/** Returns the decision to send in place of the one that was made. `error` is what a failure was given. */
-type Amendment = (decision: Decision, error: unknown) => Decision;
+export interface Amendment {
+  /** Returns the decision to send in place of the one that was made. `error` is what a failure was given. */
+  amend(decision: Decision, error: unknown): Decision;
+  sent(decision: Decision, committed: Promise<void>): void;
+}
 
-let setAmendment: (message: QueueMessage, amend: Amendment) => void;
+let internals: {
+  setAmendment(message: QueueMessage, amendment: Amendment): void;
+  placeOf(message: QueueMessage): JobPlace;
+  announce(messages: readonly QueueMessage[], stallsMax: number): void;
+  isAnnounced(message: QueueMessage): boolean;
+  reportsStarts(message: QueueMessage): boolean;
+};
 
 /** Lets a job add its report to the settlements of its message, also to those that the worker makes. */
-export const amendSettlements: typeof setAmendment = (message, amend) => setAmendment(message, amend);
+export const amendSettlements = (message: QueueMessage, amendment: Amendment): void =>
+  internals.setAmendment(message, amendment);
+export const placeOf = (message: QueueMessage): JobPlace => internals.placeOf(message);
+/** Tells the queue that handlers begin. From then on, these deliveries count unless they are released. */
+export const announce = (messages: readonly QueueMessage[], stallsMax: number): void =>
+  internals.announce(messages, stallsMax);
+export const isAnnounced = (message: QueueMessage): boolean => internals.isAnnounced(message);
+/** False while a node runs 0.3.0. */
+export const reportsStarts = (message: QueueMessage): boolean => internals.reportsStarts(message);
 
 /** Each method resolves once its effect is committed, and rejects with STALE_LEASE if the lease has ended. */
 export class QueueMessage extends ReceivedMessage {
@@ -49,11 +68,35 @@ export class QueueMessage extends ReceivedMessage {
   readonly #settler: Settler;
   #outcome: { readonly action: Decision['action']; readonly committed: Promise<void> } | null = null;
   #extended = false;
-  #amend: Amendment | undefined;
+  #amendment: Amendment | undefined;
+  /** Set once a handler has begun. */
+  #stallsMax: number | undefined;
 
   static {
-    setAmendment = (message, amend) => {
-      message.#amend = amend;
+    internals = {
+      setAmendment(message, amendment) {
+        message.#amendment = amendment;
+      },
+      placeOf(message) {
+        const { topic, partition, offset } = message.#delivery;
+        return { topic, partition, offset };
+      },
+      isAnnounced: (message) => message.#stallsMax !== undefined || !message.#settler.reportsStarts,
+      reportsStarts: (message) => message.#settler.reportsStarts,
+      announce(messages, stallsMax) {
+        let ranges: (Omit<Settlement, 'last'> & { last: number })[] = [];
+        for (const [index, message] of messages.entries()) {
+          const { position, leaseId } = message.#delivery;
+          const previous = ranges.at(-1);
+          message.#stallsMax = stallsMax;
+          if (previous?.last === position - 1 && previous.leaseId === leaseId) previous.last = position;
+          else ranges.push({ first: position, last: position, leaseId, action: 'start', stallsMax });
+          const next = messages[index + 1];
+          if (next !== undefined && next.#queue === message.#queue && ranges.length < STARTED_RANGES_MAX) continue;
+          message.#settler.announce(message.#queue, ranges);
+          ranges = [];
+        }
+      },
     };
   }
 
@@ -69,6 +112,11 @@ export class QueueMessage extends ReceivedMessage {
   /** True once `ack`, `nack`, `reject` or `release` was called. */
   get settled(): boolean {
     return this.#outcome !== null;
+  }
+
+  /** The queue's `deliveriesMax`. The delivery with this count is the last one, and -1 stands for no limit. */
+  get deliveriesMax(): number {
+    return this.#settler.deliveriesMax;
   }
 
   /** Aborts when the handler times out, the worker loses the lease, or the worker starts to close. */
@@ -109,16 +157,21 @@ export class QueueMessage extends ReceivedMessage {
   /** Restarts the lease, by default with the queue's `leaseMs`. */
   extend(leaseMs?: Duration): Promise<void> {
     const lease = leaseMs === undefined ? {} : { delayMs: positive('leaseMs', duration('leaseMs', leaseMs)) };
+    // The announcement is not repeated if it is lost, as in a failover.
+    const begun = this.#stallsMax !== undefined && { stallsMax: this.#stallsMax };
     this.#extended = true;
     const before = requestedLeaseEnd(this);
-    const extended = this.#send({ action: 'extend', ...lease });
+    const extended = this.#send({ action: 'extend', ...lease, ...begun });
     requestedEnds.set(this, this.#settler.clock.monotonicMs() + (lease.delayMs ?? 0));
     extended.catch(() => requestedEnds.set(this, before));
     return extended;
   }
 
   #send(decision: Decision, error?: unknown): Promise<void> {
-    return this.#settler.settle(this.#queue, this.#delivery, this.#amend?.(decision, error) ?? decision);
+    const final = this.#amendment?.amend(decision, error) ?? decision;
+    const committed = this.#settler.settle(this.#queue, this.#delivery, final);
+    this.#amendment?.sent(final, committed);
+    return committed;
   }
 
   #settle(decision: Decision, error?: unknown): Promise<void> {

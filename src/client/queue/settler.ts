@@ -1,14 +1,15 @@
 /** Sends the settlements of one event-loop turn together, merging adjacent messages into ranges. */
 
 import { REPORTS_BYTES_MAX } from '../../model/job.ts';
-import type { Delivery, QueueRef, Settlement } from '../../model/queue.ts';
+import { type Delivery, QUEUE_DEFAULTS, type QueueRef, type Settlement } from '../../model/queue.ts';
 import { CallboardError, toError } from '../errors.ts';
+import type { ResponseHandler } from '../network/connection.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { Clock } from '../ports.ts';
 import type { Reporter } from '../reporter.ts';
 import { ignore } from '../wait.ts';
 
-export type Decision = Pick<Settlement, 'action' | 'delayMs' | 'reason' | 'report'>;
+export type Decision = Pick<Settlement, 'action' | 'delayMs' | 'reason' | 'report' | 'stallsMax'>;
 
 interface Range {
   readonly first: number;
@@ -27,10 +28,21 @@ interface Batch {
 
 /** Keeps a request with the longest error texts below the size limit for fields. */
 const RANGES_MAX = 256;
+const UNHEEDED: ResponseHandler = { done: ignore, lost: ignore };
+
+const overtaken = new WeakSet<Decision>();
+
+/** Whether a job was cancelled before this decision about it arrived. Ask once the decision is committed. */
+export const wasOvertaken = (decision: Decision): boolean => overtaken.has(decision);
 
 export class Settler {
   readonly reporter: Reporter;
   readonly clock: Clock;
+  /** The queue counts a delivery only once it is told that a handler has begun. */
+  reportsStarts = false;
+  deliveriesMax = QUEUE_DEFAULTS.deliveriesMax;
+  /** Whether the outcomes of handlers outlast an outage. Their leases do, because no worker could renew them. */
+  persists: () => boolean = () => false;
   /** A settler serves the leases of one cluster. */
   readonly #generation: number;
   readonly #connection: ReconnectingConnection;
@@ -74,6 +86,12 @@ export class Settler {
     return settled;
   }
 
+  /** Writes to the socket at once, so that the node gets it even if the next statement ends the process. */
+  announce(queue: QueueRef, settlements: readonly Settlement[]): void {
+    if (this.#connection.cluster.generation === this.#generation)
+      this.#connection.submit({ call: 'settle', queue, settlements, silent: true }, UNHEEDED);
+  }
+
   async flush(): Promise<void> {
     await Promise.all(this.#unfinished);
   }
@@ -91,11 +109,19 @@ export class Settler {
     await new Promise<void>((resolve) => this.clock.soon(resolve));
     this.#open.delete(queue);
     const settlements = ranges.map(({ first, last, leaseId, decision }) => ({ first, last, leaseId, ...decision }));
-    try {
-      const { outcomes } = await this.#connection.call({ call: 'settle', queue, settlements }, {}, this.#generation);
-      return outcomes.map((outcome) => ('fault' in outcome ? CallboardError.from(outcome.fault) : null));
-    } catch (error) {
-      return ranges.map(() => toError(error));
+    for (;;) {
+      try {
+        const { outcomes } = await this.#connection.call({ call: 'settle', queue, settlements }, {}, this.#generation);
+        for (const [index, { decision }] of ranges.entries())
+          if (Object(outcomes[index]).leaseId === 0) overtaken.add(decision);
+        return outcomes.map((outcome) => ('fault' in outcome ? CallboardError.from(outcome.fault) : null));
+      } catch (thrown) {
+        const error = toError(thrown);
+        const isOutage = error.code === 'DISCONNECTED' || error.code === 'TIMED_OUT';
+        if (!isOutage || !this.persists() || settlements.every(({ action }) => action === 'extend'))
+          return ranges.map(() => error);
+        this.#onError(error);
+      }
     }
   }
 }

@@ -11,6 +11,7 @@ import { FAILOVER_FAULTS } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { pick } from '../option-check.ts';
 import { Topics } from '../topics.ts';
+import { ownedJobsOf } from './owned-jobs.ts';
 import { DECLARE_OPTIONS, type DeclareQueueOptions, QueueAdmin, topicNames } from './queue-admin.ts';
 import { QueueMessage } from './queue-message.ts';
 import { Settler } from './settler.ts';
@@ -18,8 +19,11 @@ import { deliveriesOf } from './stored-deliveries.ts';
 
 /** Interval between checks for new partitions and for the retry topic. */
 const REFRESH_MS = 2_000;
+/** The same after a poll that has waited to its end. The node would have ended it early for a change. */
+const QUIET_REFRESH_MS = 300_000;
 /** Smaller requests would discard most of each stored batch. */
 const STORED_FROM_MESSAGES = 500;
+const RESPONSE_MS_MAX = 30_000;
 /** A part of the queue is reported as unavailable only after this time, which a change of its leader does not take. */
 const OUTAGE_MS = 10_000;
 /** An outage has ended once no poll has failed for this long. */
@@ -40,6 +44,8 @@ export class QueueSource {
   #declared: readonly TopicId[] = [];
   #places: TopicIdPartition[] = [];
   #refreshAt = -Infinity;
+  #refreshedAt = -Infinity;
+  readonly #names: readonly string[] | undefined;
   #rotation = 0;
   #outage = { sinceMs: 0, lastMs: -Infinity };
 
@@ -48,8 +54,9 @@ export class QueueSource {
     name: string,
     options: DeclareQueueOptions,
     onError: (error: CallboardError) => void,
-    declare?: () => Promise<QueueDefinition>,
+    { declare, names }: { declare?: () => Promise<QueueDefinition>; names?: readonly string[] | undefined } = {},
   ) {
+    this.#names = names;
     this.settler = new Settler(connection, onError);
     this.#connection = connection;
     this.#topics = new Topics(connection);
@@ -67,7 +74,7 @@ export class QueueSource {
 
   /** Starts afresh in a cluster that has replaced the previous one. */
   reset(): void {
-    this.settler = new Settler(this.#connection, this.#onError);
+    this.settler = Object.assign(new Settler(this.#connection, this.#onError), { persists: this.settler.persists });
     this.#definition = null;
     this.#refreshAt = -Infinity;
   }
@@ -76,10 +83,13 @@ export class QueueSource {
     const names = topicNames(this.#options.topics);
     if (this.#definition === null) {
       this.#definition = await this.#declare();
+      this.settler.deliveriesMax = this.#definition.settings.deliveriesMax ?? QUEUE_DEFAULTS.deliveriesMax;
       this.#declared = names.flatMap((name) => this.#topics.known(name)?.id ?? []);
     }
     const now = this.#connection.options.world.clock.monotonicMs();
     if (now < this.#refreshAt) return;
+    const { settler } = this;
+    settler.reportsStarts ||= (await ownedJobsOf(this.#connection, this.#name)) !== undefined;
     const topics = await this.#topics.existing([...new Set([...names, retryTopicOf(this.#name)])]);
     // The cluster was replaced during the lookup.
     if (this.#definition === null) return this.prepare();
@@ -90,31 +100,48 @@ export class QueueSource {
       partitions.map((_, index) => ({ topic: id, partition: index as PartitionIndex })),
     );
     this.#refreshAt = now + REFRESH_MS;
+    this.#refreshedAt = now;
   }
 
   /** Call {@link prepare} first. */
   async receive(messagesMax: number, waitMs: number): Promise<QueueMessage[]> {
     const first = this.#rotation++ % this.#places.length;
     const places = [...this.#places.slice(first), ...this.#places.slice(0, first)];
-    const { leaseMs, parts } = await this.#connection
-      .call({
-        call: 'receive',
-        name: this.#name,
-        owner: this.#owner,
-        places,
-        messagesMax,
-        bytesMax: MIB,
-        stored: messagesMax >= STORED_FROM_MESSAGES,
-        waitMs,
-      })
+    const { settler } = this;
+    const { clock } = this.#connection.options.world;
+    const startedMs = clock.monotonicMs();
+    const terms = settler.reportsStarts && { reportsStarts: true, ...(this.#names && { names: this.#names }) };
+    const {
+      leaseMs,
+      deliveriesMax = settler.deliveriesMax,
+      parts,
+    } = await this.#connection
+      .call(
+        {
+          call: 'receive',
+          name: this.#name,
+          owner: this.#owner,
+          places,
+          messagesMax,
+          bytesMax: MIB,
+          stored: messagesMax >= STORED_FROM_MESSAGES,
+          waitMs,
+          ...terms,
+        },
+        { timeoutMs: RESPONSE_MS_MAX + (waitMs > REFRESH_MS ? waitMs : 0) },
+      )
       .catch((error: unknown) => {
         // A node that checks rights refuses the whole request for one deleted topic.
         if (!(error instanceof CallboardError) || error.code !== 'UNKNOWN_TOPIC') throw error;
         this.#refreshAt = -Infinity;
         this.#onError(error);
-        return { leaseMs: this.leaseMs, parts: [] };
+        return { leaseMs: this.leaseMs, deliveriesMax: undefined, parts: [] };
       });
     this.leaseMs = leaseMs;
+    settler.deliveriesMax = deliveriesMax;
+    const now = clock.monotonicMs();
+    const wasQuiet = waitMs > REFRESH_MS && parts.length === 0 && now - startedMs > 0.95 * waitMs;
+    if (wasQuiet && now - this.#refreshedAt < QUIET_REFRESH_MS) this.#refreshAt = now + REFRESH_MS;
     const received: QueueMessage[] = [];
     for (const part of parts)
       for (const message of deliveriesOf(part)) {
