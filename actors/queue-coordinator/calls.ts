@@ -10,6 +10,7 @@ import { notSupported, supports } from '../../src/model/features.ts';
 import { readsValue } from '../../src/model/filter/filter.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { resultsTopicOf } from '../../src/model/job.ts';
+import { keepSettingIn } from '../../src/model/kept-jobs.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import {
   type PartitionQueueRef,
@@ -31,6 +32,7 @@ import { PROBE_COMMAND, PURGE_RETRY_MS, REVIEW_COMMAND } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { checkResultsTopic } from './job-records.ts';
 import { MessageCalls } from './messages/calls.ts';
+import { trimOutcomes } from './messages/job-keeper.ts';
 import { NamedBindings } from './named-bindings.ts';
 import { checkBoundTopics, declaringUser, reviewUsers } from './rights.ts';
 import type { RoutedPublisher } from './routed-publisher.ts';
@@ -159,6 +161,8 @@ export class QueueCalls {
       caller.respond(notSupported('valueFilters'));
     else if (needsFields && !features.enable('valueFilters', () => this.#locate(request, caller))) return;
     else if (gainsLimits && !features.enable('queueLimits', () => this.#locate(request, caller))) return;
+    else if (keepSettingIn(declaration.settings) && !features.enable('ownedJobs', () => this.#locate(request, caller)))
+      return;
     else if (queue !== undefined || !('topic' in ref))
       serve(this.#declare(ref, declaration, { runAs, reorders: declaration.reorders }));
     else {
@@ -282,6 +286,12 @@ export class QueueCalls {
     const { call } = request;
     switch (call) {
       case 'declareQueue':
+        this.#catchUp(queue, caller, (end) =>
+          trimOutcomes(engine, queue, end, request.keep, (oldest) =>
+            commit('code' in oldest ? oldest : { call, report: { ...this.#report(queue, end), ...oldest } }),
+          ),
+        );
+        break;
       case 'describeQueue':
         caughtUp((end) => ({ call, report: this.#report(queue, end) }));
         break;

@@ -8,6 +8,7 @@ import { tendShelves } from '../../src/core/delivery/shelving.ts';
 import type { Slot } from '../../src/core/delivery/window.ts';
 import { APP_DOCUMENTS } from '../../src/model/app.ts';
 import type { Engine } from './engine.ts';
+import { JobKeeper } from './messages/job-keeper.ts';
 
 const DEAD_LETTER_RETRY_MS = 20;
 /** How often a queue with parked messages looks for a change of rights. */
@@ -29,6 +30,7 @@ const NEVER = Number.POSITIVE_INFINITY;
 
 export class Dispatcher {
   readonly #engine: Engine;
+  readonly #keeper: JobKeeper;
   readonly #timers = new Map<Queue, { readonly at: number; readonly timer: Timer }>();
 
   /** What the refusal of each queue's parked dead letters depended on. */
@@ -41,6 +43,7 @@ export class Dispatcher {
 
   constructor(engine: Engine) {
     this.#engine = engine;
+    this.#keeper = new JobKeeper(engine);
   }
 
   /** Whether so many queues have changed that {@link runInSteps} should serve them. */
@@ -75,6 +78,7 @@ export class Dispatcher {
       this.#engine.turns.leave(queue);
       if (queue.settings.jobs) this.#engine.jobs?.deleted(queue);
     }
+    this.#keeper.tend(queue);
   }
 
   #serve(queue: Queue): void {

@@ -14,6 +14,7 @@ import {
   WHOLE_QUEUE_DEFAULTS,
   wholeQueueSettingIn,
 } from './queue.ts';
+import { PRIORITY_MAX } from './queue-settings.ts';
 
 export const QUEUE_DOCUMENTS = 'named-queues';
 /** Clients create queues just by naming them, and every shard holds all definitions. */
@@ -66,6 +67,14 @@ export function isolationOf({ kind, settings, share }: QueueDefinition): Isolati
   if ((settings.ordered ?? 'none') !== 'none') return 'read_committed';
   return share.isolation ?? share.defaultIsolation ?? (kind === 'unused' ? 'read_uncommitted' : 'read_committed');
 }
+
+/** What a native queue with these settings has in place of the defaults, unless its creator chooses otherwise. */
+export const nativeSettings = (name: string, { jobs, ordered }: Partial<QueueSettings>): Partial<QueueSettings> => ({
+  deadLetterTopic: deadLetterTopicOf(name),
+  backoff: NATIVE_BACKOFF,
+  ...(jobs && { deadLetterExpired: true }),
+  ...(jobs && (ordered ?? 'none') === 'none' && { priorityMax: PRIORITY_MAX }),
+});
 
 /** Whether a new queue skips the earlier messages of its topics by default. */
 export const startsAtEnd = ({

@@ -75,6 +75,10 @@ const RULES: Record<keyof QueueSettings, Rule> = {
   rateMax: limit(1),
   rateWindowMs: integer(1, LEASE_MS_MAX),
   jobs: choice(true, false),
+  keepCompletedMax: limit(0),
+  keepCompletedMs: limit(0),
+  keepFailedMax: limit(0),
+  keepFailedMs: limit(0),
 };
 
 export const allowedQueueValues = (name: keyof QueueSettings): string => RULES[name][0];

@@ -83,15 +83,28 @@ export interface QueueSettings {
   readonly rateWindowMs: number;
   /** A job queue, which records what becomes of each message. `client.jobs()` sets it. */
   readonly jobs: boolean;
+  /** Job queues: how many completed jobs are kept, and for how long. The same limits apply to cancelled jobs. */
+  readonly keepCompletedMax: number;
+  readonly keepCompletedMs: number;
+  /** Job queues: how many failed jobs are kept, and for how long. */
+  readonly keepFailedMax: number;
+  readonly keepFailedMs: number;
 }
 
-/** The settings that need one coordinator for the whole queue. A node of 0.2.0 refuses these names, even with these values. */
+/**
+ * The settings that need one coordinator for the whole queue. A node of 0.2.0 refuses these names, even with these
+ * values, and one of 0.3.0 refuses the last four.
+ */
 export const WHOLE_QUEUE_DEFAULTS = {
   jobs: false,
   concurrencyMax: -1,
   keyConcurrencyMax: -1,
   rateMax: -1,
   rateWindowMs: 1_000,
+  keepCompletedMax: -1,
+  keepCompletedMs: -1,
+  keepFailedMax: -1,
+  keepFailedMs: -1,
 };
 export const WHOLE_QUEUE_NAMES = Object.keys(WHOLE_QUEUE_DEFAULTS) as readonly (keyof typeof WHOLE_QUEUE_DEFAULTS)[];
 
@@ -174,6 +187,7 @@ export const MESSAGE_STATES = [
   'cancelled',
 ] as const;
 export type MessageState = (typeof MESSAGE_STATES)[number];
+export const REMOVABLE_STATES = MESSAGE_STATES.filter((state) => state !== 'running');
 
 /** That of a message which is not in its topic yet. */
 export const NO_OFFSET = -1 as Offset;

@@ -28,4 +28,8 @@ export const QUEUE_SETTING_ABOUT: Readonly<Record<keyof QueueSettings, string>> 
   rateMax: 'Deliveries to all workers together in any period of rateWindowMs; -1 means no limit.',
   rateWindowMs: 'The period of rateMax.',
   jobs: 'Makes it a job queue, which keeps results and finds jobs by their ids.',
+  keepCompletedMax: 'How many completed jobs are kept, and as many cancelled ones; -1 means no limit.',
+  keepCompletedMs: 'How long completed and cancelled jobs are kept; -1 means as long as NAME.results keeps them.',
+  keepFailedMax: 'How many failed jobs are kept; -1 means no limit.',
+  keepFailedMs: 'How long failed jobs are kept; -1 means no limit.',
 };

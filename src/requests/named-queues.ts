@@ -90,6 +90,8 @@ export type NamedQueueReply =
   | {
       readonly call: 'queueDefinitions';
       readonly definitions: readonly QueueDefinition[];
+      /** The broker's time in Unix ms, by which finished jobs age. Earlier releases do not send it. */
+      readonly now?: number;
       /** For a request with `name`, once all nodes have the feature `ownedJobs`. */
       readonly ownedJobs?: { readonly delayMsMax: number };
     }

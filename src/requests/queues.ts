@@ -3,6 +3,7 @@
 import type { Principal } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../model/ids.ts';
+import type { KeepLimits } from '../model/kept-jobs.ts';
 import type { MessageContent, NewMessage, PublishOutcome } from '../model/message.ts';
 import type { RecordOrigin } from '../model/plugins.ts';
 import type {
@@ -170,7 +171,8 @@ export type SingleQueueRequest =
   | AcquireRequest
   | SettleRequest
   | ConsumeRequest
-  | (Call<'declareQueue'> & QueueDeclaration)
+  /** Also trims an outcome queue. Only the coordinator of its job queue gives `keep`. */
+  | (Call<'declareQueue'> & QueueDeclaration & { readonly keep?: KeepLimits })
   | Call<'describeQueue'>
   | Call<'deleteQueue'>
   /** Drops all messages that are not leased. */

@@ -212,7 +212,8 @@ export function titleOf({ kind, name, counts, members }: Unit): string {
   const titled = (subject: string, contents: string): string => contents && `${subject} (${contents})`;
   switch (kind) {
     case 'parts':
-      return `queue ${name} (its progress)`;
+      // The record of which results are kept is no queue to its users.
+      return name.endsWith(resultsTopicOf('')) ? '' : `queue ${name} (its progress)`;
     case 'queue':
       return titled(`queue ${name}`, counted(...waiting));
     case 'vhost':

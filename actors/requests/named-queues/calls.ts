@@ -15,6 +15,8 @@ import {
 } from '../../../src/model/group-limits.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
 import { JOB_DELAY_MS_MAX } from '../../../src/model/job.ts';
+import { keepSettingIn, limitedTopicsOf } from '../../../src/model/kept-jobs.ts';
+import type { Documents } from '../../../src/model/metadata/documents.ts';
 import {
   addsTopic,
   declaredSettings,
@@ -70,7 +72,8 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
         supports(context.metadata.cluster, 'ownedJobs') && {
           ownedJobs: { delayMsMax: context.settings?.delayMsMax() ?? JOB_DELAY_MS_MAX },
         };
-      done({ call: request.call, definitions: definitions.map(withoutUser), ...owned }, NO_HOLDS);
+      const now = Math.floor(context.now());
+      done({ call: request.call, definitions: definitions.map(withoutUser), now, ...owned }, NO_HOLDS);
       break;
     }
     case 'dropQueue':
@@ -138,6 +141,11 @@ function define(
       return { ok: false, fault: notSupported('valueFilters') };
     if (wholeQueueSettingIn(settings) && !supports(context.metadata.cluster, 'queueLimits'))
       return { ok: false, fault: notSupported('queueLimits') };
+    if (keepSettingIn(settings) && !supports(context.metadata.cluster, 'ownedJobs'))
+      return { ok: false, fault: notSupported('ownedJobs') };
+    const taken = takenOutcomeName(context.metadata.documents, next.value);
+    if (taken !== undefined)
+      return failed('INVALID_SETTING', `a queue named ${taken} cannot exist while that topic's jobs have a keep limit`);
     if (topics.some((topic) => topic.name === settings.deadLetterTopic))
       return failed('INVALID_SETTING', `queue ${name} cannot consume its own dead-letter topic`);
     if (kind === 'unused' && Object.keys({ ...settings, ...share }).length === 0) return ok(null);
@@ -180,6 +188,13 @@ function define(
     else if (before.kind === 'unused' || JSON.stringify(before) === JSON.stringify(definition)) declare(added);
     else withParts(context, name, done, (parts) => declare([...parts, ...added]));
   });
+}
+
+/** An outcome queue that is trimmed must not be a part of a named queue. */
+function takenOutcomeName(documents: Documents, { name, kind, settings }: QueueDefinition): string | undefined {
+  const owner = definitionOf(documents, name.replace(/\.[^.]*$/, ''));
+  if (kind !== 'unused' && limitedTopicsOf(owner.name, owner.settings).includes(name)) return name;
+  return limitedTopicsOf(name, settings).find((topic) => definitionOf(documents, topic).kind !== 'unused');
 }
 
 /** The definition goes first, so that consumers stop declaring parts. Repeating the request finishes an interrupted one. */

@@ -2,6 +2,7 @@
 import type { Principal, Security } from '../../model/access.ts';
 import { ok, type Result } from '../../model/faults.ts';
 import { resultsTopicOf } from '../../model/job.ts';
+import { KEEP_NAMES } from '../../model/kept-jobs.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
 import { addDeclarer, denyIndirect, moveRights, runAsOf } from './indirect.ts';
@@ -13,7 +14,7 @@ export interface Redefinition {
   readonly change: { readonly create?: 'native' | 'share'; readonly settings?: Partial<QueueSettings> };
 }
 
-/** The settings that choose the dead-letter topic, or send messages there that no worker has failed on. */
+/** The settings that choose the dead-letter topic, send messages there that no worker has failed on, or remove them. */
 const DEAD_LETTER_SETTINGS = [
   'deadLetterTopic',
   'deadLetterExpired',
@@ -22,6 +23,7 @@ const DEAD_LETTER_SETTINGS = [
   'lengthMax',
   'lengthBytesMax',
   'overflow',
+  ...KEEP_NAMES,
 ] as const;
 
 /**

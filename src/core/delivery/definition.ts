@@ -1,9 +1,10 @@
 /** Decides changes to the definition of a named queue. */
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { jobQueueNameProblem } from '../../model/job.ts';
-import { deadLetterTopicOf, NATIVE_BACKOFF, needsIndex, type QueueDefinition } from '../../model/named-queue.ts';
+import { keepSettingIn } from '../../model/kept-jobs.ts';
+import { deadLetterTopicOf, nativeSettings, needsIndex, type QueueDefinition } from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings, WHOLE_QUEUE_NAMES, wholeQueueSettingIn } from '../../model/queue.ts';
-import { mergeQueueSettings, PRIORITY_MAX } from '../../model/queue-settings.ts';
+import { mergeQueueSettings } from '../../model/queue-settings.ts';
 
 export interface DefinitionChange extends Partial<Pick<QueueDefinition, 'settings' | 'share'>> {
   readonly create?: 'native' | 'share';
@@ -25,6 +26,8 @@ export function redefine(current: QueueDefinition, change: DefinitionChange): Re
   const kind = isNew ? (needsIndex(settings) ? 'indexed' : 'partition') : current.kind;
   if (current.kind !== 'unused' && settings.jobs && !current.settings.jobs)
     return failed('INVALID_SETTING', `queue ${name} exists and is not a job queue; delete it, or use another name`);
+  if (keepSettingIn(settings) && !settings.jobs)
+    return failed('INVALID_SETTING', `${keepSettingIn(settings)} needs a job queue, which ${name} is not`);
   if (kind === 'partition' && needsIndex(settings))
     return failed(
       'INVALID_SETTING',
@@ -65,15 +68,7 @@ function unsuitableForJobs(name: string, settings: QueueSettings): string | unde
 
 function initialOf(name: string, { create, settings = {} }: DefinitionChange): DefinitionChange {
   if (create === 'share') return { share: { defaultIsolation: 'read_uncommitted' } };
-  return {
-    settings: {
-      deadLetterTopic: deadLetterTopicOf(name),
-      backoff: NATIVE_BACKOFF,
-      ...(settings.jobs && { deadLetterExpired: true }),
-      ...(settings.jobs && (settings.ordered ?? 'none') === 'none' && { priorityMax: PRIORITY_MAX }),
-    },
-    share: { offsetReset: 'begin' },
-  };
+  return { settings: nativeSettings(name, settings), share: { offsetReset: 'begin' } };
 }
 
 function without<T extends object>(values: T, names: readonly string[] = []): Partial<T> {

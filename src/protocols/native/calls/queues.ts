@@ -329,7 +329,11 @@ export const queueCalls = {
     'queueDefinitions',
     41,
     { name: optional(queueName) },
-    { definitions: all(definition), ownedJobs: optional(struct<{ delayMsMax: number }>({ delayMsMax: natural() })) },
+    {
+      definitions: all(definition),
+      now: optional(natural()),
+      ownedJobs: optional(struct<{ delayMsMax: number }>({ delayMsMax: natural() })),
+    },
   ),
   dropQueue: plainCall('dropQueue', 42, { name: queueName }, {}),
   receive,

@@ -50,6 +50,10 @@ const QUEUE_LIMITS: readonly Limit<QueueSettings>[] = [
   [(one) => !(one.deadLetterExpired && one.deadLetterTopic) && one.messageTtlMs, olderThan],
   [(one) => drops(one) && one.lengthMax, beyondCount],
   [(one) => drops(one) && one.lengthBytesMax, beyondBytes],
+  [(one) => one.keepCompletedMax, (count) => `completed jobs beyond the newest ${count}`],
+  [(one) => one.keepCompletedMs, (ms) => `completed jobs older than ${showTime(ms)}`],
+  [(one) => one.keepFailedMax, (count) => `failed jobs beyond the newest ${count}`],
+  [(one) => one.keepFailedMs, (ms) => `failed jobs older than ${showTime(ms)}`],
 ];
 
 export const queueLosses = (before: QueueSettings, after: QueueSettings): string[] => [

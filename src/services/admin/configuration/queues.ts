@@ -2,6 +2,7 @@
 
 import type { QueueDescription } from '../../../client/index.ts';
 import { showBackoff } from '../../../model/backoff.ts';
+import { keepSettingIn } from '../../../model/kept-jobs.ts';
 import {
   deadLetterTopicOf,
   NATIVE_BACKOFF,
@@ -124,7 +125,9 @@ export const queues: Section = {
       });
       if (before === undefined) return;
       const lossesWith = (changed: Settings) => queueLosses(before.settings, { ...before.settings, ...changed });
-      plan.destroys(lossOf(lossesWith(settings), unfinishedIn(before), lossesWith(settingsOf(fields.settings))));
+      // The unfinished messages say nothing about the finished jobs that a limit removes.
+      const held = keepSettingIn(settings) ? null : unfinishedIn(before);
+      plan.destroys(lossOf(lossesWith(settings), held, lossesWith(settingsOf(fields.settings))));
     });
     plan.onPrune(() => {
       // A consumer group's retries wait in a queue of their own.

@@ -1,7 +1,10 @@
 /** Who uses what: the topics of a user, and the users of a topic. */
+
 import { CLUSTER } from '../../../model/access.ts';
 import type { UseRates } from '../../../model/activity/use.ts';
+import { hasOutcomeName } from '../../../model/kept-jobs.ts';
 import { OTHER } from '../../../model/metrics.ts';
+import type { QueueRef } from '../../../model/queue.ts';
 import { USER_MARK } from '../../../model/quota.ts';
 import { CLIENT_IDS_LISTED } from '../../../requests/monitoring.ts';
 import { type Api, oneOf } from '../api.ts';
@@ -152,10 +155,12 @@ export function usageRoutes(api: Api): void {
       ]);
       const uses = visibleTo(session, all, ({ topic }) => topic === name);
       const known = new Set(all.uses.flatMap(({ topic, via }) => (topic === name ? via : [])));
+      const { definitions } = await broker.call({ call: 'queueDefinitions', name });
+      const isBuiltIn = (queue: QueueRef): boolean => hasOutcomeName(queue, name) && definitions[0]?.kind === 'unused';
       const readers = [
         ...(groups ?? []).flatMap(({ group, topics }) => (topics?.some(({ topic }) => topic === name) ? group : [])),
         ...(listed?.queues ?? []).flatMap(({ queue, bindings }) =>
-          ('topic' in queue ? [queue.topic] : bindings).includes(id) ? queue.name : [],
+          ('topic' in queue ? [queue.topic] : bindings).includes(id) && !isBuiltIn(queue) ? queue.name : [],
         ),
       ];
       const otherGroups = readers
