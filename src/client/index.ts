@@ -67,6 +67,7 @@ export {
   type JobState,
   type JobsOptions,
   type JobTypes,
+  type KeepJobs,
   type NewJob,
   type RunningJob,
   UnrecoverableError,
@@ -103,6 +104,7 @@ export type {
   PrepareOptions,
   Verdict,
 } from './queue/half-message-producer.ts';
+export type { ListOrder } from './queue/outcomes.ts';
 export type { DeclareQueueOptions, QueueAdmin, QueueCounts, QueueDescription } from './queue/queue-admin.ts';
 export {
   type QueueBatchHandler,
@@ -114,7 +116,14 @@ export {
   type WorkerCloseOptions,
 } from './queue/queue-consumer.ts';
 export { QueueMessage, type RetryOptions } from './queue/queue-message.ts';
-export type { ListMessagesOptions, MessageCounts, QueueMessages } from './queue/queue-messages.ts';
+export type {
+  CleanOptions,
+  CleanState,
+  ListMessagesOptions,
+  MessageCounts,
+  QueueMessages,
+  RetryFailedOptions,
+} from './queue/queue-messages.ts';
 export type { RepeatAdmin, Repeating, RepeatingMessage, RepeatOptions } from './queue/repeats.ts';
 export type { RequestOptions, Responder } from './queue/request-reply.ts';
 export type { DueTime, Scheduled } from './queue/schedule-sender.ts';
@@ -127,6 +136,6 @@ export type {
 export type { ReceivedMessage } from './received-message.ts';
 export type { Logger } from './reporter.ts';
 export { type Serializer, serializers, type Typed, type TypedTopic, typedTopic } from './serializers.ts';
-export type { WithUnits } from './settings.ts';
+export type { QueueSettingsChange, WithUnits } from './settings.ts';
 export { Table, type TableOptions, type TableWatcher } from './table/table.ts';
 export { type OpenTelemetryApi, tracing } from './tracing.ts';

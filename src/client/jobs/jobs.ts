@@ -8,6 +8,7 @@ import type { OutgoingMessage } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import { advice, CALL_NAMES, checkOptions, DESTRUCTIVE_CALL_OPTIONS, pick, rulesOf } from '../option-check.ts';
 import { duration, positive } from '../options.ts';
+import { QueueAdmin } from '../queue/queue-admin.ts';
 import {
   QUEUE_RUN_OPTIONS,
   type QueueConsumer,
@@ -15,7 +16,15 @@ import {
   WORKER_CLOSE_OPTIONS,
   type WorkerCloseOptions,
 } from '../queue/queue-consumer.ts';
-import { checkId, type ListMessagesOptions, type MessageCounts, QueueMessages } from '../queue/queue-messages.ts';
+import {
+  type CleanOptions,
+  type CleanState,
+  checkId,
+  type ListMessagesOptions,
+  type MessageCounts,
+  QueueMessages,
+  type RetryFailedOptions,
+} from '../queue/queue-messages.ts';
 import { QueueView } from '../queue/queue-view.ts';
 import { isRepeat, REPEAT_ADVICE, RepeatAdmin, type Repeating, type RepeatOptions, repeat } from '../queue/repeats.ts';
 import type { ErrorSink } from '../reporter.ts';
@@ -69,7 +78,7 @@ interface Prepared {
 }
 
 export const JOBS_OPTIONS = rulesOf<JobsOptions>(
-  { settings: 1, resultsMs: 1, onError: 1, interceptors: 1 },
+  { settings: 1, keepCompleted: 1, keepFailed: 1, resultsMs: 1, onError: 1, interceptors: 1 },
   {
     strict: true,
     advised: {
@@ -79,6 +88,8 @@ export const JOBS_OPTIONS = rulesOf<JobsOptions>(
         'use settings: { concurrencyMax, keyConcurrencyMax, rateMax }',
       ),
       ...advice('concurrency stallsMax', 'it is an option of work()'),
+      removeOnComplete: 'use keepCompleted',
+      removeOnFail: 'use keepFailed',
     },
   },
 );
@@ -320,7 +331,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
   }
 
   /**
-   * Returns a page, and a cursor if there may be more. Completed and cancelled jobs come latest first.
+   * Returns a page, and a cursor if there may be more. Finished jobs come latest first, unless `order` is `oldest`.
    * @example const { jobs, cursor } = await mails.list({ state: 'failed' });
    */
   async list(options: ListMessagesOptions): Promise<{ jobs: JobInfo<Types>[]; cursor?: string }> {
@@ -341,6 +352,38 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
   /** Makes a delayed, retrying or failed job ready now. A failed one gets all its attempts again. False for any other. */
   retry(id: string, options: CallOptions = {}): Promise<boolean> {
     return this.#inQueue(options, () => this.#messages.retry(this.name, id, options));
+  }
+
+  /** Retries all failed jobs, or those of one name, and returns their number. A job stays failed while its id is in use. */
+  retryFailed(options: RetryFailedOptions = {}): Promise<number> {
+    return this.#inQueue(options, () => this.#messages.retryFailed(this.name, options));
+  }
+
+  /** Removes every job with this id that is not running, without a record. False if there is none, or one is running. */
+  remove(id: string, options: CallOptions = {}): Promise<boolean> {
+    return this.#inQueue(options, () => this.#messages.remove(this.name, id, options));
+  }
+
+  /**
+   * Removes the jobs of any state but `running`, and returns their number.
+   * @example await mails.clean('completed', { olderThanMs: '1h' });
+   */
+  clean(state: CleanState, options: CleanOptions = {}): Promise<number> {
+    return this.#inQueue(options, () => this.#messages.clean(this.name, state, options));
+  }
+
+  /** Starts no further job in any process, until {@link resume}. Running jobs finish, and jobs can still be added. */
+  async pause(options: CallOptions = {}): Promise<void> {
+    await this.#inQueue(options, () => this.#queues.alter(this.name, { paused: true }, options));
+  }
+
+  /** Ends a {@link pause}. */
+  async resume(options: CallOptions = {}): Promise<void> {
+    await this.#inQueue(options, () => this.#queues.alter(this.name, { paused: false }, options));
+  }
+
+  get #queues(): QueueAdmin {
+    return new QueueAdmin(this.#host.connection, this.#host.topics);
   }
 
   /** Stops this object's workers like `QueueConsumer.close`, and then ends its waits and events. It stays usable. */

@@ -1,17 +1,20 @@
 /** Creates a job queue and its topic at their first use, and applies the options of `client.jobs()`. */
 
+import { inspect } from 'node:util';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { jobQueueNameProblem, resultsTopicOf } from '../../model/job.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
-import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
+import type { QueueSettings } from '../../model/queue.ts';
+import { isIntegerIn } from '../../model/queue-settings.ts';
 import { isCompacted, type Topic } from '../../model/topic.ts';
 import { Admin } from '../admin.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { duration } from '../options.ts';
 import { findOffsets } from '../position.ts';
-import { withoutUnits } from '../settings.ts';
+import { differing, reportChanges, withDefaults } from '../queue/settings-change.ts';
+import { queueSettingsOf } from '../settings.ts';
 import type { JobsHost } from './host.ts';
-import type { JobsOptions } from './types.ts';
+import type { JobsOptions, KeepJobs } from './types.ts';
 
 const TOPIC_SETTINGS = { keepUnconsumed: true, keyIndex: true } as const;
 const RESULTS_MS_MIN = 1_000;
@@ -21,6 +24,28 @@ const SEGMENT_MS_MIN = 60_000;
 
 const isDenied = (error: unknown): boolean => toError(error).code.endsWith('_DENIED');
 
+/** An option sets both limits, so that the one that it leaves out does not stay in force. */
+function keepSettings(
+  option: 'keepCompleted' | 'keepFailed',
+  keep: KeepJobs | undefined,
+  settings: Partial<QueueSettings>,
+): Partial<QueueSettings> {
+  if (keep === undefined) return {};
+  const [countName, ageName] = [`${option}Max`, `${option}Ms`] as const;
+  if (settings[countName] !== undefined || settings[ageName] !== undefined)
+    throw new CallboardError('INVALID_OPTION', `give either ${option}, or the settings ${countName} and ${ageName}`);
+  const limits = typeof keep === 'string' ? { ageMs: keep } : typeof keep === 'object' ? keep : { count: keep };
+  const { count, ageMs, ...unknown } = limits ?? {};
+  // Text from an environment variable, such as '100', could mean either.
+  const isAmbiguous = typeof keep === 'string' && /\d\s*$/.test(keep);
+  if (isAmbiguous || Object.keys(unknown).length > 0 || !(count === undefined || isIntegerIn(count, 0)))
+    throw new CallboardError(
+      'INVALID_OPTION',
+      `${option} must be a count such as 100, an age such as '1h', { count, ageMs } or null, not ${inspect(keep)}`,
+    );
+  return { [countName]: count ?? -1, [ageName]: ageMs === undefined ? -1 : duration(option, ageMs) };
+}
+
 export class Setup {
   readonly #host: JobsHost;
   readonly #name: string;
@@ -28,15 +53,25 @@ export class Setup {
   readonly #resultsMs: number | undefined;
   #current: { readonly generation: number; readonly done: Promise<QueueDefinition | undefined> } | null = null;
 
-  constructor(host: JobsHost, name: string, { settings, resultsMs }: JobsOptions) {
+  constructor(host: JobsHost, name: string, { settings, resultsMs, keepCompleted, keepFailed }: JobsOptions) {
     const problem = jobQueueNameProblem(name);
     if (problem !== undefined) throw new CallboardError('INVALID_OPTION', `in job queue ${name}, ${problem}`);
     this.#host = host;
     this.#name = name;
-    this.#settings = withoutUnits<QueueSettings>(settings);
+    const given = queueSettingsOf(settings);
+    this.#settings = {
+      ...given,
+      ...keepSettings('keepCompleted', keepCompleted, given),
+      ...keepSettings('keepFailed', keepFailed, given),
+    };
     this.#resultsMs = resultsMs === undefined ? undefined : duration('resultsMs', resultsMs);
     if ((this.#resultsMs ?? RESULTS_MS_MIN) < RESULTS_MS_MIN)
       throw new CallboardError('INVALID_OPTION', `resultsMs must be at least ${RESULTS_MS_MIN}, not ${resultsMs}`);
+    if ((this.#settings.keepCompletedMs ?? -1) > (this.#resultsMs ?? Infinity))
+      throw new CallboardError(
+        'INVALID_OPTION',
+        `resultsMs is ${resultsMs}, which is less than the age of keepCompleted`,
+      );
     if (this.#settings.jobs === false)
       throw new CallboardError('INVALID_OPTION', 'the setting jobs cannot be false here');
   }
@@ -66,15 +101,17 @@ export class Setup {
       topics.existing([name]),
     ]);
     const isNew = current === undefined || current.kind === 'unused';
-    const present = { ...QUEUE_DEFAULTS, ...current?.settings };
-    if (!isNew && !present.jobs)
+    if (!isNew && !current.settings.jobs)
       throw new CallboardError(
         'INVALID_SETTING',
         `queue ${name} exists and is not a job queue; delete it, or use another name`,
       );
+    const wanted = withDefaults(name, { ...this.#settings, jobs: true }, current);
+    const changed = differing(wanted, current?.settings ?? {});
+    // A node of an earlier release refuses the names of the keep limits, even with their defaults.
     const settings = Object.fromEntries(
-      Object.entries({ ...this.#settings, jobs: true }).filter(
-        ([key, value]) => isNew || JSON.stringify(value) !== JSON.stringify(present[key as keyof QueueSettings]),
+      Object.entries(wanted).filter(
+        ([key]) => changed.some((one) => one === key) || (isNew && !key.startsWith('keep')),
       ),
     );
     const hasOptions = Object.keys(this.#settings).length > 0 || this.#resultsMs !== undefined;
@@ -85,6 +122,7 @@ export class Setup {
       if (isNew || Object.keys(settings).length > 0 || !isDenied(error)) throw error;
       return current;
     });
+    if (hasOptions && definition !== undefined) reportChanges(connection.reporter, wanted, current, definition);
     if (this.#resultsMs !== undefined) await this.#keepResults(admin, this.#resultsMs);
     return definition;
   }

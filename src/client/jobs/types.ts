@@ -1,12 +1,12 @@
 /** The public types of jobs. */
 
-import type { Backoff, MessageState, QueueSettings } from '../../model/queue.ts';
+import type { Backoff, MessageState } from '../../model/queue.ts';
 import type { CallboardError } from '../errors.ts';
 import type { InterceptorOptions } from '../interceptors.ts';
 import type { Duration } from '../options.ts';
 import type { AttemptError, QueueEntry } from '../queue/entries.ts';
 import type { QueueMessage } from '../queue/queue-message.ts';
-import type { WithUnits } from '../settings.ts';
+import type { QueueSettingsChange } from '../settings.ts';
 
 /** Maps the name of each kind of job to a function type from its data to its result. Both travel as JSON. */
 export type JobTypes<Types> = { readonly [Name in keyof Types]: (data: never) => unknown };
@@ -16,10 +16,21 @@ export type JobData<Kind> = Kind extends (data: infer Data) => unknown ? Data : 
 export type JobResult<Kind> = Kind extends (data: never) => infer Result ? Awaited<Result> : never;
 export type JobState = MessageState;
 
+/** The latest jobs up to a count such as 100, those up to an age such as `1h`, or both. Null removes the limits. */
+export type KeepJobs =
+  | number
+  | string
+  | { readonly count?: number | undefined; readonly ageMs?: Duration | undefined }
+  | null;
+
 /** The options of `client.jobs()`. */
 export interface JobsOptions extends InterceptorOptions {
-  /** Changes the queue for all its users, at this object's first call. */
-  readonly settings?: Omit<WithUnits<QueueSettings>, 'jobs'> | undefined;
+  /** Changes the queue for all its users, at this object's first call. A setting that is left out stays, and null resets it. */
+  readonly settings?: Omit<QueueSettingsChange, 'jobs'> | undefined;
+  /** Which completed jobs the broker keeps, and likewise which cancelled ones. `resultsMs` limits them too. */
+  readonly keepCompleted?: KeepJobs | undefined;
+  /** Which failed jobs the broker keeps; by default all. */
+  readonly keepFailed?: KeepJobs | undefined;
   /** How long completed and cancelled jobs are kept, with their results; default 7 days, at least a second. */
   readonly resultsMs?: Duration | undefined;
   /** Called for the errors of handlers, and for those that are retried automatically. Replaces the warnings. */

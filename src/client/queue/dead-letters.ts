@@ -14,13 +14,15 @@ import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { callOptions, checkOptions } from '../option-check.ts';
-import { positive } from '../options.ts';
+import { notNegative, positive, requiredName } from '../options.ts';
 import { findOffsets } from '../position.ts';
 import { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { pause } from '../wait.ts';
 import { messageOf } from './content.ts';
 import { ensureTopic } from './ensure-topic.ts';
+import { findAllFinished, jobNameOf } from './job-lookup.ts';
+import { QueueView } from './queue-view.ts';
 
 /** A message that a queue or group has given up on. */
 export interface DeadLetter {
@@ -39,10 +41,14 @@ export interface DeadLetter {
 
 /** All conditions must hold. Without any, every dead letter is selected. */
 export interface DeadLetterSelection extends CallOptions {
-  /** Values of {@link DeadLetter.id}. */
+  /** Values of {@link DeadLetter.id}. For a job queue, text of another form selects the failed jobs with that id. */
   readonly ids?: readonly string[] | undefined;
   /** Text that occurs in the key, the value or the error. */
   readonly search?: string | undefined;
+  /** The name of failed jobs. */
+  readonly jobName?: string | undefined;
+  /** Only those that became dead letters before this time, in Unix ms. */
+  readonly before?: number | undefined;
   readonly limit?: number | undefined;
 }
 
@@ -52,11 +58,14 @@ export interface RedriveOptions extends DeadLetterSelection {
   readonly messagesPerSecond?: number | undefined;
 }
 
+type Place = { readonly partition: number; readonly offset: number };
+
+const PLACE = /^(\d{1,5}):(\d{1,15})$/;
 const PAGE_MESSAGES = 200;
-const LIST_OPTIONS = callOptions('ids search limit');
+const LIST_OPTIONS = callOptions('ids search jobName before limit');
 /** An ignored condition would select every dead letter. */
 const DELETE_OPTIONS = { ...LIST_OPTIONS, strict: true };
-const REDRIVE_OPTIONS = callOptions('ids search limit to messagesPerSecond', { strict: true });
+const REDRIVE_OPTIONS = callOptions('ids search jobName before limit to messagesPerSecond', { strict: true });
 
 /** Lists, redrives and deletes the dead letters of a queue or group. It is `admin.deadLetters`. */
 export class DeadLetters {
@@ -174,9 +183,25 @@ export class DeadLetters {
     }));
   }
 
+  async #placesOf(name: string, ids: readonly string[], options: CallOptions): Promise<Place[]> {
+    const jobIds = ids.filter((id) => !PLACE.test(id));
+    if (jobIds.length === 0 || !(await this.#definition(name, options)).settings.jobs) return ids.map(parseId);
+    const view = await QueueView.open(this.#connection, this.#topics, name, options);
+    const places = ids.filter((id) => PLACE.test(id)).map(parseId);
+    for (const id of jobIds) {
+      // This waits until a job that has just failed is in the dead-letter topic.
+      await view.call({ call: 'findJobs', queue: { name }, ids: [id] });
+      for (const [, { message }] of await findAllFinished(view, id, 'failed')) places.push(message);
+    }
+    return places;
+  }
+
   async *#pages(name: string, options: DeadLetterSelection, messagesMax = PAGE_MESSAGES) {
     let left = options.limit === undefined ? Infinity : positive('limit', options.limit);
-    const ids = options.ids?.map(parseId);
+    const { jobName, before } = options;
+    if (jobName !== undefined) requiredName('jobName', jobName);
+    if (before !== undefined) notNegative('before', before);
+    const ids = options.ids && (await this.#placesOf(name, options.ids, options));
     const partitions = await this.#partitions(name, options);
     const { generation } = this.#connection.cluster;
     for (const { queue, begin, end } of partitions) {
@@ -202,6 +227,8 @@ export class DeadLetters {
           )
           .map((delivery) => letterOf(queue.name, delivery))
           .filter((letter) => mentions(letter, options.search ?? ''))
+          .filter(({ message }) => (jobName ?? jobNameOf(message)) === jobNameOf(message))
+          .filter(({ message }) => message.timestamp < (before ?? Infinity))
           .slice(0, left);
         if (letters.length > 0) yield { queue, letters };
         left -= letters.length;
@@ -216,8 +243,8 @@ const positionsOf = (letters: readonly DeadLetter[]): number[] => letters.map(({
 const mentions = ({ error, message }: DeadLetter, text: string): boolean =>
   [error, message.key, message.value].some((field) => field?.includes(text));
 
-function parseId(id: string): { partition: number; offset: number } {
-  const match = /^(\d{1,5}):(\d{1,15})$/.exec(id);
+function parseId(id: string): Place {
+  const match = PLACE.exec(id);
   if (match === null) throw new CallboardError('INVALID_OPTION', `a dead letter's id is partition:offset, not ${id}`);
   return { partition: Number(match[1]), offset: Number(match[2]) };
 }

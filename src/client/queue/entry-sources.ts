@@ -1,7 +1,7 @@
 /** The places in which the messages of one state lie, each of which is read page by page. */
 
 import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
-import { id, type Offset, type PartitionIndex, type Timestamp } from '../../model/ids.ts';
+import type { PartitionIndex } from '../../model/ids.ts';
 import { addressOf, JOB, ownIdOf, RESULT_PARTITIONS } from '../../model/job.ts';
 import type { PublishedMessage } from '../../model/message.ts';
 import { DEAD_LETTER, headerText } from '../../model/properties.ts';
@@ -13,6 +13,7 @@ import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
 import { type Draft, finishedEntry, heldEntry, jobIdOf } from './entries.ts';
 import { resultsSince } from './job-lookup.ts';
+import { type ListOrder, Outcomes } from './outcomes.ts';
 import type { QueueView } from './queue-view.ts';
 
 export interface SourcePage {
@@ -30,13 +31,20 @@ export interface Source {
   read(from: readonly number[], limit: number): Promise<SourcePage>;
 }
 
-const COUNT_OF = { waiting: 'ready', running: 'leased', retrying: 'delayed', failed: 'parked' } as const;
+const COUNT_OF = {
+  waiting: 'ready',
+  running: 'leased',
+  retrying: 'delayed',
+  failed: 'parked',
+  delayed: 'scheduled',
+} as const;
 
-export async function sourcesOf(view: QueueView, state: MessageState): Promise<Source[]> {
+/** @param order applies to the copies of finished messages. */
+export async function sourcesOf(view: QueueView, state: MessageState, order: ListOrder = 'oldest'): Promise<Source[]> {
   if (state === 'delayed') return delayedSources(view);
-  if (state === 'completed' || state === 'cancelled') return resultSources(view, state);
-  const held = (await view.parts()).map((part) => heldSource(view, part, state));
-  return state === 'failed' ? [...held, ...(await deadLetterSources(view))] : held;
+  if (state === 'completed' || state === 'cancelled') return resultSources(view, state, order);
+  const held = await heldSources(view, state);
+  return state === 'failed' ? [...held, ...(await deadLetterSources(view, order))] : held;
 }
 
 export async function describeHeld(view: QueueView, queue: QueueRef, held: HeldMessage): Promise<Draft> {
@@ -45,14 +53,18 @@ export async function describeHeld(view: QueueView, queue: QueueRef, held: HeldM
   return heldEntry(view.isJobs ? jobIdOf(topic, held) : plainId, topic, held);
 }
 
+export const heldSources = async (view: QueueView, state: keyof typeof COUNT_OF): Promise<Source[]> =>
+  (await view.parts()).map((part) => heldSource(view, part, state));
+
 const heldSource = (view: QueueView, part: QueueReport, state: keyof typeof COUNT_OF): Source => ({
   rank: 'topic' in part.queue ? [0, part.queue.topic, part.queue.partition] : [0, 0, 0],
-  count: part[COUNT_OF[state]],
+  count: part[COUNT_OF[state]] ?? 0,
   async read([from = 0], messagesMax) {
     const { queue } = part;
     const { messages, next } = await view.call({ call: 'browseQueue', queue, state, from, messagesMax });
     const drafts: Draft[] = [];
     for (const held of messages) drafts.push(await describeHeld(view, queue, held));
+    if (state === 'delayed') drafts.sort((one, other) => (one.dueAt ?? 0) - (other.dueAt ?? 0));
     return { drafts, next: next === undefined ? undefined : [next] };
   },
 });
@@ -63,84 +75,49 @@ export function describeDeadLetter(view: QueueView, { name }: Topic, copy: Publi
   return finishedEntry(view.isJobs ? jobIdOf(name, copy) : addressOf(name, copy), name, copy, 'failed');
 }
 
-async function deadLetterSources(view: QueueView): Promise<Source[]> {
+async function deadLetterSources(view: QueueView, order: ListOrder): Promise<Source[]> {
   const topic = await view.deadLetters();
   if (topic === undefined) return [];
-  const parts = await Promise.all(topic.partitions.map((_, partition) => view.unresolved(topic, partition)));
-  return parts.map(({ queue, ready, start }) => ({
-    rank: [1, 0, queue.partition],
-    count: ready,
-    markers: view.isJobs
-      ? () =>
-          countMarkers(
-            view,
-            topic,
-            queue.partition,
-            start,
-            async (among) =>
-              (await view.call({ call: 'browseQueue', queue, from: 0, messagesMax: 1, among })).count ?? 0,
-          )
-      : undefined,
-    async read([from = 0], messagesMax) {
-      const { messages, next } = await view.call({ call: 'browseQueue', queue, from, messagesMax });
-      const drafts = messages.flatMap((copy) => describeDeadLetter(view, topic, copy) ?? []);
-      return { drafts, next: next === undefined ? undefined : [next] };
-    },
-  }));
+  const describe = (copy: PublishedMessage) => describeDeadLetter(view, topic, copy);
+  return Promise.all(
+    topic.partitions.map(async (_, index) =>
+      finishedSource(view, await Outcomes.open(view, topic, index), 0, order, describe),
+    ),
+  );
 }
 
-/** @param count returns how many of some markers' offsets matter. */
-async function countMarkers(
-  view: QueueView,
-  topic: Topic,
-  partition: number,
-  from: number,
-  count: (offsets: readonly number[]) => Promise<number> | number,
-): Promise<number> {
-  let sum = 0;
-  for await (const { markers = [] } of view.search(topic, partition, { markers: true, offset: id(from) }))
-    if (markers.length > 0) sum += await count(markers);
-  return sum;
-}
-
-/** The latest come first. */
-async function resultSources(view: QueueView, state: 'completed' | 'cancelled'): Promise<Source[]> {
-  if (!view.isJobs)
-    throw new CallboardError(
-      'INVALID_OPTION',
-      `queue ${view.name} is not a job queue, so it keeps no ${state} messages`,
-    );
-  const topic = await view.results();
+async function resultSources(view: QueueView, state: 'completed' | 'cancelled', order: ListOrder): Promise<Source[]> {
+  const topic = await resultsOf(view, state);
   if (topic === undefined) return [];
-  const place = { topic: topic.id, partition: RESULT_PARTITIONS[state] };
-  const since = { timestamp: id<Timestamp>(resultsSince(view, topic)) };
-  const { parts } = await view.call({
-    call: 'offsets',
-    parts: [since, 'end' as const].map((at) => ({ ...place, at })),
-  });
-  const [begin = 0, end = 0] = parts.map((part) => {
-    if ('fault' in part) throw CallboardError.from(part.fault);
-    return part.offset;
-  });
-  const read: Source['read'] = async ([before = end], limit) => {
-    const first = Math.max(begin, before - limit);
-    const copies: PublishedMessage[] = [];
-    for (let offset: Offset | undefined = id(first); offset !== undefined && offset < before; ) {
-      const found: { messages: readonly PublishedMessage[]; next?: Offset } = await view.call({
-        call: 'findMessages',
-        ...place,
-        offset,
-        countMax: before - offset,
-      });
-      copies.push(...found.messages.filter((copy) => copy.offset < before));
-      offset = found.next;
-    }
-    const drafts = copies.reverse().map((copy) => finishedEntry(jobIdOf(topic.name, copy), topic.name, copy, state));
-    return { drafts, next: first > begin ? [first] : undefined };
+  const outcomes = await Outcomes.open(view, topic, RESULT_PARTITIONS[state]);
+  const describe = (copy: PublishedMessage) => finishedEntry(jobIdOf(topic.name, copy), topic.name, copy, state);
+  return [{ ...(await finishedSource(view, outcomes, resultsSince(view, topic), order, describe)), rank: [0, 0, 0] }];
+}
+
+export function resultsOf(view: QueueView, state: 'completed' | 'cancelled'): Promise<Topic | undefined> {
+  if (view.isJobs) return view.results();
+  throw new CallboardError('INVALID_OPTION', `queue ${view.name} is not a job queue, so it keeps no ${state} messages`);
+}
+
+async function finishedSource(
+  view: QueueView,
+  outcomes: Outcomes,
+  since: number,
+  order: ListOrder,
+  describe: (copy: PublishedMessage) => Draft | undefined,
+): Promise<Source> {
+  const [begin, end] = outcomes.length === 0 ? [0, 0] : await outcomes.offsetsFrom(since);
+  return {
+    rank: [1, 0, outcomes.queue.partition],
+    count: Math.max(0, Math.min(outcomes.length, end - begin)),
+    markers: view.isJobs ? () => outcomes.countMarkers(begin, end) : undefined,
+    async read([at], limit) {
+      const bounds =
+        order === 'newest' ? ([begin, Math.min(end, at ?? end)] as const) : ([Math.max(begin, at ?? 0), end] as const);
+      const { copies, next } = await outcomes.read(bounds, order, limit);
+      return { drafts: copies.flatMap((copy) => describe(copy) ?? []), next: next === undefined ? undefined : [next] };
+    },
   };
-  const markers = (): Promise<number> =>
-    countMarkers(view, topic, place.partition, begin, (offsets) => offsets.filter((at) => at < end).length);
-  return [{ rank: [0, 0, 0], count: Math.max(0, end - begin), markers, read }];
 }
 
 async function delayedSources(view: QueueView): Promise<Source[]> {
@@ -149,14 +126,18 @@ async function delayedSources(view: QueueView): Promise<Source[]> {
   // The scheduler leaves out the topics that the user may not see, so the queue checks the rights.
   if (first !== undefined)
     await view.call({ call: 'browseQueue', queue: first.queue, state: 'delayed', from: 0, messagesMax: 1 });
-  return parts
+  const held = await heldSources(view, 'delayed');
+  const scheduled = parts
     .filter(({ topic }) => topics.has(topic))
-    .map(({ topic, partition, messages }) => ({
-      rank: [0, topic, partition],
-      count: messages,
-      read: ([deliverAt, last = 0], limit) =>
-        readDelayed(view, { topic, partition }, deliverAt === undefined ? undefined : { deliverAt, id: last }, limit),
-    }));
+    .map(
+      ({ topic, partition, messages }): Source => ({
+        rank: [0, topic, partition],
+        count: messages,
+        read: ([deliverAt, last = 0], limit) =>
+          readDelayed(view, { topic, partition }, deliverAt === undefined ? undefined : { deliverAt, id: last }, limit),
+      }),
+    );
+  return [...scheduled, ...held.map((source): Source => ({ ...source, rank: [1, source.rank[1], source.rank[2]] }))];
 }
 
 export async function readDelayed(

@@ -4,10 +4,12 @@ import {
   DEFAULT_JOB_NAME,
   JOB,
   JOBS_PER_REQUEST_MAX,
+  type JobOutcome,
   RESULT_PARTITIONS,
   reportIdOf,
   tokenOf,
 } from '../../model/job.ts';
+import { isLimited, keepLimitsOf } from '../../model/kept-jobs.ts';
 import { headerText } from '../../model/properties.ts';
 import type { Topic } from '../../model/topic.ts';
 import {
@@ -19,6 +21,7 @@ import {
   parsedHeader,
   type QueueEntry,
 } from './entries.ts';
+import { Outcomes } from './outcomes.ts';
 import type { QueueView } from './queue-view.ts';
 
 /** What a worker tells about one attempt. It is stored as JSON. */
@@ -33,12 +36,23 @@ export interface AttemptReport {
 }
 
 const REPORTED_ATTEMPTS_MAX = 10;
+/** For this long after its end, a job's result is given to those who wait for it, even if its queue keeps no such job. */
+const AWAITED_MS = 10_000;
 
-/** Leaves out the jobs that do not exist. @param ids are distinct. */
+export const jobNameOf = ({ headers }: Pick<Draft['message'], 'headers'>): string =>
+  headerText(headers, JOB.name) ?? DEFAULT_JOB_NAME;
+
+interface FindOptions {
+  /** The caller wants the end of the latest job with each id, rather than the job that the queue shows. */
+  readonly isAwaited?: boolean;
+  readonly isSecondLook?: boolean;
+}
+
+/** Leaves out the jobs that do not exist or are no longer kept. @param ids are distinct. */
 export async function findJobs(
   view: QueueView,
   ids: readonly string[],
-  isSecondLook = false,
+  { isAwaited = false, isSecondLook = false }: FindOptions = {},
 ): Promise<Map<string, Draft>> {
   const found = new Map<string, Draft>();
   const runs = new Map<string, string>();
@@ -51,20 +65,56 @@ export async function findJobs(
       found.set(jobIdOf(topic, held), heldEntry(jobIdOf(topic, held), topic, held));
     }
   }
-  const resolved: string[] = [];
-  for (const entry of await findFinished(
-    view,
-    ids.filter((id) => !found.has(id)),
-    runs,
-  )) {
-    if (entry.state !== 'failed' || (await isUnresolved(view, entry))) found.set(entry.id, entry);
-    else resolved.push(entry.id);
-  }
+  const gone = ids.filter((id) => !found.has(id));
+  const { latest, failedBefore } = await findFinished(view, gone, runs);
+  const isFresh = ({ state, finishedAt = 0 }: Draft): boolean =>
+    isAwaited &&
+    isLimited(keepLimitsOf(view.definition.settings, state as JobOutcome['state'])) &&
+    view.now - finishedAt < AWAITED_MS;
+  const isCertain = (entry: Draft): boolean => isFresh(entry) && (isSecondLook || entry.state !== 'failed');
+  const doubtful = latest.filter((entry) => !isCertain(entry));
+  for (const entry of [...latest.filter(isCertain), ...(await keptOf(view, doubtful))]) found.set(entry.id, entry);
   // A failed job may have been retried since its queue was asked.
+  const resolved = latest.filter(({ id, state }) => state === 'failed' && !found.has(id)).map(({ id }) => id);
   if (resolved.length > 0 && !isSecondLook)
-    for (const [id, entry] of await findJobs(view, resolved, true)) found.set(id, entry);
+    for (const [id, entry] of await findJobs(view, resolved, { isAwaited, isSecondLook: true })) found.set(id, entry);
+  // A failed job is listed until it is resolved, also if its id was used again.
+  for (const id of isAwaited || isSecondLook ? [] : failedBefore) {
+    const failed = found.has(id) ? undefined : await findFailed(view, id);
+    if (failed !== undefined) found.set(id, failed);
+  }
   return found;
 }
+
+async function keptOf(view: QueueView, entries: readonly Draft[]): Promise<Draft[]> {
+  const kept: Draft[] = [];
+  for (const [topic, partition, state] of entries.length > 0 ? await finishedPlaces(view) : []) {
+    const here = entries.filter((entry) => entry.state === state && entry.message.partition === partition);
+    const outcomes = here.length > 0 ? await Outcomes.open(view, topic as Topic, partition) : undefined;
+    for (let done = 0; outcomes !== undefined && done < here.length; done += JOBS_PER_REQUEST_MAX) {
+      const some = here.slice(done, done + JOBS_PER_REQUEST_MAX);
+      const offsets = new Set(await outcomes.kept(some.map(({ message }) => message.offset)));
+      kept.push(...some.filter(({ message }) => offsets.has(message.offset)));
+    }
+  }
+  return kept;
+}
+
+/** All finished jobs with this id that are kept, each with its outcome queue. */
+export async function findAllFinished(view: QueueView, id: string, only?: 'failed'): Promise<[Outcomes, Draft][]> {
+  const found: [Outcomes, Draft][] = [];
+  for (const [topic, partition, state] of await finishedPlaces(view)) {
+    if ((only ?? state) !== state || (await view.latest(topic, partition, [id])).size === 0) continue;
+    const outcomes = await Outcomes.open(view, topic as Topic, partition);
+    for (const copy of await outcomes.copiesOf(id))
+      found.push([outcomes, finishedEntry(id, outcomes.topic.name, copy, state)]);
+  }
+  return found;
+}
+
+/** The latest job with this id that is still listed as failed. */
+export const findFailed = async (view: QueueView, id: string): Promise<Draft | undefined> =>
+  (await findAllFinished(view, id, 'failed')).at(-1)?.[1];
 
 async function finishedPlaces(view: QueueView): Promise<(readonly [Topic | undefined, number, Draft['state']])[]> {
   const [results, deadLetters] = await Promise.all([view.results(), view.deadLetters()]);
@@ -94,31 +144,27 @@ async function findFinished(
   view: QueueView,
   ids: readonly string[],
   runs: ReadonlyMap<string, string>,
-): Promise<Draft[]> {
-  if (ids.length === 0) return [];
+): Promise<{ latest: Draft[]; failedBefore: Set<string> }> {
+  const failedBefore = new Set<string>();
+  if (ids.length === 0) return { latest: [], failedBefore };
   const places = await finishedPlaces(view);
   const latest = new Map<string, Draft>();
   const search = async ([topic, partition, state]: (typeof places)[number]): Promise<void> => {
     for (const [id, copy] of await view.latest(topic, partition, ids)) {
       const entry = finishedEntry(id, topic?.name ?? '', copy, state);
+      if (state === 'failed') failedBefore.add(id);
       const isOfLatestRun = !runs.get(id) || entry.run === undefined || entry.run === runs.get(id);
       const isKept = state === 'failed' || copy.timestamp >= resultsSince(view, topic as Topic);
       if (isOfLatestRun && isKept && copy.timestamp >= (latest.get(id)?.finishedAt ?? 0)) latest.set(id, entry);
     }
   };
   await Promise.all(places.map(search));
-  return [...latest.values()];
+  return { latest: [...latest.values()], failedBefore };
 }
 
 /** Retention deletes whole segments, and so is later than this. */
 export const resultsSince = (view: QueueView, { settings }: Topic): number =>
   settings.retentionMs < 0 ? 0 : Math.max(0, Math.floor(view.now - settings.retentionMs));
-
-async function isUnresolved(view: QueueView, { message: { partition, offset } }: Draft): Promise<boolean> {
-  const { queue } = await view.unresolved((await view.deadLetters()) as Topic, partition);
-  const { messages } = await view.call({ call: 'browseQueue', queue, from: offset, messagesMax: 1 });
-  return messages[0]?.position === offset;
-}
 
 /** The record of a redriven job still has the report of its earlier run. */
 const hasOwnReport = ({ state, finishedAt, message }: Draft): boolean =>
@@ -165,7 +211,7 @@ export function describeJob(draft: Draft, reports = new Map<number, Partial<Atte
     ...entry,
     errors: [...errors.values()].sort((one, other) => one.attempt - other.attempt),
     job: {
-      name: headerText(entry.message.headers, JOB.name) ?? DEFAULT_JOB_NAME,
+      name: jobNameOf(entry.message),
       ...(progress !== undefined && { progress }),
       log: all.flatMap(({ log }) => (Array.isArray(log) ? log.map(String) : [])),
       ...(entry.state === 'completed' && result !== undefined && { result }),

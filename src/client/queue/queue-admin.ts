@@ -2,6 +2,7 @@
 
 import { notSupported } from '../../model/features.ts';
 import type { TopicId } from '../../model/ids.ts';
+import { resultsTopicOf } from '../../model/job.ts';
 import { addsTopic, INDEXED_START, needsIndex, type QueueDefinition, WHOLE_BACKLOG } from '../../model/named-queue.ts';
 import {
   QUEUE_DEFAULTS,
@@ -18,17 +19,18 @@ import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { advice, CALL_NAMES, CALL_OPTIONS, checkOptions, DESTRUCTIVE_CALL_OPTIONS, rulesOf } from '../option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from '../position.ts';
-import { type WithUnits, withoutUnits } from '../settings.ts';
+import { type QueueSettingsChange, queueSettingsOf } from '../settings.ts';
 import type { Topics } from '../topics.ts';
 import { QueueMessages } from './queue-messages.ts';
+import { reportChanges, withDefaults } from './settings-change.ts';
 
 export interface DeclareQueueOptions {
   /** Missing topics are created if the node allows it. */
   readonly topics: readonly string[] | string;
   /** Where the queue starts in a topic that is new to it; default `begin`, but `end` with priorities or a length limit. */
   readonly from?: TimedPosition;
-  /** Changes the queue for all its workers. */
-  readonly settings?: WithUnits<QueueSettings>;
+  /** Changes the queue for all its workers. A setting that is left out stays as it is, and null resets it. */
+  readonly settings?: QueueSettingsChange;
   /** The queue skips other messages. An existing queue must already have this filter; `alter` changes it. */
   readonly filter?: MessageFilter | undefined;
 }
@@ -88,7 +90,7 @@ export class QueueAdmin {
     checkOptions(this.#connection.reporter, 'queues.declare()', options, DECLARE_OPTIONS);
     const { filter, timeoutMs, signal } = options;
     const settings = {
-      ...withoutUnits(options.settings),
+      ...(await this.#resolve(name, options.settings, options)),
       ...(filter !== undefined && { filter: filterExpression(filter) }),
     };
     let from = wirePosition(options.from ?? 'begin', 'from');
@@ -103,19 +105,23 @@ export class QueueAdmin {
       const { queues } = await this.#connection.call({ call: 'listQueues', name }, options);
       if (addsTopic(queues, topics)) throw CallboardError.from(notSupported('indexedStart'));
     }
-    return (
-      await this.#connection.call(
-        { call: 'defineQueue', name, create: 'native', topics, settings: withMarkedFilter(settings), from },
-        options,
-      )
-    ).definition;
+    const { definition } = await this.#connection.call(
+      { call: 'defineQueue', name, create: 'native', topics, settings: withMarkedFilter(settings), from },
+      options,
+    );
+    await this.#retainResults(name, settings, options);
+    return definition;
   }
 
-  /** @example await queues.alter('work', { paused: true }); */
-  async alter(name: string, change: WithUnits<QueueSettings>, options: CallOptions = {}): Promise<QueueSettings> {
+  /**
+   * Changes settings. Null resets one to the value that a new queue has.
+   * @example await queues.alter('work', { paused: true, concurrencyMax: null });
+   */
+  async alter(name: string, change: QueueSettingsChange, options: CallOptions = {}): Promise<QueueSettings> {
     checkOptions(this.#connection.reporter, 'queues.alter()', options, CALL_OPTIONS);
-    const settings = withMarkedFilter(withoutUnits(change));
+    const settings = withMarkedFilter(await this.#resolve(name, change, options));
     const { definition } = await this.#connection.call({ call: 'defineQueue', name, settings }, options);
+    await this.#retainResults(name, settings, options);
     return { ...QUEUE_DEFAULTS, ...definition.settings };
   }
 
@@ -183,6 +189,30 @@ export class QueueAdmin {
     await this.#connection.call({ call: 'dropQueue', name }, options);
   }
 
+  async #resolve(
+    name: string,
+    change: QueueSettingsChange | undefined,
+    options: CallOptions,
+  ): Promise<Partial<QueueSettings>> {
+    const settings = queueSettingsOf(change);
+    if (!Object.values(change ?? {}).includes(null)) return settings;
+    const { definitions } = await this.#connection.call({ call: 'queueDefinitions', name }, options);
+    return withDefaults(name, settings, definitions[0]);
+  }
+
+  /** The retention of the results topic would remove completed jobs before their time. */
+  async #retainResults(
+    queue: string,
+    { keepCompletedMs: retentionMs = -1 }: Partial<QueueSettings>,
+    { timeoutMs, signal }: CallOptions,
+  ): Promise<void> {
+    if (retentionMs <= 0) return;
+    const { name, settings } = await this.#topics.refresh(resultsTopicOf(queue), { timeoutMs, signal });
+    if (settings.retentionMs < 0 || settings.retentionMs >= retentionMs) return;
+    await this.#connection.call({ call: 'alterTopic', name, settings: { retentionMs } }, { timeoutMs, signal });
+    this.#topics.forget(name);
+  }
+
   async #isIndexed(name: string, options: CallOptions): Promise<boolean> {
     const { definitions } = await this.#connection.call({ call: 'queueDefinitions', name }, options);
     return definitions[0]?.kind === 'indexed';
@@ -212,6 +242,20 @@ export class QueueAdmin {
     const names = new Map(topics.map(({ id, name }) => [id, name]));
     return (topic) => names.get(topic) ?? `#${topic}`;
   }
+}
+
+/** Declares the queue of a worker, and warns if that changes its settings. */
+export async function declareForWorker(
+  connection: ReconnectingConnection,
+  topics: Topics,
+  name: string,
+  options: DeclareQueueOptions,
+): Promise<QueueDefinition> {
+  const settings = queueSettingsOf(options.settings);
+  const before = options.settings && (await connection.call({ call: 'queueDefinitions', name })).definitions[0];
+  const definition = await new QueueAdmin(connection, topics).declare(name, options);
+  reportChanges(connection.reporter, settings, before, definition);
+  return definition;
 }
 
 /** Partitions are reset one by one, so an offset that one of them would refuse must be refused before the first. */

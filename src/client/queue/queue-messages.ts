@@ -1,28 +1,55 @@
-/** Lists the messages of a native queue by their state, and opens, cancels or retries one. */
+/** Lists the messages of a native queue by their state, and opens, cancels, retries or removes them. */
 
-import { isJobId, JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX, parseAddress } from '../../model/job.ts';
+import { isJobId, JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX, parseAddress, RESULT_PARTITIONS } from '../../model/job.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import { MESSAGE_STATES, type MessageState, type QueueRef } from '../../model/queue.ts';
+import { MESSAGE_STATES, type MessageState, type QueueRef, REMOVABLE_STATES } from '../../model/queue.ts';
 import { parseHandle, type ScheduleHandle } from '../../model/schedule.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { callOptions, checkOptions, DESTRUCTIVE_CALL_OPTIONS } from '../option-check.ts';
-import { oneOf } from '../options.ts';
+import { type Duration, duration, oneOf, requiredName } from '../options.ts';
 import type { Topics } from '../topics.ts';
 import { DeadLetters } from './dead-letters.ts';
 import type { Draft, QueueEntry } from './entries.ts';
-import { describeDeadLetter, describeHeld, readDelayed, type Source, sourcesOf } from './entry-sources.ts';
-import { findJobs, withReports } from './job-lookup.ts';
+import {
+  describeDeadLetter,
+  describeHeld,
+  heldSources,
+  readDelayed,
+  resultsOf,
+  type Source,
+  type SourcePage,
+  sourcesOf,
+} from './entry-sources.ts';
+import { findAllFinished, findFailed, findJobs, jobNameOf, withReports } from './job-lookup.ts';
+import { type ListOrder, Outcomes } from './outcomes.ts';
 import { QueueView } from './queue-view.ts';
 
 export interface ListMessagesOptions extends CallOptions {
   readonly state: MessageState;
+  /** Only the jobs of this name. A call looks at up to 6,400 jobs, so a page may be empty and still have a cursor. */
+  readonly name?: string | undefined;
+  /** For completed, cancelled and failed messages; default `newest`. The others come in the order of their queue. */
+  readonly order?: ListOrder | undefined;
   /** From the previous page. */
   readonly cursor?: string | undefined;
   /** Up to 1,000; default 50. A page of large messages is shorter. */
   readonly limit?: number | undefined;
+}
+
+/** A running message cannot be removed. */
+export type CleanState = Exclude<MessageState, 'running'>;
+
+export interface CleanOptions extends CallOptions {
+  /** Only those that finished, or were added if they are unfinished, at least this long ago. By default all. */
+  readonly olderThanMs?: Duration | undefined;
+}
+
+export interface RetryFailedOptions extends CallOptions {
+  /** Only the jobs of this name. */
+  readonly name?: string | undefined;
 }
 
 /**
@@ -37,7 +64,13 @@ type Place =
   | { readonly handle: ScheduleHandle }
   | { readonly queue: QueueRef; readonly position: number; readonly isDeadLetter?: true };
 
-const LIST_OPTIONS = callOptions('state cursor limit', { strict: true });
+const LIST_OPTIONS = callOptions('state name order cursor limit', { strict: true });
+const CLEAN_OPTIONS = callOptions('olderThanMs', { strict: true });
+const RETRY_OPTIONS = callOptions('name', { strict: true });
+const ORDERS = ['newest', 'oldest'] as const;
+/** How many messages are read at a time for a filter or a change. */
+const SCANNED_PER_READ = 200;
+const CHANGES_AT_ONCE = 50;
 const LIMIT_DEFAULT = 50;
 const PAGE_BYTES = 4 * MIB;
 /** A page may stay short, or even empty, where a filter or a shared dead-letter topic hides many messages. */
@@ -49,10 +82,39 @@ const FINAL_STATES: readonly MessageState[] = ['completed', 'cancelled', 'failed
 const compare = (one: readonly number[], other: readonly number[]): number =>
   one.slice(0, RANK_LENGTH).reduce((order, number, index) => order || number - (other[index] ?? 0), 0);
 
-function parseCursor(state: MessageState, cursor: string | undefined): number[] {
-  if (cursor === undefined) return [];
-  if (new RegExp(`^${state}(\\.\\d{1,16}){3,5}$`).test(cursor)) return cursor.split('.').slice(1).map(Number);
-  throw new CallboardError('INVALID_OPTION', `cursor must come from a list of ${state} messages`);
+/** A cursor names its order only if that differs from the one that earlier releases had. */
+const cursorLabel = (state: MessageState, order: ListOrder): string =>
+  (order === 'newest') === (state === 'completed' || state === 'cancelled') ? state : `${state}-${order}`;
+
+function parseCursor(state: MessageState, { cursor, order }: ListMessagesOptions): [ListOrder, number[]] {
+  const isFinal = FINAL_STATES.includes(state);
+  if (order !== undefined && !isFinal)
+    throw new CallboardError(
+      'INVALID_OPTION',
+      `order is only for ${FINAL_STATES.join(', ')}; ${state} messages come in the order of their queue`,
+    );
+  const orders = order !== undefined ? [oneOf('order', order, ORDERS)] : isFinal ? ORDERS : (['oldest'] as const);
+  if (cursor === undefined) return [orders[0] as ListOrder, []];
+  const own = orders.find((one) => new RegExp(`^${cursorLabel(state, one)}(\\.\\d{1,16}){3,5}$`).test(cursor));
+  if (own !== undefined) return [own, cursor.split('.').slice(1).map(Number)];
+  throw new CallboardError(
+    'INVALID_OPTION',
+    `cursor must come from a list of ${state} messages${order ? ' in this order' : ''}`,
+  );
+}
+
+function nameFilter(view: QueueView, name: string | undefined): (draft: Draft) => boolean {
+  if (name === undefined) return () => true;
+  requiredName('name', name);
+  if (view.isJobs) return ({ message }) => jobNameOf(message) === name;
+  throw new CallboardError('INVALID_OPTION', `queue ${view.name} is not a job queue, so its messages have no name`);
+}
+
+/** On a full disk, finished jobs wait in their coordinator, and this is their number. Otherwise it waits until they are stored. */
+async function countUnstored(view: QueueView, state: MessageState): Promise<number> {
+  if (!view.isJobs || !FINAL_STATES.includes(state)) return 0;
+  const queue = { name: view.name };
+  return (await view.call({ call: 'browseQueue', queue, state, among: [], from: 0, messagesMax: 1 })).count ?? 0;
 }
 
 /** It is `admin.queues.messages`. Its methods need the right to read the queue and its topics. */
@@ -67,8 +129,8 @@ export class QueueMessages {
   }
 
   /**
-   * Returns a page, and a cursor if there may be more. Each partition's messages come in the order of their delivery, and
-   * completed and cancelled jobs latest first.
+   * Returns a page, and a cursor if there may be more. Each partition's unfinished messages come in the order of their
+   * delivery, and finished ones latest first. Parked messages precede the other failed ones.
    */
   async list(queue: string, options: ListMessagesOptions): Promise<{ messages: QueueEntry[]; cursor?: string }> {
     checkOptions(this.#connection.reporter, 'list()', options, LIST_OPTIONS);
@@ -79,9 +141,11 @@ export class QueueMessages {
         'INVALID_OPTION',
         `limit must be a whole number from 1 to ${JOBS_PER_REQUEST_MAX}, not ${limit}`,
       );
-    const start = parseCursor(state, options.cursor);
+    const [order, start] = parseCursor(state, options);
     const view = await QueueView.open(this.#connection, this.#topics, queue, options);
-    const sources = (await sourcesOf(view, state))
+    const matches = nameFilter(view, options.name);
+    await countUnstored(view, state);
+    const sources = (await sourcesOf(view, state, order))
       .filter(({ rank, count }) => count > 0 && compare(rank, start) >= 0)
       .sort((one, other) => compare(one.rank, other.rank));
     const drafts: Draft[] = [];
@@ -91,10 +155,18 @@ export class QueueMessages {
       let from: readonly number[] | undefined = compare(source.rank, start) === 0 ? start.slice(RANK_LENGTH) : [];
       while (from !== undefined) {
         if (drafts.length >= limit || bytes >= PAGE_BYTES || reads++ >= READS_MAX)
-          return { messages: await withReports(view, drafts), cursor: [state, ...source.rank, ...from].join('.') };
-        const page = await source.read(from, limit - drafts.length);
-        drafts.push(...page.drafts);
-        for (const { message } of page.drafts) bytes += contentBytes(message);
+          return {
+            messages: await withReports(view, drafts),
+            cursor: [cursorLabel(state, order), ...source.rank, ...from].join('.'),
+          };
+        const wanted = limit - drafts.length;
+        let page = await source.read(from, options.name === undefined ? wanted : SCANNED_PER_READ);
+        // A cursor can only continue behind a whole read, so one with too many matches is repeated with fewer messages.
+        while (page.drafts.filter(matches).length > wanted)
+          page = await source.read(from, page.drafts.indexOf(page.drafts.filter(matches)[wanted] as Draft));
+        const found = page.drafts.filter(matches);
+        drafts.push(...found);
+        for (const { message } of found) bytes += contentBytes(message);
         from = page.next;
       }
     }
@@ -113,18 +185,9 @@ export class QueueMessages {
       return sum;
     };
     const count = async (state: MessageState) => {
-      if (!view.isJobs || !FINAL_STATES.includes(state)) return [state, await countListed(state)] as const;
-      // On a full disk, finished jobs wait in their coordinator. The sum is exact if none was stored meanwhile.
-      const request = {
-        call: 'browseQueue',
-        queue: { name: queue },
-        state,
-        among: [],
-        from: 0,
-        messagesMax: 1,
-      } as const;
+      // The sum is exact if no job was stored meanwhile.
       for (let before = -1, reads = 1; ; reads++) {
-        const { count: unstored = 0 } = await view.call(request);
+        const unstored = await countUnstored(view, state);
         const listed = await countListed(state);
         if (unstored === 0 || listed === before || reads === READS_MAX) return [state, listed + unstored] as const;
         before = listed;
@@ -171,10 +234,11 @@ export class QueueMessages {
       if ((await view.call({ call: 'changeMessage', queue: { name: queue }, action: 'retry', id })).changed)
         return true;
       const job = (await findJobs(view, [id])).get(id);
+      // A failed job stays listed when a later one with its id has finished.
+      const isFinished = job?.finishedAt !== undefined;
+      const failed = isFinished && job.state !== 'failed' ? await findFailed(view, id) : job;
       if (job !== undefined)
-        return (
-          job.state === 'failed' && job.finishedAt !== undefined && redrive(job.message.partition, job.message.offset)
-        );
+        return isFinished && failed !== undefined && redrive(failed.message.partition, failed.message.offset);
     }
     const place = await placeOf(view, id);
     if (place === undefined) return false;
@@ -185,11 +249,104 @@ export class QueueMessages {
     return (await view.call({ call: 'changeMessage', queue: part, position, action: 'retry' })).changed;
   }
 
+  /** Retries all failed messages, and returns their number. A job stays failed while its id is in use. */
+  async retryFailed(queue: string, options: RetryFailedOptions = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'retryFailed()', options, RETRY_OPTIONS);
+    const { name: jobName, timeoutMs, signal } = options;
+    const view = await QueueView.open(this.#connection, this.#topics, queue, options);
+    const matches = nameFilter(view, jobName);
+    await countUnstored(view, 'failed');
+    // The dead letters go first, because a parked message may become one when it fails again.
+    const deadLetters = new DeadLetters(this.#connection, this.#topics);
+    const redriven = await deadLetters.redrive(queue, { jobName, timeoutMs, signal });
+    return redriven + (await changeAll(view, await heldSources(view, 'failed'), 'retry', matches));
+  }
+
+  /**
+   * Removes a message that is not running, without a record. In a job queue, it also removes all finished jobs that have
+   * had the id. Resolves with false if there is none, or one is running. A delayed message is also kept from the other readers of its topic.
+   */
+  async remove(queue: string, id: string, options: CallOptions = {}): Promise<boolean> {
+    const view = await this.#open('remove()', queue, options, id);
+    const isRemoved = await change(view, id, 'remove');
+    if (!view.isJobs) return isRemoved;
+    await Promise.all(FINAL_STATES.map((state) => countUnstored(view, state)));
+    const finished = await findAllFinished(view, id);
+    for (const [outcomes, { message }] of finished) await outcomes.remove(message.offset);
+    return isRemoved || (finished.length > 0 && (await findJobs(view, [id])).get(id)?.state !== 'running');
+  }
+
+  /** Removes the messages of any state but `running`, and returns their number. After an error, some may be removed. */
+  async clean(queue: string, state: CleanState, options: CleanOptions = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'clean()', options, CLEAN_OPTIONS);
+    oneOf('state', state, REMOVABLE_STATES);
+    const ageMs = duration('olderThanMs', options.olderThanMs ?? 0);
+    const view = await QueueView.open(this.#connection, this.#topics, queue, options);
+    if (state === 'delayed' && ageMs > 0 && !view.isJobs)
+      throw new CallboardError(
+        'INVALID_OPTION',
+        'olderThanMs cannot be used with the delayed messages of a plain queue',
+      );
+    const before = view.now - ageMs;
+    // A message in a scheduler has no time but the one at which it is due.
+    const isOld = ({ message }: Draft): boolean => ageMs === 0 || (message.offset >= 0 && message.timestamp < before);
+    await countUnstored(view, state);
+    if (state === 'completed' || state === 'cancelled') {
+      const topic = await resultsOf(view, state);
+      if (topic === undefined || (ageMs > 0 && before <= 0)) return 0;
+      const outcomes = await Outcomes.open(view, topic, RESULT_PARTITIONS[state]);
+      const [younger, end] = await outcomes.offsetsFrom(before);
+      return outcomes.removeAll(outcomes.start, ageMs === 0 ? end : younger);
+    }
+    if (state !== 'failed') return changeAll(view, await sourcesOf(view, state), 'remove', isOld);
+    const { timeoutMs, signal } = options;
+    const deadLetters = new DeadLetters(this.#connection, this.#topics);
+    const deleted = await deadLetters.delete(queue, {
+      timeoutMs,
+      signal,
+      ...(ageMs > 0 && { before: Math.max(0, before) }),
+    });
+    return deleted + (await changeAll(view, await heldSources(view, state), 'remove', isOld));
+  }
+
   async #open(where: string, queue: string, options: CallOptions, ...ids: unknown[]): Promise<QueueView> {
     checkOptions(this.#connection.reporter, where, options, DESTRUCTIVE_CALL_OPTIONS);
     ids.forEach(checkId);
     return QueueView.open(this.#connection, this.#topics, queue, options);
   }
+}
+
+/** Retries or removes an unfinished or parked message. It also removes the dead letter of a plain queue. */
+async function change(view: QueueView, id: string, action: 'retry' | 'remove'): Promise<boolean> {
+  if (view.isJobs && (await view.call({ call: 'changeMessage', queue: { name: view.name }, action, id })).changed)
+    return true;
+  const place = await placeOf(view, id);
+  if (place === undefined) return false;
+  if ('handle' in place)
+    return action === 'remove' && whileScheduled(view.call({ call: 'cancelScheduled', ...place.handle }));
+  const { queue, position, isDeadLetter } = place;
+  if (!isDeadLetter) return (await view.call({ call: 'changeMessage', queue, position, action })).changed;
+  // Other queues may share the dead-letter topic.
+  if ((await read(view, id)) === undefined) return false;
+  return (await view.call({ call: 'removeMessages', queue, positions: [position] })).count > 0;
+}
+
+/** Reads no more messages than each source had at first, so that it does not chase a producer. Reading an empty one checks the rights. */
+async function changeAll(
+  view: QueueView,
+  sources: readonly Source[],
+  action: 'retry' | 'remove',
+  matches: (draft: Draft) => boolean,
+): Promise<number> {
+  let count = 0;
+  for (const source of sources)
+    for (let left = Math.max(1, source.count), from: SourcePage['next'] = []; left > 0 && from !== undefined; ) {
+      const { drafts, next }: SourcePage = await source.read(from, Math.min(left, CHANGES_AT_ONCE));
+      const changed = await Promise.all(drafts.filter(matches).map(({ id }) => change(view, id, action)));
+      count += changed.filter(Boolean).length;
+      [left, from] = [left - drafts.length, next];
+    }
+  return count;
 }
 
 /** Reads a short source, because a marker in a dead-letter topic would count as a failure for ever. */
@@ -224,7 +381,7 @@ async function placeOf(view: QueueView, id: string): Promise<Place | undefined> 
   const { partition, offset: position } = address;
   const deadLetters = address.topic === definition.settings.deadLetterTopic ? await view.deadLetters() : undefined;
   if (deadLetters?.partitions[partition] !== undefined)
-    return { queue: (await view.unresolved(deadLetters, partition)).queue, position, isDeadLetter: true };
+    return { queue: (await Outcomes.open(view, deadLetters, partition)).queue, position, isDeadLetter: true };
   for (const { queue } of await view.parts())
     if ('topic' in queue && queue.partition === partition && (await view.nameOf(queue.topic)) === address.topic)
       return { queue, position };

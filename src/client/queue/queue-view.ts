@@ -5,7 +5,7 @@ import { JOBS_PER_REQUEST_MAX, resultsTopicOf } from '../../model/job.ts';
 import type { PublishedMessage } from '../../model/message.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
 import { headerText, PROPERTY } from '../../model/properties.ts';
-import type { PartitionQueueRef, QueueReport } from '../../model/queue.ts';
+import type { QueueReport } from '../../model/queue.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../requests/lookup.ts';
 import type { ReplyOf, Request } from '../../requests/request.ts';
@@ -17,6 +17,8 @@ import type { Topics } from '../topics.ts';
 export class QueueView {
   readonly name: string;
   readonly definition: QueueDefinition;
+  /** The broker's time when the view was opened, in Unix ms. With an earlier release it is the client's. */
+  readonly now: number;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #options: CallOptions;
@@ -29,7 +31,9 @@ export class QueueView {
     topics: Topics,
     definition: QueueDefinition,
     options: CallOptions,
+    now: number,
   ) {
+    this.now = now;
     this.name = definition.name;
     this.definition = definition;
     this.#connection = connection;
@@ -45,19 +49,20 @@ export class QueueView {
     given: CallOptions,
   ): Promise<QueueView> {
     const options = { timeoutMs: given.timeoutMs, signal: given.signal };
-    const [definition] = (await connection.call({ call: 'queueDefinitions', name }, options)).definitions;
+    const { definitions, now } = await connection.call({ call: 'queueDefinitions', name }, options);
+    const [definition] = definitions;
     if (definition === undefined)
       throw new CallboardError('GROUP_DENIED', `the read right on queue ${name} is missing`);
     if (definition.kind === 'unused') throw new CallboardError('UNKNOWN_QUEUE', `queue ${name} does not exist`);
-    return new QueueView(connection, topics, definition, options);
+    return new QueueView(connection, topics, definition, options, now ?? connection.options.world.clock.now());
   }
 
   get isJobs(): boolean {
     return this.definition.settings.jobs === true;
   }
 
-  get now(): number {
-    return this.#connection.options.world.clock.now();
+  get deadLetterTopic(): string {
+    return this.definition.settings.deadLetterTopic || deadLetterTopicOf(this.name);
   }
 
   call<R extends Request>(request: R): Promise<ReplyOf<R['call']>> {
@@ -90,13 +95,7 @@ export class QueueView {
   }
 
   deadLetters(): Promise<Topic | undefined> {
-    return this.topic(this.definition.settings.deadLetterTopic || deadLetterTopicOf(this.name));
-  }
-
-  /** Declares the built-in queue that records which of a partition's dead letters are resolved. */
-  async unresolved({ name, id }: Topic, partition: number): Promise<QueueReport & { queue: PartitionQueueRef }> {
-    const queue = { name, topic: id, partition: partition as PartitionIndex };
-    return { ...(await this.call({ call: 'declareQueue', queue })).report, queue };
+    return this.topic(this.deadLetterTopic);
   }
 
   async nameOf(topic: TopicId): Promise<string> {

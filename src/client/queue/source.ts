@@ -12,7 +12,7 @@ import type { ReconnectingConnection } from '../network/reconnecting-connection.
 import { pick } from '../option-check.ts';
 import { Topics } from '../topics.ts';
 import { ownedJobsOf } from './owned-jobs.ts';
-import { DECLARE_OPTIONS, type DeclareQueueOptions, QueueAdmin, topicNames } from './queue-admin.ts';
+import { DECLARE_OPTIONS, type DeclareQueueOptions, declareForWorker, topicNames } from './queue-admin.ts';
 import { QueueMessage } from './queue-message.ts';
 import { Settler } from './settler.ts';
 import { deliveriesOf } from './stored-deliveries.ts';
@@ -64,7 +64,7 @@ export class QueueSource {
     this.#owner = connection.options.world.random.uuid();
     this.#options = pick(options, DECLARE_OPTIONS);
     this.#onError = onError;
-    this.#declare = declare ?? (() => new QueueAdmin(connection, this.#topics).declare(name, this.#options));
+    this.#declare = declare ?? (() => declareForWorker(connection, this.#topics, name, this.#options));
   }
 
   /** Whether its topics have existed, so that a missing one has been deleted and may return. */
