@@ -179,7 +179,7 @@ export class ResultWaiters {
     const startedMs = clock.monotonicMs();
     const view = await QueueView.open(connection, topics, this.#name, {});
     const mayWatch = (await ownedJobsOf(connection, this.#name)) !== undefined;
-    const found = await findJobs(view, [...new Set([...waiters].map(({ id }) => id))]);
+    const found = await findJobs(view, [...new Set([...waiters].map(({ id }) => id))], { isAwaited: true });
     for (const waiter of waiters) {
       const latest = found.get(waiter.id);
       const isEarlier = waiter.token !== '' && waiter.token !== (latest && tokenOf(latest.message));
