@@ -4,11 +4,12 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Command } from 'commander';
+import { Command } from 'commander';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { parseCount } from '../parse.ts';
 import { askHealth } from './health.ts';
+import { flagsOf, withSettings } from './start.ts';
 
 const NODES_MAX = 7;
 /** Long enough to see the cluster work without the node. */
@@ -16,7 +17,8 @@ const RESTART_MS = 10_000;
 
 interface LocalNode {
   readonly node: number;
-  readonly ports: Readonly<Record<'native' | 'cluster' | 'kafka' | 'admin', number>>;
+  /** A listener that is disabled has no port. */
+  ports: Readonly<Record<'native' | 'cluster' | 'admin', number> & { kafka?: number }>;
   pid?: number | undefined;
   /** The URL of its admin port, once the node is ready. */
   portal?: string | undefined;
@@ -50,21 +52,38 @@ export function localClusterCommand(context: CommandContext): Command {
         '--log-level=warn',
         '--log-format=pretty',
       ];
-      await runNodes(context, nodes, globalsOf(self, context).json, ({ node, ports }) => [
+      const flagsFor = ({ node, ports }: LocalNode): string[] => [
         ...Object.entries(ports).map(([name, port]) => `--${name}-port=${port}`),
         `--data=${join(flags.data, `node-${node}`)}`,
         `--cluster-advertised=127.0.0.1:${ports.cluster}`,
         ...common,
         ...extra,
-      ]);
+      ];
+      for (const node of nodes) node.ports = await portsWith(context, flagsFor(node));
+      await runNodes(context, nodes, globalsOf(self, context).json, flagsFor);
     });
+}
+
+/** The user's flags, the environment and a settings file may move or disable a listener. */
+async function portsWith({ dependencies }: CommandContext, flags: string[]): Promise<LocalNode['ports']> {
+  const start = withSettings(new Command().exitOverride().configureOutput({ writeErr() {} }), dependencies);
+  try {
+    start.parseOptions(flags);
+  } catch (error) {
+    throw usage((error as Error).message.replace(/^error: /, ''));
+  }
+  const settings = await dependencies.settingsInForce(flagsOf(start, dependencies));
+  const read = (name: string): unknown => settings.find(({ key }) => key === name)?.value;
+  const port = (listener: string): number => Number(read(`${listener}.port`));
+  const kafka = read('kafka.enabled') === true && { kafka: port('kafka') };
+  return { native: port('native'), cluster: port('cluster'), ...kafka, admin: port('admin') };
 }
 
 async function runNodes(
   context: CommandContext,
   nodes: LocalNode[],
   json: boolean,
-  flagsOf: (node: LocalNode) => string[],
+  flagsFor: (node: LocalNode) => string[],
 ): Promise<void> {
   const failed = new AbortController();
   const signal = AbortSignal.any([context.signal, failed.signal]);
@@ -72,7 +91,7 @@ async function runNodes(
     const log = (line: string): void => void context.console.errors.write(`node ${node.node}: ${line}\n`);
     while (!signal.aborted) {
       // Detached, so that Ctrl-C reaches a node only once, from here. A second signal would make it exit uncleanly.
-      const child = spawn(process.execPath, [process.argv[1] as string, 'start', ...flagsOf(node)], {
+      const child = spawn(process.execPath, [process.argv[1] as string, 'start', ...flagsFor(node)], {
         detached: true,
         stdio: ['ignore', 'ignore', 'pipe'],
       });
@@ -116,7 +135,7 @@ async function readyAt(port: number, signal: AbortSignal): Promise<string | unde
 function banner(nodes: readonly LocalNode[]): string {
   const rows = nodes.map(
     ({ node, pid, ports, portal }) =>
-      `  node ${node}  process ${pid}  native 127.0.0.1:${ports.native}  Kafka 127.0.0.1:${ports.kafka}  ${portal}`,
+      `  node ${node}  process ${pid}  native 127.0.0.1:${ports.native}  ${ports.kafka ? `Kafka 127.0.0.1:${ports.kafka}  ` : ''}${portal}`,
   );
   return `The cluster is ready.
 ${rows.join('\n')}
