@@ -113,6 +113,9 @@ const API: Record<string, HttpRow> = {
   // The message is waiting, and so cannot be retried.
   'POST /queues/:name/message/retry': [QUEUE, { body: { id: 't:0:0' }, status: 409 }],
   'POST /queues/:name/message/cancel': [QUEUE, { body: { id: 't:0:0' } }],
+  // The message was cancelled.
+  'POST /queues/:name/message/remove': [QUEUE, { body: { id: 't:0:0' }, status: 404 }],
+  'POST /queues/:name/clean': [QUEUE, { body: { state: 'retrying' } }],
   'POST /queues/:name/purge': ['delete group q, read topic t'],
   'GET /dead-letters': ['describe topic q.dlq', { lists: 'q.dlq' }],
   'GET /dead-letters/:name': ['read group *, read topic q.dlq'],
@@ -121,6 +124,8 @@ const API: Record<string, HttpRow> = {
     { body: { to: 't', limit: 1 } },
   ],
   'POST /dead-letters/:name/discard': ['read group *, read topic q.dlq'],
+  // No dead letter is left, so it needs no retry topic.
+  'POST /queues/:name/retry-failed': [`${QUEUE}, ${DEAD_LETTERS}`, { body: {} }],
   'DELETE /queues/:name': ['delete group q'],
   // delayed messages
   'POST /scheduled': ['write topic t', { body: { topic: 't', message: { value: 'x' }, delayMs: 3_600_000 } }],

@@ -24,7 +24,7 @@ const onQueue = (name: string, summary: string, examples: string[]): Command =>
 
 const withSelection = (self: Command): Command =>
   self
-    .argument('[ids...]', 'ids from "dlq list"')
+    .argument('[ids...]', 'ids from "dlq list", or those of jobs')
     .option('--all', 'select every dead letter')
     .option(...SEARCH);
 

@@ -1,16 +1,26 @@
 /** `callboard queue`: creates, inspects and changes queues, including those of Kafka share groups. */
 import { Command, Option } from 'commander';
-import type { QueueDescription, QueueSettings } from '../../client/index.ts';
+import type { QueueDescription, QueueSettingsChange } from '../../client/index.ts';
 import { showBackoff } from '../../model/backoff.ts';
-import { MESSAGE_STATES, QUEUE_DEFAULTS } from '../../model/queue.ts';
+import { MESSAGE_STATES, QUEUE_DEFAULTS, REMOVABLE_STATES } from '../../model/queue.ts';
 import { showQuantity, TIME_UNITS } from '../../model/units.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { POSITION_HELP, parsePosition } from '../position.ts';
 import { type AdminWork, adminAction, counted } from '../queues/admin-action.ts';
-import { changeMessage, countMessages, listMessages, showMessage } from '../queues/messages.ts';
-import { parseQueueSettings } from '../queues/options.ts';
+import {
+  changeMessage,
+  cleanMessages,
+  countMessages,
+  listMessages,
+  retryMessages,
+  showMessage,
+} from '../queues/messages.ts';
+import { parseQueueSettings, parseResets } from '../queues/options.ts';
+
+const ID_HELP = 'from "queue messages", or the id of a job';
+const JOB_NAME = ['--name <name>', 'only the jobs of this name'] as const;
 
 const onQueue = (name: string, summary: string, ...examples: string[]): Command =>
   command(
@@ -20,7 +30,7 @@ const onQueue = (name: string, summary: string, ...examples: string[]): Command 
   ).argument('<queue>');
 
 const onMessage = (name: string, summary: string): Command =>
-  onQueue(name, summary, 'orders:0:12').argument('<id>', 'from "queue messages", or the id of a job');
+  onQueue(name, summary, 'orders:0:12').argument('<id>', ID_HELP);
 
 const withSettings = (self: Command): Command =>
   self.option('--set <name=value>', `a setting (repeatable): ${Object.keys(QUEUE_DEFAULTS).join(', ')}`, collect, []);
@@ -51,20 +61,35 @@ export function queueCommand(context: CommandContext): Command {
   add(
     onQueue('messages', 'List the messages or jobs in one state.', '--state failed', '--state running --json')
       .addOption(new Option('--state <state>', 'the state to list').choices(MESSAGE_STATES).default('waiting'))
+      .option(...JOB_NAME)
+      .addOption(new Option('--order <order>', 'of finished messages (default: newest)').choices(['newest', 'oldest']))
       .option('--limit <number>', 'list at most this many, up to 1000', '50')
       .option('--cursor <cursor>', 'continue after the page that printed this cursor'),
     listMessages,
   );
   add(onMessage('show', 'Show a message or job with its attempts and errors.'), showMessage);
   add(onMessage('cancel', 'Cancel an unfinished message or job.'), changeMessage('cancel'));
-  add(onMessage('retry', 'Make a delayed, retrying or failed message ready now.'), changeMessage('retry'));
+  add(
+    onQueue('retry', 'Make a delayed, retrying or failed message ready now.', 'orders:0:12', '--failed')
+      .argument('[id]', ID_HELP)
+      .option('--failed', 'retry all failed messages')
+      .option(...JOB_NAME),
+    retryMessages,
+  );
+  add(onMessage('remove', 'Remove a message or job that is not running, without a record.'), changeMessage('remove'));
+  add(
+    onQueue('clean', 'Remove the messages or jobs in one state.', '--state failed --older-than 7d')
+      .addOption(new Option('--state <state>', 'the state to remove').choices(REMOVABLE_STATES).makeOptionMandatory())
+      .option('--older-than <duration>', 'only those that finished, or were added, at least this long ago'),
+    cleanMessages,
+  );
   add(
     withSettings(
       onQueue('alter', 'Change settings.', '--set backoff=1s..10min', '--set backoff=1s,5s,1min --set deliveriesMax=4'),
-    ),
-    (name: string, { set }: { set: string[] }) => {
-      if (set.length === 0) throw usage('nothing to change', 'Give --set name=value.');
-      return alter(name, parseQueueSettings(set), 'Changed');
+    ).option('--reset <name>', 'give a setting the value that a new queue has (repeatable)', collect, []),
+    (name: string, { set, reset }: { set: string[]; reset: string[] }) => {
+      if (set.length + reset.length === 0) throw usage('nothing to change', 'Give --set name=value, or --reset name.');
+      return alter(name, { ...parseResets(reset), ...parseQueueSettings(set) }, 'Changed');
     },
   );
   add(onQueue('pause', 'Stop delivering messages.'), (name: string) => alter(name, { paused: true }, 'Paused'));
@@ -160,7 +185,7 @@ function describeText({
 }
 
 const alter =
-  (name: string, change: Partial<QueueSettings>, verb: string): AdminWork =>
+  (name: string, change: QueueSettingsChange, verb: string): AdminWork =>
   async (admin, limits) => [{ name, settings: await admin.queues.alter(name, change, limits) }, `${verb} ${name}.`];
 
 const purge =

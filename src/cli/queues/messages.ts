@@ -1,16 +1,18 @@
-/** The subcommands of `callboard queue` that list, show, cancel and retry single messages. */
-import type { Admin, MessageState, QueueEntry } from '../../client/index.ts';
+/** The subcommands of `callboard queue` that list, show, cancel, retry and remove messages. */
+import type { Admin, CleanState, ListOrder, MessageState, QueueEntry } from '../../client/index.ts';
 import { printable } from '../../model/printable.ts';
 import type { RequestLimits } from '../client.ts';
-import { CommandError, EXIT } from '../exit.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { isoTime, messageJson, plain } from '../record.ts';
-import { type AdminWork, cell } from './admin-action.ts';
+import { type AdminWork, cell, counted } from './admin-action.ts';
+import { parseDelay } from './options.ts';
 
 const CHANGES = {
   cancel: { done: 'Cancelled', key: 'cancelled', hint: 'Only an unfinished message can be cancelled.' },
   retry: { done: 'Retried', key: 'retried', hint: 'Only a delayed, retrying or failed message can be retried.' },
+  remove: { done: 'Removed', key: 'removed', hint: 'A running message can only be cancelled.' },
 } as const;
 
 const toJson = (entry: QueueEntry): object => ({ ...entry, message: JSON.parse(messageJson(entry.message)) });
@@ -25,7 +27,7 @@ export const countMessages =
 
 export function listMessages(
   name: string,
-  options: { state: MessageState; limit: string; cursor?: string },
+  options: { state: MessageState; limit: string; cursor?: string; name?: string; order?: ListOrder },
 ): AdminWork {
   const { state } = options;
   const limit = parseCount(options.limit, 1, 'limit');
@@ -34,6 +36,8 @@ export function listMessages(
       state,
       limit,
       cursor: options.cursor,
+      name: options.name,
+      order: options.order,
       ...limits,
     });
     const rows = messages.map(({ id, job, attempts, finishedAt, dueAt, queuedAt, errors, message }) => ({
@@ -112,3 +116,28 @@ export const changeMessage =
     const { state } = await find(admin, name, id, limits);
     throw new CommandError(EXIT.refused, `message ${printable(id)} is ${state}`, hint);
   };
+
+export function retryMessages(
+  name: string,
+  id: string | undefined,
+  options: { failed?: true; name?: string },
+): AdminWork {
+  if ((id === undefined) === (options.failed === undefined)) throw usage('give either an id or --failed');
+  if (id !== undefined && options.name !== undefined) throw usage('--name needs --failed');
+  if (id !== undefined) return changeMessage('retry')(name, id);
+  return async (admin, limits) => {
+    const count = await admin.queues.messages.retryFailed(name, { name: options.name, ...limits });
+    return [{ name, count }, `Retried ${counted(count, 'failed message')} in ${name}.`];
+  };
+}
+
+export function cleanMessages(
+  name: string,
+  { state, olderThan }: { state: CleanState; olderThan?: string },
+): AdminWork {
+  const olderThanMs = olderThan === undefined ? undefined : parseDelay(olderThan);
+  return async (admin, limits) => {
+    const count = await admin.queues.messages.clean(name, state, { olderThanMs, ...limits });
+    return [{ name, count }, `Removed ${counted(count, `${state} message`)} from ${name}.`];
+  };
+}

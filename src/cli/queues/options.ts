@@ -1,6 +1,6 @@
 /** Parses due times and queue settings. */
 import type { Command } from 'commander';
-import type { DueTime, QueueSettings } from '../../client/index.ts';
+import type { DueTime, QueueSettings, QueueSettingsChange } from '../../client/index.ts';
 import { QUEUE_SETTING_NAMES, readQueueSetting } from '../../model/queue-setting-text.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 import { parseQuantity, TIME_UNITS } from '../../model/units.ts';
@@ -50,4 +50,10 @@ export function parseQueueSettings(pairs: readonly string[]): Partial<QueueSetti
   const checked = mergeQueueSettings(undefined, settings, true);
   if (!checked.ok) throw usage(checked.fault.message);
   return settings;
+}
+
+export function parseResets(names: readonly string[]): QueueSettingsChange {
+  const unknown = names.find((name) => !QUEUE_SETTING_NAMES.includes(name));
+  if (unknown !== undefined) parseSetting(unknown, '');
+  return Object.fromEntries(names.map((name) => [name, null]));
 }

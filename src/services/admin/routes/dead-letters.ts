@@ -1,6 +1,7 @@
 /** Searches, redrives and deletes the dead letters of a queue or consumer group. */
 import { Type } from '@sinclair/typebox';
 import type { DeadLetter } from '../../../client/queue/dead-letters.ts';
+import { JOB_ID_CHARS_MAX } from '../../../model/job.ts';
 import type { Api } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { describedPage, PAGE } from '../lists.ts';
@@ -10,7 +11,10 @@ import { deadLetterSources, unresolvedIn } from '../monitoring/dead-letters.ts';
 const search = Type.String({ default: '', maxLength: 300, description: 'Text in the key, the value or the error.' });
 const SELECTION = {
   ids: Type.Optional(
-    Type.Array(Type.String({ pattern: '^\\d+:\\d+$' }), { maxItems: 1_000, description: 'By default all.' }),
+    Type.Array(Type.String({ minLength: 1, maxLength: JOB_ID_CHARS_MAX }), {
+      maxItems: 1_000,
+      description: 'From a list, or the ids of jobs. By default all.',
+    }),
   ),
   search,
   limit: Type.Optional(Type.Integer({ minimum: 1 })),

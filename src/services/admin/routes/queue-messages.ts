@@ -1,8 +1,8 @@
-/** Lists the messages of a queue by their state, and opens, cancels or retries one. */
+/** Lists the messages of a queue by their state, and opens, cancels, retries or removes them. */
 import { Type } from '@sinclair/typebox';
 import type { QueueEntry } from '../../../client/queue/entries.ts';
 import { JOB_ID_CHARS_MAX } from '../../../model/job.ts';
-import { MESSAGE_STATES } from '../../../model/queue.ts';
+import { MESSAGE_STATES, REMOVABLE_STATES } from '../../../model/queue.ts';
 import { type Api, oneOf } from '../api.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { FIXED_PAGE } from '../lists.ts';
@@ -13,14 +13,24 @@ import type { Session } from '../session.ts';
 const ID = {
   id: Type.String({ minLength: 1, maxLength: JOB_ID_CHARS_MAX, description: "From a list, or a job's id." }),
 };
+const JOB_NAME = Type.Optional(Type.String({ description: 'Only the jobs of this name.' }));
 const LIST = {
   state: oneOf(MESSAGE_STATES, { description: 'Only a job queue has completed and cancelled.' }),
+  name: JOB_NAME,
+  order: Type.Optional(oneOf(['newest', 'oldest'], { description: 'Only for finished messages; by default newest.' })),
   cursor: Type.Optional(Type.String({ description: 'From the previous page.' })),
   limit: FIXED_PAGE.limit,
+};
+const CLEAN = {
+  state: oneOf(REMOVABLE_STATES),
+  olderThanMs: Type.Optional(
+    Type.Integer({ minimum: 0, description: 'Only those that finished, or were added, at least this long ago.' }),
+  ),
 };
 const CHANGES = [
   ['cancel', 'Cancel an unfinished message', 'an unfinished message can be cancelled'],
   ['retry', 'Make a delayed, retrying or failed message ready now', 'a delayed, retrying or failed one can be retried'],
+  ['remove', 'Remove a message without a record', 'one that is not running can be removed'],
 ] as const;
 
 const entryJson = ({ message, ...entry }: QueueEntry) => ({ ...entry, ...messageJson(message) });
@@ -56,6 +66,25 @@ export function queueMessageRoutes(api: Api): void {
     '/queues/:name/message',
     { summary: 'Show a message with its attempts and errors', access, query: ID },
     async ({ session, params, query }) => entryJson(await find(session, params.name, query.id)),
+  );
+
+  api.post(
+    '/queues/:name/clean',
+    { summary: 'Remove the messages in one state', access, body: CLEAN },
+    async ({ session, params, body: { state, olderThanMs }, request }) => {
+      // It takes as long as it needs, and ends if the caller disconnects.
+      request.socket.setTimeout(0);
+      return { count: await (await messagesOf(session)).clean(params.name, state, { olderThanMs }) };
+    },
+  );
+
+  api.post(
+    '/queues/:name/retry-failed',
+    { summary: 'Retry all failed messages', access, body: { name: JOB_NAME } },
+    async ({ session, params, body, request }) => {
+      request.socket.setTimeout(0);
+      return { count: await (await messagesOf(session)).retryFailed(params.name, { name: body.name }) };
+    },
   );
 
   for (const [change, summary, rule] of CHANGES)

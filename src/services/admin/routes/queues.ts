@@ -8,7 +8,7 @@ import { positionOf, RESET } from './groups.ts';
 
 const SETTINGS = Type.Record(Type.String(), Type.Unknown(), {
   default: {},
-  description: 'Named as in GET /queues/{name}.',
+  description: 'Named as in GET /queues/{name}. Null resets a setting.',
 });
 const NEW_QUEUE = {
   name: Type.String(),
