@@ -367,6 +367,35 @@ inBrowser('an operator pages through jobs, opens one by its id, cancels it, adds
   t.deepEqual(problems, []);
 });
 
+inBrowser('an operator filters and orders failed jobs, retries those of a name, removes one and cleans', async (t) => {
+  const { page, visit, problems } = portal;
+  await using client = await connectAsAdmin();
+  const jobs = client.jobs('notices', { onError() {} });
+  const ids = ['mail-1', 'sms-1', 'mail-2', 'sms-2', 'sms-3'];
+  const added = await jobs.addBulk(ids.map((id) => ({ name: id.slice(0, -2), data: 0, id, attempts: 1 })));
+  void jobs.work(() => Promise.reject(new Error('down')));
+  await Promise.allSettled(added.map((job) => job.result()));
+  await jobs.close();
+  const shows = (expected: string) =>
+    until(async () => (await page.locator('tbody a').allTextContents()).join(' '), {
+      accept: (text) => text === expected,
+    });
+  await visit('queues/notices?state=failed');
+  await shows('sms-3 sms-2 mail-2 sms-1 mail-1');
+  await page.getByLabel('Order').selectOption('oldest');
+  await page.getByLabel('Only jobs named').fill('mail');
+  await shows('mail-1 mail-2');
+  await act('Retry all', {});
+  await page.getByLabel('Only jobs named').fill('');
+  await shows('sms-1 sms-2 sms-3');
+  await act('Remove', {});
+  await shows('sms-2 sms-3');
+  await act('Clean', { Type: 'notices' });
+  await stateTab('failed 0').waitFor();
+  await stateTab('waiting 2').waitFor();
+  t.deepEqual(problems, []);
+});
+
 inBrowser('a user who may only describe a queue sees a notice in place of its jobs', async (t) => {
   await using client = await connectAsAdmin();
   await client.jobs('salaries').add('pay', 'confidential', { id: 'ada' });

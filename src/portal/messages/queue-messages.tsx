@@ -6,17 +6,18 @@ import { JOB } from '../../model/job.ts';
 import { MESSAGE_STATES, type MessageState } from '../../model/queue.ts';
 import type { QueueEntryJson } from '../../services/admin/routes/queue-messages.ts';
 import { path, type RequestError, request, useApi, withQuery } from '../api.ts';
-import { Action, type Field, type Values } from '../components/action.tsx';
+import { Action, type Field, Select, type Values } from '../components/action.tsx';
 import { Json } from '../components/json.tsx';
 import { Badge, Bar, Card, type Content, Empty, Facts, Pending, Problem, type Tone } from '../components/layout.tsx';
 import { type Column, Rows } from '../components/table.tsx';
 import { count, duration, plural, time } from '../format.ts';
-import { useUrlState } from '../url-state.ts';
+import { splitHash, useUrlState } from '../url-state.ts';
 import { MessageDetail, VALUE_COLUMN } from './content.tsx';
 import { isJson } from './decode.ts';
 
 type Entry = QueueEntryJson;
 type Props = { queue: QueueDescription };
+type Filter = { name: string | undefined; order: string | undefined };
 
 const TONES: Partial<Record<MessageState, Tone>> = {
   running: 'accent',
@@ -31,9 +32,18 @@ const NEW_JOB: readonly Field[] = [
   { name: 'data', label: 'Data', type: 'multiline', initial: '{}', help: 'As JSON.' },
 ];
 
+const AGES = {
+  0: 'Any time ago',
+  3600000: 'An hour ago or more',
+  86400000: 'A day ago or more',
+  604800000: 'A week ago or more',
+};
+const ORDERS = { newest: 'Newest first', oldest: 'Oldest first' };
+
+const isFinal = (state: MessageState): boolean => ['failed', 'completed', 'cancelled'].includes(state);
 const urlOf = ({ name }: QueueDescription): string => path`/queues/${name}`;
 const linkTo = (queue: QueueDescription, state: MessageState, id?: string): string =>
-  `#${withQuery(urlOf(queue), { state, id })}`;
+  `#${withQuery(urlOf(queue), { ...Object.fromEntries(splitHash()[1]), state, id })}`;
 const nounOf = ({ settings }: QueueDescription): string => (settings.jobs ? 'job' : 'message');
 
 const Denied = ({ queue, error }: Props & { error: RequestError }) => (
@@ -59,6 +69,11 @@ function Changes({ queue, entry: { id, state, finishedAt } }: Props & { entry: E
           <code>{id}</code> will not be delivered
           {state === 'delayed' ? ' to any reader of its topic' : ' again'}.
           {state === 'running' && ' Its worker is told to stop.'}
+        </Action>
+      )}
+      {state !== 'running' && (queue.settings.jobs || finishedAt !== undefined) && (
+        <Action label="Remove" kind="danger" run={change('remove')}>
+          <code>{id}</code> is removed without a record{queue.settings.jobs && ', as are earlier jobs with this id'}.
         </Action>
       )}
     </>
@@ -91,7 +106,7 @@ function columnsOf(queue: QueueDescription, state: MessageState): Column<Entry>[
     ],
     isIn('completed') && ['Result', ({ job }) => JSON.stringify(job?.result)?.slice(0, 300), 'wide'],
     !isIn('retrying', 'failed', 'completed') && [jobs ? 'Data' : 'Value', VALUE_COLUMN[1], 'wide'],
-    !isIn('completed', 'cancelled') && ['', (entry) => <Changes queue={queue} entry={entry} />, 'actions'],
+    ['', (entry) => <Changes queue={queue} entry={entry} />, 'actions'],
   ];
   return columns.filter((column) => column !== false);
 }
@@ -99,11 +114,12 @@ function columnsOf(queue: QueueDescription, state: MessageState): Column<Entry>[
 function Page({
   queue,
   state,
+  filter,
   cursors,
   onTurn,
-}: Props & { state: MessageState; cursors: string[]; onTurn: (cursors: string[]) => void }) {
+}: Props & { state: MessageState; filter: Filter; cursors: string[]; onTurn: (cursors: string[]) => void }) {
   const { data, error } = useApi<{ items: Entry[]; cursor?: string }>(
-    withQuery(`${urlOf(queue)}/messages`, { state, cursor: cursors.at(-1) }),
+    withQuery(`${urlOf(queue)}/messages`, { state, ...filter, cursor: cursors.at(-1) }),
     4_000,
   );
   if (error?.status === 403) return <Denied queue={queue} error={error} />;
@@ -211,8 +227,12 @@ function Detail({ queue, id }: Props & { id: string }) {
   );
 }
 
-function Tools({ queue, state, failed }: Props & { state: MessageState; failed: number }) {
+function Tools({ queue, state, filter, listed }: Props & { state: MessageState; filter: Filter; listed: number }) {
   const noun = nounOf(queue);
+  const [, setName] = useUrlState('name');
+  const [, setOrder] = useUrlState('order', 'newest');
+  const hasAges = queue.settings.jobs || state !== 'delayed';
+  const ageField = { name: 'age', label: isFinal(state) ? 'Finished' : 'Added', options: AGES };
   function open(event: SubmitEvent): void {
     event.preventDefault();
     location.assign(linkTo(queue, state, String(new FormData(event.target as HTMLFormElement).get('id'))));
@@ -222,20 +242,37 @@ function Tools({ queue, state, failed }: Props & { state: MessageState; failed: 
     const messages = [{ value: data, headers: [{ key: JOB.name, value: name }] }];
     await request('POST', path`/topics/${queue.name}/messages`, { messages });
   }
-  async function retryAll(): Promise<string> {
-    const post = async (url: string, body: object) => (await request<{ count: number }>('POST', url, body)).count;
-    const parked = queue.parked > 0 ? await post(`${urlOf(queue)}/unpark`, { action: 'retry' }) : 0;
-    return `${plural(parked + (await post(path`/dead-letters/${queue.name}/redrive`, {})), noun)} retried`;
-  }
+  const changeAll = async (action: string, body: object): Promise<string> =>
+    plural((await request<{ count: number }>('POST', `${urlOf(queue)}/${action}`, body)).count, noun);
+  const retryAll = async () => `${await changeAll('retry-failed', { name: filter.name })} retried`;
+  const clean = async ({ age = '0' }: Values) =>
+    `${await changeAll('clean', { state, olderThanMs: Number(age) })} removed`;
   return (
     <div class="toolbar">
       <form class="row grow by-id" onSubmit={open}>
         <input type="search" name="id" required aria-label={`Id of a ${noun}`} placeholder={`Id of a ${noun}`} />
         <button type="submit">Open</button>
       </form>
-      {state === 'failed' && failed > 0 && (
+      {queue.settings.jobs && (listed > 0 || filter.name !== undefined) && (
+        <input
+          type="search"
+          aria-label="Only jobs named"
+          placeholder="Only jobs named"
+          value={filter.name ?? ''}
+          onInput={(event) => setName(event.currentTarget.value)}
+        />
+      )}
+      {isFinal(state) && listed > 0 && (
+        <Select aria-label="Order" options={ORDERS} value={filter.order ?? 'newest'} onChange={setOrder} />
+      )}
+      {state === 'failed' && listed > 0 && (
         <Action label="Retry all" run={retryAll}>
-          Every failed {noun} becomes ready, and gets all its attempts again.
+          Every failed {noun} {filter.name && `named ${filter.name} `}becomes ready, and gets all its attempts again.
+        </Action>
+      )}
+      {state !== 'running' && listed > 0 && filter.name === undefined && (
+        <Action label="Clean" kind="danger" confirm={queue.name} fields={hasAges ? [ageField] : []} run={clean}>
+          The {state} {noun}s are removed without a record.
         </Action>
       )}
       {queue.settings.jobs && queue.topics.includes(queue.name) && (
@@ -245,11 +282,13 @@ function Tools({ queue, state, failed }: Props & { state: MessageState; failed: 
   );
 }
 
-function StateView({ queue, state, id }: Props & { state: MessageState; id: string }) {
+function StateView({ queue, state, filter, id }: Props & { state: MessageState; filter: Filter; id: string }) {
   // Kept here, so that the list returns to its page after a message was opened.
   const [cursors, setCursors] = useState<string[]>([]);
   if (id !== '') return <Detail key={id} queue={queue} id={id} />;
-  return <Page key={cursors.at(-1)} queue={queue} state={state} cursors={cursors} onTurn={setCursors} />;
+  return (
+    <Page key={cursors.at(-1)} queue={queue} state={state} filter={filter} cursors={cursors} onTurn={setCursors} />
+  );
 }
 
 export function QueueMessages({ queue }: Props) {
@@ -257,6 +296,9 @@ export function QueueMessages({ queue }: Props) {
   const [given] = useUrlState('state');
   const [id] = useUrlState('id');
   const state = states.find((one) => one === given) ?? 'waiting';
+  const [name] = useUrlState('name');
+  const [order] = useUrlState('order');
+  const filter = { name: name || undefined, order: (isFinal(state) && order) || undefined };
   // Counting all states needs more rights than the description does.
   const counts: Partial<MessageCounts> = useApi<MessageCounts>(`${urlOf(queue)}/counts`).data ?? {
     waiting: queue.ready,
@@ -272,8 +314,8 @@ export function QueueMessages({ queue }: Props) {
           </a>
         ))}
       </nav>
-      <Tools queue={queue} state={state} failed={id === '' ? (counts.failed ?? 0) : 0} />
-      <StateView key={state} queue={queue} state={state} id={id} />
+      <Tools queue={queue} state={state} filter={filter} listed={id === '' ? (counts[state] ?? 0) : 0} />
+      <StateView key={[state, name, order].join()} queue={queue} state={state} filter={filter} id={id} />
     </Card>
   );
 }
