@@ -45,6 +45,16 @@ needs('ci')('a correct consumer passes, and the timeline shows the faults', asyn
   t.regex(readFileSync(join(folder, 'ok.html'), 'utf8'), /partition, node \d/);
 });
 
+needs('ci')('a job worker passes', async (t) => {
+  const worker = `const client = await (await import('${import.meta.resolve('../../src/client/index.ts')}')).connect();
+    const jobs = client.jobs(process.env.CHAOS_TOPIC, { settings: { leaseMs: '3s', deliveriesMax: -1 } });
+    await jobs.work(({ data }) => console.log('processed ' + data), { concurrency: 20 });`;
+  writeFileSync(join(folder, 'jobs.mjs'), worker);
+  const { code, stdout, stderr } = await chaos('--scenario=kill-leader', '--', process.execPath, 'jobs.mjs');
+  t.is(code, 0, stdout + stderr);
+  t.true(JSON.parse(stdout).processed > 50);
+});
+
 needs('ci')('a consumer that commits too early is caught', async (t) => {
   const { code, stdout, stderr } = await chaos(
     '--scenario=slow-disk,pause',

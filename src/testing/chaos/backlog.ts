@@ -54,7 +54,7 @@ async function busyQueues(adminUrl: string, signal: AbortSignal): Promise<string
 }
 
 function mayHold({ queue, start, ready, leased, delayed }: QueueReport, topic: Topic, missing: readonly number[]) {
-  if (ready + leased + delayed === 0 || queue.name.endsWith('.dlq')) return false;
+  if (ready + leased + delayed === 0 || /\.(dlq|results)$/.test(queue.name)) return false;
   return !('topic' in queue) || queue.topic !== topic.id || start <= (missing[queue.partition] ?? -1);
 }
 

@@ -4,6 +4,9 @@ import type { ChaosAnomalies, ChaosFault, ChaosOptions, ChaosReport } from '../.
 /** The value of a message that the harness produces. */
 export const messageValue = (partition: number, sequence: number): string => `p${partition}-${sequence}`;
 
+/** The harness sends its values as JSON strings, so that they can be jobs. A program may report one with or without the quotes. */
+export const unquoted = (text: string): string => /^"(p\d+-\d+)"$/.exec(text)?.[1] ?? text;
+
 /** Counts the values of one stream. Order is judged on each value's first appearance. */
 export class Observed {
   readonly values = new Set<string>();
@@ -89,7 +92,8 @@ export class History {
     this.#sentAtMs.set(value, this.elapsedMs);
   }
 
-  recordProcessed(value: string): void {
+  recordProcessed(text: string): void {
+    const value = unquoted(text);
     this.#deliveryMs = Math.max(this.#deliveryMs, this.elapsedMs - (this.#sentAtMs.get(value) ?? Infinity));
     this.#sentAtMs.delete(value);
     this.consumer.add(value);

@@ -9,7 +9,7 @@ import { startCluster, type TestCluster } from '../cluster.ts';
 import { readBacklog } from './backlog.ts';
 import { checkClocks } from './clocks.ts';
 import { checkFullDisks } from './full-disks.ts';
-import { History, messageValue } from './history.ts';
+import { History, messageValue, unquoted } from './history.ts';
 import { Program } from './program.ts';
 import { leadershipsReturned, restartInTurn } from './rolling-restart.ts';
 import { nodeSettings, programEnvironment } from './setup.ts';
@@ -191,7 +191,7 @@ class ChaosRun {
       const value = messageValue(partition, sequence);
       const sentAt = history.elapsedMs;
       if (this.#timesDeliveries) history.timeDelivery(value);
-      return producer.send({ topic, partition, key: value, value }).then(({ offset }) => {
+      return producer.send({ topic, partition, key: value, value: JSON.stringify(value) }).then(({ offset }) => {
         this.#offsets[sequence] = offset;
         history.recordAcknowledged(value, sentAt);
       }, this.#fail('a send'));
@@ -426,7 +426,7 @@ class ChaosRun {
       .sendBatch(Array.from({ length: PARTITIONS }, (_, partition) => ({ topic, partition, key: value, value })));
     let open = PARTITIONS;
     for await (const message of this.#client.reader({ topic, from: 'begin' })) {
-      if (message.offset !== markers[message.partition]?.offset) this.#history.log.add(message.text() ?? '');
+      if (message.offset !== markers[message.partition]?.offset) this.#history.log.add(unquoted(message.text() ?? ''));
       else if (--open === 0) return;
     }
   }
