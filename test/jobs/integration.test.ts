@@ -149,13 +149,13 @@ test('a producer needs only the write right, which shows it no job', async (t) =
     t.true(await isDenied(reader.jobs('written').add('x', 0, options)));
 });
 
-test('results, failures and delayed jobs each need their own rights', async (t) => {
+test('results, failures and scheduled messages each need their own rights', async (t) => {
   const owner = admin.jobs('guarded');
   await owner.addBulk([
     { name: 'x', data: 1, id: 'completed' },
     { name: 'bad', data: 2, id: 'failed', attempts: 1 },
-    { name: 'x', data: 3, id: 'delayed', delayMs: '1h' },
   ]);
+  await admin.schedule({ topic: 'guarded', value: '3', headers: { 'message-id': 'delayed' } }, { delayMs: '1h' });
   const jobs = (await account('worker', 'read group guarded', 'read topic guarded')).jobs('guarded');
   void jobs.work(({ name, data }) => (name === 'bad' ? Promise.reject(new Error('bad')) : data));
   t.is(await owner.result('completed'), 1);
@@ -210,11 +210,12 @@ test('results wait in the queue while its creator may not store them', async (t)
   t.true(await jobs.cancel('delayed'));
 });
 
-test('a delayed job waits while its sender may not write, until another user takes it over', async (t) => {
+test('a job in a scheduler waits while its sender may not write, until another user takes it over', async (t) => {
   const jobs = admin.jobs('orphaned');
   await jobs.counts();
   const sender = await account('leaver', 'write topic orphaned');
-  const { id } = await sender.jobs('orphaned').add('x', 1, { delayMs: '1h' });
+  const id = 'scheduled';
+  await sender.schedule({ topic: 'orphaned', value: '1', headers: { 'message-id': id } }, { delayMs: '1h' });
   await sender.close();
   await admin.access().deleteUser('leaver');
   await jobs.retry(id);

@@ -226,6 +226,9 @@ export class MessageCalls implements JobHooks {
     const engine = this.#engine;
     const { call, action, id, position } = request;
     refuseIf(supports(engine.client.metadata.cluster, 'singleMessages') ? null : notSupported('singleMessages'));
+    refuseIf(
+      action !== 'remove' || supports(engine.client.metadata.cluster, 'ownedJobs') ? null : notSupported('ownedJobs'),
+    );
     if (action !== 'retry') yield* wait((then) => engine.features.enable('singleMessages', then) && then());
     if (id !== undefined) return { call, changed: yield* this.#changeJob(queue, action, id, caller) };
     const present = yield* locateHeld(engine, queue, position as number);

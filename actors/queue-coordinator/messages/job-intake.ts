@@ -44,7 +44,7 @@ type Verdict = string | number;
 interface Inquiry {
   readonly from: number;
   readonly end: number;
-  readonly ids: readonly string[];
+  readonly ids: ReadonlySet<string>;
   readonly search: JobSearch;
   /** Null until the schedulers have been asked. */
   scheduled: Map<string, ScheduledJob> | null;
@@ -118,19 +118,27 @@ export class JobIntake implements Screen {
     const intake = this.#intakeOf(queue);
     const first = indexIn(span, from);
     let inquiry = intake.inquiries.get(log);
-    if (inquiry !== undefined && inquiry.from !== from) {
+    const { end, doubtful } = this.#select(
+      queue,
+      intake,
+      messages,
+      first,
+      inquiry?.from === from ? inquiry.end : span.next,
+    );
+    const ids = new Set(doubtful.flatMap(({ headers }) => ownIdOf(headers) ?? []));
+    // Records of other logs may have taken further ids meanwhile.
+    if (inquiry !== undefined && (inquiry.from !== from || [...ids].some((id) => !inquiry?.ids.has(id)))) {
       inquiry.search.close();
       intake.inquiries.delete(log);
       inquiry = undefined;
     }
-    const { end, doubtful } = this.#select(queue, intake, messages, first, inquiry?.end ?? span.next);
     intake.verdicts = null;
     if (end <= from || !this.#mayRoute(queue, intake, log)) {
       this.#engine.client.after(end <= from ? RETRY_MS : POLL_MS, () => waiter.wake());
       return from;
     }
     if (doubtful.length === 0) return end;
-    inquiry ??= this.#inquire(queue, intake, { from, end }, doubtful);
+    inquiry ??= this.#inquire(queue, intake, { from, end }, ids);
     intake.inquiries.set(log, inquiry);
     const holders = inquiry.isAbandoned
       ? NOBODY
@@ -198,10 +206,9 @@ export class JobIntake implements Screen {
     return (this.#router.routedTo(queue.id, home) ?? 0) >= (intake.homeEnd ?? Number.POSITIVE_INFINITY);
   }
 
-  #inquire(queue: Queue, intake: Intake, range: Pick<Inquiry, 'from' | 'end'>, records: StoredMessage[]): Inquiry {
-    const ids = [...new Set(records.flatMap(({ headers }) => ownIdOf(headers) ?? []))];
-    const search = new JobSearch(this.#engine, queue, intake.ids, ids);
-    const scheduled = intake.ids.mayBeScheduled && ids.length > 0 ? null : new Map();
+  #inquire(queue: Queue, intake: Intake, range: Pick<Inquiry, 'from' | 'end'>, ids: ReadonlySet<string>): Inquiry {
+    const search = new JobSearch(this.#engine, queue, intake.ids, [...ids]);
+    const scheduled = intake.ids.mayBeScheduled && ids.size > 0 ? null : new Map();
     return { ...range, ids, search, scheduled, waiter: null, isAbandoned: false };
   }
 
@@ -222,7 +229,7 @@ export class JobIntake implements Screen {
 
   *#lookUp(queue: Queue, inquiry: Inquiry): Task<undefined> {
     if (inquiry.scheduled === null) {
-      const { jobs } = yield* findScheduled(this.#engine, queue, inquiry.ids);
+      const { jobs } = yield* findScheduled(this.#engine, queue, [...inquiry.ids]);
       this.#scheduled.resumeCancellations(queue, jobs);
       // One that is due may have finished before its scheduler has learnt of the append. It is screened when it arrives.
       inquiry.scheduled = new Map(

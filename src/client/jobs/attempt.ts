@@ -34,7 +34,7 @@ const REPORT_BYTES_PER_MS = 4;
 const jsonBytes = (text: string): number => Buffer.byteLength(JSON.stringify(text)) + 1;
 
 /** By name, so that the classes of both module formats, and BullMQ's, count. */
-function isUnrecoverable(error: unknown): boolean {
+export function isUnrecoverable(error: unknown): boolean {
   try {
     return Object(error).name === 'UnrecoverableError';
   } catch {

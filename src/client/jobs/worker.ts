@@ -7,7 +7,7 @@ import { abortMessage, abortReasonOf } from '../handlers.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { WorkerHooks } from '../queue/queue-consumer.ts';
 import { placeOf, type QueueMessage } from '../queue/queue-message.ts';
-import { Attempt, cancellationOf, factsOf, whyLost } from './attempt.ts';
+import { Attempt, cancellationOf, factsOf, isUnrecoverable, whyLost } from './attempt.ts';
 import type { RunningJob, WorkerListeners } from './types.ts';
 import { JobWatch } from './watch.ts';
 
@@ -83,7 +83,7 @@ export class JobRunner implements WorkerHooks {
 
   explain(error: CallboardError, message: QueueMessage): void {
     const { id, name, attempt, isLastAttempt } = factsOf(message);
-    const isFinal = isLastAttempt || Object(error.cause).name === 'UnrecoverableError';
+    const isFinal = isLastAttempt || isUnrecoverable(error.cause);
     Object.assign(error, { job: { id, name, attempt, isFinal } });
   }
 

@@ -297,8 +297,11 @@ export class QueueConsumer<Extra = unknown> {
     if (this.#polling !== null && polledMs < RESPONSE_MS) await this.#within(RESPONSE_MS - polledMs, this.#polling);
     this.#returnBuffered();
     await this.#source.settler.flush();
-    await this.#source.release();
-    await this.#polling;
+    // A poll that was still on its way to a part of the queue begins to wait after the first release.
+    do {
+      await this.#source.release();
+      if (this.#polling !== null) await this.#within(RETRY_MS, this.#polling);
+    } while (this.#polling !== null);
     this.#returnBuffered();
     await this.#source.settler.flush();
   }

@@ -1,7 +1,11 @@
-/** Steps of a job queue and its scheduler that arrive late or never. Random faults seldom get these orders. */
+/**
+ * Steps of a job queue and its scheduler that arrive late or never. Random faults seldom get these orders. Delayed jobs go
+ * to a scheduler while a node runs 0.3.0, for which these tests raise the level of the feature.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { SchedulerCalls } from '../../../actors/scheduler/calls.ts';
 import { Term } from '../../../actors/scheduler/term.ts';
+import { FEATURES } from '../../../src/model/features.ts';
 import { JOB, RESULT_PARTITIONS } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
@@ -12,6 +16,7 @@ import { Broker, textOf } from '../queues/broker.ts';
 import { contentOf, createJobQueue, queue } from './jobs.ts';
 
 const HOUR_MS = 3_600_000;
+Object.assign(FEATURES.ownedJobs, { level: Number.MAX_SAFE_INTEGER });
 
 /** Holds back the scheduler's next request of a kind. The result lets it arrive before the following request. */
 function holdBack(t: ExecutionContext, call: SchedulingRequest['call']): () => void {
