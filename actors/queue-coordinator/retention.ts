@@ -10,6 +10,7 @@ import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { relocatedHeaders } from '../../src/core/delivery/record-decoding.ts';
 import { BatchBuilder, recordBytesMax } from '../../src/model/batch-builder.ts';
+import { listsResults } from '../../src/model/kept-jobs.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gather } from '../messaging/gather.ts';
@@ -43,6 +44,7 @@ export class Retention {
     const topic = client.topics.ownerOf(log)?.topic;
     const isRevoked = this.#revokedQueues(log);
     for (const queue of state.queues.values()) {
+      if (listsResults(client.metadata.documents, queue.ref, topic?.name)) continue;
       const usage: LogUsage = { lowest: end, bytes: 0 };
       queue.window.measure({ log, before: end }, usage);
       if (usage.lowest < begin && queue.window.backlog.indexed) {

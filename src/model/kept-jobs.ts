@@ -30,6 +30,12 @@ export const isLimited = ({ count, ageMs }: KeepLimits): boolean => count >= 0 |
 export const hasOutcomeName = (ref: QueueRef, topic: string | undefined): boolean =>
   'topic' in ref && ref.name === topic && /\.(dlq|results)$/.test(topic);
 
+/** Whether it is the outcome queue of a results topic, whose records wait for no consumer. */
+export const listsResults = (documents: Documents, ref: QueueRef, topic: string | undefined): boolean =>
+  hasOutcomeName(ref, topic) &&
+  ref.name.endsWith(resultsTopicOf('')) &&
+  definitionOf(documents, ref.name).kind === 'unused';
+
 /** The settings of the job queue whose finished jobs an outcome queue lists, and their state. Undefined for other queues. */
 export function outcomesIn(
   documents: Documents,

@@ -102,3 +102,23 @@ test.serial('beside an earlier release, a limit on finished jobs is refused, and
   }
   cluster.runUntil(cluster.spawn(steps()), 120_000, 'the steps');
 });
+
+test.serial('the record of kept results does not hold back the retention of their topic', (t) => {
+  const cluster = new SimulatedCluster({ seed: 1, standalone: true });
+  function* steps(): Task {
+    while (cluster.problems.length > 0) yield* cluster.sleep(200);
+    const broker = new Broker(new Run(cluster));
+    const settings = { keepUnconsumed: true, retentionMs: 60_000, segmentMs: 60_000 };
+    const results = yield* broker.createTopic(resultsTopicOf(queue.name), settings);
+    const place = { topic: results.id, partition: id<PartitionIndex>(0) };
+    yield* broker.call({ call: 'declareQueue', queue: { name: results.name, ...place } });
+    t.is((yield* broker.publish(results, 5)).length, 5);
+    yield* cluster.sleep(900_000);
+    const { parts } = yield* cluster.call(cluster.client('admin'), {
+      call: 'offsets',
+      parts: [{ ...place, at: 'begin' }],
+    });
+    t.like(parts, [{ offset: 5 }]);
+  }
+  cluster.runUntil(cluster.spawn(steps()), 1_000_000, 'the steps');
+});
