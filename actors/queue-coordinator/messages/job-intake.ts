@@ -68,6 +68,7 @@ interface Intake {
 const TOKEN_CHARS_MAX = 64;
 const WAIT_MS_MAX = 5_000;
 const POLL_MS = 10;
+const FORESEEN_MAX = 20_000;
 const NOBODY: Holders = new Map();
 const FORGOTTEN = fault(
   'OFFSET_OUT_OF_RANGE',
@@ -303,11 +304,41 @@ export class JobIntake implements Screen {
       caller.respond(fault('UNKNOWN_QUEUE', `queue ${queue.ref.name} is not bound to topic ${topic}`));
     else if (isBound && (this.#router.routedTo(queue.id, log) ?? 0) > Math.max(...offsets))
       this.#respond(queue, log, offsets, caller);
-    else if (hasWaited) caller.respond(IN_TRANSIT);
+    else if (hasWaited)
+      this.#foresee(queue, log as PartitionId, offsets, (areFree) =>
+        areFree ? caller.commit({ call: 'confirmJobs', added: offsets.map(() => true) }) : caller.respond(IN_TRANSIT),
+      );
     else
       this.#router.barrier(queue.id, (failure) =>
         failure === null ? this.confirm(queue, request, caller, true) : caller.respond(failure),
       );
+  }
+
+  /** Routing waits for an open transaction. An id is free all the same if no job and no earlier record has it. */
+  #foresee(queue: Queue, log: PartitionId, offsets: readonly number[], then: (areFree: boolean) => void): void {
+    const { reader } = this.#engine;
+    const ids = this.idsOf(queue);
+    const seen = new Set<number>();
+    const wanted = new Set(offsets);
+    const last = Math.max(...offsets);
+    let next = this.#router.routedTo(queue.id, log) ?? 0;
+    let areFree = placesOfQueue(this.#engine, queue).length === 1 && last - next < FORESEEN_MAX;
+    areFree &&= offsets.every((offset) => offset >= next || queue.duplicates?.holderOf(log, offset) === null);
+    reader.until((waiter) => {
+      while (areFree && next <= last) {
+        const message = reader.uncommitted.lookup(log, next, waiter);
+        if (message === 'loading') return false;
+        if (message === 'end') areFree = false;
+        else if ('next' in message) next = message.next;
+        else {
+          const hash = idHashOf(message);
+          areFree = !wanted.has(next++) || (!seen.has(hash) && ids.offsetsOf(hash)?.length === 0);
+          seen.add(hash);
+        }
+      }
+      then(areFree);
+      return true;
+    });
   }
 
   #respond(queue: Queue, log: PartitionId, offsets: readonly number[], { respond, commit }: Caller): void {

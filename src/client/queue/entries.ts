@@ -56,6 +56,8 @@ export interface QueueEntry {
 /** An entry that lacks the reports of its job. */
 export interface Draft extends QueueEntry {
   readonly run?: string | undefined;
+  /** That of an unfinished job in a list. */
+  readonly position?: number;
 }
 
 const received = (topic: string, message: PublishedMessage): ReceivedMessage =>

@@ -50,7 +50,9 @@ export async function sourcesOf(view: QueueView, state: MessageState, order: Lis
 export async function describeHeld(view: QueueView, queue: QueueRef, held: HeldMessage): Promise<Draft> {
   const topic = await view.nameOf(held.topic);
   const plainId = 'topic' in queue ? addressOf(topic, held) : String(held.position);
-  return heldEntry(view.isJobs ? jobIdOf(topic, held) : plainId, topic, held);
+  return view.isJobs
+    ? { ...heldEntry(jobIdOf(topic, held), topic, held), position: held.position }
+    : heldEntry(plainId, topic, held);
 }
 
 export const heldSources = async (view: QueueView, state: keyof typeof COUNT_OF): Promise<Source[]> =>

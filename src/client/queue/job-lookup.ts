@@ -193,7 +193,7 @@ export async function withReports(view: QueueView, drafts: readonly Draft[]): Pr
 
 /** @param reports by attempt, in order, without the one that a finished job has itself. */
 export function describeJob(draft: Draft, reports = new Map<number, Partial<AttemptReport>>()): QueueEntry {
-  const { run: _, ...entry } = draft;
+  const { run: _run, position: _position, ...entry } = draft;
   if (hasOwnReport(draft)) reports.set(entry.attempts, parsedHeader(entry.message, JOB.report));
   const errors = new Map<number, AttemptError>(entry.errors.map((error) => [error.attempt, error]));
   const forgotten = entry.errors[0]?.attempt ?? 0;

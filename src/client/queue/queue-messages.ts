@@ -70,7 +70,7 @@ const RETRY_OPTIONS = callOptions('name', { strict: true });
 const ORDERS = ['newest', 'oldest'] as const;
 /** How many messages are read at a time for a filter or a change. */
 const SCANNED_PER_READ = 200;
-const CHANGES_AT_ONCE = 50;
+const CHANGES_AT_ONCE = 100;
 const LIMIT_DEFAULT = 50;
 const PAGE_BYTES = 4 * MIB;
 /** A page may stay short, or even empty, where a filter or a shared dead-letter topic hides many messages. */
@@ -338,11 +338,16 @@ async function changeAll(
   action: 'retry' | 'remove',
   matches: (draft: Draft) => boolean,
 ): Promise<number> {
+  // By its position, a job needs no lookup, and a later one with its id is spared.
+  const changeOne = async ({ id, position }: Draft): Promise<boolean> =>
+    position === undefined || action === 'retry'
+      ? change(view, id, action)
+      : (await view.call({ call: 'changeMessage', queue: { name: view.name }, position, action })).changed;
   let count = 0;
   for (const source of sources)
     for (let left = Math.max(1, source.count), from: SourcePage['next'] = []; left > 0 && from !== undefined; ) {
       const { drafts, next }: SourcePage = await source.read(from, Math.min(left, CHANGES_AT_ONCE));
-      const changed = await Promise.all(drafts.filter(matches).map(({ id }) => change(view, id, action)));
+      const changed = await Promise.all(drafts.filter(matches).map(changeOne));
       count += changed.filter(Boolean).length;
       [left, from] = [left - drafts.length, next];
     }
