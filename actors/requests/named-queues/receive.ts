@@ -29,7 +29,7 @@ const SLOW_PART_MS = 500;
 const LATE_PART_MS = 3_000;
 /** How long the other parts are still polled after one has failed, whose messages wait for the next request. */
 const POLL_AFTER_ERROR_MS = 1_000;
-const CIRCUMSTANCES_MS = 2_000;
+const OUTDATED_POLL_MS = 2_000;
 
 export function receive(context: RequestContext, request: ReceiveRequest, done: Done): void {
   const { name, places } = request;
@@ -64,13 +64,17 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
   new Reception(context, request, terms, respond).start(queues);
 }
 
-/** What a long poll ends for, so that its worker can ask for the new partitions, or with the new settings. */
-function circumstancesOf({ metadata, security }: RequestContext, { name, places }: ReceiveRequest): string {
-  const topics = [...new Set(places.map(({ topic }) => topic)), retryTopicOf(name)].map((topic) =>
-    security.topic(topic),
+/** A long poll then ends early, so that its worker can ask for the other partitions, or with the new settings. */
+function isOutdated({ metadata }: RequestContext, { name, places }: ReceiveRequest, settings: string): boolean {
+  const ids = new Set([...places.map(({ topic }) => topic), metadata.topic(retryTopicOf(name))?.id]);
+  const partitions = [...ids].flatMap((topic) =>
+    topic === undefined ? [] : (metadata.topic(topic)?.partitions ?? []),
   );
-  return JSON.stringify([definitionOf(metadata.documents, name).settings, topics.map((topic) => topic?.partitions)]);
+  return partitions.length !== places.length || settingsOf(metadata, name) !== settings;
 }
+
+const settingsOf = ({ documents }: RequestContext['metadata'], name: string): string =>
+  JSON.stringify(definitionOf(documents, name).settings);
 
 /** What the queue's definition contributes to each `acquire`. */
 type Terms = Pick<AcquireRequest, 'declare' | 'uncommitted' | 'names' | 'reportsStarts'>;
@@ -88,7 +92,7 @@ class Reception {
   /** Set once all parts are polled: the monotonic time at which their wait ends. */
   #pollEndsAt: number | null = null;
   #alarm: number | null = null;
-  #circumstancesAlarm: number | null = null;
+  #outdatedAlarm: number | null = null;
   #hasResponded = false;
 
   constructor(
@@ -125,14 +129,14 @@ class Reception {
     this.#cancelAlarm();
     this.#pollEndsAt = this.#context.monotonic() + waitMs;
     for (const queue of idle) this.#waiting.add(queue);
-    if (this.#request.reportsStarts && waitMs > CIRCUMSTANCES_MS)
-      this.#watch(circumstancesOf(this.#context, this.#request));
+    if (this.#request.reportsStarts && waitMs > OUTDATED_POLL_MS)
+      this.#watch(settingsOf(this.#context.metadata, this.#request.name));
     for (const queue of idle) this.#acquire(queue, queues.length, waitMs, (reply) => this.#polled(queue, reply));
   }
 
-  #watch(circumstances: string): void {
-    this.#circumstancesAlarm = this.#context.tracker.alarm(this.#context.monotonic() + CIRCUMSTANCES_MS, () => {
-      if (circumstancesOf(this.#context, this.#request) === circumstances) this.#watch(circumstances);
+  #watch(settings: string): void {
+    this.#outdatedAlarm = this.#context.tracker.alarm(this.#context.monotonic() + OUTDATED_POLL_MS, () => {
+      if (!isOutdated(this.#context, this.#request, settings)) this.#watch(settings);
       else if (this.#leased === 0) this.#cancelPolls();
     });
   }
@@ -163,7 +167,7 @@ class Reception {
   #finish(): void {
     const respond = (): void => this.#respond(this.#parts);
     this.#hasResponded = true;
-    if (this.#circumstancesAlarm !== null) this.#context.tracker.forget(this.#circumstancesAlarm);
+    if (this.#outdatedAlarm !== null) this.#context.tracker.forget(this.#outdatedAlarm);
     this.#cancelAlarm();
     if (this.#leased > 0 || this.#parts.length === 0) respond();
     else this.#setAlarm(this.#context.monotonic() + ERROR_DELAY_MS, respond);

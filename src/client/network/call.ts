@@ -112,7 +112,8 @@ export class Call implements ResponseHandler {
   readonly #reject: (error: CallboardError) => void;
   readonly #timeoutMs: number;
   readonly #backoff: Backoff;
-  readonly #cancelled = new AbortController();
+  /** Ends a wait for the connection. Aborting is costly, and most calls never wait. */
+  #cancelled: AbortController | undefined;
   #cancelDeadline = ignore;
   #cancelPause = ignore;
   #unsubscribe = ignore;
@@ -191,6 +192,7 @@ export class Call implements ResponseHandler {
 
   #wait(): void {
     const { clock } = this.#connection.options.world;
+    this.#cancelled ??= new AbortController();
     this.#connection.ready.wait({ clock, signal: this.#cancelled.signal }).then(
       () => {
         if (!this.#ended) this.#attempt();
@@ -220,7 +222,7 @@ export class Call implements ResponseHandler {
     this.#cancelDeadline();
     this.#cancelPause();
     this.#unsubscribe();
-    this.#cancelled.abort();
+    this.#cancelled?.abort();
   }
 }
 

@@ -476,7 +476,7 @@ export class QueueConsumer<Extra = unknown> {
       this.#polledAtMs = this.#clock.monotonicMs();
       await this.#source.prepare();
       const { reportsStarts } = this.#source.settler;
-      const pollMs = Math.ceil(Math.max(0, Math.min(waitMs, reportsStarts ? LONG_POLL_MS : POLL_MS)));
+      const pollMs = Math.ceil(Math.max(0, Math.min(waitMs, this.#source.mayPollLong ? LONG_POLL_MS : POLL_MS)));
       const received = this.#closing === null ? await this.#source.receive(messagesMax, pollMs) : [];
       if (reportsStarts && received.length > 0) this.#hooks?.received(received, this.#connection);
       this.#isLoggingInAgain = false;

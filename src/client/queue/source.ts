@@ -45,6 +45,7 @@ export class QueueSource {
   #places: TopicIdPartition[] = [];
   #refreshAt = -Infinity;
   #refreshedAt = -Infinity;
+  #hasAllTopics = false;
   readonly #names: readonly string[] | undefined;
   #rotation = 0;
   #outage = { sinceMs: 0, lastMs: -Infinity };
@@ -70,6 +71,11 @@ export class QueueSource {
   /** Whether its topics have existed, so that a missing one has been deleted and may return. */
   get hasStarted(): boolean {
     return this.#places.length > 0;
+  }
+
+  /** Whether the node knows all that a poll must end for. */
+  get mayPollLong(): boolean {
+    return this.settler.reportsStarts && this.#hasAllTopics;
   }
 
   /** Starts afresh in a cluster that has replaced the previous one. */
@@ -101,6 +107,7 @@ export class QueueSource {
     );
     this.#refreshAt = now + REFRESH_MS;
     this.#refreshedAt = now;
+    this.#hasAllTopics = names.every((name) => topics.some((topic) => topic.name === name));
   }
 
   /** Call {@link prepare} first. */

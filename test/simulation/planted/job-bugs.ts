@@ -5,11 +5,11 @@ const workload = 'jobs';
 
 export const jobBugs: readonly PlantedBug[] = [
   {
-    name: 'jobs: lookup skips the pending moves',
-    file: 'actors/queue-coordinator/messages/job-finder.ts',
-    old: 'for (const place of places) this.#notePending(place, found);',
+    name: 'jobs: table of ids not rebuilt',
+    file: 'actors/queue-coordinator/messages/job-ids.ts',
+    old: 'if (hash !== 0 && !table.add(hash, entry.logOffset)) this.#giveUp();',
     planted: '',
-    why: 'a job that is not in its topic yet is missed, and its id is used twice',
+    why: 'after a failover, the id of an unfinished job is used again',
     workload,
   },
   {

@@ -1,0 +1,29 @@
+/** A few seeds of the model test: three nodes with spilled indexes, one node, and one node that does not fail. */
+import test from 'ava';
+import { runModel } from './model.ts';
+
+const MARKS = [
+  'completed',
+  'failed',
+  'cancelled',
+  'duplicate',
+  'replacing',
+  'postponed',
+  'kill',
+  'deploy',
+  'event stalled',
+];
+
+test('each job ends in one state, and fails only after its attempts have begun', async (t) => {
+  const reached = new Set<string>();
+  for (const seed of [3, 4, 10]) {
+    t.timeout(300_000);
+    const { violations, marks } = await runModel(seed);
+    t.deepEqual(violations, [], `npm run simulate:jobs -- --from ${seed} --seeds 1`);
+    for (const mark of Object.keys(marks)) reached.add(mark);
+  }
+  t.deepEqual(
+    MARKS.filter((mark) => !reached.has(mark)),
+    [],
+  );
+});

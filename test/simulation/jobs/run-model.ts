@@ -1,0 +1,18 @@
+/** Usage: `npm run simulate:jobs -- [--from SEED] [--seeds COUNT]`. */
+import { parseArgs } from 'node:util';
+import { runModel } from './model.ts';
+
+const { values } = parseArgs({
+  options: { from: { type: 'string', default: '1' }, seeds: { type: 'string', default: '200' } },
+});
+const totals: Record<string, number> = {};
+let failures = 0;
+for (let seed = Number(values.from); seed < Number(values.from) + Number(values.seeds); seed++) {
+  const { violations, marks } = await runModel(seed);
+  for (const [name, count] of Object.entries(marks)) totals[name] = (totals[name] ?? 0) + count;
+  if (violations.length === 0) continue;
+  failures++;
+  console.log(`${violations.slice(0, 5).join('\n')}\nnpm run simulate:jobs -- --from ${seed} --seeds 1\n`);
+}
+console.log(`${Number(values.seeds) - failures} of ${values.seeds} seeds passed`, totals);
+process.exitCode = failures > 0 ? 1 : 0;
