@@ -54,6 +54,9 @@ class JournalActor implements Actor<Inbox> {
   #draining = false;
   /** Deadline of the next fsync for topics with `interval` durability. */
   readonly #sync: FirstDeadline;
+  readonly #erasure: FirstDeadline;
+  /** The files of an erasure may still go into packs. */
+  #isErasing = false;
   /** Corrupt files, which are renamed for inspection instead of deleted. */
   #damaged: ReadonlySet<string> = new Set();
   /** Shard 0 only: for each file written with a different shard count, the shards that no longer need it. */
@@ -64,6 +67,7 @@ class JournalActor implements Actor<Inbox> {
     this.#init = init;
     this.#file = new JournalFile(context);
     this.#sync = new FirstDeadline(context, () => this.#journal?.syncDue());
+    this.#erasure = new FirstDeadline(context, () => this.#erase());
     this.#recovery = new JournalRecovery(context, init.crc32c, init.journalFileBytes * init.journalFilesMax);
     readJournals(context, init.crc32c, (start, packs) => this.#begin(start, packs));
   }
@@ -111,6 +115,9 @@ class JournalActor implements Actor<Inbox> {
       case 'hurry':
         this.#hurry();
         break;
+      case 'erase':
+        this.#erasure.within(message.withinMs);
+        break;
       case 'starved':
         this.#starved();
         break;
@@ -146,6 +153,20 @@ class JournalActor implements Actor<Inbox> {
       packs: this.#packs?.names ?? [],
       idle: this.#journal?.idle ?? false,
     };
+  }
+
+  #erase(): void {
+    if (this.#journal === null) this.#erasure.within(REMIND_MS);
+    else if (!this.#draining) {
+      this.#journal.erase();
+      this.#isErasing = true;
+    }
+  }
+
+  /** A pack that is written after the files are gone has only later batches. */
+  #erasePacks({ files }: Journal<Address>): void {
+    this.#packs?.mergeAll();
+    this.#isErasing = files.isErasing || files.isPacking;
   }
 
   #hurry(): void {
@@ -232,6 +253,7 @@ class JournalActor implements Actor<Inbox> {
       resume(() => {
         this.#journal?.remind();
         this.#relief?.remind();
+        if (this.#isErasing && this.#journal !== null) this.#erasePacks(this.#journal);
         if (!this.#draining) this.#packs?.remind();
         this.#remindLater();
       }),

@@ -175,6 +175,11 @@ export class Packs {
 
   // ---- merging
 
+  /** The present packs are merged and deleted from the next reminder on, whatever their age. */
+  mergeAll(): void {
+    this.#set.expire();
+  }
+
   #mergeIfDue(): void {
     const { node, shard, shards } = this.#context;
     if (this.#merge === null && this.#set.isMergeDue(this.#context.now())) {

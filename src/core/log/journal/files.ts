@@ -97,6 +97,8 @@ export class JournalFiles {
   /** A retired file with at least this many partitions is packed. 0 turns that off. */
   packPartitionsMin = 0;
   #isPacking = false;
+  /** The files that must be deleted as soon as possible, because they have copies of erased records. */
+  readonly #erasing = new Set<string>();
 
   constructor(shard: number, bytesMax: number, filesMax: number, nextSequence: number) {
     this.#shard = shard;
@@ -165,6 +167,20 @@ export class JournalFiles {
     if (this.#current === null || this.#preparing !== null || this.#ready !== null) return false;
     return 2 * this.#position >= this.#bytesMax || 2 * this.#directBytes >= DIRECT_BYTES_MAX;
   }
+  get isErasing(): boolean {
+    return this.#erasing.size > 0;
+  }
+  /** The current file must be deleted, or else the prepared one, which has the stale bytes of a recycled file. */
+  get erasesNext(): boolean {
+    return [this.#current, this.#ready].some((file) => file !== null && this.#erasing.has(file.name));
+  }
+
+  /** Marks every file that has batches for deletion. */
+  erase(): void {
+    const recycled = [this.#ready, this.#preparing].flatMap((file) => (file?.recycle ? file.name : []));
+    for (const name of [...this.#written.map((file) => file.name), ...this.#free, ...recycled]) this.#erasing.add(name);
+  }
+
   /** Files with batches of the partition, by name, in the order they were written. */
   holding(partition: PartitionId): ReadonlyMap<string, Holding> {
     const holding = new Map<string, Holding>();
@@ -250,6 +266,7 @@ export class JournalFiles {
   /** @param done false if preparation failed, which also loses the file being recycled. */
   prepared(done: boolean): void {
     if (done) this.#ready = this.#preparing;
+    else this.#erasing.delete(this.#preparing?.name ?? '');
     this.#preparing = null;
   }
 
@@ -303,15 +320,21 @@ export class JournalFiles {
 
   /** Recycles fully flushed files and returns those to delete instead. */
   collect(): readonly string[] {
-    const remove: string[] = [];
+    const remove = this.#free.filter((name) => this.#erasing.has(name));
+    if (remove.length > 0) this.#free = this.#free.filter((name) => !remove.includes(name));
     const isNeeded = ({ needs, keep }: JournalFile): boolean => needs.size > 0 || keep === 'replace';
     for (const file of this.#retired) {
       if (isNeeded(file)) continue;
-      if (file.keep === 'recycle' && this.#free.length < FREE_MAX) this.#free.push(file.name);
+      if (this.#isRecycled(file) && this.#free.length < FREE_MAX) this.#free.push(file.name);
       else remove.push(file.name);
     }
     this.#retired = this.#retired.filter(isNeeded);
+    for (const name of remove) this.#erasing.delete(name);
     return remove;
+  }
+
+  #isRecycled({ name, keep }: JournalFile): boolean {
+    return keep === 'recycle' && !this.#erasing.has(name);
   }
 
   /** Returns the partitions to flush next, oldest file first, within the concurrency limit. */
@@ -341,7 +364,11 @@ export class JournalFiles {
    */
   toPack(urgent: boolean): readonly PartitionId[] | null {
     const first = this.#isPacking ? undefined : this.#retired.find((file) => this.#awaitsPack(file));
-    const mayWait = !urgent && first?.keep === 'recycle' && this.#retired.length < Math.min(2, this.#filesMax - 2);
+    const mayWait =
+      !urgent &&
+      first !== undefined &&
+      this.#isRecycled(first) &&
+      this.#retired.length < Math.min(2, this.#filesMax - 2);
     if (first === undefined || mayWait) return null;
     this.#isPacking = true;
     const partitions = new Set<PartitionId>();

@@ -413,13 +413,33 @@ export class Journal<Client> {
 
   /** Forces partitions to flush because memory is short. */
   forceFlush(): void {
-    this.#flushForced = this.files.old === 0;
+    this.#flushForced ||= this.files.old === 0;
     this.#reuse.forceFlush();
     this.advance();
   }
 
+  /** Has all files that contain batches flushed and deleted. The reminders continue that. */
+  erase(): void {
+    this.files.erase();
+    this.#reuse.advance();
+    this.#retireErased();
+    this.advance();
+  }
+
+  /** It waits while other files are being flushed, so that writes do not run out of files. */
+  #retireErased(): void {
+    if (!this.files.erasesNext || this.files.old > 1) return;
+    if (!this.files.isOpen) {
+      this.files.use();
+      this.outbox.push({ kind: 'use' });
+    }
+    this.#flushForced = true;
+    this.#syncWanted ||= this.#unsynced.size > 0;
+  }
+
   /** Repeats flush requests, in case a partition crashed before responding. */
   remind(): void {
+    this.#retireErased();
     this.#reuse.remind();
     this.#unsynced.remind();
     this.advance();

@@ -63,6 +63,8 @@ export class PackSet {
   readonly #limits: PackLimits;
   readonly #rowsMax: number;
   #bytesMax = BYTES_MAX;
+  /** Due for a merge regardless of the limits, and with it all earlier packs. */
+  #expired: Pack | undefined;
 
   constructor(limits: PackLimits, journalFileBytes: number) {
     this.#limits = limits;
@@ -83,6 +85,7 @@ export class PackSet {
 
   remove(packs: readonly Pack[]): void {
     this.#packs = this.#packs.filter((pack) => !packs.includes(pack));
+    if (this.#expired !== undefined && packs.includes(this.#expired)) this.#expired = undefined;
   }
 
   /** @param freeBytes the shard's part of the free disk space. */
@@ -94,7 +97,12 @@ export class PackSet {
     return this.#load(this.#packs) < OVERLOAD_MAX;
   }
 
+  expire(): void {
+    this.#expired = this.#packs.at(-1);
+  }
+
   isMergeDue(now: number): boolean {
+    if (this.#expired !== undefined) return true;
     const { partitionsMin, ageMsMax } = this.#limits;
     // A pack from the future means that the clock was set back.
     const isDue = ({ isShared, directory }: Pack): boolean =>
