@@ -19,6 +19,8 @@ export class MetadataCopy {
   partitionCount = 0;
   readonly #shard: number;
   readonly #shards: number;
+  /** The topics with `eraseWithinMs`. */
+  readonly erased = new Map<TopicId, Topic>();
   readonly #topics = new Map<TopicId, Topic>();
   readonly #byName = new Map<string, Topic>();
   readonly #partitions = new Map<PartitionId, { readonly topic: TopicId; readonly index: PartitionIndex }>();
@@ -88,6 +90,8 @@ export class MetadataCopy {
     if (this.#topics.get(topic.id)?.version === topic.version) return [];
     this.partitionCount += topic.partitions.length - (this.#topics.get(topic.id)?.partitions.length ?? 0);
     this.#topics.set(topic.id, topic);
+    if (topic.settings.eraseWithinMs === undefined) this.erased.delete(topic.id);
+    else this.erased.set(topic.id, topic);
     this.#byName.set(topic.name, topic);
     for (const [index, partition] of topic.partitions.entries()) {
       if (partition % this.#shards === this.#shard)
@@ -100,6 +104,7 @@ export class MetadataCopy {
     const topic = this.#topics.get(topicId);
     if (topic === undefined) return [];
     this.#topics.delete(topicId);
+    this.erased.delete(topicId);
     this.partitionCount -= topic.partitions.length;
     // The name may already belong to a newer topic.
     if (this.#byName.get(topic.name)?.id === topicId) this.#byName.delete(topic.name);

@@ -6,6 +6,7 @@
 
 import type { Actor, Address, Context, Down } from '../../runtime/actor.ts';
 import { unreachable } from '../../src/model/assert.ts';
+import { shortestBound } from '../../src/model/erasure.ts';
 import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/live-settings.ts';
@@ -312,6 +313,7 @@ class MetadataCache implements Actor<Inbox> {
     this.#context.reply(from, { type: 'applied', version: message.version });
     if (before) return;
     this.#init.metadata.topic = (topic) => this.#copy.find(topic);
+    this.#init.metadata.eraseWithinMs = () => shortestBound(this.#copy.erased.values());
     this.#context.log.debug({ topics: this.#copy.size }, 'metadata cache loaded');
     for (const [partition, address] of [...this.#partitions]) this.#registerPartition(partition, address);
     for (const early of this.#queued.splice(0)) this.#serve(early.message, early.from);

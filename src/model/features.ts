@@ -62,6 +62,8 @@ export const FEATURES = {
   agreedTime: { title: "the cluster's time", level: 8 },
   /** Also the shelves of messages that wait for a retry, in any native queue. */
   ownedJobs: { title: 'this feature of jobs', level: 8, format: 8, marker: '8/owned-jobs' },
+  /** Also the erasure that job queues get by default. It needs no marker, because its segments are like compacted ones. */
+  erasure: { title: 'eraseWithinMs', level: 8, format: 8, marker: '8/erasure' },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

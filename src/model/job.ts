@@ -113,3 +113,9 @@ export function idHashOf({ headers }: Headed): number {
 
 /** The `message-id` of a report in the results topic. */
 export const reportIdOf = (run: string, attempt: number): string => `${run}/${attempt}`;
+
+/** The partition id and the offset of the job's record. See `runOf`. */
+export function parseReportId(text: string): readonly [log: number, offset: number] | null {
+  const [, log, offset] = /^(\d{1,15}):(\d{1,15})\/\d+$/.exec(text) ?? [];
+  return log === undefined ? null : [Number(log), Number(offset)];
+}

@@ -84,6 +84,8 @@ export function changedDefaults(
     return failed('INVALID_SETTING', "engine cannot be changed dynamically; set it in the node's configuration");
   if (after.value.tiered !== undefined || after.value.archive !== undefined)
     return failed('INVALID_SETTING', 'tiered and archive have no dynamic default; set them on each topic');
+  if (after.value.eraseWithinMs !== undefined)
+    return failed('INVALID_SETTING', 'eraseWithinMs has no dynamic default; set it on each topic');
   const left = compatibleDefaults(altered, set);
   const before = withOverrides(left, altered);
   const changed = withOverrides(left, { ...altered, [scope]: after.value });

@@ -63,6 +63,11 @@ export interface TopicSettings {
   /** With `keepUnconsumed`: limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited. */
   readonly unconsumedBytesMax?: number;
   readonly unconsumedOverflow?: 'refuse' | 'drop-oldest';
+  /**
+   * A record leaves every disk within this time after its queues have finished it, or after it has expired or was deleted.
+   * It also covers the topics of this name with `.retry`, `.results` and `.dlq`.
+   */
+  readonly eraseWithinMs?: number;
   /** Records are copied to the remote store, where `retentionMs` and `retentionBytes` apply. Cannot be switched off. */
   readonly tiered?: boolean;
   /** Retention of a tiered topic's uploaded segments on local disk. Negative values follow the topic's retention. */
@@ -157,6 +162,8 @@ interface Row<Value> extends SettingRule {
 }
 
 type Table = { readonly [K in keyof TopicSettings]-?: Row<TopicSettings[K]> };
+
+export const ERASE_WITHIN_MS_MIN = 60_000;
 
 const TABLE = {
   engine: {
@@ -320,6 +327,12 @@ const TABLE = {
     about: 'At unconsumedBytesMax: refuse rejects new records, and drop-oldest deletes the oldest segments.',
     ...choice('refuse', 'drop-oldest'),
     default: 'refuse',
+    mirrored: 'used',
+  },
+  eraseWithinMs: {
+    about:
+      'Time within which a record leaves every disk once its queues have finished it, or it has expired or was deleted. It also covers the topics NAME.retry, NAME.results and NAME.dlq.',
+    ...integer(ERASE_WITHIN_MS_MIN),
     mirrored: 'used',
   },
   tiered: {

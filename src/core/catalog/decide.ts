@@ -3,8 +3,9 @@
 import type { Allowance, Principal } from '../../model/access.ts';
 import { mapSameExchange, mapsExchange } from '../../model/amqp/mapping.ts';
 import { unreachable } from '../../model/assert.ts';
+import { checkErasure } from '../../model/erasure.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
-import { notSupported, supports } from '../../model/features.ts';
+import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports } from '../../model/features.ts';
 import { id, type PartitionId, type Timestamp } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../../model/limits.ts';
 import { nextVersion, type TopicEnds } from '../../model/mapping-starts.ts';
@@ -216,6 +217,14 @@ function store(
     !supports(catalog.shared.cluster, 'wideTopics')
   )
     return { ok: false, fault: notSupported('wideTopics', 'INVALID_SETTING') };
+  const unsuitable = checkErasure((name) => catalog.topic(name), changed);
+  if (unsuitable !== null) return { ok: false, fault: unsuitable };
+  const { cluster, documents } = catalog.shared;
+  const isFirstErased = changed.settings.eraseWithinMs !== undefined && !isInUse(documents, FEATURES.erasure);
+  if (isFirstErased && !supports(cluster, 'erasure'))
+    return { ok: false, fault: notSupported('erasure', 'INVALID_SETTING') };
+  const marker = isFirstErased ? documents.decide(FORMATS_DOCUMENTS, [markerOf('erasure')]) : undefined;
+  if (marker?.ok === false) return marker;
   const { topics, partitions, remoteLogs } = catalog.usage;
   const count = changed.partitions.length;
   const had = before?.partitions.length ?? 0;
@@ -232,7 +241,8 @@ function store(
       size: REMOTE_LOGS_MAX,
       unit: 'tiered or archived partitions',
     });
-  return exceeded === null ? ok({ records: [{ type: 'topic', topic }], topic }) : { ok: false, fault: exceeded };
+  if (exceeded !== null) return { ok: false, fault: exceeded };
+  return ok({ records: [...(marker ? [marker.value] : []), { type: 'topic', topic }], topic });
 }
 
 function checkRemote({ hasRemoteStore }: TopicDefaults, after: TopicSettings, before?: TopicSettings): Fault | null {

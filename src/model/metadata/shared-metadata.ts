@@ -56,6 +56,8 @@ export class ShardMetadata extends SharedMetadata {
   impairment: Impairment | undefined;
   /** Returns undefined if the topic does not exist. Supplied by the metadata cache. */
   topic: (topic: string | TopicId) => Topic | undefined = () => undefined;
+  /** The shortest `eraseWithinMs` of any topic. Supplied by the metadata cache. */
+  eraseWithinMs: () => number | undefined = () => undefined;
   /** Supplied by the metadata cache. */
   counts = { topics: 0, partitions: 0 };
   /** Whether this shard has just lost its link to the node. Supplied by the metadata cache. */

@@ -85,6 +85,7 @@ const settings = struct<TopicSettings>({
   keepUnconsumed: optional(flag),
   unconsumedBytesMax: optional(offsetOrNone),
   unconsumedOverflow: optional(oneOf('refuse', 'drop-oldest')),
+  eraseWithinMs: optional(natural()),
   tiered: optional(flag),
   localRetentionMs: optional(integer(-2, Number.MAX_SAFE_INTEGER)),
   localRetentionBytes: optional(integer(-2, Number.MAX_SAFE_INTEGER)),

@@ -31,6 +31,7 @@ const TOPIC_LIMITS: readonly Limit<TopicSettings>[] = [
     (bytes) => `unconsumed ${beyondBytes(bytes)} in a partition`,
   ],
   [(one) => isCompacted(one) && one.compactionLagMsMin, () => 'all but the latest message of each key'],
+  [(one) => one.eraseWithinMs, (ms) => `finished messages within ${showTime(ms)}`],
 ];
 const ARCHIVE_LIMITS: readonly Limit<TopicSettings>[] = [
   [(one) => one.archiveRetentionMs, (ms) => `archived ${olderThan(ms)}`],
