@@ -70,6 +70,7 @@ export class SchedulerCalls {
     this.#repeater.start();
     for (const target of term.schedule.targets()) this.#dispatcher.wake(target);
     this.#cleanLater();
+    this.#payloads.eraseInRounds();
   }
 
   /** The log's last write shows the steps that no leader has followed: forward ones lie after it, and one back before it. */

@@ -4,6 +4,7 @@ import type { DueEntry } from '../../src/core/delivery/schedule/due-index.ts';
 import { storedEntries, takeEntries } from '../../src/core/delivery/schedule/schedule.ts';
 import { BATCH_HEADER_BYTES, batchesIn } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
+import { eraseWithinMsOf, isRoundDue, ROUND_MS_MIN } from '../../src/model/erasure.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
@@ -28,6 +29,10 @@ export class PayloadLog {
   readonly #partition: PartitionId;
   /** Appends whose entries are not logged yet. Each lands at or above its `from`. */
   readonly #appending = new Set<{ readonly from: number }>();
+  /** The log has payloads below this offset that must be erased, so the waiting ones among them are copied to its end. */
+  #erasesBefore = 0;
+  #erasedAt = Number.NEGATIVE_INFINITY;
+  #isCleaning = false;
 
   constructor(term: Term) {
     this.#term = term;
@@ -68,11 +73,45 @@ export class PayloadLog {
     for (let reader = 0; reader < PARALLEL_READS; reader++) readNext(null);
   }
 
+  /** Deletes the payloads and schedules of topics with `eraseWithinMs` soon after their end. The partitions erase them. */
+  eraseInRounds(): void {
+    const term = this.#term;
+    const { context, client, log } = term.services;
+    term.after(ROUND_MS_MIN, () => {
+      this.eraseInRounds();
+      const shortestMs = client.metadata.eraseWithinMs();
+      if (shortestMs === undefined) return;
+      for (const topic of term.repeatedTopics) {
+        const boundMs = eraseWithinMsOf(client.metadata, client.topics.get(topic));
+        if (boundMs !== undefined) log.eraseWithin(boundMs);
+      }
+      // A snapshot does not show which messages have left, so the first round of a term assumes that some have.
+      const withinMs = Number.isFinite(this.#erasedAt) ? term.eraseWithinMs : shortestMs;
+      if (Number.isFinite(withinMs) && isRoundDue(context.monotonic() - this.#erasedAt, withinMs)) {
+        term.eraseWithinMs = Number.POSITIVE_INFINITY;
+        this.#erasedAt = context.monotonic();
+        this.#erasesBefore = term.schedule.payloadEnd;
+      }
+      if (this.#erasesBefore > 0) this.clean(() => {});
+    });
+  }
+
   /**
    * Deletes the unreferenced start of the log. While less than half of the rest is referenced, the oldest payloads are
    * copied to the end, so that one distant message cannot pin the log. Stops at the first failure.
    */
   clean(done: () => void): void {
+    if (this.#isCleaning) done();
+    else {
+      this.#isCleaning = true;
+      this.#clean(() => {
+        this.#isCleaning = false;
+        done();
+      });
+    }
+  }
+
+  #clean(done: () => void): void {
     const term = this.#term;
     const lowest = Math.min(term.schedule.lowestOffset, ...[...this.#appending].map(({ from }) => from));
     term.whenCommitted(() =>
@@ -82,7 +121,9 @@ export class PayloadLog {
         (log) => {
           if (!log.ok) return done();
           const live = term.schedule.targets().reduce((sum, { waiting }) => sum + waiting.payloadBytes, 0);
-          const next = log.value.sizeBytes > 2 * live + GARBAGE_BYTES_MIN ? () => this.#relocate(lowest, done) : done;
+          if (log.value.begin >= this.#erasesBefore) this.#erasesBefore = 0;
+          const isSparse = log.value.sizeBytes > 2 * live + GARBAGE_BYTES_MIN;
+          const next = isSparse || lowest < this.#erasesBefore ? () => this.#relocate(lowest, done) : done;
           if (log.value.begin >= lowest) next();
           else term.ask(this.#partition, (request) => ({ type: 'trim', request, offset: id(lowest) }), next);
         },
@@ -106,7 +147,7 @@ export class PayloadLog {
         const copies = entries.map((entry, index) => ({ ...entry, offset: base.value + index }));
         services.log.propose({ ...target.id, type: 'relocated', ...storedEntries(copies) });
         services.context.count('scheduled_relocated', copies.length);
-        this.clean(done);
+        this.#clean(done);
       });
     });
   }

@@ -7,6 +7,7 @@
 import type { Actor, Address, Context, Message } from '../../runtime/actor.ts';
 import { decodeScheduleRecord, type ScheduleRecord } from '../../src/core/delivery/schedule/schedule.ts';
 import { assert } from '../../src/model/assert.ts';
+import { eraseWithinMsOf } from '../../src/model/erasure.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
@@ -116,6 +117,11 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
 
   apply(record: ScheduleRecord): void {
     this.#term.schedule.apply(record);
+    if (record.type === 'repeat') this.#term.repeatedTopics.add(record.topic);
+    if (record.type !== 'moveFinished' && record.type !== 'cancelled') return;
+    const { metadata } = this.#client;
+    const withinMs = eraseWithinMsOf(metadata, metadata.topic(record.topic)) ?? Number.POSITIVE_INFINITY;
+    this.#term.eraseWithinMs = Math.min(this.#term.eraseWithinMs, withinMs);
   }
 
   decode(value: unknown): ScheduleRecord | null {

@@ -38,6 +38,10 @@ export class Term {
   readonly services: SchedulerServices;
   /** The steps of the clock that the schedule has followed. */
   steppedMs = 0;
+  /** The shortest `eraseWithinMs` of the messages that have left since the payloads were last copied forward. */
+  eraseWithinMs = Number.POSITIVE_INFINITY;
+  /** The topics that have had a repeating message in this term. The state log has the contents of those. */
+  readonly repeatedTopics = new Set<TopicId>();
   #ended = false;
 
   constructor(services: SchedulerServices) {

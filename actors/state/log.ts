@@ -12,7 +12,8 @@
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
-import { isRestoring, restoreRefusal } from '../../src/model/backup.ts';
+import { isPinned, isRestoring, restoreRefusal } from '../../src/model/backup.ts';
+import { isRoundDue } from '../../src/model/erasure.ts';
 import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
@@ -39,11 +40,11 @@ export interface StateMachine<Entry> extends Replayed<Entry> {
 
 /**
  * Messages to self. `send`: retry after a full mailbox. `go`: a response timeout or a backoff has elapsed.
- * `subscribe`: watch the metadata again.
+ * `subscribe`: watch the metadata again. `erase`: take a snapshot.
  */
 export type StateLogWake = {
   readonly type: 'stateLog';
-  readonly wake: 'send' | 'go' | 'subscribe';
+  readonly wake: 'send' | 'go' | 'subscribe' | 'erase';
   readonly turn: number;
 };
 export type StateLogMessage = PartitionResponse | Down | MetadataChanged | StateLogWake;
@@ -112,9 +113,12 @@ export class StateLog<Entry> {
   #end: Offset = id(0);
 
   readonly #proposals: StateProposals<Entry>;
-  /** Pending leadership checks, by request number. */
+  /** Pending leadership checks and deletions, by request number. */
   readonly #confirming = new Map<number, Settled>();
   #snapshotFrom: Offset = id(0);
+  /** The log may have records other than its latest snapshot. */
+  #hasHistory = true;
+  #erasedAt = Number.NEGATIVE_INFINITY;
 
   constructor(
     context: Context<StateLogMessage>,
@@ -216,6 +220,20 @@ export class StateLog<Entry> {
       rolls: true,
     });
     this.#proposals.requestSnapshot();
+  }
+
+  /**
+   * Call every `ROUND_MS_MIN`. Takes a snapshot in each round in which the log was written, and so deletes the
+   * earlier records. Each replica of the partition then erases them from its disk.
+   */
+  eraseWithin(ms: number): void {
+    const documents = this.#watchedMetadata?.documents;
+    const now = this.#context.monotonic();
+    if (!this.#hasHistory || !isRoundDue(now - this.#erasedAt, ms)) return;
+    // The partition would refuse the deletion.
+    if (documents !== undefined && isPinned(documents, this.#context.now())) return;
+    this.#erasedAt = now;
+    this.#context.after(0, { type: 'stateLog', wake: 'erase', turn: 0 });
   }
 
   /** Takes a snapshot after the next write. */
@@ -350,6 +368,7 @@ export class StateLog<Entry> {
 
   #woken(message: StateLogWake): void {
     if (message.wake === 'subscribe') this.#subscribe();
+    else if (message.wake === 'erase') this.#snapshotSoon();
     else if (message.turn !== this.#turn) return;
     else if (message.wake === 'send' && this.#outstanding !== null) this.#send(this.#outstanding);
     else if (this.#phase === 'loading' || this.#phase === 'isolated') this.#describe();
@@ -453,6 +472,7 @@ export class StateLog<Entry> {
     this.#phase = phase;
     // Reset proposals first: responses sent by the machine's reset must not wait for discarded records.
     this.#proposals.reset();
+    this.#hasHistory = true;
     this.#machine.reset();
     this.#replay = null;
   }
@@ -537,11 +557,18 @@ export class StateLog<Entry> {
   #appended(baseOffset: Offset): void {
     const { snapshot } = this.#proposals.appended();
     this.#backoffMs = BACKOFF_MS[0];
+    this.#hasHistory = snapshot?.last !== true;
     if (snapshot?.first === true) this.#snapshotFrom = baseOffset;
     if (snapshot?.last === true) this.#trim();
     this.#proposals.settle();
     if (this.#proposals.isSnapshotDue) this.#context.inSteps(this.#snapshot());
     this.flush();
+  }
+
+  #snapshotSoon(): void {
+    if (this.#phase !== 'ready') return;
+    this.#proposals.requestSnapshot();
+    if (this.#proposals.idle) this.#context.inSteps(this.#snapshot());
   }
 
   *#snapshot(): Generator<void> {
@@ -552,7 +579,12 @@ export class StateLog<Entry> {
   /** Deletes the records before the latest snapshot. Best effort: the next snapshot tries again. */
   #trim(): void {
     const request: PartitionRequest = { type: 'trim', request: this.#nextRequest(), offset: this.#snapshotFrom };
-    if (this.#context.send(this.#partition, this.#inEpoch(request)) === 'full')
+    if (this.#context.send(this.#partition, this.#inEpoch(request)) === 'full') {
+      this.#hasHistory = true;
       this.#context.log.warn({ log: this.#name }, 'state log not trimmed: the partition mailbox is full');
+    } else
+      this.#confirming.set(request.request, (refused) => {
+        this.#hasHistory ||= refused !== null;
+      });
   }
 }
