@@ -158,7 +158,9 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
         this.#parts?.appends.verified(message);
         break;
       case 'retentionAnswer':
-        if (this.#state === 'ready') this.#parts?.maintenance.unconsumed?.answered(message);
+        if (this.#state !== 'ready') break;
+        this.#parts?.maintenance.unconsumed?.answered(message);
+        this.#parts?.maintenance.erasure?.queries.answered(message);
         break;
       case 'reclaim':
         if (this.#state === 'ready') this.#parts?.maintenance.reclaim(message.forApp);

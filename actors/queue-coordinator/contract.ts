@@ -5,6 +5,7 @@
 
 import type { Address } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access.ts';
+import type { Holders } from '../../src/model/erasure.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
@@ -68,6 +69,16 @@ export interface RetentionQuery {
   readonly expiredBytes: number;
   /** Records below this offset must go even if they are unconsumed. */
   readonly dropBefore: number;
+  /** Asks instead which of the offsets from `begin` up to `end` are needed. Any replica may send this. */
+  readonly erasure?: ErasureQuery;
+}
+
+export interface ErasureQuery {
+  readonly holders: Holders;
+  /** Otherwise a spilled page holds every offset between its lowest and its highest. */
+  readonly readsPages: boolean;
+  /** The leader epoch of the log that the sender knows, or 0. */
+  readonly epoch: number;
 }
 
 export interface RetentionAnswer {
@@ -77,6 +88,14 @@ export interface RetentionAnswer {
   readonly lowest: number;
   /** The same for what counts against `unconsumedBytesMax`. Absent if that is `lowest`. */
   readonly counted?: number;
+  readonly erasure?: {
+    /** Whether the deciding queue is here, and consumes the log. */
+    readonly isConsumed: boolean;
+    /** The needed offsets below `lowest`, from the query's `begin` on. Null if there are none. */
+    readonly bits: Uint8Array | null;
+    /** Changes with the pages that were not read. 0 if there are none. */
+    readonly unread: number;
+  };
 }
 
 /** Sent to the actor that called `consume`, after the reply. */

@@ -31,6 +31,7 @@ import { type CoordinatorRecord, Engine, type QueueCoordinatorInit } from './eng
 import type { ExtensionFactory } from './extension.ts';
 import { Departure, isCoordinator, isVacant, vacate } from './hand-over/departure.ts';
 import { NOTES_TAKEN, type Note, Notes } from './hand-over/notes.ts';
+import { eraseHistoryInRounds } from './history-eraser.ts';
 import { extensionHost } from './host.ts';
 import { LossGuard } from './loss-guard.ts';
 import { Retention } from './retention.ts';
@@ -302,6 +303,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     engine.pages.refreshStale();
     router.start();
     calls.bindings.start();
+    eraseHistoryInRounds(engine, this.#log);
     for (const extension of engine.extensions.values()) extension.loaded?.();
     // These may have overtaken requests that the predecessor's node has refused.
     if (this.#notes.length > 0) this.#redirectQueued(isClientCall);
@@ -421,10 +423,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
         commit,
       });
     } else
-      retention.answer(message, (lowest, counted) =>
+      retention.answer(message, (answer) =>
         this.#log.whenConfirmed((failure) => {
           if (failure === null)
-            this.#context.reply(from, { type: 'retentionAnswer', request, lowest, counted } satisfies RetentionAnswer);
+            this.#context.reply(from, { type: 'retentionAnswer', request, ...answer } satisfies RetentionAnswer);
         }),
       );
   }

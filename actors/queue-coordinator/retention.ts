@@ -10,13 +10,16 @@ import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { relocatedHeaders } from '../../src/core/delivery/record-decoding.ts';
 import { BatchBuilder, recordBytesMax } from '../../src/model/batch-builder.ts';
+import { eraseWithinMsOf } from '../../src/model/erasure.ts';
 import { listsResults } from '../../src/model/kept-jobs.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gather } from '../messaging/gather.ts';
+import { runTask } from '../messaging/task.ts';
 import { RELOCATION_SETTINGS } from '../partition/contract.ts';
-import type { RetentionQuery } from './contract.ts';
+import type { RetentionAnswer, RetentionQuery } from './contract.ts';
 import type { Engine } from './engine.ts';
+import { HeldRecords } from './held-records.ts';
 
 const RELOCATED_RECORDS_MAX = 2_000;
 const RELOCATED_BYTES = MIB;
@@ -35,7 +38,13 @@ export class Retention {
   }
 
   /** Responds with the lowest needed offset, once the acks and relocations that it reflects are committed. */
-  answer(query: RetentionQuery, respond: (lowest: number, counted: number) => void): void {
+  answer(query: RetentionQuery, respond: (answer: Omit<RetentionAnswer, 'type' | 'request'>) => void): void {
+    if (query.erasure !== undefined) {
+      runTask(new HeldRecords(this.#engine, query, query.erasure).answer(), (erasure) =>
+        this.#engine.whenCommitted(() => respond({ lowest: query.end, erasure })),
+      );
+      return;
+    }
     const { state, mover, client, extensions, spiller, pages } = this.#engine;
     const { log, begin, end, before, dropBefore } = query;
     const expired: LogUsage = { lowest: before, bytes: 0 };
@@ -64,7 +73,9 @@ export class Retention {
     }
     // Copies that are appended but not yet logged are not referenced by anything.
     if (log === RELOCATION_LOG) lowest = spiller.relocating ? 0 : Math.min(lowest, spiller.unreferencedFrom);
-    this.#engine.whenCommitted(() => respond(lowest, counted));
+    this.#engine.whenCommitted(() => respond({ lowest, counted }));
+    // Copies in the relocation log would not be erased.
+    if (eraseWithinMsOf(client.metadata, topic) !== undefined) return;
     if (!spiller.relocating && expired.bytes > 0 && 2 * expired.bytes < query.expiredBytes)
       this.#relocate({ log, before });
   }

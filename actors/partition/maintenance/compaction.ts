@@ -23,6 +23,7 @@ import {
   planCompaction,
   replaceGroup,
 } from '../../../src/core/log/compaction/plan.ts';
+import type { ErasureRule } from '../../../src/core/log/compaction/sieve.ts';
 import { ENTRY_BYTES } from '../../../src/core/log/format/entry.ts';
 import { floorBlock } from '../../../src/core/log/partition/chunk.ts';
 import type { Flushing } from '../../../src/core/log/partition/flushing.ts';
@@ -59,10 +60,21 @@ const TABLE_BYTES_MIN = 64 * KIB;
 /** The pause after a pass whose map was too small for all dirty records. */
 const NEXT_PASS_MS = 500;
 
+const NO_TABLE = new Uint8Array(0);
+
+/** The rewrite of one group for erasure.ts. */
+interface Erasure {
+  readonly rule: ErasureRule;
+  replacement?: Segment;
+  done(replacement: Segment | undefined): void;
+}
+
 /** State of one compaction pass. */
 interface Run {
   readonly plan: CompactionPlan;
-  readonly table: Lease;
+  /** Null for an erasure. */
+  readonly table: Lease | null;
+  readonly erasure?: Erasure;
   readonly output: Lease;
   keys: number;
   /** The offset map covers records below this offset. */
@@ -111,6 +123,15 @@ export class PartitionCompaction {
     return !this.#busy;
   }
 
+  get isStopped(): boolean {
+    return this.#stopped;
+  }
+
+  get mayRewrite(): boolean {
+    const { flushing, keepsRecords } = this.#parts;
+    return !this.#busy && !this.#stopped && this.#swept && flushing.settled && !keepsRecords() && !this.isPostponed?.();
+  }
+
   /** Ends the current run after its present step and prevents new runs. */
   stop(): void {
     this.#stopped = true;
@@ -151,22 +172,69 @@ export class PartitionCompaction {
       this.#snapshot(plan);
       return;
     }
+    this.#whenUnlocked(() => {
+      this.runIfDue();
+      if (!this.#busy) lock.leave(this);
+    });
+  }
+
+  /** Replaces the group with one segment that lacks the rule's records, once the shard's earlier compactions have ended. */
+  erase(group: readonly Segment[], rule: ErasureRule, done: Erasure['done']): void {
+    const { log, lock, writer } = this.#parts;
+    if (this.#awaitsLock) done(undefined);
+    else if (!lock.enter(this)) this.#whenUnlocked(() => this.erase(group, rule, done));
+    else {
+      const output = this.mayRewrite && isGroupIntact(log, group) ? this.#context.lease(OUTPUT_BYTES) : null;
+      if (output === null) {
+        if (!this.#busy) lock.leave(this);
+        done(undefined);
+        return;
+      }
+      const plan = { from: log.logStartOffset, segments: group };
+      const run: Run = { plan, table: null, erasure: { rule, done }, output, to: plan.from, ...INITIAL_PROGRESS };
+      this.#busy = true;
+      writer.snapshot((written) => {
+        if (written) this.#writeGroup(run, group, () => this.#end(run));
+        else this.#failed(run, 'failed to write the producer snapshot', null);
+      });
+    }
+  }
+
+  /** Filters one piece without writing it. Calls back with the result and the next offset, or with null after a failure. */
+  tryOut(segment: Segment, offset: Offset, rule: ErasureRule, done: (found: [Filtered, Offset] | null) => void): void {
+    const { reader } = this.#parts;
+    if (this.#stopped) done(null);
+    else
+      reader.piece(segment, offset, PIECE_BYTES, (piece) => {
+        if (piece === null) return done(null);
+        const input = { ...this.#inputOf(piece, [segment]), tombstonesMayGo: false, erasure: rule };
+        const next = piece.segmentIndex.entry(piece.plan.to - 1).next;
+        this.#context.run('filterSegment', input, (error, result) =>
+          resume(() => {
+            piece.lease.release();
+            const filtered = result as Filtered;
+            if (error !== null || this.#noteDamage(filtered.bad, input.entries)) done(null);
+            else this.#later(() => done([filtered, next]));
+          }),
+        );
+      });
+  }
+
+  #whenUnlocked(then: () => void): void {
     this.#awaitsLock = true;
     this.#context.when<void>(
-      (wake) => lock.wait(this, wake),
+      (wake) => this.#parts.lock.wait(this, wake),
       () =>
         resume(() => {
           this.#awaitsLock = false;
-          this.runIfDue();
-          if (!this.#busy) lock.leave(this);
+          then();
         }),
     );
   }
 
   #plan(): CompactionPlan | null {
-    const { log, flushing, producers, keepsRecords } = this.#parts;
-    if (this.#busy || this.#stopped || !this.#swept || !flushing.settled) return null;
-    if (keepsRecords() || this.isPostponed?.()) return null;
+    const { log, producers } = this.#parts;
+    if (!this.mayRewrite) return null;
     const now = this.#context.time.retentionTime(
       Math.max(log.settings.tombstoneRetentionMs, log.settings.compactionLagMsMin),
     );
@@ -174,10 +242,11 @@ export class PartitionCompaction {
   }
 
   #end(run: Run | null): void {
-    run?.table.release();
+    run?.table?.release();
     run?.output.release();
     this.#busy = false;
     this.#parts.lock.leave(this);
+    run?.erasure?.done(run.erasure.replacement);
   }
 
   #failed(run: Run | null, what: string, error: DiskError | string | null): void {
@@ -248,7 +317,7 @@ export class PartitionCompaction {
     const piece: KeysPiece = {
       entries,
       bytes,
-      table: run.table.bytes,
+      table: run.table?.bytes ?? NO_TABLE,
       count: run.keys,
       from: run.to,
       aborted: this.#abortedIn(plan, segmentIndex),
@@ -272,9 +341,13 @@ export class PartitionCompaction {
   }
 
   #foundDamage(run: Run, bad: readonly number[], entries: Uint8Array): boolean {
+    if (this.#noteDamage(bad, entries)) this.#failed(run, 'records are damaged', null);
+    return bad.length > 0;
+  }
+
+  #noteDamage(bad: readonly number[], entries: Uint8Array): boolean {
     for (const index of bad)
       this.#parts.reader.noteDamage(entries, index, 'compaction found that the segment does not match its index');
-    if (bad.length > 0) this.#failed(run, 'records are damaged', null);
     return bad.length > 0;
   }
 
@@ -333,36 +406,49 @@ export class PartitionCompaction {
       });
   }
 
-  #filter(rewriting: Rewriting, { segmentIndex, plan, bytes, lease }: Piece, done: () => void): void {
-    const { run, group, output } = rewriting;
+  /** The job's input for the first piece of a run that has no table. */
+  #inputOf({ segmentIndex, plan, bytes }: Piece, group: readonly Segment[]): FilterPiece {
     const { log, producers } = this.#parts;
     const { partition, settings } = log;
     const end = (group.at(-1) as Segment).end;
     const entries = segmentIndex.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
     const next = segmentIndex.entry(plan.to - 1).next;
-    const piece: FilterPiece = {
+    return {
       entries,
       bytes,
-      table: run.table.bytes,
+      table: NO_TABLE,
       aborted: this.#abortedIn(plan, segmentIndex),
       partition,
       segment: (group[0] as Segment).base,
-      position: output.bytes,
+      position: 0,
       end,
       now: this.#context.now(),
       expiryTime: this.#context.time.expiryTime(settings.tombstoneRetentionMs),
       tombstoneRetentionMs: settings.tombstoneRetentionMs,
       tombstonesMayGo: !hasDamageBefore(log, end),
+      open: [],
+      afterUndecodable: false,
+      last: producers.latestBatchOffsets(segmentIndex.entry(plan.from).base, next),
+    };
+  }
+
+  #filter(rewriting: Rewriting, read: Piece, done: () => void): void {
+    const { run, group, output } = rewriting;
+    const next = read.segmentIndex.entry(read.plan.to - 1).next;
+    const piece: FilterPiece = {
+      ...this.#inputOf(read, group),
+      table: run.table?.bytes ?? NO_TABLE,
+      position: output.bytes,
       open: run.open,
       afterUndecodable: run.sealed,
-      last: producers.latestBatchOffsets(segmentIndex.entry(plan.from).base, next),
+      ...(run.erasure && { tombstonesMayGo: false, erasure: run.erasure.rule }),
     };
     this.#context.run('filterSegment', piece, (error, result) =>
       resume(() => {
-        lease.release();
+        read.lease.release();
         const filtered = result as Filtered;
         if (error !== null) this.#abort(rewriting, 'a segment could not be filtered', error);
-        else if (filtered.bad.length > 0) output.discard(() => this.#foundDamage(run, filtered.bad, entries));
+        else if (filtered.bad.length > 0) output.discard(() => this.#foundDamage(run, filtered.bad, piece.entries));
         else this.#add(rewriting, filtered, () => this.#later(() => this.#nextPiece(rewriting, next, done)));
       }),
     );
@@ -431,7 +517,8 @@ export class PartitionCompaction {
       const raised = Math.min(log.purgedTo + 1, log.highWatermark);
       log.purgedTo = Math.max(log.purgedTo, raised, (group.at(-1) as Segment).end) as Offset;
     }
-    replaceGroup(log, group, { generation, bytes, entries, maxTimestamp, tombstonesUntil });
+    const replacement = replaceGroup(log, group, { generation, bytes, entries, maxTimestamp, tombstonesUntil });
+    if (run.erasure !== undefined) run.erasure.replacement = replacement;
     forget(group);
     done();
   }

@@ -18,8 +18,11 @@ import { isSealed, type Segment } from '../../../src/core/log/partition/segment.
 import type { Producers } from '../../../src/core/log/producers/producers.ts';
 import { APP_DOCUMENTS, storageRefusal } from '../../../src/model/app.ts';
 import { isPinned, isRestoring } from '../../../src/model/backup.ts';
+import { mayBeErased } from '../../../src/model/erasure.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
+import { COPIED_LOGS } from '../../../src/model/mirror/state.ts';
+import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import { isCompacted, mayExpire, segmentMsOf, type TopicSettings } from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
@@ -28,6 +31,7 @@ import type { ReadHandler } from '../read/read-handler.ts';
 import type { MirrorGuard } from '../write/mirror-guard.ts';
 import type { PartitionWriter } from '../write/writer.ts';
 import { PartitionCompaction } from './compaction.ts';
+import { PartitionErasure } from './erasure.ts';
 import { KeyIndexNotifier } from './key-index-notifier.ts';
 import { PartitionScrub } from './scrub.ts';
 import { UnconsumedRetention } from './unconsumed.ts';
@@ -68,6 +72,8 @@ export class PartitionMaintenance {
   readonly compaction: PartitionCompaction;
   /** Created when the topic first has `keepUnconsumed`. */
   unconsumed: UnconsumedRetention | null = null;
+  /** Created once the log may have records to erase. */
+  erasure: PartitionErasure | null = null;
   /** Whether retention deletes records. A follower adopts its leader's log start offset instead. */
   expires: boolean;
   readonly #context: Context<Continuation>;
@@ -104,12 +110,36 @@ export class PartitionMaintenance {
 
   begin(): void {
     this.used();
+    this.#prepareErasure();
     this.#retainLater();
   }
 
   /** Applies changed settings now, and not at the check that the old ones have scheduled. */
   reconfigured(before: TopicSettings): void {
+    this.#prepareErasure();
     if (CHECKED_SETTINGS.some((name) => before[name] !== this.#parts.log.settings[name])) this.#check();
+  }
+
+  #prepareErasure(): void {
+    const { log, identity, init } = this.#parts;
+    if (this.erasure !== null || log.inMemory) return;
+    const name = identity === null ? '' : (init.metadata.topic(identity.topic)?.name ?? null);
+    const holdsCopies = COPIED_LOGS.includes(log.partition) && log.partition !== RELOCATION_LOG;
+    // The name is unknown while the metadata cache restarts.
+    if (!holdsCopies && name !== null && (identity === null || !mayBeErased({ name, settings: log.settings }))) return;
+    this.erasure = new PartitionErasure(this.#context, {
+      ...this.#parts,
+      compaction: this.compaction,
+      deleteBefore: (offset) => {
+        if (this.expires && !this.#keepsRecords) this.advanceLogStart(offset);
+      },
+    });
+  }
+
+  /** Whole segments of reports cannot expire, because some reports may belong to unfinished jobs. */
+  get #hasReports(): boolean {
+    this.#prepareErasure();
+    return this.erasure?.policy?.holders?.ofReports === true;
   }
 
   /** Set while the topic's app may store no more. Every append asks, so it is kept until the apps change. */
@@ -256,7 +286,7 @@ export class PartitionMaintenance {
     const { log, mirror } = this.#parts;
     // A mirrored log starts where its source does.
     const { time } = this.#context;
-    const expires = this.expires && !log.settings.keepUnconsumed && !mirror.isReadOnly;
+    const expires = !this.#hasReports && this.expires && !log.settings.keepUnconsumed && !mirror.isReadOnly;
     this.#forget(retain(log, time.now(), expires, (limitMs) => time.retentionTime(limitMs)));
     this.unconsumed?.request();
     this.#segmentsSeen = log.segments.length;
@@ -277,7 +307,8 @@ export class PartitionMaintenance {
       identity,
       metadata: init.metadata,
       deleteBefore: (offset) => {
-        if (this.expires && mayExpire(log.settings) && !this.#keepsRecords && !this.#parts.mirror.isReadOnly)
+        const isKept = this.#keepsRecords || this.#parts.mirror.isReadOnly || this.#hasReports;
+        if (this.expires && mayExpire(log.settings) && !isKept)
           this.#forget(removeBefore(log, Math.min(offset, uploadedTo(log))));
         this.#segmentsSeen = log.segments.length;
       },

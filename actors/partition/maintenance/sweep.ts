@@ -25,7 +25,10 @@ export function sweep(
     if (name === SPARE_NAME) return true;
     if (isKeyIndexFile(name)) return log.settings.keyIndex !== true;
     const segment = parseSegmentName(name.replace(/\.new$/, ''));
-    return segment !== null && segment.base < last && !named.has(`${segment.base} ${segment.generation}`);
+    if (segment === null || named.has(`${segment.base} ${segment.generation}`)) return false;
+    // Erasure leaves the input or the output of a rewrite in the middle.
+    const covering = log.segments.find(({ base, end }) => base <= segment.base && segment.base < end);
+    return segment.base < last || (covering !== undefined && covering.generation !== segment.generation);
   };
   context.disk.list(folder, (error, entries) =>
     resume(() => {

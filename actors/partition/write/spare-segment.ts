@@ -2,7 +2,7 @@
  * Recycles a deleted segment's file for the next segment. Durable writes to allocated space take about half as long,
  * because the file system has no metadata to update. Stale bytes past the new segment's end remain, since truncating
  * could race with writes. A partition keeps at most one spare. Compacted logs keep none, because their removed segments
- * may still be read. Nor does the catalog's log, whose removed segments may hold secrets.
+ * may still be read. Nor do the catalog's log and erased logs, whose removed segments must leave the disk.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import { sparePath } from '../../../src/core/log/format/paths.ts';
@@ -37,7 +37,8 @@ export class SpareSegment {
   /** Keeps the unreferenced file at `path` as the spare, or deletes it. */
   keep(path: string, isWanted: boolean): void {
     const { disk } = this.#context;
-    const mayKeep = !isCompacted(this.#log.settings) && this.#log.partition !== CATALOG_PARTITION;
+    const mayKeep =
+      !isCompacted(this.#log.settings) && !this.#log.isErased && this.#log.partition !== CATALOG_PARTITION;
     if (!isWanted || !mayKeep || this.#busy || this.#from !== null) {
       disk.remove(path, IGNORE_RESULT);
       return;
@@ -70,6 +71,7 @@ export class SpareSegment {
 
   /** Renames the spare, if any, to `path` for a segment that has no file yet. Always calls `done`. */
   give(segment: Segment, path: string, done: () => void): void {
+    if (this.#log.isErased) this.drop();
     if (this.#from === null || segment.base < this.#from) {
       done();
       return;

@@ -12,6 +12,7 @@ import { Records } from '../../../src/model/record.ts';
 import { type PartitionReply, RETRY_MS } from '../../delivery/broker-client.ts';
 import type { Waiter } from '../../delivery/record-reader.ts';
 import { type Task, wait } from '../../messaging/task.ts';
+import type { StateCodec } from '../../state/record.ts';
 import { type BacklogOwner, hasReplicas } from './owner.ts';
 
 type Owner = BacklogOwner & { readonly spiller: { readonly lags: boolean; readonly isFailing: boolean } };
@@ -34,6 +35,26 @@ interface Load {
 
 const READS_MAX = 4;
 const RETRY_MS_MAX = 5_000;
+
+/** Null if the batches do not have the page's record at this offset. */
+export function piecesIn(
+  bytes: Uint8Array,
+  offset: number,
+  queue: number,
+  page: Page,
+  codec: StateCodec,
+): readonly StoredPiece[] | null {
+  for (const batch of batchesIn(bytes)) {
+    const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+    while (!records.control && records.next()) {
+      // A relocated message has a header. One can have this offset only if all replicas have lost the page.
+      if (records.offset !== offset || records.value === null || records.sharedHeaders.length > 0) continue;
+      const [owner, position, pieces] = codec.decode(new Uint8Array(records.value)) as PageRecord;
+      if (owner === queue && position === page.position) return page.unfold(pieces);
+    }
+  }
+  return null;
+}
 
 export class PageLoader {
   readonly #owner: Owner;
@@ -178,15 +199,8 @@ export class PageLoader {
       if (hasReplicas(this.#owner) || (code !== 'DATA_DAMAGED' && code !== 'OFFSET_OUT_OF_RANGE')) return null;
     } else {
       if (response.next <= offset) return null;
-      for (const batch of batchesIn(response.bytes)) {
-        const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
-        while (!records.control && records.next()) {
-          // A relocated message has a header. One can have this offset only if all replicas have lost the page.
-          if (records.offset !== offset || records.value === null || records.sharedHeaders.length > 0) continue;
-          const [owner, position, pieces] = init.codec.decode(new Uint8Array(records.value)) as PageRecord;
-          if (owner === queue.id && position === page.position) return page.unfold(pieces);
-        }
-      }
+      const pieces = piecesIn(response.bytes, offset, queue.id, page, init.codec);
+      if (pieces !== null) return pieces;
     }
     if (offset !== page.copyOffset) {
       client.context.log.warn({ queue: queue.ref, offset }, 'an index page is damaged; reading its copy');

@@ -19,7 +19,7 @@ import type { Codecs } from '../../../model/batch-policy.ts';
 import { writeInt16, writeInt32, writeInt64 } from '../../../model/bytes.ts';
 import type { Crc32c } from '../../../model/crc.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../../model/limits.ts';
-import { skipNullable } from '../../../model/record.ts';
+import { Records, skipNullable } from '../../../model/record.ts';
 import { VarintReader, varintBytes, writeVarint } from '../../../model/varint.ts';
 
 /** Most that a record can grow when its timestamp delta is re-encoded, including its length prefix. */
@@ -46,6 +46,10 @@ export class OpenBatch {
 
   get bodyBytes(): number {
     return this.#body.length;
+  }
+
+  records(): Records {
+    return new Records(this.header, this.#body);
   }
 
   /** Returns null if the records cannot be decompressed or do not match the header. */

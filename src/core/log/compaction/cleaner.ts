@@ -31,6 +31,7 @@ import { COMPACTED_FLAG, ENTRY_BYTES, INDEX_SEED, writeEntry } from '../format/e
 import { type ScanPiece, scanPiece } from '../inspect/checksum-scan.ts';
 import { OpenBatch, type RawRecord, rewriteBatch } from './batch-filter.ts';
 import { type HashKey, keysMax, OffsetMap } from './offset-map.ts';
+import { type ErasureRule, emptySurvey, type Survey, sieve } from './sieve.ts';
 
 /** Functions supplied by the job thread. */
 export interface CompactionTools extends Codecs {
@@ -104,6 +105,8 @@ export interface FilterPiece extends ScanPiece {
   readonly afterUndecodable: boolean;
   /** Base offsets of each producer's latest batches. Their headers are kept so that producer state can be rebuilt. */
   readonly last: readonly number[];
+  /** Takes the place of the table. */
+  readonly erasure?: ErasureRule | undefined;
 }
 export interface Filtered {
   /** Whether tombstones or transaction markers may have been removed. */
@@ -123,6 +126,8 @@ export interface Filtered {
   readonly afterUndecodable: boolean;
   /** Offsets of the removed transaction markers. */
   readonly markers: readonly number[];
+  /** Only for an erasure. */
+  readonly survey?: Survey;
 }
 
 export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtered {
@@ -135,16 +140,21 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
   let tombstonesUntil = -1;
   let removed = 0;
   let purged = false;
+  const survey = emptySurvey();
   for (const batch of bad.length > 0 ? [] : batchesOf(piece.bytes)) {
     const isMarker = !isData(batch);
     const opened = OpenBatch.open(batch, tools);
     sealed ||= opened === null;
+    if (opened === null) survey.firstOffset = Math.min(survey.firstOffset, readBaseOffset(batch));
     const effective = sealed ? { ...piece, tombstonesMayGo: false } : piece;
-    const filter = (one: OpenBatch): FilteredBatch =>
-      isMarker ? filterMarker(one, effective, open, tools) : filterBatch(one, effective, table, tools);
+    const filter = (one: OpenBatch): FilteredBatch => {
+      if (isMarker) return filterMarker(one, effective, open, tools);
+      if (piece.erasure === undefined) return filterBatch(one, effective, table, tools);
+      return eraseFrom(one, sieve(one, piece.partition, piece.erasure, survey), piece, tools);
+    };
     const filtered = opened === null ? { batch, until: -1, removed: 0 } : filter(opened);
     removed += filtered.removed;
-    purged ||= filtered.removed > 0 && hasExpired(batch, piece.expiryTime ?? piece.now);
+    purged ||= filtered.removed > 0 && piece.erasure === undefined && hasExpired(batch, piece.expiryTime ?? piece.now);
     if (filtered.until >= 0 && !sealed)
       tombstonesUntil = tombstonesUntil < 0 ? filtered.until : Math.min(tombstonesUntil, filtered.until);
     if (filtered.batch === null && isMarker) markers.push(readBaseOffset(batch));
@@ -161,6 +171,7 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
     purged,
     afterUndecodable: sealed,
     markers,
+    ...(piece.erasure && { survey }),
   };
 }
 
@@ -185,8 +196,7 @@ function filterMarker(marker: OpenBatch, piece: FilterPiece, open: Set<number>, 
   const batch = marker.header;
   const untouched = { batch, until: -1, removed: 0 };
   const isEmpty = !open.delete(readProducerId(batch));
-  const stays = readNextOffset(batch) === piece.end || piece.last.includes(readBaseOffset(batch));
-  if (!isEmpty || stays || !piece.tombstonesMayGo || readMarker(batch) === null) return untouched;
+  if (!isEmpty || keepsHeader(batch, piece) || !piece.tombstonesMayGo || readMarker(batch) === null) return untouched;
   const until = readBaseTimestamp(batch);
   const hadHorizon = (readAttributes(batch) & DELETE_HORIZON_FLAG) !== 0;
   if (hadHorizon)
@@ -208,13 +218,28 @@ function filterBatch(open: OpenBatch, piece: FilterPiece, table: OffsetMap, tool
   const hadHorizon = (attributes & DELETE_HORIZON_FLAG) !== 0;
   const horizon = !hadHorizon && filter.tombstones > 0 && filter.allNoted ? horizonOf(piece) : -1;
   const until = filter.tombstones === 0 ? -1 : hadHorizon ? readBaseTimestamp(batch) : horizon;
-  const isEnd = readNextOffset(batch) === piece.end || piece.last.includes(readBaseOffset(batch));
-  if (filter.kept === 0 && !isEnd) return { batch: null, until, removed: filter.removed };
+  if (filter.kept === 0 && !keepsHeader(batch, piece)) return { batch: null, until, removed: filter.removed };
   if (filter.removed === 0 && horizon < 0) return { batch, until, removed: 0 };
   let index = 0;
   const stays = (): boolean => filter.verdicts[index++] === true;
   return { batch: rewriteBatch(open, { stays, horizon }, tools, tools.crc32c), until, removed: filter.removed };
 }
+
+function eraseFrom(
+  open: OpenBatch,
+  verdicts: readonly boolean[],
+  piece: FilterPiece,
+  tools: CompactionTools,
+): FilteredBatch {
+  const removed = verdicts.filter((stays) => !stays).length;
+  if (removed === verdicts.length && !keepsHeader(open.header, piece)) return { batch: null, until: -1, removed };
+  let index = 0;
+  const change = { stays: (): boolean => verdicts[index++] !== false, horizon: -1 };
+  return { batch: removed === 0 ? open.header : rewriteBatch(open, change, tools, tools.crc32c), until: -1, removed };
+}
+
+const keepsHeader = (batch: Uint8Array, { end, last }: FilterPiece): boolean =>
+  readNextOffset(batch) === end || last.includes(readBaseOffset(batch));
 
 /** Decides which records of one batch are retained. */
 class RecordFilter {

@@ -62,7 +62,13 @@ export function hasDamageBefore(log: PartitionLog, offset: Offset): boolean {
 }
 
 /** Groups adjacent segments that fit into one even if no record is removed. Damaged segments are left out. */
-export function groupsOf(log: PartitionLog, segments: readonly Segment[], to: Offset): Segment[][] {
+export function groupsOf(
+  log: PartitionLog,
+  segments: readonly Segment[],
+  to: Offset,
+  bytesMax = Infinity,
+): Segment[][] {
+  const fitting = Math.min(bytesMax, log.settings.segmentBytes);
   const groups: Segment[][] = [];
   let bytes = 0;
   let entries = 0;
@@ -73,7 +79,7 @@ export function groupsOf(log: PartitionLog, segments: readonly Segment[], to: Of
     bytes += segment.bytes;
     entries += segment.entries;
     if (!isIntact) open = false;
-    else if (open && bytes <= log.settings.segmentBytes && entries <= SEGMENT_ENTRIES_MAX) groups.at(-1)?.push(segment);
+    else if (open && bytes <= fitting && entries <= SEGMENT_ENTRIES_MAX) groups.at(-1)?.push(segment);
     else {
       groups.push([segment]);
       ({ bytes, entries } = segment);
@@ -103,7 +109,7 @@ export function isGroupIntact(log: PartitionLog, group: readonly Segment[]): boo
 }
 
 /** Switches readers to the compacted segment, which must already be on disk. */
-export function replaceGroup(log: PartitionLog, group: readonly Segment[], compacted: Compacted): void {
+export function replaceGroup(log: PartitionLog, group: readonly Segment[], compacted: Compacted): Segment {
   const [first, last] = [group[0] as Segment, group.at(-1) as Segment];
   const { base, openedAt } = first;
   // The output does not show when its batches were appended, so it inherits the age of its youngest input.
@@ -112,4 +118,5 @@ export function replaceGroup(log: PartitionLog, group: readonly Segment[], compa
   log.segments.splice(log.segments.indexOf(first), group.length, segment);
   // Cached chunks still hold the uncompacted bytes.
   while (log.chunks[0] !== undefined && log.chunks[0].segment.base <= last.base) log.dropFirstChunk();
+  return segment;
 }

@@ -97,6 +97,8 @@ export class PartitionLog {
   packedBase = 0 as Offset;
   packedFrom = 0;
   packedIn = 0;
+  /** Set once records may be erased from the log. Its files are then never recycled. */
+  isErased = false;
   /** Whether a producer state file exists. */
   keepsProducers = false;
   /**

@@ -1,0 +1,55 @@
+/** The cleaner's filter for erasure. It runs in a job thread, and also describes the records that remain. */
+import { parseReportId } from '../../../model/job.ts';
+import { headerText, PROPERTY } from '../../../model/properties.ts';
+import type { OpenBatch } from './batch-filter.ts';
+import { cover, type HeldOffsets, isHeld, type OffsetRange } from './held-offsets.ts';
+
+/** A record is erased if any of the first three fields says so. */
+export interface ErasureRule {
+  /** The records below this offset are deleted. */
+  readonly begin: number;
+  /** The records with an earlier timestamp have expired. */
+  readonly since: number;
+  readonly held: HeldOffsets | null;
+  /** `held` has the offsets of jobs, and the records are reports on them. */
+  readonly ofReports: boolean;
+}
+
+export const KEEP_ALL: ErasureRule = { begin: 0, since: 0, held: null, ofReports: false };
+
+/** What decides about the remaining records. The numbers are infinite if there are none. */
+export interface Survey {
+  firstOffset: number;
+  oldestTimestamp: number;
+  /** The offsets that keep the records, by window. */
+  readonly ranges: Map<string, OffsetRange>;
+}
+
+export const emptySurvey = (): Survey => ({ firstOffset: Infinity, oldestTimestamp: Infinity, ranges: new Map() });
+
+export function addSurvey(total: Survey, { firstOffset, oldestTimestamp, ranges }: Survey): void {
+  total.firstOffset = Math.min(total.firstOffset, firstOffset);
+  total.oldestTimestamp = Math.min(total.oldestTimestamp, oldestTimestamp);
+  for (const range of ranges.values()) cover(total.ranges, range);
+}
+
+/** Returns whether each record stays, and adds those that do to the survey. */
+export function sieve(batch: OpenBatch, partition: number, rule: ErasureRule, survey: Survey): boolean[] {
+  const { begin, since, held, ofReports } = rule;
+  const verdicts: boolean[] = [];
+  for (const records = batch.records(); records.next(); ) {
+    const { offset, timestamp } = records;
+    // Any other record among the reports belongs to no job. The offset 0 of the catalog's log stands for that.
+    const [log, logOffset] = ofReports
+      ? (parseReportId(headerText(records.headers, PROPERTY.messageId) ?? '') ?? [0, 0])
+      : [partition, offset];
+    const isExpired = timestamp >= 0 && timestamp < since;
+    const stays = offset >= begin && !isExpired && (held === null || isHeld(held, log, logOffset));
+    verdicts.push(stays);
+    if (!stays) continue;
+    survey.firstOffset = Math.min(survey.firstOffset, offset);
+    if (timestamp >= 0) survey.oldestTimestamp = Math.min(survey.oldestTimestamp, timestamp);
+    cover(survey.ranges, { log, from: logOffset, before: logOffset + 1 });
+  }
+  return verdicts;
+}
