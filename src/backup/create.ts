@@ -6,6 +6,7 @@ import { CallboardError } from '../client/index.ts';
 import type { PortableRecord } from '../core/catalog/restore-checks.ts';
 import { PIN_MS } from '../model/backup.ts';
 import { batchesIn, hasValidCrc, readBaseOffset, readNextOffset, readRecordCount } from '../model/batch.ts';
+import { eraseWithinMsOf } from '../model/erasure.ts';
 import { supports } from '../model/features.ts';
 import { id as brand } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
@@ -115,6 +116,10 @@ class Creation {
     const topics = new Map(topicsOf(cut.metadata as PortableRecord[]).map((topic) => [topic.id, topic]));
     const earlier = new Map(this.#previous?.logs.map((log) => [log.log, log]));
     if (this.#previous?.cluster !== cut.cluster) earlier.clear();
+    const byName = new Map<unknown, Topic>([...topics.values()].map((topic) => [topic.name, topic]));
+    // Reused pieces would carry erased records into every later backup.
+    const isErased = ({ topic }: CutLog): boolean =>
+      eraseWithinMsOf({ topic: (name) => byName.get(name) }, topics.get(topic)) !== undefined;
     const excluded = this.#exclude(topics);
     const included = cut.logs.filter(({ topic }) => topic === 0 || topics.has(topic));
     job.progress.begin(
@@ -122,7 +127,12 @@ class Creation {
       included.reduce((sum, { begin, end }) => sum + end - begin, 0),
     );
     const logs = await inParallel(included, job.signal, (log, signal) =>
-      this.#copyUnlessDeleted({ ...job, signal }, log, topics.get(log.topic), earlier.get(log.log)),
+      this.#copyUnlessDeleted(
+        { ...job, signal },
+        log,
+        topics.get(log.topic),
+        isErased(log) ? undefined : earlier.get(log.log),
+      ),
     );
     for (const { id, name, settings } of topics.values())
       if (this.#deleted.has(id)) this.#notes.push(`topic ${name}: left out, because it was deleted during the backup`);

@@ -32,11 +32,11 @@ const side = (name: string, log: Log, begin: number) => ({
 function compare(
   local: Log,
   source: Log,
-  { isCompacted = false, isPromoted = false, begins = [0, 0] } = {},
+  { isCompacted = false, isPromoted = false, isErased = false, begins = [0, 0] } = {},
 ): Comparison {
   let outcome: Comparison | undefined;
   const digestRecords = isCompacted ? (bytes: Uint8Array) => now(digestsOf(bytes, decompress, crc32c)) : null;
-  const rules = { digestRecords, isPromoted, limit: Math.min(local.length, source.length) };
+  const rules = { digestRecords, isPromoted, isErased, limit: Math.min(local.length, source.length) };
   runTask(compareLogs(side('here', local, begins[0] ?? 0), side('there', source, begins[1] ?? 0), rules), (result) => {
     outcome = result;
   });
@@ -65,6 +65,12 @@ test('records below either start are not compared', (t) => {
 
 test('a value whose tombstone the mirror has missed is a difference', (t) => {
   t.like(compare(['a=1', null, 'b=1'], [null, null, 'b=1'], { isCompacted: true }), { difference: { offset: 0 } });
+});
+
+test('a record that one side has erased is no difference, but a changed one is', (t) => {
+  const rules = { isCompacted: true, isErased: true };
+  t.like(compare(['a=1', 'b=1', 'c=1'], ['a=1', null, 'c=1'], rules), { records: 2, difference: null });
+  t.like(compare(['a=1', 'b=1', 'c=1'], ['a=1', null, 'c=2'], rules), { difference: { offset: 2 } });
 });
 
 test('logs that are compacted to different offsets are equal', (t) => {

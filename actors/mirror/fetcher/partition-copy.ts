@@ -4,6 +4,7 @@ import { type Anchor, hasDiverged, lastAnchorIn, toCopyable } from '../../../src
 import { assert } from '../../../src/model/assert.ts';
 import { readBaseOffset } from '../../../src/model/batch.ts';
 import { type BatchRange, checkContinuation, RANGE_OFFSETS_MAX } from '../../../src/model/batch-range.ts';
+import { mayHaveGaps } from '../../../src/model/erasure.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
 import type { MirrorCause, MirrorProblem, Skipped } from '../../../src/model/mirror/reports.ts';
@@ -156,7 +157,12 @@ export class PartitionCopy {
   #contradicts(anchor: Anchor | null, range: BatchRange): boolean {
     if (range.bytes.length === 0) return false;
     if (anchor === null || this.#isChecked) return checkContinuation(range, range.start) !== null;
-    return hasDiverged(anchor, range.start, range.bytes, isCompacted(this.topic.settings));
+    return hasDiverged(
+      anchor,
+      range.start,
+      range.bytes,
+      isCompacted(this.topic.settings) || mayHaveGaps(this.#host.metadata, this.topic),
+    );
   }
 
   get #maySkip(): boolean {

@@ -15,6 +15,8 @@ export interface ComparedLog {
 export interface ComparisonRules {
   /** Set for a compacted topic. */
   readonly digestRecords: ((bytes: Uint8Array) => Task<RecordDigests>) | null;
+  /** Either side may have erased any record. Needs `digestRecords`. */
+  readonly isErased?: boolean;
   /** Offsets from here on are not compared. */
   readonly limit: number;
   /** The local log may have records of its own after the last one that the source has. */
@@ -99,7 +101,7 @@ export function* compareLogs(localLog: ComparedLog, sourceLog: ComparedLog, rule
       : [source, local, theirs];
     side.take();
     unmatched.delete(key ?? -1);
-    if (offset < other.begin) continue;
+    if (offset < other.begin || rules.isErased) continue;
     const difference = { offset, message: `only ${side.name} has the record` };
     if (rules.digestRecords === null) return { records, matchedTo, difference };
     if (key !== undefined && !isTombstone && unmatched.size < UNMATCHED_KEYS_MAX) unmatched.set(key, difference);

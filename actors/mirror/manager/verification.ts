@@ -1,6 +1,7 @@
 /** Compares mirrored topics with their source. */
 import { toCopyable } from '../../../src/core/mirror/batches.ts';
 import type { RecordDigests } from '../../../src/core/mirror/digests.ts';
+import { mayHaveGaps } from '../../../src/model/erasure.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { VerifiedTopic } from '../../../src/model/mirror/reports.ts';
@@ -109,11 +110,14 @@ export function* comparePartition(
   };
   const { begin, end } = yield* retrying(host, () => measure(host, log), isRetryable);
   const sourceEnd = yield* source.offset('end');
+  const isErased = mayHaveGaps(host.metadata, topic);
   const comparison = yield* compareLogs(local, source, {
-    digestRecords: isCompacted(topic.settings)
-      ? (bytes) => retrying(host, () => host.job<RecordDigests>('digestRecords', new Uint8Array(bytes)))
-      : null,
+    digestRecords:
+      isCompacted(topic.settings) || isErased
+        ? (bytes) => retrying(host, () => host.job<RecordDigests>('digestRecords', new Uint8Array(bytes)))
+        : null,
     limit: Math.min(end, sourceEnd),
+    isErased,
     isPromoted: topic.mirror?.state === 'promoted',
   });
   return { ...comparison, begin, end, sourceEnd };
