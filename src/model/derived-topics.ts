@@ -22,6 +22,16 @@ export const retryRetention = (source: TopicSettings | undefined): Partial<Topic
 export const deadLetterRetention = (source: TopicSettings | undefined): Partial<TopicSettings> =>
   source?.keepUnconsumed ? FOREVER : retryRetention(source);
 
+/**
+ * For the retry topic that a redrive creates from the dead-letter topic. That may keep its records for ever only because
+ * nothing consumes them. A queue does consume its retry topic, so there `keepUnconsumed` is enough.
+ */
+export const redriveRetention = (deadLetters: TopicSettings | undefined, isQueue: boolean): Partial<TopicSettings> => {
+  const settings = retryRetention(deadLetters);
+  if (!isQueue || settings.retentionMs !== FOREVER.retentionMs) return settings;
+  return { ...settings, retentionMs: TOPIC_DEFAULTS.retentionMs, keepUnconsumed: true };
+};
+
 interface Placed {
   readonly topic: string;
   readonly partition: number;

@@ -3,7 +3,7 @@
  * named like the topic, records which of them are resolved.
  */
 
-import { retryRetention } from '../../model/derived-topics.ts';
+import { redriveRetention } from '../../model/derived-topics.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { ownIdOf } from '../../model/job.ts';
 import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
@@ -139,10 +139,10 @@ export class DeadLetters {
   }
 
   async #prepareRetryTopic(name: string, source: string, options: CallOptions): Promise<string> {
-    const settings = retryRetention(this.#topics.known(source)?.settings);
+    const isQueue = (await this.#definition(name, options)).kind !== 'unused';
+    const settings = redriveRetention(this.#topics.known(source)?.settings, isQueue);
     const topic = await ensureTopic(this.#connection, this.#topics, retryTopicOf(name), { ...options, settings });
-    if ((await this.#definition(name, options)).kind !== 'unused')
-      await this.#connection.call({ call: 'defineQueue', name, topics: [topic.id] }, options);
+    if (isQueue) await this.#connection.call({ call: 'defineQueue', name, topics: [topic.id] }, options);
     return topic.name;
   }
 
