@@ -78,7 +78,7 @@ interface Prepared {
 }
 
 export const JOBS_OPTIONS = rulesOf<JobsOptions>(
-  { settings: 1, keepCompleted: 1, keepFailed: 1, resultsMs: 1, onError: 1, interceptors: 1 },
+  { settings: 1, keepCompleted: 1, keepFailed: 1, resultsMs: 1, eraseWithinMs: 1, onError: 1, interceptors: 1 },
   {
     strict: true,
     advised: {

@@ -6,7 +6,7 @@ import { jobQueueNameProblem, resultsTopicOf } from '../../model/job.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
 import type { QueueSettings } from '../../model/queue.ts';
 import { isIntegerIn } from '../../model/queue-settings.ts';
-import { isCompacted, type Topic } from '../../model/topic.ts';
+import { ERASE_WITHIN_MS_MIN, isCompacted, type Topic } from '../../model/topic.ts';
 import { Admin } from '../admin.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { duration } from '../options.ts';
@@ -51,9 +51,14 @@ export class Setup {
   readonly #name: string;
   readonly #settings: Partial<QueueSettings>;
   readonly #resultsMs: number | undefined;
+  readonly #eraseWithinMs: number | undefined;
   #current: { readonly generation: number; readonly done: Promise<QueueDefinition | undefined> } | null = null;
 
-  constructor(host: JobsHost, name: string, { settings, resultsMs, keepCompleted, keepFailed }: JobsOptions) {
+  constructor(
+    host: JobsHost,
+    name: string,
+    { settings, resultsMs, eraseWithinMs, keepCompleted, keepFailed }: JobsOptions,
+  ) {
     const problem = jobQueueNameProblem(name);
     if (problem !== undefined) throw new CallboardError('INVALID_OPTION', `in job queue ${name}, ${problem}`);
     this.#host = host;
@@ -71,6 +76,12 @@ export class Setup {
       throw new CallboardError(
         'INVALID_OPTION',
         `resultsMs is ${resultsMs}, which is less than the age of keepCompleted`,
+      );
+    this.#eraseWithinMs = eraseWithinMs === undefined ? undefined : duration('eraseWithinMs', eraseWithinMs);
+    if ((this.#eraseWithinMs ?? ERASE_WITHIN_MS_MIN) < ERASE_WITHIN_MS_MIN)
+      throw new CallboardError(
+        'INVALID_OPTION',
+        `eraseWithinMs must be at least ${ERASE_WITHIN_MS_MIN}, not ${eraseWithinMs}`,
       );
     if (this.#settings.jobs === false)
       throw new CallboardError('INVALID_OPTION', 'the setting jobs cannot be false here');
@@ -114,7 +125,7 @@ export class Setup {
         ([key]) => changed.some((one) => one === key) || (isNew && !key.startsWith('keep')),
       ),
     );
-    const hasOptions = Object.keys(this.#settings).length > 0 || this.#resultsMs !== undefined;
+    const hasOptions = Object.keys(this.#settings).length > 0 || (this.#resultsMs ?? this.#eraseWithinMs) !== undefined;
     if (current === undefined && topic?.settings.keepUnconsumed && !hasOptions) return undefined;
     if (topic !== undefined && isNew) await this.#checkUnused(topic);
     if (topic === undefined || isNew) await this.#prepareTopic(admin);
@@ -124,6 +135,9 @@ export class Setup {
     });
     if (hasOptions && definition !== undefined) reportChanges(connection.reporter, wanted, current, definition);
     if (this.#resultsMs !== undefined) await this.#keepResults(admin, this.#resultsMs);
+    const eraseWithinMs = this.#eraseWithinMs;
+    if (eraseWithinMs !== undefined && (await topics.refresh(name)).settings.eraseWithinMs !== eraseWithinMs)
+      await admin.alterTopic(name, { settings: { eraseWithinMs } });
     return definition;
   }
 

@@ -33,6 +33,11 @@ export interface JobsOptions extends InterceptorOptions {
   readonly keepFailed?: KeepJobs | undefined;
   /** How long completed and cancelled jobs are kept, with their results; default 7 days, at least a second. */
   readonly resultsMs?: Duration | undefined;
+  /**
+   * The time within which the data of a finished job leaves the disks of all nodes, at least a minute. For the job's result
+   * or dead letter, it counts from when that is no longer kept. It becomes a setting of the queue's topic.
+   */
+  readonly eraseWithinMs?: Duration | undefined;
   /** Called for the errors of handlers, and for those that are retried automatically. Replaces the warnings. */
   readonly onError?: ((error: CallboardError) => void) | undefined;
 }
