@@ -3,6 +3,7 @@ import { amqp } from '../amqp/workload.ts';
 import { apps } from '../apps.ts';
 import { backup } from '../backup/workload.ts';
 import { clocks } from '../clocks/workload.ts';
+import { erasure } from '../erasure/workload.ts';
 import { fetches } from '../fetches/workload.ts';
 import { fullDisks } from '../full-disks/workload.ts';
 import { jobs } from '../jobs/workload.ts';
@@ -21,6 +22,7 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   queues,
   backlogs,
   jobs,
+  erasure,
   mqtt,
   amqp,
   rocketmq,
