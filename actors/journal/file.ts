@@ -10,6 +10,7 @@ import type { Ending, Preparation } from '../../src/core/log/journal/files.ts';
 import { assert } from '../../src/model/assert.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
+import { removeFile } from './removal.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 
@@ -109,7 +110,12 @@ export class JournalFile {
   #discardNext(path: string, error: DiskError, done: OnDisk): void {
     this.#closeBoth(this.#next);
     this.#next = null;
-    this.#context.disk.remove(path, () => resume(() => done(error)));
+    this.#context.disk.remove(path, (failure) =>
+      resume(() => {
+        if (failure !== null && failure.code !== 'ENOENT') removeFile(this.#context, path);
+        done(error);
+      }),
+    );
   }
 
   #open(path: string, done: OnDisk): void {

@@ -32,6 +32,7 @@ import { Packs } from './packs/packs.ts';
 import type { PacksStart } from './packs/start.ts';
 import { JournalRecovery } from './recovery.ts';
 import { Relief } from './relief.ts';
+import { removeFile } from './removal.ts';
 import { type JournalStart, readJournals } from './start.ts';
 
 type Inbox = JournalRequest | FormatRequired | Down | Drain | Continuation;
@@ -61,6 +62,9 @@ class JournalActor implements Actor<Inbox> {
   #damaged: ReadonlySet<string> = new Set();
   /** Shard 0 only: for each file written with a different shard count, the shards that no longer need it. */
   readonly #released = new Map<string, Set<number>>();
+  /** The other shards: the files that they have released, and whether shard 0 has forgotten that in a crash. */
+  readonly #notified = new Set<string>();
+  #mustNotifyAgain = false;
 
   constructor(context: Context<Inbox>, init: StorageInit) {
     this.#context = context;
@@ -125,7 +129,8 @@ class JournalActor implements Actor<Inbox> {
         this.#release(message.name, message.shard);
         break;
       case 'down':
-        this.#recovery.down(message.address);
+        if (message.address.name === journalAddress(this.#context.node, 0).name) this.#mustNotifyAgain = true;
+        else this.#recovery.down(message.address);
         break;
       case 'drain':
         this.#drainLater();
@@ -255,6 +260,7 @@ class JournalActor implements Actor<Inbox> {
         this.#relief?.remind();
         if (this.#isErasing && this.#journal !== null) this.#erasePacks(this.#journal);
         if (!this.#draining) this.#packs?.remind();
+        if (this.#mustNotifyAgain && !this.#draining) this.#notifyAgain();
         this.#remindLater();
       }),
     );
@@ -383,18 +389,27 @@ class JournalActor implements Actor<Inbox> {
 
   #delete(name: string): void {
     if (parsePackName(name) !== null) deletePack(this.#context, name);
-    else this.#context.disk.remove(`${JOURNAL_FOLDER}/${name}`, IGNORE_RESULT);
+    else removeFile(this.#context, `${JOURNAL_FOLDER}/${name}`);
   }
 
   /** Retries if the mailbox is full: a lost notification would leave the file on disk until the next start. */
   #notifyReleased(name: string): void {
     const { node, shard } = this.#context;
     const first = journalAddress(node, 0);
+    if (this.#notified.size === 0) this.#context.watch(first);
+    this.#notified.add(name);
     if (this.#context.send(first, { type: 'released', name, shard }) === 'full')
       this.#context.whenWritable(
         first,
         resume(() => this.#notifyReleased(name)),
       );
+  }
+
+  #notifyAgain(): void {
+    const names = [...this.#notified];
+    this.#mustNotifyAgain = false;
+    this.#notified.clear();
+    for (const name of names) this.#notifyReleased(name);
   }
 
   #release(name: string, shard: number): void {

@@ -5,7 +5,8 @@
 import type { Context } from '../../../runtime/actor.ts';
 import { directoryCopyPath, JOURNAL_FOLDER, PACK_COPIES_FOLDER } from '../../../src/core/log/format/paths.ts';
 import type { Pack } from '../../../src/core/log/journal/pack-set.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
+import { orRetry, removeFile } from '../removal.ts';
 
 /** Call once the pack is durable. The pack is usable without the copy, so a failure is only logged. */
 export function copyDirectory({ disk, log, peers }: Context<Continuation>, pack: Pack, done: () => void): void {
@@ -23,15 +24,13 @@ export function copyDirectory({ disk, log, peers }: Context<Continuation>, pack:
   disk.makeFolder(PACK_COPIES_FOLDER, () => resume(() => disk.syncFolder('.', () => resume(write))));
 }
 
-/** The copy goes first, or the next start would take the pack for lost. After an error, that start merges it again. */
-export function deletePack({ disk }: Context<Continuation>, name: string): void {
-  const removeIfDurable = (error: { readonly code: string } | null): Continuation =>
-    resume(() => {
-      if (error === null || error.code === 'ENOENT') disk.remove(`${JOURNAL_FOLDER}/${name}`, IGNORE_RESULT);
-    });
-  disk.remove(directoryCopyPath(name), (error) =>
-    resume(() => {
-      if (error === null || error.code === 'ENOENT') disk.syncFolder(PACK_COPIES_FOLDER, removeIfDurable);
-    }),
+/** The copy goes first, or the next start would take the pack for lost. */
+export function deletePack(context: Context<Continuation>, name: string): void {
+  const { disk } = context;
+  const retry = (): void => deletePack(context, name);
+  const remove = orRetry(context, retry, () => removeFile(context, `${JOURNAL_FOLDER}/${name}`));
+  disk.remove(
+    directoryCopyPath(name),
+    orRetry(context, retry, () => disk.syncFolder(PACK_COPIES_FOLDER, remove)),
   );
 }

@@ -145,10 +145,18 @@ export class PartitionCompaction {
   /**
    * Removes files left by a crash, once per incarnation and only while no file changes are pending. Always calls
    * `done`.
+   * @param again also repeats the deletions that have failed since.
    */
-  sweep(done: () => void): void {
+  sweep(done: () => void, again = false): void {
     const { log, flushing } = this.#parts;
-    if (this.#swept || this.#busy || this.#stopped || log.inMemory || !flushing.settled || this.isPostponed?.()) {
+    if (
+      (this.#swept && !again) ||
+      this.#busy ||
+      this.#stopped ||
+      log.inMemory ||
+      !flushing.settled ||
+      this.isPostponed?.()
+    ) {
       done();
       return;
     }

@@ -128,7 +128,7 @@ export class PartitionErasure {
   *#round(policy: ErasurePolicy): Task {
     const { log, compaction, mirror, init } = this.#parts;
     if (policy.withinMs !== undefined) this.#eraseFromJournal(policy.withinMs);
-    yield* wait((then) => compaction.sweep(then));
+    yield* wait((then) => compaction.sweep(then, policy.withinMs !== undefined));
     if (mirror.isReadOnly || adoptionOf(init.metadata.documents) !== undefined || !(yield* this.#settled())) return;
     const { holders, withinMs, retentionMs } = policy;
     const rule: ErasureRule = {
