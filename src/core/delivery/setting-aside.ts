@@ -75,6 +75,9 @@ export function setAside(queue: Queue, passed: ReadonlySet<Slot> | null, environ
     for (const slot of [...passed].sort(byPosition)) {
       const shelf = returningShelf(laneOf(slot.entry.position), slot.name);
       if (window.get(slot.entry.position) !== slot || slot.state !== 'ready') continue;
+      // A job that has returned from its shelf would go behind the later ones there.
+      const head = window.shelves?.get(shelf)?.peek();
+      if (!(head instanceof Page) && slot.entry.position < (head?.past?.home ?? 0) && window.size < 2 * room) continue;
       if (!names.has(shelf) && names.size >= NAME_SHELVES_MAX) continue;
       names.add(shelf);
       if (moves.push([slot, shelf]) >= 3 * SLOTS_PER_TURN) break;
