@@ -29,7 +29,7 @@ import { Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
 import { type FindOptions, find } from './fetch/find.ts';
-import { checkHandler } from './handlers.ts';
+import { checkHandler, graceOf, type WorkerCloseOptions } from './handlers.ts';
 import { checkInterceptors, type Interceptor, type InterceptorOptions, interceptSend } from './interceptors.ts';
 import type { JobsHost } from './jobs/host.ts';
 import { JOBS_OPTIONS, Jobs } from './jobs/jobs.ts';
@@ -43,7 +43,7 @@ import { RouteMonitor } from './network/route-monitor.ts';
 import { Routes } from './network/routes.ts';
 import { isEncrypted, schemeOf } from './network/schemes.ts';
 import { loadTransport } from './network/transports.ts';
-import { CALL_OPTIONS, checkOptions, type OptionRules, pick, SIGNAL_OPTION } from './option-check.ts';
+import { CALL_OPTIONS, checkOptions, type OptionRules, pick } from './option-check.ts';
 import { positive, requiredName } from './options.ts';
 import type { World } from './ports.ts';
 import { Producer, type ProducerOptions } from './producer/producer.ts';
@@ -392,11 +392,11 @@ export class Client {
    * Closes consumers and workers, flushes producers, then disconnects. Aborting `signal` stops waiting for handlers and
    * for the node; unacknowledged messages then fail and are reported to `onError`.
    */
-  close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'close()', options, SIGNAL_OPTION);
+  close(options: WorkerCloseOptions = {}): Promise<void> {
+    const graceMs = graceOf(this.#connection.reporter, options);
     const open = [...this.#open];
     const isInside = open.some(isInCallback);
-    this.#closing ??= isInside ? outsideCallback(() => this.#close()) : this.#close();
+    this.#closing ??= isInside ? outsideCallback(() => this.#close(graceMs)) : this.#close(graceMs);
     forceOnAbort(options.signal, this.#force, this.#closing);
     if (!isInside) return this.#closing;
     // The full close waits for the calling handler. Give the handler a promise for everything else, with the same errors.
@@ -412,12 +412,13 @@ export class Client {
     return this.close();
   }
 
-  async #close(): Promise<void> {
+  async #close(graceMs: number): Promise<void> {
     const options = { signal: this.#force.signal };
     const closeAll = (closables: readonly Closable[]) => Promise.allSettled(closables.map((one) => one.close(options)));
     const workers = [...this.#open].filter((one) => one instanceof Consumer || one instanceof QueueConsumer);
     // Handlers may send, reply or schedule until their consumers have closed.
-    const ends = workers.length === 0 ? [] : await closeAll(workers);
+    const ends =
+      workers.length === 0 ? [] : await Promise.allSettled(workers.map((one) => one.close({ ...options, graceMs })));
     if (this.#adding.size > 0) await abortable(Promise.allSettled(this.#adding), options.signal).catch(ignore);
     this.#jobsEnded.abort();
     const transactional = [...this.#open].filter((one) => one instanceof TransactionalProducer);

@@ -2,10 +2,26 @@
 
 import { CallboardError } from './errors.ts';
 import type { Message } from './message.ts';
-import { advice, type OptionRules, rulesOf } from './option-check.ts';
+import { advice, checkOptions, type OptionRules, rulesOf, SIGNAL_OPTION } from './option-check.ts';
 import { type Duration, duration, positive } from './options.ts';
 import type { Clock } from './ports.ts';
+import type { Reporter } from './reporter.ts';
 import { isInstance } from './thrown.ts';
+
+export interface WorkerCloseOptions {
+  /** How long running handlers may go on before their signals abort; default 0. No further handler starts. */
+  readonly graceMs?: Duration;
+  /** Ends the wait for the handlers. */
+  readonly signal?: AbortSignal;
+}
+
+const CLOSE_OPTIONS: OptionRules = { ...SIGNAL_OPTION, names: new Set(['signal', 'graceMs']) };
+
+/** Checks the options of a `close`, and returns its grace period in ms. */
+export function graceOf(reporter: Reporter, options: WorkerCloseOptions): number {
+  checkOptions(reporter, 'close()', options, CLOSE_OPTIONS);
+  return duration('graceMs', options.graceMs ?? 0);
+}
 
 export interface HandlerOptions {
   /** Handlers that run at once; default 1. A group consumer runs this many per partition, and 1 preserves order. */

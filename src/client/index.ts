@@ -49,7 +49,7 @@ export type { BatchHandler, HandledMessage, Handler, RunOptions } from './consum
 export { CallboardError, type ClientCode } from './errors.ts';
 export type { MessageFilter } from './fetch/filter.ts';
 export type { FindOptions } from './fetch/find.ts';
-export type { BatchOptions } from './handlers.ts';
+export type { BatchOptions, WorkerCloseOptions } from './handlers.ts';
 export type { Interceptor, SendOutcome } from './interceptors.ts';
 export { type JobScheduleOptions, Jobs, type WorkOptions } from './jobs/jobs.ts';
 export {
@@ -113,7 +113,6 @@ export {
   type QueueOptions,
   type QueueRunOptions,
   type ReceiveOptions,
-  type WorkerCloseOptions,
 } from './queue/queue-consumer.ts';
 export { QueueMessage, type RetryOptions } from './queue/queue-message.ts';
 export type {

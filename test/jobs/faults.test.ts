@@ -210,6 +210,27 @@ test('a grace period lets a job finish, and a forced close says why its job fail
   t.regex((await jobs.get(next.id))?.errors[0]?.message ?? '', /the worker was closed/);
 });
 
+test('the grace period of the client spares the handlers of jobs and of groups', async (t) => {
+  const own = await open();
+  const proceed = Promise.withResolvers<void>();
+  const aborted: boolean[] = [];
+  let begun = 0;
+  const handler = async ({ signal }: { signal: AbortSignal }): Promise<void> => {
+    begun++;
+    await proceed.promise;
+    aborted.push(signal.aborted);
+  };
+  await own.jobs('spared').add('long', 0);
+  void own.jobs('spared').work(handler);
+  void own.consumer({ group: 'spared-group', topics: 'spared', from: 'begin' }).run(handler);
+  await until(() => begun === 2);
+  const closed = own.close({ graceMs: '1h' });
+  proceed.resolve(await sleep(50));
+  await closed;
+  t.deepEqual(aborted, [false, false]);
+  t.like(await client.jobs('spared').counts(), { completed: 1 });
+});
+
 test('an error of a handler names its job or its message, and says whether it is final', async (t) => {
   const errors: CallboardError[] = [];
   const onError = (error: CallboardError): void => void errors.push(error);

@@ -14,11 +14,13 @@ import {
   BATCH_OPTIONS,
   type BatchOptions,
   checkHandler,
+  graceOf,
   handlerTimeout,
   maySplit,
   RUN_OPTIONS,
   RunningHandlers,
   signalOf,
+  type WorkerCloseOptions,
   wasInterrupted,
 } from '../handlers.ts';
 import { wrapHandler } from '../interceptors.ts';
@@ -392,13 +394,14 @@ export class Consumer<Extra = unknown> {
   }
 
   /**
-   * Aborts the signals of the messages in handlers, waits for those handlers, commits processed messages, leaves the group (temporarily, for a static member) and
+   * Aborts the signals of the messages in handlers after `graceMs`, waits for those handlers, commits processed messages,
+   * leaves the group (temporarily, for a static member) and
    * disconnects. Aborting `signal` ends the wait. Inside a `run` handler it resolves early, and the
    * consumer closes after the handler returns and before `run` settles.
    */
-  close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    checkOptions(this.#groupConnection.reporter, 'close()', options, SIGNAL_OPTION);
-    this.#closing ??= this.#close();
+  close(options: WorkerCloseOptions = {}): Promise<void> {
+    const graceMs = graceOf(this.#groupConnection.reporter, options);
+    this.#closing ??= this.#close(graceMs);
     forceOnAbort(options.signal, this.#force, this.#closing);
     return isInCallback(this) ? this.#closeFromCallback() : this.#closing;
   }
@@ -414,14 +417,15 @@ export class Consumer<Extra = unknown> {
     return this.close();
   }
 
-  async #close(): Promise<void> {
+  async #close(graceMs: number): Promise<void> {
     this.#commits.stop();
     // Yield so that `#closing` is set before the loops waiting for messages wake up.
     await Promise.resolve();
     this.#feed.arrived.open();
     const { signal } = this.#force;
     const closed = new CallboardError('CLOSED', 'the consumer is closing');
-    this.#handlers.interrupt(closed);
+    const interrupt = (): void => this.#handlers.interrupt(closed);
+    const cancelGrace = graceMs > 0 ? this.#groupConnection.options.world.clock.after(graceMs, interrupt) : interrupt();
     onAbort(signal, () => this.#handlers.abandon(closed));
     try {
       await abortable(this.#running?.catch(ignore) ?? Promise.resolve(), signal).catch(ignore);
@@ -430,6 +434,7 @@ export class Consumer<Extra = unknown> {
     } catch (thrown) {
       this.#errors.transient(toError(thrown));
     } finally {
+      cancelGrace?.();
       this.#membership.stop();
       this.#feed.close(new CallboardError('CLOSED', 'the consumer was closed'));
       this.#fetchConnection.close();

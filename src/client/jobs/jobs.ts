@@ -3,19 +3,14 @@
 import { JOB } from '../../model/job.ts';
 import { PROPERTY } from '../../model/properties.ts';
 import { CallboardError, toError } from '../errors.ts';
+import { graceOf, type WorkerCloseOptions } from '../handlers.ts';
 import { type Interceptor, interceptSend } from '../interceptors.ts';
 import type { OutgoingMessage } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import { advice, CALL_NAMES, checkOptions, DESTRUCTIVE_CALL_OPTIONS, pick, rulesOf } from '../option-check.ts';
 import { duration, positive } from '../options.ts';
 import { QueueAdmin } from '../queue/queue-admin.ts';
-import {
-  QUEUE_RUN_OPTIONS,
-  type QueueConsumer,
-  type QueueRunOptions,
-  WORKER_CLOSE_OPTIONS,
-  type WorkerCloseOptions,
-} from '../queue/queue-consumer.ts';
+import { QUEUE_RUN_OPTIONS, type QueueConsumer, type QueueRunOptions } from '../queue/queue-consumer.ts';
 import {
   type CleanOptions,
   type CleanState,
@@ -388,7 +383,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
 
   /** Stops this object's workers like `QueueConsumer.close`, and then ends its waits and events. It stays usable. */
   async close(options: WorkerCloseOptions = {}): Promise<void> {
-    checkOptions(this.#host.connection.reporter, 'close()', options, WORKER_CLOSE_OPTIONS);
+    graceOf(this.#host.connection.reporter, options);
     await Promise.all([...this.#workers].map((worker) => worker.close(options)));
     this.#waiters.close();
     this.#events.close();

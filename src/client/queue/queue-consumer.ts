@@ -13,17 +13,19 @@ import {
   BATCH_OPTIONS,
   type BatchOptions,
   checkHandler,
+  graceOf,
   type HandlerOptions,
   handlerTimeout,
   maySplit,
   RUN_OPTIONS,
   RunningHandlers,
+  type WorkerCloseOptions,
   wasInterrupted,
 } from '../handlers.ts';
 import { type InterceptorOptions, isSkipped, wrapHandler } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { checkOptions, type OptionRules, rulesOf, SIGNAL_OPTION } from '../option-check.ts';
-import { type Duration, duration, notNegative, positive, requiredName } from '../options.ts';
+import { checkOptions, type OptionRules, rulesOf } from '../option-check.ts';
+import { notNegative, positive, requiredName } from '../options.ts';
 import type { Clock } from '../ports.ts';
 import type { ErrorSink } from '../reporter.ts';
 import { abortable, EventLoopYield, forceOnAbort, Gate, ignore, onAbort, pause } from '../wait.ts';
@@ -56,13 +58,6 @@ export interface ReceiveOptions {
 export interface QueueRunOptions extends HandlerOptions {
   /** How often a message's worker may die, or lose its lease, without that counting as a delivery; default 0. */
   readonly stallsMax?: number;
-}
-
-export interface WorkerCloseOptions {
-  /** How long running handlers may go on before their signals abort; default 0. No further handler starts. */
-  readonly graceMs?: Duration;
-  /** Ends the wait for the handlers. */
-  readonly signal?: AbortSignal;
 }
 
 /** What a worker of jobs adds to one of a plain queue. */
@@ -105,7 +100,6 @@ const withStallsMax = (rules: OptionRules): OptionRules => ({
 });
 export const QUEUE_RUN_OPTIONS = withStallsMax(RUN_OPTIONS);
 const QUEUE_BATCH_OPTIONS = withStallsMax(BATCH_OPTIONS);
-export const WORKER_CLOSE_OPTIONS: OptionRules = { ...SIGNAL_OPTION, names: new Set(['signal', 'graceMs']) };
 const PREFETCH_DEFAULT = 10;
 const POLL_MS = 2_000;
 /** For a node that ends a poll when the queue's partitions or settings change. */
@@ -252,8 +246,7 @@ export class QueueConsumer<Extra = unknown> {
    * consumer closes before `run` settles.
    */
   close(options: WorkerCloseOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'close()', options, WORKER_CLOSE_OPTIONS);
-    const graceMs = duration('graceMs', options.graceMs ?? 0);
+    const graceMs = graceOf(this.#connection.reporter, options);
     this.#closing ??= this.#close(graceMs);
     forceOnAbort(options.signal, this.#force, this.#closing);
     return isInCallback(this) ? Promise.resolve() : this.#closing;
