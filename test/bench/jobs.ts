@@ -1,4 +1,4 @@
-/** Usage: `npm run bench -- jobs [--rounds N] [--only bullmq|backlog] [--jobs N] [--own-ids]`. The method is in docs/contributing/benchmarks.md. */
+/** Usage: `npm run bench -- jobs [--rounds N] [--only bullmq|backlog] [--jobs N]`. The method is in docs/contributing/benchmarks.md. */
 import { spawn } from 'node:child_process';
 import { once as onceEvent } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
@@ -14,7 +14,9 @@ import { once, run } from './kafka/tools.ts';
 import { elapsedMs, rateOf, usageOf, withNode } from './queues/broker.ts';
 
 interface Contestant {
-  add(id?: string): Promise<unknown>;
+  add(id?: string, attempts?: number): Promise<unknown>;
+  /** Adds a job, and waits for its result. */
+  run(): Promise<unknown>;
   /** Returns a function that stops the worker, once its results are stored. */
   work(handler: () => string, concurrency: number): () => Promise<unknown>;
   close(): Promise<unknown>;
@@ -25,12 +27,13 @@ const { values } = parseArgs({
     rounds: { type: 'string', default: '3' },
     only: { type: 'string', default: 'bullmq' },
     jobs: { type: 'string', default: '5000000' },
-    'own-ids': { type: 'boolean', default: false },
   },
 });
 const DATA = { to: 'someone@example.com', text: 'x'.repeat(60) };
 const PACKAGES = ['bullmq@6', 'ioredis@5'];
 const BULK = 5_000;
+/** Each is a third of the backlog. The first are retrying once a worker has failed them, and the last stay waiting. */
+const KINDS = [{ name: 'hook', backoff: '1d' }, { name: 'mail', delayMs: '1d' }, { name: 'mail' }];
 
 const median = (numbers: readonly number[]): number => numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
 const rounded = (number: number): number => Number(number.toPrecision(3));
@@ -41,10 +44,16 @@ async function timed(work: () => Promise<unknown>): Promise<number> {
   return performance.now() - start;
 }
 
-async function adding(queue: Contestant, count: number, callers: number, idPrefix?: string): Promise<number> {
+async function adding(
+  queue: Contestant,
+  count: number,
+  callers: number,
+  idPrefix?: string,
+  attempts?: number,
+): Promise<number> {
   let added = 0;
   const caller = async (): Promise<void> => {
-    while (added++ < count) await queue.add(idPrefix && `${idPrefix}-${added}`);
+    while (added++ < count) await queue.add(idPrefix && `${idPrefix}-${added}`, attempts);
   };
   return rateOf(count, await timed(() => Promise.all(Array.from({ length: callers }, caller))));
 }
@@ -78,14 +87,33 @@ async function startDelayMs(queue: Contestant): Promise<number> {
   return median(times);
 }
 
+async function resultDelayMs(queue: Contestant): Promise<number> {
+  const stop = queue.work(() => 'sent', 1);
+  const times: number[] = [];
+  while (times.length < 100) {
+    await sleep(10);
+    times.push(await timed(queue.run));
+  }
+  await stop();
+  return median(times);
+}
+
+async function workingOnce(queue: Contestant, count: number, concurrency: number): Promise<number> {
+  await adding(queue, count, 100, undefined, 1);
+  return working(queue, count, concurrency);
+}
+
 const round = async (queue: Contestant): Promise<Record<string, number>> => ({
   'Add one at a time, per s': await adding(queue, 500, 1),
   'Work with a concurrency of 1, per s': await working(queue, 500, 1),
   'Add from 100 callers, per s': await adding(queue, 10_000, 100),
   'Work with a concurrency of 100, per s': await working(queue, 10_000, 100),
+  'Work on single attempts with a concurrency of 1, per s': await workingOnce(queue, 500, 1),
+  'Work on single attempts with a concurrency of 100, per s': await workingOnce(queue, 10_000, 100),
   'From adding to starting, ms': await startDelayMs(queue),
-  'Add with own ids, one at a time, per s': await adding(queue, 200, 1, 'a'),
-  'Add with own ids, from 100 callers, per s': await adding(queue, 5_000, 100, 'b'),
+  'From adding to the result, ms': await resultDelayMs(queue),
+  'Add with own ids, one at a time, per s': await adding(queue, 500, 1, 'a'),
+  'Add with own ids, from 100 callers, per s': await adding(queue, 10_000, 100, 'b'),
 });
 
 async function callboard(server: string, name: string): Promise<Contestant> {
@@ -93,7 +121,8 @@ async function callboard(server: string, name: string): Promise<Contestant> {
   const jobs = client.jobs(name);
   await jobs.counts();
   return {
-    add: (id) => jobs.add('mail', DATA, { id }),
+    add: (id, attempts) => jobs.add('mail', DATA, { id, attempts }),
+    run: async () => (await jobs.add('mail', DATA)).result(),
     work(handler, concurrency) {
       void jobs.work(handler, { concurrency });
       return () => jobs.close();
@@ -106,15 +135,25 @@ async function bullmq(port: number, name: string): Promise<Contestant> {
   const tools = join(homedir(), '.cache', 'callboard-bench');
   mkdirSync(tools, { recursive: true });
   once(tools, 'bullmq', console.log, (target) => run('npm', ['install', '--silent', '--prefix', target, ...PACKAGES]));
-  const { Queue, Worker } = createRequire(join(tools, 'bullmq', 'index.js'))('bullmq');
+  const { Queue, QueueEvents, Worker } = createRequire(join(tools, 'bullmq', 'index.js'))('bullmq');
   const connection = { host: '127.0.0.1', port };
   const queue = new Queue(name, { connection });
   await queue.waitUntilReady();
+  // Listening costs time, so it lasts only from the first result until the worker stops.
+  let events: { waitUntilReady(): Promise<unknown>; close(): Promise<unknown> } | undefined;
   return {
-    add: (jobId) => queue.add('mail', DATA, { jobId }),
+    add: (jobId, attempts) => queue.add('mail', DATA, { jobId, ...(attempts && { attempts }) }),
+    async run() {
+      events ??= new QueueEvents(name, { connection });
+      await events?.waitUntilReady();
+      return (await queue.add('mail', DATA)).waitUntilFinished(events);
+    },
     work(handler, concurrency) {
       const worker = new Worker(name, async () => handler(), { connection, concurrency });
-      return () => worker.close();
+      return async () => {
+        await Promise.all([worker.close(), events?.close()]);
+        events = undefined;
+      };
     },
     close: () => queue.close(),
   };
@@ -154,19 +193,30 @@ async function againstBullmq(): Promise<void> {
 const backlog = (count: number): Promise<void> =>
   withNode(async (node) => {
     await using client = await connect(node.server);
-    const jobs = client.jobs('backlog');
+    const jobs = client.jobs('backlog', { onError() {} });
     const sample: string[] = [];
     const fillMs = await elapsedMs(async () => {
       for (let first = 0; first < count; first += BULK) {
-        const idOf = (index: number) => (values['own-ids'] ? `job-${first + index}` : undefined);
-        const bulk = Array.from({ length: BULK }, (_, index) => ({ name: 'mail', data: DATA, id: idOf(index) }));
+        const kind = KINDS[Math.floor((KINDS.length * first) / count)] as (typeof KINDS)[number];
+        const bulk = Array.from({ length: BULK }, (_, index) => ({ ...kind, data: DATA, id: `job-${first + index}` }));
         sample.push((await jobs.addBulk(bulk))[Math.floor(Math.random() * BULK)]?.id as string);
       }
     });
-    console.log(`added ${(await jobs.counts()).waiting} jobs at ${rateOf(count, fillMs)}/s; ${usageOf(node)}`);
+    console.log(`added ${count} jobs at ${rateOf(count, fillMs)}/s; ${usageOf(node)}`);
+    const hooks = BULK * Math.ceil(count / KINDS.length / BULK);
+    let left = hooks;
+    const outage = new Error('503');
+    const stop = new AbortController();
+    const hook = (): never => {
+      if (--left === 0) stop.abort();
+      throw outage;
+    };
+    const failMs = await elapsedMs(() => jobs.work({ hook }, { concurrency: 100, signal: stop.signal }));
+    console.log(`failed ${hooks} attempts at ${rateOf(hooks, failMs)}/s; ${usageOf(node)}`, await jobs.counts());
     let cursor: string | undefined;
     const calls: Record<string, (id: string) => Promise<unknown>> = {
       get: (id) => jobs.get(id),
+      duplicate: async (id) => (await jobs.add('mail', DATA, { id })).duplicate,
       cancel: (id) => jobs.cancel(id),
       list: async () => {
         ({ cursor } = await jobs.list({ state: 'waiting', cursor }));
