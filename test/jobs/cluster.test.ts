@@ -1,9 +1,10 @@
-/** Jobs on three nodes with accounts, while nodes and workers are killed. */
+/** Jobs on three nodes with accounts, while nodes and workers are killed, and workers are deployed. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { connect, type JobInfo, type JobState, type Jobs } from '../../src/client/index.ts';
 import { recordingLogger } from '../client/embedded.ts';
 import { peakOf, peakPerKey, peakRate } from '../support/limits.ts';
@@ -29,22 +30,37 @@ const RIGHTS = {
   worker: ['read group load', 'read topic load', 'read topic load.results'],
 };
 
-/** One job in twenty gets a cancellation. A `good` one may finish first, but the others would never end. */
+const NAMES: Record<number, keyof Kinds> = {
+  1: 'bad',
+  2: 'fatal',
+  3: 'slow',
+  6: 'postponing',
+  7: 'overrunning',
+  20: 'endless',
+};
+
+/**
+ * One job in twenty gets a cancellation. A `good` one may finish first, but the others would never end. One in a hundred is
+ * removed during its delay, and one is added again with `replace`. Three come from a Kafka producer.
+ */
 function planOf(serial: number) {
   const share = serial % 100;
-  const special: Record<number, keyof Kinds> = { 1: 'bad', 2: 'fatal', 3: 'slow', 20: 'endless' };
-  const name = special[share] ?? (share % 10 === 4 ? 'flaky' : 'good');
-  const delayMs = share === 40 ? 3_600_000 : share % 10 === 5 || share === 60 ? 1_000 : 0;
+  const name = NAMES[share] ?? (share % 10 === 4 ? 'flaky' : share % 10 === 8 ? 'new' : 'good');
+  const isHeld = share === 40 || share === 41 || share === 42;
+  const attempts = name === 'bad' ? 2 : name === 'overrunning' || (share % 10 >= 6 && share < 90) ? 1 : undefined;
   const job = {
     name,
     data: serial,
     id: `job-${serial}`,
     key: `customer-${serial % 7 < 2 ? 0 : serial % KEYS}`,
     priority: serial % 3,
-    delayMs,
-    ...(name === 'bad' && { attempts: 2 }),
+    delayMs: isHeld ? 3_600_000 : share % 10 === 5 || share === 60 ? 1_000 : 0,
+    ...(attempts && { attempts }),
+    ...(name === 'overrunning' && { runMsMax: 20 }),
   };
-  return { job, isCancelled: share % 20 === 0, state: name === 'bad' || name === 'fatal' ? 'failed' : 'completed' };
+  const state = name === 'bad' || name === 'fatal' || name === 'overrunning' ? 'failed' : 'completed';
+  const [isCancelled, isRemoved, isReplaced] = [share % 20 === 0, share === 41, share === 42];
+  return { job, state, isCancelled, isRemoved, isReplaced, isForeign: share >= 96 && share !== 98 };
 }
 
 async function listAll(jobs: Jobs<Kinds>, state: JobState): Promise<JobInfo<Kinds>[]> {
@@ -94,12 +110,19 @@ needs('ci')('each job ends in exactly one final state, within the limits of the 
   const producer = (await login('producer')).jobs<Kinds>('load');
 
   const program = join(import.meta.dirname, 'cluster-worker.ts');
-  const startWorker = (): number => {
+  const startWorker = (version = 'new'): number => {
     const args = [cluster.servers.join(), 'worker', PASSWORD, join(folder, `${workers.length}`)];
-    return workers.push(fork(program, [...args, `${LIMITS.concurrencyMax}`], { execArgv: [] }));
+    return workers.push(fork(program, [...args, `${LIMITS.concurrencyMax}`, version], { execArgv: [] }));
   };
-  startWorker();
-  startWorker();
+  startWorker('old');
+  startWorker('old');
+  const kafka = new Kafka({
+    brokers: cluster.brokers,
+    sasl: { mechanism: 'plain', username: 'producer', password: PASSWORD },
+    logLevel: logLevel.NOTHING,
+  }).producer({ createPartitioner: Partitioners.DefaultPartitioner });
+  await kafka.connect();
+  t.teardown(() => kafka.disconnect());
 
   const plans = Array.from({ length: JOBS }, (_, serial) => planOf(serial));
   /** When each job's cancellation was first requested, and when it was confirmed. */
@@ -110,9 +133,19 @@ needs('ci')('each job ends in exactly one final state, within the limits of the 
     for (let at = 0; at < share.length; at += 200) {
       const some = share.slice(at, at + 200);
       await producer.addBulk(
-        some.map(({ job }) => job),
+        some.flatMap(({ job, isForeign }) => (isForeign ? [] : job)),
         WAIT,
       );
+      const messages = some.flatMap(({ job: { name, data, id, key }, isForeign }) =>
+        isForeign ? { key, value: `${data}`, headers: { 'job.name': name, 'message-id': id } } : [],
+      );
+      // When kafkajs retries a call, it drops the messages whose new leader has already answered for other partitions.
+      for (const message of messages) await insist(() => kafka.send({ topic: 'load', messages: [message] }));
+      for (const { job, isRemoved, isReplaced } of some) {
+        if (isRemoved || isReplaced) t.true((await producer.add(job.name, -1, { id: job.id, ...WAIT })).duplicate);
+        if (isRemoved) await insist(() => jobs.remove(job.id));
+        if (isReplaced) await producer.add(job.name, job.data, { id: job.id, replace: true, ...WAIT });
+      }
       const cancel = async (id: string): Promise<void> => {
         const sentAt = Date.now();
         const isCancelled = await insist(() => jobs.cancel(id));
@@ -130,13 +163,16 @@ needs('ci')('each job ends in exactly one final state, within the limits of the 
     const [from, to] = [round, round + 1].map((part) => Math.floor((part * JOBS) / ROUNDS)) as [number, number];
     const disturb = async (): Promise<void> => {
       await until(finished, { ...WAIT, accept: (count) => count > from + 20 });
-      const [node, worker] = [(round % 3) + 1, workers[round] as ChildProcess];
+      const [node, worker] = [(round % 3) + 1, workers[2 * round] as ChildProcess];
       t.is(worker.exitCode, null, 'the worker has exited by itself');
       worker.kill('SIGKILL');
       await Promise.all([cluster.kill(node), once(worker, 'exit')]);
       startWorker();
       await until(finished, { ...WAIT, accept: (count) => count > (from + to) / 2 });
       await cluster.restart(node);
+      startWorker();
+      const replaced = workers[2 * round + 1] as ChildProcess;
+      await Promise.all([once(replaced, 'exit'), replaced.kill('SIGTERM')]);
     };
     await Promise.all([addAndCancel(plans.slice(from, to)), disturb()]);
   }
@@ -147,19 +183,30 @@ needs('ci')('each job ends in exactly one final state, within the limits of the 
   });
   const listEnded = async () =>
     Map.groupBy((await Promise.all(FINAL_STATES.map((state) => listAll(jobs, state)))).flat(), ({ id }) => id);
-  const ended = await until(listEnded, { accept: ({ size }) => size >= JOBS, timeoutMs: 30_000 }).catch(listEnded);
-  const wrong = plans.flatMap(({ job: { id, data }, state }) => {
-    const expected = cancellations.get(id)?.confirmedAt === undefined ? state : 'cancelled';
-    const found = (ended.get(id) ?? []).map((job) => `${job.state} ${job.result}`).join();
-    return found === `${expected} ${expected === 'completed' ? data : undefined}`
-      ? []
-      : `${id} is not ${expected}: ${found}`;
+  const kept = plans.filter(({ isRemoved }) => !isRemoved).length;
+  const ended = await until(listEnded, { accept: ({ size }) => size >= kept, timeoutMs: 30_000 }).catch(listEnded);
+  const attempts = attemptsIn(folder);
+  const attemptsOf = Map.groupBy(attempts, ({ id }) => id);
+  const wrong = plans.flatMap(({ job: { id, data, attempts }, state, isRemoved, isReplaced, isForeign }) => {
+    const endings = ended.get(id) ?? [];
+    const begun = attemptsOf.get(id)?.length ?? 0;
+    const unbegun = endings.find((job) => job.state === 'failed' && job.attempts > begun);
+    if (unbegun !== undefined) return `${id} has failed after ${unbegun.attempts} attempts, of which ${begun} began`;
+    const hasStalled = attempts === 1 && /lease ended/.test(endings[0]?.errors[0]?.message ?? '');
+    const isCancelled = cancellations.get(id)?.confirmedAt !== undefined;
+    const expected = isCancelled ? 'cancelled' : hasStalled ? 'failed' : state;
+    const wanted = isRemoved ? [] : [`${expected} ${expected === 'completed' ? data : undefined}`];
+    const found = endings.map((job) => `${job.state} ${job.result}`);
+    // A Kafka producer that repeats a record after its job has finished adds another job.
+    const distinct = isForeign ? [...new Set(found)] : found;
+    if (isReplaced) wanted.push('cancelled undefined');
+    return distinct.join() === wanted.join() ? [] : `${id} is not ${wanted}: ${found}`;
   });
   t.deepEqual(wrong.slice(0, 10), []);
-  t.is(ended.size, JOBS);
-  t.is(await finished(), JOBS);
+  t.is(ended.size, kept);
+  t.is(await finished(), [...ended.values()].flat().length);
+  t.false(attempts.some(({ serial }) => serial === -1));
 
-  const attempts = attemptsIn(folder);
   t.deepEqual(
     attempts.filter(({ id, start }) => start > (cancellations.get(id)?.confirmedAt ?? Infinity) + ID_SLACK_MS),
     [],
