@@ -31,8 +31,9 @@ export function releaseDue(queue: Queue, environment: QueueEnvironment): number 
     if (leader !== undefined) queue.supersede(leader);
     release(shelf);
   }
-  if (shelves.nextDueAt <= now && environment.mayShelve(queue)) for (const shelf of shelves.dueBy(now)) release(shelf);
-  // A shelf that is still due waits for a page or for the spiller, either of which wakes the queue.
+  // This does not wait for the spiller, which would spill the loaded pages again. It only moves entries that are in memory.
+  if (shelves.nextDueAt <= now) for (const shelf of shelves.dueBy(now)) release(shelf);
+  // A shelf that is still due waits for a page, which wakes the queue.
   return shelves.nextDueAfter(now) + window.shiftMs;
 }
 
