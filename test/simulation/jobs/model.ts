@@ -14,7 +14,7 @@ import { type Program, Programs } from './programs.ts';
 
 const NAME = 'model';
 const BUSY_MS = 14_000;
-const RECOVERY_MS = 240_000;
+const RECOVERY_MS = 120_000;
 const LEASE_MS = 1_500;
 const KEPT = 25;
 const BEHAVIOURS = ['good', 'good', 'good', 'long', 'flaky', 'flaky', 'bad', 'overrunning', 'postponing'] as const;

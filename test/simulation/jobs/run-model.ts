@@ -8,7 +8,9 @@ const { values } = parseArgs({
 const totals: Record<string, number> = {};
 let failures = 0;
 for (let seed = Number(values.from); seed < Number(values.from) + Number(values.seeds); seed++) {
+  const startMs = performance.now();
   const { violations, marks } = await runModel(seed);
+  console.log(`seed ${seed}: ${Math.round(performance.now() - startMs)} ms`);
   for (const [name, count] of Object.entries(marks)) totals[name] = (totals[name] ?? 0) + count;
   if (violations.length === 0) continue;
   failures++;
