@@ -29,12 +29,19 @@ import {
   schedulerAddress,
   schedulerOf,
 } from '../scheduler/contract.ts';
+import { countWithJobs, listWithJobs } from './delayed-jobs.ts';
 import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
   const isNew = needsFormat4(request) || request.call === 'removeRepeat' || request.call === 'listRepeats';
   if (isNew && !supports(context.metadata.cluster, 'repeats')) refuse(done, notSupported('repeats'));
-  else if (request.call === 'claimChecks')
+  else if ((request.call === 'countScheduled' || request.call === 'listScheduled') && request.withJobs) {
+    const { withJobs: _, ...plain } = request;
+    const ask = (then: Done): void => schedulingCall(context, plain, then);
+    if (!isInUse(context.metadata.documents, FEATURES.ownedJobs)) ask(done);
+    else if (plain.call === 'listScheduled') listWithJobs(context, plain, ask, done);
+    else ask((reply, holds) => (reply?.call === plain.call ? countWithJobs(context, reply, done) : done(reply, holds)));
+  } else if (request.call === 'claimChecks')
     claimChecks(context, { ...request, principal: context.principal?.() ?? request.principal }, done);
   else if (request.call === 'countScheduled') countScheduled(context, request, done);
   else if (request.call === 'listScheduled' && mayHaveGuests(context, request)) listBoth(context, request, done);

@@ -72,6 +72,8 @@ export interface ListScheduledRequest extends TopicIdPartition {
   readonly messageIds?: readonly string[];
   /** Internal. Requests with an earlier claim on the topic are refused from now on, so the list misses none of them. */
   readonly claim?: number | undefined;
+  /** Internal, as in `countScheduled`. Includes the delayed jobs of the topic's queue, for a client of 0.3.0. */
+  readonly withJobs?: true;
   readonly countMax: number;
 }
 
@@ -113,7 +115,7 @@ export type SchedulingRequest =
   | RescheduleRequest
   | ListScheduledRequest
   /** Both fields are internal. `review` asks for `findings` about the messages without a recorded user. */
-  | { readonly call: 'countScheduled'; readonly review?: ReviewQuery; readonly sizes?: true };
+  | { readonly call: 'countScheduled'; readonly review?: ReviewQuery; readonly sizes?: true; readonly withJobs?: true };
 
 export type SchedulingReply =
   | HalfMessageReply

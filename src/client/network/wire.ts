@@ -5,7 +5,7 @@ import { failed, ok, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_MAX } from '../../model/limits.ts';
 import { INDEXED_START } from '../../model/named-queue.ts';
 import type { HelloAnswer } from '../../protocols/native/calls/hello.ts';
-import { STOP_NOTICE } from '../../protocols/native/calls/hello.ts';
+import { DELAYED_JOBS, STOP_NOTICE } from '../../protocols/native/calls/hello.ts';
 import { type DecodedResponse, decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import { type FieldsCodec, FRAME_VERSION, measure, openFrame } from '../../protocols/native/frame.ts';
 import { RACK_READS } from '../../requests/cluster.ts';
@@ -46,7 +46,7 @@ export function writeHello(clientId: string): readonly Uint8Array[] {
   return encodeHello(msgpack, 0, {
     versions: [FRAME_VERSION],
     client: clientId,
-    features: [INDEXED_START, STOP_NOTICE, RACK_READS],
+    features: [INDEXED_START, STOP_NOTICE, RACK_READS, DELAYED_JOBS],
   });
 }
 

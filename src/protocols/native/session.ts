@@ -9,7 +9,7 @@ import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
 import { OPEN_ACCESS, type SessionAccess } from '../../requests/access.ts';
 import type { ProduceRequest, Reply } from '../../requests/request.ts';
 import type { ProduceCall, ProtocolSession, SessionAction } from '../session.ts';
-import { type Hello, type HelloAnswer, STOP_NOTICE } from './calls/hello.ts';
+import { DELAYED_JOBS, type Hello, type HelloAnswer, STOP_NOTICE } from './calls/hello.ts';
 import { produce } from './calls/produce.ts';
 import { decodeRequest, encodeFault, encodeHelloResponse, encodeReply } from './codec.ts';
 import {
@@ -38,6 +38,7 @@ export class NativeSession implements ProtocolSession {
   readonly #about: About;
   /** Client id; undefined until the hello arrives. */
   #client: string | undefined;
+  #listsDelayedJobs = false;
   #access = OPEN_ACCESS;
   #refusal: Fault | null = null;
 
@@ -89,7 +90,10 @@ export class NativeSession implements ProtocolSession {
     if (decoded.value.type === 'hello') return this.#handleHello(number, correlation, decoded.value.hello);
     if (this.#client === undefined)
       return this.#end(number, correlation, fault('HELLO_REQUIRED', 'the first frame must be a hello'));
-    return [{ type: 'ask', frame: number, ask: correlation, request: decoded.value.request }];
+    const { request } = decoded.value;
+    if (!this.#listsDelayedJobs && (request.call === 'countScheduled' || request.call === 'listScheduled'))
+      return [{ type: 'ask', frame: number, ask: correlation, request: { ...request, withJobs: true } }];
+    return [{ type: 'ask', frame: number, ask: correlation, request }];
   }
 
   /** Sends each response as soon as it is ready, regardless of request order. */
@@ -123,6 +127,7 @@ export class NativeSession implements ProtocolSession {
     const login = enabled ? ({ login: user === undefined ? 'required' : 'optional' } as const) : {};
     const features = this.#about.features.filter((feature) => hello.features.includes(feature));
     this.takesStopNotice = features.includes(STOP_NOTICE);
+    this.#listsDelayedJobs = features.includes(DELAYED_JOBS);
     return response(
       number,
       encodeHelloResponse(this.#codec, correlation, { ...this.#about, ...login, features, version: FRAME_VERSION }),

@@ -70,3 +70,5 @@ export const helloAnswer = struct<HelloAnswer>({
 
 /** A feature: a stopping node ends with SHUTTING_DOWN under correlation id 0, and has not started any unanswered request. */
 export const STOP_NOTICE = 'stopNotice';
+/** A feature: the client asks a job queue for its delayed jobs. Other clients get them among the scheduled messages. */
+export const DELAYED_JOBS = 'delayedJobs';
