@@ -3,6 +3,7 @@
 import { inspect } from 'node:util';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { jobQueueNameProblem, resultsTopicOf } from '../../model/job.ts';
+import { keepSettingIn } from '../../model/kept-jobs.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
 import type { QueueSettings } from '../../model/queue.ts';
 import { isIntegerIn } from '../../model/queue-settings.ts';
@@ -11,6 +12,7 @@ import { Admin } from '../admin.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { duration } from '../options.ts';
 import { findOffsets } from '../position.ts';
+import { requireOwnedJobs } from '../queue/owned-jobs.ts';
 import { differing, reportChanges, withDefaults } from '../queue/settings-change.ts';
 import { queueSettingsOf } from '../settings.ts';
 import type { JobsHost } from './host.ts';
@@ -107,6 +109,8 @@ export class Setup {
     const { connection, topics } = this.#host;
     const name = this.#name;
     const admin = new Admin(connection, topics);
+    if (this.#eraseWithinMs !== undefined) await requireOwnedJobs(connection, name, 'erasure');
+    if (keepSettingIn(this.#settings) !== undefined) await requireOwnedJobs(connection, name);
     const [[current], [topic]] = await Promise.all([
       connection.call({ call: 'queueDefinitions', name }).then(({ definitions }) => definitions),
       topics.existing([name]),

@@ -1,4 +1,6 @@
 /** Tells whether all nodes have the feature `ownedJobs`. A node of 0.3.0 refuses the fields and calls that came with it. */
+import { type Feature, notSupported } from '../../model/features.ts';
+import { CallboardError } from '../errors.ts';
 import type { ClusterIdentity } from '../network/cluster-identity.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 
@@ -28,4 +30,13 @@ export function ownedJobsOf(connection: ReconnectingConnection, queue: string, i
     known.set(cluster, { generation, answer: Promise.resolve(ownedJobs), staleAtMs });
     return ownedJobs;
   });
+}
+
+/** A node of 0.3.0 would only report an unknown field. @param feature came with `ownedJobs`. */
+export async function requireOwnedJobs(
+  connection: ReconnectingConnection,
+  queue: string,
+  feature: Feature = 'ownedJobs',
+): Promise<void> {
+  if ((await ownedJobsOf(connection, queue)) === undefined) throw CallboardError.from(notSupported(feature));
 }

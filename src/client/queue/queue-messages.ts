@@ -25,6 +25,7 @@ import {
 } from './entry-sources.ts';
 import { findAllFinished, findFailed, findJobs, jobNameOf, withReports } from './job-lookup.ts';
 import { type ListOrder, Outcomes } from './outcomes.ts';
+import { requireOwnedJobs } from './owned-jobs.ts';
 import { QueueView } from './queue-view.ts';
 
 export interface ListMessagesOptions extends CallOptions {
@@ -268,6 +269,7 @@ export class QueueMessages {
    */
   async remove(queue: string, id: string, options: CallOptions = {}): Promise<boolean> {
     const view = await this.#open('remove()', queue, options, id);
+    await requireOwnedJobs(this.#connection, queue);
     const isRemoved = await change(view, id, 'remove');
     if (!view.isJobs) return isRemoved;
     await Promise.all(FINAL_STATES.map((state) => countUnstored(view, state)));
@@ -287,6 +289,7 @@ export class QueueMessages {
         'INVALID_OPTION',
         'olderThanMs cannot be used with the delayed messages of a plain queue',
       );
+    await requireOwnedJobs(this.#connection, queue);
     const before = view.now - ageMs;
     // A message in a scheduler has no time but the one at which it is due.
     const isOld = ({ message }: Draft): boolean => ageMs === 0 || (message.offset >= 0 && message.timestamp < before);
