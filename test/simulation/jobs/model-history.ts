@@ -113,10 +113,12 @@ function checkId(history: History, job: Added, sameId: readonly Added[], check: 
   if (job.replace) check(job.duplicate !== true, 'should have replaced another');
   if (mayBeRetried(history, job) || job.confirmedAt === undefined) return;
   const { sentAt, confirmedAt } = job;
+  // A running job keeps its further attempts if the one behind it is removed.
+  const isRemovedFollower = job.replace && job.starts.length === 0 && job.outcome?.value === 'UNKNOWN_JOB';
   if (job.duplicate) {
     const mayHold = (other: Added): boolean => other.sentAt <= confirmedAt && (other.outcome?.at ?? Infinity) >= sentAt;
     check(others.some(mayHold), 'was refused although its id was free');
-  } else if (job.duplicate === false)
+  } else if (job.duplicate === false && !isRemovedFollower)
     for (const other of others.filter((one) => (one.confirmedAt ?? Infinity) < sentAt && one.duplicate === false)) {
       const last = other.starts.at(-1) ?? 0;
       check(last <= confirmedAt + SLACK_MS, `was added while job ${other.serial} still had an attempt to come`);
