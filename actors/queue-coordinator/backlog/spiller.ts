@@ -3,11 +3,13 @@
  * pieces only once it is committed, so a crash in between leaves no more than an unreferenced record.
  */
 
+import { asideKindOf } from '../../../src/core/delivery/aside.ts';
 import { Block } from '../../../src/core/delivery/index/block.ts';
 import { type LogRange, overlapOf } from '../../../src/core/delivery/index/entry.ts';
 import { Page, type PageRecord, type Piece, spillableRuns } from '../../../src/core/delivery/index/page.ts';
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
+import { subjectOf } from '../../../src/core/delivery/shelves.ts';
 import { assert } from '../../../src/model/assert.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { KIB } from '../../../src/model/limits.ts';
@@ -117,7 +119,13 @@ export class Spiller {
   /** Tells the pieces that are about to be used. Spilling them could keep their user waiting for ever. */
   #keeper(queue: Queue, index: QueueIndex): (piece: Piece) => boolean {
     const { pages } = this.#owner;
-    const isServed = index.shelf === undefined && (queue.consumers.length > 0 || queue.isTrimming);
+    const { shelf } = index;
+    // A consumer compares the heads of the returning shelves that it takes from.
+    const isServed =
+      shelf === undefined
+        ? queue.consumers.length > 0 || queue.isTrimming
+        : asideKindOf(shelf) === 'returning' &&
+          queue.consumers.some(({ names }) => names?.has(subjectOf(shelf)) !== false);
     const positions = [...(isServed ? [0] : []), ...pages.cursorsOf(queue)];
     const used = positions.map((position) => index.pieces[index.placeOf(position)]);
     const relocating = queue.window.backlog.indexed ? this.relocating : null;
