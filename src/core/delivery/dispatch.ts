@@ -292,7 +292,6 @@ export class Dispatch {
       else if (names !== undefined && !names.has(nameOf(slot, message))) {
         this.#pass(slot);
         this.#steps += BLOCKING_STEPS;
-        if (window.size >= queue.windowMax) break;
       } else if (window.keyLimit?.admits(slot) === false) {
         window.setWaiting(slot, 'blocked');
         this.#steps += BLOCKING_STEPS;

@@ -4,7 +4,7 @@ import { laneOf } from './backlog.ts';
 import { packEntries } from './index/block.ts';
 import { Page } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
-import type { Queue, QueueEnvironment } from './queue.ts';
+import { creditOf, type Queue, type QueueEnvironment } from './queue.ts';
 import { byPosition, type Slot } from './window.ts';
 
 /** More messages than this leave the window if they wait for a retry, or for a worker that knows their name. */
@@ -73,7 +73,10 @@ export function setAside(queue: Queue, passed: ReadonlySet<Slot> | null, environ
   // A length limit drops the head of the backlog, and would spare shelved jobs at the expense of the others.
   if (passed !== null && passed.size > Math.min(PASSED_MAX, room) && !queue.dropsExcess) {
     const names = new Set(window.shelves?.returning.byName.keys());
+    const takers = queue.activeConsumers().filter((consumer) => creditOf(consumer) > 0);
     for (const slot of [...passed].sort(byPosition)) {
+      // It would only be fetched back, and its worker's turn might never come.
+      if (takers.some((consumer) => consumer.names?.has(slot.name as string) !== false)) continue;
       const shelf = returningShelf(laneOf(slot.entry.position), slot.name);
       if (window.get(slot.entry.position) !== slot || slot.state !== 'ready') continue;
       // A job that has returned from its shelf would go behind the later ones there.
