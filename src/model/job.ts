@@ -7,6 +7,7 @@ import { hashKey } from './key-hash.ts';
 import { KIB } from './limits.ts';
 import { headerBytes, headerText, PROPERTY } from './properties.ts';
 import type { RecordHeader } from './record.ts';
+import { parseQuantity, TIME_UNITS } from './units.ts';
 
 export const JOB = {
   name: 'job.name',
@@ -96,6 +97,16 @@ type Headed = { readonly headers: readonly RecordHeader[] };
 
 /** A redriven job has the outcome of its earlier run, and its delay and its rule for its id no longer apply. */
 export const isRedriven = ({ headers }: Headed): boolean => headers.some(({ key }) => key === JOB.outcome);
+
+export const replaces = (message: Headed): boolean =>
+  headerText(message.headers, JOB.ifExists) === 'replace' && !isRedriven(message);
+
+/** The ms of a header such as `500` or `1h`. Undefined if it is missing or is not a duration. */
+export function headerDuration({ headers }: Headed, name: string): number | undefined {
+  const text = headerText(headers, name);
+  const ms = text === undefined || text.length > 40 ? undefined : parseQuantity(text, TIME_UNITS);
+  return ms !== undefined && ms >= 0 ? ms : undefined;
+}
 
 /** Whether the record comes from an ordinary producer or from a redrive, neither of which learns what becomes of it. */
 export const isForeign = (message: Headed): boolean =>

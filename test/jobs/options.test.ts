@@ -76,6 +76,39 @@ for (const end of ['completes', 'fails an attempt', 'is cancelled'])
     t.like(await jobs.get('user'), { data: end === 'is cancelled' ? 'running' : 'newer' });
   });
 
+for (const way of ['cancel', 'remove', 'clean'] as const)
+  test(`a running job is still found after a ${way} has ended the job behind it`, async (t) => {
+    const jobs = client.jobs(`behind-${way}`);
+    const [begun, proceed] = [Promise.withResolvers<void>(), Promise.withResolvers<string>()];
+    void jobs.work(() => {
+      begun.resolve();
+      return proceed.promise;
+    });
+    const first = await jobs.add('x', 1, { id: 'one' });
+    await begun.promise;
+    await jobs.add('x', 2, { id: 'one', replace: true });
+    t.truthy(await (way === 'clean' ? jobs.clean('waiting') : jobs[way]('one')));
+    proceed.resolve('done');
+    const [state, outcome] = way === 'cancel' ? ['cancelled', 'JOB_CANCELLED'] : ['completed', 'done'];
+    t.is(await first.result().catch(({ code }) => code), outcome);
+    t.is(await jobs.result('one').catch(({ code }) => code), outcome);
+    t.like(await jobs.get('one'), { state });
+  });
+
+test('a header may give a duration as text, and an invalid one fails its job', async (t) => {
+  const jobs = client.jobs('headers', { onError() {} });
+  await jobs.counts();
+  const send = (id: string, headers: Record<string, string>) =>
+    client.producer().send({ topic: 'headers', value: '1', headers: { 'message-id': id, ...headers } });
+  await send('later', { 'job.delay': '1h' });
+  t.like(await jobs.get('later'), { state: 'delayed' });
+  void jobs.work(() => t.fail());
+  for (const name of ['job.delay', 'job.run-ms', 'job.stalls', 'job.if-exists']) {
+    await send(name, { [name]: 'soon' });
+    await t.throwsAsync(jobs.result(name), { code: 'JOB_FAILED', message: new RegExp(`header ${name} must be`) });
+  }
+});
+
 test('a schedule skips its ticks while its last job is unfinished', async (t) => {
   const jobs = client.jobs('skipping');
   await jobs.schedule('sync', {}, { everyMs: 100, skipIfUnfinished: true });

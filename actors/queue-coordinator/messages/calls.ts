@@ -129,16 +129,18 @@ export class MessageCalls implements JobHooks {
   *#browse(queue: Queue, request: BrowseRequest, caller: Caller): Task<QueueReply> {
     if (request.among?.length === 0 && request.state !== undefined)
       return { call: request.call, messages: [], count: yield* this.#countUnstored(queue, request.state) };
-    if (request.among !== undefined)
-      return { call: request.call, messages: [], count: request.among.filter((at) => queue.window.find(at)).length };
+    const { name } = queue.ref;
+    // A dead letter that is missing here because of a redrive must be in its retry topic by the time of the response.
+    const retryTopics = name.endsWith('.dlq') ? [retryTopicOf(name.slice(0, -'.dlq'.length))] : [];
+    if (request.among !== undefined) {
+      const count = request.among.filter((at) => queue.window.find(at)).length;
+      if (count < request.among.length) yield* awaitMoves(this.#engine, retryTopics);
+      return { call: request.call, messages: [], count };
+    }
     yield* catchUp(this.#engine, this.#router, queue);
     const page = yield* listHeld(this.#engine, queue, request);
-    // A dead letter that is missing here because of a redrive must be in its retry topic by now.
-    const { name } = queue.ref;
-    if (request.state === undefined && name.endsWith('.dlq')) {
-      const hasSpace = yield* awaitMoves(this.#engine, [retryTopicOf(name.slice(0, -'.dlq'.length))]);
-      refuseIf(hasSpace ? null : fault('DISK_FULL', 'redriven dead letters are waiting for disk space'));
-    }
+    if (request.state === undefined && !(yield* awaitMoves(this.#engine, retryTopics)))
+      refuseIf(fault('DISK_FULL', 'redriven dead letters are waiting for disk space'));
     this.#recheck(queue, caller, page.messages);
     return { call: request.call, ...page };
   }
@@ -199,7 +201,9 @@ export class MessageCalls implements JobHooks {
       const isRouted = newest !== undefined && newest.logOffset < (routed.get(newest.log) ?? 0);
       const record = isRouted ? newest : undefined;
       if (ending === null) break;
-      const run = record && this.#hasBecomeJob(queue, record) ? runOf(engine.client.topics, record) : '';
+      // A job that was added behind a running one may have ended first.
+      const isLast = record !== undefined && this.#hasBecomeJob(queue, record) && !record.replaces;
+      const run = isLast ? runOf(engine.client.topics, record) : '';
       // The id may have been used again by a job whose end is stored.
       const isEarlier = run !== '' && ending?.run !== undefined && ending.run !== run;
       const message =

@@ -9,6 +9,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import {
+  headerDuration,
   idHashOf,
   isForeign,
   isRedriven,
@@ -17,12 +18,13 @@ import {
   JOB_DELAY_MS_MAX,
   JOBS_PER_REQUEST_MAX,
   ownIdOf,
+  replaces,
   tokenOf,
 } from '../../../src/model/job.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { retryTopicOf } from '../../../src/model/named-queue.ts';
 import { isOrdered } from '../../../src/model/ordered-topics.ts';
-import { headerBytes, headerNumber, headerText } from '../../../src/model/properties.ts';
+import { headerBytes } from '../../../src/model/properties.ts';
 import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
 import type { ConfirmJobsRequest, QueueReply } from '../../../src/requests/queues.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
@@ -76,9 +78,7 @@ const FORGOTTEN = fault(
 );
 
 const delayOf = (message: StoredMessage): number =>
-  isRedriven(message) ? 0 : Math.min(JOB_DELAY_MS_MAX, headerNumber(message.headers, JOB.delay) ?? 0);
-const replaces = (message: StoredMessage): boolean =>
-  headerText(message.headers, JOB.ifExists) === 'replace' && !isRedriven(message);
+  isRedriven(message) ? 0 : Math.min(JOB_DELAY_MS_MAX, headerDuration(message, JOB.delay) ?? 0);
 const shortToken = (token = ''): string => (token.length > TOKEN_CHARS_MAX ? '' : token);
 
 export class JobIntake implements Screen {

@@ -3,7 +3,7 @@ import type { Address, Message } from '../../../runtime/actor.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
-import { JOB, JOBS_PER_REQUEST_MAX, ownIdOf, tokenOf } from '../../../src/model/job.ts';
+import { JOB, JOBS_PER_REQUEST_MAX, ownIdOf, replaces, tokenOf } from '../../../src/model/job.ts';
 import type { RecordLocation } from '../../../src/model/message.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';
@@ -120,6 +120,7 @@ export function* searchTopic(
 export interface RecordSummary extends RecordLocation {
   readonly timestamp: number;
   readonly token: string | undefined;
+  readonly replaces: boolean;
   readonly headers: readonly RecordHeader[];
 }
 
@@ -136,7 +137,14 @@ export function* latestRecords(engine: Engine, queue: Queue, ids: readonly strin
         const jobId = ownIdOf(message.headers) ?? '';
         const headers = message.headers.flatMap(({ key }) => (TELLING.has(key) ? { key, value: null } : []));
         if (timestamp >= (latest.get(jobId)?.timestamp ?? Number.NEGATIVE_INFINITY))
-          latest.set(jobId, { log: place.log, logOffset, timestamp, token: tokenOf(message), headers });
+          latest.set(jobId, {
+            log: place.log,
+            logOffset,
+            timestamp,
+            token: tokenOf(message),
+            replaces: replaces(message),
+            headers,
+          });
       }
       done += reply.answered ?? 0;
     }

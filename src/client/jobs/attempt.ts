@@ -1,7 +1,7 @@
 /** One attempt at a job: what its handler gets, and the report that goes with each settlement. */
 
 import { notSupported } from '../../model/features.ts';
-import { DEFAULT_JOB_NAME, JOB, JOB_ATTEMPTS_MAX } from '../../model/job.ts';
+import { DEFAULT_JOB_NAME, headerDuration, JOB, JOB_ATTEMPTS_MAX } from '../../model/job.ts';
 import { KIB } from '../../model/limits.ts';
 import { headerNumber } from '../../model/properties.ts';
 import { LEASE_MS_MAX, retryDelayMs } from '../../model/queue-settings.ts';
@@ -40,6 +40,19 @@ export function isUnrecoverable(error: unknown): boolean {
   } catch {
     return false;
   }
+}
+
+/** A producer of another protocol learns of its mistake only if the job fails. */
+function checkHeaders(message: QueueMessage): void {
+  const check = (name: string, isValid: (text: string) => boolean, wanted: string): void => {
+    const text = message.header(name);
+    if (typeof text === 'string' && !isValid(text))
+      throw new UnrecoverableError(`the header ${name} must be ${wanted}, not ${JSON.stringify(text.slice(0, 40))}`);
+  };
+  for (const name of [JOB.delay, JOB.runMs])
+    check(name, () => headerDuration(message, name) !== undefined, 'ms, or a duration such as 5min');
+  check(JOB.stalls, () => headerNumber(message.headers, JOB.stalls) !== undefined, 'a whole number');
+  check(JOB.ifExists, (text) => text === 'keep' || text === 'replace', 'keep or replace');
 }
 
 /** What the message of a job tells about an attempt. */
@@ -140,6 +153,7 @@ export class Attempt implements RunningJob {
 
   /** Another attempt would not help with data or a result that does not fit, and would repeat the handler's effects. */
   async run(handler: (job: RunningJob) => unknown): Promise<void> {
+    checkHeaders(this.message);
     this.data = unrecoverably(() => this.message.json());
     let result: unknown;
     try {

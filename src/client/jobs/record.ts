@@ -1,5 +1,6 @@
 /** Turns a job into a message, and the description of a message into that of a job. */
 
+import { inspect } from 'node:util';
 import { parseBackoff, showBackoff } from '../../model/backoff.ts';
 import { isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_ID_CHARS_MAX } from '../../model/job.ts';
 import { headerNumber, PROPERTY } from '../../model/properties.ts';
@@ -47,7 +48,7 @@ export const JOB_RULES: Omit<OptionRules, 'names'> = {
 export const ADD_OPTIONS = rulesOf<JobOptions & typeof CALL_NAMES>({ ...JOB_OPTION_NAMES, ...CALL_NAMES }, JOB_RULES);
 
 /** The longest that a timer can wait. */
-const RUN_MS_MAX = 2 ** 31 - 1;
+export const RUN_MS_MAX = 2 ** 31 - 1;
 
 const invalid = (text: string): CallboardError => new CallboardError('INVALID_OPTION', text);
 
@@ -110,7 +111,9 @@ export function jobMessage(
   if (backoff !== undefined) {
     const valid = validBackoff(backoff);
     if (valid === undefined)
-      throw invalid('backoff must be ms, or text such as 5s, 1s..10min or 1s,5s,1min, of at most 7 days');
+      throw invalid(
+        `backoff must be ms, or text such as 5s, 1s..10min or 1s,5s,1min, of at most 7 days, not ${inspect(backoff)}`,
+      );
     headers[JOB.backoff] = showBackoff(valid);
   }
   return { topic, value: toJson("the job's data", data, reporter), headers, ...(key !== undefined && { key }) };

@@ -1,6 +1,6 @@
 /** Runs the handlers of jobs in a queue worker, aborts the jobs that are cancelled, and tells what becomes of each attempt. */
 
-import { isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../model/job.ts';
+import { headerDuration, isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../model/job.ts';
 import { headerNumber } from '../../model/properties.ts';
 import { CallboardError } from '../errors.ts';
 import { abortMessage, abortReasonOf } from '../handlers.ts';
@@ -8,6 +8,7 @@ import type { ReconnectingConnection } from '../network/reconnecting-connection.
 import type { WorkerHooks } from '../queue/queue-consumer.ts';
 import { placeOf, type QueueMessage } from '../queue/queue-message.ts';
 import { Attempt, cancellationOf, factsOf, isUnrecoverable, whyLost } from './attempt.ts';
+import { RUN_MS_MAX } from './record.ts';
 import type { RunningJob, WorkerListeners } from './types.ts';
 import { JobWatch } from './watch.ts';
 
@@ -72,8 +73,8 @@ export class JobRunner implements WorkerHooks {
     }
   };
 
-  timeoutOf({ headers }: QueueMessage): number | undefined {
-    return headerNumber(headers, JOB.runMs) || undefined;
+  timeoutOf(message: QueueMessage): number | undefined {
+    return Math.min(RUN_MS_MAX, headerDuration(message, JOB.runMs) ?? 0) || undefined;
   }
 
   stallsMaxOf({ headers }: QueueMessage): number | undefined {

@@ -74,15 +74,15 @@ export async function findJobs(
   const isCertain = (entry: Draft): boolean => isFresh(entry) && (isSecondLook || entry.state !== 'failed');
   const doubtful = latest.filter((entry) => !isCertain(entry));
   for (const entry of [...latest.filter(isCertain), ...(await keptOf(view, doubtful))]) found.set(entry.id, entry);
-  // A failed job may have been retried since its queue was asked.
-  const resolved = latest.filter(({ id, state }) => state === 'failed' && !found.has(id)).map(({ id }) => id);
-  if (resolved.length > 0 && !isSecondLook)
-    for (const [id, entry] of await findJobs(view, resolved, { isAwaited, isSecondLook: true })) found.set(id, entry);
   // A failed job is listed until it is resolved, also if its id was used again.
   for (const id of isAwaited || isSecondLook ? [] : failedBefore) {
     const failed = found.has(id) ? undefined : await findFailed(view, id);
     if (failed !== undefined) found.set(id, failed);
   }
+  // A failed job may have been retried since its queue was asked.
+  const resolved = [...failedBefore].filter((id) => !found.has(id));
+  if (resolved.length > 0 && !isSecondLook)
+    for (const [id, entry] of await findJobs(view, resolved, { isAwaited, isSecondLook: true })) found.set(id, entry);
   return found;
 }
 
