@@ -273,7 +273,13 @@ test('the command line and the HTTP API list, retry, remove and clean jobs', asy
   t.is((await api.attempt('POST /queues/managed/clean', { state: 'running' })).status, 400);
   t.deepEqual(await api('POST /queues/managed/clean', { state: 'completed', olderThanMs: 3_600_000 }), { count: 0 });
   t.is((await command('queue clean managed --state completed')).text, 'Removed 1 completed message from managed.\n');
-  for (const words of ['retry managed', 'retry managed a --failed', 'clean managed', 'alter managed --reset nope'])
+  for (const words of [
+    'retry managed',
+    'retry managed a --failed',
+    'clean managed',
+    'clean managed --state failed --older-than 7',
+    'alter managed --reset nope',
+  ])
     t.is((await command(`queue ${words}`)).code, 2, words);
 });
 

@@ -169,7 +169,7 @@ function describeText({
     value: showQuantity(setting, value),
   }));
   const head = `${name} on ${topics.join(', ')}: ${line(counts)}\ntotal: ${line(totals)}`;
-  const parked = parkedReason && `Dead letters are parked: ${parkedReason}`;
+  const parked = parkedReason && `Dead letters or results are parked: ${parkedReason}`;
   const age = oldestTimestamp === undefined ? '' : `\noldest message: ${showAge(Date.now() - oldestTimestamp)} old`;
   const workerRows = workers?.map(({ clientId, protocol, user, address, leased }) => ({
     worker: clientId || '-',

@@ -135,6 +135,8 @@ export function cleanMessages(
   name: string,
   { state, olderThan }: { state: CleanState; olderThan?: string },
 ): AdminWork {
+  if (/^\s*0*[1-9]\d*\s*$/.test(olderThan ?? ''))
+    throw usage(`--older-than needs a unit, as in ${olderThan?.trim()}d or ${olderThan?.trim()}h`);
   const olderThanMs = olderThan === undefined ? undefined : parseDelay(olderThan);
   return async (admin, limits) => {
     const count = await admin.queues.messages.clean(name, state, { olderThanMs, ...limits });

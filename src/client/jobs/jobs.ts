@@ -95,7 +95,8 @@ const WORK_OPTIONS = rulesOf<WorkOptions>(
   {
     strict: true,
     advised: {
-      ...advice('limiter settings onError', 'it is an option of client.jobs(), or one of its settings'),
+      ...advice('settings onError', 'it is an option of client.jobs()'),
+      limiter: 'give settings: { rateMax, rateWindowMs } to client.jobs()',
       maxStalledCount: 'use stallsMax',
     },
   },
@@ -349,12 +350,12 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     return this.#inQueue(options, () => this.#messages.retry(this.name, id, options));
   }
 
-  /** Retries all failed jobs, or those of one name, and returns their number. A job stays failed while its id is in use. */
+  /** Retries all failed jobs, or those of one name, and returns their number. A job stays failed while its id is in use, so of several with one id only the oldest is retried. */
   retryFailed(options: RetryFailedOptions = {}): Promise<number> {
     return this.#inQueue(options, () => this.#messages.retryFailed(this.name, options));
   }
 
-  /** Removes every job with this id that is not running, without a record. False if there is none, or one is running. */
+  /** Removes every job with this id that is not running, without a record. False if there is none, or the latest is running. */
   remove(id: string, options: CallOptions = {}): Promise<boolean> {
     return this.#inQueue(options, () => this.#messages.remove(this.name, id, options));
   }

@@ -7,7 +7,7 @@ import { keepSettingIn } from '../../model/kept-jobs.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
 import type { QueueSettings } from '../../model/queue.ts';
 import { isIntegerIn } from '../../model/queue-settings.ts';
-import { ERASE_WITHIN_MS_MIN, isCompacted, type Topic } from '../../model/topic.ts';
+import { checkName, ERASE_WITHIN_MS_MIN, isCompacted, type Topic } from '../../model/topic.ts';
 import { Admin } from '../admin.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { duration } from '../options.ts';
@@ -108,6 +108,8 @@ export class Setup {
   async #run(): Promise<QueueDefinition | undefined> {
     const { connection, topics } = this.#host;
     const name = this.#name;
+    const checked = checkName('topic', name);
+    if (!checked.ok) throw CallboardError.from(checked.fault);
     const admin = new Admin(connection, topics);
     if (this.#eraseWithinMs !== undefined) await requireOwnedJobs(connection, name, 'erasure');
     if (keepSettingIn(this.#settings) !== undefined) await requireOwnedJobs(connection, name);
@@ -132,7 +134,11 @@ export class Setup {
     const hasOptions = Object.keys(this.#settings).length > 0 || (this.#resultsMs ?? this.#eraseWithinMs) !== undefined;
     if (current === undefined && topic?.settings.keepUnconsumed && !hasOptions) return undefined;
     if (topic !== undefined && isNew) await this.#checkUnused(topic);
-    if (topic === undefined || isNew) await this.#prepareTopic(admin);
+    if (topic === undefined || isNew)
+      await this.#prepareTopic(admin).catch((error) => {
+        const hint = `Job queue ${name} does not exist yet. Create it as a user who may, or grant this right.`;
+        throw isDenied(error) ? new CallboardError(error.code, error.message, { hint }) : error;
+      });
     const definition = await admin.queues.declare(name, { topics: name, settings }).catch((error) => {
       if (isNew || Object.keys(settings).length > 0 || !isDenied(error)) throw error;
       return current;

@@ -1,7 +1,7 @@
 /** A worker of a queue. Workers share partitions message by message, and each message is settled on its own. */
 
 import { JOB_ATTEMPTS_MAX } from '../../model/job.ts';
-import { QUEUE_BATCH_MAX, type QueueDefinition } from '../../model/named-queue.ts';
+import { QUEUE_BATCH_MAX, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { isIntegerIn } from '../../model/queue-settings.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
@@ -490,6 +490,9 @@ export class QueueConsumer<Extra = unknown> {
       if (this.#maySucceedAfter(error)) {
         this.#errors.transient(error);
         await pause(this.#clock, RETRY_MS);
+      } else if (error.code === 'TOPIC_DENIED' && error.message.includes('topic with id')) {
+        const hint = `A worker needs read on all topics of its queue, including ${retryTopicOf(this.#options.queue)}.`;
+        this.#polled.fail(new CallboardError(error.code, error.message, { hint }));
       } else this.#polled.fail(error);
     } finally {
       this.#polling = null;

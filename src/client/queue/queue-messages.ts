@@ -265,7 +265,7 @@ export class QueueMessages {
 
   /**
    * Removes a message that is not running, without a record. In a job queue, it also removes all finished jobs that have
-   * had the id. Resolves with false if there is none, or one is running. A delayed message is also kept from the other readers of its topic.
+   * had the id. Resolves with false if there is none, or the latest is running. A delayed message is also kept from the other readers of its topic.
    */
   async remove(queue: string, id: string, options: CallOptions = {}): Promise<boolean> {
     const view = await this.#open('remove()', queue, options, id);
@@ -367,7 +367,7 @@ export function checkId(id: unknown): void {
   if (!isJobId(id))
     throw new CallboardError(
       'INVALID_OPTION',
-      `id must be a string of 1 to ${JOB_ID_CHARS_MAX} characters without control characters, not ${typeof id === 'string' ? JSON.stringify(id.slice(0, 40)) : `a value of type ${typeof id}`}`,
+      `id must be a string of 1 to ${JOB_ID_CHARS_MAX} characters without control characters, not ${typeof id === 'string' ? `${JSON.stringify(id.slice(0, 40))}${id.length > 40 ? `… with ${id.length} characters` : ''}` : `a value of type ${typeof id}`}`,
     );
 }
 
