@@ -105,6 +105,15 @@ for (const settings of [{}, { keyConcurrencyMax: 2 }, { ordered: 'key' as const 
     );
   });
 
+test('a worker that knows a name gets its turn, although its jobs fill the window', async (t) => {
+  const jobs = client.jobs('narrow', { settings: { unackedMax: 24 } });
+  await jobs.addBulk(numbers(200).map((data) => ({ name: 'weekly', data })));
+  void jobs.work({ daily: () => 'done' });
+  t.is(await (await jobs.add('daily', 0)).result(), 'done');
+  void jobs.work({ weekly() {} }, { concurrency: 50 });
+  await counted(jobs, { completed: 201 });
+});
+
 test('jobs in their backoff hold back no others, and keep their attempts and errors', async (t) => {
   const jobs = client.jobs('outage', { settings: { unackedMax: 100 }, onError() {} });
   await jobs.addBulk(numbers(1_000).map((data) => ({ name: 'hook', data, id: `hook-${data}`, backoff: '1h' })));
