@@ -59,6 +59,8 @@ export class QueueCalls {
   readonly #messages: MessageCalls;
   /** Requests that wait, in order, for the start offset of their new queue. */
   readonly #creating = new Map<string, (() => void)[]>();
+  /** The version of the definitions that a queue's settings come from. This node's own may be older. */
+  readonly #versions = new WeakMap<Queue, number>();
   /** A message must not be confirmed on the strength of these. */
   #uncommittedBinds = 0;
 
@@ -181,12 +183,20 @@ export class QueueCalls {
   /** A request that has waited must neither bring back a deleted named queue nor undo a change of its settings. */
   #declare(ref: QueueRef, declaration: QueueDeclaration, options: Parameters<Engine['declare']>[2]): Result<Queue> {
     const { documents } = this.#engine.client.metadata;
-    const { settings = {}, definitionsVersion = Number.POSITIVE_INFINITY } = declaration;
-    if (documents.version(QUEUE_DOCUMENTS) <= definitionsVersion) return this.#engine.declare(ref, settings, options);
-    const definition = definitionOf(documents, ref.name);
-    return definition.kind === ('topic' in ref ? 'partition' : 'indexed')
-      ? this.#engine.declare(ref, { ...QUEUE_DEFAULTS, ...definition.settings }, options)
-      : { ok: false, fault: unknownQueue(ref) };
+    const { settings = {}, definitionsVersion } = declaration;
+    if (definitionsVersion === undefined) return this.#engine.declare(ref, settings, options);
+    const ownVersion = documents.version(QUEUE_DOCUMENTS);
+    const version = Math.max(ownVersion, definitionsVersion);
+    const definition = ownVersion > definitionsVersion ? definitionOf(documents, ref.name) : undefined;
+    if (definition !== undefined && definition.kind !== ('topic' in ref ? 'partition' : 'indexed'))
+      return { ok: false, fault: unknownQueue(ref) };
+    const existing = this.#engine.state.find(ref);
+    if (existing !== undefined && version < (this.#versions.get(existing) ?? 0))
+      return this.#engine.declare(ref, {}, options);
+    const latest = definition === undefined ? settings : { ...QUEUE_DEFAULTS, ...definition.settings };
+    const declared = this.#engine.declare(ref, latest, options);
+    if (declared.ok) this.#versions.set(declared.value, version);
+    return declared;
   }
 
   #findStart(

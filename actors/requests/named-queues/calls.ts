@@ -168,10 +168,21 @@ function define(
   updateDocument(context, { namespace: QUEUE_DOCUMENTS, key: name }, decide, done, (definition) => {
     if (definition === null || definition.kind === 'unused') return respond(definition);
     const settings = declaredSettings(definition);
+    const { documents } = context.metadata;
+    // A worker that starts during a change of the settings must not bring the old ones back.
+    const version = documents.get(QUEUE_DOCUMENTS, name)?.json === JSON.stringify(definition) && {
+      definitionsVersion: documents.version(QUEUE_DOCUMENTS),
+    };
     const declare = (queues: readonly QueueRef[], then = (): void => respond(definition)): void =>
       askQueues(
         context,
-        queues.map((queue) => ({ call: 'declareQueue' as const, queue, settings, from: request.from ?? 'begin' })),
+        queues.map((queue) => ({
+          call: 'declareQueue' as const,
+          queue,
+          settings,
+          from: request.from ?? 'begin',
+          ...version,
+        })),
         done,
         then,
       );

@@ -1,4 +1,4 @@
-/** A few seeds of the model test: three nodes and one node with spilled indexes, and one node that does not fail. */
+/** A few seeds of the model test: one node that does not fail, one with spilled indexes, and three nodes. */
 import test from 'ava';
 import { runModel } from './model.ts';
 
@@ -16,7 +16,7 @@ const MARKS = [
 
 test('each job ends in one state, and fails only after its attempts have begun', async (t) => {
   const reached = new Set<string>();
-  for (const seed of [3, 10, 18]) {
+  for (const seed of [10, 18, 19]) {
     t.timeout(300_000);
     const { violations, marks } = await runModel(seed);
     t.deepEqual(violations, [], `npm run simulate:jobs -- --from ${seed} --seeds 1`);
