@@ -130,13 +130,13 @@ test('native: the retries and dead letters of a group', async (t) => {
   await Promise.all([consumer.close(), running]);
 });
 
-test('native: jobs, of which a duplicate is not counted', async (t) => {
+test('native: jobs, and a duplicate, whose record is stored too', async (t) => {
   const jobs = (await secure.open(await team('j'))).jobs<{ mail: (to: string) => string }>('mails');
   for (const id of ['a', 'a']) await jobs.add('mail', 'x', { id });
   await jobs.add('mail', 'y');
   const working = jobs.work({ mail: ({ data }) => data });
   await lists('/topics/mails/usage', ['j consume mails native mails', 'j produce mails native']);
-  t.is((await counted('j', 'native'))[0], 2);
+  t.is((await counted('j', 'native'))[0], 3);
   await Promise.all([jobs.close(), working]);
 });
 

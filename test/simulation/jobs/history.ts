@@ -10,6 +10,7 @@ export class Job {
   readonly id: string;
   readonly token: string;
   requests = 0;
+  delayMs = 0;
   /** Undefined without a response. */
   added: boolean | undefined;
   /** It existed by this time, */
@@ -64,13 +65,14 @@ export function checkJobs(run: Run, jobs: readonly Job[], records: readonly Deli
 }
 
 function checkOutcome(run: Run, job: Job, { headers, timestamp }: Delivery): void {
-  const { state, run: place, attempts }: JobOutcome = JSON.parse(headerText(headers, JOB.outcome) ?? '{}');
+  const { state, queuedAt = 0, attempts }: JobOutcome = JSON.parse(headerText(headers, JOB.outcome) ?? '{}');
   const check = (holds: boolean, text: string): void => run.check(holds, `the ${state} job ${job.token} ${text}`);
   check(job.until <= job.endedAt, 'was unfinished after its end was confirmed');
   if (state === 'cancelled') {
     check(job.lastLeaseAt <= timestamp + SLACK_MS, 'was delivered after its cancellation');
     job.seen(timestamp - SLACK_MS, timestamp + SLACK_MS);
-    run.mark(`jobs: cancelled ${place === undefined ? 'while delayed' : attempts ? 'after a lease' : 'in the queue'}`);
+    const wasDelayed = timestamp < queuedAt + job.delayMs;
+    run.mark(`jobs: cancelled ${attempts ? 'after a lease' : wasDelayed ? 'while delayed' : 'in the queue'}`);
   } else {
     check(!job.isCancelled, 'was cancelled');
     if (state === 'failed') check(job.endedAt === Number.POSITIVE_INFINITY, 'was acked');

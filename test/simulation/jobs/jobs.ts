@@ -65,7 +65,8 @@ export function* jobWorkload(broker: Broker, { topic, results, deadLetters }: To
   function* add(count: number): Task {
     const added = Array.from({ length: count }, newJob);
     const messages = added.map((job) => contentOf(job, random.below(4), random.below(2)));
-    const delaysMs = added.map(() => cluster.pick(DELAYS_MS));
+    for (const job of added) job.delayMs = cluster.pick(DELAYS_MS);
+    const delaysMs = added.map(({ delayMs }) => delayMs);
     for (let isRepeated = true; isRepeated; ) {
       for (const job of added) job.requests++;
       const reply = yield* broker.attempt({ call: 'addJobs', queue, topic: topic.id, messages, delaysMs });
