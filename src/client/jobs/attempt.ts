@@ -160,6 +160,9 @@ export class Attempt implements RunningJob {
       result = await handler(this);
     } catch (error) {
       if (this.#postponedMs === undefined) throw error;
+    } finally {
+      // A worker that is closed by force sends no settlement, which would end this timer.
+      this.#cancelReport?.();
     }
     if (this.#postponedMs !== undefined) return;
     const json = result === undefined ? undefined : unrecoverably(() => toJson('the result', result, this.#reporter));
