@@ -11,7 +11,7 @@ import { SCENARIOS } from '../../../src/testing/chaos/run.ts';
 import { shardsOr } from '../../support/shards.ts';
 import { PARTITIONS, PROTOCOLS, startSecureCluster, TOPIC } from './cluster.ts';
 import { Load, type Peer } from './load.ts';
-import { JUDGED_MS_MIN, judgeMemory, PROBE_OPTIONS } from './memory.ts';
+import { JUDGED_MS_MIN, judgeMemory, probeOptions } from './memory.ts';
 import { upTo } from './options.ts';
 
 /** A restart would hide a leak, so this node is paused, cut off and slowed down, but never stopped. */
@@ -40,7 +40,7 @@ const durationMs = options.minutes * 60_000;
 const memoryBytes = (128 + 256 * options.shards) * MIB;
 if (options.logs !== undefined) mkdirSync(options.logs, { recursive: true });
 
-process.env.NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} ${PROBE_OPTIONS}`;
+process.env.NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} ${probeOptions(durationMs)}`;
 const { cluster, admin } = await startSecureCluster({ shards: options.shards, memory: memoryBytes });
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void exit(['interrupted']));
 process.once('uncaughtException', (error) => void exit([String(error.stack)]));

@@ -1,7 +1,7 @@
 /** Preloaded into every thread of a node. Periodically collects garbage and logs the memory that remains in use. */
 import { writeSync } from 'node:fs';
-import { getHeapCodeStatistics } from 'node:v8';
-import { threadId } from 'node:worker_threads';
+import { getHeapCodeStatistics, setFlagsFromString } from 'node:v8';
+import { isMainThread, threadId } from 'node:worker_threads';
 import { Arena } from '../../../runtime/memory/arena.ts';
 
 /** In bytes. `resident` is that of the whole process. */
@@ -26,6 +26,14 @@ Arena.prototype.lease = function (length) {
   Arena.prototype.lease = lease;
   return this.lease(length);
 };
+
+// V8 optimizes a function once it has run often enough, so each shard gains code for hours as rarer functions qualify.
+// That would look like a leak, so the optimizing compilers stop after the warm-up. The flags apply to every thread.
+const warmUpMs = Number(new URL(import.meta.url).searchParams.get('warmUpMs'));
+if (isMainThread && warmUpMs > 0)
+  setTimeout(() => {
+    for (const compiler of ['turbofan', 'maglev']) setFlagsFromString(`--no-${compiler}`);
+  }, warmUpMs).unref();
 
 setInterval(() => {
   // Buffers are freed in the background, and the second collection waits for that.

@@ -2,20 +2,26 @@
 import { MIB } from '../../../src/model/limits.ts';
 import type { Probe } from './memory-probe.ts';
 
-/** Node.js options for the processes to watch. */
-export const PROBE_OPTIONS = `--expose-gc --import=${import.meta.resolve('./memory-probe.ts')}`;
+/** `data` is the heap without its code. It is judged too, so that code which V8 discards cannot hide a leak. */
+type Sample = Probe & { readonly data: number };
 
 /** Allowed growth of the median, from the middle third of the run to the last. The first third is the warm-up. */
-const GROWTH_MIB_MAX = { heap: 2, code: 2, buffers: 2, arena: 8, resident: 16 };
+const GROWTH_MIB_MAX = { heap: 2, code: 2, data: 2, buffers: 2, arena: 8, resident: 16 };
 const KINDS = Object.keys(GROWTH_MIB_MAX) as (keyof typeof GROWTH_MIB_MAX)[];
 /** A shorter run is still warming up. */
 export const JUDGED_MS_MIN = 600_000;
 
+/** Node.js options for the processes to watch in a run of this length. */
+export function probeOptions(durationMs: number): string {
+  const warmUp = durationMs >= JUDGED_MS_MIN ? `?warmUpMs=${durationMs / 3}` : '';
+  return `--expose-gc --import=${import.meta.resolve('./memory-probe.ts')}${warmUp}`;
+}
+
 const median = (values: number[]): number => values.sort((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
 
 /** Combines each probe of the main thread with the latest probe that every other thread has logged since the last. */
-function samplesOf(lines: readonly string[]): Probe[] {
-  const samples: Probe[] = [];
+function samplesOf(lines: readonly string[]): Sample[] {
+  const samples: Sample[] = [];
   const threads = new Map<number, Probe>();
   for (const line of lines.filter((text) => text.startsWith('{"probedThread"'))) {
     const probe: Probe = JSON.parse(line);
@@ -27,6 +33,7 @@ function samplesOf(lines: readonly string[]): Probe[] {
         ...probe,
         heap: total('heap'),
         code: total('code'),
+        data: total('heap') - total('code'),
         buffers: total('buffers'),
         arena: total('arena'),
       });
