@@ -429,6 +429,33 @@ for (const ordered of ['all', 'none'] as const)
     ]);
   });
 
+for (const ordered of ['key', 'all'] as const)
+  for (const state of ['parked', 'delayed', 'leased'] as const)
+    test(`a shelf is delivered in order when the order changes to ${ordered} while a later message is ${state}`, (t) => {
+      const { node, queue, fill, queuePeak } = setUpParked('partition', 1_000);
+      fill(1_005, 1_006, 'broken');
+      node.acquire(queue);
+      const settings = { ordered: 'none', deliveriesMax: state === 'parked' ? 1 : 5, leaseMs: 3_600_000 } as const;
+      node.call({ call: 'declareQueue', queue, settings, reorders: true });
+      node.call({ call: 'unparkQueue', queue, action: 'retry' });
+      const unordered = node.acquire(queue, { waitMs: 200 });
+      const later = unordered.filter(({ offset }) => offset === 1_005);
+      t.is(later.length, 1);
+      if (state !== 'leased') node.settle(queue, later, 'nack', { delayMs: 600_000 });
+      node.settle(
+        queue,
+        unordered.filter(({ offset }) => offset !== 1_005),
+        'ack',
+      );
+
+      const before = queuePeak();
+      node.call({ call: 'declareQueue', queue, settings: { ordered }, reorders: true });
+      const rest = numbers(0, 1_000).filter((value) => !valuesOf(unordered).includes(value));
+      t.deepEqual(valuesOf(node.drain(queue)), rest);
+      t.like(node.report(queue), { ready: 0, [state]: 1 });
+      t.true(queuePeak() - before < 100 * KIB, `${queuePeak() - before} bytes`);
+    });
+
 for (let seed = 1; seed <= Number(process.env.SPILL_SEEDS ?? 6); seed++)
   test(`random work on a spilling queue agrees with a list, seed ${seed}`, (t) => {
     const random = new SeededRandom(seed);

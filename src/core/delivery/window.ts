@@ -391,12 +391,11 @@ export class DeliveryWindow implements EntrySink {
     const sameKey = this.#order.byKey.get(key);
     if (sameKey === undefined) this.#order.byKey.set(key, [slot]);
     else {
-      // A message that returns from a shelf precedes those that have left the backlog since.
-      const precedes = ({ entry, state }: Slot): boolean =>
-        entry.position < slot.entry.position || (state !== 'ready' && state !== 'blocked');
-      const place = sameKey.findLastIndex(precedes) + 1;
+      // A message that returns from a shelf precedes those that have left the backlog since, even one that was delivered
+      // while the queue was unordered. Shelving relies on a key's first slot being its earliest.
+      const place = sameKey.findLastIndex(({ entry }) => entry.position < slot.entry.position) + 1;
       sameKey.splice(place, 0, slot);
-      if (place === 0) this.#setState(sameKey[1] as Slot, 'blocked', 0);
+      if (place === 0 && sameKey[1]?.state === 'ready') this.#setState(sameKey[1], 'blocked', 0);
     }
     if (slot.state === 'ready' && (sameKey !== undefined || this.shelves !== null)) this.#setState(slot, 'ready', 0);
   }

@@ -159,8 +159,8 @@ export const queueBugs: readonly PlantedBug[] = [
   {
     name: 'backlogs: a key overtakes its shelf',
     file: 'src/core/delivery/window.ts',
-    old: 'sameKey.findLastIndex(precedes) + 1',
-    planted: 'sameKey.length',
+    old: 'first !== slot || this.#isBehindShelf(slot)',
+    planted: 'first !== slot',
     why: 'later messages of a key are delivered first',
     workload: 'backlogs',
     mode: 'standalone',
