@@ -264,10 +264,18 @@ export class RemoteRouter implements Remote {
     const payload = frame.subarray(FRAME_HEADER_BYTES);
     if (header === null) this.#warn({}, 'dropped a malformed cluster frame');
     else if (header.type === 'refusal') this.#refused(readHello(payload));
-    else if (header.type === 'hello' || header.type === 'welcome')
-      linkOf(this.#admit(header, payload), header.shard, header.channel)?.receiveHandshake(header);
+    else if (header.type === 'hello' || header.type === 'welcome') this.#receiveHandshake(header, payload);
     else if (!linkOf(this.#peers.get(header.node), header.shard, header.channel)?.receiveData(header, payload))
       this.#host.ports.counters.add('peer_frames_dropped', 1);
+  }
+
+  #receiveHandshake(header: FrameHeader, payload: Uint8Array): void {
+    const known = this.#peers.get(header.node);
+    const peer = this.#admit(header, payload);
+    linkOf(peer, header.shard, header.channel)?.receiveHandshake(header);
+    if (peer === undefined || peer === known || !this.#names.includes(peer.hello.name)) return;
+    // By the next tick, this node could be a leader whose watches fail because some of its links have never connected.
+    for (const link of peer.links) link.tick(this.#owner.clock.monotonic(), false);
   }
 
   #admit(header: FrameHeader, payload: Uint8Array): Peer | undefined {

@@ -164,6 +164,16 @@ class Nodes {
   }
 }
 
+test('nodes that start connect all their standing links without waiting for a tick', (t) => {
+  const nodes = new Nodes(3);
+  const routers = nodes.startRouters(4);
+  nodes.advance(TICK_MS / 10);
+  t.deepEqual(
+    routers.map((router) => router.status().filter(({ reachable }) => reachable).length),
+    routers.map(() => 2),
+  );
+});
+
 for (const count of [3, 9, 30])
   for (const shards of [1, 4, 16])
     test(`the standing links of ${count} nodes with ${shards} shards are linear in both`, (t) => {
