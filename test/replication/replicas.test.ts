@@ -212,7 +212,10 @@ test('a replica is deleted when it moves away, copied when it returns, and rebui
   scenario.node(3).crash('power');
   scenario.disk(3).flip(checkpointPath(scenario.partition), 20, 0);
   scenario.cluster.start(scenario.node(3));
-  scenario.until(() => scenario.placement.group.rebuilding.includes(id(3)));
+  // So small a replica is rebuilt between two checks of `until()`.
+  const isRebuilding = (): boolean => scenario.placement.group.rebuilding.includes(id(3));
+  for (let ms = 0; ms < 60_000 && !isRebuilding(); ms++) scenario.cluster.world.clock.advance(1);
+  t.true(isRebuilding());
   scenario.heal();
   t.deepEqual(scenario.keys(3), ['a', 'a', 'b']);
 });
