@@ -137,7 +137,7 @@ class Membership implements Actor<Inbox> {
     this.#lastReport = text;
     this.#sendStandings();
     const { info, members } = this.#init.metadata.cluster;
-    const isInService = outage === null && !isDisabling(impairment);
+    const isInService = outage === null && !isDisabling(impairment) && this.#context.time.isSet;
     this.#context.gauge('cluster_ready', Number(info.formed && own?.alive === true && isInService));
     this.#context.gauge(
       'cluster_controller',
