@@ -93,7 +93,11 @@ class ClockKeeper implements Actor<Inbox> {
     else if (isController) {
       this.#steerByMajority();
       this.#ask(this.#peers, true);
-    }
+    } else if (!time.isSet)
+      this.#ask(
+        this.#peers.filter((node) => node === cluster.info.controller && this.#trusts(node)),
+        false,
+      );
     if (time.isSet) this.#report();
     context.after(time.isSet ? TICK_MS : START_TICK_MS, { type: 'tick' });
   }
@@ -163,7 +167,9 @@ class ClockKeeper implements Actor<Inbox> {
       if (clocks.length < majority) majority = (clocks.length >> 1) + 1;
     }
     const [ahead = 0, behind = 0] = [clocks.at(-majority), clocks[majority - 1]];
-    this.#steer(this.#orOwnClock(ahead > 0 ? ahead : Math.min(0, behind)));
+    // A cluster that starts has no time to keep, so it takes the earlier of two clocks unless that one has lost its date.
+    const takesEarlier = ahead > 0 || (!context.time.isSet && context.now() + ahead >= EARLIEST_TIME);
+    this.#steer(this.#orOwnClock(takesEarlier ? ahead : Math.min(0, behind)));
   }
 
   #steer(aheadMs: number): void {

@@ -32,7 +32,8 @@ class Scene {
   /** @param errors of each node's clock at its first start. */
   constructor(t: ExecutionContext, ...errors: number[]) {
     this.#t = t;
-    this.cluster = new SimulatedCluster({ seed: 1, standalone: errors.length === 1, shards: () => 1 });
+    const nodes = errors.length;
+    this.cluster = new SimulatedCluster({ seed: 1, standalone: nodes === 1, nodes, shards: () => 1 });
     this.broker = new Broker(new Run(this.cluster));
     for (const [index, node] of this.cluster.nodes.entries()) {
       node.wipe();
@@ -231,6 +232,14 @@ test('two nodes that disagree start with the earlier clock, and serve', (t) => {
     [1, 1, 0],
   );
 });
+
+for (const errors of [
+  [DAY, 0],
+  [0, DAY],
+])
+  test(`two nodes without a saved time take the earlier clock if they are off by ${errors.map((ms) => ms / DAY)} days`, (t) => {
+    t.deepEqual(new Scene(t, ...errors).errors, [0, 0]);
+  });
 
 test('a cluster follows a lasting step of the majority, also on a node that was down', (t) => {
   const scene = new Scene(t, 0, 0, 0);
