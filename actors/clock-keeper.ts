@@ -127,10 +127,20 @@ class ClockKeeper implements Actor<Inbox> {
     // The round trip leaves a range. A node that starts prefers its machine's clock within it, and any other its own time.
     const aheadMs = this.#orOwnClock(this.#aheadMs(broker.now, received, time.isSet ? 0 : time.skewMs));
     if (!time.isSet) time.adopt(aheadMs, broker.steps);
-    else if (Math.abs(aheadMs) > SKEW_MS_MIN) this.#step(aheadMs);
+    else if (Math.abs(aheadMs) > SKEW_MS_MIN) this.#step(aheadMs, this.#endOfMissedStep(aheadMs, broker.steps));
     else time.adjust(aheadMs);
     time.pendingMs = broker.pendingMs;
     this.#pendingSince = received.receivedAt;
+  }
+
+  /**
+   * Where the controller's latest step ended, if that is the step that this node follows now. With a later end, what the
+   * cluster has written since would look older than the step, and be shifted a second time.
+   */
+  #endOfMissedStep(aheadMs: number, steps: readonly ForwardStep[]): number | undefined {
+    const [to = 0, by = 0] = steps.at(-1) ?? [];
+    const [knownTo = 0] = this.#context.time.steps.at(-1) ?? [];
+    return to > knownTo && Math.abs(by - aheadMs) <= SKEW_MS_MIN ? to : undefined;
   }
 
   /** How far a peer's clock is ahead of this node's time: the possible value that is closest to `preferredMs`. */
@@ -187,8 +197,8 @@ class ClockKeeper implements Actor<Inbox> {
     }
   }
 
-  #step(ms: number): void {
-    this.#context.time.step(Math.round(ms));
+  #step(ms: number, to?: number): void {
+    this.#context.time.step(Math.round(ms), to);
     this.#context.count('clock_steps', 1);
     this.#context.log.warn({ seconds: secondsOf(ms) }, "the broker's time has followed a step of the clock");
   }

@@ -104,6 +104,15 @@ export class BrokerTime {
     return Math.max(this.restated(deadline), timestamp < 0 ? 0 : deadline + this.restated(timestamp) - timestamp);
   }
 
+  /**
+   * By how much the time has stepped since it was `at`. Forward steps lie after `at`. A step back shows only in that `at`
+   * lies in the future, so the time that has passed since is left out of it.
+   */
+  steppedSince(at: number): number {
+    const ms = Math.min(this.restated(at), this.now()) - at;
+    return Math.abs(ms) > SKEW_MS_MIN ? ms : 0;
+  }
+
   /** How much later than {@link restated} the result of {@link restatedSince} can be, for a lifetime of up to a year. */
   get doubtMs(): number {
     if (this.#get(STEP_COUNT) === 0) return 0;
@@ -193,8 +202,8 @@ export class BrokerTime {
     this.#slots[BASE] = this.now() + ms - this.#machine.monotonic() - this.#get(SLEPT) - this.#get(STEPPED);
   }
 
-  step(ms: number): void {
-    const to = this.now() + ms;
+  /** @param to the time right after the step. For a step that another node has taken earlier, it is that node's. */
+  step(ms: number, to = this.now() + ms): void {
     if (ms > 0) this.#setSteps([...this.steps, [to, ms]]);
     this.#slots[STEPPED] = this.#get(STEPPED) + ms;
     this.pendingMs = 0;

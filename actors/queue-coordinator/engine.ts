@@ -499,11 +499,18 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (!this.replaying) this.#shiftTimers(Math.round(skipped), 0, stepped === 0);
   }
 
-  /** Call once the log is replayed. Each lease keeps the time that it had left when the log was last written. */
+  /**
+   * Call once the log is replayed. All timers follow the steps of the clock since the log was last written, and each lease
+   * keeps the time that it had left then.
+   */
   resumeTimers(): void {
     const { writtenAt } = this.#stateLog;
-    const downMs = this.now - writtenAt;
-    if (writtenAt > 0 && Math.abs(downMs) > SKEW_MS_MIN) this.#shiftTimers(downMs, writtenAt, downMs > 0);
+    if (writtenAt === 0) return;
+    const steppedMs = this.client.context.time.steppedSince(writtenAt);
+    // Timers that had ended move too, or a step back would put them into the future.
+    if (steppedMs !== 0) this.#shiftTimers(steppedMs, 0, false);
+    const downSince = writtenAt + steppedMs;
+    if (this.now - downSince > SKEW_MS_MIN) this.#shiftTimers(this.now - downSince, downSince, true);
   }
 
   #shiftTimers(ms: number, from: number, isDowntime: boolean): void {

@@ -1,6 +1,5 @@
 /** Serves the scheduling requests of one term, and runs its delivery and cleaning. */
 
-import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import { Review } from '../../src/core/access/review.ts';
 import { checkDueTime, type Measure, measureRecords } from '../../src/core/delivery/schedule/admission.ts';
@@ -73,13 +72,11 @@ export class SchedulerCalls {
     this.#payloads.eraseInRounds();
   }
 
-  /** The log's last write shows the steps that no leader has followed: forward ones lie after it, and one back before it. */
+  /** No leader has followed the steps since the log's last write. */
   #catchUpWithClock(): void {
     const { log, context } = this.#term.services;
     const { time } = context;
-    const behindMs = log.writtenAt - time.now();
-    const missedMs = behindMs > SKEW_MS_MIN ? -behindMs : time.restated(log.writtenAt) - log.writtenAt;
-    this.#term.steppedMs = time.steppedMs - (log.writtenAt === 0 ? 0 : missedMs);
+    this.#term.steppedMs = time.steppedMs - (log.writtenAt === 0 ? 0 : time.steppedSince(log.writtenAt));
   }
 
   /** The caller must hold the outcome back until the log has committed. */

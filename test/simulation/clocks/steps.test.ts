@@ -5,6 +5,7 @@ import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
+import type { Delivery, QueueRef } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
@@ -75,6 +76,14 @@ class Scene {
     for (const node of this.cluster.nodes) node.clockErrorMs += ms;
   }
 
+  /** Moves the first node's clock and time at once, and restarts it before any of its actors has noticed. */
+  restartAfterStep(ms: number): void {
+    this.step(ms);
+    this.node.time.step(ms);
+    this.node.crash('process');
+    this.start();
+  }
+
   count(topic: Topic): number {
     return this.do(this.broker.messagesOf(topic)).length;
   }
@@ -85,19 +94,22 @@ class Scene {
     return this.do(this.cluster.call(this.cluster.client('test'), request)).handles[0] ?? this.#t.fail('no handle');
   }
 
-  /** Returns the function that tells how often a message has been delivered, after it was leased once. */
-  lease(leaseMs: number): () => number {
+  /**
+   * Returns the function that tells how often a message has been delivered, after it was leased once.
+   * @param then runs while the message is leased.
+   */
+  lease(leaseMs: number, then?: (queue: QueueRef, message: Delivery) => Task<unknown>): () => number {
     const topic = this.do(this.broker.createTopic('jobs'));
     const queue = { name: 'jobs', topic: topic.id, partition: id<PartitionIndex>(0) };
     this.do(this.broker.call({ call: 'declareQueue', queue, settings: { leaseMs } }));
     this.do(this.broker.publish(topic, 1));
-    let deliveries = 0;
+    const deliveries: Delivery[] = [];
     const acquire = (waitMs: number): number => {
       const { messages } = this.do(this.broker.call({ call: 'acquire', queue, messagesMax: 1, bytesMax: MIB, waitMs }));
-      deliveries += messages.length;
-      return deliveries;
+      return deliveries.push(...messages);
     };
     this.#t.is(acquire(1_000), 1);
+    if (then !== undefined) this.do(then(queue, deliveries[0] as Delivery));
     return () => acquire(200);
   }
 }
@@ -149,14 +161,36 @@ for (const [direction, stepMs] of [
     const scene = new Scene(t, 0);
     const topic = scene.do(scene.broker.createTopic('delayed'));
     scene.schedule(topic, 10_000);
-    scene.step(stepMs);
-    scene.node.time.step(stepMs);
-    scene.node.crash('process');
-    scene.start();
+    scene.restartAfterStep(stepMs);
     scene.wait(5_000);
     t.is(scene.count(topic), 0);
     scene.wait(10_000);
     t.is(scene.count(topic), 1);
+  });
+
+  test(`a retry delay keeps its remaining time if its coordinator was not running during a step ${direction}`, (t) => {
+    const scene = new Scene(t, 0);
+    const deliveries = scene.lease(MINUTE, (queue, { position, leaseId }) => {
+      const nack = { first: position, last: position, leaseId, action: 'nack', delayMs: 10_000 } as const;
+      return scene.broker.call({ call: 'settle', queue, settlements: [nack] });
+    });
+    scene.restartAfterStep(stepMs);
+    scene.wait(5_000);
+    t.is(deliveries(), 1);
+    scene.wait(10_000);
+    t.is(deliveries(), 2);
+  });
+
+  test(`a lease that had ended before a step ${direction} has still ended when its coordinator is loaded`, (t) => {
+    const scene = new Scene(t, 0);
+    const deliveries = scene.lease(10_000, (queue) => {
+      // Timers are not told of an adjustment, so the log gets a later record while it still holds the lease.
+      scene.step(MINUTE);
+      scene.node.time.adjust(MINUTE);
+      return scene.broker.call({ call: 'declareQueue', queue: { ...queue, name: 'other' } });
+    });
+    scene.restartAfterStep(stepMs);
+    t.is(deliveries(), 2);
   });
 }
 
@@ -254,6 +288,31 @@ test('a cluster follows a lasting step of the majority, also on a node that was 
     [1, 1, 1],
   );
   t.is(deliveries(), 1);
+});
+
+test('a scheduler does not repeat a step on a node that has followed that step late', (t) => {
+  const scene = new Scene(t, 0, 0, 0);
+  const { nodes, network } = scene.cluster;
+  const [late, ...others] = nodes.toSorted((a, b) => a.gauge('cluster_controller') - b.gauge('cluster_controller'));
+  const topic = scene.do(scene.broker.createTopic('delayed'));
+  scene.step(DAY);
+  scene.wait(100_000);
+  for (const { name } of others) {
+    network.cut(late.name, name);
+    network.cut(name, late.name);
+  }
+  scene.wait(30_000);
+  scene.schedule(topic, MINUTE);
+  network.heal();
+  scene.wait(10_000);
+  // Each restart moves the scheduler, until the late node has led it.
+  for (const node of [...others, ...others]) {
+    node.crash('process');
+    scene.wait(5_000);
+    scene.start();
+  }
+  scene.wait(MINUTE);
+  t.deepEqual([scene.errors, scene.count(topic)], [[86_400, 86_400, 86_400], 1]);
 });
 
 for (const stepMs of [DAY, 59 * MINUTE])
