@@ -293,7 +293,8 @@ test('a cluster follows a lasting step of the majority, also on a node that was 
 test('a scheduler does not repeat a step on a node that has followed that step late', (t) => {
   const scene = new Scene(t, 0, 0, 0);
   const { nodes, network } = scene.cluster;
-  const [late, ...others] = nodes.toSorted((a, b) => a.gauge('cluster_controller') - b.gauge('cluster_controller'));
+  const late = nodes.find((node) => node.gauge('cluster_controller') === 0) as SimulatedNode;
+  const others = nodes.filter((node) => node !== late);
   const topic = scene.do(scene.broker.createTopic('delayed'));
   scene.step(DAY);
   scene.wait(100_000);
