@@ -431,7 +431,8 @@ async function serveAdmin(
     unready: () => {
       if (!isReady(system, listenersOf(plan))) return 'a shard is starting or stopping';
       if (security.enabled && security.lacksKey) return 'the node lacks the key of the stored secrets';
-      return isClustered(settings) && !hasJoined(system) ? whyNotInCluster(system) : null;
+      if (isClustered(settings) && !hasJoined(system)) return whyNotInCluster(system);
+      return security.awaitsAccounts ? 'the node is waiting for the accounts' : null;
     },
     metrics: () => system.counters.all(),
   };

@@ -99,6 +99,11 @@ export class NodeSecurity implements ServiceSecurity {
     for (const close of this.#closeChannels) close();
   }
 
+  /** A new cluster refuses all logins until it has stored its secret, together with its first administrator. */
+  get awaitsAccounts(): boolean {
+    return this.enabled && this.#store.policy.secret === null;
+  }
+
   get version(): number {
     return this.#store.policy.version;
   }
