@@ -242,11 +242,18 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
 
   /** Calls back once the dead letters that confirmed messages have pushed out of their queues are stored. */
   whenOverflowMoved(then: () => void): void {
-    const queues = [...this.#overflowing.values()];
-    const flushed = gather<void>(queues.length, () => this.whenMoved(then));
-    this.#overflowing.clear();
-    for (const [index, queue] of queues.entries())
-      this.inspect([queue], 'flush', () => flushed(index), { deadline: 0 });
+    const secondaries = [...this.#overflowing];
+    const flushed = gather<void>(secondaries.length + 1, then);
+    this.whenMoved(() => flushed(secondaries.length));
+    for (const [index, [log, queue]] of secondaries.entries()) {
+      const { arrivals } = queue;
+      // The entry stays until the flush ends, so that other clients wait too, and longer if more messages have arrived.
+      const end = this.withinFlushLimit(() => {
+        if (this.#overflowing.get(log) === queue && queue.arrivals === arrivals) this.#overflowing.delete(log);
+        flushed(index);
+      });
+      this.inspect([queue], 'flush', end, { deadline: 0 });
+    }
   }
 
   /** Calls back once the secondary has routed all that the primary has routed now, with the present topology. */

@@ -4,6 +4,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
+import { gatherEach } from '../../messaging/gather.ts';
 import type { Answer } from '../contract.ts';
 import { Congestion } from './congestion.ts';
 import type { Environment } from './environment.ts';
@@ -15,8 +16,8 @@ export type Done = (failure: Fault | null) => void;
 
 /** Limits the requests that wait for another coordinator. */
 const WAITING_MAX = 50_000;
-/** A client waits at most this long for dead letters, whose topic may be unavailable. */
-const FLUSH_MS_MAX = 250;
+/** A client waits at most this long for dead letters, whose topic may be unavailable. They take two commits. */
+const FLUSH_MS_MAX = 3_000;
 /** The same for the messages of other connections, which may be held up by the very queue that the client wants to empty. */
 const STORE_MS_MAX = 1_000;
 
@@ -29,6 +30,8 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   #batchesStored = 0;
   /** Each waits until so many batches are stored. In ascending order. */
   readonly #afterStoring = new Set<{ readonly batches: number; end(): void }>();
+  /** The topics whose dead letters have outlasted a wait, and are still not stored. */
+  readonly #overdue = new Set<TopicId>();
   /** That of the other coordinators. */
   protected pressure = NO_PRESSURE;
   readonly #waiting = new Set<{ isMet(): boolean; then: Done }>();
@@ -165,17 +168,37 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
     this.#afterStoring.add(waiter);
   }
 
-  /** Calls back once this coordinator's pending dead letters are stored, or after a short time. */
+  /**
+   * Calls back once this coordinator's pending dead letters are stored. It does not wait for a full disk, nor for a topic
+   * whose dead letters have already outlasted a wait.
+   */
   protected whenMoved(then: () => void): void {
-    const { host } = this.environment;
+    const { host, sources } = this.environment;
+    const topics = sources.followed(this.vhost.name).filter((id) => host.isMovingTo(id) && !this.#overdue.has(id));
+    const wait = (topic: TopicId, done: () => void): void => {
+      const end = this.withinFlushLimit((isLate) => {
+        if (isLate) this.#overdue.add(topic);
+        done();
+      });
+      host.whenMovedOrRefused(() => {
+        this.#overdue.delete(topic);
+        end();
+      }, topic);
+    };
+    gatherEach<TopicId, void>(topics, wait, then);
+  }
+
+  /** Calls `then` once: when the returned function is called, or when a client has waited long enough for dead letters. */
+  protected withinFlushLimit(then: (isLate: boolean) => void): () => void {
     let isWaiting = true;
-    const finish = (): void => {
+    const end = (isLate: boolean): void => {
       if (!isWaiting) return;
       isWaiting = false;
-      then();
+      timer.cancel();
+      then(isLate);
     };
-    host.whenMoved(finish);
-    if (isWaiting) host.after(FLUSH_MS_MAX, finish);
+    const timer = this.environment.host.after(FLUSH_MS_MAX, () => end(true));
+    return () => end(false);
   }
 
   /** Calls back once the condition holds. {@link Role.checkWaiting} tests it again. */
