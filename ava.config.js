@@ -19,7 +19,7 @@ const SLOW = [
 ];
 const isSlow = (path) => SLOW.some((name) => path.replaceAll('\\', '/').endsWith(`/${name}.test.ts`));
 
-// Test files cannot see the command line. test/docs/pages.test.ts runs a page of the CI tier if it is selected.
+// Test files cannot see the command line. test/external/docs/pages.test.ts runs a page of the CI tier if it is selected.
 if (process.argv.some((word) => /^(-m|--match)/.test(word))) process.env.AVA_SELECTS_TESTS = '1';
 
 export default {

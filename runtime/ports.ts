@@ -1,6 +1,6 @@
 /**
  * Ports: the interfaces to the clock, disk, network and other system services. Each has a real and a simulated
- * implementation, and test/conformance runs one suite against both. Operations complete through callbacks, which the
+ * implementation, and test/unit/conformance runs one suite against both. Operations complete through callbacks, which the
  * kernel turns into messages. A callback is never invoked synchronously.
  */
 

@@ -7,7 +7,7 @@ import { stat } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 import { connect } from '../../src/client/index.ts';
-import { indexFiles, valuesFound } from '../filters/orders.ts';
+import { indexFiles, valuesFound } from '../support/filters/orders.ts';
 import { TestNode } from '../support/node.ts';
 import { until } from '../support/until.ts';
 

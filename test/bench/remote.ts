@@ -6,8 +6,8 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { MIB } from '../../src/model/limits.ts';
-import { contentOf, numbered, offloaded, range, startBroker, VALUE_BYTES } from '../remote/harness.ts';
 import { startSeaweed } from '../support/object-stores.ts';
+import { contentOf, numbered, offloaded, range, startBroker, VALUE_BYTES } from '../support/remote/harness.ts';
 import { short, showSpread, spread, table } from './stats.ts';
 import { cpuSecondsOf, memoryMib } from './usage.ts';
 

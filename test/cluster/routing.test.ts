@@ -18,10 +18,10 @@ import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { offsetForLeaderEpoch } from '../../src/protocols/kafka/calls/offset-for-leader-epoch.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
+import { openCluster, timeoutMs } from '../support/cluster/real-cluster.ts';
+import { settled } from '../support/cluster/settled.ts';
 import { append, batch, fetchRequest, leaderEpochOf } from '../support/kafka/requests.ts';
 import { until } from '../support/until.ts';
-import { openCluster, timeoutMs } from './real-cluster.ts';
-import { settled } from './settled.ts';
 
 const { cluster, client, admin, wire, callboard, createOn, reassign, consume, errorsLogged, close } =
   await openCluster();

@@ -35,7 +35,7 @@ async function withNode(
   const machine = { cores: SHARDS, memoryBytes: 1024 * MIB, terminal: false };
   const injector = new CrashInjector(SHARDS);
   const node = await runNode(resolveSettings({ flags, machine }).settings, {
-    shardUrl: new URL('./sabotaged-shard.ts', import.meta.url).href,
+    shardUrl: new URL('../support/node/sabotaged-shard.ts', import.meta.url).href,
   });
   const client = await connect({ server: `${node.native.host}:${node.native.port}` });
   try {

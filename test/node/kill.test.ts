@@ -11,9 +11,9 @@ import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
+import test from 'ava';
 import { sized } from '../support/long.ts';
 import { BIN, callboard, TestNode } from '../support/node.ts';
-import { needs } from '../support/optional.ts';
 import { shardsOr } from '../support/shards.ts';
 
 const LINES = sized(20_000, 500_000);
@@ -29,7 +29,7 @@ async function countLines(path: string): Promise<number> {
   return count;
 }
 
-needs('ci')('every acknowledged line survives repeated kills', async (t) => {
+test('every acknowledged line survives repeated kills', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-kill-'));
   const acks = join(folder, 'acks');
   const node = await TestNode.start({ shards: shardsOr(2) });

@@ -11,7 +11,6 @@ import { apiClient } from '../support/http.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { startMqttNode } from '../support/mqtt-wire.ts';
 import { callboard, TestNode } from '../support/node.ts';
-import { needs } from '../support/optional.ts';
 import { shardsOr } from '../support/shards.ts';
 import { until } from '../support/until.ts';
 
@@ -145,7 +144,7 @@ test("Kafka's broker configs and root logger are the same settings", async (t) =
   wire.end();
 });
 
-needs('ci').serial('the log level reaches the shards, and settings survive a crash', async (t) => {
+test('the log level reaches the shards, and settings survive a crash', async (t) => {
   const own = await TestNode.start({ shards: shardsOr(2) });
   t.teardown(() => own.dispose());
   await callboard(['config', 'set', 'log.level=debug', 'topics.partitions=9'], { server: own.server });

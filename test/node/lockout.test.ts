@@ -1,27 +1,13 @@
 /** No value of a live setting keeps the operator from changing it back. */
 import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
-import test, { type ExecutionContext } from 'ava';
-import { cli } from '../../src/cli/index.ts';
+import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { OPERATOR_CONNECTIONS_MAX } from '../../src/model/limits.ts';
 import { livenessOf } from '../../src/model/live-settings.ts';
 import { rules, settingKeys } from '../../src/settings/settings.ts';
-import { start } from '../backup/support.ts';
-import { testConsole, testDependencies } from '../support/console.ts';
-import { apiClient, basic } from '../support/http.ts';
-import { needs } from '../support/optional.ts';
-import { startCluster } from '../support/start.ts';
-import { until } from '../support/until.ts';
-
-const LOGIN = { user: 'admin', password: 'admin-password' };
-const AUTH = { 'auth.enabled': true, 'admin.password': LOGIN.password };
-const apiOf = (url: string) => apiClient(url, basic(LOGIN.user, LOGIN.password));
-
-async function command(t: ExecutionContext, server: string, ...words: string[]): Promise<void> {
-  const console = testConsole('', { CALLBOARD_USER: LOGIN.user, CALLBOARD_PASSWORD: LOGIN.password });
-  t.is(await cli([...words, '--server', server], testDependencies(), console), 0, console.err());
-}
+import { start } from '../support/backup/support.ts';
+import { AUTH, apiOf, command, LOGIN } from '../support/node/lockout.ts';
 
 test.serial(
   'at the connection limit the CLI and the API work, also after a restart, and applications are refused',
@@ -77,31 +63,3 @@ for (const extreme of ['min', 'max'] as const)
       await command(t, server, 'config', 'unset', ...changed);
     },
   );
-
-needs('slow').serial('a restarted cluster with no free connection and no free disk lets the operator in', async (t) => {
-  const cluster = await startCluster({ settings: { ...AUTH } });
-  t.teardown(() => cluster.stop());
-  const [server, api] = [cluster.servers[0] as string, apiOf(cluster.node(2).adminUrl)];
-  const servesLogins = async () => (await api.attempt('GET /topics')).status === 200;
-  await until(servesLogins);
-  await command(
-    t,
-    server,
-    'config',
-    'set',
-    'limits.connections=1',
-    'disk.freeBytesMin=1024GiB',
-    'disk.freeRatioMin=0.9',
-  );
-  await Promise.all(cluster.nodes.map((node) => node.kill()));
-  await Promise.all(cluster.nodes.map((node) => Object.assign(node, { log: '' }).start()));
-  for (const one of cluster.servers) {
-    const application = await connect({ server: one, ...LOGIN, discover: false });
-    t.teardown(() => application.close());
-  }
-  await until(() => cluster.nodes.every(({ log }) => log.includes('the disk is nearly full')));
-  await until(servesLogins);
-  await command(t, server, 'config', 'unset', 'disk.freeBytesMin', 'disk.freeRatioMin');
-  await api('DELETE /settings/limits.connections');
-  await command(t, server, 'pub', 'orders', 'hello');
-});

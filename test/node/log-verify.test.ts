@@ -8,7 +8,6 @@ import { type Client, connect } from '../../src/client/index.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { sized } from '../support/long.ts';
 import { callboard, TestNode } from '../support/node.ts';
-import { needs } from '../support/optional.ts';
 import { shardsOr } from '../support/shards.ts';
 
 async function startNode(t: ExecutionContext): Promise<TestNode> {
@@ -67,7 +66,7 @@ test('after a clean stop, verify finds no damage and dump shows every record', a
   t.is(values.length, count);
 });
 
-needs('slow')('after a kill during writes, verify finds no damage', async (t) => {
+test('after a kill during writes, verify finds no damage', async (t) => {
   const node = await startNode(t);
   for (let round = 0; round < sized(1, 3); round++) {
     await publish(node);
@@ -84,7 +83,7 @@ needs('slow')('after a kill during writes, verify finds no damage', async (t) =>
   }
 });
 
-needs('slow')('verify detects a flipped bit in every file', async (t) => {
+test('verify detects a flipped bit in every file', async (t) => {
   const node = await startNode(t);
   await publish(node);
   await node.stop();

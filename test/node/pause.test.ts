@@ -17,7 +17,7 @@ const SESSION_MS = sized(2_500, 5_000);
 const STOPPED_MS = sized(4_000, 45_000);
 const PARTITIONS = 4;
 
-needs('posix', 'ci')('a suspended node resumes without losing members or records', async (t) => {
+needs('posix')('a suspended node resumes without losing members or records', async (t) => {
   const node = await TestNode.start({ shards: shardsOr(2) });
   const client = await connect({ server: node.server });
   const link = bareLink(parseServer(node.server));

@@ -1,17 +1,17 @@
 /** Bounds the actor messages and the heap allocation of a small Kafka produce request. Neither depends on the machine's speed. */
+import test from 'ava';
 import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { smallBatch } from '../support/batches.ts';
 import { costOf, startMeasuredNode } from '../support/cost.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { callboard } from '../support/node.ts';
-import { needs } from '../support/optional.ts';
 
 const SENDERS = 100;
 const PARTITIONS = 50;
 const REQUESTS_EACH = 60;
 
-needs('ci')('a small produce request costs few messages and little memory', async (t) => {
+test('a small produce request costs few messages and little memory', async (t) => {
   const node = await startMeasuredNode();
   t.teardown(() => node.dispose());
   await callboard(['topic', 'create', 'costs', '--partitions', String(PARTITIONS)], { server: node.server });

@@ -106,7 +106,7 @@ class Checkout {
   }
 
   #node(args: readonly string[]): string {
-    const env = { ...process.env, TEST_SLOW: '1', NODE_COMPILE_CACHE: join(this.#folder, '.cache') };
+    const env = { ...process.env, NODE_COMPILE_CACHE: join(this.#folder, '.cache') };
     const { stdout, stderr } = spawnSync(process.execPath, args, { cwd: this.#folder, encoding: 'utf8', env });
     return stdout + stderr;
   }

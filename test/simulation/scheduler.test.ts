@@ -1,5 +1,6 @@
 /** In a simulated cluster under faults, scheduled messages arrive exactly once and never early. */
 
+import test from 'ava';
 import { partitionAddress } from '../../actors/partition/contract.ts';
 import { schedulerOf } from '../../actors/scheduler/contract.ts';
 import { crc32c } from '../../src/client/checksum.ts';
@@ -15,9 +16,6 @@ import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluste
 import { injectFaults, SIMULATED_FAULTS } from '../../src/testing/simulation/faults.ts';
 import { seededShards } from '../../src/testing/simulation/shards.ts';
 import { sized } from '../support/long.ts';
-import { needs } from '../support/optional.ts';
-
-const test = needs('ci');
 
 /** A cancellation whose response was lost allows both 0 and 1 deliveries. */
 interface Expectation {

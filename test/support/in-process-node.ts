@@ -29,7 +29,7 @@ export async function startOn(data: string, shards: number): Promise<Loaded> {
   };
   const { settings } = resolveSettings({ flags, machine: { cores: shards, memoryBytes: 1024 * MIB, terminal: false } });
   const node = await runNode(settings, {
-    shardUrl: new URL('../powercuts/recorded-shard.ts', import.meta.url).href,
+    shardUrl: new URL('./powercuts/recorded-shard.ts', import.meta.url).href,
     here: shards === 1,
   });
   const link = bareLink(node.native);

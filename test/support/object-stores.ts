@@ -102,7 +102,7 @@ export async function startSeaweed(): Promise<StoreServer> {
 /** Maven fetches the jars, unless HADOOP_JARS names a folder that has them. */
 export async function startHdfs(): Promise<StoreServer> {
   const folder = temporaryFolder();
-  const source = join(import.meta.dirname, '..', 'remote', 'hdfs');
+  const source = join(import.meta.dirname, 'remote', 'hdfs');
   const jars = process.env.HADOOP_JARS ?? join(folder, 'jars');
   if (!process.env.HADOOP_JARS)
     execFileSync('mvn', ['-q', '-B', '-f', source, 'dependency:copy-dependencies', `-DoutputDirectory=${jars}`]);

@@ -2,7 +2,6 @@
 import { spawnSync } from 'node:child_process';
 import test, { type TestFn } from 'ava';
 import { findPostgres, findProgram } from './find-program.ts';
-import { CI, LONG, SLOW } from './long.ts';
 
 /** Returns why a need is not met, or null if it is. */
 type Probe = () => string | null;
@@ -30,13 +29,10 @@ const canLoad = (name: string): boolean =>
   spawnSync(process.execPath, ['-e', `import('${name}')`], { cwd: import.meta.dirname }).status === 0;
 
 const PROBES = {
-  long: given(LONG, 'runs with TEST_LONG=1'),
-  slow: given(SLOW, 'runs with TEST_SLOW=1'),
-  ci: given(CI, 'runs with TEST_CI=1'),
   linux: given(process.platform === 'linux', 'needs Linux'),
   posix: given(process.platform !== 'win32', 'does not run on Windows'),
-  // Maven downloads Hadoop, so these tests run only on request.
-  hdfs: given(process.env.REQUIRE_HDFS !== undefined, 'runs with REQUIRE_HDFS=1'),
+  // Maven downloads Hadoop.
+  hdfs: program('mvn', 'REQUIRE_HDFS'),
   history: () =>
     spawnSync('git', ['cat-file', '-e', '75638888^{commit}'], { cwd: import.meta.dirname }).status === 0
       ? null
@@ -85,7 +81,7 @@ export function unless<Context = unknown>(reason: string | null): TestFn<Context
 
 /**
  * Replaces `test` for one test, as in `needs('nats').serial('title', …)`, or for a file and its hooks, as in
- * `const test = needs('ci')`. An undefined need is always met, for tables in which only some rows have one.
+ * `const test = needs('postgres')`. An undefined need is always met, for tables in which only some rows have one.
  */
 export const needs = <Context = unknown>(...all: readonly (Need | undefined)[]): TestFn<Context> =>
   unless(missing(...all));

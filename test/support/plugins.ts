@@ -5,7 +5,7 @@ import { root } from './source.ts';
 import { until } from './until.ts';
 
 export const example = (name: string): string => join(root, 'docs/examples/plugins', `${name}.ts`);
-export const fixture = (name: string): string => join(root, 'test/plugins/fixtures', `${name}.ts`);
+export const fixture = (name: string): string => join(root, 'test/support/plugins/fixtures', `${name}.ts`);
 export const PROBE = fixture('probe');
 
 /** Reads from the beginning, up to a count or to the first value that matches. */

@@ -12,7 +12,7 @@ export type Interpreter = (words: readonly string[]) => string;
 
 /** Registers one test per transcript in a folder next to this file. */
 export function testTranscripts(folder: string, begin: () => Interpreter): void {
-  const path = join(import.meta.dirname, '..', 'scripts', folder);
+  const path = join(import.meta.dirname, 'scripts', folder);
   for (const file of readdirSync(path).sort()) {
     test(`${folder}: ${file.replace(/\.txt$/, '').replaceAll('-', ' ')}`, (t) => {
       const script = readFileSync(join(path, file), 'utf8');

@@ -6,7 +6,7 @@ import { generate, type Packet, parser } from 'mqtt-packet';
 import { connect } from '../../../src/client/index.ts';
 import { startCluster } from '../../../src/testing/cluster.ts';
 import type { TestNode } from '../../../src/testing/test-node.ts';
-import { settled } from '../../cluster/settled.ts';
+import { settled } from '../../support/cluster/settled.ts';
 import { until } from '../../support/until.ts';
 import { checkQueues, declareFanout, fill } from './amqp-load.ts';
 import {

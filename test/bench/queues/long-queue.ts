@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../../src/client/index.ts';
 import { Management } from '../../../src/services/rabbitmq/management.ts';
-import { startRabbitmq } from '../../connectors/peers.ts';
+import { startRabbitmq } from '../../support/connectors/peers.ts';
 import { until } from '../../support/until.ts';
 import { checkQueues, consume, declareFanout, fill, lengthOf, withChannel } from './amqp-load.ts';
 import { amqpPortOf, elapsedMs, metric, rateOf, reaches, usageOf, VALUE, withNode } from './broker.ts';

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { parseArgs } from 'node:util';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { compileWith } from '../../clients/rocketmq/install.ts';
 import { TestNode } from '../../support/node.ts';
+import { compileWith } from '../../support/rocketmq/install.ts';
 import { short, showSpread, spread, table } from '../stats.ts';
 import { cpuSecondsOf, memoryMib } from '../usage.ts';
 

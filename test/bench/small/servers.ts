@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { Server as Program, startRabbitmq } from '../../connectors/peers.ts';
+import { Server as Program, startRabbitmq } from '../../support/connectors/peers.ts';
 import * as clusters from '../cluster/clusters.ts';
 import { Broker } from '../kafka/broker.ts';
 import type { Tools } from '../kafka/tools.ts';

@@ -98,7 +98,7 @@ export const bugs: readonly PlantedBug[] = [
     old: '    this.#ends.ring();\n',
     planted: '',
     why: 'an idle shard is not woken, so messages wait for its next timer',
-    test: 'test/runtime/kernel/shard.test.ts',
+    test: 'test/unit/runtime/kernel/shard.test.ts',
   },
   {
     name: 'retention deletes the active segment',
@@ -106,7 +106,7 @@ export const bugs: readonly PlantedBug[] = [
     old: 'if (segment === log.active || segment.end > log.highWatermark) return false;',
     planted: 'if (segment === log.active) return true;',
     why: 'recent records are deleted',
-    test: 'test/log/partition/retention.test.ts',
+    test: 'test/unit/log/partition/retention.test.ts',
   },
   {
     name: 'retention deletes one segment too many',
@@ -128,7 +128,7 @@ export const bugs: readonly PlantedBug[] = [
     old: '    this.files.failed();\n',
     planted: '',
     why: 'journal and partitions wait for each other after failed fsyncs',
-    test: 'test/log/journal/journal.test.ts',
+    test: 'test/unit/log/journal/journal.test.ts',
   },
   {
     name: 'large batches acked before their fsync',
@@ -213,7 +213,7 @@ export const bugs: readonly PlantedBug[] = [
     old: '    this.#verifications?.ended(producer);\n',
     planted: '',
     why: 'a delayed batch lands after its marker and starts a hanging transaction',
-    test: 'test/actors/partition/transactions.test.ts',
+    test: 'test/simulation/actors/partition/transactions.test.ts',
   },
   {
     name: 'marker before its decision',
@@ -222,7 +222,7 @@ export const bugs: readonly PlantedBug[] = [
     planted:
       'if (refused === null && one === undefined) this.#markers.tick();\n    });\n    if (one !== undefined) this.#markers.begin(one);',
     why: 'a restart may abort a transaction whose commit markers were already written',
-    test: 'test/actors/transactions.test.ts',
+    test: 'test/unit/actors/transactions.test.ts',
   },
   {
     name: 'aborted records replace committed ones',
@@ -230,7 +230,7 @@ export const bugs: readonly PlantedBug[] = [
     old: 'isData(batch) && !isAborted(batch, piece.aborted) ? OpenBatch',
     planted: 'isData(batch) ? OpenBatch',
     why: 'compaction drops the last committed value of a key in favour of an aborted one',
-    test: 'test/log/compaction/cleaner.test.ts',
+    test: 'test/unit/log/compaction/cleaner.test.ts',
   },
   {
     name: 'compacted segment not fsynced',
@@ -245,7 +245,7 @@ export const bugs: readonly PlantedBug[] = [
     old: 'hasExpired(batch, expiryTime);',
     planted: 'hasExpired(batch, expiryTime + 3_600_000);',
     why: 'a consumer within the tombstone retention time misses a deletion',
-    test: 'test/actors/partition/maintenance/compaction.test.ts',
+    test: 'test/simulation/actors/partition/maintenance/compaction.test.ts',
   },
   {
     name: 'tombstone removed before the value it deletes',
@@ -253,7 +253,7 @@ export const bugs: readonly PlantedBug[] = [
     old: 'tombstonesMayGo: !hasDamageBefore(log, end),',
     planted: 'tombstonesMayGo: !hasDamageBefore(log, end) || end >= 0,',
     why: 'a deleted value in a corrupt segment becomes the latest again',
-    test: 'test/actors/partition/maintenance/compaction.test.ts',
+    test: 'test/simulation/actors/partition/maintenance/compaction.test.ts',
   },
   {
     name: 'write groups complete out of order',
@@ -269,7 +269,7 @@ export const bugs: readonly PlantedBug[] = [
     old: "return this.#durableNumber === this.#number - 1 ? 'write' : 'sync';",
     planted: "return 'write';",
     why: 'a power cut loses earlier unsynced writes and leaves a hole',
-    test: 'test/log/journal/journal.test.ts',
+    test: 'test/unit/log/journal/journal.test.ts',
   },
   {
     name: 'deleted segment reported as corrupt',
@@ -277,7 +277,7 @@ export const bugs: readonly PlantedBug[] = [
     old: 'else if (this.#isGone(segment)) this.read(message, from);',
     planted: 'else if (this.#isGone(segment) && offset < 0) this.read(message, from);',
     why: 'a read that races with retention reports corruption',
-    test: 'test/actors/partition/removed-during-read.test.ts',
+    test: 'test/simulation/actors/partition/removed-during-read.test.ts',
   },
   {
     name: 'transactions never time out',
@@ -285,7 +285,7 @@ export const bugs: readonly PlantedBug[] = [
     old: 'txn.startedAt - now) >= txn.timeoutMs',
     planted: 'txn.startedAt - now) >= 1_000 * txn.timeoutMs',
     why: 'read_committed consumers wait for a dead producer',
-    test: 'test/transaction/scripts.test.ts',
+    test: 'test/unit/transaction/scripts.test.ts',
   },
   {
     name: 'OffsetFetch ignores a failed metadata lookup',
@@ -293,7 +293,7 @@ export const bugs: readonly PlantedBug[] = [
     old: '    if (cause !== null) return refused(groupId, cause);\n',
     planted: '',
     why: 'a consumer resets its offsets while the metadata cache restarts',
-    test: 'test/protocols/kafka/offset-fetch.test.ts',
+    test: 'test/unit/protocols/kafka/offset-fetch.test.ts',
   },
   {
     name: 'state points into a reused buffer',
@@ -301,7 +301,7 @@ export const bugs: readonly PlantedBug[] = [
     old: 'this.#codec.decode(new Uint8Array(bytes))',
     planted: 'this.#codec.decode(bytes)',
     why: 'after a restart, classic members receive overwritten assignments',
-    test: 'test/actors/state/record.test.ts',
+    test: 'test/unit/actors/state/record.test.ts',
   },
   {
     name: 'due time rounded down',

@@ -1,11 +1,11 @@
 /** At least one bug for each rule in docs/contributing/replication.md, and bugs in the storage and client guarantees of replicas. */
 import type { PlantedBug } from './bugs.ts';
 
-const MODEL = 'test/replication/model.test.ts';
-const SCENARIOS = 'test/replication/replicas.test.ts';
-const LOST_DATA = 'test/replication/lost-data.test.ts';
-const RESTING_LINKS = 'test/runtime/remote/resting-links.test.ts';
-const PARTLY_BROKEN = 'test/replication/partly-broken.test.ts';
+const MODEL = 'test/unit/replication/model.test.ts';
+const SCENARIOS = 'test/simulation/replication/replicas.test.ts';
+const LOST_DATA = 'test/simulation/replication/lost-data.test.ts';
+const RESTING_LINKS = 'test/simulation/runtime/remote/resting-links.test.ts';
+const PARTLY_BROKEN = 'test/simulation/replication/partly-broken.test.ts';
 
 export const clusterBugs: readonly PlantedBug[] = [
   {

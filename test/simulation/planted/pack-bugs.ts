@@ -8,7 +8,7 @@ export const packBugs: readonly PlantedBug[] = [
     old: '      (next) => disk.sync(this.#file as DiskFile, next),\n',
     planted: '',
     why: 'the journal drops batches whose pack does not survive a power cut',
-    test: 'test/actors/packs/recovery.test.ts',
+    test: 'test/simulation/actors/packs/recovery.test.ts',
   },
   {
     name: 'pack deleted before its merge',
@@ -30,6 +30,6 @@ export const packBugs: readonly PlantedBug[] = [
     old: '    else if (body !== null) this.producers.feed(entry, body);\n',
     planted: '',
     why: 'a retry of a packed batch is stored a second time after a restart',
-    test: 'test/actors/packs/recovery.test.ts',
+    test: 'test/simulation/actors/packs/recovery.test.ts',
   },
 ];

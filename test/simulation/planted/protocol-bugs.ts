@@ -173,7 +173,7 @@ const rocketmq = caughtBy('rocketmq', [
     old: 'return this.#publishes.at(-1);',
     planted: 'return this.#publishes[0];',
     why: 'sends that arrive together are stored out of order',
-    test: 'test/clients/rocketmq/sends.test.ts',
+    test: 'test/node/rocketmq/sends.test.ts',
   },
   {
     name: 'rollback of a half message commits it',

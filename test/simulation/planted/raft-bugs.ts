@@ -2,7 +2,7 @@
 import type { PlantedBug } from './bugs.ts';
 
 const file = 'src/core/raft/raft.ts';
-const test = 'test/raft/scripts.test.ts';
+const test = 'test/unit/raft/scripts.test.ts';
 
 export const raftBugs: readonly PlantedBug[] = [
   {

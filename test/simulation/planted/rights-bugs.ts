@@ -1,7 +1,7 @@
 /** Removed checks of indirect access, which the model test of rights must catch with its default seeds. */
 import type { PlantedBug } from './bugs.ts';
 
-const test = 'test/security/model/model.test.ts';
+const test = 'test/node/security/model/model.test.ts';
 
 export const rightsBugs: readonly PlantedBug[] = [
   {

@@ -22,7 +22,7 @@ const scripted: readonly PlantedBug[] = [
     old: 'return viewOf(this, 1 + coordinator);',
     planted: 'return this;',
     why: 'other readers take the records that were left out for gaps',
-    test: 'test/delivery/selection.test.ts',
+    test: 'test/unit/delivery/selection.test.ts',
   },
   {
     name: 'native queue left out of the followers',

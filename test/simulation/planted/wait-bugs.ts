@@ -1,8 +1,8 @@
 /** Checks that are not repeated after a wait. The simulation has no accounts, so tests catch these. */
 import type { PlantedBug } from './bugs.ts';
 
-const READS = 'test/waits/fetches-and-joins.test.ts';
-const WRITES = 'test/waits/parked-writes.test.ts';
+const READS = 'test/node/waits/fetches-and-joins.test.ts';
+const WRITES = 'test/node/waits/parked-writes.test.ts';
 
 export const waitBugs: readonly PlantedBug[] = [
   {

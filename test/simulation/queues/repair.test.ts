@@ -1,15 +1,15 @@
 /** A spilled backlog whose pages are damaged on one of three replicas. */
+import test from 'ava';
 import { segmentPath } from '../../../src/core/log/format/paths.ts';
 import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
-import { needs } from '../../support/optional.ts';
 import { Run } from '../cluster/run.ts';
 import { Broker, textOf } from './broker.ts';
 
-needs('ci')('a page that is damaged at its leader comes from another replica, and is repaired', (t) => {
+test('a page that is damaged at its leader comes from another replica, and is repaired', (t) => {
   const cluster = new SimulatedCluster({
     seed: 1,
     adjustInit: (init) => ({ ...init, indexBudget: new HeapBudget(1_024) }),

@@ -1,6 +1,6 @@
 /**
  * A raw Kafka connection that can send any API version, arbitrary bytes and pipelined requests. It uses the broker's
- * codec, which is tested separately in test/protocols/kafka.
+ * codec, which is tested separately in test/unit/protocols/kafka.
  */
 
 import { connect as connectTcp, type Socket } from 'node:net';

@@ -1,8 +1,0 @@
-/** The committed response schemas match the handlers. http-rights.test.ts checks real responses against them. */
-import { responseSchemas } from '../../bin/tools/response-schemas.ts';
-import { readResponses } from '../../src/services/admin/openapi.ts';
-import { needs } from '../support/optional.ts';
-
-needs('ci')('responses.json is up to date', async (t) => {
-  t.deepEqual(await readResponses(), responseSchemas(), 'run "npm run generate -- api"');
-});

@@ -1,4 +1,0 @@
-/** The folder of a standalone node of commit 75638888 opens whole. */
-import { checkRecording } from './suite.ts';
-
-checkRecording('standalone');

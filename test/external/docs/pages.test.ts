@@ -1,0 +1,16 @@
+/** Runs the code blocks of the manual. One page: `npx ava test/external/docs/pages.test.ts -m '*queues*'`. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { parsePage } from '../../support/docs/page.ts';
+import { runPage } from '../../support/docs/runner.ts';
+import { needs } from '../../support/optional.ts';
+import { root, tree } from '../../support/source.ts';
+
+const pages = ['README.md', ...tree('docs/start/'), ...tree('docs/guides/')]
+  .filter((path) => path.endsWith('.md'))
+  .map((path) => parsePage(path, readFileSync(join(root, path), 'utf8')));
+
+for (const page of pages.filter(({ steps }) => steps.some(({ kind }) => kind === 'run')))
+  needs('posix').serial(`the blocks of ${page.path} run`, async (t) => {
+    await t.notThrowsAsync(runPage(page, { log: t.log }));
+  });

@@ -1,0 +1,232 @@
+/** `callboard import mosquitto`: what it plans for typical files, and an import into a real node. */
+import { pbkdf2Sync } from 'node:crypto';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import test from 'ava';
+import fc from 'fast-check';
+import { planMosquitto } from '../../../src/cli/import/mosquitto.ts';
+import { rulesOf } from '../../../src/cli/import/mosquitto-access.ts';
+import { linesOf } from '../../../src/cli/import/mosquitto-files.ts';
+import { cli } from '../../../src/cli/index.ts';
+import { connect } from '../../../src/client/index.ts';
+import { checkRule, permits } from '../../../src/core/access/rules.ts';
+import { resolveSettings } from '../../../src/settings/config.ts';
+import { readSettingsFile } from '../../../src/settings/settings-file.ts';
+import { testConsole, testDependencies } from '../../support/console.ts';
+import { startMqttNode } from '../../support/mqtt-wire.ts';
+
+const root = mkdtempSync(join(tmpdir(), 'callboard-import-'));
+test.after.always(() => rmSync(root, { recursive: true }));
+const machine = { cores: 2, memoryBytes: 2 ** 32, terminal: false };
+
+const salt = Buffer.from('twelve bytes');
+const entry = (user: string, password = `${user}-secret`): string =>
+  `${user}:$7$101$${salt.toString('base64')}$${pbkdf2Sync(password, salt, 101, 64, 'sha512').toString('base64')}`;
+
+/** Returns the path of the configuration. */
+function write(configuration: string | Buffer, others: Record<string, string | Buffer> = {}): string {
+  const folder = mkdtempSync(join(root, 'case-'));
+  for (const [name, content] of Object.entries({ 'mosquitto.conf': configuration, ...others })) {
+    mkdirSync(dirname(join(folder, name)), { recursive: true });
+    writeFileSync(join(folder, name), content);
+  }
+  return join(folder, 'mosquitto.conf');
+}
+
+function plan(...files: Parameters<typeof write>) {
+  const { notes, ...rest } = planMosquitto(write(...files));
+  resolveSettings({ machine, flags: rest.settings });
+  return { ...rest, notes: notes.map(({ at, message }) => `${at} ${message}`).join('\n') };
+}
+
+const SECURED = 'password_file /mosquitto/config/passwd\nacl_file /mosquitto/config/acl';
+const TLS = 'certfile /absent/cert.pem\nkeyfile /absent/key.pem';
+
+test('listeners and limits become settings, also from files that Windows has saved', (t) => {
+  const text = `listener 1883\nlistener 8883\n${TLS}\nlistener\t9001\nprotocol websockets\n${SECURED}\ninclude_dir /absent/conf.d\nlog_dest stdout`;
+  const others = {
+    passwd: `\uFEFF${entry('lamp')}\r\n`,
+    acl: '',
+    'conf.d/a.conf': 'max_keepalive 60\npersistent_client_expiration 2w',
+    'conf.d/b.off': 'x',
+  };
+  for (const saved of [text, Buffer.from(`\uFEFF${text.replaceAll('\n', ' \r\n')}`, 'utf16le')]) {
+    const { settings, users, notes } = plan(saved, others);
+    t.deepEqual(settings, {
+      'mqtt.enabled': true,
+      'mqtt.host': '0.0.0.0',
+      'mqtt.port': 1883,
+      'mqtt.tlsPort': 8883,
+      'mqtt.wsPort': 9001,
+      'mqtt.wsOrigins': '*',
+      'tls.cert': '/absent/cert.pem',
+      'tls.key': '/absent/key.pem',
+      'tls.except': 'native,kafka,mqtt,amqp,rocketmq,admin',
+      'mqtt.keepAliveMsMax': 60_000,
+      'mqtt.sessionExpiryMsMax': 14 * 86_400_000,
+      'auth.enabled': true,
+      'mqtt.onDenied': 'drop',
+      'auth.allowCleartext': true,
+    });
+    t.deepEqual([users.map(({ name }) => name), notes], [['lamp'], '']);
+  }
+});
+
+test('no listener is opened wider than it was', (t) => {
+  const files = { passwd: entry('lamp'), acl: '' };
+  const local = plan(`listener 1883 localhost\nlistener 8883\n${TLS}\n${SECURED}`, files);
+  t.like(local.settings, { 'mqtt.port': 8883, 'mqtt.tlsPort': undefined, 'auth.allowCleartext': undefined });
+  t.notRegex(String(local.settings['tls.except']), /mqtt/);
+  t.regex(local.notes, /conf:1 skipped the listener on port 1883: all MQTT listeners share mqtt.host/);
+  const mixed = plan(
+    `per_listener_settings true\nlistener 1884\nallow_anonymous true\nlistener 1883\n${SECURED}`,
+    files,
+  );
+  t.like(mixed.settings, { 'mqtt.port': 1883, 'mqtt.allowAnonymous': undefined });
+  t.regex(mixed.notes, /port 1884: its logins or rights differ/);
+  const certified = plan(`listener 8883\n${TLS}\nrequire_certificate true\nallow_anonymous true`);
+  t.like(certified.settings, { 'auth.enabled': true, 'mqtt.allowAnonymous': undefined });
+  t.like(plan('').settings, { 'mqtt.host': '127.0.0.1', insecure: undefined, 'auth.enabled': undefined });
+  t.like(plan('listener 1883\nallow_anonymous true').settings, { insecure: true });
+});
+
+test('what cannot be taken is reported by line, without secrets', (t) => {
+  const { notes, users } = plan(
+    `listener 1883\n${SECURED}\nconnection cloud\nremote_password hunter2\ntopic # both\nplugin /x.so\nmax_queued_messages 0\nhunter2`,
+    {
+      passwd: `plain:hunter2\nhunter2\n${entry('a')}\n${entry('a')}\n${entry('*')}`,
+      acl: 'user a\ntopic read a/#/b\ntopic deny a/%u\nbad',
+    },
+  );
+  t.deepEqual(
+    notes.match(/^\S+/gm),
+    ['4', '7', '8', '9']
+      .map((line) => `mosquitto.conf:${line}`)
+      .concat('passwd:1', 'passwd:2', 'passwd:4', 'passwd:5', 'acl:2', 'acl:3', 'acl:4'),
+  );
+  t.notRegex(notes, /hunter2/);
+  t.is(users.length, 1);
+  t.throws(() => plan(SECURED), { message: /cannot read \/mosquitto\/config\/passwd/ });
+  t.throws(() => plan(entry('a')), { message: /not a Mosquitto configuration/ });
+});
+
+/** Mosquitto's order: the user's denials, the user's grants, the patterns' denials, the patterns' grants. */
+function mosquittoAllows(
+  acl: readonly (readonly [string, string, string])[],
+  user: string,
+  action: string,
+  name: string,
+) {
+  const matches = (filter: string) =>
+    new RegExp(`^${`/${filter.replaceAll('%u', user)}`.replaceAll('+', '[^/]*').replace('/#', '(/.*)?')}$`).test(
+      `/${name}`,
+    );
+  for (const owner of [user, '*']) {
+    const accesses = acl.filter(([who, , filter]) => who === owner && matches(filter)).map(([, access]) => access);
+    if (accesses.includes('deny')) return false;
+    if (accesses.some((access) => access.includes(action))) return true;
+  }
+  return false;
+}
+
+test("the rules never grant more than Mosquitto's, and as much unless a note says otherwise", (t) => {
+  const line = fc
+    .tuple(
+      fc.constantFrom('a', 'b', '*'),
+      fc.constantFrom('read', 'write', 'readwrite', 'deny'),
+      fc.constantFrom('#', 'a', '+', 'a/#', '+/b', 'a/+', '%u/#'),
+    )
+    .filter(([who, , filter]) => who === '*' || !filter.includes('%'));
+  const check = fc.property(fc.array(line, { maxLength: 6 }), (acl) => {
+    const text = acl.map(
+      ([who, access, filter]) => `${who === '*' ? 'pattern' : `user ${who}\ntopic`} ${access} ${filter}`,
+    );
+    let notes = 0;
+    const rules = rulesOf(linesOf('acl', text.join('\n')), ['a', 'b'], () => notes++);
+    // The account `later` is added after the import.
+    for (const user of ['a', 'b', 'later'])
+      for (const action of ['read', 'write'] as const)
+        for (const name of ['a', 'b', 'a/a', 'a/b', 'b/b', 'a/b/c']) {
+          const own = rules.filter((rule) => rule.user === user || rule.user === '*');
+          const [ours, theirs] = [
+            permits(own, { user }, action, { type: 'mqtt', name }),
+            mosquittoAllows(acl, user, action, name),
+          ];
+          if (ours !== theirs && (ours || (notes === 0 && user !== 'later'))) return false;
+        }
+    return true;
+  });
+  t.notThrows(() => fc.assert(check, { seed: 1, numRuns: 500 }));
+});
+
+test('a pattern reaches no user that Mosquitto would deny, and its deny spares unrelated names', (t) => {
+  const imported = (text: string, users: string[]) => {
+    const notes: string[] = [];
+    const rules = rulesOf(linesOf('acl', text), users, (at, message) => notes.push(`${at} ${message}`));
+    const writes = (user: string, name: string, client = 'c') =>
+      permits(
+        rules.filter((rule) => [user, '*'].includes(rule.user)),
+        { user, client },
+        'write',
+        { type: 'mqtt', name },
+      );
+    return { writes, notes: notes.join('\n') };
+  };
+  const exempt = imported('user a\ntopic #\npattern u/%u/#\npattern deny u/%u/locked\npattern open', ['a', 'b']);
+  t.deepEqual(
+    ['a', 'b', 'later'].map((user) => exempt.writes(user, `u/${user}/locked`)),
+    [true, false, false],
+  );
+  t.true(exempt.writes('b', 'u/b/x') && exempt.writes('later', 'open'));
+  t.regex(exempt.notes, /^acl:3 stored for each imported user, because the pattern deny at acl:4 [^\n]*$/);
+  const { writes } = imported('user a\ntopic tele/#\npattern deny cfg/%c/key\npattern cfg/#', ['a', 'site/7']);
+  t.deepEqual(
+    [writes('a', 'tele/x', 'x/y'), writes('a', 'cfg/x/y/key', 'x/y'), writes('a', 'cfg/x'), writes('site/7', 'cfg/x')],
+    [true, false, true, false],
+  );
+});
+
+test('any ACL text gives only valid rules', (t) => {
+  const word = fc.oneof(
+    fc.constantFrom('user', 'topic', 'pattern', 'deny', 'read', '#', '+', '/', '*', '%u', '\n'),
+    fc.string({ unit: 'binary', maxLength: 4 }),
+  );
+  const check = fc.property(fc.array(word, { maxLength: 12 }), (parts) =>
+    rulesOf(linesOf('acl', `topic deny ${parts.join(' ')}`), ['a'], () => {}).every((rule) => checkRule(rule) === null),
+  );
+  t.notThrows(() => fc.assert(check, { seed: 1, numRuns: 1_000 }));
+});
+
+test('an import can be repeated, keeps existing accounts, and a dry run changes nothing', async (t) => {
+  const node = await startMqttNode({ 'auth.enabled': true, 'admin.password': 'own-secret', 'log.level': 'error' });
+  t.teardown(() => node.stop());
+  const path = write(`listener 1883\n${SECURED}`, {
+    passwd: [entry('lamp'), entry('admin')].join('\n'),
+    acl: 'pattern readwrite devices/%u/#',
+  });
+  const file = join(dirname(path), 'callboard.yaml');
+  const run = async (...flags: string[]) => {
+    const console = testConsole('', { CALLBOARD_ADMIN_PASSWORD: 'own-secret', CALLBOARD_SERVER: node.server });
+    t.is(
+      await cli(['import', 'mosquitto', path, '--settings', file, ...flags], testDependencies(), console),
+      0,
+      console.err(),
+    );
+    return console.out();
+  };
+  const client = await connect({ server: node.server, user: 'admin', password: 'own-secret' });
+  t.teardown(() => client.close());
+  t.regex(await run('--dry-run'), /Would import 2 users and 2 rules/);
+  t.deepEqual(await client.access().rules(), []);
+  t.regex(await run(), /Imported 1 user and 2 rules.*passwd:2: user admin already has an account/s);
+  const login = (username: string, password: string) => node.connect({ username, password: Buffer.from(password) });
+  const lamp = await login('lamp', 'lamp-secret');
+  t.like(JSON.parse(await run('--json')), { users: ['lamp'] });
+  t.deepEqual([await lamp.publish('devices/lamp/on', '1'), await lamp.publish('devices/fan/on', '1')], [0, 0x87]);
+  t.is((await login('admin', 'admin-secret')).connack.reasonCode, 0x86);
+  await lamp.disconnect();
+  t.true(
+    resolveSettings({ machine, file: readSettingsFile(file, readFileSync(file, 'utf8')) }).settings['auth.enabled'],
+  );
+});

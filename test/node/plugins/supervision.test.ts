@@ -1,0 +1,104 @@
+/** What happens when plugin code is broken, throws, hangs or leaks. */
+
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test from 'ava';
+import { type Admin, type Client, connect, type Producer } from '../../../src/client/index.ts';
+import { checkDefinition } from '../../../src/plugins/worker/definition.ts';
+import { PROBE, readTexts } from '../../support/plugins.ts';
+import { type RunningNode, startNode } from '../../support/start.ts';
+import { until } from '../../support/until.ts';
+
+let folder: string;
+let file: string;
+let node: RunningNode;
+let client: Client;
+let producer: Producer;
+let admin: Admin;
+test.before(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'callboard-plugins-'));
+  file = join(folder, 'probe.ts');
+  copyFileSync(PROBE, file);
+  node = await startNode({
+    engine: 'memory',
+    plugins: file,
+    'plugin.memory': 2 ** 28,
+    'plugin.deadlineMs': 60_000,
+    'plugin.onFailure': 'open',
+    'topics.partitions': 1,
+  });
+  client = await connect({ server: node.native });
+  producer = client.producer();
+  admin = client.admin();
+});
+const running = () => until(async () => (await admin.listPlugins()).find(({ state }) => state === 'running'));
+
+function reloadWith(text: string): Promise<unknown> {
+  writeFileSync(file, readFileSync(PROBE, 'utf8').replace('intercept: {', text));
+  return admin.changePlugin('probe', 'reload');
+}
+
+test.after.always(async () => {
+  await client.close();
+  await node.stop();
+  rmSync(folder, { recursive: true });
+});
+
+test.serial('a plugin that leaks Buffers restarts, and its topic fails open', async (t) => {
+  await producer.send({ topic: 'probe.leak', value: 'leak' });
+  t.like(await running(), { restarts: 1, lastError: 'it exceeded its memory limit of 256 MiB' });
+  await producer.send({ topic: 'probe.leak', value: 'after' });
+  t.deepEqual(await readTexts(client, 'probe.leak', 2), ['leak', 'AFTER']);
+});
+
+test.serial('a hung or blocked plugin restarts, and does not delay other topics of the connection', async (t) => {
+  await reloadWith('deadlineMs: 3000, intercept: {');
+  for (const [value, reason] of [
+    ['hang', /did not finish/],
+    ['block', /did not respond/],
+  ] as const) {
+    const stuck = producer.send({ topic: 'probe.leak', value });
+    const other = client.producer({ lingerMs: 20 }).send({ topic: 'other', value });
+    t.is((await Promise.race([stuck, other])).topic, 'other');
+    await stuck;
+    t.regex((await running()).lastError, reason);
+  }
+});
+
+test.serial(
+  'failing closed refuses the record that threw, and stores nothing unchanged during the restart',
+  async (t) => {
+    await reloadWith("intercept: { onFailure: 'closed',");
+    await t.throwsAsync(producer.send({ topic: 'probe.closed', value: 'throw' }), { code: 'REJECTED_RECORD' });
+    await producer.send({ topic: 'probe.closed', value: 'retried' });
+    t.deepEqual(await readTexts(client, 'probe.closed', 1), ['RETRIED']);
+    t.is((await running()).lastError, 'Error: thrown on request');
+  },
+);
+
+test.serial('a failed reload keeps the old code running', async (t) => {
+  await t.throwsAsync(reloadWith('intercept {'), { code: 'INVALID_PLUGIN', message: /probe\.ts.*\(\d+:\d+\)/ });
+  await producer.send({ topic: 'probe.old', value: 'old' });
+  t.deepEqual(await readTexts(client, 'probe.old', 1), ['OLD']);
+});
+
+test.serial('a node does not start with a missing or remote plugin', async (t) => {
+  await t.throwsAsync(startNode({ engine: 'memory', plugins: join(folder, 'missing.ts') }), {
+    message: /missing\.ts: the file does not exist/,
+  });
+  await t.throwsAsync(startNode({ engine: 'memory', plugins: `http://127.0.0.1:${node.admin.port}/a.js` }), {
+    message: /paths of \.ts or \.js files/,
+  });
+});
+
+test('an invalid definition is refused with the name of the member', (t) => {
+  const cases: [unknown, RegExp][] = [
+    [undefined, /default export is undefined/],
+    [{ name: 'a b' }, /plugin.name is 'a b'/],
+    [{ name: 'a', interceptor: {} }, /'interceptor'; expected one of name/],
+    [{ name: 'a', intercept: { topics: 'a*b' } }, /plugin.intercept.topics is 'a\*b'/],
+    [{ name: 'a', consume: { topics: 'a' } }, /plugin.consume.handle is undefined/],
+  ];
+  for (const [definition, message] of cases) t.throws(() => checkDefinition(definition), { message });
+});

@@ -1,0 +1,170 @@
+/** Behaviour of real stores that the test servers cannot be made to show: a skewed clock, silence, and tokens that end. */
+import { rmSync, statSync, writeFileSync } from 'node:fs';
+import type { RequestListener } from 'node:http';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+import test, { type ExecutionContext } from 'ava';
+import { MIB } from '../../../src/model/limits.ts';
+import { openStore } from '../../../src/services/remote/stores/open.ts';
+import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
+import { serveHttp } from '../../support/http-servers.ts';
+import { temporaryFolder } from '../../support/object-stores.ts';
+import { startNode } from '../../support/start.ts';
+
+const settingsOf = (flags: Record<string, unknown>, environment = {}) =>
+  resolveSettings({ flags, environment, machine: thisMachine() }).settings;
+
+function open(t: ExecutionContext, flags: Record<string, unknown>) {
+  const closed = new AbortController();
+  t.teardown(() => closed.abort());
+  return openStore(settingsOf(flags), closed.signal);
+}
+
+const serve = async (t: ExecutionContext, listener: RequestListener) => (await serveHttp(t, listener)).host;
+
+const s3 = async (t: ExecutionContext, listener: RequestListener) => ({
+  'remote.url': 's3://bucket',
+  'remote.endpoint': `http://${await serve(t, listener)}`,
+  'remote.accessKey': 'test',
+  'remote.secretKey': 'test-secret',
+});
+const s3Error = (code: string): string => `<Error><Code>${code}</Code><Message>refused</Message></Error>`;
+
+function folder(t: ExecutionContext): string {
+  const path = temporaryFolder();
+  t.teardown(() => rmSync(path, { recursive: true }));
+  return path;
+}
+
+test('S3: deleting succeeds if the key is missing, but not if the bucket is', async (t) => {
+  const flags = await s3(t, ({ url = '' }, response) =>
+    response.writeHead(404).end(s3Error(url.includes('gone') ? 'NoSuchKey' : 'NoSuchBucket')),
+  );
+  const store = await open(t, flags);
+  await t.notThrowsAsync(store.delete('a/gone'));
+  t.like(await t.throwsAsync(store.delete('a/b')), { kind: 'rejected' });
+});
+
+test('S3: a request is signed again with the clock of the store, and carries the session token', async (t) => {
+  const storeTime = new Date(Date.now() + 20 * 60_000);
+  const flags = await s3(t, ({ headers }, response) => {
+    const signedAt = Date.parse(String(headers['x-amz-date']).replace(/(....)(..)(..)T(..)(..)/, '$1-$2-$3T$4:$5:'));
+    response.setHeader('date', storeTime.toUTCString());
+    if (storeTime.getTime() - signedAt > 15 * 60_000) response.writeHead(403).end(s3Error('RequestTimeTooSkewed'));
+    else response.end(headers['x-amz-security-token']);
+  });
+  const store = await open(t, { ...flags, 'remote.sessionToken': 'session' });
+  t.is(String(await store.get('a/b')), 'session');
+});
+
+for (const kind of ['S3', 'HDFS'])
+  test(`${kind}: a download into given memory starts over after a broken or stalled response`, async (t) => {
+    let requests = 0;
+    const listener: RequestListener = (_request, response) => {
+      response.writeHead(206, { 'content-length': 6 });
+      if (++requests === 1) response.write('xxx', () => response.destroy());
+      else if (requests === 2) response.write('yyyy');
+      else response.end('intact');
+    };
+    const flags =
+      kind === 'S3' ? await s3(t, listener) : { 'remote.url': `webhdfs://${await serve(t, listener)}/root` };
+    const store = await open(t, { ...flags, 'remote.timeoutMs': 2_000 });
+    const memory = Buffer.alloc(7, '.');
+    t.is(String(await store.get('a/b', [10, 6], memory)), 'intact');
+    t.is(String(memory), 'intact.');
+  });
+
+test.serial('an upload or download that takes longer than the timeout succeeds while it moves', async (t) => {
+  const transfer = async (kind: string): Promise<void> => {
+    let transfers = 0;
+    const listener: RequestListener = async (request, response) => {
+      if (request.url?.includes('op=CREATE')) return void response.writeHead(307, { location: '/data' }).end();
+      transfers++;
+      let bytes = 0;
+      for await (const { length } of request) {
+        // The steps are larger than the socket's buffers.
+        if ((bytes % (8 * MIB)) + length >= 8 * MIB) await sleep(500);
+        bytes += length;
+      }
+      for (let step = 0; step < 8 && request.method === 'GET'; step++) await sleep(500, response.write('.'));
+      response.end();
+    };
+    const flags =
+      kind === 'S3' ? await s3(t, listener) : { 'remote.url': `webhdfs://${await serve(t, listener)}/root` };
+    const store = await open(t, { ...flags, 'remote.timeoutMs': 3_000 });
+    const [, read] = await Promise.all([store.put('a/b', Buffer.alloc(64 * MIB)), store.get('a/b')]);
+    t.deepEqual([String(read), transfers], ['........', 2], kind);
+  };
+  await Promise.all(['S3', 'HDFS'].map(transfer));
+});
+
+test('S3: the bucket moves into the host name if the store or remote.addressing asks for it', async (t) => {
+  const seen: string[] = [];
+  const flags = await s3(t, ({ headers: { host = '' }, url = '' }, response) => {
+    seen.push(host.replace(/:\d+/, '') + url.replace(/\?.*/, ''));
+    if (host.startsWith('bucket.')) response.end();
+    else response.writeHead(403).end(s3Error('SecondLevelDomainForbidden'));
+  });
+  const [inPath, inHost] = ['localhost/bucket/a/b', 'bucket.localhost/a/b'];
+  const endpoint = flags['remote.endpoint'].replace('127.0.0.1', 'localhost');
+  const expected = { auto: [inPath, inHost, inHost], host: [inHost, inHost], path: [inPath, inPath] };
+  for (const [addressing, requests] of Object.entries(expected)) {
+    const store = await open(t, { ...flags, 'remote.endpoint': endpoint, 'remote.addressing': addressing });
+    for (const _ of [1, 2]) await (addressing === 'path' ? t.throwsAsync(store.get('a/b')) : store.get('a/b'));
+    t.deepEqual(seen.splice(0), requests);
+  }
+});
+
+test('WebHDFS: an upload succeeds only if a data node has accepted it', async (t) => {
+  for (const [status, message] of [
+    [201, /sent no redirect/],
+    [307, /redirects more than 5 times/],
+  ] as const) {
+    const host = await serve(t, (_, response) => response.writeHead(status, { location: '/again' }).end());
+    const store = await open(t, { 'remote.url': `webhdfs://${host}/data` });
+    await t.throwsAsync(store.put('a/b', Buffer.of(1)), { message });
+  }
+});
+
+for (const kind of ['S3', 'HDFS'])
+  test(`${kind}: the escapes in a key do not lead outside the prefix`, async (t) => {
+    const listener: RequestListener = ({ url = '' }, response) =>
+      response.end(decodeURIComponent(url.replace(/\?.*/, '')));
+    const flags =
+      kind === 'S3' ? await s3(t, listener) : { 'remote.url': `webhdfs://${await serve(t, listener)}/root` };
+    const key = '%2e./%2e.%2f..%2fetc/a=b?c#d';
+    t.is(String(await (await open(t, flags)).get(key)), `${kind === 'S3' ? '/bucket' : '/webhdfs/v1/root'}/${key}`);
+  });
+
+test('a store that does not answer does not hold up the start for its timeout', async (t) => {
+  const node = await startNode({ engine: 'memory', ...(await s3(t, () => {})), 'remote.timeoutMs': 600_000 });
+  t.is((await fetch(`http://127.0.0.1:${node.admin.port}/health/ready`).finally(node.stop)).status, 200);
+});
+
+test('S3: the region follows AWS_REGION unless it is set, and a port in the URL is refused', (t) => {
+  const region = (flags: Record<string, unknown>, environment = {}) => settingsOf(flags, environment)['remote.region'];
+  t.is(region({}), 'us-east-1');
+  t.is(region({}, { AWS_REGION: 'eu-west-1', AWS_DEFAULT_REGION: 'other' }), 'eu-west-1');
+  t.is(region({ 'remote.region': 'us-east-1' }, { AWS_REGION: 'eu-west-1' }), 'us-east-1');
+  t.throws(() => settingsOf({ 'remote.url': 's3://host:9000/bucket' }), { message: /remote.endpoint/ });
+});
+
+test('WebHDFS: a new token in the file replaces one that has ended', async (t) => {
+  const host = await serve(t, ({ url = '' }, response) => {
+    if (url.endsWith('delegation=second')) response.end('content');
+    else response.writeHead(403).end('{"RemoteException":{"exception":"InvalidToken","message":"token is expired"}}');
+  });
+  const file = join(folder(t), 'token');
+  writeFileSync(file, 'first\n');
+  const store = await open(t, { 'remote.url': `webhdfs://${host}/data`, 'remote.tokenFile': file });
+  await t.throwsAsync(store.get('a/b'), { message: /token is expired.*remote.tokenFile/ });
+  writeFileSync(file, 'second\n');
+  t.is(String(await store.get('a/b')), 'content');
+});
+
+test('a folder store keeps its objects from other local users', async (t) => {
+  const root = join(folder(t), 'store');
+  await (await open(t, { 'remote.url': pathToFileURL(root).href })).put('a/b', Buffer.of(1));
+  for (const path of ['', 'a', 'a/b']) t.is(statSync(join(root, path)).mode & 0o027, 0, path);
+});

@@ -1,0 +1,184 @@
+/** Tiered topics and the remote engine on a real node, and one suite for all engines. */
+
+import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { MIB } from '../../../src/model/limits.ts';
+import { type StoreServer, startFolder } from '../../support/object-stores.ts';
+import { checkEngine } from '../../support/remote/engine-suite.ts';
+import {
+  type Broker,
+  contentOf,
+  describe,
+  fill,
+  numbered,
+  offloaded,
+  range,
+  readThrough,
+  startBroker,
+  TIERED,
+} from '../../support/remote/harness.ts';
+import { until } from '../../support/until.ts';
+
+let server: StoreServer;
+let broker: Broker;
+test.before(async () => {
+  server = await startFolder();
+  broker = await startBroker({ ...server.settings, 'remote.backlogBytesMax': 4 * MIB });
+});
+test.after.always(() => broker.stop().finally(server.stop));
+
+const REMOTE = { engine: 'remote', segmentBytes: MIB } as const;
+
+const folderOf = (topic: string): string =>
+  join(
+    server.folder,
+    'tier',
+    readdirSync(join(server.folder, 'tier')).find((name) => name.startsWith(`${topic}-0-`)) as string,
+  );
+
+async function offload(topic: string, settings: object = TIERED) {
+  const created = await broker.client.admin().createTopic(topic, { settings });
+  await fill(broker.client, topic, 0, 100);
+  await offloaded(broker.client, topic);
+  return created;
+}
+
+/** Puts a file in the place of a topic's folder. Returns a function that undoes it. */
+function breakStore(topic: string): () => void {
+  const folder = folderOf(topic);
+  renameSync(folder, `${folder}.away`);
+  writeFileSync(folder, '');
+  return () => {
+    rmSync(folder);
+    renameSync(`${folder}.away`, folder);
+  };
+}
+
+async function post(topic: string, value: string): Promise<void> {
+  const producer = broker.kafka.producer({ retry: { retries: 0 } });
+  await producer.connect();
+  await producer.send({ topic, messages: [{ value }] }).finally(() => producer.disconnect());
+}
+
+for (const [name, settings] of Object.entries({
+  memory: { engine: 'memory' },
+  local: {},
+  tiered: TIERED,
+  remote: REMOTE,
+} as const))
+  test.serial(`the ${name} engine reads, seeks and deletes records`, (t) => checkEngine(t, broker, name, settings));
+
+test.serial('settings that would lose tiered records are rejected', async (t) => {
+  const admin = broker.client.admin();
+  await admin.createTopic('fixed', { settings: TIERED });
+  await t.throwsAsync(admin.alterTopic('fixed', { settings: { tiered: false } }), {
+    message: /cannot be switched off/,
+  });
+  await t.throwsAsync(admin.alterTopic('fixed', { settings: { cleanup: 'compact' } }), { message: /compaction/ });
+  t.like(await admin.createTopic('shown', { settings: REMOTE }), { remoteEngine: true, settings: { engine: 'local' } });
+});
+
+test.serial('aborted transactions stay hidden in the tier, from any offset', async (t) => {
+  const { client, kafka } = broker;
+  const topic = 'transactions';
+  await client.admin().createTopic(topic, { settings: { segmentBytes: MIB } });
+  const producer = kafka.producer({ transactionalId: topic, idempotent: true });
+  await producer.connect();
+  for (const number of range(0, 4)) {
+    const transaction = await producer.transaction();
+    await transaction.send({ topic, messages: [{ ...numbered(topic, number), timestamp: String(Date.now()) }] });
+    await (number % 2 === 0 ? transaction.abort() : transaction.commit());
+  }
+  await producer.disconnect();
+  await fill(client, topic, 4, 100);
+  await client.admin().alterTopic(topic, { settings: TIERED });
+  await offloaded(client, topic);
+  for (const offset of [0, 1, 2]) t.deepEqual(await readThrough(client, topic, 4, offset), [1, 3, 4]);
+});
+
+test.serial('without the store, a tiered topic keeps its segments and refuses writes at the bound', async (t) => {
+  await offload('outage', REMOTE);
+  await broker.client.admin().createTopic('bounded', { settings: TIERED });
+  await fill(broker.client, 'bounded', 0, 1);
+  await until('the first upload', () => readdirSync(folderOf('bounded')).some((name) => name.endsWith('.index')), {
+    retryErrors: true,
+  });
+  const repairs = [breakStore('outage'), breakStore('bounded')];
+  await t.throwsAsync(post('outage', 'never acknowledged'));
+  await fill(broker.client, 'bounded', 1, 120);
+  await post('bounded', 'x'.repeat(MIB / 2));
+  await t.throwsAsync(post('bounded', 'too much'));
+  t.true((await describe(broker.client, 'bounded')).bytes > 4 * MIB);
+  for (const repair of repairs) repair();
+  await offloaded(broker.client, 'bounded');
+  t.deepEqual(await readThrough(broker.client, 'bounded', 119), range(0, 120));
+  await until('writes to resume', () => post('outage', 'again'), { accept: () => true, retryErrors: true });
+});
+
+test.serial('a corrupt object is not served', async (t) => {
+  await offload('corrupt');
+  for (const name of readdirSync(folderOf('corrupt')).filter((name) => name.endsWith('.data'))) {
+    const path = join(folderOf('corrupt'), name);
+    writeFileSync(path, readFileSync(path).fill(7, 500, 501));
+  }
+  await t.throwsAsync(readThrough(broker.client, 'corrupt', 99), { code: 'DATA_DAMAGED' });
+});
+
+test.serial('retention and topic deletion remove objects', async (t) => {
+  await offload('expiring');
+  const folder = folderOf('expiring');
+  await broker.client.admin().alterTopic('expiring', { settings: { retentionMs: 1_000 } });
+  await until('retention', () => readdirSync(folder).length === 0, { retryErrors: true });
+  t.like(await describe(broker.client, 'expiring'), { begin: 100, end: 100 });
+  await broker.client.admin().deleteTopic('expiring');
+  await until('the folder to go', () => !existsSync(folder), { retryErrors: true });
+});
+
+test.serial("the remote engine survives the loss of a partition's files", async (t) => {
+  const { client, node, data } = broker;
+  const { partitions } = await offload('cache', REMOTE);
+  await node.stop();
+  rmSync(join(data, 'partitions', String(partitions[0])), { recursive: true });
+  await node.start();
+  await fill(client, 'cache', 100, 110);
+  await node.kill();
+  await node.start();
+  t.deepEqual(await readThrough(client, 'cache', 109), range(0, 110));
+  t.like(await describe(client, 'cache'), { begin: 0, end: 110 });
+});
+
+test.serial('a moved data folder starts, and a copy only once its owner file is deleted', async (t) => {
+  const { client, node, data } = broker;
+  await offload('copied');
+  await node.stop();
+  const moved = `${data}.moved`;
+  renameSync(data, moved);
+  t.teardown(() => rmSync(moved, { recursive: true }));
+  node.settings = { ...node.settings, data: moved };
+  await node.start();
+  await node.stop();
+
+  cpSync(moved, data, { recursive: true, filter: (path) => !/lock\.\d+$/.test(path) });
+  node.settings = { ...node.settings, data };
+  await t.throwsAsync(node.start(), { message: /is a copy of a data folder/ });
+  rmSync(join(data, 'remote.owner'));
+  await node.start();
+  t.deepEqual(await readThrough(client, 'copied', 99), range(0, 100));
+});
+
+test.serial('an upload that a clean stop interrupts is not logged as a failure', async (t) => {
+  const { client, node } = broker;
+  const topic = 'interrupted';
+  await client.admin().createTopic(topic, { partitions: 4, settings: REMOTE });
+  const producer = client.producer({ selector: 'round-robin' });
+  const sends = range(0, 200).map((number) => producer.send({ topic, value: contentOf(number) }));
+  await Promise.race(sends);
+  node.log = '';
+  await node.stop();
+  const { log } = node;
+  await node.start();
+  const stored = await Promise.all(sends);
+  t.notRegex(log, /upload failed/);
+  t.is(Math.max(...stored.map(({ offset }) => offset)), 49);
+});

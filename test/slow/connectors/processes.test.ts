@@ -1,0 +1,56 @@
+/** The processes in which a real node runs its connectors. */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { MIB } from '../../../src/model/limits.ts';
+import { startConnectors } from '../../support/connectors/harness.ts';
+import { copy, workers } from '../../support/connectors/processes.ts';
+import { needs } from '../../support/optional.ts';
+import { read } from '../../support/plugins.ts';
+
+const onLinux = needs('linux').serial;
+
+onLinux('twenty connectors share one process of under 250 MiB, and leave it one by one', async (t) => {
+  const names = Array.from({ length: 20 }, (_, index) => `copy${index}`);
+  const { admin, client, send } = await startConnectors(t, Object.assign({}, ...names.map((name) => copy(name))));
+  await send('in', [1]);
+  for (const name of names) await read(client, name, 1);
+  const before = workers();
+  t.is(before.length, 1);
+  const [, residentKib] = /VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${before[0]}/status`, 'utf8')) ?? [];
+  t.true(1024 * Number(residentKib) < 250 * MIB, `${residentKib} KiB`);
+  for (const name of names.slice(1)) await admin.pauseConnector(name);
+  await send('in', [2]);
+  await read(client, 'copy0', 2);
+  t.deepEqual(workers(), before);
+  t.is((await admin.describeConnector('copy1')).lag, 1);
+  await admin.pauseConnector('copy0');
+  t.deepEqual(workers(), []);
+});
+
+onLinux('a stuck connector holds up no other, ends when it is paused, and then runs alone', async (t) => {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.teardown(() => server.close());
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const stuck = { from: { topic: 'in' }, to: { http: { url } } };
+  const { admin, client, send, caughtUp } = await startConnectors(t, { stuck, ...copy('out') });
+  const [[request]] = await Promise.all([once(server, 'request'), send('in', [1])]);
+  await send('in', [2]);
+  await read(client, 'out', 2);
+  await Promise.all([new Promise((resolve) => request.socket.on('close', resolve)), admin.pauseConnector('stuck')]);
+  await send('in', [3]);
+  t.is((await read(client, 'out', 3)).map(({ value }) => value).join(), '1,2,3');
+  t.like(await caughtUp('out'), { lastError: '', nodes: [{ restarts: 0 }] });
+  server.on('request', (_, response) => response.end());
+  await admin.resumeConnector('stuck');
+  await caughtUp('stuck');
+  t.is(workers().length, 2);
+});
+
+onLinux('process: own keeps a connector apart', async (t) => {
+  const { caughtUp } = await startConnectors(t, { ...copy('a'), ...copy('b'), ...copy('c', { process: 'own' }) });
+  for (const name of 'abc') await caughtUp(name);
+  t.is(workers().length, 2);
+});

@@ -1,0 +1,70 @@
+/** Standalone nodes in this process, and `callboard mirror` against them. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { cli } from '../../../src/cli/index.ts';
+import { type Client, connect } from '../../../src/client/index.ts';
+import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
+import { testConsole, testDependencies } from '../console.ts';
+import { Wire } from '../kafka/wire.ts';
+import { type NodeOptions, startNode } from '../start.ts';
+import { until } from '../until.ts';
+
+export async function site(options: NodeOptions = {}) {
+  const data = mkdtempSync(join(tmpdir(), 'callboard-mirror-'));
+  const ports = { 'native.port': 0, 'kafka.port': 0, 'admin.port': 0 };
+  const quiet = { 'log.level': 'error', 'groups.initialRebalanceMs': 0, 'topics.partitions': 1 } as const;
+  const node = await startNode({ data, ...ports, ...quiet, ...options });
+  const server = `127.0.0.1:${node.native.port}`;
+  const client = await connect({ server });
+  const producer = client.producer({ lingerMs: 0 });
+  return {
+    node,
+    client,
+    server,
+    admin: client.admin(),
+    mirrors: client.admin().mirrors,
+    kafkaPort: node.kafka?.port ?? 0,
+    from: [`127.0.0.1:${node.kafka?.port}`],
+    url: `http://127.0.0.1:${node.admin.port}`,
+    send: (topic: string, ...values: string[]) =>
+      producer.sendBatch(values.map((value) => ({ topic, value, partition: 0 }))),
+    run: (...args: string[]) => mirrorCli(['--server', server, ...args]),
+    trim: (name: string, offset: number) => trim(node.kafka?.port ?? 0, name, offset),
+    async stop() {
+      await client.close();
+      await node.stop();
+      rmSync(data, { recursive: true, force: true });
+    },
+  };
+}
+
+/** Deletes the records of partition 0 before `offset`, and returns Kafka's error code. */
+export async function trim(kafkaPort: number, name: string, offset: number) {
+  const wire = await Wire.connect(kafkaPort);
+  const topics = [{ name, partitions: [{ partitionIndex: 0, offset }] }];
+  const response = await wire.request(deleteRecords, 1, { topics, timeoutMs: 5_000 }).finally(() => wire.end());
+  return response?.topics[0]?.partitions[0]?.errorCode;
+}
+
+export const mirrorCli = (args: readonly string[], environment: Record<string, string> = {}) =>
+  runCli(['mirror', ...args], environment);
+
+export async function runCli(args: string[], environment: Record<string, string> = {}) {
+  const console = testConsole('', environment);
+  const code = await cli(args, testDependencies(), console);
+  return { code, text: console.out() + console.err() };
+}
+
+/** The committed records as `offset:value`. */
+export async function recordsIn(client: Client, topic: string): Promise<string[]> {
+  const found: string[] = [];
+  for await (const { offset, value } of client.find({ topic, since: 0 })) found.push(`${offset}:${value}`);
+  return found;
+}
+
+export const caughtUp = (client: Client, name: string) =>
+  until(`the mirror ${name} to catch up`, async () => (await client.admin().mirrors.status(name)).lagRecords === 0);
+
+export const problemOf = (client: Client, name: string) =>
+  until(`a problem of the mirror ${name}`, async () => (await client.admin().mirrors.status(name)).problems[0]);

@@ -1,0 +1,53 @@
+/** Opens the portal in headless Chromium. */
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { findProgram } from '../find-program.ts';
+import { root } from '../source.ts';
+
+export const buildPortal = (): void => void execFileSync(process.execPath, [join(root, 'src', 'portal', 'build.js')]);
+
+export async function launchChromium(...args: string[]) {
+  const { chromium } = await import('playwright-core');
+  return chromium.launch({
+    executablePath: findProgram('chromium') ?? 'chromium',
+    args: [
+      '--disable-gpu',
+      '--disable-quic',
+      '--no-first-run',
+      '--disable-background-networking',
+      '--disable-component-update',
+      '--disable-sync',
+      ...args,
+    ],
+  });
+}
+
+/** `problems` collects script errors, policy violations and requests to other servers. */
+export async function openPortal(url: string) {
+  const browser = await launchChromium();
+  const page = await browser.newPage({ baseURL: url, viewport: { width: 1360, height: 900 } });
+  page.setDefaultTimeout(60_000);
+  const problems: string[] = [];
+  page.on('pageerror', (error) => problems.push(String(error.stack)));
+  page.on('console', (message) => /Content Security Policy/.test(message.text()) && problems.push(message.text()));
+  page.on('request', (request) => request.url().includes(url) || problems.push(request.url()));
+
+  async function logIn(user: string, password: string): Promise<void> {
+    await page.goto('/');
+    await page.getByLabel('User').fill(user);
+    await page.getByLabel('Password').fill(password);
+    await page.keyboard.press('Enter');
+    await page.getByRole('navigation', { name: 'Main' }).waitFor();
+  }
+
+  /** Opens a page and waits until its data has loaded. */
+  async function visit(path: string): Promise<void> {
+    await page.goto(`/#/${path}`);
+    await page.locator(`aside [aria-current=page][href="#/${path.split('/')[0]}"]`).waitFor();
+    await page
+      .getByText(/Loading…|Reading…/)
+      .first()
+      .waitFor({ state: 'detached' });
+  }
+  return { page, problems, logIn, visit, close: () => browser.close() };
+}

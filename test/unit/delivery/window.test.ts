@@ -1,0 +1,99 @@
+/** Seeded checks of the delivery window against a plain model, and of the decoding of reads. */
+
+import { crc32c } from '@node-rs/crc32';
+import test from 'ava';
+import { SeededRandom } from '../../../runtime/simulated/random.ts';
+import { IndexedBacklog } from '../../../src/core/delivery/backlog.ts';
+import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
+import { RecordCache } from '../../../src/core/delivery/record-cache.ts';
+import { decodeSpan, type LogRead } from '../../../src/core/delivery/record-decoding.ts';
+import { DeliveryWindow, type Slot, type WindowChange } from '../../../src/core/delivery/window.ts';
+import { readNextOffset, stampBatch, TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
+import { BatchBuilder } from '../../../src/model/batch-builder.ts';
+import { markerBatch } from '../../../src/model/control.ts';
+import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { id } from '../../../src/model/ids.ts';
+import { userHeaderName, userPropertyName } from '../../../src/model/properties.ts';
+
+test('a window is rebuilt from its checkpoints, wherever a snapshot falls between them', (t) => {
+  for (let seed = 1; seed <= 20; seed++) {
+    const random = new SeededRandom(seed);
+    const backlog = new IndexedBacklog();
+    const window = new DeliveryWindow(backlog, false, true);
+    const model: { entry: IndexEntry; until: number }[] = [];
+    let log: WindowChange[] = [];
+    for (let step = 0; step < 3_000; step++) {
+      const at = random.below(50);
+      const chosen = model[at];
+      if (chosen === undefined || random.chance(0.6)) {
+        const entry: IndexEntry = {
+          position: backlog.lane(255 * random.below(2)).end,
+          log: id(random.below(100)),
+          logOffset: random.uint32() * 2 ** 20,
+          size: random.below(1e8),
+          expiresAt: random.below(2) * Number.MAX_SAFE_INTEGER,
+          tag: random.uint32() * 2 ** 16,
+          transient: false,
+        };
+        window.add(entry);
+        model.push({ entry, until: 0 });
+      } else if (random.chance(0.5)) {
+        chosen.until = step;
+        window.transition(window.reach(chosen.entry.position) as Slot, 'leased', step);
+      } else {
+        window.finish(window.reach(chosen.entry.position) as Slot);
+        model.splice(at, 1);
+      }
+      if (random.chance(0.01)) log.push(...window.takeChanges());
+      if (random.chance(0.001)) log = [...window.snapshot()] as WindowChange[];
+    }
+    const rebuilt = new DeliveryWindow(new IndexedBacklog(), false, true);
+    for (const change of [...log, ...window.takeChanges()]) rebuilt.apply(change);
+    const actual = [...rebuilt.from(0)].map((entry) => ({ entry, until: rebuilt.get(entry.position)?.until ?? 0 }));
+    model.sort((a, b) => a.entry.position - b.entry.position);
+    t.true(JSON.stringify(actual) === JSON.stringify(model), `seed ${seed}`);
+  }
+});
+
+function transactional(records: number): Uint8Array {
+  const builder = new BatchBuilder();
+  for (let index = 0; index < records; index++) builder.add(0, null, 'x');
+  const batch = builder.finish(crc32c, { producer: { producerId: id(7), producerEpoch: id(0), baseSequence: 0 } });
+  return batch.fill(TRANSACTIONAL_FLAG, 22, 23);
+}
+
+function readOf(batches: Uint8Array[], aborted: LogRead['aborted'] = []): LogRead {
+  let offset = 0;
+  for (const batch of batches) {
+    stampBatch(batch, 0, id(offset), id(0));
+    offset = readNextOffset(batch);
+  }
+  return { log: id(64), topic: id(1), partition: id(0), first: 0, bytes: Buffer.concat(batches), aborted };
+}
+
+test('markers and aborted records are gaps, and an unreadable batch is lost', (t) => {
+  const marker = (commit: boolean) =>
+    markerBatch({ producer: 7, epoch: 0, commit, coordinatorEpoch: 0, at: 0 }, crc32c);
+  const read = readOf([transactional(1), marker(true), transactional(2), marker(false), transactional(1)], [[7, 2]]);
+  const cache = new RecordCache(new HeapBudget(0));
+  cache.add(decodeSpan(read));
+  t.like(
+    [0, 1, 5].map((offset) => cache.get(read.log, offset)),
+    [{ offset: 0 }, { next: 5, lost: false }, { offset: 5 }],
+  );
+  t.like(decodeSpan(read, ['unreadable']), { next: 1, lost: true });
+});
+
+test('a batch of very many records is decoded in parts', (t) => {
+  const read = readOf([transactional(10_000)]);
+  const { next, messages } = decodeSpan(read);
+  t.true(next < 10_000);
+  t.is(messages.length + decodeSpan({ ...read, first: next }).messages.length, 10_000);
+});
+
+test('user properties cannot be mistaken for reserved headers', (t) => {
+  const reserved = new Set(['reply-to']);
+  for (const name of ['colour', 'reply-to', 'user.id', 'mqtt.qos', ''])
+    t.is(userPropertyName(userHeaderName(name, reserved), reserved), name);
+  for (const header of ['reply-to', 'mqtt.qos']) t.is(userPropertyName(header, reserved), null);
+});

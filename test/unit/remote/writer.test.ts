@@ -1,0 +1,127 @@
+/** Remote logs on an in-memory store: commits, fencing, orphans, merging, paging and checksums. */
+import { crc32c } from '@node-rs/crc32';
+import test from 'ava';
+import fc from 'fast-check';
+import { stampBatch } from '../../../src/model/batch.ts';
+import { BatchBuilder } from '../../../src/model/batch-builder.ts';
+import { id } from '../../../src/model/ids.ts';
+import type { RemoteHead, SyncCall } from '../../../src/model/remote.ts';
+import { searchArchive } from '../../../src/services/remote/archive.ts';
+import { frame, unframe } from '../../../src/services/remote/format.ts';
+import { RemoteReader } from '../../../src/services/remote/reader.ts';
+import type { ObjectStore } from '../../../src/services/remote/stores/store.ts';
+import { RemoteWriter } from '../../../src/services/remote/writer.ts';
+
+const FOREVER = { retentionMs: -1, retentionBytes: -1 };
+
+function batchAt(offset: number): Uint8Array {
+  const builder = new BatchBuilder(128);
+  builder.add(1_000 + offset, Buffer.from(`key-${offset}`), Buffer.from('value'));
+  const batch = builder.finish(crc32c);
+  stampBatch(batch, 0, id(offset), id(0));
+  return batch;
+}
+
+class World {
+  head = {
+    kind: 'archive',
+    topicName: 't',
+    partition: 64,
+    index: 0,
+    sequence: 0,
+    root: null,
+    begin: 0,
+    end: 0,
+    bytes: 0,
+    resumeAt: 0,
+    version: 0,
+  } as RemoteHead;
+  readonly objects = new Map<string, Buffer>();
+  readonly store: ObjectStore = {
+    put: async (key, bytes) => void this.objects.set(key, Buffer.from(bytes)),
+    get: async (key, [at, length] = [0, 1e9]) => (this.objects.get(key) as Buffer).subarray(at, at + length),
+    list: async (folder) => [...this.objects.keys()].map((key) => key.slice(folder.length + 1)),
+    entries: () => Promise.reject(new Error('the writer needs only names')),
+    delete: async (key) => void this.objects.delete(key),
+  };
+  readonly reader = new RemoteReader(this.store, 0);
+  readonly writer = new RemoteWriter(this.store, this.reader, {
+    read: async (_head, offset) => ({ bytes: batchAt(offset), aborted: [], next: id(offset + 1) }),
+    commit: async (head) => {
+      if (head.version !== this.head.version) throw new Error('conflict');
+      this.head = { ...head, version: head.version + 1 };
+      return this.head.version;
+    },
+    discard: (keys) => {
+      for (const key of keys) this.objects.delete(key);
+    },
+  });
+
+  sync(uploadTo: number, call: Partial<SyncCall> = {}): Promise<RemoteHead> {
+    const bounds = { begin: 0, localBegin: 0, logEnd: uploadTo, uploadTo, keepFrom: uploadTo, backlogBytes: 0 };
+    return this.writer.sync({ type: 'sync', head: this.head, retention: FOREVER, ...bounds, ...call });
+  }
+
+  async offsets(): Promise<number[]> {
+    const offsets: number[] = [];
+    for (let cursor: string | null = '0:0'; cursor !== null; ) {
+      const page = await searchArchive(this.reader, [this.head], { topic: 't', limit: 70, cursor });
+      offsets.push(...page.items.map(({ message }) => message.offset));
+      cursor = page.cursor;
+    }
+    return offsets;
+  }
+}
+
+const upTo = (end: number): number[] => [...Array(end).keys()];
+
+test('a deposed writer leaves only orphans, which are collected', async (t) => {
+  const world = new World();
+  const outdated = await world.sync(2);
+  const files = new Map(world.objects);
+  await world.sync(5);
+  const live = [...world.objects.keys()];
+  for (const [key, bytes] of files) world.objects.set(key, bytes);
+  await t.throwsAsync(world.sync(3, { head: outdated }), { message: 'conflict' });
+  await world.writer.collectOrphans(outdated);
+  await world.writer.collectOrphans(world.head);
+  t.deepEqual([...world.objects.keys()], live);
+  t.deepEqual(await world.offsets(), upTo(5));
+});
+
+test('an upload that the store damages is not recorded', async (t) => {
+  const world = new World();
+  world.store.put = async (key, bytes) => void world.objects.set(key, Buffer.from(bytes.subarray(1)));
+  await t.throwsAsync(world.sync(2), { message: /differs from what was uploaded/ });
+  t.is(world.head.end, 0);
+});
+
+test('small objects are merged', async (t) => {
+  const world = new World();
+  for (const end of upTo(51)) await world.sync(end);
+  t.true(world.objects.size <= 17);
+  t.deepEqual(await world.offsets(), upTo(50));
+});
+
+test('retention by size and age works across index pages, and stops at records that must be kept', async (t) => {
+  const world = new World();
+  for (const end of upTo(301)) await world.sync(end, { localBegin: end - 1 });
+  await world.writer.collectOrphans(world.head);
+  t.deepEqual(await world.offsets(), upTo(300));
+  await world.sync(300, { retention: { ...FOREVER, retentionBytes: 0 }, keepFrom: 150 });
+  t.deepEqual(await world.offsets(), upTo(300).slice(150));
+  await world.sync(300, { retention: { ...FOREVER, retentionMs: 1 } });
+  t.is(world.objects.size, 0);
+});
+
+test('a frame that is changed, cut short or misplaced is rejected', (t) => {
+  const property = fc.property(fc.uint8Array({ minLength: 1 }), fc.nat(), (content, choice) => {
+    const bytes = Buffer.concat(frame('key', 8, [content]));
+    const at = choice % bytes.length;
+    t.true(unframe('key', 8, bytes).equals(content));
+    t.throws(() => unframe('key', 9, bytes));
+    t.throws(() => unframe('key', 8, bytes.subarray(0, at)));
+    t.throws(() => unframe('key', 8, bytes.fill(bytes.readUInt8(at) ^ 1, at, at + 1)));
+  });
+  fc.assert(property, { seed: 1 });
+});
