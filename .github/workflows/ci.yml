@@ -14,29 +14,13 @@ concurrency:
 
 jobs:
   test:
-    runs-on: ubuntu-latest
-    timeout-minutes: 150
-    container:
-      # .ci/run installs packages of Debian 12. The tests that kill nodes need an init process to reap their children.
-      image: node:24-bookworm
-      # test:hosts creates namespaces and loop devices.
-      options: --init --privileged --volume /dev:/dev
-    env:
-      # With these variables, .ci/run fails instead of skipping tests.
-      REQUIRE_HELM: "1"
-      REQUIRE_HOSTS: "1"
-      REQUIRE_WEED: "1"
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          # The upgrade tests run earlier releases from the history.
-          fetch-depth: 0
-          persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [quick, cluster, hosts, simulation, external, node]
+    uses: ./.github/workflows/stage.yml
+    with:
+      stage: ${{ matrix.stage }}
 
   image:
     runs-on: ubuntu-latest

@@ -14,16 +14,22 @@ export interface Family {
   readonly named: Readonly<Record<string, readonly Step[]>>;
 }
 
+export const AVA = 'node_modules/ava/entrypoints/cli.js';
+
 const node = (...args: string[]): Step[] => [{ args }];
 
 const longTests = (patterns: readonly string[], timeout = '2h', env: Step['env'] = {}): Step[] => [
   {
-    args: ['node_modules/ava/entrypoints/cli.js', '--timeout', timeout, '--concurrency', '1', ...patterns],
+    args: [AVA, '--timeout', timeout, '--concurrency', '1', ...patterns],
     env: { TEST_LONG: '1', ...env },
   },
 ];
 
-const FOUR_SHARDS = { TEST_LONG: '0', TEST_SLOW: '1', TEST_SHARDS: '4' };
+const ON_MANY_SHARDS = [
+  'test/cluster/**/*.test.ts',
+  'test/{node,external,slow}/{amqp,cluster,cross-protocol,jobs,kafka,mqtt,rabbitmq,rocketmq}/**/*.test.ts',
+];
+const FOUR_SHARDS = { TEST_LONG: '0', TEST_SHARDS: '4' };
 
 const generators = {
   api: node('bin/tools/response-schemas.ts'),
@@ -60,20 +66,20 @@ export const FAMILIES: Readonly<Record<string, Family>> = {
     },
   },
   'test:long': {
-    unnamed: longTests(['test/**/*.test.ts', '!test/{attacks,crashes,heap,histories,powercuts}/**']),
+    unnamed: longTests(['test/**/*.test.ts', '!test/*/{attacks,crashes,heap,histories,powercuts}/**']),
     named: {
-      attacks: longTests(['test/attacks/*.test.ts']),
-      connectors: longTests(['test/connectors/**/*.test.ts'], '20m'),
-      crashes: longTests(['test/crashes/*.test.ts']),
-      heap: longTests(['test/heap/*.test.ts']),
-      histories: longTests(['test/histories/*.test.ts']),
+      attacks: longTests(['test/*/attacks/*.test.ts']),
+      connectors: longTests(['test/*/connectors/**/*.test.ts'], '20m'),
+      crashes: longTests(['test/*/crashes/*.test.ts']),
+      heap: longTests(['test/*/heap/*.test.ts']),
+      histories: longTests(['test/*/histories/*.test.ts']),
       mirrors: [...longTests(['test/slow/mirror/failback.test.ts'], '10m'), ...node('test/slow/mirror/from-kafka.ts')],
-      powercuts: Array.from({ length: 10 }, () => longTests(['test/node/powercuts/cuts.test.ts'])).flat(),
-      remote: longTests(['test/remote/*.test.ts'], '20m', { REQUIRE_WEED: '1', REQUIRE_HDFS: '1' }),
+      powercuts: Array.from({ length: 10 }, () => longTests(['test/*/powercuts/*.test.ts'])).flat(),
+      remote: longTests(['test/*/remote/*.test.ts'], '20m', { REQUIRE_WEED: '1', REQUIRE_HDFS: '1' }),
       rights: longTests(['test/node/security/model/model.test.ts']),
       rocketmq: node('test/slow/rocketmq/failover.ts'),
       rolling: node('test/slow/cross-protocol/rolling-restart.ts'),
-      shards: longTests(['test/{clients,cluster,jobs,rabbitmq}/**/*.test.ts'], '20m', FOUR_SHARDS),
+      shards: longTests(ON_MANY_SHARDS, '20m', FOUR_SHARDS),
       share: node('test/slow/share/run.ts'),
       smoke: node('test/slow/package/run.ts'),
       soak: node('test/slow/attacks/soak.ts'),

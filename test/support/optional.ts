@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import test, { type TestFn } from 'ava';
 import { findPostgres, findProgram } from './find-program.ts';
+import { checkStageHas } from './stage.ts';
 
 /** Returns why a need is not met, or null if it is. */
 type Probe = () => string | null;
@@ -61,6 +62,8 @@ const reasons = new Map<Need, string | null>();
 /** Returns why the first unmet need is not met, or null if all are. */
 export function missing(...all: readonly (Need | undefined)[]): string | null {
   for (const need of all.filter((one) => one !== undefined)) {
+    if (need !== 'linux' && need !== 'posix')
+      checkStageHas(need === 'quic' ? 'an optional package' : 'an outside program');
     if (!reasons.has(need)) reasons.set(need, PROBES[need]());
     const reason = reasons.get(need);
     if (reason) return reason;

@@ -1,13 +1,17 @@
 /** Runs in every test process before its file. Loading modules is most of the cost of a small test file. */
 import { appendFileSync, readFileSync } from 'node:fs';
-import { relative } from 'node:path';
+import { relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { installModuleResolver } from '../../runtime/module-resolver.ts';
+import { enterStage } from './stage.ts';
 
 // AVA turns source maps on, but stripping types keeps every position.
 process.setSourceMapsEnabled(false);
 installModuleResolver();
+
+const file = relative('.', fileURLToPath(test.meta.file));
+enterStage(file.split(sep)[1]);
 
 const { TEST_TIMES } = process.env;
 if (TEST_TIMES) process.on('exit', () => appendFileSync(TEST_TIMES, timesOfFile()));
@@ -16,5 +20,5 @@ if (TEST_TIMES) process.on('exit', () => appendFileSync(TEST_TIMES, timesOfFile(
 function timesOfFile(): string {
   const ticks = readFileSync('/proc/self/stat', 'utf8').split(') ')[1]?.split(' ').slice(11, 15) ?? [];
   const cpuSeconds = ticks.reduce((sum, count) => sum + Number(count), 0) / 100;
-  return `${cpuSeconds.toFixed(1)}\t${process.uptime().toFixed(1)}\t${relative('.', fileURLToPath(test.meta.file))}\n`;
+  return `${cpuSeconds.toFixed(1)}\t${process.uptime().toFixed(1)}\t${file}\n`;
 }

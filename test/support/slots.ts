@@ -5,6 +5,8 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { availableParallelism } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { LONG } from './long.ts';
+import { checkStageHas } from './stage.ts';
 
 const SLOTS_MAX = 64;
 const POLL_MS = 50;
@@ -102,10 +104,17 @@ export function bind(port: number): Promise<Socket | null> {
 /** The ports lie below those of `freePorts`. */
 const machine = new Slots(10_100, Math.min(SLOTS_MAX, 4 * availableParallelism()));
 
-/** Waits until this machine has room for `count` more nodes. */
-export const takeSlots = (count: number): Promise<Release> => machine.take(count);
+/** More than half of the slots of two cores, so that those run one cluster at a time. */
+const CLUSTER_SLOTS_MIN = 5;
 
-/** Holds `count` slots while `start` runs, and then until the result has been stopped. */
+/** Waits until this machine has room for one more node, or for a cluster of that many nodes. */
+export function takeSlots(nodes: number): Promise<Release> {
+  // The full size of a test may be a cluster instead of one node.
+  checkStageHas(nodes > 1 && !LONG ? 'a real cluster' : 'a real node');
+  return machine.take(nodes > 1 ? Math.max(nodes, CLUSTER_SLOTS_MIN) : nodes);
+}
+
+/** Holds the slots of `count` nodes while `start` runs, and then until the result has been stopped. */
 export async function withSlots<Started extends { stop(): Promise<unknown> }>(
   count: number,
   start: () => Promise<Started>,

@@ -4,6 +4,7 @@ import type { Settings } from '../../src/settings/settings.ts';
 import * as testing from '../../src/testing/cluster.ts';
 import { shardsOr } from './shards.ts';
 import { withSlots } from './slots.ts';
+import { checkStageHas } from './stage.ts';
 
 export type { NodeOptions, RunningNode } from '../../src/node.ts';
 export type { ClusterOptions, TestCluster } from '../../src/testing/cluster.ts';
@@ -21,12 +22,14 @@ const defaultShards = ({ memory }: node.NodeOptions): number => (memory === unde
 
 /** A node with one shard runs in the test's own thread, and takes no slot. */
 export function startNode(options: node.NodeOptions = {}): Promise<node.RunningNode> {
+  checkStageHas('a real node');
   const { shards = defaultShards(options) } = options;
   const start = () => node.startNode({ ...options, shards });
   return shards === 1 ? start() : withSlots(1, start);
 }
 
 export function runNode(settings: Settings, options?: node.RunOptions): Promise<node.RunningNode> {
+  checkStageHas('a real node');
   const start = () => node.runNode(settings, options);
   return options?.here ? start() : withSlots(1, start);
 }

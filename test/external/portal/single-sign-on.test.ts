@@ -1,8 +1,20 @@
 /** Chromium logs in through a provider. A proxy ends TLS, strips a path prefix, and sends each request to the next node. */
+
+import { sized } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
-import { cluster, nodeApi, page, password, portalUrl, provider } from '../../support/portal/single-sign-on.ts';
+import {
+  cluster,
+  nodeApi,
+  page,
+  password,
+  portalUrl,
+  provider,
+  startPortal,
+} from '../../support/portal/single-sign-on.ts';
 
 const test = needs('chromium').serial;
+
+test.before(() => startPortal(sized(1, 3)));
 
 const begin = () => page.getByRole('button', { name: 'Log in with single sign-on' }).click();
 const problem = () => page.getByRole('alert').innerText();

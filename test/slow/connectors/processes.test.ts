@@ -1,13 +1,28 @@
-/** The processes in which a real node runs its connectors. */
+/** Connectors share a process, and failures separate them. */
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { MIB } from '../../../src/model/limits.ts';
 import { startConnectors } from '../../support/connectors/harness.ts';
-import { copy, workers } from '../../support/connectors/processes.ts';
 import { needs } from '../../support/optional.ts';
 import { read } from '../../support/plugins.ts';
+
+/** The processes of connectors that this one has started. */
+function workers() {
+  const tasks = readdirSync('/proc/self/task');
+  const text = (path: string) => {
+    try {
+      return readFileSync(`/proc/${path}`, 'utf8');
+    } catch {
+      return '';
+    }
+  };
+  const children = tasks.flatMap((task) => text(`self/task/${task}/children`).match(/\d+/g) ?? []);
+  return children.filter((pid) => text(`${pid}/cmdline`).includes('worker/main')).map(Number);
+}
+
+const copy = (name: string, more = {}) => ({ [name]: { from: { topic: 'in' }, to: { topic: name }, ...more } });
 
 const onLinux = needs('linux').serial;
 
@@ -54,3 +69,18 @@ onLinux('process: own keeps a connector apart', async (t) => {
   for (const name of 'abc') await caughtUp(name);
   t.is(workers().length, 2);
 });
+
+for (const [what, signal] of [
+  ['dies', 'SIGKILL'],
+  ['hangs', 'SIGSTOP'],
+] as const)
+  onLinux(`the connectors of a process that ${what} continue as two groups`, async (t) => {
+    const { client, send } = await startConnectors(t, { ...copy('a'), ...copy('b'), ...copy('c') });
+    await send('in', [1]);
+    for (const name of 'abc') await read(client, name, 1);
+    process.kill(workers()[0] as number, signal);
+    await send('in', [2]);
+    await until('two processes', () => workers().length === 2, { timeoutMs: 60_000 });
+    for (const name of 'abc') t.is((await read(client, name, 2)).map(({ value }) => value).join(), '1,2');
+    t.is(workers().length, 2);
+  });

@@ -6,7 +6,6 @@ import type { AddressInfo } from 'node:net';
 import type { Browser, Page } from 'playwright-core';
 import { issue } from '../../../runtime/net/certificates.ts';
 import { apiClient, basic } from '../http.ts';
-import { sized } from '../long.ts';
 import { startProvider } from '../oidc-provider.ts';
 import { needs } from '../optional.ts';
 import { startCluster, type TestCluster } from '../start.ts';
@@ -25,7 +24,7 @@ export let page: Page;
 export const nodeApi = (id: number, token?: string | null) =>
   apiClient(cluster.node(id).adminUrl, token ? { authorization: `Bearer ${token}` } : {});
 
-test.before(async () => {
+export async function startPortal(nodes: number): Promise<void> {
   buildPortal();
   let requests = 0;
   const { cert, key } = issue('proxy');
@@ -43,7 +42,7 @@ test.before(async () => {
   portalUrl = `https://localhost:${(proxy.address() as AddressInfo).port}/broker/`;
   provider = await startProvider(portalUrl, { operator: ['ops'], admin: ['shop'] });
   cluster = await startCluster({
-    nodes: sized(1, 3),
+    nodes,
     settings: { ...provider.settings, 'admin.password': password, 'auth.superusers': 'admin,sso-group:ops' },
   });
   const admin = apiClient(cluster.node(1).adminUrl, basic('admin', password));
@@ -53,7 +52,7 @@ test.before(async () => {
   browser = await launchChromium('--ignore-certificate-errors');
   page = await browser.newPage();
   page.setDefaultTimeout(60_000);
-});
+}
 
 test.beforeEach(async () => {
   provider.faults = {};

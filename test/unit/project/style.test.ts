@@ -15,8 +15,8 @@ const swallowedErrors: Rule = (_source, { program }) => {
   return found;
 };
 
-/** Names whose value depends on the tier or on the machine. */
-const VARIES = /^(LONG|SLOW|CI|sized|missing|findProgram|process)$/;
+/** Names whose value depends on the size or on the machine. */
+const VARIES = /^(LONG|sized|missing|findProgram|process)$/;
 const DECLARES = /^(test|anyTest|needs|unless)$/;
 const mentions = (code: unknown, names: RegExp): boolean => namesIn(code).some((name) => names.test(name));
 
@@ -109,7 +109,7 @@ test('each style rule detects a violation', (t) => {
     ['function f() { switch (x) { case 1: f(); default: { return; } } }', /silent default/],
     ["if (LONG) test.serial('a', f);", /hidden/],
     ["if (process.platform === 'linux') f(); else { test('a', f); }", /hidden/],
-    ["CI && test('a', f);", /hidden/],
+    ["LONG && test('a', f);", /hidden/],
     ['for (const row of rows.slice(0, sized(1, 9))) test(row, f);', /hidden/],
     ["(a ? test : test.skip)('a', f);", /without a reason/],
     ["test.only('a', f);", /without a reason/],

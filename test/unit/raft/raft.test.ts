@@ -5,6 +5,7 @@ import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { frameRecord, readRecords } from '../../../src/core/raft/file-format.ts';
 import type { RaftMessage, RaftWrite } from '../../../src/core/raft/messages.ts';
 import { Raft } from '../../../src/core/raft/raft.ts';
+import { sized } from '../../support/long.ts';
 
 const IDS = ['a', 'b', 'c', 'd', 'e'];
 
@@ -63,7 +64,7 @@ function simulate(seed: number) {
 
 test('each term has one leader, committed entries never differ, and all servers converge', (t) => {
   let terms = 0;
-  for (let seed = 0; seed < (process.env.TEST_LONG ? 5_000 : 100); seed++) {
+  for (let seed = 0; seed < sized(100, 5_000); seed++) {
     const result = simulate(seed);
     t.like(result, { converged: true }, `seed ${seed}`);
     t.deepEqual(result.violations, [], `seed ${seed}`);

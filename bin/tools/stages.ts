@@ -1,0 +1,48 @@
+/** The stages of the tests. Each is a folder of test/, with the subjects below it. */
+import { globSync } from 'node:fs';
+import { join } from 'node:path';
+
+export interface Stage {
+  readonly name: string;
+  readonly summary: string;
+  /** How many files run at once for each core. Files that wait for timers or disks share a core. */
+  readonly filesPerCore: number;
+}
+
+/** In the order in which they run, cheapest first. */
+export const STAGES: readonly Stage[] = [
+  { name: 'unit', summary: 'state machines, codecs and single actors', filesPerCore: 2 },
+  { name: 'smoke', summary: 'a few simulation seeds, a real kill and a real failover', filesPerCore: 1.5 },
+  { name: 'cluster', summary: 'real clusters, with a failover for each protocol', filesPerCore: 0.5 },
+  { name: 'simulation', summary: 'whole nodes and clusters on a simulated clock, disk and network', filesPerCore: 1 },
+  { name: 'external', summary: 'librdkafka, PostgreSQL, a browser and other outside programs', filesPerCore: 2 },
+  { name: 'node', summary: 'every feature on a real node', filesPerCore: 2 },
+  { name: 'slow', summary: 'long scenarios, which CI runs only on a schedule', filesPerCore: 1.5 },
+];
+
+/** The stages of `npm test`. */
+export const QUICK_STAGES: readonly string[] = ['unit', 'smoke'];
+
+export const ROOT = join(import.meta.dirname, '..', '..');
+
+/** Every file whose name looks like that of a test, whether or not a stage runs it. */
+export const testFiles = (): string[] =>
+  globSync(['*.{test,spec}.*', '{actors,bin,deploy,runtime,src,test}/**/*.{test,spec}.*'], {
+    cwd: ROOT,
+    exclude: (path) => path.endsWith('node_modules'),
+  }).map((path) => path.replaceAll('\\', '/'));
+
+/** Returns undefined if no stage runs the file. AVA leaves out files and folders that begin with an underscore. */
+export const stageOf = (file: string): Stage | undefined =>
+  STAGES.find(({ name }) => file.startsWith(`test/${name}/`) && file.endsWith('.test.ts') && !file.includes('/_'));
+
+/**
+ * A subject is a folder, a file or a word of their names, such as `mqtt` or `actors/journal`. A path that begins with
+ * `test/` selects only that file or folder.
+ */
+export function isAbout(file: string, subject: string): boolean {
+  const wanted = subject.replaceAll('\\', '/').replace(/^\.\/|\/$/g, '');
+  if (wanted.startsWith('test/')) return file === wanted || file.startsWith(`${wanted}/`);
+  const words = (path: string): string => `/${path.toLowerCase().replace('.test.ts', '').replaceAll('-', '/')}/`;
+  return words(file.slice('test/'.length)).includes(words(wanted));
+}

@@ -1,0 +1,105 @@
+/** Runs stages of the tests, and prints their durations: `test.ts quick|subject|STAGE [SUBJECT…] [AVA's options]`. */
+import { availableParallelism } from 'node:os';
+import { runStep } from './run-step.ts';
+import { isAbout, QUICK_STAGES, STAGES, type Stage, stageOf, testFiles } from './stages.ts';
+import { AVA } from './tasks.ts';
+
+/** Something whose duration is reported, with the arguments of each run of Node. */
+interface Part {
+  readonly name: string;
+  readonly runs: readonly (readonly string[])[];
+}
+
+/** Bounds the memory of the nodes that the files start. */
+const FILES_AT_ONCE_MAX = 8;
+const TSC = 'node_modules/typescript/bin/tsc';
+const BUILD_PORTAL = ['src/portal/build.js'];
+
+const CHECKS: readonly Part[] = [
+  { name: 'lint', runs: [['node_modules/@biomejs/biome/bin/biome', 'ci', '.']] },
+  {
+    name: 'types',
+    runs: [
+      [TSC, '--noEmit'],
+      [TSC, '-p', 'src/portal'],
+    ],
+  },
+];
+
+const commandsOf = (stages: readonly Stage[]): string =>
+  [
+    ...stages.map(({ name, summary }) => `  npm run test:${name.padEnd(17)}${summary}`),
+    '  npm run test:subject -- mqtt  one subject in every stage',
+  ].join('\n');
+
+const USAGE = `Usage: npm run test:STAGE -- [SUBJECT or FILE…] [AVA's options]\n${commandsOf(STAGES)}`;
+
+function refuse(problem: string): never {
+  console.error(`${problem}\n${USAGE}`);
+  process.exit(2);
+}
+
+function selectFiles(scope: string, subjects: readonly string[]): string[] {
+  const all = testFiles();
+  const stray = all.filter((file) => stageOf(file) === undefined);
+  if (stray.length > 0) refuse(`No stage runs ${stray.join(', ')}. A test's path is test/STAGE/SUBJECT/NAME.test.ts.`);
+  const stages = scope === 'quick' ? QUICK_STAGES : scope === 'subject' ? STAGES.map(({ name }) => name) : [scope];
+  const inScope = all.filter((file) => stages.includes(stageOf(file)?.name ?? ''));
+  if (subjects.length === 0) return scope === 'subject' ? refuse('Name a subject.') : inScope;
+  const filesAbout = (subject: string): string[] => {
+    const files = (subject.includes('test/') ? all : inScope).filter((file) => isAbout(file, subject));
+    return files.length > 0 ? files : refuse(`No test file in ${stages.join(', ')} matches "${subject}".`);
+  };
+  return [...new Set(subjects.flatMap(filesAbout))];
+}
+
+function avaRun(stages: readonly Stage[], files: readonly string[], options: readonly string[]): Part {
+  const perCore = Math.min(...stages.map(({ filesPerCore }) => filesPerCore));
+  const atOnce = Math.min(FILES_AT_ONCE_MAX, Math.max(1, Math.floor(perCore * availableParallelism())));
+  const own = files.filter((file) => stages.includes(stageOf(file) as Stage));
+  // AVA's timeout counts the time without any result, and a slow test may first wait for another's cluster.
+  const isLong = process.env.TEST_LONG === '1' || stages.some(({ name }) => name === 'slow');
+  const args = [AVA, ...own, `--concurrency=${atOnce}`, ...(isLong ? ['--timeout=30m'] : []), ...options];
+  return { name: stages.map(({ name }) => name).join(', '), runs: [BUILD_PORTAL, args] };
+}
+
+/** Stops at the first part that fails, and returns its exit code. */
+async function runParts(parts: readonly Part[]): Promise<number> {
+  const lines: string[] = [];
+  let code = 0;
+  for (const { name, runs } of parts) {
+    if (code !== 0) {
+      lines.push(`  ${name.padEnd(11)} did not run`);
+      continue;
+    }
+    console.error(`\n== ${name}`);
+    const startedAt = performance.now();
+    for (const args of runs) code ||= await runStep({ args });
+    const seconds = Math.round((performance.now() - startedAt) / 1_000);
+    lines.push(`  ${name.padEnd(11)} ${code === 0 ? 'passed' : 'FAILED'} in ${seconds} s`);
+  }
+  console.error(`\n${lines.join('\n')}`);
+  return code;
+}
+
+async function main([scope = '', ...words]: string[]): Promise<number> {
+  for (const name of ['TEST_CI', 'TEST_SLOW'])
+    if (process.env[name] === '1') refuse(`${name} does not select tests. Unset it, and run a stage or .ci/run.`);
+  const firstOption = words.findIndex((word) => word.startsWith('-'));
+  const options = firstOption < 0 ? [] : words.splice(firstOption);
+  const files = selectFiles(scope, words);
+  const stages = STAGES.filter((stage) => files.some((file) => stageOf(file) === stage));
+  if (stages.length === 0) refuse(`There is no stage "${scope}".`);
+  // An option such as --match must see all files at once, or it would fail in each stage that has no such test.
+  const groups = options.length > 0 ? [stages] : stages.map((stage) => [stage]);
+  const parts = groups.map((group) => avaRun(group, files, options));
+  if (scope !== 'quick') return runParts(parts);
+
+  const code = await runParts([...CHECKS, ...parts]);
+  const others = STAGES.filter(({ name }) => !QUICK_STAGES.includes(name));
+  console.error(`\nThe other stages, which docs/contributing/testing.md describes:\n${commandsOf(others)}`);
+  return code;
+}
+
+if (process.argv.includes('--help')) console.log(USAGE);
+else process.exitCode = await main(process.argv.slice(2));
