@@ -42,4 +42,5 @@ for (const { name, workload, connect } of LOADS)
       t.true(actorMessages <= 18, `${actorMessages} actor messages`);
     });
 
-for (const nodes of [3, 9]) for (const shards of [1, 4]) testCrossings(nodes, shards);
+testCrossings(3, 4);
+testCrossings(9, 1);

@@ -2,12 +2,14 @@
  * Runs a real node as a child process, with a temporary folder and free ports, for tests that kill and restart it. Uses
  * only the CLI and the ports, as a user would.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { testConsole, testDependencies } from './console.ts';
 import { shardsOr } from './shards.ts';
 import { bind, type Release, takeSlots } from './slots.ts';
 
@@ -34,7 +36,10 @@ export interface Finished {
   readonly stderr: string;
 }
 
-/** Runs a CLI command and returns its exit code and output. */
+/** These commands use the broker's own code or the environment of their process. */
+const NEED_A_PROCESS = ['chaos', 'cluster', 'completion', 'config', 'connector', 'health', 'log', 'start', '--version'];
+
+/** Runs a CLI command and returns its exit code and output. A client's command runs in this process, which is cheaper. */
 export async function callboard(
   args: readonly string[],
   options: {
@@ -49,7 +54,13 @@ export async function callboard(
     ...options.env,
     ...(options.server !== undefined && { CALLBOARD_SERVER: options.server }),
   };
-  const child = spawn(process.execPath, [options.bin ?? BIN, ...args], { stdio: ['pipe', 'pipe', 'pipe'], env });
+  const { bin = BIN } = options;
+  if (bin === BIN && !NEED_A_PROCESS.includes(args[0] ?? '')) {
+    const { cli } = await import('../../src/cli/index.ts');
+    const console = testConsole(options.input, env as Record<string, string>);
+    return { code: await cli(args, testDependencies(), console), stdout: console.out(), stderr: console.err() };
+  }
+  const child = spawn(process.execPath, [bin, ...args], { stdio: ['pipe', 'pipe', 'pipe'], env });
   child.stdin.on('error', () => child.stdin.destroy());
   child.stdin.end(options.input ?? '');
   const [stdout, stderr] = [gather(child.stdout), gather(child.stderr)];

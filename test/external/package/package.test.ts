@@ -18,7 +18,6 @@ import { takeSlots } from '../../support/slots.ts';
 import { root, tree } from '../../support/source.ts';
 
 const test = anyTest as TestFn<Installed>;
-/** Building, packing and installing take over a minute of CPU time, and need the registry. */
 
 interface Broker {
   readonly server: string;

@@ -1,6 +1,6 @@
 /** `export` and `apply` against real nodes with accounts. */
 
-import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import anyTest from 'ava';
@@ -9,58 +9,13 @@ import { cli } from '../../../src/cli/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { parseScramHash } from '../../../src/model/password-hash.ts';
 import { parseYaml, stringifyYaml } from '../../../src/settings/yaml-file.ts';
-import { folder, PASSWORD, source, start, target } from '../../support/cli/apply.ts';
+import { EXAMPLE, folder, MORE, PASSWORD, source, start, target } from '../../support/cli/apply.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
-import { root } from '../../support/source.ts';
 import { until } from '../../support/until.ts';
 
 const test = anyTest.serial;
-const EXAMPLE = /file: cluster\.yaml -->\n```yaml\n(.*?)```/s.exec(
-  readFileSync(join(root, 'docs/guides/export-apply.md'), 'utf8'),
-)?.[1] as string;
 
 const { run } = source;
-
-const MORE = `
-topics:
-  - name: sensors
-    settings: { mqttPrefix: sensors, retention.ms: 1h }
-    mode: write-only
-  - { name: "2024" }
-queues:
-  - { name: urgent, topics: orders, settings: { priorityMax: 3, messagesPerSecondMax: 0.5, backoff: [1s, 5s] } }
-amqp:
-  - vhost: "night\\u00a0shift"
-    defaultQueueType: quorum
-    exchanges: [{ name: "a: #b", type: headers }]
-    queues: [{ name: q }, { name: "“classic”", type: classic, arguments: { x-max-length: 5 } }]
-    bindings: [{ source: "a: #b", queue: q, arguments: { x-match: any, k: 1 } }, { source: amq.topic, exchange: "a: #b" }]
-repeats:
-  - { topic: sensors, name: a/b, everyMs: 1d, catchUpMs: 0, partition: 1, key: "", value: null }
-  - topic: "2024"
-    name: binary
-    cron: "@yearly"
-    value: /wA=
-    valueEncoding: base64
-    headers: [{ key: a, value: "1" }, { key: a, value: null }]
-users: [{ name: no-password }]
-rules: [{ user: "*", effect: deny, action: alter, type: cluster, address: 10.0.0.0/8 }]
-quotas: [{ default: user, fetchRate: 1000 }, { client: app, requestPercentage: 12.5 }]
-alerts: [{ name: disk-space, enabled: false }]
-schemas:
-  compatibility: NONE
-  subjects:
-    - name: user
-      versions:
-        - type: PROTOBUF
-          references: [{ name: id.proto, subject: id, version: 3 }]
-          schema: |
-            syntax = "proto3";
-            import "id.proto";
-            message User { Id id = 1; }
-    - name: id
-      versions: [{ version: 3, id: 40, type: PROTOBUF, schema: 'syntax = "proto3"; message Id { int32 n = 1; }' }]
-`;
 
 test('a dry run shows the changes and makes none', async (t) => {
   const before = (await run('export')).out;

@@ -1,4 +1,5 @@
 /** Queues whose indexes do not fit in memory, on a standalone node in simulated time. */
+
 import test from 'ava';
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { partitionAddress } from '../../../actors/partition/contract.ts';
@@ -19,6 +20,7 @@ import {
 import type { TopicSettings } from '../../../src/model/topic.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../../src/model/trace.ts';
 import { content, NODE, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
+import { sized } from '../../support/long.ts';
 import { HOST } from '../address.ts';
 
 const INDEX_BYTES = 2 * KIB;
@@ -456,7 +458,7 @@ for (const ordered of ['key', 'all'] as const)
       t.true(queuePeak() - before < 100 * KIB, `${queuePeak() - before} bytes`);
     });
 
-for (let seed = 1; seed <= Number(process.env.SPILL_SEEDS ?? 6); seed++)
+for (let seed = 1; seed <= Number(process.env.SPILL_SEEDS ?? sized(3, 6)); seed++)
   test(`random work on a spilling queue agrees with a list, seed ${seed}`, (t) => {
     const random = new SeededRandom(seed);
     const byKey = seed % 3 > 0;

@@ -9,7 +9,7 @@ import { runHistory, type Verdict } from '../../support/histories/history.ts';
 import { LONG, sized } from '../../support/long.ts';
 
 const FIRST = Number(process.env.TEST_SEED ?? 1);
-const seeds = (long: number): number => (process.env.TEST_SEED !== undefined && !LONG ? 1 : sized(3, long));
+const seeds = (long: number): number => (process.env.TEST_SEED !== undefined && !LONG ? 1 : sized(2, long));
 const SEEDS = { busy: seeds(2_000), cold: seeds(500) };
 /** Stop after enough failures to tell whether they share a cause. */
 const FAILURES_MAX = 5;

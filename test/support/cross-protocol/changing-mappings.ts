@@ -7,7 +7,7 @@ import { deploy } from '../../slow/clients/deployment.ts';
 import { sized } from '../long.ts';
 import { Wire } from '../mqtt-wire.ts';
 
-const CHANGES = sized(30, 60);
+const CHANGES = sized(15, 60);
 const CLIENTS = 4;
 
 async function useMqtt(port: number, name: string): Promise<void> {

@@ -9,7 +9,7 @@
  * - `background: TEXT` starts the block and goes on once it has printed TEXT. It must not fail later.
  * - `output` waits until the previous block or a background block has printed each line. `…` matches anything.
  * - `fails` expects an exit status other than 0.
- * - `needs: PROGRAM…` skips the block and its output where a program is missing, except in CI.
+ * - `needs: PROGRAM…` skips the block and its output where a program is missing, unless REQUIRE_MANUAL_PROGRAMS is set.
  * - `continue` appends the block to the previous program, which runs once, where it begins.
  * - `fragment` checks only the syntax.
  * - `settings` checks a settings file. `settings: NAME=VALUE…` adds environment variables.

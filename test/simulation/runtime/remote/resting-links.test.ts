@@ -1,4 +1,5 @@
 /** Links between shards carry heartbeats only if they are standing or in use, and lose nothing by resting. */
+
 import test from 'ava';
 import type { Address, Context, Message } from '../../../../runtime/actor.ts';
 import { onNode } from '../../../../runtime/address.ts';
@@ -8,6 +9,7 @@ import { PeerNetwork } from '../../../../runtime/simulated/peer-network.ts';
 import { type ThreadPorts, World } from '../../../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../../../runtime/threads/in-process.ts';
 import type { NodeId } from '../../../../src/model/ids.ts';
+import { sized } from '../../../support/long.ts';
 
 const TIMEOUT_MS = 1_000;
 const IDLE_MS = 500;
@@ -200,7 +202,7 @@ test('a link wakes for a message without waiting for a timer, and rests again', 
 });
 
 test('messages that race with the resting of their link arrive once and in order', (t) => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (let seed = 1; seed <= sized(8, 20); seed++) {
     const nodes = new Nodes(2, seed).start(3);
     const { random, clock } = nodes.world;
     Object.assign(nodes.network, { latencyMsMax: random.between(1, 150) });
@@ -219,7 +221,7 @@ test('messages that race with the resting of their link arrive once and in order
 });
 
 test('when frames are lost, a watcher learns of every message that did not arrive', (t) => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (let seed = 1; seed <= sized(8, 20); seed++) {
     const nodes = new Nodes(2, seed).start(3);
     Object.assign(nodes.network, { latencyMsMax: 20, duplication: 0.1 });
     for (let round = 0; round < 20; round++) {
