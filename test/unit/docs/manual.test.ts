@@ -29,12 +29,10 @@ function mappedFolders(page: string): string[] {
   });
 }
 
-/** Compares the top two folder levels with the map. Test folders that mirror a source folder need no entry. */
+/** Compares the top two folder levels with the map. */
 function mapProblems(mapped: readonly string[], paths: readonly string[]): string[] {
   const folders = new Set(paths.flatMap((path) => /^([^/]+\/)(?:[^/]+\/)?/.exec(path) ?? []));
-  const grouped = new Set(paths.flatMap((path) => /^src\/(?:core|services|node)\/([^/]+\/)/.exec(path)?.[1] ?? []));
-  const mirrors = [...folders, ...grouped].map((folder) => `test/${folder.replace(/^src\//, '')}`);
-  const unlisted = [...folders].filter((folder) => !mapped.includes(folder) && !mirrors.includes(folder));
+  const unlisted = [...folders].filter((folder) => !mapped.includes(folder));
   return [
     ...mapped.filter((folder) => !folders.has(folder)).map((folder) => `${folder} does not exist`),
     ...unlisted.map((folder) => `${folder} is not described`),
@@ -47,7 +45,7 @@ test('the folder map in docs/contributing/architecture.md matches the top two fo
 
 test('the folder map check reports stale, missing and empty entries', (t) => {
   const mapped = mappedFolders('## Folder map\nsrc/  Broker logic.\n  old/  Removed code.\n  log/\n');
-  t.deepEqual(mapProblems(mapped, ['src/log/format/a.ts', 'test/log/a.ts', 'attic/a.ts']), [
+  t.deepEqual(mapProblems(mapped, ['src/log/format/a.ts', 'attic/a.ts']), [
     'src/old/ does not exist',
     'src/log/ is not described',
     'attic/ is not described',

@@ -2,9 +2,9 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { PLANTED_BUGS, readSeeds } from './planted/all.ts';
+import { PLANTED_BUGS, readSeeds } from '../../simulation/planted/all.ts';
 
-const ROOT = join(import.meta.dirname, '../..');
+const ROOT = join(import.meta.dirname, '../../..');
 
 test('the snippet of every planted bug occurs exactly once, and its test exists', (t) => {
   const stale = PLANTED_BUGS.filter(
