@@ -25,6 +25,7 @@ jobs:
       REQUIRE_AIOQUIC: "1"
       REQUIRE_HELM: "1"
       REQUIRE_HOSTS: "1"
+      REQUIRE_RABBITMQ: "1"
       REQUIRE_WEED: "1"
     steps:
       - uses: actions/checkout@v5

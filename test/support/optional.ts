@@ -42,6 +42,7 @@ const PROBES = {
   chromium: program('chromium', 'REQUIRE_CHROMIUM'),
   duckdb: python('duckdb', 'REQUIRE_DUCKDB'),
   helm: program('helm', 'REQUIRE_HELM'),
+  java: program('mvn', 'REQUIRE_JAVA'),
   librdkafka: python('confluent_kafka', 'REQUIRE_LIBRDKAFKA'),
   paho: python('paho.mqtt', 'REQUIRE_PAHO'),
   mosquitto: program('mosquitto', 'REQUIRE_MOSQUITTO'),
@@ -51,6 +52,8 @@ const PROBES = {
   postgres: installed('PostgreSQL', 'REQUIRE_POSTGRES', findPostgres),
   prometheus: program('prometheus', 'REQUIRE_PROMETHEUS'),
   quic: installed('@matrixai/quic', 'REQUIRE_AIOQUIC', () => canLoad('@matrixai/quic')),
+  // micromamba downloads RabbitMQ.
+  rabbitmq: program('micromamba', 'REQUIRE_RABBITMQ'),
   serializers: python('confluent_kafka, fastavro, google.protobuf', 'REQUIRE_LIBRDKAFKA'),
   weed: program('weed', 'REQUIRE_WEED'),
 };

@@ -1,24 +1,27 @@
 /** The AMQP shovel against RabbitMQ, and against another node's AMQP port. */
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ConfirmChannel, connect as connectAmqp, type GetMessage } from 'amqplib';
-import test, { type ExecutionContext } from 'ava';
+import anyTest, { type ExecutionContext } from 'ava';
 import { issue } from '../../../runtime/net/certificates.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { startConnectors } from '../../support/connectors/harness.ts';
 import { readUntil, startRabbitmq } from '../../support/connectors/peers.ts';
+import { missing, needs } from '../../support/optional.ts';
 import { PASSWORD } from '../../support/secure-node.ts';
 import { startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
+const test = needs('rabbitmq');
 const folder = mkdtempSync(join(tmpdir(), 'callboard-rabbitmq-'));
-const rabbitmq = await startRabbitmq(folder);
+const rabbitmq = missing('rabbitmq') === null ? await startRabbitmq(folder) : undefined;
 const port = await freePorts();
 const other = await startNode({ engine: 'memory', 'amqp.port': port, 'log.level': 'error' });
 
-test.after.always(async () => {
-  await Promise.all([rabbitmq.stop(), other.stop()]);
+anyTest.after.always(async () => {
+  await Promise.all([rabbitmq?.stop(), other.stop()]);
   rmSync(folder, { recursive: true, force: true });
 });
 
@@ -43,7 +46,7 @@ const numbers = (count: number): string[] => Array.from({ length: count }, (_, i
 
 for (const [peer, url] of [
   ['a node', `amqp://guest:guest@127.0.0.1:${port}`],
-  ['RabbitMQ', rabbitmq.url],
+  ['RabbitMQ', rabbitmq?.url ?? ''],
 ] as const) {
   test.serial(`a backlog moves from ${peer} to a topic and back, in order and with its properties`, async (t) => {
     const { client, channel } = await startShovels(t, url, {
@@ -186,7 +189,7 @@ for (const [peer, url] of [
 test.serial(
   'messages wait while RabbitMQ blocks publishers, and one that is too large holds back no other',
   async (t) => {
-    const { url, control } = rabbitmq;
+    const { url, control } = rabbitmq as NonNullable<typeof rabbitmq>;
     const { client, channel, send, status } = await startShovels(t, url, {
       out: { from: { topic: 'held' }, to: { amqp: { url, queue: 'held' } }, deadLetterTopic: 'dead', backoff: '100ms' },
     });
@@ -203,7 +206,7 @@ test.serial(
 );
 
 test.serial('a message that is too large for a dead letter is rejected, and holds back no other', async (t) => {
-  const { url, control } = rabbitmq;
+  const { url, control } = rabbitmq as NonNullable<typeof rabbitmq>;
   await control('eval', 'persistent_term:put(max_message_size, 134217728).');
   const { client, channel, status } = await startShovels(t, url, {
     in: { from: { amqp: { url, queue: 'large' } }, to: { topic: 'large' }, backoff: '100ms' },

@@ -5,7 +5,6 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectAmqp } from 'amqplib';
 import type { ExecutionContext } from 'ava';
-import test from 'ava';
 import type { Client } from '../../../src/client/index.ts';
 import { startConnectorCluster } from '../../support/connectors/harness.ts';
 import { duckdb, folderFor, readUntil, startMosquitto, startRabbitmq, watch } from '../../support/connectors/peers.ts';
@@ -98,7 +97,7 @@ needs('mosquitto').serial('an MQTT bridge loses nothing in either direction', as
   t.true(up.length > 1_000 && down.length > 100);
 });
 
-test.serial('an AMQP shovel loses nothing in either direction', async (t) => {
+needs('rabbitmq').serial('an AMQP shovel loses nothing in either direction', async (t) => {
   const rabbitmq = await startRabbitmq(folderFor(t));
   t.teardown(rabbitmq.stop);
   const { url, server } = rabbitmq;

@@ -6,6 +6,7 @@ import { testUnfitHeaders } from '../../support/connectors/unfit-headers.ts';
 
 const RABBITMQ: (typeof ADAPTERS)[number] = {
   name: 'amqp out to RabbitMQ',
+  needs: 'rabbitmq',
   isKeyed: false,
   async start(t) {
     const { url, stop } = await startRabbitmq(folderFor(t));

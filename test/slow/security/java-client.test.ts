@@ -2,12 +2,12 @@
 
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import test from 'ava';
 import { installClients } from '../../bench/kafka/tools.ts';
+import { needs } from '../../support/optional.ts';
 import { PASSWORD } from '../../support/secure-node.ts';
 import { broker, identity, run, secure, token } from '../../support/security/kafka-clients.ts';
 
-test.serial('the Java client logs in by every mechanism, and kafka-acls and kafka-configs work', async (t) => {
+needs('java').serial('the Java client logs in by every mechanism, and kafka-acls and kafka-configs work', async (t) => {
   const classPath = installClients(join(homedir(), '.cache', 'callboard-bench'), t.log);
   const tokenUrl = `file://${secure.file('token', token)}`;
   const java = async (login: string, command: string): Promise<string> => {

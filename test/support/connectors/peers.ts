@@ -1,4 +1,5 @@
 /** The other sides of bridges and file sinks, on loopback ports: Mosquitto, RabbitMQ and DuckDB. */
+
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -11,6 +12,7 @@ import mqtt, { type IClientOptions, type IPublishPacket } from 'mqtt';
 import type { Client } from '../../../src/client/index.ts';
 import type { ReceivedMessage } from '../../../src/client/received-message.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
+import { Slots } from '../slots.ts';
 import { until } from '../until.ts';
 
 const run = promisify(execFile);
@@ -74,20 +76,33 @@ export async function startMosquitto(t: ExecutionContext, ...lines: string[]): P
   return server.start();
 }
 
+/** Keeps a test file from using an installation that another has not finished. */
+const installations = new Slots(10_090, 1);
+
+async function installRabbitmq(): Promise<string> {
+  const prefix = join(homedir(), '.cache', 'callboard-bench', 'rabbitmq');
+  const release = await installations.take(1);
+  try {
+    if (!existsSync(prefix))
+      await run('micromamba', [
+        'create',
+        '--quiet',
+        '--yes',
+        '--prefix',
+        prefix,
+        '--channel',
+        'conda-forge',
+        'rabbitmq-server=4.2',
+      ]);
+  } finally {
+    release();
+  }
+  return prefix;
+}
+
 /** Installs conda-forge's build on first use. */
 export async function startRabbitmq(folder: string, erlangFlags = '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none') {
-  const prefix = join(homedir(), '.cache', 'callboard-bench', 'rabbitmq');
-  if (!existsSync(prefix))
-    await run('micromamba', [
-      'create',
-      '--quiet',
-      '--yes',
-      '--prefix',
-      prefix,
-      '--channel',
-      'conda-forge',
-      'rabbitmq-server=4.2',
-    ]);
+  const prefix = await installRabbitmq();
   const port = await freePorts(3);
   writeFileSync(join(folder, 'plugins'), '[].');
   const lines = [
