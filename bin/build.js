@@ -3,17 +3,28 @@ const { execFileSync } = require('node:child_process');
 const { cpSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
 const { dirname, isAbsolute, join } = require('node:path');
 
+// npx links a clone into its cache, and so runs `prepare`: npm 10 before every command, and npm 11 before the first.
+if (process.env.npm_lifecycle_event === 'prepare' && process.env.npm_command === 'exec') process.exit(0);
+
 // npm runs `prepare` for git installs and `npm pack`, but also in a clone, which runs the sources and needs no build:
-// on `npm ci`, on every `npx callboard`, and on installs that omit the compiler.
+// on `npm ci`, and on installs that omit the compiler.
 const isOptional =
   process.env.npm_lifecycle_event === 'prepare' && !['pack', 'publish'].includes(process.env.npm_command);
 const hasCompiler = module.paths.some((folder) => existsSync(join(folder, 'typescript')));
 const root = join(__dirname, '..');
+
+// The `node` package hard-links its binary out of packages that it installs outside the lock file. While those remain,
+// npm distrusts its index of node_modules, and every `npx callboard` rebuilds it. The folder itself stays, because
+// removing it would make its parent newer than the index.
+const leftovers = join(root, 'node_modules', 'node', 'node_modules');
+if (isOptional && existsSync(leftovers))
+  for (const name of readdirSync(leftovers)) rmSync(join(leftovers, name), { recursive: true, force: true });
+
 // A clone does need the portal. Its sources are absent while a container image installs the dependencies.
 const portalBuild = join(root, 'src', 'portal', 'build.js');
 if (hasCompiler && existsSync(portalBuild))
   execFileSync(process.execPath, [portalBuild, ...(isOptional ? ['--optional'] : [])], { stdio: 'inherit' });
-if (isOptional && (!hasCompiler || ['ci', 'exec'].includes(process.env.npm_command))) process.exit(0);
+if (isOptional && (!hasCompiler || process.env.npm_command === 'ci')) process.exit(0);
 
 const dist = join(root, 'dist');
 const commonjs = join(dist, 'cjs');

@@ -90,7 +90,7 @@ export async function commandTree(context: CommandContext, argv: readonly string
     .helpCommand(false)
     .addHelpText('after', `\n${EXAMPLES}\n\n${EXIT_HELP}`);
   withCredentialOptions(root);
-  for (const load of wanted(argv)) root.addCommand((await load())(context));
+  for (const load of wanted(root, argv)) root.addCommand((await load())(context));
   for (const command of everyCommand(root)) {
     const alias = ALIASES.get(command.name());
     if (alias !== undefined && !command.aliases().includes(alias)) command.alias(alias);
@@ -163,9 +163,12 @@ const commands: Readonly<Record<string, Load>> = {
   completion: async () => (await import('./commands/completion.ts')).completionCommand,
 };
 
-/** Selects the command named by the first argument, or all commands if it names none (such as `--help`) or needs them. */
-function wanted([first = '']: readonly string[]): readonly Load[] {
-  const named = first !== 'completion' && Object.hasOwn(commands, first) ? commands[first] : undefined;
+/** Selects the command named after the global options, or all commands if none is named (as in `--help`) or it needs them. */
+function wanted(root: Command, [first = '', ...rest]: readonly string[]): readonly Load[] {
+  const option = root.options.find(({ long, short }) => first === long || first === short);
+  if (option !== undefined) return option.long === '--version' ? [] : wanted(root, rest.slice(option.required ? 1 : 0));
+  const name = [...ALIASES].find(([, alias]) => alias === first)?.[0] ?? first;
+  const named = name !== 'completion' && Object.hasOwn(commands, name) ? commands[name] : undefined;
   return named === undefined ? Object.values(commands) : [named];
 }
 
