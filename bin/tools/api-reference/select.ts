@@ -9,14 +9,9 @@ import {
   UnknownType,
 } from 'typedoc';
 import { SIMULATED_FAULTS } from '../../../src/testing/simulation/faults.ts';
+import { CONSTRUCTED_BY_PROGRAMS, DESCRIBED_ELSEWHERE, INTERNAL } from './hidden.ts';
 import { SUPPORTING_TYPES } from './layout.ts';
 
-/** The instances of all other classes come from a function or a method. */
-const CONSTRUCTED_BY_PROGRAMS = ['BusinessId', 'CallboardError'];
-/** These are exported for other parts of the package. */
-const INTERNAL = ['node.runNode', 'node.RunOptions', 'client.CallboardError.from', 'client.Consumer.stageOffsets'];
-/** The pages on the native protocol and on the settings describe these. */
-const DESCRIBED_ELSEWHERE = ['Request', 'Reply', 'ReplyOf', 'Settings', 'GivenSettings'];
 /** TypeDoc would spell out every setting, and the tables behind the names of the faults. */
 const WRITTEN_TYPES: Readonly<Record<string, string>> = {
   'testing.ClusterOptions.settings': 'Partial<Settings> | ((node: number) => Partial<Settings>)',

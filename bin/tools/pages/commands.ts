@@ -47,11 +47,15 @@ function rowsOf(command: Command, parents: readonly string[]): string[][] {
   return [...(onlyGroups ? [] : [row]), ...command.commands.flatMap((child) => rowsOf(child, path))];
 }
 
-export async function commandsPage(): Promise<string> {
+export function fullCommandTree(): Promise<Command> {
   const { signal } = new AbortController();
   const dependencies = { ...testDependencies(), settings: settingDescriptions };
   const context = { dependencies, console: testConsole(), signal, interrupted: signal, setExitCode: () => {} };
-  const rows = (await commandTree(context, [])).commands.flatMap((command) => rowsOf(command, []));
+  return commandTree(context, []);
+}
+
+export async function commandsPage(): Promise<string> {
+  const rows = (await fullCommandTree()).commands.flatMap((command) => rowsOf(command, []));
   return readFileSync(join(root, 'docs/reference/cli.md'), 'utf8').replace(
     /(<!-- commands:.*?-->\n).*(<!-- \/commands -->)/s,
     (_, start: string, end: string) => `${start}\n${table(['Command', 'What it does', 'Options'], rows)}\n\n${end}`,

@@ -4,12 +4,25 @@ import { type CounterDefinition, kernelCounters } from '../../../runtime/kernel/
 import { METRICS, type MetricDefinition } from '../../../src/model/metrics.ts';
 import { code, fillTemplate, table } from './markdown.ts';
 
-function tableOf(metrics: readonly (readonly [name: string, MetricDefinition])[]): string {
-  const rows = metrics.map(([name, { kind, labels, help }]) => {
-    const plain = name.replaceAll(/[.-]/g, '_');
-    const served = kind === 'counter' && !plain.endsWith('_total') ? `${plain}_total` : plain;
-    return [code(served), kind, labels.map(code).join(', '), help];
-  });
+type Metric = readonly [name: string, MetricDefinition];
+
+function served([name, definition]: Metric): Metric {
+  const plain = name.replaceAll(/[.-]/g, '_');
+  return [definition.kind === 'counter' && !plain.endsWith('_total') ? `${plain}_total` : plain, definition];
+}
+
+const counters: readonly CounterDefinition[] = [...kernelCounters, ...nodeCounters];
+
+/** The metrics of each table, by the names that a node serves. */
+export const SERVED_METRICS = {
+  labelled: Object.entries(METRICS).map(served),
+  counters: counters.map(({ name, metric = name, kind, labels = {}, help }) =>
+    served([metric, { kind, labels: Object.keys(labels), help }]),
+  ),
+};
+
+function tableOf(metrics: readonly Metric[]): string {
+  const rows = metrics.map(([name, { kind, labels, help }]) => [code(name), kind, labels.map(code).join(', '), help]);
   // Counters that differ only in a label's value are one metric.
   const unique = new Map(rows.map((row) => [row[0] as string, row]));
   return table(
@@ -19,15 +32,9 @@ function tableOf(metrics: readonly (readonly [name: string, MetricDefinition])[]
 }
 
 export function metricsPage(): string {
-  const counters: readonly CounterDefinition[] = [...kernelCounters, ...nodeCounters];
   const tables: Record<string, string> = {
-    labelled: tableOf(Object.entries(METRICS)),
-    counters: tableOf(
-      counters.map(({ name, metric = name, kind, labels = {}, help }) => [
-        metric,
-        { kind, labels: Object.keys(labels), help },
-      ]),
-    ),
+    labelled: tableOf(SERVED_METRICS.labelled),
+    counters: tableOf(SERVED_METRICS.counters),
   };
   return fillTemplate('metrics.md', (placeholder) => tables[placeholder]);
 }

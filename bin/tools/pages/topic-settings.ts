@@ -22,7 +22,7 @@ function topicRow(name: keyof TopicSettings): string[] {
 }
 
 /** The defaults of a queue that a native client or the CLI creates. */
-const NATIVE_DEFAULTS = {
+export const NATIVE_DEFAULTS = {
   ...QUEUE_DEFAULTS,
   backoff: showBackoff(NATIVE_BACKOFF),
   deadLetterTopic: deadLetterTopicOf('NAME'),

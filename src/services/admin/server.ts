@@ -69,7 +69,7 @@ const json = (status: number, value: unknown): HttpResponse => ({
   body: `${JSON.stringify(value)}\n`,
 });
 
-const routes: ReadonlyMap<string, Route> = new Map<string, Route>([
+export const routes: ReadonlyMap<string, Route> = new Map<string, Route>([
   ['/health/live', { help: '200 while the process is running', answer: () => json(200, { status: 'live' }) }],
   [
     '/health/ready',

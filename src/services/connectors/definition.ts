@@ -67,7 +67,7 @@ const backoff: Parser<string> = {
     return isValid && !/(^|[.,])(0[a-z]*|\dms)($|[.,])/.test(String(given)) ? String(given) : undefined;
   },
 };
-const COMMON = {
+export const COMMON = {
   from: optional(anything),
   to: optional(anything),
   where: optional(text),
@@ -79,8 +79,8 @@ const COMMON = {
   process: optional(oneOf('shared', 'own'), 'shared'),
   deadLetterTopic: optional(topicName()),
 };
-const FROM_TOPIC = { topic: required(patterns), start: optional(oneOf('begin', 'end'), 'begin' as const) };
-const TO_TOPIC = { topic: required(topicName()) };
+export const FROM_TOPIC = { topic: required(patterns), start: optional(oneOf('begin', 'end'), 'begin' as const) };
+export const TO_TOPIC = { topic: required(topicName()) };
 
 /** Returns why a part of the rule does not compile. */
 export async function checkRule({ where, map, tombstoneKey }: RuleText): Promise<DefinitionProblem[]> {
