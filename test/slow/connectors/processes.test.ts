@@ -1,4 +1,5 @@
 /** Connectors share a process, and failures separate them. */
+
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -7,6 +8,7 @@ import { MIB } from '../../../src/model/limits.ts';
 import { startConnectors } from '../../support/connectors/harness.ts';
 import { needs } from '../../support/optional.ts';
 import { read } from '../../support/plugins.ts';
+import { until } from '../../support/until.ts';
 
 /** The processes of connectors that this one has started. */
 function workers() {

@@ -44,7 +44,14 @@ function branchOf(node: Shape): [condition?: unknown, guarded?: unknown] {
   return [node.test, [node.consequent, node.alternate]];
 }
 
+/** Parsing takes most of the time, and a file without these words cannot break a rule. */
+const isSuspect = ({ path, text }: Source): boolean =>
+  /\bcatch\b|\bdefault:/.test(text) ||
+  (path.startsWith('test/') &&
+    (/\.(skip|todo|only|runIf)/.test(text) || text.split(/\W+/).some((word) => VARIES.test(word))));
+
 function checkStyle(source: Source): string[] {
+  if (!isSuspect(source)) return [];
   const tree = parseSource(source);
   const found = [swallowedErrors, hiddenTests].flatMap((rule) => rule(source, tree));
   return found.map(([line, message]) => `${source.path}:${line}: ${message}`);
