@@ -1,16 +1,15 @@
 /** A producer and a consumer for each protocol. All know every host, and move on when their connection ends. */
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { type ConfirmChannel, connect as connectAmqp } from 'amqplib';
-import { connect as connectMqtt } from 'mqtt';
+import { type ClientOptions, ignore, type StockClient } from '../../support/stock-clients/client.ts';
+import { STOCK_CLIENTS } from '../../support/stock-clients/index.ts';
+import { until } from '../../support/until.ts';
 
 export const TOPIC = 'events';
 export const PARTITIONS = 6;
-const RETRY_MS = 200;
 const HEARTBEAT_SECONDS = 2;
 const CONNECT_MS_MAX = 2_000;
+const PORTS = { amqp: 5672, mqtt: 1883 };
 
 /** The numbers that one protocol has carried. */
 export class Ledger {
@@ -33,12 +32,11 @@ export class Ledger {
   }
 }
 
-/** Returns the function that sends a number. */
-type Start = (hosts: readonly string[], ledger: Ledger) => (number: number) => void;
+type Send = (number: number) => void;
+type Start = (hosts: readonly string[], ledger: Ledger) => Promise<Send>;
 
-const ignore = (): void => {};
-
-const kafka: Start = (hosts, ledger) => {
+/** Uses librdkafka, whose idempotent producer must store each number once and in order. */
+const kafka: Start = async (hosts, ledger) => {
   const command = [`${import.meta.dirname}/kafka.py`, hosts.join(), TOPIC, String(PARTITIONS)];
   const child = spawn('python3', command, { stdio: ['pipe', 'pipe', 'inherit'] });
   child.on('exit', (code) => ledger.errors.push(`the client exited with ${code}`)).stdin.on('error', ignore);
@@ -51,64 +49,42 @@ const kafka: Start = (hosts, ledger) => {
   return (number) => child.stdin.write(`${number}\n`);
 };
 
-const amqp: Start = (hosts, ledger) => {
-  let current: ConfirmChannel | null = null;
-  async function serve(hostname: string): Promise<void> {
-    const connection = await connectAmqp(
-      { hostname, username: 'worker', heartbeat: HEARTBEAT_SECONDS },
-      { timeout: CONNECT_MS_MAX },
-    );
-    connection.on('error', ignore);
-    try {
-      const channel = (await connection.createConfirmChannel()).on('error', ignore);
-      await channel.assertQueue('jobs', { durable: true });
-      await channel.consume('jobs', (message) => {
-        if (message === null) return void channel.close().catch(ignore);
-        ledger.received.add(Number(message.content));
-        channel.ack(message);
-      });
-      current = channel;
-      await once(channel, 'close');
-    } finally {
-      current = null;
-      connection.close().catch(ignore);
-    }
-  }
-  void (async () => {
-    for (let turn = 0; ; await sleep(RETRY_MS)) await serve(hosts[turn++ % hosts.length] as string).catch(ignore);
-  })();
+/** On a busy machine, even a healthy host can miss the short timeouts. */
+const insist = <T>(what: string, call: () => Promise<T>) =>
+  until(what, call, { retryErrors: true, accept: () => true });
+
+const open = (
+  protocol: keyof typeof PORTS,
+  hosts: readonly string[],
+  names: Pick<ClientOptions, 'topic' | 'group' | 'login'>,
+) =>
+  insist(`a connection for ${protocol}`, () =>
+    STOCK_CLIENTS[protocol]({
+      ...names,
+      addresses: hosts.map((host) => `${host}:${PORTS[protocol]}`),
+      timeoutMs: CONNECT_MS_MAX,
+      reconnects: true,
+      onError: ignore,
+      amqp: { heartbeat: HEARTBEAT_SECONDS },
+      mqtt: { protocolVersion: 4, keepalive: HEARTBEAT_SECONDS, connectTimeout: CONNECT_MS_MAX },
+    }),
+  );
+
+async function record(producer: StockClient, consumer: StockClient, ledger: Ledger): Promise<Send> {
+  await insist('a subscription', () => consumer.consume(({ payload }) => ledger.received.add(Number(payload))));
   return (number) =>
-    current?.sendToQueue('jobs', Buffer.from(String(number)), { persistent: true }, (error) => {
-      if (!error) ledger.acknowledge(number);
-    });
+    producer.send({ payload: Buffer.from(String(number)) }).then(() => ledger.acknowledge(number), ignore);
+}
+
+const amqp: Start = async (hosts, ledger) => {
+  const client = await open('amqp', hosts, { topic: '', group: 'jobs', login: { user: 'worker', password: '' } });
+  return record(client, client, ledger);
 };
 
-const mqtt: Start = (hosts, ledger) => {
-  const open = (clientId: string, order: readonly string[]) =>
-    connectMqtt({
-      servers: order.map((host) => ({ host, port: 1883 })),
-      clientId,
-      clean: false,
-      resubscribe: false,
-      keepalive: HEARTBEAT_SECONDS,
-      connectTimeout: CONNECT_MS_MAX,
-      reconnectPeriod: RETRY_MS,
-      reconnectOnConnackError: true,
-    }).on('error', ignore);
-  const [publisher, subscriber] = [open('publisher', hosts), open('subscriber', hosts.toReversed())];
-  // The session subscribes once, so a lost subscription shows as lost messages.
-  let isSubscribed = false;
-  subscriber.on('message', (_topic, payload) => ledger.received.add(Number(payload)));
-  subscriber.on('connect', () => {
-    if (!isSubscribed)
-      subscriber.subscribe('readings', { qos: 1 }, (error) => {
-        isSubscribed ||= !error;
-      });
-  });
-  return (number) => {
-    if (isSubscribed && publisher.connected)
-      publisher.publish('readings', String(number), { qos: 1 }, (error) => error || ledger.acknowledge(number));
-  };
+const mqtt: Start = async (hosts, ledger) => {
+  const publisher = await open('mqtt', hosts, { topic: 'readings', group: 'publisher' });
+  const subscriber = await open('mqtt', hosts.toReversed(), { topic: 'readings', group: 'subscriber' });
+  return record(publisher, subscriber, ledger);
 };
 
 export const CLIENTS = { kafka, amqp, mqtt };

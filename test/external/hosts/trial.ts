@@ -54,7 +54,7 @@ export class Trial {
     await client.admin().createTopic(TOPIC, { partitions: PARTITIONS });
 
     for (const consumer of this.#consumers) consumer.start(names, this.#options.reopen);
-    const senders = this.#ledgers.map(([protocol, ledger]) => CLIENTS[protocol](names, ledger));
+    const senders = await Promise.all(this.#ledgers.map(([protocol, ledger]) => CLIENTS[protocol](names, ledger)));
     let sent = 0;
     const load = setInterval(() => {
       for (const [, ledger] of this.#ledgers) ledger.sentAt.push(performance.now());

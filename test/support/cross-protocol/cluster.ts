@@ -9,6 +9,7 @@ import type { Settings } from '../../../src/settings/settings.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { PASSWORD, rule } from '../secure-node.ts';
 import { startCluster, type TestCluster } from '../start.ts';
+import { PROTOCOLS, type Protocol } from '../stock-clients/index.ts';
 
 /** Also the name of the topic's MQTT prefix and AMQP exchange. */
 export const TOPIC = 'events';
@@ -24,8 +25,8 @@ const RIGHTS = {
   amqp: ['all queue amqp-', ...TOPICS.map((topic) => `all exchange ${topic}`)],
   rocketmq: ['read group rocketmq-'],
 };
-export type Protocol = keyof typeof RIGHTS;
-export const PROTOCOLS = Object.keys(RIGHTS) as Protocol[];
+
+export { PROTOCOLS, type Protocol };
 
 export interface SecureCluster {
   readonly cluster: TestCluster;

@@ -7,11 +7,11 @@ import { createInterface } from 'node:readline';
 import { getCACertificates } from 'node:tls';
 import { fileURLToPath } from 'node:url';
 import { PASSWORD } from '../secure-node.ts';
-import { type ClientOptions, namesOf, type ProtocolClient } from './clients.ts';
+import { namesOf, type PeerOptions, type ProtocolClient } from './clients.ts';
 
 const SCRIPT = fileURLToPath(new URL('librdkafka.py', import.meta.url));
 
-export async function librdkafka(options: ClientOptions): Promise<ProtocolClient> {
+export async function librdkafka(options: PeerOptions): Promise<ProtocolClient> {
   const { node, isWorker, onMessage, onError } = options;
   const { topic, name } = namesOf('kafka', options);
   const common = {

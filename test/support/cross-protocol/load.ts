@@ -98,9 +98,11 @@ export class Load {
           timeoutMs: this.#options.timeoutMs,
           onMessage: (message) => this.#receive(peer, message),
           onError: (error) => this.#recordError(peer, error),
-          onAckFailed: (id) => {
-            this.errors.push(`${new Date().toISOString()} ${peer.name}: could not acknowledge ${id}`);
-            if (peer.isExcused) peer.unacknowledged.add(id);
+          rocketmq: {
+            onAckFailed: ({ headers: { id = '' } }) => {
+              this.errors.push(`${new Date().toISOString()} ${peer.name}: could not acknowledge ${id}`);
+              if (peer.isExcused) peer.unacknowledged.add(id);
+            },
           },
         });
         return { peer, client };

@@ -30,7 +30,7 @@ export interface ClientOptions {
   readonly topic: string;
   /** The consumer group, MQTT client id or AMQP queue. */
   readonly group: string;
-  /** The connection timeout, half of Kafka's session timeout, and the request timeout and invisible time of RocketMQ. */
+  /** The connection timeout, and RocketMQ's request timeout and default invisible time. */
   readonly timeoutMs: number;
   /** Whether the client outlasts an outage and keeps its session. The native client always does. */
   readonly reconnects?: boolean;
@@ -40,14 +40,16 @@ export interface ClientOptions {
   onError(error: Error): void;
 
   readonly native?: { readonly lingerMs: number };
-  /** Default: SCRAM-SHA-256. */
-  readonly kafka?: { readonly mechanism: string };
+  /** Default: SCRAM-SHA-256, and a session timeout of twice `timeoutMs`. */
+  readonly kafka?: { readonly mechanism?: string; readonly sessionMs?: number };
   /** Default: MQTT 5, and QoS 1 for sending. */
   readonly mqtt?: IClientOptions & { readonly qos?: 1 | 2 };
   readonly amqp?: { readonly vhost?: string; readonly heartbeat?: number };
   readonly rocketmq?: {
     /** A topic that the user may access, if `topic` is not one. The client cannot start without a route. */
     readonly startTopic?: string;
+    readonly batchSize?: number;
+    readonly invisibleMs?: number;
     /** Such a message is delivered again once its invisible time has passed. */
     onAckFailed?(message: Message): void;
   };

@@ -19,7 +19,7 @@ export async function kafka(options: ClientOptions): Promise<StockClient> {
     groupId: group,
     maxWaitTimeInMs: 500,
     heartbeatInterval: 1_000,
-    sessionTimeout: 2 * timeoutMs,
+    sessionTimeout: options.kafka?.sessionMs ?? 2 * timeoutMs,
   });
   const admin = client.admin();
   await producer.connect();

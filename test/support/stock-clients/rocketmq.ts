@@ -1,8 +1,7 @@
 /** RocketMQ's gRPC client for Node.js. It has no option for an authority, and trusts those of the process. */
 import { setServers } from 'node:dns/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { MessageView } from 'rocketmq-client-nodejs';
-import { ignoreLateStreamErrors } from '../rocketmq-client.ts';
+import type { MessageView, Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import { type ClientOptions, type Handler, ignore, type Message, RETRY_MS, type StockClient } from './client.ts';
 
 const JOB_MS_MAX = 600_000;
@@ -11,7 +10,7 @@ const JOB_MS_MAX = 600_000;
 setServers([]);
 // gRPC reads this variable when it loads, and would then ignore the authority of a test cluster.
 delete process.env.GRPC_DEFAULT_SSL_ROOTS_FILE_PATH;
-const { FilterExpression, Producer, SimpleConsumer } = await import('rocketmq-client-nodejs');
+const library = await import('rocketmq-client-nodejs');
 
 const messageOf = ({ messageGroup, body, properties }: MessageView): Message => ({
   key: String(messageGroup),
@@ -21,7 +20,7 @@ const messageOf = ({ messageGroup, body, properties }: MessageView): Message => 
 
 export async function rocketmq(options: ClientOptions): Promise<StockClient> {
   const { addresses, tls, login, topic, group, timeoutMs, reconnects, isWorker, onError } = options;
-  const { startTopic = topic, onAckFailed } = options.rocketmq ?? {};
+  const { startTopic = topic, batchSize = 256, invisibleMs = timeoutMs, onAckFailed } = options.rocketmq ?? {};
   const common = {
     endpoints: addresses[0] as string,
     namespace: '',
@@ -30,22 +29,22 @@ export async function rocketmq(options: ClientOptions): Promise<StockClient> {
     requestTimeout: timeoutMs,
     logger: { info: ignore, warn: ignore, error: ignore },
   };
-  const producer = new Producer({ ...common, topic: startTopic });
+  const producer = new library.Producer({ ...common, topic: startTopic });
   ignoreLateStreamErrors(producer);
   await producer.startup();
   let isOpen = true;
   let receiving: Promise<void> | undefined;
 
-  async function receive(consumer: InstanceType<typeof SimpleConsumer>, onMessage: Handler): Promise<void> {
+  async function receive(consumer: SimpleConsumer, onMessage: Handler): Promise<void> {
     const acknowledge = (message: MessageView) =>
       consumer.ack(message).catch((error) => {
         onAckFailed?.(messageOf(message));
         throw error;
       });
-    if (startTopic !== topic) await consumer.subscribe(topic, FilterExpression.SUB_ALL);
+    if (startTopic !== topic) await consumer.subscribe(topic, library.FilterExpression.SUB_ALL);
     while (isOpen)
       try {
-        const messages = await consumer.receive(256, isWorker ? JOB_MS_MAX : timeoutMs);
+        const messages = await consumer.receive(batchSize, isWorker ? JOB_MS_MAX : invisibleMs);
         for (const message of messages) await onMessage(messageOf(message));
         await Promise.all(messages.map(acknowledge));
       } catch (error) {
@@ -65,7 +64,12 @@ export async function rocketmq(options: ClientOptions): Promise<StockClient> {
       }),
     async consume(onMessage) {
       const subscriptions = new Map([[startTopic, '*']]);
-      const consumer = new SimpleConsumer({ ...common, consumerGroup: group, subscriptions, awaitDuration: 1_000 });
+      const consumer = new library.SimpleConsumer({
+        ...common,
+        consumerGroup: group,
+        subscriptions,
+        awaitDuration: 1_000,
+      });
       ignoreLateStreamErrors(consumer);
       await consumer.startup();
       receiving = receive(consumer, onMessage)
@@ -76,5 +80,16 @@ export async function rocketmq(options: ClientOptions): Promise<StockClient> {
       isOpen = false;
       return Promise.all([receiving, producer.shutdown()]);
     },
+  };
+}
+
+/** The client removes its listeners from a stream that is still closing, so a node that dies then would crash it. */
+function ignoreLateStreamErrors(client: Producer | SimpleConsumer): void {
+  const create = client.createTelemetryStream.bind(client);
+  client.createTelemetryStream = (endpoints) => {
+    const stream = create(endpoints);
+    const removeAll = stream.removeAllListeners.bind(stream);
+    stream.removeAllListeners = () => removeAll().on('error', ignore);
+    return stream;
   };
 }
