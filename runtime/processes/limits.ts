@@ -1,5 +1,6 @@
 /** The child's side of a worker process: it ends when it fails, exceeds its memory limit or loses its parent. */
 import { writeSync } from 'node:fs';
+import * as module from 'node:module';
 import { Worker } from 'node:worker_threads';
 
 /** A pipe to the parent that works from any thread, even while the event loop is blocked. */
@@ -21,6 +22,9 @@ export function exitWithReason(error: unknown): void {
     process.kill(process.pid, 'SIGKILL');
   }
 }
+
+/** Writes the modules that were loaded since the last call to the compile cache, which Node does not do in a killed process. */
+export const saveCompiled = (): void => module.flushCompileCache?.();
 
 export function enforceLimits(): void {
   process.on('uncaughtException', exitWithReason);

@@ -1,5 +1,6 @@
 /** A thread of a worker process that keeps checking its limits while the main thread is stuck in a loop. */
 import { writeSync } from 'node:fs';
+import * as module from 'node:module';
 import { workerData } from 'node:worker_threads';
 
 const CHECK_MS = 100;
@@ -9,6 +10,9 @@ const { shareBytes, shares, parent, reasonFd } = workerData as {
   parent: number;
   reasonFd: number;
 };
+
+// This thread never exits, and would otherwise be compiled again in every process.
+module.flushCompileCache?.();
 
 setInterval(() => {
   if (process.ppid !== parent) process.kill(process.pid, 'SIGKILL');

@@ -1,7 +1,13 @@
 /** Entry point of the process of one plugin, or of several built-in ones. Any uncaught error ends it, and the host starts a new one. */
 import type { Message } from '../../../runtime/actor.ts';
 import type { Logger } from '../../../runtime/ports.ts';
-import { enforceLimits, exitWithReason, reasonOf, setMemoryShares } from '../../../runtime/processes/limits.ts';
+import {
+  enforceLimits,
+  exitWithReason,
+  reasonOf,
+  saveCompiled,
+  setMemoryShares,
+} from '../../../runtime/processes/limits.ts';
 import { type Ask, Broker } from '../broker.ts';
 import type { FromWorker, OfTenant, ToWorker, WorkerOptions } from '../worker-protocol.ts';
 import { SYSTEM_CLOCK } from './actor.ts';
@@ -97,6 +103,7 @@ class Tenant {
 
   #leave(reason?: string): void {
     tenants.delete(this.#id);
+    saveCompiled();
     if (this.#id !== undefined) void this.#send({ type: 'left', reason });
     else if (reason === undefined) process.exit();
     else exitWithReason(reason);
