@@ -13,6 +13,8 @@ export default {
   extensions: ['ts'],
   files: ['test/**/*.test.ts'],
   require: ['./test/support/preload.ts'],
+  // kafkajs sets a negative timeout on every connection.
+  nodeArguments: ['--disable-warning=TimeoutNegativeWarning'],
   timeout: '300s',
   // For `npx ava FILE…`. The stages have their own limits, in bin/tools/stages.ts.
   concurrency: Math.min(8, 2 * availableParallelism()),

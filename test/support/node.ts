@@ -97,6 +97,15 @@ function isFree(port: number): Promise<boolean> {
   });
 }
 
+/**
+ * A node changes V8's flags after its start. In one cache, it and the test processes would keep rejecting and replacing
+ * each other's entries for the modules that it loads later.
+ */
+function compileCacheOfNodes(): string | undefined {
+  const shared = process.env.NODE_COMPILE_CACHE;
+  return shared && join(shared, 'nodes');
+}
+
 export class TestNode {
   readonly data: string;
   readonly port: number;
@@ -166,7 +175,8 @@ export class TestNode {
     const ports = { native: this.port, kafka: this.kafkaPort, admin: this.adminPort };
     const portFlags = Object.entries(ports).flatMap(([name, port]) => [`--${name}-port`, String(port)]);
     const args = [...this.#nodeArgs, '--data', this.data, ...portFlags, ...flags];
-    const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
+    const env = { ...process.env, NODE_COMPILE_CACHE: compileCacheOfNodes() };
+    const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'], env });
     this.#child = child;
     this.#output = gather(child.stdout);
     this.#errors = gather(child.stderr);
