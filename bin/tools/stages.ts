@@ -9,16 +9,21 @@ export interface Stage {
   readonly filesPerCore: number;
 }
 
+const CLUSTERS_PER_CORE = 0.5;
+
 /** In the order in which they run, cheapest first. */
 export const STAGES: readonly Stage[] = [
   { name: 'unit', summary: 'state machines, codecs and single actors', filesPerCore: 2 },
   { name: 'smoke', summary: 'a few simulation seeds, a real kill and a real failover', filesPerCore: 1.5 },
-  { name: 'cluster', summary: 'real clusters, with a failover for each protocol', filesPerCore: 0.5 },
+  { name: 'cluster', summary: 'real clusters, with a failover for each protocol', filesPerCore: CLUSTERS_PER_CORE },
   { name: 'simulation', summary: 'whole nodes and clusters on a simulated clock, disk and network', filesPerCore: 1 },
   { name: 'external', summary: 'librdkafka, PostgreSQL, a browser and other outside programs', filesPerCore: 2 },
   { name: 'node', summary: 'every feature on a real node', filesPerCore: 2 },
-  { name: 'slow', summary: 'long scenarios, which CI runs only on a schedule', filesPerCore: 1.5 },
+  { name: 'slow', summary: 'long scenarios, which CI runs only on a schedule', filesPerCore: 1 },
 ];
+
+/** Slow tests on real clusters. They run one after another, beside the other slow tests. */
+const SLOW_CLUSTERS = 'test/slow/cluster/';
 
 /** The stages of `npm test`. */
 export const QUICK_STAGES: readonly string[] = ['unit', 'smoke'];
@@ -35,6 +40,9 @@ export const testFiles = (): string[] =>
 /** Returns undefined if no stage runs the file. AVA leaves out files and folders that begin with an underscore. */
 export const stageOf = (file: string): Stage | undefined =>
   STAGES.find(({ name }) => file.startsWith(`test/${name}/`) && file.endsWith('.test.ts') && !file.includes('/_'));
+
+export const filesPerCoreOf = (file: string): number =>
+  file.startsWith(SLOW_CLUSTERS) ? CLUSTERS_PER_CORE : (stageOf(file)?.filesPerCore ?? 1);
 
 /**
  * A subject is a folder, a file or a word of their names, such as `mqtt` or `actors/journal`. A path that begins with

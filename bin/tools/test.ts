@@ -1,10 +1,10 @@
 /** Runs stages of the tests, and prints their durations: `test.ts quick|subject|STAGE [SUBJECT…] [AVA's options]`. */
 import { availableParallelism } from 'node:os';
 import { runStep } from './run-step.ts';
-import { isAbout, QUICK_STAGES, STAGES, type Stage, stageOf, testFiles } from './stages.ts';
+import { filesPerCoreOf, isAbout, QUICK_STAGES, STAGES, type Stage, stageOf, testFiles } from './stages.ts';
 import { AVA } from './tasks.ts';
 
-/** Something whose duration is reported, with the arguments of each run of Node. */
+/** Something whose duration is reported, with the arguments of its runs of Node, which work side by side. */
 interface Part {
   readonly name: string;
   readonly runs: readonly (readonly string[])[];
@@ -13,7 +13,6 @@ interface Part {
 /** Bounds the memory of the nodes that the files start. */
 const FILES_AT_ONCE_MAX = 8;
 const TSC = 'node_modules/typescript/bin/tsc';
-const BUILD_PORTAL = ['src/portal/build.js'];
 
 const CHECKS: readonly Part[] = [
   { name: 'lint', runs: [['node_modules/@biomejs/biome/bin/biome', 'ci', '.']] },
@@ -53,14 +52,24 @@ function selectFiles(scope: string, subjects: readonly string[]): string[] {
   return [...new Set(subjects.flatMap(filesAbout))];
 }
 
-function avaRun(stages: readonly Stage[], files: readonly string[], options: readonly string[]): Part {
-  const perCore = Math.min(...stages.map(({ filesPerCore }) => filesPerCore));
+function avaArgs(files: readonly string[], perCore: number, options: readonly string[]): string[] {
   const atOnce = Math.min(FILES_AT_ONCE_MAX, Math.max(1, Math.floor(perCore * availableParallelism())));
-  const own = files.filter((file) => stages.includes(stageOf(file) as Stage));
-  // AVA's timeout counts the time without any result, and a slow test may first wait for another's cluster.
-  const isLong = process.env.TEST_LONG === '1' || stages.some(({ name }) => name === 'slow');
-  const args = [AVA, ...own, `--concurrency=${atOnce}`, ...(isLong ? ['--timeout=30m'] : []), ...options];
-  return { name: stages.map(({ name }) => name).join(', '), runs: [BUILD_PORTAL, args] };
+  // AVA's timeout counts the time without any result.
+  const isLong = process.env.TEST_LONG === '1' || files.some((file) => stageOf(file)?.name === 'slow');
+  return [AVA, ...files, `--concurrency=${atOnce}`, ...(isLong ? ['--timeout=30m'] : []), ...options];
+}
+
+function stagePart(stage: Stage, files: readonly string[]): Part {
+  const lanes = Map.groupBy(
+    files.filter((file) => stageOf(file) === stage),
+    filesPerCoreOf,
+  );
+  return { name: stage.name, runs: [...lanes].map(([perCore, lane]) => avaArgs(lane, perCore, [])) };
+}
+
+/** An option such as --match must see all files at once, or it would fail in each stage that has no such test. */
+function singlePart(files: readonly string[], options: readonly string[]): Part {
+  return { name: 'tests', runs: [avaArgs(files, Math.min(...files.map(filesPerCoreOf)), options)] };
 }
 
 /** Stops at the first part that fails, and returns its exit code. */
@@ -74,7 +83,7 @@ async function runParts(parts: readonly Part[]): Promise<number> {
     }
     console.error(`\n== ${name}`);
     const startedAt = performance.now();
-    for (const args of runs) code ||= await runStep({ args });
+    code = Math.max(...(await Promise.all(runs.map((args) => runStep({ args })))));
     const seconds = Math.round((performance.now() - startedAt) / 1_000);
     lines.push(`  ${name.padEnd(11)} ${code === 0 ? 'passed' : 'FAILED'} in ${seconds} s`);
   }
@@ -90,9 +99,8 @@ async function main([scope = '', ...words]: string[]): Promise<number> {
   const files = selectFiles(scope, words);
   const stages = STAGES.filter((stage) => files.some((file) => stageOf(file) === stage));
   if (stages.length === 0) refuse(`There is no stage "${scope}".`);
-  // An option such as --match must see all files at once, or it would fail in each stage that has no such test.
-  const groups = options.length > 0 ? [stages] : stages.map((stage) => [stage]);
-  const parts = groups.map((group) => avaRun(group, files, options));
+  const parts = options.length > 0 ? [singlePart(files, options)] : stages.map((stage) => stagePart(stage, files));
+  if ((await runStep({ args: ['src/portal/build.js'] })) !== 0) return 1;
   if (scope !== 'quick') return runParts(parts);
 
   const code = await runParts([...CHECKS, ...parts]);

@@ -1,17 +1,17 @@
 /** Runs in every test process before its file. Loading modules is most of the cost of a small test file. */
 import { appendFileSync, readFileSync } from 'node:fs';
-import { relative, sep } from 'node:path';
+import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { installModuleResolver } from '../../runtime/module-resolver.ts';
-import { enterStage } from './stage.ts';
+import { setTestFile } from './stage.ts';
 
 // AVA turns source maps on, but stripping types keeps every position.
 process.setSourceMapsEnabled(false);
 installModuleResolver();
 
 const file = relative('.', fileURLToPath(test.meta.file));
-enterStage(file.split(sep)[1]);
+setTestFile(file);
 
 const { TEST_TIMES } = process.env;
 if (TEST_TIMES) process.on('exit', () => appendFileSync(TEST_TIMES, timesOfFile()));

@@ -3,19 +3,20 @@
 const STAGES_WITH = {
   'a real node': ['smoke', 'node', 'cluster', 'external', 'slow'],
   'an optional package': ['node', 'cluster', 'external', 'slow'],
-  'a real cluster': ['smoke', 'cluster', 'external', 'slow'],
+  'a real cluster': ['smoke', 'cluster', 'external', 'slow/cluster'],
   'an outside program': ['external', 'slow'],
 } as const;
 
 /** Undefined in a benchmark or another program that AVA has not started. */
-let stage: string | undefined;
+let testFile: string | undefined;
 
-export function enterStage(name: string | undefined): void {
-  stage = name;
+/** @param path relative to the project's root. */
+export function setTestFile(path: string): void {
+  testFile = path.replaceAll('\\', '/');
 }
 
 export function checkStageHas(what: keyof typeof STAGES_WITH): void {
-  const allowed: readonly string[] = STAGES_WITH[what];
-  if (stage === undefined || allowed.includes(stage)) return;
-  throw new Error(`a test in test/${stage}/ cannot use ${what}; move it to one of the stages ${allowed.join(', ')}`);
+  const folders = STAGES_WITH[what].map((stage) => `test/${stage}/`);
+  if (testFile === undefined || folders.some((folder) => testFile?.startsWith(folder))) return;
+  throw new Error(`${testFile} cannot use ${what}; move it to one of ${folders.join(', ')}`);
 }

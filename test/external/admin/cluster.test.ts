@@ -126,7 +126,7 @@ needs('prometheus').serial(
     );
 
     const { panels } = JSON.parse(await readFile(shipped('grafana-dashboard.json'), 'utf8'));
-    // This cluster has no logins, and so no apps. test/slow/apps/on-call.test.ts checks that their metrics exist.
+    // This cluster has no logins, and so no apps. test/slow/cluster/apps/on-call.test.ts checks that their metrics exist.
     const needsApps = (query: string): boolean => query.includes('callboard_app_');
     for (const { title, targets = [] } of panels)
       for (const { expr } of targets) {

@@ -64,7 +64,7 @@ test('a subject runs in its stage, and a failure sets the exit code', (t) => {
   t.regex(passed.stderr, /unit +passed in \d+ s/);
   const failed = run(['unit', 'group/hash', '--match', 'no such title']);
   t.is(failed.status, 1);
-  t.regex(failed.stderr, /unit +FAILED/);
+  t.regex(failed.stderr, /tests +FAILED/);
 });
 
 test('a selection that would run nothing is refused', (t) => {
@@ -79,7 +79,7 @@ test('a selection that would run nothing is refused', (t) => {
 });
 
 test('a unit test cannot start nodes or ask for an outside program', async (t) => {
-  await t.throwsAsync(TestNode.start({ data: 'unused' }), { message: /test\/unit\/ cannot use a real node/ });
+  await t.throwsAsync(TestNode.start({ data: 'unused' }), { message: /stages.test.ts cannot use a real node/ });
   t.throws(() => takeSlots(3), { message: /cannot use a real/ });
-  t.throws(() => needs('postgres'), { message: /cannot use an outside program; move it to .* external/ });
+  t.throws(() => needs('postgres'), { message: /cannot use an outside program; move it to .*test\/external/ });
 });
