@@ -9,12 +9,15 @@ enablePrivateCompileCache();
 const LONGEST = ['package/package', 'docs/pages', 'cluster/workloads', 'seeds'];
 const isLongest = (path) => LONGEST.some((name) => path.replaceAll('\\', '/').endsWith(`/${name}.test.ts`));
 
+// Test processes cannot see the command line; see test/support/preload.ts.
+if (process.argv.some((word) => /^(-m|--match)/.test(word))) process.env.AVA_SELECTS_TESTS = '1';
+
 export default {
   extensions: ['ts'],
   files: ['test/**/*.test.ts'],
   require: ['./test/support/preload.ts'],
-  // kafkajs sets a negative timeout on every connection.
-  nodeArguments: ['--disable-warning=TimeoutNegativeWarning'],
+  // kafkajs sets a negative timeout on every connection, and the tests of the sources use stripTypeScriptTypes.
+  nodeArguments: ['--disable-warning=TimeoutNegativeWarning', '--disable-warning=ExperimentalWarning'],
   timeout: '300s',
   // For `npx ava FILE…`. The stages have their own limits, in bin/tools/stages.ts.
   concurrency: Math.min(8, 2 * availableParallelism()),

@@ -106,6 +106,12 @@ function compileCacheOfNodes(): string | undefined {
   return shared && join(shared, 'nodes');
 }
 
+/** A test file can end without its hooks. */
+const running = new Set<ChildProcess>();
+process.on('exit', () => {
+  for (const child of running) child.kill('SIGKILL');
+});
+
 export class TestNode {
   readonly data: string;
   readonly port: number;
@@ -178,6 +184,7 @@ export class TestNode {
     const env = { ...process.env, NODE_COMPILE_CACHE: compileCacheOfNodes() };
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'], env });
     this.#child = child;
+    running.add(child.once('exit', () => running.delete(child)));
     this.#output = gather(child.stdout);
     this.#errors = gather(child.stderr);
     this.#exited = new Promise((resolve) => child.on('exit', (code) => resolve(code)));

@@ -2,7 +2,7 @@
 import { appendFileSync, readFileSync } from 'node:fs';
 import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import test from 'ava';
+import test, { registerCompletionHandler } from 'ava';
 import { installModuleResolver } from '../../runtime/module-resolver.ts';
 import { setTestFile } from './stage.ts';
 
@@ -12,6 +12,9 @@ installModuleResolver();
 
 const file = relative('.', fileURLToPath(test.meta.file));
 setTestFile(file);
+
+// AVA runs no hook of a file without a matching test, so a node that the file started on import would keep it alive.
+if (process.env.AVA_SELECTS_TESTS) registerCompletionHandler(() => process.exit());
 
 const { TEST_TIMES } = process.env;
 if (TEST_TIMES) process.on('exit', () => appendFileSync(TEST_TIMES, timesOfFile()));

@@ -7,7 +7,10 @@ import { Postgres } from '../postgres.ts';
 import { until } from '../until.ts';
 import { startConnectors } from './harness.ts';
 
-export const database = (missing('postgres') === null ? await Postgres.start() : undefined) as Postgres;
+export let database: Postgres;
+test.before(async () => {
+  if (missing('postgres') === null) database = await Postgres.start();
+});
 test.after.always(() => database?.[Symbol.asyncDispose]());
 
 export const TABLES = outboxTablesOf('callboard_outbox') as OutboxTables;

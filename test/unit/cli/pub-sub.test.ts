@@ -121,7 +121,8 @@ test('pub --acked records every acknowledgement across disconnects', async (t) =
   t.deepEqual(wrong, []);
 });
 
-test('Ctrl-C ends pub with a count of the stored messages', async (t) => {
+// The producer has 3 s to send what it holds, so it holds few messages, and no other test shares the thread.
+test.serial('Ctrl-C ends pub with a count of the stored messages', async (t) => {
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   const console = testConsole('', { CALLBOARD_SERVER: server });
@@ -132,7 +133,7 @@ test('Ctrl-C ends pub with a count of the stored messages', async (t) => {
     if (requests === 3) console.interrupt();
     return undefined;
   };
-  t.is(await cli(['pub', 'orders', 'x', '--repeat', '1000000000'], testDependencies(), console), 130);
+  t.is(await cli(['pub', 'orders', 'x'.repeat(10_000), '--repeat', '1000000000'], testDependencies(), console), 130);
   const stored = valuesOf(node.partition('orders', 0)).length;
   t.true(console.out().startsWith(`${stored.toLocaleString('en')} messages stored in orders`), console.out());
   t.regex(console.err(), /interrupted/);

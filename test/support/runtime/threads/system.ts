@@ -1,8 +1,10 @@
 /** Starts shards in real worker threads. */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
+import { createSharedLevel } from '../../../../runtime/platform/logger.ts';
 import type { Logger } from '../../../../runtime/ports.ts';
 import { System, type SystemOptions } from '../../../../runtime/threads/system.ts';
 import { id } from '../../../../src/model/ids.ts';
@@ -11,6 +13,9 @@ import type { Sabotage } from './system-tree.ts';
 export const SHARDS_MAX = 3;
 const quiet = (): void => {};
 const logger: Logger = { debug: quiet, info: quiet, warn: quiet, error: quiet };
+
+/** Above every log level, because the intended crashes would look like failures in the output of `npm test`. */
+const SILENT = createSharedLevel().fill(255);
 
 interface Running {
   readonly system: System;
@@ -37,7 +42,7 @@ export async function start(
     arenaBytes: 1 << 20,
     ringBytes: 1 << 16,
     heap: sabotage === 'memory' ? { oldMibMax: 64, youngMibMax: 12 } : null,
-    ports: { folder, log: { level: 'error', format: 'json' }, jobs: {}, jobThreadsMax: 1, jobsWaitingMax: 10 },
+    ports: { folder, log: { level: SILENT, format: 'json' }, jobs: {}, jobThreadsMax: 1, jobsWaitingMax: 10 },
     counters: [],
     logger,
     failed: (error) => failures.push(error),
