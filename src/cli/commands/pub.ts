@@ -166,7 +166,7 @@ const unreadable = (path: string, error: unknown): CommandError =>
   usage(`${path} cannot be read: ${toError(error).message}`);
 
 /** After an interrupt, in-flight messages get this long instead of their full timeout. */
-const INTERRUPT_GRACE_MS = 3_000;
+export const INTERRUPT_GRACE_MS = 3_000;
 
 async function closeProducer(producer: Producer, signal: AbortSignal): Promise<void> {
   const deadline = new AbortController();

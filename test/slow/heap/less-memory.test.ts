@@ -46,6 +46,7 @@ test('a node names the memory that its state needs, with or without a note of it
   // The node may give up while it recovers its partitions.
   await node.startAgain(flagsOf('256MiB')).catch((error) => t.regex(error.message, ADVICE));
   const exited = new AbortController();
+  t.teardown(() => exited.abort());
   // Only partitions in use take memory, so the writes go on until the node gives up.
   const writing = (async () => {
     while (!exited.signal.aborted) await write(exited.signal).catch(() => undefined);

@@ -1,10 +1,13 @@
 /** Tests `pub` and `sub` against a fake node on a real socket, including outages, interrupts and output errors. */
+
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
+import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import { INTERRUPT_GRACE_MS } from '../../../src/cli/commands/pub.ts';
 import { cli } from '../../../src/cli/index.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { serveFake } from '../../support/cli/served.ts';
@@ -121,8 +124,16 @@ test('pub --acked records every acknowledgement across disconnects', async (t) =
   t.deepEqual(wrong, []);
 });
 
-// The producer has 3 s to send what it holds, so it holds few messages, and no other test shares the thread.
 test.serial('Ctrl-C ends pub with a count of the stored messages', async (t) => {
+  // A busy machine cannot empty a full producer within the grace period. The next test covers the end of that period.
+  const start = globalThis.setTimeout;
+  const timers = mock.method(
+    globalThis,
+    'setTimeout',
+    (run: (...args: unknown[]) => void, ms: number, ...args: unknown[]) =>
+      start(run, ms === INTERRUPT_GRACE_MS ? 120_000 : ms, ...args),
+  );
+  t.teardown(() => timers.mock.restore());
   const { node, server } = await serveFake(t);
   node.createTopic('orders', 1);
   const console = testConsole('', { CALLBOARD_SERVER: server });
