@@ -6,7 +6,19 @@ import { enablePrivateCompileCache } from './bin/compile-cache.js';
 enablePrivateCompileCache();
 
 /** These files take longest. They start first, so that the run does not end with one of them on its own. */
-const LONGEST = ['package/package', 'docs/pages', 'cluster/workloads', 'seeds'];
+const LONGEST = [
+  'package/package',
+  'docs/pages',
+  'portal/portal',
+  'jobs/releases',
+  'rolling-upgrade',
+  'apps/charges',
+  'heap/mixes',
+  'connections/real',
+  'client/interruptions',
+  'cluster/workloads',
+  'seeds',
+];
 const isLongest = (path) => LONGEST.some((name) => path.replaceAll('\\', '/').endsWith(`/${name}.test.ts`));
 
 // Test processes cannot see the command line; see test/support/preload.ts.

@@ -1,6 +1,6 @@
 /** The stages of the tests. Each is a folder of test/, with the subjects below it. */
 import { globSync } from 'node:fs';
-import { join } from 'node:path';
+import { isAbsolute, join, matchesGlob, relative } from 'node:path';
 
 export interface Stage {
   readonly name: string;
@@ -32,9 +32,9 @@ export const ROOT = join(import.meta.dirname, '..', '..');
 
 /** Every file whose name looks like that of a test, whether or not a stage runs it. */
 export const testFiles = (): string[] =>
-  globSync(['*.{test,spec}.*', '{actors,bin,deploy,runtime,src,test}/**/*.{test,spec}.*'], {
+  globSync('**/*.{test,spec}.{js,mjs,cjs,ts,mts,cts,tsx}', {
     cwd: ROOT,
-    exclude: (path) => path.endsWith('node_modules'),
+    exclude: (path) => /node_modules$|^(dist|data|data-cluster)$/.test(path),
   }).map((path) => path.replaceAll('\\', '/'));
 
 /** Returns undefined if no stage runs the file. AVA leaves out files and folders that begin with an underscore. */
@@ -45,12 +45,14 @@ export const filesPerCoreOf = (file: string): number =>
   file.startsWith(SLOW_CLUSTERS) ? CLUSTERS_PER_CORE : (stageOf(file)?.filesPerCore ?? 1);
 
 /**
- * A subject is a folder, a file or a word of their names, such as `mqtt` or `actors/journal`. A path that begins with
- * `test/` selects only that file or folder.
+ * A subject is a folder, a file or a word of their names, such as `mqtt` or `actors/journal`. A path or a glob that
+ * begins with `test/` selects only those files.
  */
 export function isAbout(file: string, subject: string): boolean {
-  const wanted = subject.replaceAll('\\', '/').replace(/^\.\/|\/$/g, '');
-  if (wanted.startsWith('test/')) return file === wanted || file.startsWith(`${wanted}/`);
+  const wanted = (isAbsolute(subject) ? relative(ROOT, subject) : subject)
+    .replaceAll('\\', '/')
+    .replace(/^\.\/|\/$/g, '');
+  if (wanted.startsWith('test/')) return matchesGlob(file, wanted) || file.startsWith(`${wanted}/`);
   const words = (path: string): string => `/${path.toLowerCase().replace('.test.ts', '').replaceAll('-', '/')}/`;
   return words(file.slice('test/'.length)).includes(words(wanted));
 }

@@ -1,5 +1,6 @@
 /** Runs stages of the tests, and prints their durations: `test.ts quick|subject|STAGE [SUBJECT…] [AVA's options]`. */
 import { availableParallelism } from 'node:os';
+import { parseArgs } from 'node:util';
 import { runStep } from './run-step.ts';
 import { filesPerCoreOf, isAbout, QUICK_STAGES, STAGES, type Stage, stageOf, testFiles } from './stages.ts';
 import { AVA } from './tasks.ts';
@@ -28,6 +29,7 @@ const CHECKS: readonly Part[] = [
 const commandsOf = (stages: readonly Stage[]): string =>
   [
     ...stages.map(({ name, summary }) => `  npm run test:${name.padEnd(17)}${summary}`),
+    '  npm run test:hosts            faults of disks and links between network namespaces; needs root',
     '  npm run test:subject -- mqtt  one subject in every stage',
   ].join('\n');
 
@@ -38,14 +40,47 @@ function refuse(problem: string): never {
   process.exit(2);
 }
 
+/** AVA ignores an option that it does not know, so they are checked here. */
+const AVA_OPTIONS = {
+  concurrency: { type: 'string', short: 'c' },
+  'fail-fast': { type: 'boolean' },
+  match: { type: 'string', short: 'm' },
+  'node-arguments': { type: 'string' },
+  serial: { type: 'boolean', short: 's' },
+  tap: { type: 'boolean', short: 't' },
+  timeout: { type: 'string', short: 'T' },
+  verbose: { type: 'boolean', short: 'v' },
+  watch: { type: 'boolean', short: 'w' },
+} as const;
+
+function parseWords(args: string[]): { subjects: string[]; options: string[] } {
+  if (process.env.npm_config_match !== undefined) refuse('npm has kept --match for itself. Put -- before the options.');
+  try {
+    const { positionals, tokens } = parseArgs({ args, options: AVA_OPTIONS, allowPositionals: true, tokens: true });
+    const given = tokens.filter((token) => token.kind === 'option');
+    return {
+      subjects: positionals,
+      options: given.map(({ name, value }) => (value === undefined ? `--${name}` : `--${name}=${value}`)),
+    };
+  } catch (error) {
+    return refuse(
+      `${(error as Error).message.split('. ')[0]}. The options are --${Object.keys(AVA_OPTIONS).join(', --')}.`,
+    );
+  }
+}
+
 function selectFiles(scope: string, subjects: readonly string[]): string[] {
   const all = testFiles();
   const stray = all.filter((file) => stageOf(file) === undefined);
-  if (stray.length > 0) refuse(`No stage runs ${stray.join(', ')}. A test's path is test/STAGE/SUBJECT/NAME.test.ts.`);
+  if (stray.length > 0)
+    refuse(
+      `No stage runs ${stray.join(', ')}. A test's path is test/STAGE/SUBJECT/NAME.test.ts, where no name begins with _.`,
+    );
   const stages = scope === 'quick' ? QUICK_STAGES : scope === 'subject' ? STAGES.map(({ name }) => name) : [scope];
   const inScope = all.filter((file) => stages.includes(stageOf(file)?.name ?? ''));
   if (subjects.length === 0) return scope === 'subject' ? refuse('Name a subject.') : inScope;
   const filesAbout = (subject: string): string[] => {
+    if (/:\d/.test(subject)) refuse(`To select by line, run: npx ava ${subject}`);
     const files = (subject.includes('test/') ? all : inScope).filter((file) => isAbout(file, subject));
     return files.length > 0 ? files : refuse(`No test file in ${stages.join(', ')} matches "${subject}".`);
   };
@@ -69,7 +104,10 @@ function stagePart(stage: Stage, files: readonly string[]): Part {
 
 /** An option such as --match must see all files at once, or it would fail in each stage that has no such test. */
 function singlePart(files: readonly string[], options: readonly string[]): Part {
-  return { name: 'tests', runs: [avaArgs(files, Math.min(...files.map(filesPerCoreOf)), options)] };
+  return {
+    name: [...new Set(files.map((file) => stageOf(file)?.name))].join(', '),
+    runs: [avaArgs(files, Math.min(...files.map(filesPerCoreOf)), options)],
+  };
 }
 
 /** Stops at the first part that fails, and returns its exit code. */
@@ -94,9 +132,8 @@ async function runParts(parts: readonly Part[]): Promise<number> {
 async function main([scope = '', ...words]: string[]): Promise<number> {
   for (const name of ['TEST_CI', 'TEST_SLOW'])
     if (process.env[name] === '1') refuse(`${name} does not select tests. Unset it, and run a stage or .ci/run.`);
-  const firstOption = words.findIndex((word) => word.startsWith('-'));
-  const options = firstOption < 0 ? [] : words.splice(firstOption);
-  const files = selectFiles(scope, words);
+  const { subjects, options } = parseWords(words);
+  const files = selectFiles(scope, subjects);
   const stages = STAGES.filter((stage) => files.some((file) => stageOf(file) === stage));
   if (stages.length === 0) refuse(`There is no stage "${scope}".`);
   const parts = options.length > 0 ? [singlePart(files, options)] : stages.map((stage) => stagePart(stage, files));

@@ -1,4 +1,9 @@
-/** Command-line errors of the simulation's scripts. */
+/** Help and command-line errors of the simulation's scripts. */
+
+export function showHelp(usage: string): never {
+  console.log(usage);
+  process.exit(0);
+}
 
 export function refuse(message: string): never {
   console.error(`${message}\n--help lists the options.`);

@@ -39,6 +39,8 @@ export function startCluster(
   { settings = {}, ...options }: testing.ClusterOptions = {},
   start = testing.startCluster,
 ): Promise<testing.TestCluster> {
+  if ('shards' in options)
+    throw new TypeError('a cluster takes its shards in settings, as in { settings: { shards: 3 } }');
   const settingsOf = (id: number): Partial<Settings> => {
     const given = typeof settings === 'function' ? settings(id) : settings;
     return { shards: defaultShards(given), 'cluster.failureTimeoutMs': LONG_FAILURE_TIMEOUT_MS, ...given };

@@ -1,10 +1,17 @@
 /** Usage: `npm run simulate:jobs -- [--from SEED] [--seeds COUNT]`. */
+
 import { parseArgs } from 'node:util';
+import { showHelp } from '../usage.ts';
 import { runModel } from './model.ts';
 
 const { values } = parseArgs({
-  options: { from: { type: 'string', default: '1' }, seeds: { type: 'string', default: '200' } },
+  options: {
+    from: { type: 'string', default: '1' },
+    seeds: { type: 'string', default: '200' },
+    help: { type: 'boolean' },
+  },
 });
+if (values.help) showHelp('Usage: npm run simulate:jobs -- [--from SEED] [--seeds N]');
 const totals: Record<string, number> = {};
 let failures = 0;
 for (let seed = Number(values.from); seed < Number(values.from) + Number(values.seeds); seed++) {

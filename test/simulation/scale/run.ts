@@ -2,10 +2,11 @@
  * `npm run simulate:scale`: runs the growth of a large cluster. Simulated time stands still while a shard computes, so
  * this also measures the CPU time of each actor's turns. A real shard sends no heartbeat during one.
  */
+
 import { parseArgs } from 'node:util';
 import { GCProfiler } from 'node:v8';
 import { Cell } from '../../../runtime/kernel/cell.ts';
-import { checkCounts, orRefuse } from '../usage.ts';
+import { checkCounts, orRefuse, showHelp } from '../usage.ts';
 import { Growth } from './growth.ts';
 
 /** Half of the default `cluster.failureTimeoutMs`. */
@@ -18,10 +19,13 @@ const { values } = orRefuse(() =>
       nodes: { type: 'string', default: '30' },
       partitions: { type: 'string', default: '100000' },
       shards: { type: 'string' },
+      help: { type: 'boolean' },
     },
   }),
 );
-checkCounts(values);
+const { help, ...counts } = values;
+if (help) showHelp('Usage: npm run simulate:scale -- [--nodes N] [--partitions N] [--shards N]');
+checkCounts(counts);
 
 const growth = new Growth(Number(values.nodes), Number(values.partitions), Number(values.shards ?? 0));
 const { clock } = growth.cluster.world;

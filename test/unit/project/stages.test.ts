@@ -1,6 +1,7 @@
 /** Every test is in a stage, every stage runs, and a test uses only what its stage has. */
+
 import { spawnSync } from 'node:child_process';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { parse } from 'yaml';
@@ -8,6 +9,7 @@ import { isAbout, QUICK_STAGES, ROOT, STAGES, stageOf, testFiles } from '../../.
 import { TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
 import { takeSlots } from '../../support/slots.ts';
+import { tree } from '../../support/source.ts';
 
 const names = STAGES.map(({ name }) => name);
 const read = (path: string) => readFileSync(join(ROOT, path), 'utf8');
@@ -25,12 +27,10 @@ test('every test file is in a stage', (t) => {
     files.filter((file) => stageOf(file) === undefined),
     [],
   );
-  t.deepEqual(
-    readdirSync(join(ROOT, 'test'))
-      .filter((name) => !name.startsWith('.'))
-      .sort(),
-    [...names, 'bench', 'support'].sort(),
+  const misnamed = tree('test/').filter(
+    (path) => /(?<!\.test)\.ts$/.test(path) && /^(test|needs\(.*\))(\.serial)?\(/m.test(read(path)),
   );
+  t.deepEqual(misnamed, [], 'these files declare tests, but their names do not end in .test.ts');
 });
 
 test('a file that AVA would not run has no stage', (t) => {
@@ -52,7 +52,17 @@ test('every stage has a command, and runs in CI or on its schedule', (t) => {
 
 test('a subject matches whole words of folders and files', (t) => {
   const file = 'test/node/access/mqtt-rights.test.ts';
-  for (const subject of ['access', 'MQTT', 'mqtt-rights', 'access/mqtt', 'test/node/', file, `./${file}`])
+  for (const subject of [
+    'access',
+    'MQTT',
+    'mqtt-rights',
+    'access/mqtt',
+    'test/node/',
+    'test/**/mqtt-*',
+    join(ROOT, file),
+    file,
+    `./${file}`,
+  ])
     t.true(isAbout(file, subject), subject);
   for (const subject of ['right', 'test', 'mqtt/access', 'test/unit', 'test/no', ''])
     t.false(isAbout(file, subject), subject);
@@ -64,13 +74,15 @@ test('a subject runs in its stage, and a failure sets the exit code', (t) => {
   t.regex(passed.stderr, /unit +passed in \d+ s/);
   const failed = run(['unit', 'group/hash', '--match', 'no such title']);
   t.is(failed.status, 1);
-  t.regex(failed.stderr, /tests +FAILED/);
+  t.regex(failed.stderr, /unit +FAILED/);
 });
 
 test('a selection that would run nothing is refused', (t) => {
   for (const [{ status, stderr }, message] of [
     [run(['subject']), /Name a subject/],
     [run(['unit', 'mqtt', 'mqqt']), /No test file in unit matches "mqqt"/],
+    [run(['unit', 'mqtt', '--serial', 'mqqt']), /matches "mqqt"/],
+    [run(['unit', 'mqtt', '--grep', 'will']), /Unknown option '--grep'/],
     [run(['quick'], { TEST_SLOW: '1' }), /TEST_SLOW does not select tests/],
   ] as const) {
     t.is(status, 2);
