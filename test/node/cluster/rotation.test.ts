@@ -1,4 +1,4 @@
-/** The token and the certificates between real nodes are changed by the steps of docs/guides/tls.md and cluster.md. */
+/** A real node reports a cluster certificate that expires soon. */
 import test from 'ava';
 import { issue } from '../../../runtime/net/certificates.ts';
 import { certificateFiles, cli, DAY_MS } from '../../support/cluster/rotation.ts';

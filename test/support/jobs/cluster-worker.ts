@@ -1,5 +1,5 @@
 /**
- * A worker process for cluster.test.ts. It appends a line to a file when an attempt starts and when it ends, so that the
+ * A worker process for failover.test.ts. It appends a line to a file when an attempt starts and when it ends, so that the
  * lines survive a kill. Usage: `node cluster-worker.ts SERVERS USER PASSWORD FILE CONCURRENCY old|new`. SIGTERM closes it.
  */
 import { openSync, writeSync } from 'node:fs';
