@@ -17,6 +17,10 @@ import { readTexts } from '../../support/plugins.ts';
 const data = restoreFolder(FORMAT_2_ARCHIVE);
 const cluster = await startOneNodeCluster(data);
 
+test.afterEach.always((t) => {
+  if (!t.passed) t.log(`the node ${cluster.node.pid ? 'is running' : 'has exited'}:\n${cluster.node.log}`);
+});
+
 test.after.always(async () => {
   await cluster.stop();
   rmSync(data, { recursive: true });

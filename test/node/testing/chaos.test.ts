@@ -1,10 +1,12 @@
 /** The checks and the options of the chaos harness. */
+
 import { join } from 'node:path';
 import test from 'ava';
 import { chaosHtml } from '../../../src/cli/chaos-report.ts';
 import { History } from '../../../src/testing/chaos/history.ts';
 import { runChaos } from '../../../src/testing/chaos/run.ts';
-import { chaos, folder } from '../../support/testing/chaos.ts';
+import { callboard } from '../../support/node.ts';
+import { folder } from '../../support/testing/chaos.ts';
 
 test('rolling-restart runs alone, and only it can keep a node', async (t) => {
   await t.throwsAsync(runChaos({ scenarios: ['rolling-restart', 'pause'] }), { message: /rolling-restart alone/ });
@@ -26,7 +28,7 @@ test('a check that did not finish counts nothing as lost', (t) => {
 });
 
 test('an unknown scenario is a usage error that lists the known ones', async (t) => {
-  const { code, stderr } = await chaos('--scenario=meteor');
+  const { code, stderr } = await callboard(['chaos', '--scenario=meteor']);
   t.is(code, 2);
   t.regex(stderr, /meteor.*kill-leader/);
 });

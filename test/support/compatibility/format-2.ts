@@ -1,9 +1,11 @@
 /** What the recording of data format 2 and its test have in common. */
+
 import { connect } from '../../../src/client/index.ts';
 import { NEVER_EXPIRES } from '../../../src/protocols/mqtt/packets.ts';
 import { startCluster } from '../../../src/testing/cluster.ts';
 import { basic } from '../http.ts';
 import { type ConnectOptions, persistent, Wire } from '../mqtt-wire.ts';
+import { freePort } from '../node.ts';
 
 export const FORMAT_2_ARCHIVE = 'format-2';
 export const ADMIN = { user: 'admin', password: 'recorded-admin-password' };
@@ -18,6 +20,9 @@ export async function startOneNodeCluster(data?: string) {
     nodes: 1,
     settings: {
       ...(data === undefined ? { 'admin.password': ADMIN.password } : { data }),
+      // Outside the range of the recorded addresses, which the nodes of other recordings with this name still dial.
+      'cluster.port': await freePort(),
+      shards: 1,
       'cluster.name': 'recorded',
       // With the default, a busy machine can take the node out of service, which closes its connections.
       'cluster.failureTimeoutMs': 20_000,

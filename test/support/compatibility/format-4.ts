@@ -1,7 +1,9 @@
 /** What the recording of data format 4 and its test have in common. */
+
 import { join } from 'node:path';
 import { connect } from '../../../src/client/index.ts';
 import { startCluster } from '../../../src/testing/cluster.ts';
+import { freePort } from '../node.ts';
 
 export const FORMAT_4_ARCHIVE = 'format-4';
 /** The longest window that a node allows. */
@@ -15,6 +17,9 @@ export async function startRecorded(data?: string) {
     nodes: 1,
     settings: {
       ...(data !== undefined && { data }),
+      // Outside the range of the recorded addresses, which the nodes of other recordings with this name still dial.
+      'cluster.port': await freePort(),
+      shards: 1,
       'cluster.name': 'recorded',
       // With the default, a busy machine can take the node out of service, which closes its connections.
       'cluster.failureTimeoutMs': 20_000,
