@@ -5,7 +5,6 @@ import { NEVER_EXPIRES } from '../../../src/protocols/mqtt/packets.ts';
 import { startCluster } from '../../../src/testing/cluster.ts';
 import { basic } from '../http.ts';
 import { type ConnectOptions, persistent, Wire } from '../mqtt-wire.ts';
-import { freePort } from '../node.ts';
 
 export const FORMAT_2_ARCHIVE = 'format-2';
 export const ADMIN = { user: 'admin', password: 'recorded-admin-password' };
@@ -20,9 +19,8 @@ export async function startOneNodeCluster(data?: string) {
     nodes: 1,
     settings: {
       ...(data === undefined ? { 'admin.password': ADMIN.password } : { data }),
-      // Outside the range of the recorded addresses, which the nodes of other recordings with this name still dial.
-      'cluster.port': await freePort(),
-      shards: 1,
+      // The node dials its recorded address. Another test's node there would stop as a second cluster if it had the same token.
+      'cluster.token': crypto.randomUUID(),
       'cluster.name': 'recorded',
       // With the default, a busy machine can take the node out of service, which closes its connections.
       'cluster.failureTimeoutMs': 20_000,

@@ -3,7 +3,6 @@
 import { join } from 'node:path';
 import { connect } from '../../../src/client/index.ts';
 import { startCluster } from '../../../src/testing/cluster.ts';
-import { freePort } from '../node.ts';
 
 export const FORMAT_4_ARCHIVE = 'format-4';
 /** The longest window that a node allows. */
@@ -17,9 +16,8 @@ export async function startRecorded(data?: string) {
     nodes: 1,
     settings: {
       ...(data !== undefined && { data }),
-      // Outside the range of the recorded addresses, which the nodes of other recordings with this name still dial.
-      'cluster.port': await freePort(),
-      shards: 1,
+      // The node dials its recorded address. Another test's node there would stop as a second cluster if it had the same token.
+      'cluster.token': crypto.randomUUID(),
       'cluster.name': 'recorded',
       // With the default, a busy machine can take the node out of service, which closes its connections.
       'cluster.failureTimeoutMs': 20_000,
