@@ -226,6 +226,11 @@ test.serial('a cluster runs jobs during its upgrade, and has the new features af
   const [atNew, atOld] = [cluster.node(1).server, cluster.node(3).server];
   const clients = [await open(t, 'new', atNew), await open(t, 'new', atOld)] as const;
   const olds = [await open(t, 'old', atOld), await open(t, 'old', atNew)] as const;
+  // Leaderships return to a node 30 s after its start, and the old client's `unschedule` fails during such a move.
+  await until('the preferred leaders', () => clients[0].admin().describeCluster(), {
+    accept: ({ groups }) => groups.every(({ leader, replicas }) => leader === replicas[0]),
+    timeoutMs: 120_000,
+  });
   // The queues have different coordinators, so that some run on each release.
   const names = idsOf('mixed', 6);
   await Promise.all(
