@@ -20,10 +20,9 @@ test('a node names the memory that its state needs, with or without a note of it
     const offsets = new Set<number>();
     try {
       await client.admin().createTopic('wide', { partitions: PARTITIONS, ifNotExists: true });
-      for (let first = 0; first < PARTITIONS; first += 500) {
-        const messages = Array.from({ length: 500 }, (_, at) => ({ topic: 'wide', partition: first + at, value: 'x' }));
-        for (const { offset } of await producer.sendBatch(messages, { signal })) offsets.add(offset);
-      }
+      // One batch keeps all partitions in use at once. An idle partition would free its memory.
+      const messages = Array.from({ length: PARTITIONS }, (_, partition) => ({ topic: 'wide', partition, value: 'x' }));
+      for (const { offset } of await producer.sendBatch(messages, { signal })) offsets.add(offset);
     } finally {
       await client.close({ signal });
     }
