@@ -27,5 +27,9 @@ test('a recorded folder reveals a lost partition, and keeps its throttles and se
     code: 0,
   });
   t.deepEqual(await readTexts(client, 'orders', 2), ['kept', 'set aside']);
-  t.deepEqual(cluster.node.log.match(/"partition":\d+(?=.*has lost stored records)/g), ['"partition":65']);
+  // An empty replica stops while it is unused, and reports the loss again each time that it is opened.
+  t.deepEqual(
+    [...new Set(cluster.node.log.match(/"partition":\d+(?=.*has lost stored records)/g))],
+    ['"partition":65'],
+  );
 });
