@@ -13,20 +13,25 @@ needs('postgres').serial('a restored broker stores each staged batch and each wa
   const [lost, target] = [await start(t), await folderFor(t)];
   const backup = async ({ native }: typeof lost.node, ...args: string[]) =>
     t.like(await callboard(['backup', ...args, target], { server: `${native.host}:${native.port}` }), { code: 0 });
-  await lost.db.query(`CREATE FUNCTION stay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
-    CREATE TRIGGER stay BEFORE DELETE ON callboard_outbox_batches FOR EACH ROW EXECUTE FUNCTION stay()`);
+  // Copies of the staged batches are put back later, as if the relay had failed before it could delete them.
+  await lost.db.query(`CREATE TABLE copies AS TABLE callboard_outbox_batches;
+    CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO copies SELECT OLD.*; RETURN OLD; END';
+    CREATE TRIGGER keep BEFORE DELETE ON callboard_outbox_batches FOR EACH ROW EXECUTE FUNCTION keep()`);
   await lost.put('saved');
   await read(lost.client, 'shop.a', 1);
   await backup(lost.node, 'create', '--to');
   await lost.put('staged');
   await read(lost.client, 'shop.a', 2);
+  await lost.drained();
   await lost.admin.pauseConnector('box');
+  const putBack = 'INSERT INTO callboard_outbox_batches OVERRIDING SYSTEM VALUE TABLE copies';
+  t.is((await lost.db.query(putBack)).rowCount, 2);
   await lost.put('waiting');
   const restored = await startConnectors(t, { box: definitionOf() });
   await backup(restored.node, 'restore', '--from');
   const others = ['0', '1', '2'];
   for (const value of others) await restored.producer.send({ topic: 'shop.a', value });
-  await lost.db.query('DROP TRIGGER stay ON callboard_outbox_batches; DELETE FROM callboard_outbox_owner');
+  await lost.db.query('DELETE FROM callboard_outbox_owner');
   await lost.drained();
   t.deepEqual(texts(await restored.readAll('shop.a')), ['saved', ...others, 'staged', 'waiting']);
 });
