@@ -1,5 +1,5 @@
 /** The watchdog must distinguish a hung worker from one that was blocked together with the main thread. */
-import { setTimeout as pause } from 'node:timers/promises';
+import { mock } from 'node:test';
 import test from 'ava';
 import type { ShardControl } from '../../../../runtime/threads/shard-host.ts';
 import { startWatchdog } from '../../../../runtime/threads/thread.ts';
@@ -7,35 +7,31 @@ import { startWatchdog } from '../../../../runtime/threads/thread.ts';
 const CHECK_MS = 100;
 
 test('a worker that resumes together with the main thread is not terminated', async (t) => {
-  let respond = (): void => {};
-  let over = (_: Error): void => {};
-  let ends = 0;
-  const ping = (): Promise<void> =>
-    new Promise((resolve) => {
-      respond = resolve;
-    });
-  const ended = new Promise<Error>((resolve) => {
-    over = resolve;
+  let [now, warnings, ends] = [0, 0, 0];
+  mock.method(performance, 'now', () => now);
+  mock.timers.enable({ apis: ['setInterval'] });
+  t.teardown(() => mock.reset());
+  const check = (times: number, pauseMs = CHECK_MS): void => {
+    for (let count = 0; count < times; count++) {
+      now += pauseMs;
+      mock.timers.tick(CHECK_MS);
+    }
+  };
+  const answer = Promise.withResolvers<void>();
+  const answers = [answer.promise];
+  const control = { ping: () => answers.pop() ?? new Promise(() => {}) } as ShardControl;
+  startWatchdog({ control, ended: new Promise(() => {}), end: async () => void ends++ }, 6 * CHECK_MS, () => {
+    warnings++;
+    now += 5 * CHECK_MS;
   });
-  const end = async (): Promise<void> => void ends++;
-  const warned = new Promise<void>((resolve) => {
-    startWatchdog({ control: { ping } as ShardControl, ended, end }, 6 * CHECK_MS, () => {
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5 * CHECK_MS);
-      resolve();
-    });
-  });
-  // The watchdog's timer does not keep the process alive.
-  const open = setInterval(() => {}, CHECK_MS);
-  t.teardown(() => {
-    clearInterval(open);
-    over(new Error('ended'));
-  });
-  await warned;
-  await new Promise(setImmediate);
-  await pause(CHECK_MS / 5);
-  respond();
-  await pause(CHECK_MS / 5);
+  check(6);
+  t.is(warnings, 1);
+  // The warning has blocked the main thread, so the next check is due at once.
+  check(1, 0);
+  answer.resolve();
+  await answer.promise;
+  check(6);
   t.is(ends, 0);
-  await pause(20 * CHECK_MS);
-  t.true(ends > 0, 'it is terminated once it stops responding');
+  check(1);
+  t.is(ends, 1, 'it is terminated once it stops responding');
 });
