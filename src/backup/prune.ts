@@ -36,6 +36,7 @@ export async function pruneBackups(target: Target, job: LocalJob, options: Prune
   for (const id of abandoned) if (options.dryRun || (await target.abandon(id))) removed.push(id);
   if (!options.dryRun) for (const id of expired) await target.remove(id);
   const { freedBytes, obstacle } = await collect(target, job, options.dryRun ? removed : null);
+  if (!options.dryRun && obstacle?.state !== 'unfinished') await target.deleteTemporaries();
   if (obstacle?.state === 'damaged')
     notes.push(`no space is freed while the damaged backup ${obstacle.id} is among the newest`);
   else if (obstacle !== undefined)

@@ -79,7 +79,7 @@ export async function openTarget(location: string, options: TargetOptions): Prom
     throw new ConfigError(error.problems.map(({ where, message }) => ({ where: renamed(where), key: '', message })));
   }
   const url = isUrl ? location : pathToFileURL(resolve(location)).href;
-  const store = await openStore({ ...settings, 'remote.url': url }, closed, 'owner', false, retryMs);
+  const store = await openStore({ ...settings, 'remote.url': url }, closed, 'owner', retryMs);
   return new Target(explaining(store, location), key === undefined ? PLAIN : cipherOf(key));
 }
 
@@ -98,6 +98,8 @@ function explaining(store: ObjectStore, location: string): ObjectStore {
     list: (folder) => store.list(folder).catch(explain('list', folder)),
     entries: (folder) => store.entries(folder).catch(explain('list', folder)),
     delete: (key) => store.delete(key).catch(explain('delete', key)),
+    deleteTemporaries: async (folder, isAbandoned) =>
+      store.deleteTemporaries?.(folder, isAbandoned).catch(explain('clean up', folder)),
     ...(inspect && { inspect: (key, isEmpty) => inspect(key, isEmpty).catch(explain('read', key)) }),
   };
 }
@@ -240,6 +242,13 @@ export class Target {
 
   deleteObject(name: string): Promise<void> {
     return this.#store.delete(`${OBJECTS}/${name}`);
+  }
+
+  /** Deletes what interrupted uploads have left. A backup that has started meanwhile repeats its current uploads. */
+  async deleteTemporaries(): Promise<void> {
+    const suffixes = [MANIFEST, STARTED, FINISHED, CONDEMNED];
+    await this.#store.deleteTemporaries?.(OBJECTS, (name) => OBJECT_NAME.test(name));
+    await this.#store.deleteTemporaries?.(MANIFESTS, (name) => suffixes.some((suffix) => name.endsWith(suffix)));
   }
 
   // ---- lists of condemned objects

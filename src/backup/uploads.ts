@@ -133,8 +133,8 @@ export class Uploads {
   }
 
   /**
-   * Other backups may need an intact object, and not every store writes atomically. So it is overwritten only to renew
-   * its lifetime, which only S3 limits. Returns false for an unreadable object, because that may be intact too.
+   * Other backups may need an intact object, so it is overwritten only to renew its lifetime, which only S3 limits.
+   * Returns false for an unreadable object, because that may be intact too.
    */
   async #upload(object: ObjectRef, bytes: Uint8Array): Promise<boolean> {
     const name = nameOf(object);

@@ -2,14 +2,40 @@
 import { GIB, MIB } from '../model/limits.ts';
 import { bytes, oneOf, optionalText, type Parser, type SettingsOf, setting, text, time } from './parsers.ts';
 
+export interface HdfsUrl {
+  readonly scheme: string;
+  /** The name nodes, as `host:port`. */
+  readonly hosts: readonly string[];
+  /** Percent-encoded, without a final slash. */
+  readonly path: string;
+}
+
+/** Parses `webhdfs://host:port,host:port/path`. Only a single name node may omit its port. */
+export function parseHdfsUrl(text: string): HdfsUrl | undefined {
+  const [, scheme, list = '', rest = ''] = /^(s?webhdfs):\/\/([^/]+)(.*)$/s.exec(text) ?? [];
+  const hosts = list.split(',').map((host) => host.trim());
+  const isHost = (host: string): boolean =>
+    URL.canParse(`http://${host}`) && !host.includes('\\') && (hosts.length === 1 || /:\d+$/.test(host));
+  // A list of whole URLs would otherwise pass as one URL with a long path.
+  if (scheme === undefined || !hosts.every(isHost) || rest.includes('://')) return undefined;
+  const path = new URL(`http://host${rest}`).pathname.replace(/\/+(?=\/|$)/g, '');
+  try {
+    decodeURIComponent(path);
+  } catch {
+    return undefined;
+  }
+  return { scheme, hosts, path };
+}
+
 /** Credentials and queries are rejected, because URLs appear in logs. */
-const url = (allowed: string, pattern: RegExp): Parser<string> => ({
+const url = (allowed: string, isValid: (given: string) => boolean): Parser<string> => ({
   allowed: `${allowed}, or empty`,
   parse: (given) =>
-    given === '' || (typeof given === 'string' && pattern.test(given) && !/[@?#]/.test(given) && URL.canParse(given))
-      ? given
-      : undefined,
+    given === '' || (typeof given === 'string' && !/[@?#]/.test(given) && isValid(given)) ? given : undefined,
 });
+
+export const STORE_URLS =
+  's3://bucket/prefix, file:///path, or webhdfs://host:port[,host:port]/path (swebhdfs for TLS)';
 
 const secret = (description: string) => ({ ...setting(description, optionalText, ''), secret: true });
 
@@ -17,14 +43,14 @@ export const remoteRules = {
   'remote.url': setting(
     'Object store for tiered topics, the remote engine and the archive. The same on every node.',
     url(
-      's3://bucket/prefix, webhdfs://host:port/path, swebhdfs://host:port/path, file:///path',
-      /^(s3:|s?webhdfs:)\/\/[^/]|^file:\/\/\//,
+      STORE_URLS,
+      (given) => parseHdfsUrl(given) !== undefined || (/^s3:\/\/[^/]|^file:\/\/\//.test(given) && URL.canParse(given)),
     ),
     '',
   ),
   'remote.endpoint': setting(
     'Address of an S3-compatible server; empty uses AWS.',
-    url('an http or https URL', /^https?:\/\//),
+    url('an http or https URL', (given) => /^https?:\/\//.test(given) && URL.canParse(given)),
     '',
   ),
   'remote.addressing': setting(

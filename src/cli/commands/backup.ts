@@ -24,7 +24,7 @@ import { parseCount, parseDuration } from '../parse.ts';
 const CONNECT_MS = 5_000;
 /** Interval between progress lines if standard error is not a terminal. */
 const REPORT_MS = 5_000;
-const TARGET = 'a folder, s3://bucket/prefix or webhdfs://host:port/path';
+const TARGET = 'a folder, s3://bucket/prefix or webhdfs://host:port[,host:port]/path';
 const CREDENTIALS = `
 Credentials for S3 come from CALLBOARD_REMOTE_ACCESS_KEY and CALLBOARD_REMOTE_SECRET_KEY, or else from the AWS SDK's defaults.`;
 

@@ -38,6 +38,8 @@ const ORPHAN_ROUNDS = 120;
 const OBSOLETE_MAX = 100_000;
 /** How long a starting node waits for the store's verdict on its settings. */
 const PROBE_WAIT_MS = 3_000;
+/** An older upload of a test object was interrupted. */
+const PROBE_MS_MAX = 600_000;
 
 function faultOf(error: unknown): Fault {
   const isCorrupt = error instanceof StoreError && error.kind === 'corrupt';
@@ -46,12 +48,13 @@ function faultOf(error: unknown): Fault {
 
 /** Tries every operation. */
 async function probe(store: ObjectStore, logger: AdminHost['logger']): Promise<void> {
-  const key = `probe/${randomUUID()}`;
+  const key = `probe/${Date.now()}-${randomUUID()}`;
   await putVerified(store, key, Buffer.from(key));
   if (Number.isFinite((await store.inspect?.(key, false))?.expiresAt))
     logger.warn({}, 'a lifecycle rule expires the objects at remote.url, which destroys tiered and archived records');
   await store.list('probe');
   await store.delete(key);
+  await store.deleteTemporaries?.('probe', (name) => Number.parseInt(name, 10) < Date.now() - PROBE_MS_MAX);
 }
 
 /** A store that is down or slow must not keep the node from serving its local data, so its probe ends in the background. */
@@ -204,6 +207,7 @@ export class RemoteService {
     const emptied = { ...head, root: null };
     const version = await this.#writeHead(head, JSON.stringify(emptied));
     await mapConcurrently(await this.#store.list(head.folder), (name) => this.#store.delete(`${head.folder}/${name}`));
+    await this.#store.deleteTemporaries?.(head.folder, () => true);
     await this.#store.delete(head.folder);
     await this.#writeHead({ ...emptied, version }, null);
   }

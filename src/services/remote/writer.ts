@@ -71,9 +71,11 @@ export class RemoteWriter {
     const { pages } = await this.#reader.index(head, head.root);
     const live = new Set([head.root, ...pages.map(({ name }) => name)]);
     for await (const { name } of this.#reader.objects(head, () => true)) live.add(name);
+    const isDecided = (name: string): boolean =>
+      Number(/^(\d+)-\w{16}\.(data|index)$/.exec(name)?.[1]) <= head.sequence;
     for (const name of await this.#store.list(head.folder))
-      if (Number(/^(\d+)-\w{16}\.(data|index)$/.exec(name)?.[1]) <= head.sequence && !live.has(name))
-        await this.#store.delete(`${head.folder}/${name}`);
+      if (isDecided(name) && !live.has(name)) await this.#store.delete(`${head.folder}/${name}`);
+    await this.#store.deleteTemporaries?.(head.folder, isDecided);
   }
 
   /** Commits the changes that do not depend on the store. The first commit records the folder before it is used. */

@@ -80,6 +80,7 @@ test.serial('an upload or download that takes longer than the timeout succeeds w
     let transfers = 0;
     const listener: RequestListener = async (request, response) => {
       if (request.url?.includes('op=CREATE')) return void response.writeHead(307, { location: '/data' }).end();
+      if (request.url?.includes('op=RENAME')) return void response.end();
       transfers++;
       let bytes = 0;
       for await (const { length } of request) {

@@ -43,11 +43,12 @@ class World {
         }
         this.#step(() => this.objects.set(key, bytes));
       },
-      get: async (key: string, [position = 0] = []) => {
+      get: async (key: string, [position = 0, length = 0] = []) => {
         if (!this.objects.has(key)) throw new StoreError('missing', key);
         if (this.archived.has(key)) throw new StoreError('archived', key);
-        return Buffer.from(this.objects.get(key)?.subarray(position, position + 1) ?? []);
+        return Buffer.from(this.objects.get(key)?.subarray(position, position + length) ?? []);
       },
+      delete: async (key: string) => void this.objects.delete(key),
     };
     const host = { store, name: 'lake', format: 'jsonl', intervalMs, windowBytes: 1e9, now: () => this.#now++ };
     const partition = {
@@ -65,7 +66,7 @@ class World {
     const checkpoint = async (offset: number, state?: unknown) =>
       this.#step(() => (this.committed = { offset, state }));
     const at = (next: number) => ({ next: Math.min(next, records.length), checkpoint }) as WriteContext;
-    await writer.findStored();
+    await writer.recover();
     for (let from = partition.offset; from < records.length; from += batch)
       await writer.write(records.slice(from, from + batch), at(from + batch));
     this.#now += intervalMs;
@@ -122,6 +123,25 @@ test('a planned file that the store has archived meanwhile counts as written', a
   for (const key of world.objects.keys()) world.archived.add(key);
   await world.run(records, Number.POSITIVE_INFINITY, 1, 5);
   t.deepEqual([world.objects.size, world.committed.offset], [1, 1]);
+});
+
+test('a partial file is deleted if retention or a reset skips its records', async (t) => {
+  const records = [recordOf(0, 0), recordOf(1, 1), recordOf(2, 1)];
+  // The first offset is inside the planned window, and the second is after it.
+  for (const offset of [1, 2]) {
+    const world = new World();
+    await t.throwsAsync(world.run(records, 2, 2, 0), { message: 'crash' });
+    t.like([...world.objects.values()], [{ length: 5 }]);
+    world.committed.offset = offset;
+    await world.run(records, Number.POSITIVE_INFINITY, 2, 0);
+    const lines = String(Buffer.concat([...world.objects.values()]))
+      .trim()
+      .split('\n');
+    t.deepEqual(
+      lines.map((line) => JSON.parse(line).offset),
+      [0, 1, 2].slice(offset),
+    );
+  }
 });
 
 test("neither a record's time nor a dead letter's topic leads outside the prefix", async (t) => {

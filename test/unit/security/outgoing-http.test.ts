@@ -210,6 +210,11 @@ const REFUSED: [option: string, use: () => unknown, error: RegExp][] = [
     /delegation token/,
   ],
   [
+    "the node's token for a further name node",
+    () => checked(filesSink, { url: 'swebhdfs://127.0.0.1:1,a.test:1/lake' }, HDFS),
+    /delegation token/,
+  ],
+  [
     "the node's token without its TLS",
     () => checked(filesSink, { url: 'webhdfs://127.0.0.1:1/lake' }, HDFS),
     /delegation token/,
@@ -283,7 +288,7 @@ test.serial(
       const settings = settingsOf({ ...KEYS, 'remote.url': 's3://bucket', 'remote.endpoint': url });
       const closing = new AbortController();
       t.teardown(() => closing.abort());
-      await (await openStore(settings, closing.signal, 'owner', false, 3_600_000)).put('a/b', Buffer.from('x'));
+      await (await openStore(settings, closing.signal, 'owner', 3_600_000)).put('a/b', Buffer.from('x'));
     };
     await t.throwsAsync(putTo(await recorder(t, identity)), { message: /^(?!.*--use-system-ca).*certificate/ });
     await t.throwsAsync(putTo(await recorder(t)), { message: /status 400 and no S3 error/ });

@@ -1,9 +1,10 @@
 /** An object store in a local or mounted folder. */
-import { type FileHandle, mkdir, open, readdir, rename, rmdir, stat, unlink } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { type FileHandle, link, mkdir, open, readdir, rename, rmdir, stat, unlink } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { syncFile } from '../../../client/sync-file.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, type StoreEntry, StoreError } from './store.ts';
+import { type FileSystem, storeOn } from './temporaries.ts';
 
 /** Who may read the objects. `group` is as in the data folder. */
 export type Readers = 'group' | 'owner';
@@ -35,30 +36,39 @@ async function readFully(file: FileHandle, position: number, into: Buffer): Prom
   return into.subarray(0, filled);
 }
 
-async function writeDurably(path: string, bytes: Uint8Array, readers: Readers, isAtomic: boolean): Promise<void> {
+async function publish(temporary: string, path: string): Promise<void> {
+  await rename(temporary, path).catch((error: NodeJS.ErrnoException) => {
+    // Without its code, the error counts as temporary.
+    if (error.code === 'ENOENT') throw new Error(`${temporary} was deleted during the upload`);
+    // A folder that forbids deletion, as a backup's target may, also forbids renaming.
+    return link(temporary, path).catch(() => Promise.reject(error));
+  });
+}
+
+async function writeDurably(temporary: string, path: string, bytes: Uint8Array, readers: Readers): Promise<void> {
   const modes = MODES[readers];
   const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: modes.folder })) ?? path;
   const write = async (file: FileHandle): Promise<void> => {
     await file.writeFile(bytes);
     await syncFile(file);
   };
-  const written = isAtomic ? join(dirname(path), `.${basename(path)}.tmp`) : path;
-  await withFile(written, 'w', write, modes.file);
-  if (isAtomic) await rename(written, path);
+  await withFile(temporary, 'w', write, modes.file);
+  await publish(temporary, path);
   // Windows cannot fsync a directory.
   if (process.platform === 'win32') return;
   for (let entry = path; entry.length >= firstCreated.length; entry = dirname(entry))
     await withFile(dirname(entry), 'r', syncFile);
 }
 
-export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'group', isAtomic = false): ObjectStore {
+export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'group'): ObjectStore {
   const root = fileURLToPath(url);
   const at = <T>(key: string, run: (path: string) => Promise<T>): Promise<T> =>
     attempt(() => run(join(root, key)).catch(translate));
   const list: ObjectStore['list'] = async (folder) =>
     (await at(folder, (path) => readdir(path)).catch(nullIfMissing)) ?? [];
-  return {
-    put: (key, bytes) => at(key, (path) => writeDurably(path, bytes, readers, isAtomic)),
+  const files: FileSystem = {
+    writeOnce: (temporary, key, bytes) =>
+      writeDurably(join(root, temporary), join(root, key), bytes, readers).catch(translate),
     get: (key, range, into) =>
       at(key, (path) =>
         withFile(path, 'r', async (file) => {
@@ -75,10 +85,13 @@ export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'grou
       }
       return entries;
     },
-    async delete(key) {
-      await at(key, async (path) => ((await stat(path)).isDirectory() ? rmdir(path) : unlink(path))).catch(
-        nullIfMissing,
-      );
+    async deleteOnce(key) {
+      const path = join(root, key);
+      await stat(path)
+        .then((found) => (found.isDirectory() ? rmdir(path) : unlink(path)))
+        .catch(translate)
+        .catch(nullIfMissing);
     },
   };
+  return storeOn(files, attempt);
 }

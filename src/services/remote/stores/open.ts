@@ -1,6 +1,6 @@
 /** Loads the adapter for `remote.url`, and gives it the retry policy. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RemoteSettings } from '../../../settings/remote.ts';
+import { parseHdfsUrl, type RemoteSettings } from '../../../settings/remote.ts';
 import type { Readers } from './folder.ts';
 import { type Attempt, type ObjectStore, StoreError } from './store.ts';
 
@@ -31,19 +31,18 @@ function retrying(retryMs: number, closed: AbortSignal): Attempt {
 /**
  * @param closed cancels all requests and closes the connections.
  * @param readers decides the file modes in a folder.
- * @param isAtomic a file in a folder gets its name only once it is complete.
  * @param retryMs how long a request is retried. A node needs none, because it repeats its work later.
  */
 export async function openStore(
   settings: RemoteSettings,
   closed: AbortSignal,
   readers?: Readers,
-  isAtomic = false,
   retryMs = 0,
 ): Promise<ObjectStore> {
-  const url = new URL(settings['remote.url']);
   const attempt = retrying(retryMs, closed);
-  if (url.protocol === 'file:') return (await import('./folder.ts')).folderStore(url, attempt, readers, isAtomic);
+  const hdfs = parseHdfsUrl(settings['remote.url']);
+  if (hdfs !== undefined) return (await import('./webhdfs.ts')).webHdfsStore(hdfs, settings, attempt, closed);
+  const url = new URL(settings['remote.url']);
   if (url.protocol === 's3:') return (await import('./s3.ts')).s3Store(url, settings, attempt, closed);
-  return (await import('./webhdfs.ts')).webHdfsStore(url, settings, attempt, closed);
+  return (await import('./folder.ts')).folderStore(url, attempt, readers);
 }

@@ -21,7 +21,7 @@ export interface Lifetime {
 }
 
 export interface ObjectStore {
-  /** Resolves once the object is durable. A failed call may leave all or part of it behind. */
+  /** Resolves once the object is durable. Readers never see a part of it, even if the call fails or is killed. */
   put(key: string, bytes: Uint8Array): Promise<void>;
   /**
    * The result is shorter than the range if the object ends inside it.
@@ -35,6 +35,12 @@ export interface ObjectStore {
   entries(folder: string): Promise<StoreEntry[]>;
   /** Deletes an object or an empty folder. Succeeds if it does not exist. */
   delete(key: string): Promise<void>;
+  /**
+   * Deletes the temporary files that interrupted uploads have left in a folder, and that listings do not show. An upload
+   * that is in fact still running starts over. S3 has no such files.
+   * @param isAbandoned gets the name of the object that was being uploaded.
+   */
+  deleteTemporaries?(folder: string, isAbandoned: (name: string) => boolean): Promise<void>;
   /**
    * Fails if `get` would, but transfers at most a byte. Only S3 has it, which has lifecycle rules, and which itself
    * checks and repairs the bytes that it stores.

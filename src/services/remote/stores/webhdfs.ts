@@ -4,8 +4,10 @@ import { readFile } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { HttpClient } from '../../../client/http/http-client.ts';
 import { decodeStrictly } from '../../../model/text-file.ts';
-import type { RemoteSettings } from '../../../settings/remote.ts';
+import type { HdfsUrl, RemoteSettings } from '../../../settings/remote.ts';
+import { NameNodes } from './name-nodes.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, readBody, type StoreEntry, StoreError } from './store.ts';
+import { type FileSystem, storeOn } from './temporaries.ts';
 
 const REDIRECTS_MAX = 5;
 const ERROR_BYTES_MAX = 2_000;
@@ -17,17 +19,32 @@ interface Listing {
   readonly remainingEntries: number;
 }
 
+interface Transfer {
+  readonly into?: Buffer | undefined;
+  /** Goes only to the address of a redirect, because the name node takes no data. */
+  readonly upload?: Uint8Array;
+  readonly signal?: AbortSignal;
+}
+
+/** A 404 from Hadoop itself, and not from some other web server. */
+class FileNotFound extends StoreError {}
+
 async function bodyOf(response: IncomingMessage, into?: Buffer): Promise<Buffer> {
   const { statusCode: status = 0 } = response;
   if (status < 300) return readBody(response, into);
   const text = String(await readBody(response, Buffer.alloc(ERROR_BYTES_MAX)));
   const message = `HTTP ${status}: ${/"message"\s*:\s*"([^"]{0,200})/.exec(text)?.[1] ?? response.statusMessage}`;
+  if (status === 404 && /FileNotFoundException/.test(text)) throw new FileNotFound('missing', message);
+  // A standby name node cannot check a token, and may wrap its refusal in a SecurityException or an InvalidToken.
+  if (/StandbyException|RetriableException/.test(text)) throw new StoreError('unavailable', message);
+  // The file ends before the range begins, which S3 reports with status 416.
+  if (/Offset=\d+ out of the range|Cannot seek after EOF/.test(text)) throw new StoreError('corrupt', message);
   if (/InvalidToken/.test(text))
     throw new StoreError(
       'rejected',
       `${message}; the delegation token has ended, so put a new one in remote.tokenFile`,
     );
-  // Every IOException has status 403, including those for safe mode and a standby name node.
+  // Every IOException has status 403, including the one for safe mode.
   if (status === 403 && !/AccessControl|Security|Authoriz/.test(text)) throw new StoreError('unavailable', message);
   throw StoreError.ofStatus(status, message);
 }
@@ -52,41 +69,90 @@ async function loginOf(settings: RemoteSettings): Promise<Record<string, string>
   return { delegation: text.trim() };
 }
 
-export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attempt, closed: AbortSignal): ObjectStore {
-  const root = `${url.protocol === 'swebhdfs:' ? 'https' : 'http'}://${url.host}/webhdfs/v1${url.pathname.replace(/\/$/, '')}`;
-  const http = new HttpClient();
-  closed.addEventListener('abort', () => http.close(closed.reason));
-  const idleMs = settings['remote.timeoutMs'];
-  /** @param upload goes only to the address of a redirect, because the name node takes no data. */
-  const send = (method: string, key: string, query: object, into?: Buffer, upload?: Uint8Array): Promise<Buffer> =>
-    attempt(async () => {
-      const path = key.replace(/[%?#\\]/g, encodeURIComponent);
-      let address = new URL(`${root}/${path}?${new URLSearchParams({ ...query, ...(await loginOf(settings)) })}`);
-      for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
-        const data = redirects > 0 &&
-          upload && { body: upload, headers: { 'content-type': 'application/octet-stream' } };
-        const response = await http.send(address, { method, idleMs, ...data });
-        const next = redirectOf(response, address);
-        if (next === null) {
-          const body = await bodyOf(response, into);
-          if (upload === undefined || data) return body;
-          throw new StoreError('rejected', `${url.host} is not a WebHDFS server: it sent no redirect`);
-        }
-        await readBody(response, Buffer.alloc(0));
-        if (next.protocol !== 'https:' && next.protocol !== address.protocol)
-          throw new StoreError(
-            'rejected',
-            `${address.host} redirects to ${next.protocol}//${next.host}, which has no TLS`,
-          );
-        address = next;
+/** Each call makes one attempt, on the active name node. */
+class WebHdfsClient {
+  readonly #url: HdfsUrl;
+  readonly #settings: RemoteSettings;
+  readonly #http = new HttpClient();
+  readonly #nameNodes: NameNodes;
+
+  constructor(url: HdfsUrl, settings: RemoteSettings, closed: AbortSignal) {
+    this.#url = url;
+    this.#settings = settings;
+    this.#nameNodes = new NameNodes(url.hosts, (host, signal) => this.#probe(host, signal));
+    closed.addEventListener('abort', () => this.#http.close(closed.reason));
+  }
+
+  send(method: string, key: string, query: object, transfer: Transfer = {}): Promise<Buffer> {
+    return this.#nameNodes.run((host) => this.#sendTo(host, method, key, query, transfer));
+  }
+
+  async delete(key: string): Promise<void> {
+    await this.send('DELETE', key, { op: 'DELETE' }).catch(nullIfMissing);
+  }
+
+  /** Replaces the destination if it exists. */
+  async rename(from: string, to: string): Promise<void> {
+    const destination = `${decodeURIComponent(this.#url.path)}/${to}`;
+    const query = { op: 'RENAME', destination, renameoptions: 'OVERWRITE' };
+    const tryRename = async () => !/"boolean"\s*:\s*false/.test(String(await this.send('PUT', from, query)));
+    if (await tryRename()) return;
+    // An HttpFS gateway ignores `renameoptions`. It answers false if the source is missing or the destination exists.
+    await this.send('GET', from, { op: 'GETFILESTATUS' });
+    await this.delete(to);
+    if (!(await tryRename())) throw new StoreError('unavailable', `HDFS did not rename ${from} to ${to}`);
+  }
+
+  /** A standby name node refuses to say whether a folder exists. */
+  async #probe(host: string, signal: AbortSignal): Promise<void> {
+    try {
+      const body = await this.#sendTo(host, 'GET', '', { op: 'GETFILESTATUS' }, { signal });
+      if (!body.includes('"FileStatus"')) throw new Error('it is not a WebHDFS server');
+    } catch (error) {
+      if (!(error instanceof FileNotFound)) throw error;
+    }
+  }
+
+  async #sendTo(host: string, method: string, key: string, query: object, transfer: Transfer): Promise<Buffer> {
+    const { into, upload, signal } = transfer;
+    const root = `${this.#url.scheme === 'swebhdfs' ? 'https' : 'http'}://${host}/webhdfs/v1${this.#url.path}`;
+    const path = key.replace(/[%?#\\]/g, encodeURIComponent);
+    const idleMs = this.#settings['remote.timeoutMs'];
+    let address = new URL(`${root}/${path}?${new URLSearchParams({ ...query, ...(await loginOf(this.#settings)) })}`);
+    for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
+      const data = redirects > 0 && upload && { body: upload, headers: { 'content-type': 'application/octet-stream' } };
+      const response = await this.#http.send(address, { method, idleMs, signal, ...data });
+      const next = redirectOf(response, address);
+      if (next === null) {
+        const body = await bodyOf(response, into);
+        if (upload === undefined || data) return body;
+        throw new StoreError('rejected', `${host} is not a WebHDFS server: it sent no redirect`);
       }
-      throw new StoreError('rejected', `${url.host} redirects more than ${REDIRECTS_MAX} times`);
-    });
+      await readBody(response, Buffer.alloc(0));
+      if (next.protocol !== 'https:' && next.protocol !== address.protocol)
+        throw new StoreError(
+          'rejected',
+          `${address.host} redirects to ${next.protocol}//${next.host}, which has no TLS`,
+        );
+      address = next;
+    }
+    throw new StoreError('rejected', `${host} redirects more than ${REDIRECTS_MAX} times`);
+  }
+}
+
+export function webHdfsStore(
+  url: HdfsUrl,
+  settings: RemoteSettings,
+  attempt: Attempt,
+  closed: AbortSignal,
+): ObjectStore {
+  const client = new WebHdfsClient(url, settings, closed);
+  const read = (key: string, query: object, into?: Buffer) => attempt(() => client.send('GET', key, query, { into }));
   async function entries(folder: string): Promise<StoreEntry[]> {
     const found: StoreEntry[] = [];
     for (;;) {
       const startAfter = found.at(-1)?.name;
-      const body = await send('GET', folder, { op: 'LISTSTATUS_BATCH', ...(startAfter && { startAfter }) }).catch(
+      const body = await read(folder, { op: 'LISTSTATUS_BATCH', ...(startAfter && { startAfter }) }).catch(
         nullIfMissing,
       );
       if (body === null) return found;
@@ -96,16 +162,20 @@ export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attemp
       if (remainingEntries === 0) return found;
     }
   }
-  return {
-    async put(key, bytes) {
-      await send('PUT', key, { op: 'CREATE', overwrite: 'true' }, undefined, bytes);
+  const files: FileSystem = {
+    async writeOnce(temporary, key, upload) {
+      try {
+        await client.send('PUT', temporary, { op: 'CREATE', overwrite: 'true' }, { upload });
+        await client.rename(temporary, key);
+      } catch (error) {
+        throw error instanceof FileNotFound ? new StoreError('unavailable', error.message) : error;
+      }
     },
     get: (key, range, into) =>
-      send('GET', key, { op: 'OPEN', ...(range && { offset: String(range[0]), length: String(range[1]) }) }, into),
+      read(key, { op: 'OPEN', ...(range && { offset: String(range[0]), length: String(range[1]) }) }, into),
     entries,
     list: async (folder) => (await entries(folder)).map(({ name }) => name),
-    async delete(key) {
-      await send('DELETE', key, { op: 'DELETE' }).catch(nullIfMissing);
-    },
+    deleteOnce: (key) => client.delete(key),
   };
+  return storeOn(files, attempt);
 }

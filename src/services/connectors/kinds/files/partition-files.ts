@@ -5,6 +5,7 @@
  * partition cannot store a plan, so at worst it writes one of those files a second time.
  */
 import { randomBytes } from 'node:crypto';
+import { posix } from 'node:path';
 import { FRAME_BYTES, schemaIdOf } from '../../../../model/values/layout.ts';
 import { type ObjectStore, StoreError } from '../../../remote/stores/store.ts';
 import {
@@ -72,6 +73,8 @@ export class PartitionFiles implements PartitionWriter {
   #plan: Plan | undefined;
   /** The planned files that the store has. */
   #stored = new Set<string>();
+  /** The planned files of which the store has only a part. Release 0.4.0 left such files in HDFS. */
+  readonly #partial = new Set<string>();
   #first: number;
   /** In the names of new files, which must not replace older ones if a restored log has reused their offsets. */
   readonly #tag = randomBytes(4).toString('hex');
@@ -93,16 +96,15 @@ export class PartitionFiles implements PartitionWriter {
     return [...this.#files.values()].reduce((sum, { encoder }) => sum + encoder.bytes, 0);
   }
 
-  /** A store whose writes are not atomic may have part of a file. */
-  async findStored(): Promise<void> {
-    for (const [key, size] of this.#plan?.files ?? [])
-      try {
-        if ((await this.#host.store.get(key, [size - 1, 1])).length === 1) this.#stored.add(key);
-      } catch (error) {
-        if (!(error instanceof StoreError && ['missing', 'corrupt', 'archived'].includes(error.kind))) throw error;
-        // Only S3 archives objects, and its writes are atomic.
-        if (error.kind === 'archived') this.#stored.add(key);
-      }
+  /** Finds out which files of the last plan were written, and deletes what their interrupted uploads have left. */
+  async recover(): Promise<void> {
+    for (const [key, size] of (this.#partition.state as Plan | undefined)?.files ?? []) {
+      await this.#host.store.deleteTemporaries?.(posix.dirname(key), (name) => name === posix.basename(key));
+      const state = await this.#stateOf(key, size);
+      if (state === 'whole') this.#stored.add(key);
+      else if (state === 'partial') this.#partial.add(key);
+    }
+    if (this.#plan === undefined) await this.#deletePartial();
   }
 
   async write(records: readonly ConnectorRecord[], context: WriteContext): Promise<void> {
@@ -141,6 +143,29 @@ export class PartitionFiles implements PartitionWriter {
   close(): void {
     this.#files.clear();
     this.#host.closed(this);
+  }
+
+  async #stateOf(key: string, size: number): Promise<'whole' | 'partial' | 'missing'> {
+    try {
+      // Part of an earlier encoding of the same records can be longer than the planned file.
+      return (await this.#host.store.get(key, [size - 1, 2])).length === 1 ? 'whole' : 'partial';
+    } catch (error) {
+      const kind = error instanceof StoreError ? error.kind : undefined;
+      if (kind === 'missing') return 'missing';
+      if (kind === 'corrupt') return 'partial';
+      // Only S3 archives objects, and it never has a part of one.
+      if (kind === 'archived') return 'whole';
+      throw error;
+    }
+  }
+
+  /**
+   * Deletes the partial files that will not be replaced, because retention or a reset has skipped their records. The
+   * others are only overwritten, since a node that has lost the partition could delete its successor's file.
+   */
+  async #deletePartial(): Promise<void> {
+    for (const key of this.#partial) await this.#host.store.delete(key);
+    this.#partial.clear();
   }
 
   #endsBefore(record: ConnectorRecord): boolean {
@@ -205,8 +230,12 @@ export class PartitionFiles implements PartitionWriter {
       const sizes = new Map([...earlier, ...files.map(({ key, bytes }) => [key, bytes.length] as const)]);
       const plan: Plan = { first: this.#first, end, format, tag: this.#plan?.tag ?? this.#tag, files: [...sizes] };
       await context.checkpoint(this.#plan === undefined ? this.#first : this.#partition.offset, plan);
-      for (const { key, bytes } of files) await this.#host.store.put(key, bytes);
+      for (const { key, bytes } of files) {
+        await this.#host.store.put(key, bytes);
+        this.#partial.delete(key);
+      }
     }
+    await this.#deletePartial();
     await context.checkpoint(end);
     this.#plan = undefined;
     this.#plainSchema = undefined;

@@ -1,12 +1,18 @@
 /** Writes topics to an object store as Parquet or JSON lines. */
 import { GIB, KIB, MIB } from '../../../../model/limits.ts';
 import { bytes, oneOf, type Parser, text, time } from '../../../../settings/parsers.ts';
-import { checkRemote, type RemoteSettings, remoteRules } from '../../../../settings/remote.ts';
+import {
+  checkRemote,
+  parseHdfsUrl,
+  type RemoteSettings,
+  remoteRules,
+  STORE_URLS,
+} from '../../../../settings/remote.ts';
 import { defineSink, type OptionsOf, optional, required, secret } from '../../kind.ts';
 import { type FilesHost, PartitionFiles } from './partition-files.ts';
 
 const storeUrl: Parser<string> = {
-  allowed: 's3://bucket/prefix, webhdfs://host:port/path, swebhdfs://host:port/path or file:///path',
+  allowed: STORE_URLS,
   parse: (given) => remoteRules['remote.url'].parse(given) || undefined,
 };
 
@@ -56,9 +62,13 @@ export const filesSink = defineSink({
       refuse(options.accessKey === undefined ? 'secretKey' : 'accessKey', 'needs both accessKey and secretKey');
     for (const name of ['endpoint', 'addressing', 'region', 'accessKey'] as const)
       if (options[name] !== undefined && !options.url.startsWith('s3:')) refuse(name, 'needs an s3:// URL');
-    const [own, nodes] = [options.url, settings['remote.url']].map((url) => /^s?webhdfs:\/\/[^/]+/.exec(url)?.[0]);
-    if (own && nodes && own !== nodes && (settings['remote.token'] || settings['remote.tokenFile']))
-      refuse('url', `must start with ${nodes}, because the node's delegation token is for that server; it is ${own}`);
+    const [own, nodes] = [options.url, settings['remote.url']].map(parseHdfsUrl);
+    if (!own || !nodes || !(settings['remote.token'] || settings['remote.tokenFile'])) return;
+    if (own.scheme !== nodes.scheme || !own.hosts.every((host) => nodes.hosts.includes(host)))
+      refuse(
+        'url',
+        `must start with ${nodes.scheme}://${nodes.hosts}, because the node's delegation token is for that HDFS; it is ${options.url}`,
+      );
   },
   async start(options, context) {
     const { openStore } = await import('../../../remote/stores/open.ts');
@@ -67,7 +77,7 @@ export const filesSink = defineSink({
     const writers = new Set<PartitionFiles>();
     let pendingBytes = 0;
     const host: FilesHost = {
-      store: await openStore(storeSettings(options, context.settings), closed.signal, 'group', true),
+      store: await openStore(storeSettings(options, context.settings), closed.signal),
       name: context.name,
       format: options.format,
       intervalMs: options.intervalMs,
@@ -86,7 +96,7 @@ export const filesSink = defineSink({
     return {
       async open(partition) {
         const writer = new PartitionFiles(host, partition);
-        await writer.findStored();
+        await writer.recover();
         writers.add(writer);
         return writer;
       },
