@@ -1,5 +1,5 @@
 /** What partitions, the remote storage service and the admin API share about records in the object store. */
-import type { Result } from './faults.ts';
+import { type Fault, fault, type Result } from './faults.ts';
 import type { Offset, PartitionId, TopicId } from './ids.ts';
 import { MIB } from './limits.ts';
 import type { MetadataDocument } from './metadata/documents.ts';
@@ -12,6 +12,17 @@ export const REMOTE_NAMESPACES = { tier: 'remote-tier', archive: 'remote-archive
 
 /** An object is closed at this size. */
 export const OBJECT_BYTES = 8 * MIB;
+
+/** The codes' general hints are about the local disk. */
+const HINTS = {
+  STORAGE_FAILED: 'Check that the node can reach the store at remote.url, and may read and write its objects.',
+  DATA_DAMAGED: 'An object in the store at remote.url is damaged: restore it in the store, or skip its offsets.',
+};
+
+export const remoteFault = (code: keyof typeof HINTS, message: string): Fault => ({
+  ...fault(code, message),
+  hint: HINTS[code],
+});
 
 export interface Retention {
   readonly retentionMs: number;
@@ -91,7 +102,9 @@ export interface RemotePort {
 /** All bounds are inclusive. */
 export interface ArchiveQuery {
   readonly topic: string;
+  /** The key and the id mean the same as in a lookup in the topic. */
   readonly key?: Uint8Array | undefined;
+  readonly messageId?: Uint8Array | undefined;
   readonly from?: number | undefined;
   readonly to?: number | undefined;
   readonly partition?: number | undefined;

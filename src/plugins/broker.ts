@@ -41,7 +41,7 @@ const EXISTS_ATTEMPTS_MAX = 40;
 
 export const faultOf = (error: unknown): Fault =>
   error instanceof CallboardError && isFaultCode(error.code)
-    ? fault(error.code, error.message)
+    ? { ...fault(error.code, error.message), hint: error.hint }
     : fault('INTERNAL', String(error));
 
 export class Broker {

@@ -1,6 +1,6 @@
 /** A partition's handle on its tier or its archive: the latest head, and one change at a time. */
 import type { Context } from '../../../runtime/actor.ts';
-import { type Fault, failed, type Result } from '../../../src/model/faults.ts';
+import type { Fault, Result } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import {
   type Loan,
@@ -10,6 +10,7 @@ import {
   type RemoteHead,
   type RemoteKind,
   type RemoteResults,
+  remoteFault,
 } from '../../../src/model/remote.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
@@ -69,7 +70,10 @@ export class RemoteLog {
       (done) =>
         remote
           ? remote.call(call, done)
-          : done(failed('STORAGE_FAILED', 'the topic uses remote storage, but this node has no remote.url')),
+          : done({
+              ok: false,
+              fault: remoteFault('STORAGE_FAILED', 'the topic uses remote storage, but this node has no remote.url'),
+            }),
       (result) => resume(() => then(result as Result<never>)),
     );
   }

@@ -11,7 +11,7 @@ import { epochMarkerBatch, isTransactional } from '../../../src/model/control.ts
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import type { EmitMetric } from '../../../src/model/metrics.ts';
-import { OBJECT_BYTES, REMOTE_NAMESPACES, type Retention } from '../../../src/model/remote.ts';
+import { OBJECT_BYTES, REMOTE_NAMESPACES, type Retention, remoteFault } from '../../../src/model/remote.ts';
 import { isTiered, mayExpire, usesRemoteStore } from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
@@ -102,11 +102,11 @@ export class PartitionRemote implements RemoteBounds {
   get backlogRefusal(): Fault | null {
     const failure = this.#tier.failure ?? this.#archive.failure;
     if (this.#parts.log.settings.engine === 'remote' && this.#tier.failure !== null)
-      return fault('STORAGE_FAILED', this.#tier.failure.message);
+      return remoteFault('STORAGE_FAILED', this.#tier.failure.message);
     const backlog = this.#bytesFrom(this.uploadedTo);
     this.#initialBacklog = Math.min(this.#initialBacklog, backlog);
     if (backlog - this.#initialBacklog <= this.#backlogBytesMax) return null;
-    return fault(
+    return remoteFault(
       'STORAGE_FAILED',
       `${backlog} bytes are waiting for upload, and remote.backlogBytesMax is ${this.#backlogBytesMax}${failure ? `; ${failure.message}` : ''}`,
     );

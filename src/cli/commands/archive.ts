@@ -25,7 +25,8 @@ const EXCERPT_CHARS = 48;
 const withFilter = (target: Command): Command =>
   withAdminUrl(target)
     .argument('<topic>')
-    .option('--key <key>', 'only messages with exactly this key')
+    .option('-k, --key <key>', 'the record key, or a word of the keys header')
+    .option('--id <id>', 'the message-id header')
     .option('--from <time>', 'earliest timestamp: a time such as 2026-11-21T08:00Z, or an age such as 30d')
     .option('--to <time>', 'latest timestamp')
     .option('--partition <number>', 'only this partition')
@@ -37,9 +38,10 @@ function timeOf(text: string): number {
   throw usage(`"${text}" is not a time`, 'Give a time such as 2026-11-21T08:00Z, or an age such as 30d.');
 }
 
-function filterOf({ key, from, to, partition, offset }: Record<string, string | undefined>) {
+function filterOf({ key, id, from, to, partition, offset }: Record<string, string | undefined>) {
   return {
     key,
+    messageId: id,
     from: from && timeOf(from),
     to: to && timeOf(to),
     partition: partition && parseCount(partition, 0, 'partition'),

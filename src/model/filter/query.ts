@@ -44,10 +44,24 @@ function hasKey(record: Searchable, key: Uint8Array): boolean {
   return false;
 }
 
-export function compileQuery(query: MessageQuery): (record: Searchable) => boolean {
+/** Every key and id by which a query can find the record. */
+export function* termsOf({ key, headers }: Searchable): Generator<Uint8Array> {
+  const messageId = headerBytes(headers, PROPERTY.messageId);
+  if (key !== null) yield key;
+  if (messageId !== undefined) yield messageId;
+  yield* extraKeys(headerBytes(headers, PROPERTY.keys));
+}
+
+/** A query whose key and id need not be text. */
+interface BinaryQuery extends Pick<MessageQuery, 'since' | 'until'> {
+  readonly key: Uint8Array | undefined;
+  readonly messageId: Uint8Array | undefined;
+}
+
+export function compileQuery(query: MessageQuery | BinaryQuery): (record: Searchable) => boolean {
   const { since = -Infinity, until = Infinity } = query;
-  const [key, messageId] = [query.key, query.messageId].map((text) =>
-    text === undefined ? undefined : new TextEncoder().encode(text),
+  const [key, messageId] = [query.key, query.messageId].map((term) =>
+    typeof term === 'string' ? new TextEncoder().encode(term) : term,
   );
   return (record) =>
     record.timestamp >= since &&

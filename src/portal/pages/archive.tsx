@@ -102,8 +102,9 @@ function Results({ topic, url }: { topic: string; url: string }) {
 
 export function ArchivePage({ name }: { name: string }) {
   const [key] = useUrlState('key');
+  const [messageId] = useUrlState('messageId');
   const [times, setTimes] = useState({});
-  const url = withQuery(path`/archives/${name}/messages`, { key, ...times });
+  const url = withQuery(path`/archives/${name}/messages`, { key, messageId, ...times });
   const timeInput = (field: 'from' | 'to') => (
     <input
       type="datetime-local"
@@ -116,7 +117,8 @@ export function ArchivePage({ name }: { name: string }) {
     <Page title={`Archive of ${name}`}>
       <Card>
         <div class="toolbar">
-          <Search label="Exact key" name="key" /> from {timeInput('from')} to {timeInput('to')}
+          <Search label="Exact key" name="key" />
+          <Search label="Message id" name="messageId" /> from {timeInput('from')} to {timeInput('to')}
         </div>
         <Results key={url} topic={name} url={url} />
       </Card>

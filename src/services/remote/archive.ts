@@ -1,15 +1,28 @@
 /** Searches a topic's archive, in the order of partitions and offsets. */
 
+import { CallboardError } from '../../client/errors.ts';
 import type { Message } from '../../client/message.ts';
+import { committedIn } from '../../model/committed-batches.ts';
+import { compileQuery } from '../../model/filter/query.ts';
 import { MIB } from '../../model/limits.ts';
-import type { ArchivePage, ArchiveQuery, RemoteHead } from '../../model/remote.ts';
+import type { ArchivePage, ArchiveQuery, RemoteHead, RemoteRecords } from '../../model/remote.ts';
 import { detach, sizeOf } from '../admin/messages/scan.ts';
-import { decodeBlock, hashKey, messagesIn, type Span, uint32s } from './format.ts';
+import { type DataObject, decodeBlock, hashKey, messagesIn, type Span, uint32s } from './format.ts';
 import type { RemoteReader } from './reader.ts';
 
 /** A search that reaches one of these limits returns what it has, with a cursor. */
 const SEARCH_MS_MAX = 2_000;
 const RESULT_BYTES_MAX = 2 * MIB;
+
+/** As in the topic, a batch that cannot be decoded matches no key or id, and does not hide the batches after it. */
+function* decodableIn(head: RemoteHead, records: RemoteRecords, offset: number): Generator<Message> {
+  for (const bytes of committedIn(records.bytes, records.aborted))
+    try {
+      yield* messagesIn(head, { ...records, bytes, aborted: [] }, offset);
+    } catch (error) {
+      if (!(error instanceof CallboardError)) throw error;
+    }
+}
 
 /** Yields matching messages, and after each download the offset up to which the search is complete. */
 async function* scan(
@@ -18,21 +31,25 @@ async function* scan(
   query: ArchiveQuery,
   start: number,
 ): AsyncGenerator<Message | number> {
-  const { key, from = Number.NEGATIVE_INFINITY, to = Number.POSITIVE_INFINITY, offset: last = head.end } = query;
+  const { key, messageId, from = -Infinity, to = Infinity, offset: last = head.end } = query;
   const overlaps = ({ base, end, maxTimestamp }: Span): boolean => end > start && base <= last && maxTimestamp >= from;
-  const matches = (message: Message): boolean =>
-    message.offset <= last &&
-    message.timestamp >= from &&
-    message.timestamp <= to &&
-    (!key || message.key?.equals(key) === true);
+  const matches = compileQuery({ key, messageId, since: from, until: to });
+  const terms = [key, messageId].filter((term) => term !== undefined);
+  const decode = terms.length > 0 ? decodableIn : messagesIn;
+  const lacksTerm = async (object: DataObject): Promise<boolean> => {
+    if (terms.length === 0 || !object.keys || !object.hasAllTerms) return false;
+    const hashes = await reader.frame(head, object, object.keys);
+    return terms.some((term) => !hashes.includes(uint32s([hashKey(term)]), 4));
+  };
   for await (const object of reader.objects(head, (summary) => overlaps(summary) && summary.minTimestamp <= to)) {
-    if (key && object.keys && !(await reader.frame(head, object, object.keys)).includes(uint32s([hashKey(key)]), 4)) {
+    if (await lacksTerm(object)) {
       yield object.end;
       continue;
     }
     for (const { base, end, range } of object.blocks.filter(overlaps)) {
       const records = decodeBlock(await reader.frame(head, object, range), start);
-      for (const message of messagesIn(head, records, Math.max(base, start))) if (matches(message)) yield message;
+      for (const message of decode(head, records, Math.max(base, start)))
+        if (message.offset <= last && matches(message)) yield message;
       yield end;
     }
   }

@@ -33,6 +33,8 @@ export interface DataObject extends Summary {
   readonly blocks: readonly Block[];
   /** Where the archive's key hashes are. Without them, a search reads every block. */
   readonly keys?: ByteRange;
+  /** Set if the hashes also cover message ids and the `keys` header. Up to release 0.4.0, they did not. */
+  readonly hasAllTerms?: boolean;
 }
 
 /** The root lists the older pages and the newest data objects. A page has the same form, without pages. */

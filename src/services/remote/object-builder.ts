@@ -3,6 +3,7 @@ import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { isFarFuture } from '../../core/log/partition/segment-age.ts';
 import { batchesIn, readMaxTimestamp, readNextOffset } from '../../model/batch.ts';
+import { termsOf } from '../../model/filter/query.ts';
 import { id } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { OBJECT_BYTES, type RemoteHead, type RemoteRecords } from '../../model/remote.ts';
@@ -11,7 +12,7 @@ import type { ByteRange } from './stores/store.ts';
 
 /** Kafka's default fetch size for a partition. */
 const BLOCK_BYTES = MIB;
-/** An object with more distinct keys gets no key index. */
+/** An object with more distinct keys and ids gets no key index. */
 const KEYS_MAX = 500_000;
 
 export type ReadPartition = (head: RemoteHead, offset: number, bytesMax: number) => Promise<RemoteRecords>;
@@ -45,7 +46,11 @@ export class ObjectBuilder {
     const search =
       this.#keys === null
         ? { minTimestamp: -1 }
-        : { minTimestamp: this.#minTimestamp, keys: this.#addFrame([uint32s([this.#keys.size, ...this.#keys])]) };
+        : {
+            minTimestamp: this.#minTimestamp,
+            hasAllTerms: true,
+            keys: this.#addFrame([uint32s([this.#keys.size, ...this.#keys])]),
+          };
     return {
       object: {
         name: this.#name,
@@ -89,11 +94,13 @@ export class ObjectBuilder {
   #indexKeys(records: RemoteRecords): void {
     if (this.#keys === null) return;
     try {
-      for (const { key, timestamp } of messagesIn(this.#head, records, 0)) {
-        this.#minTimestamp = Math.min(this.#minTimestamp, timestamp);
-        if (key === null || this.#keys.add(hashKey(key)).size <= KEYS_MAX) continue;
-        this.#keys = null;
-        return;
+      for (const message of messagesIn(this.#head, records, 0)) {
+        this.#minTimestamp = Math.min(this.#minTimestamp, message.timestamp);
+        for (const term of termsOf(message)) {
+          if (this.#keys.add(hashKey(term)).size <= KEYS_MAX) continue;
+          this.#keys = null;
+          return;
+        }
       }
     } catch (error) {
       // A batch that cannot be decoded is archived all the same.

@@ -2,6 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { serveCalls } from '../../../runtime/threads/call-channel.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Message } from '../../client/message.ts';
@@ -17,6 +18,7 @@ import {
   type RemoteHead,
   type RemoteKind,
   type RemoteRecords,
+  remoteFault,
 } from '../../model/remote.ts';
 import type { Topic } from '../../model/topic.ts';
 import { type AdminHost, Broker, mapConcurrently } from '../admin/broker.ts';
@@ -43,18 +45,21 @@ const PROBE_MS_MAX = 600_000;
 
 function faultOf(error: unknown): Fault {
   const isCorrupt = error instanceof StoreError && error.kind === 'corrupt';
-  return fault(isCorrupt ? 'DATA_DAMAGED' : 'STORAGE_FAILED', `remote storage failed: ${(error as Error).message}`);
+  return remoteFault(
+    isCorrupt ? 'DATA_DAMAGED' : 'STORAGE_FAILED',
+    `remote storage failed: ${(error as Error).message}`,
+  );
 }
 
 /** Tries every operation. */
 async function probe(store: ObjectStore, logger: AdminHost['logger']): Promise<void> {
-  const key = `probe/${Date.now()}-${randomUUID()}`;
+  const key = `probe/${brokerNow()}-${randomUUID()}`;
   await putVerified(store, key, Buffer.from(key));
   if (Number.isFinite((await store.inspect?.(key, false))?.expiresAt))
     logger.warn({}, 'a lifecycle rule expires the objects at remote.url, which destroys tiered and archived records');
   await store.list('probe');
   await store.delete(key);
-  await store.deleteTemporaries?.('probe', (name) => Number.parseInt(name, 10) < Date.now() - PROBE_MS_MAX);
+  await store.deleteTemporaries?.('probe', (name) => Number.parseInt(name, 10) < brokerNow() - PROBE_MS_MAX);
 }
 
 /** A store that is down or slow must not keep the node from serving its local data, so its probe ends in the background. */

@@ -136,7 +136,7 @@ inBrowser('an operator publishes to an AMQP exchange, then peeks at, purges and 
 inBrowser('an operator finds a message by its key', async (t) => {
   const { page, visit } = portal;
   await api('POST /topics/keyed/messages', {
-    messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}` })),
+    messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}`, headers: { 'message-id': `id-${key}` } })),
   });
   await visit('topics/keyed/find');
   await page.getByLabel('Key', { exact: true }).fill('A-17');
@@ -199,6 +199,10 @@ inBrowser('an operator finds an archived message and restores it', async (t) => 
   });
   await visit('archive');
   await page.getByRole('link', { name: 'kept' }).click();
+  await page.getByLabel('Message id').fill('id-A-1');
+  await page.getByText('1 message', { exact: true }).waitFor();
+  await page.getByLabel('Message id').fill('');
+  await page.getByText('2 messages', { exact: true }).waitFor();
   await page.getByLabel('Exact key').fill('A-17');
   await page.getByText('1 message', { exact: true }).waitFor();
   await act('Restore', { Publish: 'replay' });

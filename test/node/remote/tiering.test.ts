@@ -122,7 +122,50 @@ test.serial('a corrupt object is not served', async (t) => {
     const path = join(folderOf('corrupt'), name);
     writeFileSync(path, readFileSync(path).fill(7, 500, 501));
   }
-  await t.throwsAsync(readThrough(broker.client, 'corrupt', 99), { code: 'DATA_DAMAGED' });
+  const error = await t.throwsAsync(readThrough(broker.client, 'corrupt', 99), { code: 'DATA_DAMAGED' });
+  t.regex(Object(error).hint, /remote.url/);
+});
+
+test.serial('a key or an id finds the same messages in the archive as in the topic', async (t) => {
+  const { client, node, archive } = broker;
+  const topic = 'searched';
+  await client.admin().createTopic(topic, { settings: { archive: true, keyIndex: true } });
+  const contents = [
+    { key: 'A-17' },
+    { headers: { keys: 'B  A-17 订单', 'message-id': 'm 1' } },
+    { key: '', headers: { 'message-id': 'A-17' } },
+    { key: 'B A-17' },
+  ];
+  await client.producer().sendBatch(contents.map((content) => ({ topic, value: 'order', ...content })));
+  const offsetsIn = (items: { offset: number }[]) => items.map(({ offset }) => offset);
+  const get = async (path: string) =>
+    offsetsIn(Object(await (await fetch(`${node.adminUrl}/api/v1/${path}`)).json()).items);
+  await until('the upload', async () => (await get(`archives/${topic}/messages`)).length === 4, { retryErrors: true });
+  const expected = {
+    'key=A-17': [0, 1],
+    'key=订单': [1],
+    'key=': [2],
+    'key=B+A-17': [3],
+    'messageId=A-17': [2],
+    'messageId=m': [],
+    'key=A-17&messageId=m+1': [1],
+  };
+  for (const [query, offsets] of Object.entries(expected))
+    for (const route of [`topics/${topic}/lookup`, `archives/${topic}/messages`])
+      t.deepEqual(await get(`${route}?${query}`), offsets, `${route}?${query}`);
+  t.deepEqual(offsetsIn(JSON.parse(String(await archive('find', topic, '--id', 'm 1', '--json')))), [1]);
+  t.regex(String(await archive('restore', topic, '--id', 'm 1', '--into', 'found')), /Restored 1 message /);
+});
+
+test.serial('a search of an unreachable archive points to the store, and not to the disk', async (t) => {
+  await broker.client.admin().createTopic('lost', { settings: { archive: true } });
+  await fill(broker.client, 'lost', 0, 1);
+  const get = async (path: string) => Object(await (await fetch(`${broker.node.adminUrl}/api/v1/${path}`)).json());
+  await until('the upload', async () => (await get('archives?search=lost')).items[0]?.bytes);
+  const folder = join(server.folder, 'archive');
+  renameSync(folder, `${folder}.away`);
+  t.teardown(() => renameSync(`${folder}.away`, folder));
+  t.regex((await get('archives/lost/messages')).error.hint, /reach the store at remote.url/);
 });
 
 test.serial('retention and topic deletion remove objects', async (t) => {
@@ -131,6 +174,7 @@ test.serial('retention and topic deletion remove objects', async (t) => {
   await broker.client.admin().alterTopic('expiring', { settings: { retentionMs: 1_000 } });
   await until('retention', () => readdirSync(folder).length === 0, { retryErrors: true });
   t.like(await describe(broker.client, 'expiring'), { begin: 100, end: 100 });
+  writeFileSync(join(folder, '.999-0123456789abcdef.data.0123456789ab.tmp'), 'interrupted');
   await broker.client.admin().deleteTopic('expiring');
   await until('the folder to go', () => !existsSync(folder), { retryErrors: true });
 });

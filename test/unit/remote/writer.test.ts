@@ -2,21 +2,28 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
-import { stampBatch } from '../../../src/model/batch.ts';
+import { decompress } from '../../../src/compression/compression.ts';
+import { searchBatches } from '../../../src/core/log/search/search-batches.ts';
+import { BATCH_HEADER_BYTES, stampBatch } from '../../../src/model/batch.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id } from '../../../src/model/ids.ts';
-import type { RemoteHead, SyncCall } from '../../../src/model/remote.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
+import type { ArchiveQuery, RemoteHead, SyncCall } from '../../../src/model/remote.ts';
 import { searchArchive } from '../../../src/services/remote/archive.ts';
-import { frame, unframe } from '../../../src/services/remote/format.ts';
+import { frame, hashKey, uint32s, unframe } from '../../../src/services/remote/format.ts';
 import { RemoteReader } from '../../../src/services/remote/reader.ts';
 import type { ObjectStore } from '../../../src/services/remote/stores/store.ts';
 import { RemoteWriter } from '../../../src/services/remote/writer.ts';
 
 const FOREVER = { retentionMs: -1, retentionBytes: -1 };
 
-function batchAt(offset: number): Uint8Array {
+function batchAt(
+  offset: number,
+  key: Buffer | null = Buffer.from(`key-${offset}`),
+  headers: RecordHeader[] = [],
+): Uint8Array {
   const builder = new BatchBuilder(128);
-  builder.add(1_000 + offset, Buffer.from(`key-${offset}`), Buffer.from('value'));
+  builder.add(1_000 + offset, key, Buffer.from('value'), headers);
   const batch = builder.finish(crc32c);
   stampBatch(batch, 0, id(offset), id(0));
   return batch;
@@ -36,6 +43,8 @@ class World {
     resumeAt: 0,
     version: 0,
   } as RemoteHead;
+  /** Replace the default batches, by offset. */
+  batches: Uint8Array[] = [];
   readonly objects = new Map<string, Buffer>();
   readonly store: ObjectStore = {
     put: async (key, bytes) => void this.objects.set(key, Buffer.from(bytes)),
@@ -46,7 +55,11 @@ class World {
   };
   readonly reader = new RemoteReader(this.store, 0);
   readonly writer = new RemoteWriter(this.store, this.reader, {
-    read: async (_head, offset) => ({ bytes: batchAt(offset), aborted: [], next: id(offset + 1) }),
+    read: async (_head, offset) => ({
+      bytes: this.batches[offset] ?? batchAt(offset),
+      aborted: [],
+      next: id(offset + 1),
+    }),
     commit: async (head) => {
       if (head.version !== this.head.version) throw new Error('conflict');
       this.head = { ...head, version: head.version + 1 };
@@ -62,10 +75,10 @@ class World {
     return this.writer.sync({ type: 'sync', head: this.head, retention: FOREVER, ...bounds, ...call });
   }
 
-  async offsets(): Promise<number[]> {
+  async offsets(query: Partial<ArchiveQuery> = {}): Promise<number[]> {
     const offsets: number[] = [];
     for (let cursor: string | null = '0:0'; cursor !== null; ) {
-      const page = await searchArchive(this.reader, [this.head], { topic: 't', limit: 70, cursor });
+      const page = await searchArchive(this.reader, [this.head], { topic: 't', limit: 70, cursor, ...query });
       offsets.push(...page.items.map(({ message }) => message.offset));
       cursor = page.cursor;
     }
@@ -112,6 +125,64 @@ test('retention by size and age works across index pages, and stops at records t
   t.deepEqual(await world.offsets(), upTo(300).slice(150));
   await world.sync(300, { retention: { ...FOREVER, retentionMs: 1 } });
   t.is(world.objects.size, 0);
+});
+
+test('a search by key and id agrees with one in the topic, also past undecodable batches', async (t) => {
+  const term = fc.constantFrom('', 'a', 'b', 'a b', ' b  ü', 'ü');
+  const bytes = fc.option(term.map((text) => Buffer.from(text)));
+  const header = fc.record({ key: fc.constantFrom('keys', 'message-id', 'other'), value: bytes });
+  const records = fc.array(fc.tuple(bytes, fc.array(header, { maxLength: 3 }), fc.nat(9)), { minLength: 4 });
+  const queries = fc
+    .record({ key: term, messageId: term }, { requiredKeys: [] })
+    .filter((query) => Object.keys(query).length > 0);
+  const property = fc.asyncProperty(records, fc.array(queries, { minLength: 5 }), async (all, asked) => {
+    const world = new World();
+    world.batches = all.map(([key, headers, health], offset) => {
+      const batch = batchAt(offset, key, headers);
+      return health === 0 ? batch.fill(255, BATCH_HEADER_BYTES) : batch;
+    });
+    for (const end of [1, 3, all.length]) await world.sync(end);
+    for (const query of asked) {
+      const { matches } = searchBatches(
+        { bytes: Buffer.concat(world.batches), aborted: [], query, from: 0, countMax: 100 },
+        decompress,
+      );
+      const binary = Object.fromEntries(Object.entries(query).map(([name, text]) => [name, Buffer.from(text)]));
+      t.deepEqual(
+        await world.offsets({ ...binary, limit: 1 }),
+        matches.map(({ offset }) => offset),
+      );
+    }
+  });
+  await fc.assert(property, { seed: 1 });
+});
+
+test('a search skips an object by its hashes only if they cover the headers', async (t) => {
+  const world = new World();
+  const term = Buffer.from('A-17');
+  world.batches = [
+    batchAt(
+      0,
+      Buffer.from('key'),
+      ['keys', 'message-id'].map((key) => ({ key, value: term })),
+    ),
+  ];
+  const head = await world.sync(1);
+  const [object] = (await world.reader.index(head, head.root)).objects;
+  const [dataKey, position] = [`${head.folder}/${object?.name}`, Number(object?.keys?.[0])];
+  // Like release 0.4.0, this hashes only the record key.
+  const hashes = Buffer.concat(frame(dataKey, position, [uint32s([1, hashKey(Buffer.from('key'))])]));
+  world.objects.set(dataKey, Buffer.concat([await world.store.get(dataKey, [0, position]), hashes]));
+  for (const [root, hasAllTerms, offsets] of [
+    ['old', undefined, [0]],
+    ['new', true, []],
+  ] as const) {
+    const index = JSON.stringify({ pages: [], objects: [{ ...object, keys: [position, hashes.length], hasAllTerms }] });
+    const key = `${head.folder}/${root}`;
+    world.objects.set(key, Buffer.concat(frame(key, 0, [Buffer.from(index)])));
+    world.head = { ...head, root };
+    for (const query of [{ key: term }, { messageId: term }]) t.deepEqual(await world.offsets(query), [...offsets]);
+  }
 });
 
 test('a frame that is changed, cut short or misplaced is rejected', (t) => {

@@ -13,8 +13,9 @@ import { type MessageJson, messageJson } from '../messages/json.ts';
 import type { Session } from '../session.ts';
 
 const FILTER = {
-  key: Type.Optional(Type.String({ description: 'The exact key.' })),
+  key: Type.Optional(Type.String({ description: 'The record key, or a word of the keys header.' })),
   keyEncoding: Type.Optional(oneOf(['utf8', 'base64'])),
+  messageId: Type.Optional(Type.String({ description: 'The message-id header.' })),
   from: Type.Optional(natural('Earliest timestamp, in Unix ms.')),
   to: Type.Optional(natural('Latest timestamp, in Unix ms.')),
   partition: Type.Optional(natural('By default all.')),
@@ -43,7 +44,7 @@ async function search(api: Api, session: Session, topic: string, filter: Static<
   if (!api.broker.host.security.enabled) await session.call({ call: 'topicAccess', name: topic });
   session.require('read', { type: 'topic', name: topic });
   const { searchArchive } = api.broker.host;
-  const { key, keyEncoding, from = 0, to = from } = filter;
+  const { key, keyEncoding, messageId, from = 0, to = from } = filter;
   if (searchArchive === undefined)
     throw new ApiError(404, 'NOT_FOUND', 'this node has no remote.url, and so no archive');
   if (from > to) throw invalid('from', `is ${from}, later than to, ${to}`);
@@ -53,6 +54,7 @@ async function search(api: Api, session: Session, topic: string, filter: Static<
     ...filter,
     topic,
     key: key === undefined ? undefined : Buffer.from(key, keyEncoding),
+    messageId: messageId === undefined ? undefined : Buffer.from(messageId),
   });
   // These messages pass through no connection that would charge them.
   const { throttleMs } = await api.broker.ask<{ throttleMs: number }>('catalog', {
