@@ -16,8 +16,8 @@ export function parseHdfsUrl(text: string): HdfsUrl | undefined {
   const hosts = list.split(',').map((host) => host.trim());
   const isHost = (host: string): boolean =>
     URL.canParse(`http://${host}`) && !host.includes('\\') && (hosts.length === 1 || /:\d+$/.test(host));
-  // A list of whole URLs would otherwise pass as one URL with a long path.
-  if (scheme === undefined || !hosts.every(isHost) || rest.includes('://')) return undefined;
+  // HDFS allows no colon in a path. A list of whole URLs would otherwise pass as one URL with a long path.
+  if (scheme === undefined || !hosts.every(isHost) || rest.includes(':')) return undefined;
   const path = new URL(`http://host${rest}`).pathname.replace(/\/+(?=\/|$)/g, '');
   try {
     decodeURIComponent(path);

@@ -1,5 +1,6 @@
 /** Starts real object stores on loopback ports. */
-import { execFileSync, spawn } from 'node:child_process';
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
@@ -30,8 +31,9 @@ async function serve(
   given: Partial<RemoteSettings>,
   [program, ...args]: string[] = [],
   prepare = (): unknown => true,
-): Promise<StoreServer> {
-  const child = program ? spawn(program, args, { cwd: folder, stdio: 'ignore' }) : undefined;
+): Promise<StoreServer & { readonly child: ChildProcess | undefined }> {
+  const child = program ? spawn(program, args, { cwd: folder, stdio: ['pipe', 'pipe', 'ignore'] }) : undefined;
+  child?.stdout.resume();
   const exited = child && new Promise((resolve) => child.once('exit', resolve));
   process.once('exit', () => child?.kill('SIGKILL'));
   const defaults = Object.entries(remoteRules).map(([key, rule]) => [
@@ -49,7 +51,7 @@ async function serve(
     await exited;
     rmSync(folder, { recursive: true, force: true });
   };
-  return { settings, store, folder, stop, signal: (signal) => void child?.kill(signal) };
+  return { settings, store, folder, child, stop, signal: (signal) => void child?.kill(signal) };
 }
 
 export function startFolder(): Promise<StoreServer> {
@@ -100,13 +102,13 @@ export async function startSeaweed(): Promise<StoreServer> {
 }
 
 /** Maven fetches the jars, unless HADOOP_JARS names a folder that has them. */
-export async function startHdfs(): Promise<StoreServer> {
+export async function startHdfs() {
   const folder = temporaryFolder();
   const source = join(import.meta.dirname, 'remote', 'hdfs');
   const jars = process.env.HADOOP_JARS ?? join(folder, 'jars');
   if (!process.env.HADOOP_JARS)
     execFileSync('mvn', ['-q', '-B', '-f', source, 'dependency:copy-dependencies', `-DoutputDirectory=${jars}`]);
-  const port = await freePorts();
+  const port = await freePorts(4);
   const command = [
     'java',
     '-XX:TieredStopAtLevel=1',
@@ -118,9 +120,23 @@ export async function startHdfs(): Promise<StoreServer> {
     join(folder, 'data'),
     String(port),
   ];
-  return serve(
-    folder,
-    { 'remote.url': `webhdfs://127.0.0.1:${port}/callboard`, 'remote.user': userInfo().username },
-    command,
-  );
+  const nameNodes = [port, port + 1].map((one) => `127.0.0.1:${one}`);
+  const settings = { 'remote.url': `webhdfs://${nameNodes}/callboard`, 'remote.user': userInfo().username };
+  const server = await serve(folder, settings, command);
+  const tell = async (line: string): Promise<void> => {
+    server.child?.stdin?.write(`${line}\n`);
+    await once(server.child?.stdout as NodeJS.ReadableStream, 'data');
+  };
+  let active = 1;
+  return {
+    ...server,
+    nameNodes,
+    activeNameNode: () => nameNodes[active] as string,
+    /** @param fate what becomes of the name node that was active. */
+    async failOver(fate: 'standby' | 'stop'): Promise<void> {
+      await tell(`${fate} ${active}`);
+      active = 1 - active;
+      await tell(`active ${active}`);
+    },
+  };
 }

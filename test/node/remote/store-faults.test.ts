@@ -1,10 +1,13 @@
 /** Behaviour of real stores that the test servers cannot be made to show: a skewed clock, silence, and tokens that end. */
-import { rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import type { RequestListener } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
+import { JobProgress } from '../../../src/backup/job.ts';
+import { pruneBackups } from '../../../src/backup/prune.ts';
+import { openTarget } from '../../../src/backup/target.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { openStore } from '../../../src/services/remote/stores/open.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
@@ -168,4 +171,21 @@ test('a folder store keeps its objects from other local users', async (t) => {
   const root = join(folder(t), 'store');
   await (await open(t, { 'remote.url': pathToFileURL(root).href })).put('a/b', Buffer.of(1));
   for (const path of ['', 'a', 'a/b']) t.is(statSync(join(root, path)).mode & 0o027, 0, path);
+});
+
+test('a prune deletes the temporary files of backups, unless one may be running', async (t) => {
+  const root = folder(t);
+  const job = { progress: new JobProgress(), signal: new AbortController().signal };
+  const target = await openTarget(root, { environment: {}, closed: job.signal });
+  await target.start('1');
+  mkdirSync(join(root, 'data'));
+  for (const path of [`data/.${'a'.repeat(64)}.1`, 'backups/.1.json', 'data/.foreign'])
+    writeFileSync(join(root, `${path}.0123456789ab.tmp`), 'part');
+  const leftBy = async (options: object) => {
+    await pruneBackups(target, job, { keep: 1, ...options });
+    return readdirSync(root, { recursive: true, encoding: 'utf8' }).filter((path) => path.endsWith('.tmp'));
+  };
+  t.is((await leftBy({})).length, 3);
+  t.is((await leftBy({ unfinished: true, dryRun: true })).length, 3);
+  t.deepEqual(await leftBy({ unfinished: true }), [join('data', '.foreign.0123456789ab.tmp')]);
 });

@@ -46,6 +46,22 @@ export function testStore(name: string, start: () => Promise<StoreServer>, ...al
     t.deepEqual((await store.list('many')).sort(), names.sort());
   });
 
+  needs(...all).serial(`${name}: an object is whole or absent while several writers upload it`, async (t) => {
+    const { store } = await server();
+    const bytes = randomBytes(8 * MIB);
+    const folder = 'whole/%2e a+b=ü';
+    let isWriting = true;
+    const written = Promise.all(range(0, 3).map(() => store.put(`${folder}/one`, bytes))).finally(() => {
+      isWriting = false;
+    });
+    while (isWriting)
+      for (const entry of await store.entries(folder)) t.like(entry, { name: 'one', bytes: bytes.length });
+    await written;
+    t.true((await store.get(`${folder}/one`)).equals(bytes));
+    await store.deleteTemporaries?.(folder, (left) => t.fail(`an upload of ${left} has left a file`));
+    t.deepEqual(await store.list(folder), ['one']);
+  });
+
   needs(...all).serial(`${name}: a message that retention deleted is found, downloaded and restored`, async (t) => {
     const { client, archive, stop } = await startBroker((await server()).settings);
     t.teardown(stop);
