@@ -76,7 +76,8 @@ async function setUp(t: ExecutionContext, root: string) {
     gate.hold(VALUE_BYTES);
     await fill(client, 'orders', count, count + 20);
     count += 20;
-    const child = spawn(process.execPath, [LAUNCHER, 'backup', 'create', '--to', target], {
+    // Hadoop's orderly stop waits for open requests, and can leave no active name node for over a minute.
+    const child = spawn(process.execPath, [LAUNCHER, 'backup', 'create', '--to', target, '--timeout', '4min'], {
       env: { ...process.env, ...environment },
       stdio: ['ignore', 'ignore', 'pipe'],
     });

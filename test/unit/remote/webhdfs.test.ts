@@ -133,3 +133,7 @@ test('an upload that keeps failing leaves the earlier object and nothing else', 
   await t.throwsAsync(store.put('a/b', Buffer.from('content')));
   t.deepEqual([...files], [['/a/b', 'earlier']]);
 });
+
+test("a gateway's 404 is not an empty folder", async (t) => {
+  t.like(await t.throwsAsync((await open(t, refusing(404, 'no such page'))).list('a')), { kind: 'rejected' });
+});

@@ -26,15 +26,13 @@ interface Transfer {
   readonly signal?: AbortSignal;
 }
 
-/** A 404 from Hadoop itself, and not from some other web server. */
-class FileNotFound extends StoreError {}
-
 async function bodyOf(response: IncomingMessage, into?: Buffer): Promise<Buffer> {
   const { statusCode: status = 0 } = response;
   if (status < 300) return readBody(response, into);
   const text = String(await readBody(response, Buffer.alloc(ERROR_BYTES_MAX)));
   const message = `HTTP ${status}: ${/"message"\s*:\s*"([^"]{0,200})/.exec(text)?.[1] ?? response.statusMessage}`;
-  if (status === 404 && /FileNotFoundException/.test(text)) throw new FileNotFound('missing', message);
+  // The 404 of a gateway or of some other web server must not pass for a missing file or an empty folder.
+  if (status === 404) throw new StoreError(/FileNotFoundException/.test(text) ? 'missing' : 'rejected', message);
   // A standby name node cannot check a token, and may wrap its refusal in a SecurityException or an InvalidToken.
   if (/StandbyException|RetriableException/.test(text)) throw new StoreError('unavailable', message);
   // The file ends before the range begins, which S3 reports with status 416.
@@ -105,12 +103,8 @@ class WebHdfsClient {
 
   /** A standby name node refuses to say whether a folder exists. */
   async #probe(host: string, signal: AbortSignal): Promise<void> {
-    try {
-      const body = await this.#sendTo(host, 'GET', '', { op: 'GETFILESTATUS' }, { signal });
-      if (!body.includes('"FileStatus"')) throw new Error('it is not a WebHDFS server');
-    } catch (error) {
-      if (!(error instanceof FileNotFound)) throw error;
-    }
+    const body = await this.#sendTo(host, 'GET', '', { op: 'GETFILESTATUS' }, { signal }).catch(nullIfMissing);
+    if (body !== null && !body.includes('"FileStatus"')) throw new Error('it is not a WebHDFS server');
   }
 
   async #sendTo(host: string, method: string, key: string, query: object, transfer: Transfer): Promise<Buffer> {
@@ -168,7 +162,7 @@ export function webHdfsStore(
         await client.send('PUT', temporary, { op: 'CREATE', overwrite: 'true' }, { upload });
         await client.rename(temporary, key);
       } catch (error) {
-        throw error instanceof FileNotFound ? new StoreError('unavailable', error.message) : error;
+        throw nullIfMissing(error) ?? new StoreError('unavailable', `${temporary} was deleted during the upload`);
       }
     },
     get: (key, range, into) =>
