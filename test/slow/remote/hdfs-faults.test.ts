@@ -42,7 +42,7 @@ async function setUp(t: ExecutionContext, root: string) {
     'remote.url': `${gate.url}${root}/remote`,
     'remote.intervalMs': 100,
     'remote.timeoutMs': 10_000,
-    connectors: { lake: { from: { topic: 'orders' }, to: { files } } },
+    connectors: JSON.stringify({ lake: { from: { topic: 'orders' }, to: { files } } }),
   });
   t.teardown(stop);
   await client.admin().createTopic('orders', { settings: { ...TIERED, archive: true } });

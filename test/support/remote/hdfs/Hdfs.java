@@ -16,7 +16,6 @@ public class Hdfs {
     // Short pages make the tests cover paging.
     configuration.setInt("dfs.ls.limit", 5);
     configuration.setInt("dfs.heartbeat.interval", 1);
-    configuration.setInt("ipc.client.connect.max.retries", 0);
     // A data node is itself a client of the name nodes when it serves WebHDFS.
     configuration.set("dfs.client.failover.proxy.provider.test", ConfiguredFailoverProxyProvider.class.getName());
     MiniDFSNNTopology.NSConf service = new MiniDFSNNTopology.NSConf("test");
