@@ -3,7 +3,18 @@ import { brokerNow } from '../../runtime/platform/broker-now.ts';
 import { isConfidential, type Origin, SASL_MECHANISMS } from '../model/access.ts';
 import { LISTENERS } from '../model/listeners.ts';
 import { hideUrlSecrets } from '../model/printable.ts';
-import { boolean, list, optionalText, ratio, type SettingsOf, setting, splitList, text, time } from './parsers.ts';
+import {
+  boolean,
+  list,
+  oneOf,
+  optionalText,
+  ratio,
+  type SettingsOf,
+  setting,
+  splitList,
+  text,
+  time,
+} from './parsers.ts';
 
 const MECHANISMS = [...SASL_MECHANISMS, 'CERTIFICATE', 'SIGNATURE'];
 /** The WebSocket, QUIC and gRPC listeners go by the name of their protocol. */
@@ -58,6 +69,11 @@ export const authRules = {
     'With auth.enabled, MQTT clients without credentials log in as ANONYMOUS.',
     boolean,
     false,
+  ),
+  'mqtt.clientCertificates': setting(
+    'With required, MQTT clients on TLS need a certificate from tls.ca besides their login. With identity, that certificate is their only login.',
+    oneOf('optional', 'required', 'identity'),
+    'optional',
   ),
   'auth.encryptionKeys': {
     ...setting(
@@ -132,6 +148,8 @@ export function checkAuth(settings: AuthSettings, refuse: (key: keyof AuthSettin
   if ((settings['tls.cert'] === '') !== (settings['tls.key'] === ''))
     refuse('tls.key', 'must be set together with tls.cert');
   if (settings['tls.ca'] !== '' && settings['tls.cert'] === '') refuse('tls.ca', 'needs tls.cert and tls.key');
+  if (settings['mqtt.clientCertificates'] !== 'optional' && (settings['tls.ca'] === '' || !settings['auth.enabled']))
+    refuse('mqtt.clientCertificates', 'needs tls.ca and auth.enabled');
   if (secret !== '' && secret.length < JWT_SECRET_CHARS_MIN)
     refuse('auth.jwtSecret', `must have at least ${JWT_SECRET_CHARS_MIN} characters`);
   if (secret !== '' && keys !== '') refuse('auth.jwtSecret', 'cannot be combined with auth.jwtKeys');

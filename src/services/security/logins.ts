@@ -70,7 +70,10 @@ export class Logins {
   async authenticate(credentials: Credentials, origin: Origin): Promise<Principal> {
     const policy = await this.#options.readPolicy();
     const secret = secretOf(policy, this.#options.keyring);
-    if (credentials.type === 'none') return this.#withoutSecret(policy, origin);
+    const certificates = this.#checkCertificate(origin);
+    if (certificates === 'identity') return this.#byCertificateOnly(policy, origin);
+    if (credentials.type === 'none')
+      return this.#withoutSecret(policy, certificates === 'required' ? { ...origin, certificate: undefined } : origin);
     if (credentials.type === 'token' && isServiceToken(credentials.token))
       return admit(policy, verifyServiceToken(secret, credentials.token));
     // MQTT and AMQP clients have only a password field for their token.
@@ -93,6 +96,7 @@ export class Logins {
       return { message: '', principal };
     }
     this.#checkMechanism(mechanism, origin);
+    if (this.#checkCertificate(origin) === 'identity') throw loginFailure('only a certificate logs in on this port');
     const policy = await this.#options.readPolicy();
     const decoyOf = (user: string) => decoyCredential(mechanism, secretOf(policy, this.#options.keyring), user);
     const candidatesOf = (user: string) => secretsOf(policy.accounts.get(user)).filter(({ scram }) => scram[mechanism]);
@@ -114,6 +118,22 @@ export class Logins {
     const throttled = (await found.catch(() => undefined))?.hasLongPassword ? [] : [user];
     const principal = await this.#attempt(policy, user, throttled, origin, async () => identityOf(user, await found));
     return { message: serverFinal, principal };
+  }
+
+  /** Returns what `mqtt.clientCertificates` means for this connection, and refuses it if it lacks a needed certificate. */
+  #checkCertificate({ clientId, encrypted, certificate }: Origin): AuthSettings['mqtt.clientCertificates'] {
+    const mode = clientId !== undefined && encrypted ? this.#options.settings['mqtt.clientCertificates'] : 'optional';
+    if (mode !== 'optional' && certificate === undefined)
+      throw loginFailure('this port needs a client certificate with a common name, signed by a trusted authority');
+    return mode;
+  }
+
+  /** The devices' authority may be older than the node, and may have issued names that are special here. */
+  #byCertificateOnly(policy: Policy, origin: Origin): Promise<Principal> {
+    const { user = ANONYMOUS } = identify(this.#options.settings, origin) ?? {};
+    if (user === ANONYMOUS || policy.accounts.get(user)?.admin)
+      throw loginFailure('the certificate must name a user who is not an administrator');
+    return this.#withoutSecret(policy, origin);
   }
 
   /** A client with a certificate, or an MQTT client with at most a user name. */
