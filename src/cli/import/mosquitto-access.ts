@@ -2,8 +2,9 @@
 import { type AclRule, ANONYMOUS } from '../../model/access.ts';
 import { includes, intersection } from '../../model/mqtt/overlap.ts';
 import { isFilter } from '../../model/mqtt/topics.ts';
-import { PASSWORD_HASH_RULE, parseForeignHash } from '../../model/password-hash.ts';
-import { directiveOf, type Line } from './mosquitto-files.ts';
+import { parseForeignHash } from '../../model/password-hash.ts';
+import { usage } from '../exit.ts';
+import { BYTE_ORDER_MARK, type Directive, directiveOf, type Line, trimBlanks } from './mosquitto-files.ts';
 import type { ImportedUser, Report } from './plan.ts';
 
 const ACCESS: Readonly<Record<string, Pick<AclRule, 'effect' | 'action'>>> = {
@@ -14,6 +15,12 @@ const ACCESS: Readonly<Record<string, Pick<AclRule, 'effect' | 'action'>>> = {
 };
 const NAME = /^\P{Cc}{1,255}$/u;
 const USER_RULE = `a user name must have 1 to 255 characters, no control characters, and must not be * or ${ANONYMOUS}`;
+/** Mosquitto drops an entry with a salt of another length, or without padding. The long salt and Argon2 are those of 2.1. */
+const HASH = /^\$(6|7\$\d+)\$([^$=]{16}|[^$=]{86}==)\$[^$=]{86}==$|^\$argon2id\$/;
+const HASH_RULE =
+  'the hash must be one of mosquitto_passwd ($6$, $7$ with at most 1,000,000 iterations, or $argon2id$ with at most 64 MiB and 10 passes), with nothing after it';
+/** Of a user's entries, Mosquitto finds the last. In a larger file its hash table may grow, which reverses their order. */
+const ORDERED_ENTRIES_MAX = 32;
 
 const isUser = (name: string): boolean => NAME.test(name) && name !== '*' && name !== ANONYMOUS;
 
@@ -28,17 +35,43 @@ export const ruleFor = (user: string, type: AclRule['type'], name: string, acces
 
 export function usersOf(lines: readonly Line[], report: Report): ImportedUser[] {
   const users = new Map<string, ImportedUser>();
+  const seen = new Map<string, string>();
   for (const { at, text } of lines) {
-    const [name = '', passwordHash] = text.split(':').map((part) => part.trim());
+    const [name = '', passwordHash] = text.split(':').filter(Boolean).map(trimBlanks);
     // The line may hold a password, so no note quotes it.
     if (passwordHash === undefined) report(at, 'skipped: the line must be USER:HASH');
     else if (!isUser(name)) report(at, `skipped: ${USER_RULE}`);
-    else if (parseForeignHash(passwordHash) === null)
-      report(at, `skipped user ${name}: ${PASSWORD_HASH_RULE}; "mosquitto_passwd -U" hashes a file of plain passwords`);
-    else if (users.has(name)) report(at, `skipped: user ${name} is also at ${users.get(name)?.at}`);
-    else users.set(name, { at, name, passwordHash });
+    else if (name.startsWith(BYTE_ORDER_MARK))
+      report(at, 'skipped: Mosquitto takes the byte order mark as part of the name; save the file without it');
+    else if (users.get(name)?.passwordHash !== passwordHash) take({ at, name, passwordHash });
   }
   return [...users.values()];
+
+  function take({ at, name, passwordHash }: ImportedUser): void {
+    const earlier = seen.get(name);
+    seen.set(name, at);
+    users.delete(name);
+    if (!HASH.test(passwordHash) || parseForeignHash(passwordHash) === null)
+      report(at, `skipped user ${name}: ${HASH_RULE}; "mosquitto_passwd -U" hashes a file of plain passwords`);
+    else if (earlier && lines.length > ORDERED_ENTRIES_MAX)
+      report(at, `skipped user ${name}: it is also at ${earlier}, and Mosquitto may use either password`);
+    else {
+      if (earlier) report(at, `replaces the password of user ${name} at ${earlier}`);
+      users.set(name, { at, name, passwordHash });
+    }
+  }
+}
+
+/** Refuses a line that keeps Mosquitto from starting. Skipping it could lose a denial, or give a user the rights of the next. */
+function parseTopicLine({ at, name, value }: Directive): { access: string; filter: string } {
+  // After a tab, the first word is part of the filter.
+  const space = value.indexOf(' ');
+  const [access, filter] = space < 0 ? ['readwrite', value] : [value.slice(0, space), trimBlanks(value.slice(space))];
+  if ((name !== 'topic' && name !== 'pattern') || !Object.hasOwn(ACCESS, access) || filter === '')
+    throw usage(`${at}: the line must be user NAME, or topic or pattern [read|write|readwrite|deny] FILTER`);
+  if (/[^/][+#]|\+[^/]|#./s.test(filter))
+    throw usage(`${at}: ${JSON.stringify(filter)} is not a topic filter`, 'A comment needs a line of its own.');
+  return { access, filter };
 }
 
 /** Returns why a rule with this filter would mean something else here, or null. */
@@ -61,20 +94,18 @@ export function rulesOf(lines: readonly Line[], users: readonly string[] | null,
   const rules: (AclRule & { at: string })[] = [];
   // Rules before the first `user` line are for anonymous clients.
   let user: string | null = ANONYMOUS;
-  for (const { at, name, value } of lines.map(directiveOf)) {
-    if (name === 'user') {
+  for (const directive of lines.map(directiveOf)) {
+    const { at, name, value } = directive;
+    if (name === 'user' && value !== '') {
       user = isUser(value) ? value : null;
       if (user === null) report(at, `skipped with its topic lines: ${USER_RULE}`);
       continue;
     }
-    const { name: first, value: rest } = directiveOf({ at, text: value });
-    const [access, filter] = rest === '' ? ['readwrite', first] : [first, rest];
+    const { access, filter } = parseTopicLine(directive);
     const owner = name === 'pattern' ? '*' : user;
     const problem = problemOf(filter, name === 'pattern');
-    if ((name !== 'topic' && name !== 'pattern') || !Object.hasOwn(ACCESS, access))
-      report(at, 'skipped: the line must be user NAME, or topic or pattern [read|write|readwrite|deny] FILTER');
-    else if (owner === null) continue;
-    else if (problem === null) rules.push({ ...ruleFor(owner, 'mqtt', filter, access), at });
+    if (owner === null) continue;
+    if (problem === null) rules.push({ ...ruleFor(owner, 'mqtt', filter, access), at });
     else if (access !== 'deny') report(at, `skipped: ${problem}`);
     else {
       report(at, `denied ${widened(filter)} instead, because ${problem}`);
@@ -82,6 +113,10 @@ export function rulesOf(lines: readonly Line[], users: readonly string[] | null,
     }
   }
   const patterns = rules.filter((rule) => rule.user === '*');
+  const nested = users?.find((name) => name.includes('/'));
+  for (const { at, name, effect } of patterns)
+    if (nested !== undefined && name.includes('%u'))
+      report(at, `${effect === 'deny' ? 'denies more' : 'grants nothing'} to a user name with /, such as ${nested}`);
   const denies = new Map(
     patterns
       .filter(({ effect }) => effect === 'deny')
@@ -93,7 +128,7 @@ export function rulesOf(lines: readonly Line[], users: readonly string[] | null,
     .flatMap((rule) => {
       if (rule.user !== '*' || rule.effect === 'deny') return denies.get(rule) ?? [rule];
       if (deniesById && !rule.name.includes('%c'))
-        report(rule.at, 'this pattern also applies to client ids with /, + or #, which get no pattern in Mosquitto');
+        report(rule.at, 'this pattern also applies to client ids with + or #, which get no pattern in Mosquitto');
       return withoutStrangers(rule, perUser, users, report);
     })
     .map(({ at: _, ...rule }) => rule);
@@ -109,11 +144,11 @@ function withoutStrangers<Rule extends AclRule & { at: string }>(
   // Without its `$`, a name also meets the placeholders that could stand for it.
   const general = ({ name }: Rule): string => name.replace(/[^/]*%[uc][^/]*/g, '+').replace(/^\$/, '_');
   const deny = perUserDenies.find((rule) => intersection(general(rule), general(allow)) !== null);
-  const isPlain = (user: string): boolean => !/[+#/]/.test(user);
+  const isPlain = (user: string): boolean => !/[+#]/.test(user);
   if (users === null || (deny === undefined && (allow.name.includes('%u') || users.every(isPlain)))) return [allow];
   const reason = deny
     ? `the pattern deny at ${deny.at} exempts a user`
-    : 'Mosquitto grants no pattern to a user name with /, + or #';
+    : 'Mosquitto grants no pattern to a user name with + or #';
   report(allow.at, `stored for each imported user, because ${reason}; accounts that you add later do not get it`);
   return [...users.filter(isPlain), ANONYMOUS].map((user) => ({ ...allow, user }));
 }

@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { MIB } from '../../model/limits.ts';
-import { decodeTextFile, NOT_UTF8, UNDECODED } from '../../model/text-file.ts';
+import { decodeTextFile, lineAt, NOT_UTF8, UNDECODED } from '../../model/text-file.ts';
 import { usage } from '../exit.ts';
 
 export interface Line {
@@ -17,23 +17,42 @@ export interface Directive extends Line {
 }
 
 const FILE_BYTES_MAX = 16 * MIB;
+export const BYTE_ORDER_MARK = '\ufeff';
+const BLANKS = ' \t\v\f\r';
 
+/** Unlike `trim`, it keeps Unicode spaces, which Mosquitto takes as part of a name. */
+export function trimBlanks(text: string): string {
+  let [start, end] = [0, text.length];
+  while (start < end && BLANKS.includes(text.charAt(start))) start++;
+  while (start < end && BLANKS.includes(text.charAt(end - 1))) end--;
+  return text.slice(start, end);
+}
+
+/** Only a line feed ends a line, or a comment. */
 export const linesOf = (file: string, text: string): Line[] =>
   text
-    .split(/\r\n?|\n/)
-    .map((line, index) => ({ at: `${basename(file)}:${index + 1}`, text: line.trim() }))
+    .split('\n')
+    .map((line, index) => ({ at: `${basename(file)}:${index + 1}`, text: trimBlanks(line) }))
     .filter((line) => line.text !== '' && !line.text.startsWith('#'));
 
 export function directiveOf(line: Line): Directive {
   const name = line.text.split(/[ \t]/, 1)[0] as string;
-  return { ...line, name, value: line.text.slice(name.length).trim() };
+  return { ...line, name, value: trimBlanks(line.text.slice(name.length)) };
 }
 
-export function readLines(path: string): Line[] {
+/** `keepsMark` keeps a UTF-8 byte order mark, for the one file with which Mosquitto starts despite it. */
+export function readLines(path: string, { keepsMark = false } = {}): Line[] {
   try {
     const stats = statSync(path);
     if (!stats.isFile() || stats.size > FILE_BYTES_MAX) throw new Error('it must be a file of at most 16 MiB');
-    const lines = linesOf(path, decodeTextFile(readFileSync(path)));
+    const bytes = readFileSync(path);
+    const mark = keepsMark && bytes.toString('utf8', 0, 3) === BYTE_ORDER_MARK ? BYTE_ORDER_MARK : '';
+    const text = mark + decodeTextFile(bytes);
+    // Mosquitto and an editor would disagree on where such a line ends.
+    const stray = text.search(/\0|\r[^\r\n]/);
+    if (stray >= 0)
+      throw new Error(`line ${lineAt(text, stray)} has a NUL or a lone carriage return; end lines with LF or CRLF`);
+    const lines = linesOf(path, text);
     const wrong = lines.find(({ text }) => UNDECODED.test(text));
     if (wrong !== undefined) throw new Error(`${wrong.at} ${NOT_UTF8}`);
     return lines;
@@ -46,23 +65,22 @@ export function readLines(path: string): Line[] {
  * Finds a file that the configuration names. Its folder may have been copied from another machine or a container, so
  * ever shorter ends of the path are tried beside the configuration if the path itself does not exist.
  */
-export function locate(path: string, configuration: string): string {
-  const parts = path.split(/[\\/]/);
+export function locate({ at, name, value: path }: Directive, configuration: string): string {
+  if (/\s#/.test(path) && !existsSync(path))
+    throw usage(`${at}: the comment after ${name} is part of its path for Mosquitto`, 'Move it to a line of its own.');
+  const parts = path.split(/[\\/]/).filter((part) => part !== '' && part !== '.');
   const beside = parts.map((_, index) => join(dirname(configuration), ...parts.slice(index)));
   return resolve([path, ...beside].find((candidate) => existsSync(candidate)) ?? path);
 }
 
-/** Includes the files of `include_dir`, which Mosquitto reads only in the main file. */
-export function readConfiguration(path: string): Directive[] {
-  return readLines(path)
-    .map(directiveOf)
-    .flatMap((directive) => {
-      if (directive.name !== 'include_dir') return [directive];
-      const folder = locate(directive.value, path);
-      if (!statSync(folder, { throwIfNoEntry: false })?.isDirectory())
-        throw usage(`${directive.at}: there is no folder ${directive.value}`, `Copy it next to ${path}.`);
-      const compare = (a: string, b: string): number => (a.toLowerCase() < b.toLowerCase() ? -1 : 1);
-      const names = readdirSync(folder).filter((name) => name.endsWith('.conf'));
-      return names.sort(compare).flatMap((name) => readLines(join(folder, name)).map(directiveOf));
-    });
+/** The files of an `include_dir` in Mosquitto's order, which for each character is: digits, A, a, B, b, and then _. */
+export function includedFiles(directive: Directive, configuration: string): string[] {
+  const folder = locate(directive, configuration);
+  if (directive.value === '' || !statSync(folder, { throwIfNoEntry: false })?.isDirectory())
+    throw usage(`${directive.at}: there is no folder ${directive.value}`, `Copy it next to ${configuration}.`);
+  const keyOf = (name: string): string => name.replace(/[a-z]/gi, (letter) => letter.toUpperCase() + letter);
+  return readdirSync(folder)
+    .filter((name) => /.\.conf$/.test(name))
+    .sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))
+    .map((name) => join(folder, name));
 }

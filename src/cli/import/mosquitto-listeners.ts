@@ -16,6 +16,15 @@ type Kind = 'port' | 'tlsPort' | 'wsPort' | 'wssPort';
 
 export const isLoopback = (host: string): boolean => /^(localhost|127(\.\d+){3}|::1)$/.test(host);
 export const optionOf = ({ options }: Listener, name: string): string | undefined => options.get(name)?.value;
+export const isOn = (listener: Listener, name: string): boolean => optionOf(listener, name) === 'true';
+
+/** The value of `mqtt.clientCertificates` for a listener. Without TLS, Mosquitto ignores `require_certificate`. */
+export function certificatesOf(listener: Listener): 'optional' | 'required' | 'identity' {
+  const { options } = listener;
+  if (!options.has('certfile') || !isOn(listener, 'require_certificate')) return 'optional';
+  const isOnlyCheck = isOn(listener, 'allow_anonymous') && !options.has('password_file') && !options.has('acl_file');
+  return isOnlyCheck || isOn(listener, 'use_identity_as_username') ? 'identity' : 'required';
+}
 
 function kindOf(listener: Listener): Kind {
   const usesTls = listener.options.has('certfile');
@@ -24,15 +33,32 @@ function kindOf(listener: Listener): Kind {
 }
 
 const hostOf = ({ host }: Listener): string => (host === '' ? '0.0.0.0' : isLoopback(host) ? '127.0.0.1' : host);
-const reachOf = (host: string): number => (host === '::' ? 3 : host === '0.0.0.0' ? 2 : isLoopback(host) ? 0 : 1);
+const reachOf = (host: string): number => (host === '0.0.0.0' ? 2 : isLoopback(host) ? 0 : 1);
 
 /** Returns why a listener cannot be opened at all, or null. */
-function obstacleOf({ port, options }: Listener): string | null {
+function obstacleOf(listener: Listener): string | null {
+  const { port, host, options } = listener;
   if (!(Number.isInteger(port) && port >= 1 && port <= 65_535)) return 'its port must be from 1 to 65535';
   const option = ['mount_point', 'psk_hint', 'bind_interface'].find((name) => options.has(name));
   if (option !== undefined) return `${option} has no equivalent`;
-  return options.has('certfile') && !options.has('keyfile') ? 'certfile needs keyfile' : null;
+  if (/^[0:]*:[0:]*$/.test(host) || (host === '' && optionOf(listener, 'socket_domain') === 'ipv6'))
+    return 'it accepts only IPv6, whereas the address :: in mqtt.host accepts IPv4 too';
+  return options.has('certfile') ? tlsObstacleOf(listener) : null;
 }
+
+function tlsObstacleOf(listener: Listener): string | null {
+  const { options } = listener;
+  const usesIdentity = isOn(listener, 'use_identity_as_username');
+  if (!options.has('keyfile')) return 'certfile needs keyfile';
+  if (isOn(listener, 'use_subject_as_username') && !usesIdentity) return 'use_subject_as_username has no equivalent';
+  if (!isOn(listener, 'require_certificate'))
+    return usesIdentity ? 'use_identity_as_username refuses every client without require_certificate' : null;
+  if (options.has('crlfile')) return 'crlfile has no equivalent, so revoked certificates would be accepted';
+  return options.has('cafile') ? null : 'require_certificate needs the authorities in a cafile';
+}
+
+const clientCheckOf = (listener: Listener): string =>
+  certificatesOf(listener) === 'optional' ? '' : `${certificatesOf(listener)} ${optionOf(listener, 'cafile')}`;
 
 /** Keeps one listener of each kind, all on the same address and with the same certificate. */
 export function chooseListeners(all: readonly Listener[], report: Report): Map<Kind, Listener> {
@@ -48,12 +74,13 @@ export function chooseListeners(all: readonly Listener[], report: Report): Map<K
   for (const listener of usable) {
     const [kind, certificate] = [kindOf(listener), optionOf(listener, 'certfile')];
     const other = chosen.get('tlsPort') ?? chosen.get('wssPort');
-    if (hostOf(listener) !== host && (reachOf(hostOf(listener)) < 2 || reachOf(host) < 2))
-      skip(listener, `all MQTT listeners share mqtt.host, which is ${host}`);
+    if (hostOf(listener) !== host) skip(listener, `all MQTT listeners share mqtt.host, which is ${host}`);
     else if (chosen.has(kind))
       skip(listener, `there is one listener of each kind, and port ${chosen.get(kind)?.port} is that`);
     else if (certificate && other && optionOf(other, 'certfile') !== certificate)
       skip(listener, `a node has one certificate, that of port ${other.port}`);
+    else if (certificate && other && clientCheckOf(other) !== clientCheckOf(listener))
+      skip(listener, `all TLS listeners check client certificates as port ${other.port} does`);
     else chosen.set(kind, listener);
   }
   const plainWebSocket = chosen.get('wsPort');
@@ -67,34 +94,29 @@ export function chooseListeners(all: readonly Listener[], report: Report): Map<K
 /** @param pathOf finds a file that the configuration names. */
 export function listenerSettings(
   chosen: ReadonlyMap<Kind, Listener>,
-  pathOf: (path: string) => string,
+  pathOf: (option: Directive) => string,
   report: Report,
 ): Settings {
   const listeners = [...chosen.values()];
   const [first] = listeners;
-  if (first === undefined) return {};
-  const [host = ''] = listeners.map(hostOf).sort((a, b) => reachOf(b) - reachOf(a));
-  const settings: Settings = { 'mqtt.enabled': true, 'mqtt.host': host };
-  // Beside a TLS port the main port would be open without TLS.
-  const isTlsOnly = chosen.has('tlsPort') && !chosen.has('port');
+  if (first === undefined) return { 'mqtt.enabled': false };
+  for (const listener of listeners)
+    if (isOn(listener, 'require_certificate') && !listener.options.has('certfile'))
+      report(listener.at, 'require_certificate has no effect without certfile, here as in Mosquitto');
+  const settings: Settings = { 'mqtt.enabled': true, 'mqtt.host': hostOf(first) };
+  // The main port is always open, and must not offer a way around TLS.
+  const isTlsOnly = !chosen.has('port') && (chosen.has('tlsPort') || !chosen.has('wsPort'));
   for (const [kind, { port }] of chosen) settings[`mqtt.${isTlsOnly && kind === 'tlsPort' ? 'port' : kind}`] = port;
-  if (settings['mqtt.port'] === undefined) report(first.at, 'the node also serves plain MQTT on mqtt.port, 1883');
+  if (settings['mqtt.port'] === undefined)
+    report(first.at, `the node also serves ${isTlsOnly ? 'MQTT over TLS' : 'plain MQTT'} on mqtt.port, 1883`);
   if (chosen.has('wsPort') || chosen.has('wssPort')) settings['mqtt.wsOrigins'] = '*';
   const secure = chosen.get('tlsPort') ?? chosen.get('wssPort');
   if (secure === undefined) return settings;
-  settings['tls.cert'] = pathOf(optionOf(secure, 'certfile') ?? '');
-  settings['tls.key'] = pathOf(optionOf(secure, 'keyfile') ?? '');
+  const fileOf = (name: string): string => pathOf(secure.options.get(name) as Directive);
+  settings['tls.cert'] = fileOf('certfile');
+  settings['tls.key'] = fileOf('keyfile');
   settings['tls.except'] = `native,kafka,${isTlsOnly ? '' : 'mqtt,'}amqp,rocketmq,admin`;
-  const isOn = (listener: Listener, name: string): boolean => optionOf(listener, name) === 'true';
-  for (const listener of listeners.filter((one) => isOn(one, 'require_certificate'))) {
-    const authority = optionOf(listener, 'cafile');
-    if (isOn(listener, 'use_identity_as_username') && authority !== undefined) settings['tls.ca'] = pathOf(authority);
-    report(
-      listener.at,
-      settings['tls.ca'] === undefined
-        ? 'require_certificate is not enforced: clients log in with their passwords alone'
-        : 'require_certificate is not enforced: a certificate logs a client in, and so does a password',
-    );
-  }
-  return settings;
+  if (certificatesOf(secure) === 'optional') return settings;
+  if (secure.options.has('capath')) report(secure.at, 'skipped capath: only the authorities in cafile are trusted');
+  return { ...settings, 'tls.ca': fileOf('cafile'), 'mqtt.clientCertificates': certificatesOf(secure) };
 }

@@ -5,6 +5,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import test from 'ava';
 import fc from 'fast-check';
+import { issue } from '../../../runtime/net/certificates.ts';
+import { CommandError } from '../../../src/cli/exit.ts';
 import { planMosquitto } from '../../../src/cli/import/mosquitto.ts';
 import { rulesOf } from '../../../src/cli/import/mosquitto-access.ts';
 import { linesOf } from '../../../src/cli/import/mosquitto-files.ts';
@@ -14,7 +16,7 @@ import { checkRule, permits } from '../../../src/core/access/rules.ts';
 import { resolveSettings } from '../../../src/settings/config.ts';
 import { readSettingsFile } from '../../../src/settings/settings-file.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
-import { startMqttNode } from '../../support/mqtt-wire.ts';
+import { startMqttNode, Wire } from '../../support/mqtt-wire.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'callboard-import-'));
 test.after.always(() => rmSync(root, { recursive: true }));
@@ -46,7 +48,7 @@ const TLS = 'certfile /absent/cert.pem\nkeyfile /absent/key.pem';
 test('listeners and limits become settings, also from files that Windows has saved', (t) => {
   const text = `listener 1883\nlistener 8883\n${TLS}\nlistener\t9001\nprotocol websockets\n${SECURED}\ninclude_dir /absent/conf.d\nlog_dest stdout`;
   const others = {
-    passwd: `\uFEFF${entry('lamp')}\r\n`,
+    passwd: `${entry('lamp')}\r\n`,
     acl: '',
     'conf.d/a.conf': 'max_keepalive 60\npersistent_client_expiration 2w',
     'conf.d/b.off': 'x',
@@ -93,10 +95,10 @@ test('no listener is opened wider than it was', (t) => {
 
 test('what cannot be taken is reported by line, without secrets', (t) => {
   const { notes, users } = plan(
-    `listener 1883\n${SECURED}\nconnection cloud\nremote_password hunter2\ntopic # both\nplugin /x.so\nmax_queued_messages 0\nhunter2`,
+    `listener 1883\n${SECURED}\nconnection cloud\nremote_password hunter2\ntopic # both\nmax_qos 1\nmax_queued_messages 0\nplugin /x.so\nplugin_opt_key hunter2`,
     {
-      passwd: `plain:hunter2\nhunter2\n${entry('a')}\n${entry('a')}\n${entry('*')}`,
-      acl: 'user a\ntopic read a/#/b\ntopic deny a/%u\nbad',
+      passwd: `plain:hunter2\nhunter2\n${entry('a')}\n${entry('a', 'new')}\n${entry('*')}`,
+      acl: 'user a\ntopic read *\ntopic deny a/%u\nuser *',
     },
   );
   t.deepEqual(
@@ -109,6 +111,70 @@ test('what cannot be taken is reported by line, without secrets', (t) => {
   t.is(users.length, 1);
   t.throws(() => plan(SECURED), { message: /cannot read \/mosquitto\/config\/passwd/ });
   t.throws(() => plan(entry('a')), { message: /not a Mosquitto configuration/ });
+});
+
+test('a comment after a number or a choice changes nothing', (t) => {
+  const lines = ['listener 1883', 'allow_anonymous true', 'max_keepalive 60', 'listener 9001', 'protocol websockets'];
+  for (const comment of ['  # for the sensors', ' #127.0.0.1'])
+    t.deepEqual(plan(lines.map((line) => line + comment).join('\n')), plan(lines.join('\n')));
+});
+
+test('a restriction without an equivalent closes the listener, withholds the rights or stops the import', (t) => {
+  const open = `listener 8883\nallow_anonymous true\n${TLS}\n`;
+  const certified = 'cafile /absent/ca.pem\nrequire_certificate 1\n';
+  for (const lines of [
+    `${certified}crlfile /absent/crl.pem`,
+    `${certified}use_subject_as_username true`,
+    'capath /absent\nrequire_certificate true',
+    'use_identity_as_username true',
+    'psk_hint devices',
+    'socket_domain ipv6',
+  ])
+    t.like(plan(open + lines).settings, { 'mqtt.enabled': false, 'auth.enabled': true }, lines);
+  t.like(plan(`${open}listener 9001\nprotocol websockets\n${TLS}\n${certified}`).settings, {
+    'mqtt.wssPort': undefined,
+  });
+  t.notRegex(String(plan(`${open}protocol websockets`).settings['tls.except']), /mqtt/);
+  for (const name of ['plugin', 'auth_plugin', 'plugin_use'])
+    t.deepEqual(plan(`${open}acl_file acl\n${name} x`, { acl: 'pattern #' }).rules, []);
+  for (const line of ['clientid_prefixes a', 'use_username_as_clientid 1', 'listener_allow_anonymous false', 'hunter2'])
+    t.throws(() => plan(open + line), { message: /^mosquitto.conf:5: (?!.*hunter2)/ });
+  t.throws(() => plan('listener 1883\n# off\rallow_anonymous true'), { message: /line 2 .* carriage return/ });
+  t.throws(() => plan(`${open}include_dir more\n${certified}`, { 'more/a.conf': 'listener 1' }), {
+    message: /may lose cafile/,
+  });
+  t.throws(() => plan(`${open}include_dir /absent/conf.d/`), { message: /there is no folder/ });
+});
+
+test('no password is imported that Mosquitto may refuse', (t) => {
+  const namesIn = (...lines: string[]) =>
+    plan('password_file passwd', { passwd: lines.join('\n') }).users.map(({ name }) => name);
+  const fleet = Array.from({ length: 40 }, (_, index) => `device-${index}`);
+  t.deepEqual(namesIn(entry('a'), entry('a', 'new'), ...fleet.map((name) => entry(name))), fleet);
+  t.deepEqual(namesIn(`\uFEFF${entry('a')}`, `b:$rabbitmq-sha256$${'A'.repeat(48)}`, entry('c')), ['c']);
+});
+
+test('where a certificate is the login, neither SCRAM nor a special name gets around its rules', async (t) => {
+  const authority = issue('authority');
+  const { cert, key } = issue('node', authority);
+  const options = 'certfile cert\nkeyfile key\ncafile ca\nrequire_certificate true\nuse_identity_as_username true';
+  const { settings } = plan(`listener 8883 localhost\n${options}`, { cert, key, ca: authority.cert });
+  const node = await startMqttNode({ ...settings, 'mqtt.port': 0, 'admin.password': 'own-secret' });
+  t.teardown(() => node.stop());
+  const login = async (name: string | null, properties = {}) => {
+    const tls = { ca: authority.cert, ...(name !== null && issue(name, authority)) };
+    const wire = await Wire.connect(node.port, { clientId: '', properties }, tls);
+    wire.socket.destroy();
+    return wire.connack.reasonCode;
+  };
+  const scram = { authenticationMethod: 'SCRAM-SHA-256', authenticationData: Buffer.from('n,,n=admin,r=0123456789') };
+  t.deepEqual(
+    await Promise.all([login('lamp'), login('admin'), login('ANONYMOUS'), login('lamp', scram), login(null, scram)]),
+    [0, 0x86, 0x86, 0x86, 0x86],
+  );
+  t.throws(() => resolveSettings({ machine, flags: { ...settings, 'auth.enabled': false } }), {
+    message: /needs tls.ca and auth.enabled/,
+  });
 });
 
 /** Mosquitto's order: the user's denials, the user's grants, the patterns' denials, the patterns' grants. */
@@ -180,21 +246,26 @@ test('a pattern reaches no user that Mosquitto would deny, and its deny spares u
   );
   t.true(exempt.writes('b', 'u/b/x') && exempt.writes('later', 'open'));
   t.regex(exempt.notes, /^acl:3 stored for each imported user, because the pattern deny at acl:4 [^\n]*$/);
-  const { writes } = imported('user a\ntopic tele/#\npattern deny cfg/%c/key\npattern cfg/#', ['a', 'site/7']);
+  const { writes } = imported('user a\ntopic tele/#\npattern deny cfg/%c/key\npattern cfg/#', ['a', 'site+7']);
   t.deepEqual(
-    [writes('a', 'tele/x', 'x/y'), writes('a', 'cfg/x/y/key', 'x/y'), writes('a', 'cfg/x'), writes('site/7', 'cfg/x')],
+    [writes('a', 'tele/x', 'x/y'), writes('a', 'cfg/x/y/key', 'x/y'), writes('a', 'cfg/x'), writes('site+7', 'cfg/x')],
     [true, false, true, false],
   );
 });
 
-test('any ACL text gives only valid rules', (t) => {
+test('any ACL text gives only valid rules, or is refused', (t) => {
   const word = fc.oneof(
     fc.constantFrom('user', 'topic', 'pattern', 'deny', 'read', '#', '+', '/', '*', '%u', '\n'),
     fc.string({ unit: 'binary', maxLength: 4 }),
   );
-  const check = fc.property(fc.array(word, { maxLength: 12 }), (parts) =>
-    rulesOf(linesOf('acl', `topic deny ${parts.join(' ')}`), ['a'], () => {}).every((rule) => checkRule(rule) === null),
-  );
+  const check = fc.property(fc.array(word, { maxLength: 12 }), (parts) => {
+    try {
+      const rules = rulesOf(linesOf('acl', `topic deny ${parts.join(' ')}`), ['a'], () => {});
+      return rules.every((rule) => checkRule(rule) === null);
+    } catch (error) {
+      return error instanceof CommandError;
+    }
+  });
   t.notThrows(() => fc.assert(check, { seed: 1, numRuns: 1_000 }));
 });
 

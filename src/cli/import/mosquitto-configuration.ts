@@ -1,0 +1,207 @@
+/** Reads mosquitto.conf into listeners and limits, as `src/conf.c` of Mosquitto 2.0 does. */
+import { basename } from 'node:path';
+import { KIB, MIB } from '../../model/limits.ts';
+import { usage } from '../exit.ts';
+import { type Directive, directiveOf, includedFiles, readLines } from './mosquitto-files.ts';
+import type { Listener } from './mosquitto-listeners.ts';
+import type { Report } from './plan.ts';
+
+const words = (text: string): ReadonlySet<string> => new Set(text.split(/\s+/));
+
+/** These belong to a listener if `per_listener_settings` is on, and otherwise to all. */
+export const SECURITY = words('password_file acl_file allow_anonymous');
+const OF_LISTENER = words(`protocol socket_domain certfile keyfile cafile capath crlfile require_certificate
+  use_identity_as_username use_subject_as_username use_username_as_clientid mount_point psk_hint bind_interface`);
+const PLUGINS = words('plugin auth_plugin global_plugin plugin_load plugin_use');
+const OF_BRIDGE = words(`address addresses topic cleansession clientid keepalive_interval idle_timeout notifications
+  notifications_local_only notification_topic restart_timeout round_robin start_type threshold try_private username password`);
+/** They concern Mosquitto's process and files, or name what a node always does. */
+const UNNEEDED = words(`pid_file user persistence retained_persistence persistence_file persistence_location
+  autosave_interval autosave_on_changes connection_messages set_tcp_nodelay websockets_log_level`);
+/** None of these decides who a client is or which topics it may use, so a note suffices. */
+const WITHOUT_EQUIVALENT = words(`accept_protocol_versions allow_duplicate_messages allow_zero_length_clientid
+  auth_plugin_deny_special_chars auto_id_prefix check_retain_source ciphers ciphers_tls1.3 dhparamfile
+  disable_client_cert_date_checks enable_control_api global_max_clients global_max_connections http_dir max_connections
+  max_inflight_bytes max_qos maximum_qos max_queued_bytes max_topic_alias_broker memory_limit message_size_limit psk_file
+  queue_qos0_messages retain_available retry_interval store_clean_interval tls_engine tls_engine_kpass_sha1 tls_keyform
+  tls_version upgrade_outgoing_qos websockets_headers_size`);
+
+const BOOLEAN = ['true', 'false', '1', '0'];
+const CHOICES = new Map([
+  ['allow_anonymous', BOOLEAN],
+  ['per_listener_settings', BOOLEAN],
+  ['require_certificate', BOOLEAN],
+  ['use_identity_as_username', BOOLEAN],
+  ['use_subject_as_username', BOOLEAN],
+  ['use_username_as_clientid', BOOLEAN],
+  ['protocol', ['mqtt', 'websockets']],
+  ['socket_domain', ['ipv4', 'ipv6']],
+]);
+/** A port, then a comment or an address. Mosquitto ignores the words after the address. */
+const LISTENER = /^\+?(\d+)(?:\t*#\S*|\t* +#.*|[ \t]+([^\s#]+)(?: .*)?)?$/s;
+
+const DAY_MS = 86_400_000;
+const EXPIRY_MS: Readonly<Record<string, number>> = {
+  h: DAY_MS / 24,
+  d: DAY_MS,
+  w: 7 * DAY_MS,
+  m: 30 * DAY_MS,
+  y: 365 * DAY_MS,
+};
+
+/** The setting, the size of Mosquitto's unit, and the setting's range. */
+const LIMITS: Readonly<Record<string, readonly [key: string, unit: number, least: number, most: number]>> = {
+  max_inflight_messages: ['mqtt.inflightMax', 1, 1, 10_000],
+  max_queued_messages: ['mqtt.queuedMessagesMax', 1, 1, 100_000_000],
+  max_packet_size: ['mqtt.packetBytesMax', 1, KIB / 8, 64 * MIB],
+  max_keepalive: ['mqtt.keepAliveMsMax', 1_000, 0, 65_535_000],
+  max_topic_alias: ['mqtt.topicAliasesMax', 1, 0, 65_535],
+  sys_interval: ['mqtt.sysIntervalMs', 1_000, 100, DAY_MS],
+  persistent_client_expiration: ['mqtt.sessionExpiryMsMax', Number.NaN, 1, 3_650 * DAY_MS],
+};
+
+function limitOf({ at, name, value }: Directive, report: Report): Record<string, number> {
+  const [key, unit, least, most] = LIMITS[name] as (typeof LIMITS)[string];
+  const [, digits, letter = ''] = /^(\d+)([a-z]?)(?:$|[\s#])/.exec(value) ?? [];
+  const limit = Number(digits) * (letter === '' ? unit : Number.isNaN(unit) ? Number(EXPIRY_MS[letter]) : Number.NaN);
+  if (limit >= least && limit <= most) return { [key]: limit };
+  report(at, `skipped ${name} ${value}: ${key} must be from ${least} to ${most}, and keeps its default`);
+  return {};
+}
+
+/** A choice is the first word, so a comment may follow it. A path or other text is the whole rest of the line. */
+function parseValue({ at, name, value }: Directive): string {
+  const choices = CHOICES.get(name);
+  const [word = ''] = value.split(' ', 1);
+  if (value === '') throw usage(`${at}: ${name} needs a value`);
+  if (name === 'port' && !/^\+?\d+($|[\t#])/.test(word)) throw usage(`${at}: port is ${word}; expected a number`);
+  if (name === 'bind_address' && /[\s#]/.test(value))
+    throw usage(`${at}: bind_address is ${JSON.stringify(value)}; expected an address, without a comment`);
+  if (choices === undefined) return value;
+  if (!choices.includes(word))
+    throw usage(`${at}: ${name} is ${JSON.stringify(word)}; expected one of ${choices.join(', ')}`);
+  return choices === BOOLEAN ? String(word === 'true' || word === '1') : word;
+}
+
+type Options = Map<string, Directive>;
+
+/** The last choice or number counts. Mosquitto does not start if a path is given twice. */
+function setOption(options: Options, directive: Directive): void {
+  const { at, name } = directive;
+  const [earlier, value] = [options.get(name), parseValue(directive)];
+  if (earlier && earlier.value !== value && !CHOICES.has(name) && name !== 'port')
+    throw usage(`${at}: ${name} is already set at ${earlier.at}`);
+  options.set(name, { ...directive, value });
+}
+
+class Reader {
+  readonly limits: Record<string, number> = {};
+  /** The first line that loads a plugin. */
+  plugin: Directive | undefined;
+  readonly #path: string;
+  readonly #report: Report;
+  readonly #sections: Listener[] = [];
+  readonly #shared: Options = new Map();
+  /** The options of the default listener, which no `listener` line declares. */
+  readonly #ofDefault: Options = new Map();
+  #isPerListener = false;
+  #hasSecurity = false;
+  #hasBridge = false;
+
+  constructor(path: string, report: Report) {
+    this.#path = path;
+    this.#report = report;
+  }
+
+  /** Each file starts at the default listener, and an included file does not change the main file's current listener. */
+  read(file: string, isIncluded = false): void {
+    let options = this.#ofDefault;
+    for (const directive of readLines(file).map(directiveOf)) {
+      if (directive.name === 'listener') options = this.#addListener(directive);
+      else if (directive.name !== 'include_dir') this.#take(directive, options);
+      else if (isIncluded) this.#report(directive.at, 'skipped include_dir: Mosquitto reads it only in the main file');
+      else for (const included of includedFiles(directive, this.#path)) this.read(included, true);
+    }
+  }
+
+  listeners(): Listener[] {
+    const all = [...this.#defaultListener(), ...this.#sections];
+    return all.map((one) => ({ ...one, options: new Map([...one.options, ...this.#shared]) }));
+  }
+
+  #defaultListener(): Listener[] {
+    const options = this.#ofDefault;
+    const [port, address] = [options.get('port'), options.get('bind_address')];
+    const at = (port ?? address)?.at ?? `${basename(this.#path)}:1`;
+    if (port || address)
+      return [{ at, port: Number.parseInt(port?.value ?? '1883', 10), host: address?.value ?? '', options }];
+    if (this.#sections.length === 0) {
+      // Without any listener, Mosquitto 2 serves anonymous clients on loopback.
+      const anonymous = directiveOf({ at, text: 'allow_anonymous true' });
+      return [{ at, port: 1883, host: 'localhost', options: new Map([[anonymous.name, anonymous], ...options]) }];
+    }
+    for (const { at, name } of options.values())
+      this.#report(at, `skipped ${name}: no listener line precedes it in its file, so it applies to none of them`);
+    return [];
+  }
+
+  #addListener({ at, value }: Directive): Options {
+    const [, port, host = ''] = LISTENER.exec(value) ?? [];
+    if (port === undefined)
+      throw usage(`${at}: listener is ${JSON.stringify(value)}; expected PORT [ADDRESS], and a space before a comment`);
+    const options: Options = new Map();
+    this.#sections.push({ at, port: Number(port), host, options });
+    return options;
+  }
+
+  #take(directive: Directive, options: Options): void {
+    const { at, name } = directive;
+    // Mosquitto still points into its old list of listeners then, so the option may or may not take effect.
+    const isStale = options !== this.#ofDefault && options !== this.#sections.at(-1)?.options;
+    if (isStale && (OF_LISTENER.has(name) || (this.#isPerListener && SECURITY.has(name))))
+      throw usage(
+        `${at}: Mosquitto may lose ${name} after an include_dir that adds listeners`,
+        'Move the line up to its listener.',
+      );
+    this.#hasSecurity ||= SECURITY.has(name);
+    if (SECURITY.has(name)) setOption(this.#isPerListener ? options : this.#shared, directive);
+    else if (OF_LISTENER.has(name)) setOption(options, directive);
+    else if (name === 'port' || name === 'bind_address') setOption(this.#ofDefault, directive);
+    else if (name === 'clientid_prefixes') setOption(this.#shared, directive);
+    else if (name === 'per_listener_settings') this.#setPerListener(directive);
+    else if (PLUGINS.has(name)) this.plugin ??= directive;
+    else if (Object.hasOwn(LIMITS, name)) Object.assign(this.limits, limitOf(directive, this.#report));
+    else this.#skip(directive);
+  }
+
+  #setPerListener(directive: Directive): void {
+    const isOn = parseValue(directive) === 'true';
+    if (this.#hasSecurity && isOn !== this.#isPerListener)
+      throw usage(`${directive.at}: per_listener_settings must come before ${[...SECURITY].join(', ')}`);
+    this.#isPerListener = isOn;
+  }
+
+  #skip({ at, name, value }: Directive): void {
+    if (UNNEEDED.has(name) || name.startsWith('log_')) return;
+    if (this.#hasBridge && (OF_BRIDGE.has(name) || /^(bridge|remote|local)_/.test(name))) return;
+    if (this.plugin && /^(auth|plugin)_opt_/.test(name)) return;
+    this.#hasBridge ||= name === 'connection';
+    if (name === 'connection') this.#report(at, `skipped the bridge ${value}: define it under connectors`);
+    else if (name === 'enable_proxy_protocol')
+      this.#report(at, `skipped ${name}: set proxy.listeners and proxy.addresses`);
+    else if (WITHOUT_EQUIVALENT.has(name)) this.#report(at, `skipped ${name}: it has no equivalent`);
+    // A stray line may be a secret, so the error does not quote it.
+    else
+      throw usage(
+        `${at}: the line is not a Mosquitto configuration option that the import knows, and it may restrict access`,
+        'Check that the file is mosquitto.conf. Then correct the line, or remove it from a copy of the file.',
+      );
+  }
+}
+
+/** @throws CommandError for a line that may restrict access and that cannot be understood. */
+export function readConfiguration(path: string, report: Report) {
+  const reader = new Reader(path, report);
+  reader.read(path);
+  return { listeners: reader.listeners(), limits: reader.limits, plugin: reader.plugin };
+}
