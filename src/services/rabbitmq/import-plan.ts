@@ -46,6 +46,10 @@ const ONLY_FOR = new Map<string, Policy['applyTo']>([
   ['initial-cluster-size', 'streams'],
 ]);
 
+/** RabbitMQ's way to lock a user or a virtual host. */
+const isLocked = (limits: unknown): boolean =>
+  ['max-connections', 'max-channels'].some((limit) => [0, '0'].includes(Object(limits)[limit]));
+
 class Planner {
   clusterName: string | undefined;
   readonly vhosts = new Map<string, Partial<VhostRecord>>();
@@ -58,6 +62,7 @@ class Planner {
   /** What is left out, so that what depends on it is too. */
   readonly #dropped = new Set<string>();
   readonly #withheld = new Map<string, NonNullable<Permission['withheld']>>();
+  readonly #lockedVhosts = new Set<string>();
 
   constructor(file: Fields, only: string | undefined) {
     this.#file = file;
@@ -65,6 +70,8 @@ class Planner {
   }
 
   read(): void {
+    for (const { component, vhost, value } of this.#file.list('parameters').map(Object))
+      if (component === 'vhost-limits' && isLocked(value)) this.#lockedVhosts.add(vhost ?? this.#only);
     this.#each('vhosts', (entry) => `vhost '${entry.text('name')}'`, this.#vhost);
     this.#each('users', (entry) => `user '${entry.text('name')}'`, this.#user);
     this.#each(
@@ -94,6 +101,8 @@ class Planner {
         take.call(this, entry, at);
       } catch (error) {
         if (!(error instanceof ManagementError || error instanceof AmqpError)) throw error;
+        // Leaving out a restriction would grant more.
+        if (section === 'topic_permissions') throw badRequest(`${at}: ${error.message}`);
         this.#dropped.add(at);
         this.notes.push({ at, message: `left out: ${error.message}` });
       }
@@ -140,6 +149,7 @@ class Planner {
       });
       return;
     }
+    if (isLocked(entry.table('limits'))) throw badRequest('a limit of 0 locks it out');
     this.users.push({ tags: [], ...user });
     this.#limits(entry, at);
     if (user.tags?.includes('impersonator'))
@@ -151,6 +161,7 @@ class Planner {
     const limited = (['write', 'read'] as const).filter((kind) => !/^\^?\.\*\$?$/.test(entry.text(kind, '')));
     const key = this.#named('permission of', 'user', entry);
     const exchange = entry.text('exchange');
+    if (!entry.has('vhost') && this.#only === undefined) throw badRequest("'vhost' is missing");
     this.#withheld.set(key, [...(this.#withheld.get(key) ?? []), ...limited.map((action) => ({ action, exchange }))]);
     const message = `left out: rules do not depend on routing keys, so ${limited.join(' and ')} on exchange '${exchange}' is denied`;
     this.notes.push(
@@ -159,8 +170,10 @@ class Planner {
   }
 
   #permission(entry: Fields, at: string): void {
-    const permission = permissionOf(entry.text('user'), this.#vhostOf(entry), entry);
+    const permission = permissionOf(entry.text('user'), entry.text('vhost', this.#only), entry);
     if (permission.user === 'guest') return;
+    if (permission.vhost !== this.#vhostOf(entry)) throw badRequest(`it was granted in vhost '${permission.vhost}'`);
+    if (this.#lockedVhosts.has(permission.vhost)) throw badRequest('a limit of 0 locks the vhost');
     this.#needs(`user '${permission.user}'`);
     this.#needs(`vhost '${permission.vhost}'`);
     const withheld = this.#withheld.get(at) ?? [];

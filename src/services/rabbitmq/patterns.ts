@@ -26,6 +26,8 @@ const PATTERN_CHARS_MAX = 2_000;
 const TOKEN = /\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|\((?:\?:)?|\.[*+]\??|(?:[*+?]|\{[\d,]+\})[?+]?|./gsu;
 /** Options, lookarounds, quoting and escapes with arguments change the meaning of what follows them. */
 const OPAQUE = /\((?:\?(?!:)|\*)|\\[\dcgkopxEKNPQ]|\[:/;
+/** RabbitMQ matches bytes, so a quantifier or a class takes a character beyond ASCII apart. */
+const SPLITS_CHARACTER = /\P{ASCII}[*+?{]|\[[^\]]*\P{ASCII}/u;
 const EXCEPTION = /^\^\(\?!(.+)\)(?:\.\*\$?)?$/;
 const NOTHING: Translation = { allowed: [], excepted: [], isExact: false };
 
@@ -105,7 +107,7 @@ function translateVariant(variant: Variant): Translation {
 }
 
 function translatePlain(pattern: string): Translation {
-  if (OPAQUE.test(pattern)) return NOTHING;
+  if (OPAQUE.test(pattern) || SPLITS_CHARACTER.test(pattern)) return NOTHING;
   const expansion = new Expansion(pattern);
   const all = expansion.alternatives().map(translateVariant);
   const sets = [...new Map(all.flatMap(({ allowed }) => allowed).map((set) => [JSON.stringify(set), set])).values()];

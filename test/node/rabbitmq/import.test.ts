@@ -134,3 +134,19 @@ test('any value in any field gives a plan or a refusal', (t) => {
     fc.assert(fc.property(fc.constantFrom(...sections), fc.jsonValue(), answers), { seed: 1, numRuns: 3_000 }),
   );
 });
+
+test('a permission is not imported without what restricted it', (t) => {
+  const permission = { user: 'a', vhost: 'test', configure: '.*', write: '.*', read: '.*' };
+  const granted = (rest: object, only?: string) =>
+    planDefinitions({ permissions: [permission], ...rest }, only).permissions.length;
+  const locked = { 'max-connections': 0 };
+  t.is(granted({ users: [{ name: 'a', limits: { 'max-connections': 1 } }] }, 'test'), 1);
+  t.is(granted({}, 'production'), 0);
+  t.is(granted({ permissions: [{ ...permission, vhost: undefined }] }), 0);
+  t.is(granted({ users: [{ name: 'a', limits: locked }] }), 0);
+  t.is(granted({ parameters: [{ component: 'vhost-limits', name: 'limits', vhost: 'test', value: locked }] }), 0);
+  for (const wrong of [{ write: ['^a'] }, { exchange: undefined }, { vhost: undefined }, { user: 7 }])
+    t.throws(() => granted({ topic_permissions: [{ ...permission, exchange: 'amq.topic', ...wrong }] }), {
+      instanceOf: ManagementError,
+    });
+});

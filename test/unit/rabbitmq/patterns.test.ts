@@ -21,6 +21,9 @@ test('common patterns become names and prefixes', (t) => {
     ['^app.events$', 'app.events', '', false],
     ['orders.*', 'orders*', '', false],
     ['^a-.*-b$|^c', 'c*', '', false],
+    ['^café', 'café*', '', true],
+    ['^café?', '', '', false],
+    ['^caf[eé]$', '', '', false],
     ['(?i)^app', '', '', false],
     ['^q\\d+', '', '', false],
   ];
