@@ -10,6 +10,7 @@ import type { Warn } from './rate-limited-log.ts';
 const RECONNECT_MS = 50;
 /** Applies if the client library looks up a name for each attempt. */
 const RECONNECT_BY_NAME_MS = 500;
+const MOVE_RETRY_MS = 500;
 const NATS_PORT = 4222;
 const CONNECT_TIMEOUT_MS = 2_000;
 const PINGS_UNANSWERED_MAX = 4;
@@ -170,15 +171,22 @@ export class NatsConnection {
       else if (type === Events.Error) warn({ server, reason: data }, 'the NATS server reported an error');
       else if (type === Events.LDM) {
         warn({ server }, 'the NATS server is in lame duck mode; moving to another if there is one');
-        // If no other server accepts, the connection stays until this one closes it.
-        await this.#moveFrom(client, server).catch(() => undefined);
+        this.#leave(client, server);
       }
     }
   }
 
+  /** Tries to move until the server closes the connection, because a load balancer needs time to notice lame duck mode. */
+  #leave(client: Client, server: string): void {
+    if (client.isClosed() || client.isDraining()) return;
+    this.#moveFrom(client, server).catch(() => setTimeout(() => this.#leave(client, server), MOVE_RETRY_MS).unref());
+  }
+
   /** Subscribes at the next server before leaving this one, so that peers never find the subjects without a receiver. */
   async #moveFrom(old: Client, server: string): Promise<void> {
-    const next = await this.#connectToAny(this.#servers.filter((other) => other !== server));
+    const others = this.#servers.filter((other) => other !== server);
+    // One address can stand for several servers, as a Kubernetes service does.
+    const next = await this.#connectToAny(others).catch(() => this.#connectTo(server));
     await next.flush();
     if (this.#closed || this.#client !== old) return next.close();
     this.#client = next;

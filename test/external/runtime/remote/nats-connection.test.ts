@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
@@ -139,6 +139,29 @@ needs('nats')('connections leave a server in lame duck mode without a disconnect
     await client.publishUntil('it still receives', () => client.received > before);
     t.is(client.disconnections, 0);
   }
+});
+
+needs('nats')('a connection moves behind one address, also if the load balancer switches late', async (t) => {
+  const nats = await startNatsServers(2);
+  t.teardown(nats.stop);
+  let dials = 0;
+  const balancer = createServer((socket) => {
+    const server = connect(Number(new URL(nats.urls[++dials <= 2 ? 0 : 1] as string).port), '127.0.0.1');
+    server.on('error', () => socket.destroy());
+    socket
+      .on('error', () => server.destroy())
+      .pipe(server)
+      .pipe(socket);
+  }).listen(0, '127.0.0.1');
+  t.teardown(() => void balancer.close());
+  await once(balancer, 'listening');
+  const client = open(t, [`nats://127.0.0.1:${(balancer.address() as AddressInfo).port}`]);
+  await client.publishUntil('it is connected', () => client.received);
+  nats.children[0]?.kill('SIGUSR2');
+  await until('the server has drained', () => nats.children[0]?.exitCode !== null);
+  const before = client.received;
+  await client.publishUntil('it still receives', () => client.received > before);
+  t.deepEqual([client.disconnections, dials], [0, 3]);
 });
 
 test('retries share lookups, which become rarer while a name is missing', async (t) => {
