@@ -27,7 +27,10 @@ delete process.env.CALLBOARD_NODE_CHOSEN;
 const isSupported = major > 20 || (major === 20 && minor >= 12);
 
 const INSTALL_HINT = `Node ${process.versions.node} does not run TypeScript.
-Run "npm ci" first: it installs a Node version that does.`;
+Run "npm ci" first: it installs a Node version that does.
+If npm is set to ignore scripts, also run "npm rebuild node --ignore-scripts=false".`;
+const BUILD_HINT = `${built} is missing: the package was packed without its build.
+In the clone, run "npm ci --ignore-scripts=false" and "npm pack --ignore-scripts=false", and install the new package.`;
 
 // All shards share this pool. Enlarge it so that journal writes do not queue behind segment reads.
 if (isStart) process.env.UV_THREADPOOL_SIZE ??= String(Math.min(64, Math.max(8, 4 * availableParallelism())));
@@ -36,7 +39,7 @@ enablePrivateCompileCache();
 
 if (isClone && runsTypeScript) load(source);
 else if (isClone && existsSync(ownNode) && !isChosen) runWith(ownNode);
-else if (!existsSync(built)) fail(isClone ? INSTALL_HINT : `${built} is missing. Install the package again.`);
+else if (!existsSync(built)) fail(isClone ? INSTALL_HINT : BUILD_HINT);
 else if (!isSupported) fail(`Node 20.12 or newer is required; this is ${process.versions.node}.`);
 else load(built);
 

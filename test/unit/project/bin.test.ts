@@ -106,7 +106,7 @@ test('the compile cache is used only in a directory that other users cannot writ
 test('a missing build or package is named in the error', async (t) => {
   const { code, err } = await run(process.execPath, layout(t, 'node_modules/callboard', {}), ['status']);
   t.is(code, 1);
-  t.regex(err, /main\.js is missing\. Install the package again/);
+  t.regex(err, /main\.js is missing: the package was packed without its build/);
   const broken = await run(process.execPath, layout(t, '', { 'src/main.ts': "import 'nowhere-to-be-found';" }), []);
   t.is(broken.code, 1);
   t.regex(broken.err, /nowhere-to-be-found/);
@@ -124,7 +124,7 @@ needs('posix')('an old Node runs an installed package, and relaunches a clone wi
   const old = oldNode() ?? imitateOldNode(t);
   const installed = layout(t, 'node_modules/callboard', { 'dist/src/main.js': BUILT });
   const version = (await run(old, layout(t, '', { 'src/main.ts': '' }), ['start'])).err;
-  t.regex(version, /does not run TypeScript\.\nRun "npm ci" first/);
+  t.regex(version, /does not run TypeScript\.\nRun "npm ci" first.*\n.*npm rebuild node --ignore-scripts=false/);
   t.regex((await run(old, installed, ['status'])).out, /^built status/);
   t.regex((await run(old, installed, ['start'])).out, /^built start/);
   const clone = layout(t, '', { 'src/main.ts': `${SOURCE}process.exitCode = 7;` });
