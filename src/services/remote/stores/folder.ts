@@ -3,6 +3,7 @@ import { type FileHandle, link, mkdir, open, readdir, rename, rmdir, stat, unlin
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { syncFile } from '../../../client/sync-file.ts';
+import { realCause } from './folder-error.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, type StoreEntry, StoreError } from './store.ts';
 import { type FileSystem, storeOn } from './temporaries.ts';
 
@@ -10,9 +11,12 @@ import { type FileSystem, storeOn } from './temporaries.ts';
 export type Readers = 'group' | 'owner';
 const MODES = { group: { folder: 0o750, file: 0o640 }, owner: { folder: 0o700, file: 0o600 } } as const;
 
-function translate({ code = '', message }: NodeJS.ErrnoException): never {
+async function translate(error: NodeJS.ErrnoException): Promise<never> {
+  const { code = '', message } = await realCause(error);
+  if (code === 'EROFS')
+    throw new StoreError('rejected', `${message}; under systemd, allow the folder with ReadWritePaths= in the unit`);
   if (code === 'ENOENT') throw new StoreError('missing', message);
-  throw new StoreError(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR'].includes(code) ? 'rejected' : 'unavailable', message);
+  throw new StoreError(['EACCES', 'EPERM', 'ENOTDIR'].includes(code) ? 'rejected' : 'unavailable', message);
 }
 
 async function withFile<T>(
