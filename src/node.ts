@@ -28,6 +28,7 @@ import { createLogger, createSharedLevel, type LoggerOptions, setLevel } from '.
 import { NodeRandom } from '../runtime/platform/random.ts';
 import type { Logger } from '../runtime/ports.ts';
 import { System, type SystemOptions } from '../runtime/threads/system.ts';
+import { heapFlags } from '../runtime/threads/thread.ts';
 import type { RunningNode } from './cli/index.ts';
 import { partitionFolder } from './core/log/format/paths.ts';
 import { CERTIFICATE_SETTINGS } from './model/certificates.ts';
@@ -169,6 +170,8 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
   const log = { level: createSharedLevel(), format: settings['log.format'] };
   live.watch((current) => setLevel(log.level, current['log.level']));
   const logger = createLogger({ ...log, fields: {} });
+  for (const flag of options.here ? [] : heapFlags())
+    logger.warn({ flag }, "this flag of Node overrides the shards' heap limits; remove it, and set memory instead");
   const { promise: failure, resolve: failed } = deferred<Error>();
   const fence = new WriteFence();
   const time = createBrokerTime();

@@ -43,7 +43,8 @@ export function listenQuic(options: ListenOptions, accept: Accept, warn: (reason
       worker.on('message', (event: QuicEvent) => {
         if (event.type === 'accepted') accepted(event);
         else if (event.type === 'warning') warn(event.reason);
-        else {
+        // Under `node --watch`, Node sends messages of its own.
+        else if (event.type === 'listening') {
           boundPort = event.port;
           resolve({ host: options.host, port: event.port, close });
         }

@@ -23,6 +23,9 @@ export interface ProcessOptions {
   readonly sharesMax?: number;
 }
 
+/** With this variable, which `node --watch` sets, a forked process reports each import as a message to its parent. */
+export const forkEnvironment = (): NodeJS.ProcessEnv => ({ ...process.env, WATCH_REPORT_DEPENDENCIES: undefined });
+
 /** The module must call `enforceLimits`. Its output goes to this process's standard error. */
 export function startWorkerProcess<In, Out extends object>(
   module: URL,
@@ -41,6 +44,7 @@ export function startWorkerProcess<In, Out extends object>(
     ],
     serialization: 'advanced',
     stdio: ['ignore', output, output, 'ipc', 'pipe'],
+    env: forkEnvironment(),
     // Under Yarn's Plug'n'Play, no module can be found without the loader in NODE_OPTIONS.
     ...(isSealed && { env: process.versions.pnp ? { NODE_OPTIONS: process.env.NODE_OPTIONS } : {} }),
   });

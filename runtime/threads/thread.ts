@@ -26,6 +26,12 @@ const limitsOf = ({ oldMibMax, youngMibMax }: HeapBounds): ResourceLimits => ({
   maxYoungGenerationSizeMb: youngMibMax,
 });
 
+/** The V8 flags of this process that override the {@link HeapBounds} of every worker (nodejs/node#43991). */
+export const heapFlags = (): string[] =>
+  [process.env.NODE_OPTIONS, ...process.execArgv]
+    .join(' ')
+    .match(/--max[-_](?:(?:old|semi)[-_]space|heap)[-_]size[\w=-]*/g) ?? [];
+
 /** `.ts` in a clone, `.js` in a build. */
 const WORKER_URL = new URL(`./worker${import.meta.url.endsWith('.ts') ? '.ts' : '.js'}`, import.meta.url);
 /** Time for a failed shard in the caller's thread to release its actors' resources. */

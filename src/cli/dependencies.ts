@@ -85,7 +85,7 @@ export interface Console {
   readonly output: Writable & { readonly isTTY?: boolean };
   readonly errors: Writable & { readonly isTTY?: boolean };
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** Calls `run` on each Ctrl-C or SIGTERM. Returns a function that removes the handler. */
+  /** Calls `run` on each Ctrl-C or SIGTERM, and when the terminal is closed. Returns a function that removes the handler. */
   onInterrupt(run: () => void): () => void;
   /** Exits the process immediately. */
   exit(code: number): void;

@@ -1,4 +1,5 @@
 /** The `Console` implementation backed by the real process. */
+import { isatty } from 'node:tty';
 import type { Console } from './dependencies.ts';
 
 /**
@@ -8,6 +9,10 @@ import type { Console } from './dependencies.ts';
 const SIGNAL_DEBOUNCE_MS = 500;
 /** Polling interval for the parent shell created by `npm start`. */
 const SHELL_POLL_MS = 500;
+const HANGUP_IGNORED = 'callboard: ignored SIGHUP, which reloads nothing; send SIGTERM to stop\n';
+
+/** The standard streams that were a terminal at the start. Under systemd or nohup there are none. */
+const terminals = [0, 1, 2].filter(isatty);
 
 const { npm_lifecycle_event: script, npm_package_name: project } = process.env;
 const shell = script === 'start' && project === 'callboard' ? process.ppid : null;
@@ -41,10 +46,17 @@ export const processConsole: Console = {
       lastSignalMs = now;
       run();
     };
+    // A closed terminal sends several hangups, and none of them may cut an orderly stop short.
+    const onHangup = (): void => {
+      if (terminals.length === 0) process.stderr.write(HANGUP_IGNORED);
+      else if (lastSignalMs === Number.NEGATIVE_INFINITY) onSignal();
+    };
     for (const signal of signals) process.on(signal, onSignal);
+    process.on('SIGHUP', onHangup);
     const unwatch = whenShellEnds(onSignal);
     return () => {
       unwatch();
+      process.off('SIGHUP', onHangup);
       for (const signal of signals) process.off(signal, onSignal);
     };
   },

@@ -31,6 +31,8 @@ const node = await runNode(
 tuneEngine(settings.memory);
 keepCompiled();
 for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => void node.stop().catch(console.error));
+// The parent decides what a hangup means, and this process ends with it.
+process.on('SIGHUP', () => undefined);
 process.send?.('listening');
 const failure = await node.ended;
 if (failure !== null) console.error(failure);

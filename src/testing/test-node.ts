@@ -6,6 +6,7 @@ import { rm } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { forkEnvironment } from '../../runtime/processes/worker-process.ts';
 import type { Settings } from '../settings/settings.ts';
 import { type InjectedFaults, NO_FAULTS } from './injected-faults.ts';
 
@@ -60,7 +61,7 @@ export class TestNode {
   async start(): Promise<void> {
     if (this.#child !== null) throw new Error(`node ${this.id} is already running`);
     createRequire(import.meta.url)(COMPILE_CACHE).enablePrivateCompileCache();
-    const env = { UV_THREADPOOL_SIZE: '8', ...process.env };
+    const env = { UV_THREADPOOL_SIZE: '8', ...forkEnvironment() };
     const entry = this.checkout === undefined ? ENTRY : join(this.checkout, 'src/testing/node-process.ts');
     const child = fork(entry, { env, execArgv: [], stdio: ['ignore', 'ignore', 'pipe', 'ipc'] });
     this.#child = child;

@@ -107,7 +107,6 @@ async function runNodes(
       await Promise.allSettled([sleep(RESTART_MS, undefined, { signal })]);
     }
   };
-  process.once('SIGHUP', () => failed.abort(new CommandError(EXIT.interrupted, 'the terminal was closed')));
   const ended = Promise.all(nodes.map(supervise));
   for (const node of nodes)
     while (!signal.aborted) {
