@@ -71,7 +71,7 @@ export const authRules = {
     false,
   ),
   'mqtt.clientCertificates': setting(
-    'With required, MQTT clients on TLS need a certificate from tls.ca besides their login. With identity, that certificate is their only login.',
+    'Whether a certificate from tls.ca is optional for MQTT clients on TLS, required besides their login, or their only identity.',
     oneOf('optional', 'required', 'identity'),
     'optional',
   ),
