@@ -78,6 +78,11 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'node',
 ]);
 
+/** Safe to retry too, but a retry gets UNKNOWN_SCHEDULED if an earlier attempt has taken effect. */
+const SCHEDULE_CHANGES: ReadonlySet<Request['call']> = new Set(['removeRepeat', 'cancelScheduled', 'reschedule']);
+
+const mayRetry = ({ call }: Request): boolean => IDEMPOTENT_CALLS.has(call) || SCHEDULE_CHANGES.has(call);
+
 /** Whether a retry cannot make up for a lost response. Producers and fetchers have their own retries. */
 export const needsItsResponse = ({ call }: Request): boolean =>
   call === 'receive' ||
@@ -118,6 +123,8 @@ export class Call implements ResponseHandler {
   #cancelPause = ignore;
   #unsubscribe = ignore;
   #last: CallboardError | null = null;
+  /** The error of an attempt that may have taken effect. */
+  #doubt: CallboardError | null = null;
   #generation: number;
   #wasSubmitted = false;
   #ended = false;
@@ -162,15 +169,25 @@ export class Call implements ResponseHandler {
       return;
     }
     this.#last = CallboardError.from(fault);
-    if (IDEMPOTENT_CALLS.has(this.#request.call) && TRANSIENT_FAULTS.has(fault.code)) {
+    if (mayRetry(this.#request) && TRANSIENT_FAULTS.has(fault.code)) {
+      this.#doubt = this.#last;
       this.#cancelPause = this.#connection.options.world.clock.after(this.#backoff.nextMs(), () => this.#attempt());
-    } else this.#fail(this.#last);
+    } else if (fault.code === 'UNKNOWN_SCHEDULED' && this.#doubt !== null && SCHEDULE_CHANGES.has(this.#request.call))
+      this.#foundGone(this.#doubt);
+    else this.#fail(this.#last);
+  }
+
+  /** A repeating message is gone, as requested. A delayed message may have been delivered instead, so that outcome stays unknown. */
+  #foundGone(doubt: CallboardError): void {
+    if (this.#request.call === 'removeRepeat') this.done({ call: 'removeRepeat' });
+    else this.#fail(doubt);
   }
 
   lost(error: CallboardError, sent: boolean): void {
     if (this.#ended) return;
     this.#last = error;
-    if (this.#connection.closed || (sent && !IDEMPOTENT_CALLS.has(this.#request.call))) this.#fail(error);
+    if (sent) this.#doubt = error;
+    if (this.#connection.closed || (sent && !mayRetry(this.#request))) this.#fail(error);
     else this.#attempt();
   }
 

@@ -10,8 +10,9 @@ import { Backoff } from '../../../../src/client/network/backoff.ts';
 import { measureResponse } from '../../../../src/client/network/wire.ts';
 import type { Transport } from '../../../../src/client/ports.ts';
 import { fault } from '../../../../src/model/faults.ts';
+import { parseHandle } from '../../../../src/model/schedule.ts';
 import type { Request } from '../../../../src/requests/request.ts';
-import { FakeNode } from '../../../support/client/fake-node.ts';
+import { FakeNode, type Fate } from '../../../support/client/fake-node.ts';
 import { SeededRandom, SimulatedClock } from '../../../support/client/simulated-clock.ts';
 import { connected, valuesOf } from '../../../support/client/world.ts';
 
@@ -141,6 +142,31 @@ test('transient faults are retried until the deadline, and permanent ones fail i
   const asked = node.requests.length;
   t.is((await t.throwsAsync(clock.until(client.admin().listTopics()), isError))?.code, 'INVALID_REQUEST');
   t.is(node.requests.length, asked + 1);
+});
+
+test('changes of a schedule outlast a leader move, and do not mistake their own effect for a refusal', async (t) => {
+  const { node, clock, client } = await connected();
+  const handle = parseHandle('1-0-5-0') ?? t.fail();
+  const moved = { call: 'refused', fault: fault('NOT_LEADER', 'scripted') } as const;
+  const gone = { call: 'refused', fault: fault('UNKNOWN_SCHEDULED', 'scripted') } as const;
+  for (const [request, reply, inDoubt] of [
+    [{ call: 'removeRepeat', topic: handle.topic, name: 'tick' }, { call: 'removeRepeat' }, 'done'],
+    [{ call: 'cancelScheduled', ...handle }, { call: 'cancelScheduled' }, 'NOT_LEADER'],
+    [{ call: 'reschedule', ...handle, to: 9 }, { call: 'reschedule', handle }, 'NOT_LEADER'],
+  ] as const) {
+    const outcomeOf = (...fates: Fate[]): Promise<string> => {
+      node.fate = ({ call }) => (call === request.call ? fates.shift() : undefined);
+      return clock.until(
+        client.call(request).then(
+          () => 'done',
+          ({ code }) => code,
+        ),
+      );
+    };
+    t.is(await outcomeOf(moved, 'drop', reply), 'done');
+    t.is(await outcomeOf(gone), 'UNKNOWN_SCHEDULED');
+    t.is(await outcomeOf(moved, gone), inDoubt);
+  }
 });
 
 test('a call can be aborted before or while it waits', async (t) => {
