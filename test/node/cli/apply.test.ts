@@ -165,10 +165,11 @@ test('--prune spares the topics that are in use, whatever their names', async (t
   await worker.close();
   await until(async () => (await client.admin().deadLetters.list('work')).length);
   await client.jobs('mails').add('welcome', {});
+  await client.jobs('mails').add('reminder', {}, { id: 'later', delayMs: '1h' });
   t.is((await own.run('apply - --prune', topics)).out, 'Nothing to change.\n');
   const { out } = await own.run('apply - --prune', `${topics}\nqueues: []`);
   t.deepEqual(out.match(/^- .*/gm), ['- queue mails', '- queue work', '- topic mails', '- topic mails.results']);
-  t.regex(out, /queue mails\n +! destroys its unfinished messages \(it holds up to 1\)/);
+  t.regex(out, /queue mails\n +! destroys its unfinished messages \(it holds up to 2\)/);
   t.is((await own.run('apply - --prune', `${topics}\nqueues: []`)).out, 'Nothing to change.\n');
 });
 
@@ -207,9 +208,10 @@ test('a change that destroys messages names them, and needs confirmation', async
   terminal.input.write('n\n');
   t.is(await asking, 1);
   t.regex((await own.run('apply - --prune --yes', ledger(''))).out, /365d -> \(default\).*Made 1 change/s);
+  await own.run('pub ledger c --delay 1h');
   // As in 0.2.0, a script confirms a deletion with --prune alone.
   const pruned = await own.run('apply - --prune', 'topics: [{ name: plain }]');
-  t.regex(pruned.out, /^- topic ledger\n.*! destroys its messages.*up to 2.*Made 1 change/s);
+  t.regex(pruned.out, /^- topic ledger\n.*! destroys its messages.*up to 3.*Made 1 change/s);
 });
 
 test('a file from Windows applies', async (t) => {

@@ -83,10 +83,10 @@ export function lossOf(losses: readonly string[], stored: number | null, asked =
   return { destroys, ...(stored !== 0 && losses.some((loss) => !asked.includes(loss)) && { byOmission: true }) };
 }
 
-/** Counts offsets, so gaps count too. Null if a partition is unavailable. */
+/** Counts offsets, so gaps and open transactions count too. Null if a partition is unavailable. */
 export async function storedIn({ session }: Cluster, topic: string): Promise<number | null> {
   const admin = await session.admin();
   const described = await admin.describeTopic(topic).catch(nullIfRefused);
   if (described === null || described.partitions.some((partition) => 'fault' in partition)) return null;
-  return described.partitions.reduce((sum, one) => sum + ('end' in one ? one.end - one.begin : 0), 0);
+  return described.partitions.reduce((sum, one) => sum + ('end' in one ? one.appended - one.begin : 0), 0);
 }

@@ -30,8 +30,12 @@ const defaultsOf = (name: string): QueueSettings => ({
 const shown = (settings: Settings) =>
   written({ ...settings, ...(settings.backoff && { backoff: showBackoff(settings.backoff) }) });
 
-const unfinishedIn = ({ ready, leased, delayed, parked }: QueueDescription): number =>
-  ready + leased + delayed + parked;
+/** Includes the delayed jobs, which a description leaves out. */
+async function unfinishedIn({ session }: Cluster, queue: QueueDescription): Promise<number> {
+  const { name, settings, ready, leased, delayed, parked } = queue;
+  const parts = settings.jobs ? (await session.call({ call: 'listQueues', name })).queues : [];
+  return parts.reduce((sum, { scheduled = 0 }) => sum + scheduled, ready + leased + delayed + parked);
+}
 
 async function present({ api, session }: Cluster) {
   const { definitions } = await api.broker.call({ call: 'queueDefinitions' });
@@ -125,18 +129,19 @@ export const queues: Section = {
       });
       if (before === undefined) return;
       const lossesWith = (changed: Settings) => queueLosses(before.settings, { ...before.settings, ...changed });
+      if (lossesWith(settings).length === 0) return;
       // The unfinished messages say nothing about the finished jobs that a limit removes.
-      const held = keepSettingIn(settings) ? null : unfinishedIn(before);
+      const held = keepSettingIn(settings) ? null : await unfinishedIn(plan, before);
       plan.destroys(lossOf(lossesWith(settings), held, lossesWith(settingsOf(fields.settings))));
     });
-    plan.onPrune(() => {
+    plan.onPrune(async () => {
       // A consumer group's retries wait in a queue of their own.
       for (const queue of native) {
         const { name, topics } = queue;
         if (listed.has(name) || topics.some((topic) => topic.endsWith(retryTopicOf('')))) continue;
         plan.queues.delete(name);
         plan.add('delete', 'queue', name, [], () => plan.session.call({ call: 'dropQueue', name }));
-        plan.destroys(lossOf(['its unfinished messages'], unfinishedIn(queue)));
+        plan.destroys(lossOf(['its unfinished messages'], await unfinishedIn(plan, queue)));
       }
     });
   },

@@ -14,7 +14,7 @@ import { readTopicSetting } from '../../../model/topic-setting-text.ts';
 import { showQuantity } from '../../../model/units.ts';
 import { bind } from '../../../schemas/changes.ts';
 import { documentWrite } from '../../../schemas/registry.ts';
-import { mapConcurrently } from '../broker.ts';
+import { mapConcurrently, nullIfRefused } from '../broker.ts';
 import type { Entry } from './entry.ts';
 import { holdsDeadLetters, implicitTopics, isBrokers } from './implicit-topics.ts';
 import { lossOf, storedIn, topicLosses } from './losses.ts';
@@ -176,6 +176,8 @@ function planUnbinding(plan: Plan, name: string): void {
 }
 
 async function planDeletions(plan: Plan, names: readonly string[]): Promise<void> {
+  if (names.length === 0) return;
+  const scheduled = await (await plan.session.admin()).scheduled.count().catch(nullIfRefused);
   const pruned = await mapConcurrently(names, async (name) => {
     const stored = await storedIn(plan, name);
     return stored !== 0 && (await holdsDeadLetters(plan, name)) ? [] : [{ name, stored }];
@@ -185,7 +187,9 @@ async function planDeletions(plan: Plan, names: readonly string[]): Promise<void
     plan.add('delete', 'topic', name, ['with all its messages'], () =>
       plan.session.call({ call: 'deleteTopic', name }),
     );
-    plan.destroys(lossOf(['its messages, also the delayed ones'], stored));
+    const delayed = scheduled?.reduce((sum, { topic, messages }) => sum + (topic === name ? messages : 0), 0);
+    const held = stored === null || delayed === undefined ? null : stored + delayed;
+    plan.destroys(lossOf(['its messages, also the delayed ones'], held));
   }
 }
 
