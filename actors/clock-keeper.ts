@@ -86,7 +86,7 @@ class ClockKeeper implements Actor<Inbox> {
     const context = this.#context;
     const { time } = context;
     const { clustered, cluster } = this.#metadata;
-    time.tick();
+    time.tick(!clustered);
     const isController = clustered && cluster.info.controller === context.node;
     this.#controllingSince = isController ? Math.min(this.#controllingSince, context.monotonic()) : Infinity;
     if (!clustered || (cluster.info.formed && !supports(cluster, 'agreedTime'))) this.#steer(time.skewMs);

@@ -40,7 +40,9 @@ const LIFETIME_MS_MAX = 365 * 24 * 3_600_000;
 
 /** The time is the monotonic clock plus BASE, SLEPT and STEPPED. Each change writes one of them, so no read is torn. */
 const [STATE, BASE, SLEPT, STEPPED, STALLED, STARTED_AT] = [0, 1, 2, 3, 4, 5];
-const [TICKED_AT, UPTIME, PENDING, SAVED_SKEW, STEP_COUNT, STEPS] = [6, 7, 8, 9, 10, 11];
+/** As of the latest tick. UPTIME_BASE is the uptime less the monotonic clock and SLEPT, so only a new sleep adds to it. */
+const [TICKED_AT, UPTIME_BASE, TICKED_SKEW, IS_ALONE] = [6, 7, 8, 9];
+const [PENDING, SAVED_SKEW, STEP_COUNT, STEPS] = [10, 11, 12, 13];
 /** FOLLOWING: no node was started, so it is the machine's time. GUESSED: the same at the start. RESUMED: that of the last run. */
 const [FOLLOWING, GUESSED, RESUMED, SET] = [0, 1, 2, 3];
 
@@ -60,8 +62,25 @@ export class BrokerTime {
   now(): number {
     const wall = this.#machine.now();
     if (this.#slots[STATE] === FOLLOWING) return wall;
-    const own = this.#machine.monotonic() + this.#get(BASE) + this.#get(SLEPT) + this.#get(STEPPED);
+    const awake = this.#awakeTime;
+    const own = awake + this.#sleptMs(wall - awake);
     return Math.abs(wall - own) <= SAME_MS ? wall : Math.floor(own);
+  }
+
+  /** The time with which to compare a date that a client has set. During a pending step, a date must have passed by both clocks. */
+  dateNow(): number {
+    return this.now() - this.dateLagMs;
+  }
+
+  /** How far {@link dateNow} is behind {@link now}. */
+  get dateLagMs(): number {
+    return Math.max(0, -this.expectedStepMs);
+  }
+
+  /** Like {@link pendingMs}, but a standalone node knows it before the next tick, and it is 0 for a step that is never taken. */
+  get expectedStepMs(): number {
+    const ms = this.#get(IS_ALONE) === 1 ? this.skewMs : this.pendingMs;
+    return Math.abs(ms) > SKEW_MS_MIN && this.now() + ms >= EARLIEST_TIME ? Math.round(ms) : 0;
   }
 
   /** Like {@link now}, without {@link steppedMs}. */
@@ -127,7 +146,7 @@ export class BrokerTime {
 
   /** Like {@link steppedMs}, plus the time for which the machine slept or the process was stopped. */
   get skippedMs(): number {
-    return this.#get(STEPPED) + this.#get(SLEPT) + this.#get(STALLED) + this.#stallMs;
+    return this.#get(STEPPED) + this.#sleptMs() + this.#get(STALLED) + this.#stallMs;
   }
 
   /** How far the machine's clock is ahead. */
@@ -199,25 +218,50 @@ export class BrokerTime {
 
   /** Corrects a drift. Timers are not told. */
   adjust(ms: number): void {
-    this.#slots[BASE] = this.now() + ms - this.#machine.monotonic() - this.#get(SLEPT) - this.#get(STEPPED);
+    this.#slots[BASE] = this.now() + ms - this.#machine.monotonic() - this.#sleptMs() - this.#get(STEPPED);
   }
 
   /** @param to the time right after the step. For a step that another node has taken earlier, it is that node's. */
   step(ms: number, to = this.now() + ms): void {
     if (ms > 0) this.#setSteps([...this.steps, [to, ms]]);
     this.#slots[STEPPED] = this.#get(STEPPED) + ms;
+    this.#slots[TICKED_SKEW] = this.#get(TICKED_SKEW) - ms;
     this.pendingMs = 0;
     if (ms < 0) this.#setSteps(undone(this.steps, to, -ms));
   }
 
-  /** Call every {@link TICK_MS}. Time in which the machine slept has really passed, so it is not a step. */
-  tick(): void {
-    const [now, uptimeMs] = [this.#machine.monotonic(), this.#machine.uptimeMs?.() ?? 0];
-    const sleptMs = Math.min(uptimeMs - this.#get(UPTIME) - (now - this.#get(TICKED_AT)), this.skewMs - this.pendingMs);
-    if (this.#get(UPTIME) > 0 && sleptMs > SKEW_MS_MIN) this.#slots[SLEPT] = this.#get(SLEPT) + sleptMs;
+  /**
+   * Call every {@link TICK_MS}.
+   * @param isAlone the node follows its own machine's clock.
+   */
+  tick(isAlone = false): void {
+    const now = this.#machine.monotonic();
+    this.#slots[SLEPT] = this.#sleptMs();
+    this.#slots[UPTIME_BASE] = this.#uptimeLeadMs - this.#get(SLEPT);
+    this.#slots[TICKED_SKEW] = this.skewMs;
     this.#slots[STALLED] = this.#get(STALLED) + this.#stallMs;
     this.#slots[TICKED_AT] = now;
-    this.#slots[UPTIME] = uptimeMs;
+    this.#slots[IS_ALONE] = Number(isAlone);
+  }
+
+  get #awakeTime(): number {
+    return this.#machine.monotonic() + this.#get(BASE) + this.#get(STEPPED);
+  }
+
+  get #uptimeLeadMs(): number {
+    return this.#machine.uptimeMs === undefined ? 0 : this.#machine.uptimeMs() - this.#machine.monotonic();
+  }
+
+  /**
+   * Time in which the machine slept has really passed, so it is not a step. Reading the uptime takes a system call, so it
+   * is read only between a jump of the wall clock and the next tick.
+   */
+  #sleptMs(wallLeadMs = this.#machine.now() - this.#awakeTime): number {
+    const knownMs = this.#get(SLEPT);
+    const byWallMs = wallLeadMs - this.#get(TICKED_SKEW);
+    if (byWallMs - knownMs <= SKEW_MS_MIN || this.#get(TICKED_AT) === 0) return knownMs;
+    const sleptMs = Math.min(byWallMs, this.#uptimeLeadMs - this.#get(UPTIME_BASE));
+    return sleptMs - knownMs > SKEW_MS_MIN ? sleptMs : knownMs;
   }
 
   get #stallMs(): number {

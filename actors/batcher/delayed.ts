@@ -28,6 +28,7 @@ export function publishDelayed(
     partition,
     batch: builder.finish(crc32c),
     times: [Math.ceil(deliverAt)],
+    ...(!message.isDate && { delayedAt: client.context.now() }),
     token: message.token ?? freshUuid(client.context.random),
     ...(delayMsAllowed && { delayMsAllowed }),
     ...(delegation && { delegation }),

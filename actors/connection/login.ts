@@ -27,7 +27,7 @@ export interface LoginOwner {
 const NOT_LOGGED_IN = fault('AUTHENTICATION_REQUIRED', 'this node requires a login');
 
 export class Login implements SessionAccess {
-  readonly #context: Pick<Context<Continuation>, 'when' | 'now'>;
+  readonly #context: Pick<Context<Continuation>, 'time' | 'when'>;
   readonly #security: ConnectionSecurity;
   readonly #origin: Origin;
   readonly #owner: LoginOwner;
@@ -42,7 +42,7 @@ export class Login implements SessionAccess {
   #held: Parameters<LoginOwner['execute']>[] | null = null;
 
   constructor(
-    context: Pick<Context<Continuation>, 'when' | 'now'>,
+    context: Pick<Context<Continuation>, 'time' | 'when'>,
     security: ConnectionSecurity,
     origin: Origin,
     owner: LoginOwner,
@@ -170,7 +170,7 @@ export class Login implements SessionAccess {
     else {
       this.#principal = principal;
       const { user, expiresAt = Number.POSITIVE_INFINITY } = principal;
-      const lifetimeMs = Math.max(1, Math.floor(expiresAt - this.#context.now()));
+      const lifetimeMs = Math.max(1, Math.floor(expiresAt - this.#context.time.dateNow()));
       done(
         { call: 'authenticate', message, user, ...(Number.isSafeInteger(lifetimeMs) ? { lifetimeMs } : {}) },
         NO_HOLDS,

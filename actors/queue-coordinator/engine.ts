@@ -520,11 +520,16 @@ export class Engine implements QueueEnvironment, DispatchSource {
     }
   }
 
-  timestampOf(queue: Queue, { log, logOffset }: IndexEntry): number | null {
-    if (this.client.context.time.doubtMs === 0) return -1;
+  recordForExpiry(queue: Queue, { log, logOffset }: IndexEntry): StoredMessage | null | undefined {
+    const needsTimestamp = queue.settings.messageTtlMs < 0 && this.client.context.time.doubtMs > 0;
+    if (!needsTimestamp && this.dateLagMs === 0) return undefined;
     const message = this.reader.lookup(log, logOffset, queue);
     if (typeof message === 'string') return null;
-    return 'next' in message ? -1 : message.timestamp;
+    return 'next' in message ? undefined : message;
+  }
+
+  get dateLagMs(): number {
+    return this.client.context.time.dateLagMs;
   }
 
   restated(expiresAt: number, lifetimeMs: number, timestamp: number): number {

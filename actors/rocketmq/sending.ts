@@ -18,13 +18,13 @@ export type AddressedMessage = NewMessage & TopicIdPartition;
 export const delayAt = (delaysMs: readonly number[], level: number): number =>
   delaysMs[Math.min(level, delaysMs.length) - 1] ?? 0;
 
-function dueTimeOf(caller: Caller, { properties }: RocketMessage): number | undefined {
+function dueTimeOf(caller: Caller, { properties }: RocketMessage): { deliverAt?: number; isDate?: true } {
   const number = (name: string): number => parseInteger(name, properties.get(name) ?? '', -1, 2 ** 47);
   if (properties.has('DELAY') && number('DELAY') > 0)
-    return caller.now + delayAt(caller.session.options.delayLevelsMs, number('DELAY'));
-  if (properties.has('TIMER_DELAY_SEC')) return caller.now + 1_000 * number('TIMER_DELAY_SEC');
-  if (properties.has('TIMER_DELAY_MS')) return caller.now + number('TIMER_DELAY_MS');
-  return properties.has('TIMER_DELIVER_MS') ? number('TIMER_DELIVER_MS') : undefined;
+    return { deliverAt: caller.now + delayAt(caller.session.options.delayLevelsMs, number('DELAY')) };
+  if (properties.has('TIMER_DELAY_SEC')) return { deliverAt: caller.now + 1_000 * number('TIMER_DELAY_SEC') };
+  if (properties.has('TIMER_DELAY_MS')) return { deliverAt: caller.now + number('TIMER_DELAY_MS') };
+  return properties.has('TIMER_DELIVER_MS') ? { deliverAt: number('TIMER_DELIVER_MS'), isDate: true } : {};
 }
 
 export function checkBodySize(caller: Caller, bytes: number): void {
@@ -56,14 +56,15 @@ export function address(
   const { partition } = queueOf(topic, queueId < 0 ? caller.now % writeQueueNums : queueId);
   return messages.map((message) => {
     checkProperties(message);
-    const deliverAt = dueTimeOf(caller, message);
+    const { deliverAt, isDate = false } = dueTimeOf(caller, message);
     if (deliverAt !== undefined) message.properties.set('TIMER_DELIVER_MS', String(deliverAt));
     if (messageTypeOf(message) === 'TRANSACTION' && (deliverAt !== undefined || messages.length > 1))
       throw new RocketmqError('wrongType', 'a transactional message cannot be delayed or batched');
     const { key, value, headers } = toRecord(message);
     const record = { topic: topic.id, partition, key, value, headers };
-    if (deliverAt === undefined || deliverAt <= caller.now) return record;
-    return { ...record, deliverAt, delegation: caller.delegation(rightsOf('write', 'topic', topic.name)) };
+    const { time } = caller.session.connection.context;
+    if (deliverAt === undefined || deliverAt <= (isDate ? time.dateNow() : caller.now)) return record;
+    return { ...record, deliverAt, isDate, delegation: caller.delegation(rightsOf('write', 'topic', topic.name)) };
   });
 }
 

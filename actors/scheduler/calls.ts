@@ -122,7 +122,7 @@ export class SchedulerCalls {
     }
   }
 
-  /** Makes everything that waits keep its remaining time after a step of the clock. Call it between other work. */
+  /** Makes each delay keep its remaining time after a step of the clock. Call it between other work. */
   followClock(): void {
     const { schedule, services } = this.#term;
     const shiftMs = services.context.time.steppedMs - this.#term.steppedMs;
@@ -140,6 +140,17 @@ export class SchedulerCalls {
     return this.#term.now + 1;
   }
 
+  /** The time from which the limit on delays counts. A client may already set its dates by a clock that has stepped forward. */
+  #limitStart(isDate: boolean): number {
+    return this.#nextMillisecond + (isDate ? Math.max(0, this.#term.services.context.time.expectedStepMs) : 0);
+  }
+
+  /** What to add to the request's times. The node that has computed them may not have taken the same steps yet. */
+  #baseTimeOf({ relative, delayedAt }: ScheduleRequest): number {
+    if (relative === true) return this.#nextMillisecond;
+    return delayedAt === undefined ? 0 : Math.round(this.#term.services.context.time.steppedSince(delayedAt));
+  }
+
   #prepare(ask: PrepareMessageRequest, done: (outcome: Outcome) => void): void {
     const refusal = this.#halves.refusal(ask);
     if (refusal !== null) done({ ok: false, fault: refusal });
@@ -151,7 +162,7 @@ export class SchedulerCalls {
 
   #schedule(ask: ScheduleRequest, done: (outcome: Result<ScheduleReply>) => void): void {
     this.#term.lookUp(ask.topic, (topic) => {
-      const baseTime = ask.relative === true ? this.#nextMillisecond : 0;
+      const baseTime = this.#baseTimeOf(ask);
       const { steppedMs } = this.#term;
       const repeated = this.#repeated(ask);
       if (repeated !== null) return done(repeated);
@@ -183,7 +194,7 @@ export class SchedulerCalls {
         if (retried !== null) return done(retried);
         if (ask.claim !== undefined && ask.claim !== this.#claims.get(ask.topic))
           return done(failed('UNAVAILABLE', 'the lookup of the ids of these jobs is out of date'));
-        const shiftedBase = baseTime && baseTime + this.#term.steppedMs - steppedMs;
+        const shiftedBase = hasDates(ask) ? 0 : baseTime + this.#term.steppedMs - steppedMs;
         const reply = this.#enter(ask, shiftedBase, offset.value, sizes.value, this.#deduplication.duplicates(ask));
         this.#addOffsets(ask, reply, (whole) => done(ok(whole)));
       });
@@ -229,8 +240,9 @@ export class SchedulerCalls {
     const partition = partitionAt(topic, ask);
     if (!partition.ok) return partition;
     const now = this.#nextMillisecond;
+    const start = this.#limitStart(hasDates(ask));
     for (const time of ask.times) {
-      const refusal = checkDueTime(baseTime + time, now, delayMsMax);
+      const refusal = checkDueTime(baseTime + time, start, delayMsMax);
       if (refusal !== null) return { ok: false, fault: refusal };
     }
     if (schedule.count + ask.times.length > messagesMax)
@@ -294,7 +306,7 @@ export class SchedulerCalls {
       .map((time, index) => ({ deliverAt: baseTime + time, offset: baseOffset + index, ...(sizes[index] as Measure) }))
       .filter((_, index) => !duplicates?.[index]);
     const receipt = {
-      firstId: enterMessages(this.#term, this.#dispatcher, ask, messages),
+      firstId: enterMessages(this.#term, this.#dispatcher, ask, messages, hasDates(ask)),
       baseTime,
       ...(duplicates?.includes(true) && { dropped: duplicates.map(Number).join('') }),
     };
@@ -315,13 +327,13 @@ export class SchedulerCalls {
 
   #reschedule({ call, to, relative, ...handle }: RescheduleRequest): Outcome {
     const { schedule, services } = this.#term;
-    const now = this.#nextMillisecond;
-    const deliverAt = relative === true ? now + to : to;
-    const refusal = checkDueTime(deliverAt, now, this.#limits.delayMsMax);
+    const isDate = relative !== true;
+    const deliverAt = isDate ? to : this.#nextMillisecond + to;
+    const refusal = checkDueTime(deliverAt, this.#limitStart(isDate), this.#limits.delayMsMax);
     if (refusal !== null) return { ok: false, fault: refusal };
     const waiting = schedule.find(handle);
     if (waiting === undefined) return notWaiting(handle);
-    services.log.propose({ ...waiting, type: 'rescheduled', to: deliverAt });
+    services.log.propose({ ...waiting, type: 'rescheduled', to: deliverAt, ...(isDate && { isDate }) });
     this.#dispatcher.wake(schedule.target(handle) as Target);
     return ok({ call, handle: { ...handle, deliverAt } });
   }
@@ -332,7 +344,8 @@ export class SchedulerCalls {
       .filter(({ waiting }) => waiting.count > 0)
       .map(({ id, waiting }) => ({ ...id, messages: waiting.count, deliverAt: waiting.nextDue }));
     const repeating = [...new Set(this.#term.schedule.repeats.all().map(({ topic }) => topic))];
-    return ok({ call: 'countScheduled', parts, ...(repeating.length > 0 && { repeating }) });
+    const appending = this.#term.schedule.targets().flatMap(({ id, moving }) => (moving.length > 0 ? id.topic : []));
+    return ok({ call: 'countScheduled', parts, appending, ...(repeating.length > 0 && { repeating }) });
   }
 
   #sizes(): Outcome {
@@ -398,6 +411,8 @@ export class SchedulerCalls {
     });
   }
 }
+
+const hasDates = ({ relative, delayedAt }: ScheduleRequest): boolean => relative !== true && delayedAt === undefined;
 
 /** Null stands for a duplicate. */
 function handlesOf({ topic, partition, times }: ScheduleRequest, receipt: Receipt): (ScheduleHandle | null)[] {

@@ -58,7 +58,9 @@ export class Dispatcher {
   /** Starts the target's next move or sets its timer. Call whenever its earliest due time may have dropped. */
   wake(target: Target): void {
     if (this.#active.has(target) || this.#term.schedule.target(target.id) !== target) return;
-    const waitMs = target.moving.length > 0 ? 0 : target.waiting.nextDue - this.#term.now;
+    const { delays, dates } = target.waiting;
+    const { now, dateNow } = this.#term;
+    const waitMs = target.moving.length > 0 ? 0 : Math.min(delays.nextDue - now, dates.nextDue - dateNow);
     if (waitMs > 0) this.#wakeAfter(target, waitMs === Infinity ? null : Math.min(waitMs, SLEEP_MS_MAX));
     else if (this.#isDeferred(target)) this.#wakeAfter(target, RETRY_MS);
     else if (this.#active.size >= MOVES_MAX) this.#queued.add(target);
@@ -120,10 +122,14 @@ export class Dispatcher {
 
   #start(target: Target, topic: Topic): void {
     if (target.moving.length === 0) {
-      const { now } = this.#term;
+      const { now, dateNow } = this.#term;
       const bytesMax = Math.min(MOVE_BYTES_MAX, topic.settings.batchBytesMax - BATCH_HEADER_BYTES);
       const isCrowded = [...this.#active].reduce((sum, { moving }) => sum + moving.length, 0) >= MOVING_MAX;
-      const due = takeEntries(target.waiting.dueBy(now), bytesMax, isCrowded ? SMALL_MOVE : undefined);
+      const due = takeEntries(
+        target.waiting.dueBy(now, Math.min(now, dateNow)),
+        bytesMax,
+        isCrowded ? SMALL_MOVE : undefined,
+      );
       const allowed = this.#authorize(target, topic, due);
       if (!allowed.ok) {
         this.#failed(target, allowed.fault);

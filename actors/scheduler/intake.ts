@@ -14,6 +14,7 @@ export function enterMessages(
   dispatcher: Dispatcher,
   { topic, partition, delegation }: TargetId & { readonly delegation?: Delegation | undefined },
   messages: readonly Omit<DueEntry, 'id'>[],
+  isDate = false,
 ): number {
   const place = { topic, partition };
   const firstId = schedule.target(place)?.nextId ?? (schedulerOf(place) === services.partition ? 0 : FIRST_GUEST_ID);
@@ -23,6 +24,7 @@ export function enterMessages(
     type: 'scheduled',
     ...storedEntries(messages.map((message, index) => ({ ...message, id: firstId + index }))),
     ...(delegation && { delegation }),
+    ...(isDate && { isDate }),
   });
   services.context.count('scheduled_accepted', messages.length);
   const target = schedule.target(place);

@@ -138,7 +138,7 @@ export class PayloadLog {
       done();
       return;
     }
-    const oldest = [...target.waiting.storedBelow(lowest + RELOCATION_OFFSETS)].sort(byOffset);
+    const oldest = target.waiting.storedBelow(lowest + RELOCATION_OFFSETS).sort(byOffset);
     const entries = takeEntries(oldest, RELOCATION_BYTES);
     this.#read(entries, true, (records) => {
       if (!records.ok) return done();

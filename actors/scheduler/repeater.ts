@@ -22,6 +22,7 @@ import { type RecordHeader, Records } from '../../src/model/record.ts';
 import {
   type NextTick,
   REPEAT_HEADER,
+  REPEAT_MESSAGE_BYTES_MAX,
   REPEATS_PER_PAGE_MAX,
   type RepeatTiming,
   repeatBytesMax,
@@ -161,8 +162,8 @@ export class Repeater {
   }
 
   /**
-   * After a step of the clock, an interval keeps its remaining time, and the cron ticks that were skipped become one. A next
-   * tick that is more than two ticks away stems from a clock that was ahead.
+   * After a step of the clock, an interval keeps its remaining time, and a cron tick keeps its date. A next tick that
+   * is more than two ticks away stems from a clock that was ahead. So does a first cron tick that is not the next match.
    */
   realign(shiftMs: number): void {
     const now = this.#now;
@@ -171,9 +172,9 @@ export class Repeater {
       if (!next.ok) continue;
       let { nextAt } = repeat;
       if (repeat.timing.everyMs !== undefined) nextAt += shiftMs;
-      else if (shiftMs > 0) nextAt = Math.max(nextAt, Math.min(now, nextAt + shiftMs));
       const first = next.value(now) ?? Infinity;
-      if (first < nextAt && (next.value(first) ?? Infinity) < nextAt) nextAt = first;
+      const isNewCron = repeat.timing.cron !== undefined && repeat.ticks === 0;
+      if (first < nextAt && (isNewCron || (next.value(first) ?? Infinity) < nextAt)) nextAt = first;
       if (nextAt !== repeat.nextAt) this.#advance(repeat, nextAt, 0);
     }
   }
@@ -194,14 +195,13 @@ export class Repeater {
   // ---- admission
 
   #admit({ batch, partition }: RepeatRequest, topic: Topic): Result<MessageContent> {
+    const bytesMax = repeatBytesMax(topic.settings);
+    if (batch.length > bytesMax) return { ok: false, fault: tooLarge(batch.length, bytesMax) };
     const place = partitionAt(topic, { topic: topic.id, partition: partition ?? id(0) });
     const sizes = place.ok
       ? measureRecords(batch, 1, topic, this.#term.services.crc32c, this.#term.services.context.now())
       : place;
     if (!sizes.ok) return sizes;
-    const bytesMax = repeatBytesMax(topic.settings);
-    if (batch.length > bytesMax)
-      return failed('BATCH_TOO_LARGE', `a repeating message has ${batch.length} bytes; the limit is ${bytesMax}`);
     const copy = new Uint8Array(batch);
     const records = new Records(copy, copy.subarray(BATCH_HEADER_BYTES));
     records.next();
@@ -293,7 +293,8 @@ export class Repeater {
       const next = this.#compile(repeat.timing);
       if (!topic.ok && this.#isCurrent(repeat)) this.#remove(repeat);
       if (!topic.ok || !next.ok || !this.#isCurrent(repeat) || this.#obstacle(repeat, topic.value)) return done();
-      const { times, nextAt } = dueTicks(repeat, next.value, this.#now);
+      const [steppedTo = 0] = context.time.steps.at(-1) ?? [];
+      const { times, nextAt } = dueTicks(repeat, next.value, this.#now, steppedTo);
       const denied = this.#denial(repeat, topic.value);
       if (denied !== null) {
         noteRefusal(context, 'delayed', topic.value.name, denied);
@@ -354,6 +355,13 @@ export class Repeater {
   }
 }
 
+const tooLarge = (bytes: number, bytesMax: number): Fault => ({
+  ...fault('BATCH_TOO_LARGE', `a repeating message has ${bytes} bytes; the limit is ${bytesMax}`),
+  ...(bytes > REPEAT_MESSAGE_BYTES_MAX && {
+    hint: `No setting allows more than ${REPEAT_MESSAGE_BYTES_MAX} bytes. Store the data elsewhere, and repeat a reference to it.`,
+  }),
+});
+
 const isSameTiming = (one: RepeatTiming, other: RepeatTiming): boolean =>
   one.cron === other.cron && one.everyMs === other.everyMs && (one.timeZone ?? 'UTC') === (other.timeZone ?? 'UTC');
 
@@ -370,15 +378,23 @@ function partitionOf({ partition, content: { key }, ticks }: Repeat, { partition
   return partition ?? id(key === null ? ticks % partitions.length : partitionOfKey(key, partitions.length));
 }
 
-/** The first due tick also stands for the others that are older than `catchUpMs`. */
-function dueTicks(repeat: Repeat, next: NextTick, now: number): { times: number[]; nextAt: number | null } {
+/**
+ * The first due tick also stands for the others that are older than `catchUpMs`, and for cron ticks that a step has skipped.
+ * @param steppedTo where the clock's latest forward step ended.
+ */
+function dueTicks(
+  repeat: Repeat,
+  next: NextTick,
+  now: number,
+  steppedTo: number,
+): { times: number[]; nextAt: number | null } {
   const { everyMs, catchUpMs } = repeat.timing;
   const countMax = Math.min(TICKS_PER_BATCH, Math.ceil(BATCH_BYTES / sizeOf(repeat)));
   const times: number[] = [];
   let nextAt: number | null = repeat.nextAt;
   do {
     const tick: number = nextAt;
-    const from = Math.max(tick, now - catchUpMs);
+    const from = Math.max(tick, now - catchUpMs, everyMs === undefined ? Math.min(steppedTo, now) : 0);
     times.push(tick);
     nextAt = next(everyMs === undefined ? from : from - ((from - tick) % everyMs));
   } while (nextAt !== null && nextAt <= now && times.length < countMax);

@@ -55,6 +55,11 @@ export class Term {
     return Math.floor(this.services.context.time.steadyNow()) + this.steppedMs;
   }
 
+  /** The time with which dates are compared. */
+  get dateNow(): number {
+    return Math.min(this.now, Math.floor(this.services.context.time.dateNow()));
+  }
+
   end(): void {
     this.#ended = true;
   }

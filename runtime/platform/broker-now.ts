@@ -24,6 +24,9 @@ export const brokerTime = (): BrokerTime => times.at(-1) as BrokerTime;
 /** In Unix ms. Use `performance.now()` for a duration that is not stored. */
 export const brokerNow = (): number => brokerTime().now();
 
+/** For the dates of tokens and bans. See {@link BrokerTime.dateNow}. */
+export const brokerDateNow = (): number => brokerTime().dateNow();
+
 /** Applies to this thread and to the workers that it starts. Returns the function that ends that. */
 export function useBrokerTime(time: BrokerTime): () => void {
   const publish = (): void => setEnvironmentData(INHERITED, brokerTime().memory);

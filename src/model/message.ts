@@ -22,6 +22,8 @@ export interface NewMessage extends MessageContent {
   readonly timestamp?: number;
   /** Delays the message until this time, in Unix ms. */
   readonly deliverAt?: number;
+  /** The client has given `deliverAt` as a date rather than as a delay, so a step of the clock does not move it. */
+  readonly isDate?: boolean;
   /** The sender of a delayed message, and the rights that it needs when the message is due. */
   readonly delegation?: Delegation | undefined;
   /** A delay of up to this many ms is accepted even if `scheduler.delayMsMax` is lower. */

@@ -63,6 +63,13 @@ export function headerNumber(headers: readonly RecordHeader[], name: string): nu
   return text !== undefined && /^\d{1,15}$/.test(text) ? Number(text) : undefined;
 }
 
+/** With one of these, `expires-at` was computed from a duration: MQTT's interval, AMQP's expiration or a request's timeout. */
+const LIFETIME_MARKS: ReadonlySet<string> = new Set(['mqtt.qos', 'amqp.expiration', PROPERTY.replyTo]);
+
+/** The `expires-at` header if its producer has set it as a date, which a step of the clock does not move. */
+export const expiryDateOf = (headers: readonly RecordHeader[]): number | undefined =>
+  headers.some(({ key }) => LIFETIME_MARKS.has(key)) ? undefined : headerNumber(headers, PROPERTY.expiresAt);
+
 /**
  * The header name for a user property, escaped if it would be mistaken for something else.
  * @param reserved the headers that the protocol maps to fields of its own.

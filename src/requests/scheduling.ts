@@ -23,6 +23,8 @@ export interface ScheduleRequest extends TopicIdPartition {
   readonly times: readonly number[];
   /** `times` are delays from now on the scheduler's clock. */
   readonly relative?: boolean;
+  /** Added by the broker: `times` are the ends of delays, and this is the sending node's time. Otherwise they are dates. */
+  readonly delayedAt?: number;
   /** Makes retries safe: a recent request with the same token is not scheduled again. */
   readonly token?: string;
   /** One per record. */
@@ -104,6 +106,8 @@ export interface CountScheduledReply {
   readonly unreadable?: readonly TopicId[];
   /** The topics that have repeating messages. */
   readonly repeating?: readonly TopicId[];
+  /** The topics with due messages that have left `parts`, and may not be in their partitions yet. */
+  readonly appending?: readonly TopicId[];
   readonly findings?: Findings;
   /** The bytes that wait for each partition. */
   readonly sizes?: readonly (readonly [topic: TopicId, bytes: number])[];

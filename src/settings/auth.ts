@@ -1,5 +1,5 @@
 /** The `auth.*`, `audit.*` and `tls.*` settings. */
-import { brokerNow } from '../../runtime/platform/broker-now.ts';
+import { brokerDateNow } from '../../runtime/platform/broker-now.ts';
 import { isConfidential, type Origin, SASL_MECHANISMS } from '../model/access.ts';
 import { LISTENERS } from '../model/listeners.ts';
 import { hideUrlSecrets } from '../model/printable.ts';
@@ -129,7 +129,7 @@ export const policyOptionsOf = (settings: AuthSettings & { readonly 'oidc.issuer
   superusers: splitList(settings['auth.superusers']),
   userShare: settings['auth.userShare'],
   singleSignOn: settings['oidc.issuer'] !== '',
-  now: brokerNow,
+  now: brokerDateNow,
 });
 
 /** The certificate files of a listener, or undefined if it does not use TLS. */

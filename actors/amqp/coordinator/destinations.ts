@@ -1,7 +1,7 @@
 /** Where a message would go, and the times and priority with which it enters a queue. */
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import type { NewMessage, PublishedMessage } from '../../../src/model/message.ts';
-import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
+import { expiryDateOf, headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { DELAY_MS_MAX, delayOf, withDelayServed } from '../../../src/protocols/amqp/delays.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
@@ -48,7 +48,8 @@ function ttlOf({ headers, timestamp }: PublishedMessage, clock: Clock): number {
   if (own !== undefined) return own;
   const expiresAt = headerNumber(headers, PROPERTY.expiresAt) ?? FOREVER;
   if (expiresAt === FOREVER) return FOREVER;
-  return expiresAt === timestamp ? 0 : clock.time.restated(expiresAt) - Math.floor(clock.now());
+  if (expiresAt === timestamp) return 0;
+  return (expiryDateOf(headers) ?? clock.time.restated(expiresAt)) - Math.floor(clock.now());
 }
 
 export function enqueueOptionsOf(

@@ -73,7 +73,8 @@ export class Environment {
   /** A forward step of the clock does not count towards a message's lifetime. */
   latestExpiry(expiresAt: number): number {
     const { time } = this.host.context;
-    return Math.max(time.restated(expiresAt), expiresAt + time.doubtMs);
+    if (expiresAt === Number.POSITIVE_INFINITY) return expiresAt;
+    return Math.max(time.restated(expiresAt), expiresAt + time.doubtMs) + time.dateLagMs;
   }
 
   get now(): number {

@@ -9,6 +9,7 @@ import type { Principal } from '../../../src/model/access.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { DropReason } from '../../../src/model/mqtt/events.ts';
 import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
+import { expiryDateOf } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { Encoder } from '../../../src/protocols/mqtt/encoder.ts';
 import { NO_PROPERTIES, PACKET_ID_MAX, type Properties, type Qos } from '../../../src/protocols/mqtt/packets.ts';
@@ -391,9 +392,11 @@ export class Outbox {
     return isSent;
   }
 
-  /** A forward step of the clock does not count towards a message's lifetime. */
+  /** A forward step of the clock does not count towards a message's lifetime, and does not move a date. */
   #expiryOf({ headers, timestamp }: Outgoing): number {
-    return this.#environment.host.context.time.restatedSince(expiryOf(headers), timestamp);
+    const { time } = this.#environment.host.context;
+    const date = expiryDateOf(headers);
+    return date === undefined ? time.restatedSince(expiryOf(headers), timestamp) : date + time.dateLagMs;
   }
 
   #propertiesOf(message: Outgoing, now: number): Properties {

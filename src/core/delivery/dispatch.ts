@@ -288,8 +288,7 @@ export class Dispatch {
       if (passes === 'loading') return passes;
       if (passes === false) window.finish(slot);
       else if (slot.state !== 'ready' && !this.#continuesRun(slot)) continue;
-      else if (queue.deadlineOf(expiresAt, message.timestamp) < now && queue.mayExpire(entry))
-        queue.discard(slot, 'expired');
+      else if (queue.deadlineOf(expiresAt, message) < now && queue.mayExpire(entry)) queue.discard(slot, 'expired');
       else if (names !== undefined && !names.has(nameOf(slot, message))) {
         this.#pass(slot);
         this.#steps += BLOCKING_STEPS;

@@ -6,7 +6,7 @@ import { failed, ok, type Result } from '../../model/faults.ts';
 import type { TopicId } from '../../model/ids.ts';
 import { JOB, JOB_ATTEMPTS_MAX } from '../../model/job.ts';
 import type { StoredMessage } from '../../model/message.ts';
-import { headerNumber, PROPERTY } from '../../model/properties.ts';
+import { expiryDateOf, headerNumber, PROPERTY } from '../../model/properties.ts';
 import type {
   DeadLetterReason,
   QueueRef,
@@ -32,8 +32,10 @@ export interface QueueEnvironment {
   readonly now: number;
   /** Moves an expiry behind the clock's forward steps. The lifetime is negative if it is unknown. */
   restated(expiresAt: number, lifetimeMs: number, timestamp: number): number;
-  /** Reads the timestamp only if a step makes it matter, and is -1 otherwise. After null, it wakes the queue. */
-  timestampOf(queue: Queue, entry: IndexEntry): number | null;
+  /** Reads the record only if a step makes it matter for the expiry. After null, it wakes the queue. */
+  recordForExpiry(queue: Queue, entry: IndexEntry): Enqueued | null | undefined;
+  /** The size of a pending step back of the clock, by which expiry dates are reached later. */
+  readonly dateLagMs: number;
   /** All nodes can read spilled indexes. Until then, indexes take queue memory. */
   readonly spills: boolean;
   /** Spilling fails, as it does on a full disk. */
@@ -91,6 +93,8 @@ const ERROR_CHARS_MAX = 1_000;
 /** More dead letters than this wait on a shelf. */
 const DEAD_MAX = 1_000;
 const DEAD_MIN = 10;
+/** Nothing wakes a queue when the clock returns from a pending step. */
+const PENDING_STEP_POLL_MS = 1_000;
 const NEVER = Number.POSITIVE_INFINITY;
 const NO_OPTIONS: EnqueueOptions = {};
 const NO_TRAITS: QueueTraits = {};
@@ -441,9 +445,18 @@ export class Queue {
     return Math.max(1, expiresAt === timestamp && this.window.backlog.indexed ? now : expiresAt);
   }
 
-  /** When a message with this expiry really expires. 0 stands for never. */
-  deadlineOf(expiresAt: number, timestamp = -1): number {
-    return expiresAt === 0 ? NEVER : this.#environment.restated(expiresAt, this.settings.messageTtlMs, timestamp);
+  /** When a message with this expiry can no longer be delivered. 0 stands for never. */
+  deadlineOf(expiresAt: number, { headers, timestamp }: Enqueued): number {
+    if (expiresAt === 0) return NEVER;
+    const date = expiryDateOf(headers);
+    if (date === undefined) return this.#restated(expiresAt, timestamp);
+    const byDate = Math.max(date, expiresAt) + this.#environment.dateLagMs;
+    const isTtlShorter = this.settings.messageTtlMs >= 0 && expiresAt < date;
+    return isTtlShorter ? Math.min(byDate, this.#restated(expiresAt, timestamp)) : byDate;
+  }
+
+  #restated(expiresAt: number, timestamp = -1): number {
+    return this.#environment.restated(expiresAt, this.settings.messageTtlMs, timestamp);
   }
 
   mayExpire({ position }: IndexEntry | Page): boolean {
@@ -614,6 +627,11 @@ export class Queue {
         slot === undefined && (position >= ASIDE_START || this.window.backlog.distanceTo(position) > CANCEL_REACH);
       this.takeOut(position, index, 'dropped', isDistant || this.isFar(position, index));
     }
+  }
+
+  /** Whether a later job with its id waits for the job at this position, which therefore gets no further attempt. */
+  isReplaced(position: number): boolean {
+    return this.window.shelves?.get(followerShelf(position)) !== undefined;
   }
 
   /** Cancels a job that has returned from its worker, because a later one with its id is waiting for it. */
@@ -906,12 +924,16 @@ export class Queue {
       const entry = lane === null ? this.window.firstReady()?.entry : lane.peek();
       if (entry === undefined || entry.expiresAt === 0 || !this.mayExpire(entry)) break;
       // A message whose last moment is now has had its chance in the dispatch before this call.
-      const deadline = this.deadlineOf(entry.expiresAt);
+      // A date that a forward step has passed is restated too, so that its message is still there if the step was false.
+      const deadline = this.#restated(entry.expiresAt);
       if (deadline > now) return deadline;
-      if (!(entry instanceof Page) && this.settings.messageTtlMs < 0 && this.remains === undefined) {
-        const timestamp = this.#environment.timestampOf(this, entry);
-        if (timestamp === null) break;
-        if (this.deadlineOf(entry.expiresAt, timestamp) > now) return this.deadlineOf(entry.expiresAt, timestamp);
+      const isReadable = !(entry instanceof Page) && this.remains === undefined;
+      const record = isReadable ? this.#environment.recordForExpiry(this, entry) : undefined;
+      if (record === null) break;
+      if (record !== undefined) {
+        const restated = this.#restated(entry.expiresAt, record.timestamp);
+        if (restated > now) return restated;
+        if (this.deadlineOf(entry.expiresAt, record) > now) return now + PENDING_STEP_POLL_MS;
       }
       if (!this.#discardHead(entry, 'expired')) break;
     }

@@ -57,7 +57,7 @@ export function unfinishedState(queue: Queue, inquiry: Inquiry): Whereabouts | n
 function waiting(queue: Queue, { message, now, passesFilter }: Inquiry, entry?: IndexEntry): Whereabouts {
   const expiresAt = entry && queue.window.backlog.indexed ? entry.expiresAt : queue.expiryOf(message);
   if (!passesFilter) return FILTERED;
-  if (queue.deadlineOf(expiresAt, message.timestamp) < now)
+  if (queue.deadlineOf(expiresAt, message) < now)
     return { state: 'expired', reason: 'it is removed when its turn comes' };
   if (!queue.stopped) return { state: 'waiting' };
   return {

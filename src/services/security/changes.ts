@@ -1,7 +1,7 @@
 /** Validates changes to accounts, rules and bans, and turns them into document writes. Invalid changes throw a `Refusal`. */
 
 import crypto, { randomBytes, randomUUID } from 'node:crypto';
-import { brokerNow } from '../../../runtime/platform/broker-now.ts';
+import { brokerDateNow, brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES } from '../../client/network/scram-keys.ts';
 import { isNamed } from '../../core/access/bans.ts';
 import {
@@ -208,7 +208,7 @@ export function removeRules(policy: Policy, rules: readonly AclRule[]): Document
   return [...new Set(keys)].map((key) => ({ key, json: null }));
 }
 
-export const isActive = ({ until }: Ban): boolean => until === undefined || until > brokerNow();
+export const isActive = ({ until }: Ban): boolean => until === undefined || until > brokerDateNow();
 
 /** Also removes expired bans. */
 export function alterBan(policy: Policy, ban: Ban, caller: Principal | undefined): DocumentWrite[] {

@@ -1,7 +1,7 @@
 /** Verifies JSON Web Tokens. A token must be signed and must expire. */
 
 import { decodeProtectedHeader, errors, type JWTPayload, jwtVerify } from 'jose';
-import { brokerNow } from '../../../runtime/platform/broker-now.ts';
+import { brokerDateNow, brokerTime } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { vouchesForEmail } from '../../model/email-claim.ts';
 import { loginFailure, Refusal } from '../../model/refusal.ts';
@@ -13,6 +13,13 @@ export type JwtVerifier = (token: string) => Promise<{ user: string; expiresAt: 
 /** How far the issuer's clock may be ahead. This is the default of Kafka's `sasl.oauthbearer.clock.skew.seconds`. */
 const CLOCK_SKEW_SECONDS = 30;
 
+/** While a step of the clock is pending, either time may be right, so the tolerance spans both. */
+function clockOptions(): { currentDate: Date; clockTolerance: number } {
+  const time = brokerTime();
+  const halfMs = time.expectedStepMs / 2;
+  return { currentDate: new Date(time.now() + halfMs), clockTolerance: CLOCK_SKEW_SECONDS + Math.abs(halfMs) / 1_000 };
+}
+
 /** @throws if the key file is unusable. */
 export function jwtVerifier(settings: AuthSettings, logger: Pick<Logger, 'warn'>): JwtVerifier {
   const { 'auth.jwtIssuer': issuer, 'auth.jwtAudience': audience, 'auth.jwtUserClaim': claim } = settings;
@@ -20,7 +27,6 @@ export function jwtVerifier(settings: AuthSettings, logger: Pick<Logger, 'warn'>
   const keys = secret === '' ? new JwtKeys(settings['auth.jwtKeys'], logger) : null;
   const options = {
     requiredClaims: ['exp', claim],
-    clockTolerance: CLOCK_SKEW_SECONDS,
     ...(issuer ? { issuer } : {}),
     ...(audience ? { audience } : {}),
   };
@@ -29,7 +35,7 @@ export function jwtVerifier(settings: AuthSettings, logger: Pick<Logger, 'warn'>
     let failure: unknown = new Error('no configured key matches its header');
     for (const key of keys ? await keys.candidates(decodeProtectedHeader(token)) : [Buffer.from(secret)]) {
       try {
-        return (await jwtVerify(token, key, { ...options, currentDate: new Date(brokerNow()) })).payload;
+        return (await jwtVerify(token, key, { ...options, ...clockOptions() })).payload;
       } catch (error) {
         failure = error;
         // Claims are checked after the signature, so this was the right key.
@@ -45,7 +51,7 @@ export function jwtVerifier(settings: AuthSettings, logger: Pick<Logger, 'warn'>
     });
     const expiresAt = (payload.exp as number) * 1_000;
     // A login ends with its token, so the tolerance cannot apply to the expiry.
-    if (expiresAt <= brokerNow()) throw loginFailure('invalid token: "exp" claim timestamp check failed');
+    if (expiresAt <= brokerDateNow()) throw loginFailure('invalid token: "exp" claim timestamp check failed');
     // Access tokens often do not say whether the address is verified.
     if (claim === 'email' && vouchesForEmail(payload) === false)
       throw loginFailure('invalid token: the provider does not vouch for the address in the "email" claim');

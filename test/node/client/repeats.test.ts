@@ -51,9 +51,11 @@ test('a cron expression follows its time zone, and invalid timings are refused',
     { everyMs: 5 },
   ];
   for (const timing of invalid) await t.throwsAsync(client.schedule(message, timing), { code: 'INVALID_REQUEST' });
-  await t.throwsAsync(client.schedule({ ...message, value: 'x'.repeat(70_000) }, { cron: '@daily' }), {
-    code: 'BATCH_TOO_LARGE',
-  });
+  for (const bytes of [70_000, 2_000_000]) {
+    const scheduling = client.schedule({ ...message, value: 'x'.repeat(bytes) }, { cron: '@daily' });
+    const error = await t.throwsAsync(scheduling, { code: 'BATCH_TOO_LARGE' });
+    t.regex(Object(error).hint, /No setting allows more than 65536 bytes/);
+  }
 });
 
 test('a listing pages through all repeating messages, and a deleted topic takes its own along', async (t) => {

@@ -4,15 +4,18 @@ import { crc32c } from '../../../src/client/checksum.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
+import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
 import type { Delivery, QueueRef } from '../../../src/model/queue.ts';
+import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { Run } from '../cluster/run.ts';
 import { Link, persistent } from '../mqtt/client.ts';
 import { mqtt } from '../mqtt/workload.ts';
-import { Broker } from '../queues/broker.ts';
+import { Broker, textOf } from '../queues/broker.ts';
+import { Client as RocketmqClient } from '../rocketmq/client.ts';
+import { rocketmq } from '../rocketmq/workload.ts';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -45,6 +48,11 @@ class Scene {
 
   get node(): SimulatedNode {
     return this.cluster.nodes[0] as SimulatedNode;
+  }
+
+  /** What the first node's machine shows, and so do the clients on it. */
+  get wall(): number {
+    return Math.floor(this.cluster.world.clock.now() + this.node.clockErrorMs);
   }
 
   /** How far each running node's time is from the true time, in whole seconds. */
@@ -88,9 +96,9 @@ class Scene {
     return this.do(this.broker.messagesOf(topic)).length;
   }
 
-  schedule(topic: Topic, delayMs: number) {
+  schedule(topic: Topic, time: number, relative = true) {
     const place = { topic: topic.id, partition: id<PartitionIndex>(0) };
-    const request = { call: 'schedule', ...place, batch: batchOf(), times: [delayMs], relative: true } as const;
+    const request = { call: 'schedule', ...place, batch: batchOf(), times: [time], relative } as const;
     return this.do(this.cluster.call(this.cluster.client('test'), request)).handles[0] ?? this.#t.fail('no handle');
   }
 
@@ -371,4 +379,160 @@ test("a forward step does not shorten a message's own expiry, nor lengthen that 
   t.deepEqual([readyAfter(290_000), readyAfter(20_000)], [1, 0]);
   publish(10_000);
   t.deepEqual([readyAfter(5_000), readyAfter(10_000)], [1, 0]);
+});
+
+for (const [stepMs, ...errors] of [
+  [8 * HOUR, 0],
+  [-8 * HOUR, 0],
+  [8 * HOUR, 0, 0, 0],
+  [-8 * HOUR, 0, 0, 0],
+] as const)
+  test(`dates from before, during and after a step of ${stepMs / HOUR} hours stay on ${errors.length} nodes`, (t) => {
+    const scene = new Scene(t, ...errors);
+    const topic = scene.do(scene.broker.createTopic('dated'));
+    const client = scene.cluster.client('test');
+    const soon = scene.wall + stepMs + 150_000;
+    const later = scene.wall + DAY;
+    const before = scene.schedule(topic, later, false);
+    const toDate = { call: 'reschedule', ...scene.schedule(topic, HOUR), to: later } as const;
+    const toDelay = {
+      call: 'reschedule',
+      ...scene.schedule(topic, later, false),
+      to: 2 * DAY,
+      relative: true,
+    } as const;
+    const date = scene.do(scene.cluster.call(client, toDate)).handle;
+    const delay = scene.do(scene.cluster.call(client, toDelay)).handle;
+    scene.step(stepMs);
+    if (errors.length > 1) scene.wait(4_000);
+    const during = scene.schedule(topic, soon, false);
+    scene.wait(FOLLOWED_MS);
+    const after = scene.schedule(topic, soon, false);
+    for (const node of scene.cluster.nodes) node.crash('process');
+    scene.start();
+    const list = { call: 'listScheduled', topic: topic.id, partition: before.partition, countMax: 9 } as const;
+    const { handles } = scene.do(scene.cluster.call(client, list));
+    t.deepEqual(handles.slice(0, 4), [during, after, before, date]);
+    t.is(Math.round(((handles[4]?.deliverAt ?? 0) - delay.deliverAt) / 1_000), stepMs / 1_000);
+    scene.wait(soon - scene.wall - 1_000);
+    t.is(scene.count(topic), 0);
+    scene.wait(2_000);
+    t.is(scene.count(topic), 2);
+  });
+
+test('a date that a step passes is due only once the step is taken, however long the step is', (t) => {
+  const scene = new Scene(t, 0);
+  const topic = scene.do(scene.broker.createTopic('dated'));
+  scene.schedule(topic, scene.wall + HOUR, false);
+  scene.step(DAY);
+  scene.wait(MINUTE);
+  scene.step(-DAY);
+  scene.wait(FOLLOWED_MS);
+  t.is(scene.count(topic), 0);
+  scene.step(3_000 * DAY);
+  scene.schedule(topic, scene.wall + 15_000, false);
+  scene.wait(FOLLOWED_MS);
+  t.is(scene.count(topic), 2);
+});
+
+test('a clock that has lost its date holds back no message', (t) => {
+  const scene = new Scene(t, 0);
+  const topic = scene.do(scene.broker.createTopic('dated'));
+  scene.schedule(topic, scene.wall + 5_000, false);
+  scene.step(-50 * 365 * DAY);
+  scene.wait(6_000);
+  t.is(scene.count(topic), 1);
+});
+
+test('cron ticks keep their dates, and those that a step skips become one', (t) => {
+  const scene = new Scene(t, 0);
+  const topic = scene.do(scene.broker.createTopic('ticks'));
+  const repeat = { call: 'repeat', topic: topic.id, name: 'tick', cron: '* * * * *', catchUpMs: DAY } as const;
+  scene.do(scene.cluster.call(scene.cluster.client('test'), { ...repeat, batch: batchOf() }));
+  scene.step(8 * HOUR + 7_000);
+  scene.wait(3 * MINUTE);
+  const ticks = scene
+    .do(scene.broker.messagesOf(topic))
+    .map(({ headers }) => headerNumber(headers, REPEAT_HEADER.tick));
+  t.deepEqual(
+    ticks.map((tick = 1) => tick % MINUTE),
+    [0, 0, 0, 0],
+  );
+});
+
+for (const stepMs of [8 * HOUR, -8 * HOUR])
+  test(`a step of ${stepMs / HOUR} hours moves RocketMQ's delays, and not its delivery times`, (t) => {
+    const { settings = {}, listeners = [] } = rocketmq;
+    const cluster = new SimulatedCluster({ seed: 1, standalone: true, shards: () => 1, settings, listeners });
+    const broker = new Broker(new Run(cluster));
+    const arrived: string[][] = [];
+    function* script(): Task {
+      const topic = yield* broker.createTopic('timed');
+      const client = new RocketmqClient(broker.run, 'sender');
+      for (const node of cluster.nodes) node.clockErrorMs = stepMs;
+      yield* client.send(topic.name, 'date', {
+        TIMER_DELIVER_MS: String(Math.floor(broker.run.now) + stepMs + 130_000),
+      });
+      yield* client.send(topic.name, 'delay', { TIMER_DELAY_SEC: '140' });
+      for (const ms of [125_000, 10_000, 10_000]) {
+        yield* cluster.sleep(ms);
+        arrived.push((yield* broker.messagesOf(topic)).map(textOf).sort());
+      }
+    }
+    cluster.runUntil(cluster.spawn(script()), HOUR, 'the script');
+    t.deepEqual([cluster.violations, arrived], [[], [[], ['date'], ['date', 'delay']]]);
+  });
+
+function expiringQueue(scene: Scene) {
+  const { broker } = scene;
+  const topic = scene.do(broker.createTopic('expiring'));
+  const queue = { name: 'expiring' };
+  scene.do(broker.call({ call: 'declareQueue', queue }));
+  scene.do(broker.call({ call: 'bind', queue, topic: topic.id }));
+  return {
+    publish(value: string, inMs: number, ...others: string[]): void {
+      const headers = [textHeader(PROPERTY.expiresAt, scene.wall + inMs), ...others.map((name) => textHeader(name, 1))];
+      scene.do(broker.send([{ topic: topic.id, key: null, value: Buffer.from(value), headers }]));
+    },
+    receive: (): string[] =>
+      scene
+        .do(broker.call({ call: 'acquire', queue, messagesMax: 9, bytesMax: MIB, waitMs: 500 }))
+        .messages.map(textOf),
+  };
+}
+
+test('a forward step moves the end of a lifetime, and no expiry date', (t) => {
+  const scene = new Scene(t, 0);
+  const { publish, receive } = expiringQueue(scene);
+  const marks = ['mqtt.qos', 'amqp.expiration', PROPERTY.replyTo];
+  publish('before', HOUR);
+  publish('valid', 9 * HOUR);
+  for (const mark of marks) publish(mark, HOUR, mark);
+  scene.step(8 * HOUR);
+  publish('during', 15_000);
+  scene.wait(FOLLOWED_MS);
+  publish('after', -MINUTE);
+  t.deepEqual(receive(), ['valid', ...marks]);
+});
+
+test('a waiting message outlasts a false step over its expiry date, as does one that is sent during the correction', (t) => {
+  const scene = new Scene(t, 0);
+  const { publish, receive } = expiringQueue(scene);
+  publish('before', HOUR);
+  scene.step(DAY);
+  scene.wait(FOLLOWED_MS);
+  scene.step(-DAY);
+  publish('during', HOUR);
+  scene.wait(5_000);
+  t.deepEqual(receive(), ['before', 'during']);
+});
+
+test('during a pending step back, an expiry date goes by the earlier clock', (t) => {
+  const scene = new Scene(t, 0);
+  const { publish, receive } = expiringQueue(scene);
+  scene.step(-DAY);
+  publish('expired', 2_000);
+  publish('valid', MINUTE);
+  scene.wait(5_000);
+  t.deepEqual(receive(), ['valid']);
 });

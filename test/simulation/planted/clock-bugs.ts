@@ -33,8 +33,8 @@ export const clockBugs: readonly PlantedBug[] = [
   {
     name: 'clocks: the schedule ignores a step back',
     file: 'src/core/delivery/schedule/schedule.ts',
-    old: 'target.waiting.shift(ms);',
-    planted: 'target.waiting.shift(Math.max(0, ms));',
+    old: 'target.waiting.delays.shift(ms);',
+    planted: 'target.waiting.delays.shift(Math.max(0, ms));',
     why: 'delayed messages stall',
     workload,
     mode: 'standalone',

@@ -97,3 +97,26 @@ test('handles round-trip, and other text is rejected', (t) => {
     t.deepEqual(parseHandle(formatHandle(handle as ScheduleHandle)), { ...handle });
   for (const text of ['', '1-2-3', '1-2-3-4-5', '1-2-3-x', '1-2--3-4']) t.is(parseHandle(text), null);
 });
+
+test('a shift moves only delays, also after relocations and snapshots', (t) => {
+  let schedule = new Schedule();
+  const model = fc
+    .sample(fc.noBias(fc.nat()), { seed: 2, numRuns: 3_000 })
+    .map((random, n) => ({ deliverAt: NOW + (random % 997), id: n, offset: n, size: 1, isDate: random % 3 === 0 }));
+  for (const entry of model)
+    schedule.apply({ ...id, type: 'scheduled', isDate: entry.isDate, ...storedEntries([entry]) });
+  const packed = (of: Schedule) =>
+    packEntries([...(of.target(id) as Target).waiting.from({ deliverAt: 0, id: 0 })]).join();
+  for (const shiftMs of [300, -700, 5_000]) {
+    schedule.apply({ type: 'payloadEnd', offset: schedule.payloadEnd, shiftMs });
+    for (const entry of model) if (!entry.isDate) entry.deliverAt += shiftMs;
+    model.sort((a, b) => a.deliverAt - b.deliverAt || a.id - b.id);
+    t.true(packed(schedule) === packEntries(model).join());
+    schedule.apply({ ...id, type: 'relocated', ...storedEntries(model) });
+    schedule = restored(schedule);
+  }
+  const withoutMarks = new Schedule();
+  for (const record of schedule.snapshot())
+    withoutMarks.apply(Object.assign(structuredClone(record), { isDate: false }));
+  t.true(packed(withoutMarks) === packed(schedule), 'a release that ignores the mark reads the same order');
+});

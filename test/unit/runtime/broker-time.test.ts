@@ -7,11 +7,14 @@ const DAY = 24 * HOUR;
 const TODAY = Date.UTC(2026, 5, 1);
 
 function start(wall: number, saved: SavedTime | null = null) {
-  const machine = { wall, awake: 1, slept: 0 };
+  const machine = { wall, awake: 1, slept: 0, uptimeReads: 0 };
   const time = new BrokerTime({
     now: () => machine.wall,
     monotonic: () => machine.awake,
-    uptimeMs: () => machine.awake + machine.slept,
+    uptimeMs: () => {
+      machine.uptimeReads++;
+      return machine.awake + machine.slept;
+    },
   });
   time.start(saved);
   time.settle(time.skewMs);
@@ -54,6 +57,20 @@ test('sleep advances the time, and is skipped but no step', (t) => {
   run(1_000);
   t.deepEqual([time.now(), time.skippedMs, time.steppedMs], [TODAY + HOUR + 1_000, HOUR, 0]);
 });
+
+for (const skewMs of [0, DAY, -DAY])
+  test(`sleep counts before the next tick, and only once, with a clock that is off by ${skewMs / DAY} days`, (t) => {
+    const { time, machine, run } = start(TODAY);
+    machine.wall += skewMs;
+    run(1_000);
+    machine.wall += HOUR;
+    machine.slept += HOUR;
+    t.deepEqual([time.now(), time.skippedMs], [TODAY + HOUR + 1_000, HOUR]);
+    time.adjust(0);
+    time.tick();
+    machine.uptimeReads = 0;
+    t.deepEqual([time.now(), time.skippedMs, machine.uptimeReads], [TODAY + HOUR + 1_000, HOUR, 0]);
+  });
 
 test('a pause of the process is skipped before the next tick, and only once', (t) => {
   const { time, machine } = start(TODAY);

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { SignJWT } from 'jose';
+import { createBrokerTime, useBrokerTime } from '../../../runtime/platform/broker-now.ts';
 import { Policy } from '../../../src/core/access/policy.ts';
 import type { Authenticator, Credentials, ServiceSecurity } from '../../../src/model/access.ts';
 import { ok } from '../../../src/model/faults.ts';
@@ -197,3 +198,20 @@ test("one user's portal logins end only its own", async (t) => {
   t.like(await logins.identify(await open('busy')), { user: 'busy' });
   await t.throwsAsync(logins.identify(oldest), { message: /has ended/ });
 });
+
+for (const hours of [8, -8])
+  test.serial(`during a pending step of ${hours} hours, a token may be valid by either clock`, async (t) => {
+    const time = createBrokerTime();
+    time.start({ at: Date.now() - hours * 3_600_000, pendingMs: 0, skewMs: 0, steps: [] });
+    t.teardown(useBrokerTime(time));
+    const verify = jwtVerifier(settingsWith(keyFile(t, pem(first))), quiet);
+    const accepts = async (hour: number): Promise<boolean> => {
+      const nbf = inSeconds(hour * 3_600);
+      return (await codeOf(verify(await token({ nbf, exp: nbf + 600 })))) === 'accepted';
+    };
+    // One wrong clock in a cluster is no pending step.
+    t.false(await accepts(0));
+    time.pendingMs = hours * 3_600_000;
+    const issuedAt = [0, -hours, Math.min(0, -hours) - 1, Math.max(0, -hours) + 1];
+    t.deepEqual(await Promise.all(issuedAt.map(accepts)), [true, true, false, false]);
+  });

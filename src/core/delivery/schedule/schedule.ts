@@ -7,12 +7,13 @@ import { HeapBudget } from '../../../model/heap-account.ts';
 import { HeapCharge } from '../../../model/heap-charge.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { type DueKey, HELD, SCHEDULED_PER_REQUEST_MAX } from '../../../model/schedule.ts';
-import { type DueEntry, DueIndex, packEntries, unpackEntries } from './due-index.ts';
+import { type DueEntry, packEntries, unpackEntries } from './due-index.ts';
 import { HalfMessages, type HalfRecord } from './half-messages.ts';
 import { History } from './history.ts';
 import { type RepeatRecord, Repeats } from './repeats.ts';
 import { SeenIds, type SeenRecord } from './seen-ids.ts';
 import { SenderMemory, type SenderRun, Senders } from './senders.ts';
+import { WaitingMessages } from './waiting.ts';
 
 export interface TargetId {
   readonly topic: TopicId;
@@ -44,11 +45,16 @@ function entriesIn({ entries, hashes }: StoredEntries): DueEntry[] {
   return hashes === undefined ? unpacked : unpacked.map((entry, index) => ({ ...entry, hash: hashes[index] ?? 0 }));
 }
 
+/** A step of the clock does not move a date. Earlier releases ignore the field, and take every due time for a delay. */
+interface DateMark {
+  readonly isDate?: boolean;
+}
+
 export type TargetChange =
-  | ({ readonly type: 'scheduled'; readonly delegation?: Delegation } & StoredEntries)
+  | ({ readonly type: 'scheduled'; readonly delegation?: Delegation } & DateMark & StoredEntries)
   | ({ readonly type: 'relocated' | 'moveStarted' } & StoredEntries)
   | ({ readonly type: 'cancelled' } & DueKey)
-  | ({ readonly type: 'rescheduled'; readonly to: number } & DueKey)
+  | ({ readonly type: 'rescheduled'; readonly to: number } & DateMark & DueKey)
   /** `sequenceReset`: the partition lost its tail, so the move is resent in a new producer epoch. */
   | { readonly type: 'moveFinished' | 'sequenceReset' | 'topicDeleted' }
   /** Only in snapshots. */
@@ -77,7 +83,7 @@ export type ScheduleRecord =
   | {
       readonly type: 'payloadEnd';
       readonly offset: number;
-      /** The clock has stepped by this much, and everything that waits moves with it. */
+      /** The clock has stepped by this much, and everything but dates moves with it. */
       readonly shiftMs?: number;
       /** Only in snapshots. */
       readonly shifts?: readonly number[];
@@ -110,7 +116,7 @@ export const decodeScheduleRecord = (value: unknown): ScheduleRecord | null =>
   RECORD_TYPES.includes((value as ScheduleRecord | null)?.type) ? (value as ScheduleRecord) : null;
 
 /** With its timer. */
-const TARGET_BYTES = 1_200;
+const TARGET_BYTES = 1_350;
 const MOVING_ENTRY_BYTES = 100;
 /** Keeps a record below the batch limit even with MQTT names of 64 KiB. */
 const RUNS_PER_RECORD = 64;
@@ -120,7 +126,7 @@ const SHIFTS_MAX = 16;
 /** Kept while its topic exists, even if empty, because ids and producer sequences must not restart. */
 export interface Target {
   readonly id: TargetId;
-  readonly waiting: DueIndex;
+  readonly waiting: WaitingMessages;
   readonly senders: Senders;
   /** The messages being appended to the partition. They can no longer be cancelled. */
   moving: readonly DueEntry[];
@@ -236,7 +242,9 @@ export class Schedule {
     for (const { id, waiting, senders, moving, nextId, epoch, sequence } of this.#targets.values()) {
       yield { ...id, type: 'target', nextId, epoch, sequence };
       if (moving.length > 0) yield { ...id, type: 'moveStarted', ...storedEntries(moving) };
-      for (const block of waiting.snapshot()) yield { ...id, type: 'block', ...block };
+      for (const block of waiting.delays.snapshot()) yield { ...id, type: 'block', ...block };
+      // Earlier releases have one index, and would append a block to it out of order.
+      for (const block of waiting.dates.snapshot()) yield { ...id, type: 'scheduled', isDate: true, ...block };
       const { runs } = senders;
       for (let at = 0; at < runs.length; at += RUNS_PER_RECORD)
         yield {
@@ -256,7 +264,7 @@ export class Schedule {
     this.halves.shift(ms);
     for (const target of this.#targets.values()) {
       this.#targetBytes -= bytesOf(target);
-      target.waiting.shift(ms);
+      target.waiting.delays.shift(ms);
       this.#targetBytes += bytesOf(target);
     }
   }
@@ -264,7 +272,7 @@ export class Schedule {
   #addTarget({ topic, partition }: TargetId): Target {
     const target = {
       id: { topic, partition },
-      waiting: new DueIndex(),
+      waiting: new WaitingMessages(),
       senders: new Senders(this.senderMemory),
       moving: [],
       nextId: 0,
@@ -282,14 +290,17 @@ export class Schedule {
         const entries = entriesIn(change);
         const first = entries[0]?.id ?? target.nextId;
         const { delegation } = change;
-        for (const entry of entries) this.#insert(target, entry);
+        for (const entry of entries) this.#insert(target, entry, change.isDate);
         if (delegation !== undefined && target.nextId > first)
           senders.add({ first, end: target.nextId, waiting: target.nextId - first, delegation });
         break;
       }
       case 'relocated':
         // Messages that were moved, cancelled or rescheduled during the copy keep their old state.
-        for (const entry of entriesIn(change)) if (waiting.remove(entry) !== null) this.#insert(target, entry);
+        for (const entry of entriesIn(change)) {
+          const isDate = waiting.dates.has(entry);
+          if (waiting.remove(entry) !== null) this.#insert(target, entry, isDate);
+        }
         break;
       case 'cancelled':
         if (waiting.remove(change) !== null) senders.remove(change.id);
@@ -297,7 +308,7 @@ export class Schedule {
         break;
       case 'rescheduled': {
         const entry = waiting.remove(change);
-        if (entry !== null) waiting.insert({ ...entry, deliverAt: change.to });
+        if (entry !== null) waiting.insert({ ...entry, deliverAt: change.to }, change.isDate);
         if (change.to !== HELD) this.halves.decide({ ...target.id, id: change.id }, true);
         break;
       }
@@ -319,7 +330,7 @@ export class Schedule {
         this.#targets.delete(keyOf(target.id));
         break;
       case 'block':
-        waiting.restore(change.entries, change.hashes);
+        waiting.delays.restore(change.entries, change.hashes);
         break;
       case 'target':
         target.nextId = change.nextId;
@@ -334,8 +345,8 @@ export class Schedule {
     }
   }
 
-  #insert(target: Target, entry: DueEntry): void {
-    target.waiting.insert(entry);
+  #insert(target: Target, entry: DueEntry, isDate: boolean | undefined): void {
+    target.waiting.insert(entry, isDate);
     target.nextId = Math.max(target.nextId, entry.id + 1);
     this.#payloadEnd = Math.max(this.#payloadEnd, entry.offset + 1);
   }

@@ -19,7 +19,7 @@ const handle = struct<ScheduleHandle>(handleFields);
 const handles = list(handle, SCHEDULED_PER_REQUEST_MAX);
 
 /** Fields that only the broker's own requests and replies have. */
-type Internal = 'delegation' | 'delayMsAllowed' | 'claim' | 'next' | 'answered';
+type Internal = 'delayedAt' | 'delegation' | 'delayMsAllowed' | 'claim' | 'next' | 'answered';
 
 /** The batch is copied, because it outlives its frame. */
 export function withBatch<T extends { readonly call: string; readonly batch: Uint8Array }>(
@@ -86,6 +86,7 @@ export const schedulingCalls = {
     {
       parts: list(count, Number.MAX_SAFE_INTEGER),
       unreadable: optional(list(partitionFields.topic, Number.MAX_SAFE_INTEGER)),
+      appending: optional(list(partitionFields.topic, Number.MAX_SAFE_INTEGER)),
       repeating: optional(list(partitionFields.topic, Number.MAX_SAFE_INTEGER)),
     },
   ),

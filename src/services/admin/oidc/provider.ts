@@ -5,7 +5,7 @@
 
 import { createHmac, randomBytes } from 'node:crypto';
 import * as oidc from 'openid-client';
-import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
+import { brokerDateNow, brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { fetchLimited } from '../../../client/http/http-client.ts';
 import { isGoogle } from '../../../model/email-claim.ts';
@@ -111,7 +111,7 @@ export class Provider {
       });
       const claims = tokens.claims() as oidc.IDToken;
       // The library's tolerance is needed only for a provider whose clock is ahead.
-      if (claims.exp * 1_000 <= brokerNow()) throw refusal('the ID token has expired');
+      if (claims.exp * 1_000 <= brokerDateNow()) throw refusal('the ID token has expired');
       checkReauthentication(claims, secret);
       const user = await userOf(this.#settings, claims, async () =>
         configuration.serverMetadata().userinfo_endpoint === undefined
