@@ -77,7 +77,9 @@ function countScheduled(context: RequestContext, request: SchedulingRequest, don
       parts.set(key, { ...part, messages: part.messages + messages, deliverAt: Math.min(part.deliverAt, deliverAt) });
     }
     const repeating = counts.flatMap((count) => count.repeating ?? []);
-    done({ call: 'countScheduled', parts: [...parts.values()], ...(repeating.length > 0 && { repeating }) }, NO_HOLDS);
+    const appending = [...new Set(counts.flatMap((count) => count.appending ?? []))];
+    const topics = { ...(repeating.length > 0 && { repeating }), ...(appending.length > 0 && { appending }) };
+    done({ call: 'countScheduled', parts: [...parts.values()], ...topics }, NO_HOLDS);
   });
   for (const [index, log] of SCHEDULERS.entries()) askScheduler(context, log, request, (reply) => settle(index, reply));
 }

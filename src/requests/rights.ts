@@ -203,6 +203,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
         ...r,
         parts,
         ...(unreadable.length > 0 && { unreadable }),
+        ...(r.appending && { appending: r.appending.filter((topic) => may('topic', topic)) }),
         ...(r.repeating && { repeating: r.repeating.filter((topic) => may('topic', topic, 'read')) }),
       };
     },

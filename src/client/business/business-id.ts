@@ -18,6 +18,7 @@ import { Reporter } from '../reporter.ts';
 import { systemClock } from '../system.ts';
 import { Gate, ignore, pause } from '../wait.ts';
 import { applyChange, type BusinessLocation, Directory, keyOf } from './directory.ts';
+import { checkDrained } from './drained.ts';
 
 export interface BusinessIdOptions {
   /** Returns the credentials, TLS settings and interceptors for a cluster. Those of the directory client are not reused. */
@@ -82,14 +83,15 @@ export class BusinessId {
 
   /**
    * Makes consumers stop reading the former locations. Senders must have switched by then.
-   * @throws CallboardError INVALID_REQUEST if one has unconsumed messages. `force` gives those up.
+   * @throws CallboardError INVALID_REQUEST if one has messages left, including retries, delayed messages and dead letters. `force` gives those up.
    */
   async retire(options: { readonly force?: boolean } = {}): Promise<void> {
     checkOptions(this.#reporter, 'retire()', options, RETIRE_OPTIONS);
-    for (const location of (await this.locations()).slice(1)) {
+    const [current, ...former] = await this.locations();
+    for (const location of former) {
       if (!options.force) {
         const client = await this.#connect(location.server);
-        await checkDrained(client, location).finally(() => client.close());
+        await checkDrained(client, location, location.server === current?.server).finally(() => client.close());
       }
       await this.#directory.append({ action: 'retire', ...location });
     }
@@ -235,29 +237,4 @@ export class BusinessId {
   #connect(server: string, signal?: AbortSignal): Promise<Client> {
     return connect({ ...this.#options.connectOptions?.(server), servers: [server], ...(signal && { signal }) });
   }
-}
-
-/** Every group that reads the topic must be at its end, and a topic with messages needs at least one such group. */
-async function checkDrained(client: Client, location: BusinessLocation): Promise<void> {
-  const admin = client.admin();
-  const { partitions } = await admin.describeTopic(location.topic);
-  const filled = partitions.flatMap((part) => {
-    if ('fault' in part) throw CallboardError.from(part.fault);
-    return part.appended > part.begin ? [part] : [];
-  });
-  const refusal = (who: string): CallboardError =>
-    new CallboardError(
-      'INVALID_REQUEST',
-      `${who} consumed all of ${keyOf(location)}; wait, or use force to give up the rest`,
-    );
-  let isRead = false;
-  for (const { group } of await admin.listGroups()) {
-    const read = (await admin.describeGroup(group)).partitions.filter(({ topic }) => topic === location.topic);
-    if (read.length === 0) continue;
-    isRead = true;
-    const committed = new Map(read.map((part) => [part.partition, part.committed]));
-    if (filled.some(({ partition, appended }) => (committed.get(partition) ?? -1) < appended))
-      throw refusal(`group ${group} has not`);
-  }
-  if (!isRead && filled.length > 0) throw refusal('no group has');
 }

@@ -1,8 +1,9 @@
 /** Moves a business id between two standalone nodes. */
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { BusinessId, CallboardError } from '../../../src/client/index.ts';
 import { moveUnderLoad } from '../../support/client/business-ids.ts';
 import { embedded, valuesIn } from '../../support/client/embedded.ts';
+import { until } from '../../support/until.ts';
 
 const west = await embedded();
 const east = await embedded();
@@ -42,3 +43,103 @@ test('a send that waits for a lost cluster fails when that is retired', async (t
   await id.send({ value: 'moved' });
   t.deepEqual(await valuesIn(east.client, 'lost'), ['moved']);
 });
+
+const admin = west.client.admin();
+
+/** An id that has moved from the west, where its topic is still empty. */
+async function moved(t: ExecutionContext, topic: string, to = { server: east.server, topic }) {
+  const id = new BusinessId(east.client, topic);
+  t.teardown(() => id.close());
+  await id.move({ server: west.server });
+  await id.move(to);
+  const outcome = (): Promise<string> =>
+    id.retire().then(
+      () => 'retired',
+      ({ message }) => message,
+    );
+  return {
+    id,
+    /** Waits until the refusal names only this. */
+    owes: (left: string) =>
+      until(left, async () => {
+        const text = await outcome();
+        t.not(text, 'retired');
+        return text.endsWith(`is not drained: ${left}`);
+      }),
+    retires: () => t.notThrowsAsync(until('the drain', async () => (await outcome()) === 'retired')),
+  };
+}
+
+test('retire waits for a retry, for its handler, and for its dead letter', async (t) => {
+  const { id, owes, retires } = await moved(t, 'retried');
+  const proceed = Promise.withResolvers<void>();
+  let attempts = 0;
+  const options = { group: 'billing', autoCommitMs: 20, retry: { backoff: '1h', deliveriesMax: 2 }, onError() {} };
+  void id.consume(options, async () => {
+    if (++attempts === 2) await proceed.promise;
+    if (attempts < 3) throw new Error('busy');
+  });
+  await west.client.producer().send({ topic: 'retried', value: 'order' });
+  await owes('delayed or half messages wait for billing.retry');
+  for (const { handle } of await admin.scheduled.list({ topic: 'billing.retry' }))
+    await admin.scheduled.reschedule(handle, { delayMs: 0 });
+  await owes('group billing has not consumed all of billing.retry');
+  proceed.resolve();
+  await owes('billing has dead letters to redrive or delete');
+  await admin.deadLetters.redrive('billing');
+  await retires();
+  t.is(attempts, 3);
+});
+
+test('retire does not wait for a retry that the consumers still get', async (t) => {
+  const { id, retires } = await moved(t, 'renamed', { server: west.server, topic: 'renamed-2' });
+  const options = { group: 'renamed', autoCommitMs: 20, retry: { backoff: '1h' }, onError() {} };
+  void id.consume(options, () => Promise.reject(new Error('busy')));
+  await west.client.producer().send({ topic: 'renamed', value: 'order' });
+  await retires();
+});
+
+test('retire waits for delayed, repeating and half messages, and for an open transaction', async (t) => {
+  const message = { topic: 'pending', value: 'x' };
+  const { id, owes, retires } = await moved(t, 'pending');
+  const { handle } = await west.client.schedule(message, { delayMs: '1h' });
+  await owes('delayed or half messages wait for pending');
+  await admin.scheduled.cancel(handle);
+  const { name } = await west.client.schedule(message, { everyMs: '1h' });
+  await owes('pending has repeating messages to remove');
+  await admin.repeats.remove('pending', name);
+  const half = await west.client.halfMessages({ group: 'pending', check: () => 'unknown' }).prepare(message);
+  await owes('delayed or half messages wait for pending');
+  await half.rollback();
+  void id.consume({ group: 'pending', autoCommitMs: 20 }, () => {});
+  await west.client.transactionalProducer({ transactionalId: 'pending' }).transaction(async (transaction) => {
+    await transaction.send(message);
+    await owes('group pending has not consumed all of pending');
+  });
+  await retires();
+});
+
+test('retire waits for a due message that its topic refuses', async (t) => {
+  const { owes } = await moved(t, 'stuck');
+  const { handle } = await west.client.schedule({ topic: 'stuck', value: 'x'.repeat(50_000) }, { delayMs: '1h' });
+  await admin.alterTopic('stuck', { settings: { batchBytesMax: 20_000 } });
+  await admin.scheduled.reschedule(handle, { delayMs: 0 });
+  await until(async () => (await admin.scheduled.count({ topic: 'stuck' })).length === 0);
+  await owes('delayed or half messages wait for stuck');
+});
+
+for (const [topic, settings] of [
+  ['queued', {}],
+  ['indexed', { priorityMax: 3 }],
+] as const)
+  test(`retire waits for the waiting and leased messages of the queue ${topic}`, async (t) => {
+    const { owes, retires } = await moved(t, topic);
+    await admin.queues.declare(topic, { topics: topic, settings });
+    await west.client.producer().send({ topic, value: 'task' });
+    await owes(`queue ${topic} has unfinished messages`);
+    await using worker = west.client.queue({ queue: topic, topics: topic });
+    const [leased] = await worker.receive();
+    await owes(`queue ${topic} has unfinished messages`);
+    await leased?.ack();
+    await retires();
+  });

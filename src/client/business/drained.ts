@@ -1,0 +1,107 @@
+/** Checks that a former location of a business id owes its consumers nothing. */
+import { isReadOnly } from '../../model/mirror/link.ts';
+import { deadLetterTopicOf, ROCKETMQ_RETRY_PREFIX, retryTopicOf } from '../../model/named-queue.ts';
+import type { Topic } from '../../model/topic.ts';
+import type { Admin, GroupDescription } from '../admin.ts';
+import type { Client } from '../client.ts';
+import { CallboardError } from '../errors.ts';
+import type { QueueDescription } from '../queue/queue-admin.ts';
+import { type BusinessLocation, keyOf } from './directory.ts';
+
+/** If a group or queue has this many dead letters, some are assumed to be the location's. */
+const DEAD_LETTERS_READ_MAX = 1_000;
+
+/**
+ * Reads the places in the order in which a failed message passes them: the group's offsets, the scheduler, and the end of
+ * the retry topic. A message that moves meanwhile is therefore seen in one of them.
+ * @param isSameCluster the consumers stay on this cluster, and so go on reading their retry topics.
+ * @throws CallboardError INVALID_REQUEST, which names what is left.
+ */
+export async function checkDrained(client: Client, location: BusinessLocation, isSameCluster: boolean): Promise<void> {
+  const admin = client.admin();
+  const groups = await groupsOf(admin, location.topic);
+  const { topics } = await client.call({ call: 'topics' });
+  const existing = (names: readonly string[]) => topics.filter(({ name }) => names.includes(name));
+  // The delayed messages, queues and dead letters of a mirrored topic are served by its source.
+  const isMirrored = isReadOnly((await admin.describeTopic(location.topic)).topic.mirror);
+  const losesRetries = !isSameCluster && !isMirrored;
+  const retryTopicsOf = ({ group }: GroupDescription): string[] =>
+    losesRetries ? [retryTopicOf(group), ROCKETMQ_RETRY_PREFIX + group] : [];
+  const outcomeTopics = losesRetries ? groups.map(({ group }) => deadLetterTopicOf(group)) : [];
+  const targets = existing([location.topic, ...groups.flatMap(retryTopicsOf), ...outcomeTopics]);
+
+  const left = isMirrored ? [] : await scheduledFor(client, targets);
+  for (const group of groups)
+    for (const { name } of existing([location.topic, ...retryTopicsOf(group)]))
+      if (await hasUnconsumed(admin, name, group)) left.push(`group ${group.group} has not consumed all of ${name}`);
+  const queues = isMirrored ? [] : (await admin.queues.list()).filter((queue) => queue.topics.includes(location.topic));
+  for (const queue of queues)
+    if (await hasUnfinished(client, queue, existing([location.topic, retryTopicOf(queue.name)])))
+      left.push(`queue ${queue.name} has unfinished messages`);
+  const readers = new Set([...groups.map(({ group }) => group), ...queues.map(({ name }) => name)]);
+  if (readers.size === 0 && (await hasUnconsumed(admin, location.topic)))
+    left.push(`no group has consumed all of ${location.topic}`);
+  for (const name of losesRetries ? readers : []) {
+    const topic = queues.find((queue) => queue.name === name)?.settings.deadLetterTopic ?? deadLetterTopicOf(name);
+    if (existing([topic]).length > 0 && (await hasDeadLetters(admin, name, location.topic)))
+      left.push(`${name} has dead letters to redrive or delete`);
+  }
+
+  if (left.length > 0)
+    throw new CallboardError('INVALID_REQUEST', `${keyOf(location)} is not drained: ${left.join('; ')}`, {
+      hint: 'Try again once these messages are done, or use force to give them up.',
+    });
+}
+
+async function groupsOf(admin: Admin, topic: string): Promise<GroupDescription[]> {
+  const groups: GroupDescription[] = [];
+  for (const { group } of await admin.listGroups()) {
+    const described = await admin.describeGroup(group);
+    if (described.partitions.some((part) => part.topic === topic)) groups.push(described);
+  }
+  return groups;
+}
+
+async function scheduledFor(client: Client, topics: readonly Pick<Topic, 'id' | 'name'>[]): Promise<string[]> {
+  const { parts, appending = [], repeating = [] } = await client.call({ call: 'countScheduled' });
+  const waiting = new Set([...parts.map(({ topic }) => topic), ...appending]);
+  return topics.flatMap(({ id, name }) => [
+    ...(waiting.has(id) ? [`delayed or half messages wait for ${name}`] : []),
+    ...(repeating.includes(id) ? [`${name} has repeating messages to remove`] : []),
+  ]);
+}
+
+/** Includes the records of open transactions. */
+async function hasUnconsumed(admin: Admin, topic: string, group?: GroupDescription): Promise<boolean> {
+  const read = group?.partitions.filter((part) => part.topic === topic);
+  const committed = new Map(read?.map((part) => [part.partition, part.committed]));
+  return (await partitionsOf(admin, topic)).some(
+    ({ partition, begin, appended }) => appended > Math.max(begin, committed.get(partition) ?? -1),
+  );
+}
+
+async function hasUnfinished(
+  client: Client,
+  { name }: QueueDescription,
+  topics: readonly Pick<Topic, 'id' | 'name'>[],
+): Promise<boolean> {
+  // A queue does not count the records of an open transaction yet.
+  for (const topic of topics)
+    if ((await partitionsOf(client.admin(), topic.name)).some(({ end, appended }) => appended > end)) return true;
+  const { queues } = await client.call({ call: 'listQueues', name });
+  return queues
+    .filter(({ queue }) => !('topic' in queue) || topics.some(({ id }) => id === queue.topic))
+    .some(({ ready, leased, delayed, parked, scheduled = 0 }) => ready + leased + delayed + parked + scheduled > 0);
+}
+
+async function hasDeadLetters(admin: Admin, name: string, topic: string): Promise<boolean> {
+  const letters = await admin.deadLetters.list(name, { limit: DEAD_LETTERS_READ_MAX });
+  return letters.length === DEAD_LETTERS_READ_MAX || letters.some(({ origin }) => origin.topic === topic);
+}
+
+async function partitionsOf(admin: Admin, topic: string) {
+  return (await admin.describeTopic(topic)).partitions.map((part) => {
+    if ('fault' in part) throw CallboardError.from(part.fault);
+    return part;
+  });
+}
