@@ -25,7 +25,8 @@ export function settle(
     const holder = ownerOf(settlement.first);
     if (moveTo === undefined || settlement.action !== 'ack') {
       const settled = settleWithReport(engine, queue, settlement, holder);
-      return settled.ok ? { leaseId: settled.value } : { fault: settled.fault };
+      const isReplaced = settlement.action === 'nack' && queue.isReplaced(settlement.first);
+      return settled.ok ? { leaseId: settled.value, ...(isReplaced && { isReplaced }) } : { fault: settled.fault };
     }
     const held = queue.held(settlement, holder);
     for (const { entry, leaseId } of held.ok ? held.value : []) moving.set(entry.position, leaseId);
@@ -75,7 +76,7 @@ function settleWithReport(
   if (!settled.ok || report === undefined || slot === undefined) return settled;
   if (slot.state === 'dead') queue.window.setReport(slot, report);
   else {
-    const failure = slot.state === 'parked' ? 'failed' : 'retrying';
+    const failure = slot.state === 'parked' || queue.isReplaced(first) ? 'failed' : 'retrying';
     const event = action === 'extend' ? 'progress' : action === 'release' ? 'postponed' : failure;
     if (slot.reason !== 'cancelled') engine.deadLetters.writeReport(queue, slot.entry, attempt, report, event);
   }

@@ -33,7 +33,7 @@ export const JOB = {
   report: 'job.report',
 } as const;
 
-/** `failed` is for a job that is parked, and so has no dead letter. */
+/** `failed` is for a job that is parked or replaced, and so has no dead letter. */
 export type ReportEvent = 'progress' | 'retrying' | 'postponed' | 'failed' | 'stalled';
 
 export interface JobOutcome {

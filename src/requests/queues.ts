@@ -81,7 +81,11 @@ export interface SettleRequest extends Call<'settle'> {
 
 export interface SettleReply {
   readonly call: 'settle';
-  readonly outcomes: readonly ({ readonly leaseId: number } | { readonly fault: Fault })[];
+  /** `isReplaced`: a nack has ended its job, because a later job with the same id takes its place. */
+  readonly outcomes: readonly (
+    | { readonly leaseId: number; readonly isReplaced?: boolean }
+    | { readonly fault: Fault }
+  )[];
 }
 
 /** Starts push delivery to the sender, with connection-bound leases. */

@@ -14,7 +14,7 @@ import { errorText } from '../queue/content.ts';
 import { jobIdOf } from '../queue/entries.ts';
 import type { AttemptReport } from '../queue/job-lookup.ts';
 import { amendSettlements, type QueueMessage, reportsStarts } from '../queue/queue-message.ts';
-import { type Decision, wasOvertaken } from '../queue/settler.ts';
+import { type Decision, wasOvertaken, wasReplaced } from '../queue/settler.ts';
 import type { Reporter } from '../reporter.ts';
 import { isInstance, thrownMessage, thrownStack } from '../thrown.ts';
 import { ignore } from '../wait.ts';
@@ -69,6 +69,14 @@ export function factsOf(message: QueueMessage) {
   const attempt = message.deliveryCount;
   const name = message.header(JOB.name) ?? DEFAULT_JOB_NAME;
   return { id: jobIdOf(message.topic, message), name, attempt, attemptsMax, isLastAttempt: attempt >= attemptsMax };
+}
+
+const nacks = new WeakMap<QueueMessage, Decision>();
+
+/** Whether the response to the message's nack has shown that its job was cancelled or replaced. */
+export function wasRetryRefused(message: QueueMessage): boolean {
+  const nack = nacks.get(message);
+  return nack !== undefined && (wasOvertaken(nack) || wasReplaced(nack));
 }
 
 export class Attempt implements RunningJob {
@@ -186,6 +194,7 @@ export class Attempt implements RunningJob {
 
   #sent(decision: Decision, committed: Promise<void>): void {
     const { action, reason = '' } = decision;
+    if (action === 'nack') nacks.set(this.message, decision);
     const { onCompleted, onFailed, onStalled } = this.#listeners;
     if (!onCompleted && !onFailed && !onStalled) return;
     const { result, error } = this.#outcome;
@@ -194,7 +203,11 @@ export class Attempt implements RunningJob {
       if (action === 'ack') onCompleted?.({ ...this.#event, result });
       else if (action === 'nack' || action === 'reject') {
         const failure = { error: isInstance(error, Error) ? error : { message: reason } };
-        onFailed?.({ ...this.#event, ...failure, isFinal: action === 'reject' || this.isLastAttempt });
+        onFailed?.({
+          ...this.#event,
+          ...failure,
+          isFinal: action === 'reject' || this.isLastAttempt || wasReplaced(decision),
+        });
       }
     };
     const refused = ({ code, message }: CallboardError): void => {

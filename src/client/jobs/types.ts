@@ -149,7 +149,7 @@ export interface JobEvent {
 /** The events of jobs, by name. */
 export interface JobEvents {
   readonly completed: JobEvent & { readonly result: unknown };
-  /** An attempt has failed. If `isFinal` is true, so has the job. */
+  /** An attempt has failed. If `isFinal` is true, the job gets no further attempt. */
   readonly failed: JobEvent & {
     readonly error: { readonly message: string; readonly stack?: string | undefined };
     readonly isFinal: boolean;

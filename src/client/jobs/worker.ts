@@ -7,7 +7,7 @@ import { abortMessage, abortReasonOf } from '../handlers.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { WorkerHooks } from '../queue/queue-consumer.ts';
 import { placeOf, type QueueMessage } from '../queue/queue-message.ts';
-import { Attempt, cancellationOf, factsOf, isUnrecoverable, whyLost } from './attempt.ts';
+import { Attempt, cancellationOf, factsOf, isUnrecoverable, wasRetryRefused, whyLost } from './attempt.ts';
 import { RUN_MS_MAX } from './record.ts';
 import type { RunningJob, WorkerListeners } from './types.ts';
 import { JobWatch } from './watch.ts';
@@ -84,7 +84,7 @@ export class JobRunner implements WorkerHooks {
 
   explain(error: CallboardError, message: QueueMessage): void {
     const { id, name, attempt, isLastAttempt } = factsOf(message);
-    const isFinal = isLastAttempt || isUnrecoverable(error.cause);
+    const isFinal = isLastAttempt || isUnrecoverable(error.cause) || wasRetryRefused(message);
     Object.assign(error, { job: { id, name, attempt, isFinal } });
   }
 

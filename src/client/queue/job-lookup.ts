@@ -6,6 +6,7 @@ import {
   JOBS_PER_REQUEST_MAX,
   type JobOutcome,
   RESULT_PARTITIONS,
+  replaces,
   reportIdOf,
   tokenOf,
 } from '../../model/job.ts';
@@ -43,7 +44,7 @@ export const jobNameOf = ({ headers }: Pick<Draft['message'], 'headers'>): strin
   headerText(headers, JOB.name) ?? DEFAULT_JOB_NAME;
 
 interface FindOptions {
-  /** The caller wants the end of the latest job with each id, rather than the job that the queue shows. */
+  /** The caller waits for the end of the latest job with each id, and gets it even if the queue keeps no such job. */
   readonly isAwaited?: boolean;
   readonly isSecondLook?: boolean;
 }
@@ -74,11 +75,6 @@ export async function findJobs(
   const isCertain = (entry: Draft): boolean => isFresh(entry) && (isSecondLook || entry.state !== 'failed');
   const doubtful = latest.filter((entry) => !isCertain(entry));
   for (const entry of [...latest.filter(isCertain), ...(await keptOf(view, doubtful))]) found.set(entry.id, entry);
-  // A failed job is listed until it is resolved, also if its id was used again.
-  for (const id of isAwaited || isSecondLook ? [] : failedBefore) {
-    const failed = found.has(id) ? undefined : await findFailed(view, id);
-    if (failed !== undefined) found.set(id, failed);
-  }
   // A failed job may have been retried since its queue was asked.
   const resolved = [...failedBefore].filter((id) => !found.has(id));
   if (resolved.length > 0 && !isSecondLook)
@@ -149,17 +145,32 @@ async function findFinished(
   if (ids.length === 0) return { latest: [], failedBefore };
   const places = await finishedPlaces(view);
   const latest = new Map<string, Draft>();
+  /** A result beyond its retention is not shown, but still hides an earlier failure. */
+  const expired = new Set<Draft>();
   const search = async ([topic, partition, state]: (typeof places)[number]): Promise<void> => {
     for (const [id, copy] of await view.latest(topic, partition, ids)) {
       const entry = finishedEntry(id, topic?.name ?? '', copy, state);
       if (state === 'failed') failedBefore.add(id);
       const isOfLatestRun = !runs.get(id) || entry.run === undefined || entry.run === runs.get(id);
-      const isKept = state === 'failed' || copy.timestamp >= resultsSince(view, topic as Topic);
-      if (isOfLatestRun && isKept && copy.timestamp >= (latest.get(id)?.finishedAt ?? 0)) latest.set(id, entry);
+      if (state !== 'failed' && copy.timestamp < resultsSince(view, topic as Topic)) expired.add(entry);
+      if (isOfLatestRun && copy.timestamp >= (latest.get(id)?.finishedAt ?? 0)) latest.set(id, entry);
     }
   };
   await Promise.all(places.map(search));
-  return { latest: [...latest.values()], failedBefore };
+  const unverified = [...latest.values()].filter(({ id, state }) => state === 'failed' && !runs.get(id));
+  for (const { id } of await replacedAmong(view, unverified)) latest.delete(id);
+  return { latest: [...latest.values()].filter((entry) => !expired.has(entry)), failedBefore };
+}
+
+/** The finished jobs whose ids were used again with `replace`. The queue reports no run for such a record, whose result may be gone. */
+async function replacedAmong(view: QueueView, jobs: readonly Draft[]): Promise<Draft[]> {
+  if (jobs.length === 0) return [];
+  const ids = jobs.map(({ id }) => id);
+  const records = await view.latest(await view.topic(view.name), 0, ids);
+  return jobs.filter(({ id, message, finishedAt = 0 }) => {
+    const record = records.get(id);
+    return record && replaces(record) && tokenOf(record) !== tokenOf(message) && record.timestamp > finishedAt;
+  });
 }
 
 /** Retention deletes whole segments, and so is later than this. */

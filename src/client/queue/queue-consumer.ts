@@ -412,8 +412,11 @@ export class QueueConsumer<Extra = unknown> {
           if (this.#closing === null) await this.#handle(run, [message]);
           else void message.release();
       } else {
-        for (const message of open()) void message.nack({ error });
-        this.#errors.failed(this.#explained(toError(error), first));
+        const [nacked] = open().map((message) => message.nack({ error }));
+        const report = (): void => this.#errors.failed(this.#explained(toError(error), first));
+        // Only the response tells whether a job will be retried.
+        if (hooks !== undefined && nacked !== undefined) nacked.then(report, report);
+        else report();
       }
     } finally {
       run.leaseSize.handled(this.#clock.monotonicMs() - startedMs);

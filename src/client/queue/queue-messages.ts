@@ -235,11 +235,11 @@ export class QueueMessages {
       if ((await view.call({ call: 'changeMessage', queue: { name: queue }, action: 'retry', id })).changed)
         return true;
       const job = (await findJobs(view, [id])).get(id);
+      if (job !== undefined && job.finishedAt === undefined) return false;
       // A failed job stays listed when a later one with its id has finished.
-      const isFinished = job?.finishedAt !== undefined;
-      const failed = isFinished && job.state !== 'failed' ? await findFailed(view, id) : job;
-      if (job !== undefined)
-        return isFinished && failed !== undefined && redrive(failed.message.partition, failed.message.offset);
+      const failed = job?.state === 'failed' ? job : await findFailed(view, id);
+      if (failed !== undefined) return redrive(failed.message.partition, failed.message.offset);
+      if (job !== undefined) return false;
     }
     const place = await placeOf(view, id);
     if (place === undefined) return false;

@@ -31,9 +31,12 @@ const RANGES_MAX = 256;
 const UNHEEDED: ResponseHandler = { done: ignore, lost: ignore };
 
 const overtaken = new WeakSet<Decision>();
+const replaced = new WeakSet<Decision>();
 
 /** Whether a job was cancelled before this decision about it arrived. Ask once the decision is committed. */
 export const wasOvertaken = (decision: Decision): boolean => overtaken.has(decision);
+/** The same for a nack of a job that was replaced, and so is not retried. */
+export const wasReplaced = (decision: Decision): boolean => replaced.has(decision);
 
 export class Settler {
   readonly reporter: Reporter;
@@ -114,6 +117,7 @@ export class Settler {
         const { outcomes } = await this.#connection.call({ call: 'settle', queue, settlements }, {}, this.#generation);
         for (const [index, { decision }] of ranges.entries())
           if (Object(outcomes[index]).leaseId === 0) overtaken.add(decision);
+          else if (Object(outcomes[index]).isReplaced) replaced.add(decision);
         return outcomes.map((outcome) => ('fault' in outcome ? CallboardError.from(outcome.fault) : null));
       } catch (thrown) {
         const error = toError(thrown);

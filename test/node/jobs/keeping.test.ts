@@ -194,15 +194,26 @@ test('a list skips a long stretch of removed jobs', async (t) => {
   t.like((await jobs.list({ state: 'failed' })).jobs, [{ data: 0 }, { id: 'f0' }, undefined]);
 });
 
-test('a failed job whose id was used again can still be found, retried and deleted', async (t) => {
+test('a failed job whose id was used again is not the latest, and can still be listed, retried and deleted', async (t) => {
   const jobs = client.jobs('reused', { keepCompleted: 0 });
   await run(jobs, 'f1 f2');
   for (const id of ['f1', 'f2']) await jobs.cancel((await jobs.add('x', 'later', { id })).id);
-  t.like(await jobs.get('f1'), { state: 'failed', data: 'f1' });
+  t.is(await jobs.get('f1'), undefined);
+  t.like(await jobs.counts(), { failed: 2 });
   t.true(await jobs.retry('f1'));
   t.like(await jobs.get('f1'), { state: 'waiting', data: 'f1' });
   t.like(await command('dlq delete reused f2'), { code: 0, text: 'Deleted 1 dead letter.\n' });
   t.like(await jobs.counts(), { failed: 0, waiting: 1 });
+});
+
+test('an earlier failure stays hidden when the result of a replacing job passes its retention', async (t) => {
+  const jobs = client.jobs('outlived');
+  await run(jobs, 'f1');
+  t.like(await jobs.get('f1'), { state: 'failed' });
+  await jobs.cancel((await jobs.add('x', 'later', { id: 'f1', replace: true })).id);
+  await admin.alterTopic('outlived.results', { settings: { retentionMs: 1_000 } });
+  await until(async () => (await jobs.get('f1'))?.state !== 'cancelled');
+  t.is(await jobs.get('f1'), undefined);
 });
 
 test('a paused queue delivers no job until it is resumed', async (t) => {

@@ -76,6 +76,27 @@ for (const end of ['completes', 'fails an attempt', 'is cancelled'])
     t.like(await jobs.get('user'), { data: end === 'is cancelled' ? 'running' : 'newer' });
   });
 
+test('the failure of a replaced job is final for every listener', async (t) => {
+  const seen: string[] = [];
+  const jobs = client.jobs('superseded', {
+    onError: ({ job }) => seen.push(`onError ${job?.attempt} ${job?.isFinal}`),
+  });
+  await jobs.on('failed', ({ attempt, isFinal }) => seen.push(`event ${attempt} ${isFinal}`));
+  void jobs.work(
+    async ({ id, data, attempt }) => {
+      if (attempt === 2) await jobs.add('x', 'new', { id, replace: true });
+      if (data === 'old') throw new Error('again');
+    },
+    { onFailed: ({ attempt, isFinal }) => seen.push(`onFailed ${attempt} ${isFinal}`) },
+  );
+  await jobs.add('x', 'old', { id: 'one', backoff: 0, attempts: 5 });
+  await until(() => seen.length === 6);
+  t.deepEqual(
+    seen.sort(),
+    ['event', 'onError', 'onFailed'].flatMap((name) => [`${name} 1 false`, `${name} 2 true`]),
+  );
+});
+
 for (const way of ['cancel', 'remove', 'clean'] as const)
   test(`a running job is still found after a ${way} has ended the job behind it`, async (t) => {
     const jobs = client.jobs(`behind-${way}`);

@@ -184,7 +184,11 @@ const settle: Call<'settle'> = {
       return settlements && { call: 'settle', ...value, settlements };
     },
   },
-  reply: plainFields('settle', { outcomes: batchOf(orFault(struct<{ leaseId: number }>({ leaseId: natural() }))) }),
+  reply: plainFields('settle', {
+    outcomes: batchOf(
+      orFault(struct<{ leaseId: number; isReplaced?: boolean }>({ leaseId: natural(), isReplaced: optional(flag) })),
+    ),
+  }),
 };
 
 type PartFields = { queue: QueueRef; fault?: Fault; messages: Rows; leases?: readonly MessageLease[]; length: number };
