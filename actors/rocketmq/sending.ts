@@ -58,7 +58,7 @@ export function address(
     checkProperties(message);
     const { deliverAt, isDate = false } = dueTimeOf(caller, message);
     if (deliverAt !== undefined) message.properties.set('TIMER_DELIVER_MS', String(deliverAt));
-    if (messageTypeOf(message) === 'TRANSACTION' && (deliverAt !== undefined || messages.length > 1))
+    if (messageTypeOf(message) === 'TRANSACTION' && ((deliverAt ?? 0) > caller.now || messages.length > 1))
       throw new RocketmqError('wrongType', 'a transactional message cannot be delayed or batched');
     const { key, value, headers } = toRecord(message);
     const record = { topic: topic.id, partition, key, value, headers };

@@ -40,6 +40,9 @@ export const TO_CLIENT = {
 /** Other clients cause pushes, so a client that does not read them is disconnected. */
 const UNSENT_BYTES_MAX = 64 * MIB;
 
+/** Instructions that have been carried out. A consumer that forwarded the message would give them again. */
+const SPENT_PROPERTIES = ['TRAN_MSG', 'TIMER_DELAY_SEC', 'TIMER_DELAY_MS'];
+
 export const oneWayFrame = (request: Outgoing): Uint8Array =>
   encodeFrame({ opaque: 0, flag: FLAG.oneWay, binary: false }, request);
 
@@ -97,6 +100,9 @@ export class Peer {
     physical = physicalOffset(topic.partitions[record.partition] ?? 0, record.offset),
   ): Uint8Array {
     const origin = message.properties.has('DLQ_ORIGIN_TOPIC') ? this.#originOf(record) : undefined;
+    for (const name of SPENT_PROPERTIES) message.properties.delete(name);
+    // A forwarded message may have the origin of an earlier retry.
+    for (const name in origin) message.properties.delete(name);
     return encodeMessage(message, {
       topic: wireName(topic.name),
       queueId: record.partition,

@@ -125,15 +125,14 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   const messages = fields.flag(names.batch)
     ? decodeBatch(bufferOf(message.body)).map((part) => ({ ...message, ...part }))
     : [message];
-  // A retried message keeps the properties of its first send.
-  if (group !== null) message.properties.delete('TRAN_MSG');
+  for (const part of messages) if (group !== null || isOfOtherProducer(exchange, part)) part.properties.delete('TRAN_MSG');
   const records = address(caller, topic, group === null ? fields.int32(names.queueId) : 0, messages);
   const first = records[0] as AddressedMessage;
   if (messages[0]?.properties.get('TRAN_MSG') === 'true')
     return yield* sendHalf(exchange, groupName(fields.text(names.group)), messages[0], first);
   const requester = message.properties.get('REPLY_TO_CLIENT');
-  if (requester !== undefined && group === null && (peer.clientId || requester) === requester) {
-    yield* awaitReplies(exchange, requester);
+  if (requester !== undefined && group === null) {
+    if (yield* isRequester(exchange, requester, message)) yield* awaitReplies(exchange, requester);
     caller.requireTopic('write', topic);
     requireWritePerm(caller, topic);
   }
@@ -150,6 +149,24 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   return {
     fields: { ...TRACING, msgId, queueId: first.partition, queueOffset, ...(recallHandle && { recallHandle }) },
   };
+}
+
+/**
+ * A transactional producer puts its own group into PGROUP. The system flags cannot tell its message from a forwarded one,
+ * because clients derive them from TRAN_MSG.
+ */
+function isOfOtherProducer(exchange: Exchange, { properties }: RocketMessage): boolean {
+  return properties.has('PGROUP') && properties.get('PGROUP') !== exchange.fields.text(namesOf(exchange).group, '');
+}
+
+/**
+ * A client that forwards a request must not take over its replies. The id of a client is unknown until its first
+ * heartbeat, but only a message that has been delivered has the property CLUSTER.
+ */
+function* isRequester({ peer }: Exchange, clientId: string, { properties }: RocketMessage): Task<boolean> {
+  if (peer.clientId !== '') return peer.clientId === clientId;
+  if (!properties.has('CLUSTER')) return true;
+  return (yield* askRegistry(peer.session, { type: 'list', roster: `requester:${clientId}` })).length === 0;
 }
 
 /** The response to a send that has no offset in the topic that it names. */
@@ -247,7 +264,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
   const message = fromTopic(topic.name, record);
   const { properties } = message;
   if (topic.name !== retryTopic(group)) properties.set('RETRY_TOPIC', wireName(topic.name));
-  if (!properties.has('ORIGIN_MESSAGE_ID'))
+  if (topic.name !== retryTopic(group) || !properties.has('ORIGIN_MESSAGE_ID'))
     properties.set('ORIGIN_MESSAGE_ID', offsetMessageId(peer.storeHostHex, physical));
   message.reconsumeTimes++;
   caller.session.count(`back ${topic.id} ${group}`, 1, message.body.length);

@@ -61,7 +61,7 @@ test.serial(
     t.deepEqual(bodiesOf(await rocket.pull('jobs', 0, { queueId: 1 })), ['kept']);
 
     // The second plain send takes the path for a topic that the connection knows.
-    for (const properties of [{}, {}, { DELAY: '1' }, { TRAN_MSG: 'true', PGROUP: 'p', UNIQ_KEY: 'k' }]) {
+    for (const properties of [{}, {}, { DELAY: '1' }, { TRAN_MSG: 'true', PGROUP: 'jobs', UNIQ_KEY: 'k' }]) {
       const { code, remark } = await rocket.send('jobs', 'x', properties as Record<string, string>, {
         f: 'TRAN_MSG' in properties ? 4 : 0,
       });

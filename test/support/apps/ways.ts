@@ -151,7 +151,7 @@ export const WRITES: Readonly<Record<string, WriteWay>> = {
     },
   },
   'rocketmq-delayed': { open: rocketmqWriter({ TIMER_DELAY_SEC: '3600' }) },
-  'rocketmq-half': { open: (app) => rocketmqWriter({ TRAN_MSG: 'true', PGROUP: `${app.name}%g` })(app) },
+  'rocketmq-half': { open: (app) => rocketmqWriter({ TRAN_MSG: 'true', PGROUP: `${app.name}%t` })(app) },
   mqtt: { open: mqttWriter((app) => `${app}/a`, { qos: 1 }) },
   'mqtt-exactly-once': { open: mqttWriter((app) => `${app}/a`, { qos: 2 }) },
   'mqtt-delayed': { open: mqttWriter((app) => `$delayed/3600/${app}/a`, { qos: 1 }, false) },
