@@ -63,13 +63,13 @@ function* isConsumer(peer: Peer, caller: Caller, group: string, retryTopic: stri
   return isKnown();
 }
 
-/** The brokers to add to a topic's route. */
-export function* spareBrokers({ peer, caller, command }: Exchange, topic: string): Task<RouteBroker[]> {
+/** The brokers to add to a topic's route. The reply topic has no data that a tool could count, so it always gets them. */
+export function* spareBrokers({ peer, caller, command }: Exchange, topic: string, isReplyTopic: boolean): Task<RouteBroker[]> {
   const { session } = peer;
   const spares = otherNodes(peer)
     .slice(0, SPARES_MAX)
     .map(({ node, address }) => ({ brokerName: `${BROKER_NAME}-${node}`, brokerAddrs: { 0: address } }));
-  if (spares.length === 0) return [];
+  if (spares.length === 0 || isReplyTopic) return spares;
   // The Go client asks for routes on connections of their own, and has no tools.
   const isGo = command.language === 'GO';
   const group = groupOfRetryTopic(topic);
@@ -84,7 +84,7 @@ export function* spareBrokers({ peer, caller, command }: Exchange, topic: string
   return [...new Array<RouteBroker>(BLANKS_PER_BROKER * (spares.length + 1)).fill(blank), ...spares];
 }
 
-/** Call for each heartbeat of a consumer, so that {@link Rebalances} learns of a lost node. */
+/** Call for each heartbeat of a consumer and each send of a requester, so that {@link Rebalances} learns of a lost node. */
 export function watchNodes(peer: Peer): void {
   for (const { node } of otherNodes(peer)) peer.session.connection.context.watch(metadataCacheAddress(node, 0));
 }

@@ -51,7 +51,7 @@ function* routeQueues(
 export function* route(exchange: Exchange): Task<Outgoing> {
   const name = topicName(exchange.fields.text('topic'));
   const queues = yield* routeQueues(exchange.caller, name);
-  const spares = yield* spareBrokers(exchange, name);
+  const spares = yield* spareBrokers(exchange, name, name === replyTopicOf(exchange.caller));
   const own = brokerData(exchange);
   const writeOnly = { ...queues, readQueueNums: 0, perm: queues.perm & PERM.write };
   const queueDatas = [
