@@ -43,6 +43,8 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map<number, Handler>([
   [41, (exchange) => clients.lockQueues(exchange, 'lock')],
   [42, (exchange) => clients.lockQueues(exchange, 'unlock')],
   [46, clients.checkClientConfig],
+  [100, topics.brokerOrder],
+  [101, topics.brokerOrder],
   // mqadmin deletes a topic's entry in the name server's key-value store, which is always empty here.
   [102, () => ({})],
   [105, topics.route],

@@ -1,5 +1,6 @@
 /** The name server's requests, and topic administration. */
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../src/model/limits.ts';
+import { quoteShort } from '../../../src/model/text.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { applyAttributes, parseAttributes, settingsOf } from '../../../src/protocols/rocketmq/attributes.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
@@ -22,6 +23,7 @@ import type { Exchange } from './peer.ts';
 /** The most queues that a producer can ask for when its send creates a topic. */
 export const TEMPLATE_QUEUES = 8;
 const READ_WRITE = PERM.read | PERM.write;
+const ORDER_NAMESPACE = 'ORDER_TOPIC_CONFIG';
 const TRACE_TOPIC = 'RMQ_SYS_TRACE_TOPIC';
 
 export const replyTopicOf = ({ session }: Caller): string => `${session.options.clusterName}_REPLY_TOPIC`;
@@ -147,6 +149,16 @@ export function* updateTopic({ fields, caller }: Exchange): Task<Outgoing> {
     return Object.keys(overrides).length === 0 ? null : { id: topic.id, ...overrides };
   });
   return {};
+}
+
+/**
+ * `updateTopic -o true` reads and writes the order of a topic's brokers in the name server's key-value store. With one
+ * broker there is nothing to store.
+ */
+export function brokerOrder({ fields }: Exchange): Outgoing {
+  const namespace = fields.text('namespace');
+  if (namespace === ORDER_NAMESPACE) return { fields: { value: '' } };
+  throw new RocketmqError('unsupported', `namespace must be ${ORDER_NAMESPACE}, got ${quoteShort(namespace)}`);
 }
 
 /** mqadmin deletes a topic twice: at the broker and at the name server. */

@@ -17,7 +17,7 @@ const DECIDE = 'write topic t, write transaction t';
 const LISTS = [21, 201, 206, 224, 328];
 
 const REMOTING: Record<string, number[]> = {
-  '': [35, 46, 102, 106, 304, 305, ...LISTS],
+  '': [35, 46, 100, 101, 102, 106, 304, 305, ...LISTS],
   'write topic t': [10, 310, 320],
   'write topic DefaultCluster_REPLY_TOPIC': [324, 325],
   'read topic t': [12, 33],
