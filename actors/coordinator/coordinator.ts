@@ -255,9 +255,10 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     const topic = this.#metadata.topic(identity.topic);
     const foreign = foreignConsumers(this.#metadata.documents, this.#calls.security.policy, topic);
     const { groups } = this.#calls;
+    const popGroups = new Set(query.popGroups);
     for (const { name, offsets } of groups.all()) {
       const offset = offsets.get(key)?.offset ?? -1;
-      if (offset < 0) continue;
+      if (offset < 0 || popGroups.has(name)) continue;
       const creator = groups.creators.of(name);
       const creators = creator ? [creator.user] : [];
       if (foreign?.revoked.hasGroup(name, creators)) continue;

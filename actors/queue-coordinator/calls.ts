@@ -375,18 +375,20 @@ export class QueueCalls {
     }
   }
 
-  #reset(queue: Queue, { to, unfinished }: RequestOf<'resetQueue'>, caller: Caller): void {
+  #reset(queue: Queue, { to, unfinished, advances }: RequestOf<'resetQueue'>, caller: Caller): void {
     const { respond, commit } = caller;
     const engine = this.#engine;
     const ref = queue.ref as PartitionQueueRef;
     this.#findStart(ref, to, (start) => {
       if (!start.ok) return respond(start.fault);
       this.#catchUp(queue, caller, (end) => {
+        const [log, next] = start.value;
+        if (advances !== undefined && (advances !== queue.id || queue.advance(next)))
+          return commit({ call: 'resetQueue', report: this.#report(queue, end) });
         if (engine.full) return respond(engine.init.queueBudget.refusal('QUEUE_FULL'));
         // A request that arrives after the promotion would replace the adopted progress.
         if (unfinished && engine.client.metadata.topic(ref.topic)?.mirror?.state !== 'copying')
           return respond(fault('INVALID_REQUEST', `topic ${ref.topic} no longer follows a mirror`));
-        const [log, next] = start.value;
         const kept = unfinished?.filter((offset) => offset < next) ?? [];
         this.consumers.cancelAcquires(queue);
         this.consumers.withholdUnsent(queue);

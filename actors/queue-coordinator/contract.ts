@@ -74,6 +74,8 @@ export interface RetentionQuery {
   readonly dropBefore: number;
   /** The same for the guests of the topic's app, while that is short of room. Earlier releases ignore it. */
   readonly guestsDropBefore?: number;
+  /** The groups whose committed offsets hold no records, because their POP queues do. Earlier releases ignore it. */
+  readonly popGroups?: readonly string[];
   /** Asks instead which of the offsets from `begin` up to `end` are needed. Any replica may send this. */
   readonly erasure?: ErasureQuery;
 }
@@ -93,6 +95,8 @@ export interface RetentionAnswer {
   readonly lowest: number;
   /** The same for what counts against `unconsumedBytesMax`. Absent if that is `lowest`. */
   readonly counted?: number;
+  /** The RocketMQ groups that have a POP queue in the log. Absent if this coordinator has none. */
+  readonly popGroups?: readonly string[];
   readonly erasure?: {
     /** Whether the deciding queue is here, and consumes the log. */
     readonly isConsumed: boolean;

@@ -14,7 +14,8 @@ import { BatchBuilder, recordBytesMax } from '../../src/model/batch-builder.ts';
 import { eraseWithinMsOf } from '../../src/model/erasure.ts';
 import { listsResults } from '../../src/model/kept-jobs.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { RELOCATION_LOG } from '../../src/model/queue.ts';
+import { isPopQueue } from '../../src/model/named-queue.ts';
+import { coordinatorOfPartition, RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gather } from '../messaging/gather.ts';
 import { runTask } from '../messaging/task.ts';
 import { RELOCATION_SETTINGS } from '../partition/contract.ts';
@@ -40,9 +41,10 @@ export class Retention {
 
   /** Responds with the lowest needed offset, once the acks and relocations that it reflects are committed. */
   answer(query: RetentionQuery, respond: (answer: Omit<RetentionAnswer, 'type' | 'request'>) => void): void {
+    const popped = this.#popGroupsIn(query.log);
     if (query.erasure !== undefined) {
       runTask(new HeldRecords(this.#engine, query, query.erasure).answer(), (erasure) =>
-        this.#engine.whenCommitted(() => respond({ lowest: query.end, erasure })),
+        this.#engine.whenCommitted(() => respond({ lowest: query.end, erasure, ...popped })),
       );
       return;
     }
@@ -89,8 +91,16 @@ export class Retention {
       2 * expired.bytes < query.expiredBytes &&
       eraseWithinMsOf(client.metadata, topic) === undefined;
     if (isSparse) lowest = Math.min(lowest, sparedLowest);
-    this.#engine.whenCommitted(() => respond({ lowest, counted }));
+    this.#engine.whenCommitted(() => respond({ lowest, counted, ...popped }));
     if (isSparse && !spiller.relocating) this.#relocate({ log, before });
+  }
+
+  #popGroupsIn(log: LogRange['log']): Pick<RetentionAnswer, 'popGroups'> {
+    const popGroups: string[] = [];
+    if (coordinatorOfPartition(log) !== this.#engine.log) return {};
+    for (const { ref, settings, window } of this.#engine.state.visible())
+      if (!window.backlog.indexed && window.backlog.log === log && isPopQueue(ref, settings)) popGroups.push(ref.name);
+    return popGroups.length > 0 ? { popGroups } : {};
   }
 
   /** A revoked queue loses its records as it would in a topic without `keepUnconsumed`. */

@@ -2,6 +2,7 @@
 
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import { isPopQueue } from '../../src/model/named-queue.ts';
 import { coordinatorOfScope, type PartitionQueueRef, type QueueReport } from '../../src/model/queue.ts';
 import type { QueueReply } from '../../src/requests/queues.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
@@ -52,9 +53,7 @@ export function membersOf(context: RequestContext, group: string, then: (members
   else list(context, log, { type: 'list', roster }, then);
 }
 
-/** Native queues and share groups have partition queues too, but not RocketMQ's dead-letter topic. */
-const isPopQueue = (report: QueueReport): report is PopQueue =>
-  'topic' in report.queue && report.settings.deadLetterTopic === `.DLQ.${report.queue.name}`;
+export const isPopReport = (report: QueueReport): report is PopQueue => isPopQueue(report.queue, report.settings);
 
 /** The queues of one POP or gRPC group, or of all. */
 export function listPopQueues(
@@ -65,7 +64,7 @@ export function listPopQueues(
   const logs = queueLogsInUse(context.metadata);
   const settle = gather<Result<QueueReply>>(logs.length, (results) => {
     const queues = results.flatMap((one) => (one.ok && one.value.call === 'listQueues' ? one.value.queues : []));
-    then(results.find((result) => !result.ok) ?? ok(queues.filter(isPopQueue)));
+    then(results.find((result) => !result.ok) ?? ok(queues.filter(isPopReport)));
   });
   for (const [index, log] of logs.entries())
     askBriefly(context, log, { call: 'listQueues', brief: true, ...(name !== undefined && { name }) }, (result) =>

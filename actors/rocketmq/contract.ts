@@ -3,8 +3,8 @@ import type { Address } from '../../runtime/actor.ts';
 import type { PublishedMessage } from '../../src/model/message.ts';
 import type { Topic } from '../../src/model/topic.ts';
 
-/** A consumer group, a producer group, a client that waits for replies, or the connections that pop a topic for a group. */
-export type Roster = `${'consumer' | 'producer' | 'requester' | 'pop'}:${string}`;
+/** A consumer group, a producer group, a client that waits for replies, or the connections that pop or pull for a group. */
+export type Roster = `${'consumer' | 'producer' | 'requester' | 'pop' | 'pull'}:${string}`;
 
 export interface Subscription {
   readonly topic: string;
@@ -45,6 +45,7 @@ export type RegistryCommand = { readonly roster: Roster } & (
   | { readonly type: 'leave'; readonly clientId: string }
   /** With `isPrefix`, lists all of the coordinator's rosters whose names start with `roster`. */
   | { readonly type: 'list'; readonly isPrefix?: true }
+  /** The frame goes to the members' clients. For a `pull` roster it is instead the JSON of the positions after a reset. */
   | { readonly type: 'push'; readonly frame: Uint8Array }
   | { readonly type: 'lock' | 'unlock'; readonly clientId: string; readonly queues: readonly string[] }
 );

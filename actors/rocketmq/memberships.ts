@@ -20,6 +20,7 @@ import type { SessionServices } from './session-services.ts';
 
 const MEMBERSHIPS_MAX = 1_000;
 const REJOIN_MS = 250;
+const RENEW_MS = 30_000;
 
 export interface Membership {
   readonly roster: Roster;
@@ -93,6 +94,22 @@ export class Memberships {
     yield* this.#register(membership);
   }
 
+  /** The member id of {@link joinAsConnection}. */
+  get connectionId(): string {
+    const { context } = this.#session.connection;
+    return `${context.node} ${context.self.name}`;
+  }
+
+  /** For requests that name no client. Asks the registry only if the filter has changed or the membership is due for renewal. */
+  *joinAsConnection(roster: Roster, user: string, subscription?: Subscription): Task {
+    const { context, socket } = this.#session.connection;
+    const known = this.get(roster);
+    const isSame = known?.member.consumer?.subscriptions[0]?.subString === subscription?.subString;
+    if (known !== undefined && isSame && context.now() - known.renewedAt <= RENEW_MS) return;
+    const member = { clientId: this.connectionId, clientAddr: socket.remote, user };
+    yield* this.join(roster, subscription ? { ...member, consumer: { subscriptions: [subscription] } } : member);
+  }
+
   /** Without a client id, all of the connection's clients leave. */
   *leave(roster: Roster, clientId?: string): Task {
     const leaving = (this.#joined.get(roster) ?? []).filter(
@@ -103,8 +120,8 @@ export class Memberships {
       yield* askRegistry(this.#session, { type: 'leave', roster, clientId: member.clientId });
   }
 
-  leaveAll(): void {
-    for (const roster of this.rosters) run(this.leave(roster));
+  leaveAll(matches: (roster: Roster) => boolean = () => true): void {
+    for (const roster of this.rosters.filter(matches)) run(this.leave(roster));
   }
 
   /** Observes the connection's messages without consuming them. */

@@ -16,3 +16,10 @@ export function allSettled<T>(tasks: readonly Task<T>[]): Task<readonly (T | Roc
     for (const [index, task] of tasks.entries()) run(task, (outcome) => settle(index, outcome));
   });
 }
+
+/** Like {@link allSettled}, but throws the first error once all tasks have ended. */
+export function* all<T>(tasks: readonly Task<T>[]): Task<readonly T[]> {
+  const outcomes = yield* allSettled(tasks);
+  for (const outcome of outcomes) if (outcome instanceof RocketmqError) throw outcome;
+  return outcomes as readonly T[];
+}

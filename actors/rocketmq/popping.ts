@@ -10,11 +10,12 @@ import type { Topic } from '../../src/model/topic.ts';
 import { invalid, RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import { deadLetterTopic, type Receipt } from '../../src/protocols/rocketmq/names.ts';
 import type { AcquireRequest } from '../../src/requests/queues.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { Task } from '../messaging/task.ts';
 import { type Caller, queueOf, queuesOf } from './caller.ts';
 import { groupConfig, requireConsumable, topicConfig } from './configs.ts';
 import { allSettled, attempt, run } from './outcomes.ts';
-import { type Position, positionsOf, startPositions } from './positions.ts';
+import { advance, type Position, popQueueAt, popQueuesAt, startPositions } from './positions.ts';
 import { remember } from './session.ts';
 
 const MESSAGES_MAX = 1_024;
@@ -22,7 +23,6 @@ const MESSAGES_MAX = 1_024;
 export const MESSAGES_DEFAULT = 32;
 const ATTEMPT_ID_CHARS_MAX = 256;
 const ATTEMPTS_KEPT = 128;
-const ANNOUNCE_MS = 30_000;
 const BYTES_MAX = 256 * KIB;
 /** Each attempt is a round trip to a coordinator, so further queues are only polled together. */
 const SINGLE_ATTEMPTS_MAX = 16;
@@ -34,6 +34,8 @@ const POLL_AFTER_ERROR_MS = 1_000;
 export interface Pop {
   readonly group: string;
   readonly topic: Topic;
+  /** Also pops the group's retry topic, which has the messages that its earlier push consumers sent back. */
+  readonly retries?: Topic | undefined;
   /** -1 for any queue. */
   readonly queueId: number;
   readonly messagesMax: number;
@@ -56,7 +58,11 @@ interface Consumed {
   /** Rotates the queues. */
   pops: number;
   /** Where the queues start that the group has not popped yet. The others start at their beginning. */
-  readonly starts: ReadonlyMap<number, number>;
+  readonly starts: Map<number, number>;
+  /** The values of `queueId` for which the POP queues have caught up with the committed offsets. */
+  readonly caughtUp: Set<number>;
+  /** The next pop must ask all queues, so that each gets its start and holds the group's unconsumed messages. */
+  lacksQueues: boolean;
 }
 
 export const receiptOf = ({ partition, offset, leaseId }: Delivery): Receipt => ({ partition, offset, leaseId });
@@ -108,6 +114,11 @@ export class Popper {
     for (const pop of this.#wanted) if (matches(pop)) this.#wanted.delete(pop);
   }
 
+  /** Call when the connection pulls for a group, which leaves the group's POP queues behind. */
+  pulled(group: string, topic: Topic): void {
+    if (this.#consumed.size > 0) this.#consumed.get(`${group} ${topic.id}`)?.caughtUp.clear();
+  }
+
   *pop(caller: Caller, pop: Pop): Task<Delivery[]> {
     this.#wanted.add(pop);
     const outcome = yield* attempt(this.#take(caller, pop));
@@ -145,16 +156,27 @@ export class Popper {
     try {
       const state = yield* this.#stateOf(caller, pop);
       if (!mayDeliver()) return [];
-      // The first pop of a group that does not start at the beginning must create all its queues.
-      const asksAll = state.pops === 0 && state.starts.size > 0;
+      const asksAll = state.lacksQueues;
+      state.lacksQueues = false;
       const requests = this.#requests(caller, pop, state, yield* announce(caller, pop));
+      if (pop.retries !== undefined) {
+        const retryPop = { ...pop, topic: pop.retries, filter: '', attemptId: '' };
+        const more = this.#requests(
+          caller,
+          retryPop,
+          yield* this.#stateOf(caller, retryPop),
+          yield* announce(caller, retryPop),
+        );
+        // Retries come first once in each rotation, so that a backlog cannot starve them.
+        requests.splice(state.pops % (requests.length + 1) === 0 ? 0 : requests.length, 0, ...more);
+      }
       if (!asksAll) yield* session.throttled(takeReady(caller, requests, messages, mayDeliver));
       const waitMs = Math.max(0, Math.ceil(deadline - context.monotonic()));
       if (requests.length === 0) yield* session.sleep(waitMs);
       else if (messages.length === 0 && mayDeliver())
         yield* poll(caller, requests, Math.min(waitMs, WAIT_MS_MAX), messages);
       if (!mayDeliver()) return [];
-      const { resumes, owner = '', messagesMax } = requests[0] ?? {};
+      const { resumes, owner = '', messagesMax } = requests.find(({ resumes }) => resumes) ?? requests[0] ?? {};
       const taken = messages.splice(0, messagesMax);
       if (resumes && taken[0] !== undefined) remember(this.#attempts, owner, taken[0].partition, ATTEMPTS_KEPT);
       session.delivered(
@@ -171,26 +193,17 @@ export class Popper {
     }
   }
 
-  *#stateOf(caller: Caller, { group, topic, from }: Pop): Task<Consumed> {
-    const key = `${group} ${topic.id}`;
-    const known = this.#consumed.get(key);
-    if (known !== undefined) return known;
-    const places = queuesOf(topic);
-    const { parts } = yield* caller.session.call({ call: 'committed', group, places });
-    let starts: readonly Position[] = parts.filter(({ offset }) => offset >= 0);
-    if (from === 'last' && starts.length === 0) {
-      const isNew = [...(yield* positionsOf(caller, group)).values()].every((one) => one.topic !== topic.id);
-      const joinedAt = caller.session.memberships.get(`consumer:${group}`)?.member.joinedAt ?? caller.now;
-      if (isNew) starts = (yield* startPositions(caller, places, joinedAt)).filter(({ offset }) => offset > 0);
-    }
-    return remember(this.#consumed, key, {
-      pops: 0,
-      starts: new Map(starts.map((one) => [one.partition, one.offset])),
-    });
+  *#stateOf(caller: Caller, pop: Pop): Task<Consumed> {
+    const key = `${pop.group} ${pop.topic.id}`;
+    const state =
+      this.#consumed.get(key) ??
+      remember(this.#consumed, key, { pops: 0, starts: new Map(), caughtUp: new Set(), lacksQueues: false });
+    if (!state.caughtUp.has(pop.queueId)) yield* catchUp(caller, pop, state);
+    return state;
   }
 
   #requests(caller: Caller, pop: Pop, state: Consumed, filter: string): AcquireRequest[] {
-    const { group, topic, queueId, attemptId = '' } = pop;
+    const { group, attemptId = '' } = pop;
     const { session, principal } = caller;
     if (attemptId.length > ATTEMPT_ID_CHARS_MAX)
       throw invalid(`the attempt id has ${attemptId.length} characters; the limit is ${ATTEMPT_ID_CHARS_MAX}`);
@@ -204,8 +217,7 @@ export class Popper {
     } as const;
     const resumes = ordered !== 'none' && attemptId !== '';
     const owner = resumes ? `${principal.user} ${attemptId}` : session.connection.requestContext.freshId();
-    const places =
-      queueId < 0 ? queuesOf(topic).slice(0, topicConfig(caller, topic).readQueueNums) : [queueOf(topic, queueId)];
+    const places = placesOf(caller, pop);
     // A repeated attempt starts at the queue that served it, or on another connection at the same queue as before.
     const first = resumes ? (this.#attempts.get(owner) ?? fnv1a(owner)) : state.pops;
     state.pops++;
@@ -225,18 +237,40 @@ export class Popper {
   }
 }
 
+const placesOf = (caller: Caller, { topic, queueId }: Pop): TopicIdPartition[] =>
+  queueId < 0 ? queuesOf(topic).slice(0, topicConfig(caller, topic).readQueueNums) : [queueOf(topic, queueId)];
+
+/**
+ * Advances the POP queues to the group's committed offsets, and finds the starts of the missing ones. An unavailable queue
+ * does not hold up the others, and is left to the next pop.
+ */
+function* catchUp(caller: Caller, pop: Pop, state: Consumed): Task {
+  const { group, topic } = pop;
+  const { session } = caller;
+  const places = queuesOf(topic);
+  const found = yield* allSettled(placesOf(caller, pop).map((place) => popQueueAt(caller, group, place)));
+  const queues = found.flatMap((one) => (one === null || one instanceof RocketmqError ? [] : one));
+  const { parts } = yield* session.call({ call: 'committed', group, places });
+  let starts: readonly Position[] = parts.filter(({ offset }) => offset >= 0);
+  const mayBeNew = pop.from === 'last' && starts.length + queues.length === 0;
+  if (mayBeNew && (yield* popQueuesAt(caller, group, places)).length === 0) {
+    const joinedAt = session.memberships.get(`consumer:${group}`)?.member.joinedAt ?? caller.now;
+    starts = yield* startPositions(caller, places, joinedAt);
+  }
+  for (const { partition, offset } of starts) state.starts.set(partition, offset);
+  const advanced = yield* allSettled(
+    queues.map((one) => advance(caller, one, parts[one.queue.partition]?.offset ?? -1)),
+  );
+  state.lacksQueues = found.includes(null);
+  const hasFailed = [...found, ...advanced].some((outcome) => outcome instanceof RocketmqError);
+  if (!hasFailed || parts.every(({ offset }) => offset <= 0)) state.caughtUp.add(pop.queueId);
+}
+
 /** Returns the filter that applies, which is the newest among the connections that pop the topic for the group. */
-function* announce({ session, principal, now }: Caller, { group, topic, filter }: Pop): Task<string> {
-  const { context, socket } = session.connection;
+function* announce({ session, principal }: Caller, { group, topic, filter }: Pop): Task<string> {
   const roster = `pop:${group} ${topic.id}` as const;
-  const known = session.memberships.get(roster);
-  if (known?.member.consumer?.subscriptions[0]?.subString !== filter || now - known.renewedAt > ANNOUNCE_MS)
-    yield* session.memberships.join(roster, {
-      clientId: `${context.node} ${context.self.name}`,
-      clientAddr: socket.remote,
-      user: principal.user,
-      consumer: { subscriptions: [{ topic: topic.name, expressionType: 'SQL92', subString: filter, subVersion: 0 }] },
-    });
+  const subscription = { topic: topic.name, expressionType: 'SQL92', subString: filter, subVersion: 0 };
+  yield* session.memberships.joinAsConnection(roster, principal.user, subscription);
   return session.memberships.get(roster)?.newest[0]?.subString ?? filter;
 }
 

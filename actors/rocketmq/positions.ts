@@ -1,11 +1,23 @@
-/** Where a group is in its queues, and where it starts. It commits like a Kafka consumer that assigns its own partitions. */
+/**
+ * Where a group is in its queues, and where it starts.
+ *
+ * Consumers that pull commit offsets, like a Kafka consumer that assigns its own partitions. Those that pop acknowledge
+ * the messages of a POP queue. The group has consumed everything before either mark, so its position is the later one.
+ * A POP queue follows the commits of its group, and catches up before a connection begins to pop it. A reset changes the
+ * offset first and then replaces the queue, whose new id fences the requests that have read the old offset.
+ */
 
 import { id, type Offset } from '../../src/model/ids.ts';
-import { succeeded } from '../../src/protocols/rocketmq/errors.ts';
+import { coordinatorOfPartition } from '../../src/model/queue.ts';
+import { RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import type { OffsetsRequest } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
+import { queueLogsInUse } from '../delivery/in-use.ts';
 import type { Task } from '../messaging/task.ts';
+import { isPopReport, type PopQueue } from '../requests/rocketmq-members.ts';
 import type { Caller } from './caller.ts';
+import { askRegistry } from './memberships.ts';
+import { all, allSettled, attempt } from './outcomes.ts';
 import { acrossLeaders } from './retries.ts';
 
 export type At = OffsetsRequest['parts'][number]['at'];
@@ -84,19 +96,81 @@ export function* commit(caller: Caller, group: string, positions: readonly Posit
 
 export const keyOf = ({ topic, partition }: TopicIdPartition): string => `${topic} ${partition}`;
 
-/** The first unconsumed offset of each queue that a group pulls or pops. */
-export function* positionsOf({ session }: Caller, group: string): Task<Map<string, Position & { popped: boolean }>> {
-  const { parts } = yield* session.call({ call: 'committed', group });
-  const { queues } = yield* session.call({ call: 'listQueues', name: group });
-  const positions = new Map<string, Position & { popped: boolean }>(
-    parts.map((part) => [keyOf(part), { ...part, popped: false }]),
+/** Null if the group has never popped there. */
+export function* popQueueAt(
+  { session }: Caller,
+  name: string,
+  { topic, partition }: TopicIdPartition,
+): Task<PopQueue | null> {
+  const { metadata } = session.connection.requestContext;
+  const log = metadata.topic(topic)?.partitions[partition];
+  if (log === undefined || !queueLogsInUse(metadata).includes(coordinatorOfPartition(log))) return null;
+  const reply = yield* attempt(session.call({ call: 'describeQueue', queue: { name, topic, partition } }));
+  if (!(reply instanceof RocketmqError)) return isPopReport(reply.report) ? reply.report : null;
+  if (reply.kind === 'staleHandle') return null;
+  throw reply;
+}
+
+/** The group's POP queues among `places`. */
+export function* popQueuesAt(caller: Caller, group: string, places: readonly TopicIdPartition[]): Task<PopQueue[]> {
+  const queues = yield* acrossLeaders(caller.session, () =>
+    all(places.map((place) => popQueueAt(caller, group, place))),
   );
-  for (const { queue, start } of queues)
-    if ('topic' in queue)
-      positions.set(keyOf(queue), {
-        ...queue,
-        offset: Math.max(start, positions.get(keyOf(queue))?.offset ?? 0),
-        popped: true,
-      });
+  return queues.filter((queue) => queue !== null);
+}
+
+/** The first unconsumed offset, or -1 if the group has no position in the queue. */
+export function* positionAt(caller: Caller, group: string, place: TopicIdPartition): Task<number> {
+  const [popped] = yield* popQueuesAt(caller, group, [place]);
+  const { parts } = yield* caller.session.call({ call: 'committed', group, places: [place] });
+  return Math.max(parts[0]?.offset ?? -1, popped?.start ?? -1);
+}
+
+/** The same for each queue in which the group has a position, by {@link keyOf}. */
+export function* positionsOf({ session }: Caller, group: string): Task<Map<string, Position>> {
+  const { parts } = yield* session.call({ call: 'committed', group });
+  const { queues } = yield* session.call({ call: 'listQueues', name: group, brief: true });
+  const positions = new Map<string, Position>(
+    parts.filter(({ offset }) => offset >= 0).map((part) => [keyOf(part), part]),
+  );
+  for (const { queue, start } of queues.filter(isPopReport))
+    positions.set(keyOf(queue), { ...queue, offset: Math.max(start, positions.get(keyOf(queue))?.offset ?? 0) });
   return positions;
+}
+
+/** @param offset one that was read or committed after the queue was described. */
+export function* advance({ session }: Caller, { queue, id, start }: PopQueue, offset: number): Task {
+  if (offset > start) yield* session.call({ call: 'resetQueue', queue, to: offset, advances: id });
+}
+
+/** Commits an offset, and moves the group's POP queue there. If only that fails, the next commit or pop makes up for it. */
+export function* moveTo(caller: Caller, group: string, position: Position): Task {
+  const [popped, failure] = yield* allSettled<unknown>([
+    popQueueAt(caller, group, position),
+    commit(caller, group, [position]),
+  ]);
+  if (failure instanceof RocketmqError) throw failure;
+  if (popped !== null && !(popped instanceof RocketmqError))
+    yield* attempt(follow(caller, popped as PopQueue, position.offset));
+}
+
+/** A lower offset is a seek, unless other consumers are popping: those have merely overtaken the one that pulls. */
+function* follow(caller: Caller, popped: PopQueue, offset: number): Task {
+  const { session } = caller;
+  const { queue, start } = popped;
+  if (offset >= start) return yield* advance(caller, popped, offset);
+  const poppers = yield* askRegistry(session, { type: 'list', roster: `pop:${queue.name} ${queue.topic}` });
+  if (poppers.every(({ clientId }) => clientId === session.memberships.connectionId))
+    yield* session.call({ call: 'resetQueue', queue, to: offset });
+}
+
+/** Also ends the leases and retries of POP consumers. Once the offsets are committed, it needs no further right. */
+export function* reset(caller: Caller, group: string, positions: readonly Position[]): Task {
+  const { session } = caller;
+  function* resetQueue(position: Position): Task {
+    const popped = yield* popQueueAt(caller, group, position);
+    if (popped !== null) yield* session.call({ call: 'resetQueue', queue: popped.queue, to: position.offset });
+  }
+  yield* commit(caller, group, positions);
+  yield* all(positions.map((position) => acrossLeaders(session, () => resetQueue(position))));
 }

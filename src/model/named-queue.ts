@@ -9,6 +9,7 @@ import type { Documents, MetadataDocument } from './metadata/documents.ts';
 import {
   type Backoff,
   QUEUE_DEFAULTS,
+  type QueueRef,
   type QueueReport,
   type QueueSettings,
   WHOLE_QUEUE_DEFAULTS,
@@ -114,3 +115,7 @@ export const deadLetterTopicOf = (name: string): string => `${name}.dlq`;
 /** RocketMQ's `%RETRY%` and `%DLQ%`, as they are stored before a group's name. */
 export const ROCKETMQ_RETRY_PREFIX = '.RETRY.';
 export const ROCKETMQ_DEAD_LETTER_PREFIX = '.DLQ.';
+
+/** Native queues and share groups have partition queues too, but not RocketMQ's dead-letter topic. */
+export const isPopQueue = (ref: QueueRef, { deadLetterTopic }: QueueSettings): boolean =>
+  'topic' in ref && deadLetterTopic === ROCKETMQ_DEAD_LETTER_PREFIX + ref.name;

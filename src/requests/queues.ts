@@ -184,8 +184,14 @@ export type SingleQueueRequest =
   /**
    * Restarts a partition queue at another offset and voids its leases.
    * Only a mirror gives `unfinished`: the ascending offsets before `to` that stay.
+   * Only RocketMQ gives `advances`: the id of a queue that moves forward to `to`, and keeps its later messages as they are.
+   * The request has no effect on a queue with another id, which has been reset since. Release 0.4.0 ignores the field.
    */
-  | (Call<'resetQueue'> & { readonly to: OffsetAt | number; readonly unfinished?: readonly number[] })
+  | (Call<'resetQueue'> & {
+      readonly to: OffsetAt | number;
+      readonly unfinished?: readonly number[];
+      readonly advances?: number;
+    })
   | (Call<'unparkQueue'> & { readonly action: 'retry' | 'dead-letter' })
   /** Lists unfinished messages from a position on, without leasing them. An empty list marks the end. */
   | (Call<'peekQueue'> & { readonly from: number; readonly messagesMax: number })

@@ -23,6 +23,7 @@ import {
   type RetentionQuery,
 } from '../../queue-coordinator/contract.ts';
 import type { PartitionIdentity } from '../contract.ts';
+import { PopGroups } from './pop-groups.ts';
 
 interface Owner {
   readonly log: PartitionLog;
@@ -41,6 +42,7 @@ const READING_TIMEOUT_MS = 60_000;
 export class HolderQueries {
   readonly #context: Context<Continuation>;
   readonly #owner: Owner;
+  readonly #popGroups = new PopGroups();
   /** Negative, to tell the answers from those for `keepUnconsumed`. */
   #request = 0;
   #onAnswer: ((answer: RetentionAnswer) => void) | null = null;
@@ -69,6 +71,7 @@ export class HolderQueries {
       before: 0,
       expiredBytes: 0,
       dropBefore: 0,
+      popGroups: this.#popGroups.beginRound(),
       erasure: { holders, readsPages, epoch: log.replicated && !holders.ofReports ? log.epoch : 0 },
     };
     const held = { ...noneHeld(range), unread: 0 };
@@ -82,7 +85,9 @@ export class HolderQueries {
         then();
       };
       const timer = this.#context.after(readsPages ? READING_TIMEOUT_MS : TIMEOUT_MS, resume(end));
-      this.#onAnswer = ({ lowest, erasure }) => {
+      this.#onAnswer = (answer) => {
+        const { lowest, erasure } = answer;
+        this.#popGroups.answered(answer);
         hold(held, lowest, range.before);
         if (erasure?.bits) holdAll(held, erasure.bits);
         held.unread += erasure?.unread ?? 0;
@@ -91,7 +96,7 @@ export class HolderQueries {
       };
       for (const coordinator of coordinators) this.#context.send(coordinator as Address<RetentionQuery>, query);
     });
-    return missing === 0 && isConsumed ? held : null;
+    return missing === 0 && isConsumed && !this.#popGroups.hasLostQueue ? held : null;
   }
 
   #coordinatorsOf({ queue, includesOthers, ofReports }: Holders): Address<never>[] {

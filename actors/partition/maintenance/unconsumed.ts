@@ -18,6 +18,7 @@ import {
   type RetentionQuery,
 } from '../../queue-coordinator/contract.ts';
 import type { PartitionIdentity } from '../contract.ts';
+import { PopGroups } from './pop-groups.ts';
 
 export interface UnconsumedOwner {
   readonly log: PartitionLog;
@@ -46,6 +47,7 @@ const EARLY_SEGMENTS = 2;
 export class UnconsumedRetention {
   readonly #context: Context<Continuation>;
   readonly #owner: UnconsumedOwner;
+  readonly #popGroups = new PopGroups();
   #round: Round | null = null;
   #rounds = 0;
   #pausing = false;
@@ -103,13 +105,19 @@ export class UnconsumedRetention {
     this.#isEarly = false;
   }
 
-  answered({ request, lowest, counted = lowest }: RetentionAnswer): void {
+  answered(answer: RetentionAnswer): void {
+    const { request, lowest, counted = lowest } = answer;
     const round = this.#round;
     if (round?.query.request !== request) return;
     round.lowest = Math.min(round.lowest, lowest);
     round.counted = Math.min(round.counted, counted);
+    this.#popGroups.answered(answer);
     if (--round.missing > 0) return;
     this.#round = null;
+    if (this.#popGroups.hasLostQueue) {
+      this.request();
+      return;
+    }
     this.#lowest = round.lowest;
     this.#counted = round.counted;
     this.#overLimit = this.#bytesFrom(round.counted) - this.#bytesFrom(round.query.end) > this.#bytesMax;
@@ -147,6 +155,7 @@ export class UnconsumedRetention {
       before,
       expiredBytes: (this.#bytesFrom(this.#lowest) - this.#bytesFrom(before)) / shares,
       dropBefore: mayDrop && this.#overLimit ? this.#boundaryKeeping(this.#bytesMax) : 0,
+      popGroups: this.#popGroups.beginRound(),
       ...(guestsDropBefore > 0 && { guestsDropBefore }),
     };
     const coordinators: Address<never>[] = queueLogs.map((key) =>

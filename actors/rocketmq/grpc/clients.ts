@@ -2,7 +2,7 @@
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
 import { languageOf, VERSION } from '../../../src/protocols/rocketmq/frame.ts';
-import { groupOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
+import { groupOf, resourceOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
 import {
   CLIENT_TYPE,
   CODE,
@@ -119,9 +119,7 @@ export class GrpcClients {
     }
     const { partition: queueId, offset: queueOffset, timestamp: storedAt } = question.record;
     const stored = fromRecord(question.record);
-    const prefix = group?.namespace ? `${group.namespace}%` : '';
-    const name = wireName(question.topic.name);
-    const topic = { namespace: group?.namespace, name: name.startsWith(prefix) ? name.slice(prefix.length) : name };
+    const topic = resourceOf(wireName(question.topic.name), group?.namespace);
     const system = { messageId: `${queueId}-${queueOffset}`, queueId, queueOffset, storedAt, deliveryAttempt: 1 };
     const message = toGrpc(topic, stored, this.#session.tools.md5(stored.body), system);
     const startedAt = context.monotonic();

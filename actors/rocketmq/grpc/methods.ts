@@ -1,7 +1,15 @@
 /** The methods of RocketMQ's gRPC service. */
 import type { GrpcMethod } from '../../../src/model/rocketmq.ts';
+import type { Topic } from '../../../src/model/topic.ts';
 import { errorOf, invalid, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
-import { fromGrpc, groupOf, messageTypeOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
+import {
+  fromGrpc,
+  groupOf,
+  messageTypeOf,
+  resourceOf,
+  toGrpc,
+  topicOf,
+} from '../../../src/protocols/rocketmq/grpc/messages.ts';
 import {
   CODE,
   ENCODING,
@@ -19,9 +27,12 @@ import {
   offsetMessageId,
   parseReceipt,
   physicalOffset,
+  retryTopic,
+  wireName,
 } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord, type RocketMessage } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
+import type { Caller } from '../caller.ts';
 import { PERM, requireConsumable, topicConfig } from '../configs.ts';
 import { allSettled } from '../outcomes.ts';
 import { receiptOf, settle } from '../popping.ts';
@@ -116,15 +127,26 @@ const sendMessage: Method<'SendMessage'> = function* ({ messages: given = [] }, 
   return { status: overallStatus(entries), entries };
 };
 
+/** Unlike a remoting push consumer, a gRPC consumer does not subscribe to its group's retry topic. */
+function retriesOf(caller: Caller, group: string, topic: Topic): Topic | undefined {
+  const retries = caller.session.connection.requestContext.metadata.topic(retryTopic(group));
+  if (retries === undefined || retries.id === topic.id) return undefined;
+  return caller.may('read', 'topic', retries.name) && topicConfig(caller, retries).perm & PERM.read
+    ? retries
+    : undefined;
+}
+
 /** A simple consumer names one queue at a time, but gets messages from all, as it does from RocketMQ's proxy. */
 const receiveMessage: Method<'ReceiveMessage'> = function* (request, call) {
   const { caller } = call;
   const group = groupOf(request.group);
   const topic = yield* caller.topic(topicOf(request.queue?.topic), 'read');
   const invisibleMs = request.autoRenew ? RENEWED_LEASE_MS : (request.invisibleMs ?? 0);
+  const retries = retriesOf(caller, group, topic);
   const deliveries = yield* call.popper.pop(caller, {
     group,
     topic,
+    retries,
     queueId: -1,
     messagesMax: request.batchSize ?? 0,
     invisibleMs,
@@ -139,21 +161,27 @@ const receiveMessage: Method<'ReceiveMessage'> = function* (request, call) {
   if (deliveries.length === 0) return { status: { code: CODE.messageNotFound, message: 'no new message' } };
   call.write({ status: OK });
   for (const delivery of deliveries) {
-    if (request.autoRenew) call.renewals.add(caller, group, topic, delivery);
+    const isRetry = delivery.topic === retries?.id;
+    const source = isRetry ? retries : topic;
+    if (request.autoRenew) call.renewals.add(caller, group, source, delivery);
     const message = fromRecord(delivery);
     const system = {
       messageId: offsetMessageId(
         hostHex(''),
-        physicalOffset(topic.partitions[delivery.partition] ?? 0, delivery.offset),
+        physicalOffset(source.partitions[delivery.partition] ?? 0, delivery.offset),
       ),
-      receiptHandle: formatReceipt(receiptOf(delivery), invisibleMs),
+      receiptHandle: formatReceipt({ ...receiptOf(delivery), isRetry }, invisibleMs),
       queueId: delivery.partition,
       queueOffset: delivery.offset,
       storedAt: Math.max(0, delivery.timestamp),
-      deliveryAttempt: delivery.deliveryCount,
+      deliveryAttempt: delivery.deliveryCount + (isRetry ? message.reconsumeTimes : 0),
       invisibleMs,
     };
-    call.write({ message: toGrpc(request.queue?.topic, message, caller.session.tools.md5(message.body), system) });
+    const asked = request.queue?.topic;
+    const resource = isRetry
+      ? resourceOf(message.properties.get('RETRY_TOPIC') ?? wireName(source.name), asked?.namespace)
+      : asked;
+    call.write({ message: toGrpc(resource, message, caller.session.tools.md5(message.body), system) });
   }
   return null;
 };
@@ -165,8 +193,8 @@ function* settleHandle(
   how: Parameters<typeof settle>[4],
 ) {
   const group = groupOf(request.group);
-  const topic = yield* caller.topic(topicOf(request.topic), 'read');
   const receipt = parseReceipt(request.receiptHandle ?? '');
+  const topic = yield* caller.topic(receipt.isRetry ? retryTopic(group) : topicOf(request.topic), 'read');
   renewals.remove(group, topic, receipt);
   return { ...receipt, leaseId: yield* settle(caller, group, topic, receipt, how) };
 }

@@ -14,7 +14,7 @@ import type { Caller } from '../caller.ts';
 import { groupConfig, topicConfig } from '../configs.ts';
 import type { Member } from '../contract.ts';
 import { allMembers, askRegistry, checkClientId } from '../memberships.ts';
-import { allSettled, attempt } from '../outcomes.ts';
+import { all, attempt } from '../outcomes.ts';
 import { watchNodes } from './failover.ts';
 import { answerChecks } from './half-messages.ts';
 import { type Exchange, memberOf } from './peer.ts';
@@ -46,6 +46,7 @@ export function* heartbeat(exchange: Exchange): Task<Outgoing> {
       subscriptions,
     };
     watchNodes(peer);
+    if (consumer.consumeType === 'CONSUME_ACTIVELY') peer.resets.listen(caller, group);
     yield* peer.memberships.join(`consumer:${group}`, { ...member, consumer });
   }
   function* joinAsProducer(item: Fields): Task {
@@ -60,7 +61,7 @@ export function* heartbeat(exchange: Exchange): Task<Outgoing> {
   ];
   const requester = `requester:${member.clientId}` as const;
   if (peer.memberships.get(requester) !== undefined) joins.push(peer.memberships.join(requester, member));
-  for (const outcome of yield* allSettled(joins)) if (outcome instanceof RocketmqError) throw outcome;
+  yield* all(joins);
   return {};
 }
 
@@ -68,9 +69,14 @@ export function* unregister({ fields, peer }: Exchange): Task<Outgoing> {
   for (const role of ['producer', 'consumer'] as const) {
     const name = fields.text(`${role}Group`, '');
     if (name === '') continue;
-    if (role === 'producer') peer.checkBacks.stop(groupName(name));
-    else peer.popper.abandon(({ group }) => group === groupName(name));
-    yield* peer.memberships.leave(`${role}:${groupName(name)}`);
+    const group = groupName(name);
+    if (role === 'producer') peer.checkBacks.stop(group);
+    else {
+      peer.popper.abandon((pop) => pop.group === group);
+      peer.resets.forgetGroup(group);
+      peer.memberships.leaveAll((roster) => roster === `pull:${group}` || roster.startsWith(`pop:${group} `));
+    }
+    yield* peer.memberships.leave(`${role}:${group}`);
   }
   return {};
 }
@@ -158,14 +164,14 @@ export function* queryAssignment({ body, caller }: Exchange): Task<Outgoing> {
       messageQueueAssignments: ids.map((queueId) => ({ messageQueue: messageQueue(topic.name, queueId), mode })),
     }),
   });
-  const all = Array.from({ length: topicConfig(caller, topic).readQueueNums }, (_, index) => index);
-  if (request.text('messageModel', '') === 'BROADCASTING') return assign('PULL', all);
+  const queueIds = Array.from({ length: topicConfig(caller, topic).readQueueNums }, (_, index) => index);
+  if (request.text('messageModel', '') === 'BROADCASTING') return assign('PULL', queueIds);
   if (groupConfig(caller, group).popTopics.includes(topic.name)) return assign('POP', [-1]);
   const clients = pullersOf(yield* askRegistry(caller.session, { type: 'list', roster: `consumer:${group}` })).sort();
   const rank = clients.indexOf(request.text('clientId'));
   return assign(
     'PULL',
-    all.filter((queueId) => queueId % clients.length === rank),
+    queueIds.filter((queueId) => queueId % clients.length === rank),
   );
 }
 

@@ -97,7 +97,10 @@ export class RemotingConnection implements PushHandler {
   receive(given: Message, from: Address): boolean {
     const message = given as RegistryNotice | AskClient;
     const peer = this.#peer;
-    if (message.type === 'rosterPush') this.#forward(message.frame, message.roster);
+    if (message.type === 'rosterPush' && message.roster?.startsWith('pull:')) {
+      peer.resets.receive(message.roster.replace('pull:', ''), message.frame);
+      peer.reader.endWatches();
+    } else if (message.type === 'rosterPush') this.#forward(message.frame, message.roster);
     else if (message.type === 'askClient') peer.answers.serve(message, from, askClient(peer, message.question));
     else if (message.type !== 'rosterChanged') this.#rebalances.observe(message);
     else if (message.roster.startsWith('consumer:')) this.#rebalances.membersChanged(message.roster);

@@ -64,7 +64,11 @@ function* isConsumer(peer: Peer, caller: Caller, group: string, retryTopic: stri
 }
 
 /** The brokers to add to a topic's route. The reply topic has no data that a tool could count, so it always gets them. */
-export function* spareBrokers({ peer, caller, command }: Exchange, topic: string, isReplyTopic: boolean): Task<RouteBroker[]> {
+export function* spareBrokers(
+  { peer, caller, command }: Exchange,
+  topic: string,
+  isReplyTopic: boolean,
+): Task<RouteBroker[]> {
   const { session } = peer;
   const spares = otherNodes(peer)
     .slice(0, SPARES_MAX)

@@ -1,6 +1,7 @@
 /** Reads committed records for pulls. A client has one long poll per queue, far more than fetch sessions allow. */
 
 import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/core/delivery/record-decoding.ts';
+import { fault } from '../../../src/model/faults.ts';
 import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
@@ -108,6 +109,12 @@ export class LogReader {
     );
     longPolls.delete(request);
     if (type === 'refused') tracker.tell(leader, { type: 'unwatch', request });
+  }
+
+  /** Makes the waiting pulls look at their queues again. */
+  endWatches(): void {
+    const { tracker, longPolls } = this.#session.connection.requestContext;
+    for (const request of [...longPolls]) tracker.fail(request, fault('UNAVAILABLE', 'the offsets were reset'));
   }
 
   /**

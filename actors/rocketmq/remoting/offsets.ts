@@ -1,8 +1,8 @@
 /** The requests for the offsets of queues and groups. */
-import { id, type Offset } from '../../../src/model/ids.ts';
+import { id, type Offset, type TopicId } from '../../../src/model/ids.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
-import { offsetTableBody } from '../../../src/protocols/rocketmq/fields.ts';
+import { jsonBody, offsetTableBody } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import {
   groupName,
@@ -14,17 +14,21 @@ import {
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Caller, queueOf, queuesOf, topicDeleted } from '../caller.ts';
+import { GROUP_DOCUMENTS, topicConfig } from '../configs.ts';
 import { askRegistry } from '../memberships.ts';
-import { allSettled, attempt } from '../outcomes.ts';
+import { attempt } from '../outcomes.ts';
 import {
   type At,
   areYoung,
-  commit,
   find,
   keyOf,
+  moveTo,
   offsetAt,
   type Position,
+  popQueuesAt,
+  positionAt,
   positionsOf,
+  reset,
   startPositions,
 } from '../positions.ts';
 import { consumeRate } from './monitoring.ts';
@@ -71,10 +75,13 @@ function* startOf(caller: Caller, group: string, topic: Topic, place: TopicIdPar
   const committed = parts[place.partition]?.offset ?? -1;
   if (committed >= 0) return committed;
   const readsTopic = parts.some(({ offset }) => offset >= 0);
+  const fromBeginning =
+    from === 'CONSUME_FROM_FIRST_OFFSET' ||
+    (readsTopic && from !== 'CONSUME_FROM_TIMESTAMP') ||
+    (yield* popQueuesAt(caller, group, places)).length > 0;
+  if (fromBeginning) return yield* offsetAt(caller, place, 'begin');
   if (from === 'CONSUME_FROM_TIMESTAMP' && !readsTopic) return null;
-  if (from === 'CONSUME_FROM_TIMESTAMP' || (from === undefined && !readsTopic))
-    return (yield* areYoung(caller, [place]))[0] ? 0 : null;
-  if (readsTopic || from === 'CONSUME_FROM_FIRST_OFFSET') return yield* offsetAt(caller, place, 'begin');
+  if (from === 'CONSUME_FROM_TIMESTAMP' || from === undefined) return (yield* areYoung(caller, [place]))[0] ? 0 : null;
   const joinedAt = members.reduce((earliest, member) => Math.min(earliest, member.joinedAt ?? earliest), caller.now);
   const starts = yield* startPositions(caller, places, joinedAt);
   const offsets = starts.map((start) => ({ ...start, offset: id<Offset>(start.offset) }));
@@ -90,7 +97,7 @@ function* offsetIn(
   topic: Topic,
   place: TopicIdPartition,
 ): Task<number | null> {
-  const offset = (yield* caller.session.call({ call: 'committed', group, places: [place] })).parts[0]?.offset ?? -1;
+  const offset = yield* positionAt(caller, group, place);
   if (offset >= 0) return offset;
   return fields.flag('setZeroIfNotFound', true) ? yield* startOf(caller, group, topic, place) : null;
 }
@@ -119,11 +126,14 @@ export function* queryConsumerOffset(exchange: Exchange): Task<Outgoing> {
 
 /** The Go client also commits -1, for a queue in which it has no position. */
 export function* updateConsumerOffset(exchange: Exchange): Task<Outgoing> {
-  const { fields, caller } = exchange;
-  const [place] = yield* namedQueue(exchange, 'read');
-  const offset = fields.long('commitOffset');
-  if (offset < 0) return {};
-  yield* commit(caller, groupName(fields.text('consumerGroup')), [{ ...place, offset }]);
+  const { fields, caller, peer } = exchange;
+  const [place, topic] = yield* namedQueue(exchange, 'read');
+  const position = { ...place, offset: fields.long('commitOffset') };
+  if (position.offset < 0) return {};
+  const group = groupName(fields.text('consumerGroup'));
+  caller.require('read', 'group', group);
+  peer.popper.pulled(group, topic);
+  if (peer.resets.admitsCommit(group, position)) yield* moveTo(caller, group, position);
   return {};
 }
 
@@ -142,26 +152,42 @@ export function* topicStats({ fields, caller }: Exchange): Task<Outgoing> {
   return { body: offsetTableBody(rows) };
 }
 
+/** Covers the named topics, or else those in which the group has a position. A queue without one counts as unread. */
 export function* consumeStats({ fields, caller, peer }: Exchange): Task<Outgoing> {
   const group = groupName(fields.text('consumerGroup'));
-  const only = fields.text('topic', '') && topicName(fields.text('topic'));
+  const named = (fields.text('topicList', '') || fields.text('topic', '')).split(';').filter(Boolean).map(topicName);
   caller.require('describe', 'group', group);
+  const positions = yield* positionsOf(caller, group);
+  const wanted = named.length > 0 ? named : [...positions.values()].map(({ topic }) => topic);
   const rows: [object, object][] = [];
-  const topics = new Set<number>();
-  for (const { topic: topicId, partition, offset } of (yield* positionsOf(caller, group)).values()) {
-    const found = yield* caller.lookUp(topicId);
-    if (!found.ok || (only && only !== found.value.name) || !caller.may('describe', 'topic', found.value.name))
-      continue;
-    topics.add(topicId);
-    const last = offset > 0 ? yield* peer.reader.read(found.value, partition, offset - 1, 1) : null;
-    const brokerOffset = yield* offsetAt(caller, { topic: topicId, partition }, 'end');
-    rows.push([
-      messageQueue(found.value.name, partition),
-      { brokerOffset, consumerOffset: offset, pullOffset: offset, lastTimestamp: last?.messages[0]?.timestamp ?? 0 },
-    ]);
+  const topics: TopicId[] = [];
+  for (const nameOrId of new Set<string | TopicId>(wanted)) {
+    const found = yield* caller.lookUp(nameOrId);
+    if (!found.ok || !caller.may('describe', 'topic', found.value.name)) continue;
+    const topic = found.value;
+    topics.push(topic.id);
+    for (const place of queuesOf(topic)) {
+      const position = positions.get(keyOf(place));
+      if (position === undefined && place.partition >= topicConfig(caller, topic).readQueueNums) continue;
+      const offset = position?.offset ?? (yield* offsetAt(caller, place, 'begin'));
+      const last = offset > 0 ? yield* peer.reader.read(topic, place.partition, offset - 1, 1) : null;
+      const brokerOffset = yield* offsetAt(caller, place, 'end');
+      rows.push([
+        messageQueue(topic.name, place.partition),
+        { brokerOffset, consumerOffset: offset, pullOffset: offset, lastTimestamp: last?.messages[0]?.timestamp ?? 0 },
+      ]);
+    }
   }
-  const consumeTps = yield* attempt(consumeRate(caller, group, [...topics]));
+  const consumeTps = yield* attempt(consumeRate(caller, group, topics));
   return { body: offsetTableBody(rows, typeof consumeTps === 'number' ? { consumeTps } : {}) };
+}
+
+/** For a group without positions: whether it has been configured, or has a consumer. */
+function* isKnown({ session }: Caller, group: string): Task<boolean> {
+  if (session.connection.requestContext.metadata.documents.get(GROUP_DOCUMENTS, group) !== undefined) return true;
+  for (const roster of [`consumer:${group}`, `pull:${group}`] as const)
+    if ((yield* askRegistry(session, { type: 'list', roster })).length > 0) return true;
+  return false;
 }
 
 /** Also tells the connected consumers, which hold their own positions. Without `isForce`, offsets only move back. */
@@ -175,27 +201,23 @@ export function* resetOffsets({ fields, caller }: Exchange): Task<Outgoing> {
     fields.long('offset', -1),
   ];
   const before = yield* positionsOf(caller, group);
+  const exists = before.size > 0 || (yield* isKnown(caller, group));
+  const readsTopic = [...before.values()].some((position) => position.topic === topic.id);
   const after: Position[] = [];
   for (const place of queueId < 0 ? queuesOf(topic) : [queueOf(topic, queueId)]) {
-    const current = before.get(keyOf(place));
     let offset = yield* offsetAt(caller, place, timestamp < 0 || given >= 0 ? 'end' : { timestamp: id(timestamp) });
     if (given > offset) throw invalid(`offset is ${given}; queue ${place.partition} ends at ${offset}`);
     if (given >= 0) offset = given;
-    else if (!fields.flag('isForce') && current !== undefined && current.offset >= 0)
-      offset = Math.min(offset, current.offset);
+    else if (!fields.flag('isForce') && readsTopic)
+      offset = Math.min(offset, before.get(keyOf(place))?.offset ?? (yield* offsetAt(caller, place, 'begin')));
     after.push({ ...place, offset });
   }
   caller.require('read', 'group', group);
   caller.requireTopic('read', topic);
-  // All writes start in this turn, so a revoked right cannot leave the group partly reset.
-  const resets = after
-    .filter((position) => before.get(keyOf(position))?.popped)
-    .map(({ offset, ...place }) =>
-      caller.session.call({ call: 'resetQueue', queue: { name: group, ...place }, to: offset }),
-    );
-  for (const outcome of yield* allSettled<unknown>([...resets, commit(caller, group, after)]))
-    if (outcome instanceof RocketmqError) throw outcome;
+  if (!exists) throw new RocketmqError('unknownGroup', `group ${group} does not exist`);
+  yield* reset(caller, group, after);
   if (caller.isDeleted(topic)) throw topicDeleted(topic);
+  yield* askRegistry(caller.session, { type: 'push', roster: `pull:${group}`, frame: jsonBody(after) });
   const body = offsetTableBody(after.map(({ partition, offset }) => [messageQueue(topic.name, partition), offset]));
   const header = { topic: wireName(topic.name), group: wireName(group), timestamp, isForce: true };
   yield* askRegistry(caller.session, {

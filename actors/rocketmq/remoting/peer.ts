@@ -6,7 +6,14 @@ import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { type Command, encodeFrame, FLAG, type Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
-import { hostHex, offsetMessageId, physicalOffset, TRACING, wireName } from '../../../src/protocols/rocketmq/names.ts';
+import {
+  groupOfRetryTopic,
+  hostHex,
+  offsetMessageId,
+  physicalOffset,
+  TRACING,
+  wireName,
+} from '../../../src/protocols/rocketmq/names.ts';
 import { fromTopic } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
@@ -19,6 +26,7 @@ import type { Session } from '../session.ts';
 import { CheckBacks } from '../transactions.ts';
 import { LogReader } from './log-reader.ts';
 import { isIpv4, storeAddress } from './nodes.ts';
+import { Resets } from './resets.ts';
 
 export interface Exchange extends Pick<Command, 'fields' | 'body'> {
   readonly command: Command;
@@ -55,6 +63,7 @@ export class Peer {
   readonly memberships: Memberships;
   readonly answers: ClientAnswers<ClientAnswer>;
   readonly reader: LogReader;
+  readonly resets: Resets;
   readonly checkBacks = new CheckBacks();
   readonly popper = new Popper();
   readonly filters = new Filters();
@@ -77,6 +86,7 @@ export class Peer {
     this.memberships = session.memberships;
     this.answers = new ClientAnswers(session);
     this.reader = new LogReader(session);
+    this.resets = new Resets(session);
     this.remote = socket.remote;
     this.brokerAddress = formatHostPort(advertised?.host ?? host.replace(/^::ffff:/, ''), advertised?.port ?? port);
     this.storeAddress = this.brokerAddress;
@@ -129,7 +139,7 @@ export class Peer {
       (key) => headerText(headers, key),
     );
     const log = this.session.connection.requestContext.metadata.topic(name)?.partitions[Number(partition)];
-    if (log === undefined || !/^\d{1,15}$/.test(offset)) return undefined;
+    if (log === undefined || groupOfRetryTopic(name) !== null || !/^\d{1,15}$/.test(offset)) return undefined;
     const physical = physicalOffset(log, Number(offset));
     return { RETRY_TOPIC: wireName(name), ORIGIN_MESSAGE_ID: offsetMessageId(this.storeHostHex, physical) };
   }

@@ -1,11 +1,11 @@
 /** The remoting requests of POP consumers. */
-import { invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
+import { invalid } from '../../../src/protocols/rocketmq/errors.ts';
 import { Fields } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { formatReceipt, groupName, parseReceipt, topicName } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
-import { allSettled } from '../outcomes.ts';
+import { all } from '../outcomes.ts';
 import { receiptOf, settle } from '../popping.ts';
 import type { Exchange } from './peer.ts';
 
@@ -79,6 +79,6 @@ export function* ackBatch({ body, caller }: Exchange): Task<Outgoing> {
     const receipt = { partition: entry.count('q'), offset: entry.count('so'), leaseId: entry.count('pt') };
     yield* settle(caller, groupName(entry.text('c')), topic, receipt, { action: 'ack' });
   }
-  for (const outcome of yield* allSettled(entries.map(ackEntry))) if (outcome instanceof RocketmqError) throw outcome;
+  yield* all(entries.map(ackEntry));
   return {};
 }

@@ -126,7 +126,8 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   const messages = fields.flag(names.batch)
     ? decodeBatch(bufferOf(message.body)).map((part) => ({ ...message, ...part }))
     : [message];
-  for (const part of messages) if (group !== null || isOfOtherProducer(exchange, part)) part.properties.delete('TRAN_MSG');
+  for (const part of messages)
+    if (group !== null || isOfOtherProducer(exchange, part)) part.properties.delete('TRAN_MSG');
   const records = address(caller, topic, group === null ? fields.int32(names.queueId) : 0, messages);
   const first = records[0] as AddressedMessage;
   if (messages[0]?.properties.get('TRAN_MSG') === 'true')

@@ -4,6 +4,7 @@ import type { Topic } from '../../../src/model/topic.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, topicName } from '../../../src/protocols/rocketmq/names.ts';
+import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { Task } from '../../messaging/task.ts';
 import { queueOf } from '../caller.ts';
 import { groupConfig, requireConsumable } from '../configs.ts';
@@ -15,7 +16,7 @@ import { commit, offsetAt } from '../positions.ts';
 import type { Page } from './log-reader.ts';
 import type { Exchange } from './peer.ts';
 
-const PULL_FLAG = { commit: 1, suspend: 2, subscription: 4 } as const;
+const PULL_FLAG = { commit: 1, suspend: 2, subscription: 4, lite: 16 } as const;
 const STATUS = { found: 0, noNewMessage: 19, noMatch: 20, offsetMoved: 21 } as const;
 /** The last message may exceed it. */
 const RESPONSE_BYTES_MAX = 256 * KIB;
@@ -58,29 +59,52 @@ function* filterOf({ fields, command, caller, peer }: Exchange, group: string, t
   );
 }
 
+/** A pull consumer, unlike a push consumer, always sends its subscription with the pull. */
+function isPullConsumer({ peer }: Exchange, group: string, flags: number): boolean {
+  if (flags & PULL_FLAG.lite) return true;
+  const type = peer.memberships.get(`consumer:${group}`)?.member.consumer?.consumeType;
+  return type === undefined ? (flags & PULL_FLAG.subscription) !== 0 : type === 'CONSUME_ACTIVELY';
+}
+
 export function* pull(exchange: Exchange): Task<Outgoing> {
   const { fields, caller, peer } = exchange;
-  const { connection } = caller.session;
   const group = groupName(fields.text('consumerGroup'));
   const topic = yield* caller.topic(topicName(fields.text('topic')), 'read');
-  const check = (): void => requireConsumable(caller, group, topic);
-  check();
+  requireConsumable(caller, group, topic);
   const place = queueOf(topic, fields.int32('queueId'));
   const flags = fields.int32('sysFlag', 0);
+  const consumed = { ...place, offset: flags & PULL_FLAG.commit ? fields.long('commitOffset') : -1 };
+  if (consumed.offset >= 0 && peer.resets.admitsCommit(group, consumed)) run(commit(caller, group, [consumed]));
+  if (isPullConsumer(exchange, group, flags)) peer.resets.listen(caller, group);
+  peer.popper.pulled(group, topic);
   const waitMs = flags & PULL_FLAG.suspend ? Math.min(fields.long('suspendTimeoutMillis', 0), WAIT_MS_MAX) : 0;
+  const result = yield* poll(exchange, group, topic, place, waitMs);
+  peer.resets.served(group, { ...place, offset: Number(result.fields?.nextBeginOffset) });
+  return result;
+}
+
+function* poll(
+  exchange: Exchange,
+  group: string,
+  topic: Topic,
+  place: TopicIdPartition,
+  waitMs: number,
+): Task<Outgoing> {
+  const { fields, caller, peer } = exchange;
+  const { connection } = caller.session;
+  const check = (): void => requireConsumable(caller, group, topic);
   const deadline = connection.context.monotonic() + waitMs;
-  const consumed = flags & PULL_FLAG.commit ? fields.long('commitOffset') : -1;
-  if (consumed >= 0) run(commit(caller, group, [{ ...place, offset: consumed }]));
   const first = fields.long('queueOffset');
   for (let offset = first, reads = 1; ; reads++) {
     const mayRead = yield* caller.session.awaitReadAllowed(group, deadline, check);
     const page = offset < 0 ? null : yield* caller.session.throttled(peer.reader.read(topic, place.partition, offset));
+    const resetTo = yield* peer.resets.redirection(caller, group, { ...place, offset: first });
     // Skipped messages count as consumed, so a subscription from before the wait must not apply.
     const filter = yield* filterOf(exchange, group, topic);
-    if (page === null) {
+    if (page === null || resetTo !== undefined) {
       const range = { begin: yield* offsetAt(caller, place, 'begin'), end: yield* offsetAt(caller, place, 'end') };
       check();
-      return response(STATUS.offsetMoved, Math.max(range.begin, Math.min(offset, range.end)), range);
+      return response(STATUS.offsetMoved, Math.max(range.begin, Math.min(resetTo ?? offset, range.end)), range);
     }
     if (mayRead && filter.matches.readsValue) yield* peer.reader.loadLayouts(page);
     check();

@@ -15,7 +15,7 @@ import {
 import { mapsExchange, qualifiedName, vhostOf } from '../../model/amqp/mapping.ts';
 import type { Fault } from '../../model/faults.ts';
 import { isPrefix } from '../../model/mqtt/mapping.ts';
-import { deadLetterTopicOf } from '../../model/named-queue.ts';
+import { deadLetterTopicOf, ROCKETMQ_RETRY_PREFIX } from '../../model/named-queue.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 
 /** Stands for the user of an object that has none. Only topic modes apply to it. */
@@ -181,7 +181,9 @@ export function moveRights(
   target: string,
 ): Right[] {
   return [
-    ...sources.map((source) => onTopic('read', source)),
+    ...sources.map((source) =>
+      onTopic('read', source, source === ROCKETMQ_RETRY_PREFIX + group && target === `.DLQ.${group}`),
+    ),
     ...(isOwnDeadLetterTopic(security, group, target)
       ? onGroupTopic('write', group, target)
       : [onTopic('write', target)]),

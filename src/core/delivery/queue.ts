@@ -727,6 +727,16 @@ export class Queue {
     return this.totals.dropped - before;
   }
 
+  /** Finishes a partition queue's messages before an offset. Returns false, without a change, if some are on shelves. */
+  advance(offset: number): boolean {
+    const { window, nextPosition } = this;
+    if (window.shelves?.all.some((shelf) => Math.min(window.asideFrom, firstOf(shelf)) < offset)) return false;
+    for (const slot of window.slots) if (slot.entry.position < offset && slot.state !== 'dead') window.finish(slot);
+    if (offset > nextPosition) window.skip(nextPosition, offset - 1);
+    this.wake();
+    return true;
+  }
+
   unpark(action: 'retry' | 'dead-letter'): number {
     const parked = [...this.window.slots].filter(({ state }) => state === 'parked');
     for (const slot of parked) {

@@ -104,14 +104,21 @@ export interface Receipt {
   readonly partition: number;
   readonly offset: number;
   readonly leaseId: number;
+  /** The message is in the group's retry topic, although it was delivered under the name of its first topic. */
+  readonly isRetry?: boolean;
 }
 
 /** The layout is RocketMQ's, because remoting clients take handles apart. The lease id is in the place of the pop time. */
-export const formatReceipt = ({ partition, offset, leaseId }: Receipt, invisibleMs: number): string =>
-  `${offset} ${leaseId} ${invisibleMs} 0 0 ${BROKER_NAME} ${partition} ${offset}`;
+export const formatReceipt = ({ partition, offset, leaseId, isRetry }: Receipt, invisibleMs: number): string =>
+  `${offset} ${leaseId} ${invisibleMs} 0 ${isRetry ? 1 : 0} ${BROKER_NAME} ${partition} ${offset}`;
 
 export function parseReceipt(text: string): Receipt {
-  const match = /^\d+ (\d{1,15}) \d+ \d+ \d \S+ (\d{1,9}) (\d{1,15})$/.exec(text);
+  const match = /^\d+ (\d{1,15}) \d+ \d+ (\d) \S+ (\d{1,9}) (\d{1,15})$/.exec(text);
   if (match === null) throw new RocketmqError('staleHandle', 'the receipt handle is malformed');
-  return { leaseId: Number(match[1]), partition: Number(match[2]), offset: Number(match[3]) };
+  return {
+    leaseId: Number(match[1]),
+    isRetry: match[2] === '1',
+    partition: Number(match[3]),
+    offset: Number(match[4]),
+  };
 }

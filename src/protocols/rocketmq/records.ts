@@ -121,7 +121,8 @@ export function fromRecord({
     const text = textOf(bytes);
     if (text === undefined) continue;
     const property = PROPERTY_OF.get(name) ?? userPropertyName(name, RESERVED);
-    if (name === DEAD_LETTER.topic) properties.set('DLQ_ORIGIN_TOPIC', wireName(text));
+    if (name === DEAD_LETTER.topic)
+      properties.set('DLQ_ORIGIN_TOPIC', (groupOfRetryTopic(text) && properties.get('RETRY_TOPIC')) || wireName(text));
     else if (property !== null && !TRANSIENT.has(property)) properties.set(property, text);
     else if (name === PROPERTY.timestamp && /^\d{1,14}$/.test(text)) message.bornAt = Number(text);
     else if (name === DETAIL.bornHost) message.bornHost = text;

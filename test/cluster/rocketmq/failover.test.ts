@@ -51,6 +51,10 @@ test('members, locks, offsets, leases and replies span a cluster and survive the
   const asking = tool.request(307, { consumerGroup: 'a', clientId: 'b' });
   b.respond(await until(() => b.pushed.find(({ code }) => code === 307)), { body: Buffer.from('status') });
   t.is(String((await asking).body), 'status');
+  t.is((await brokersOf(b, 'DefaultCluster_REPLY_TOPIC')).length, 3);
+  // A requester sends through several nodes, and is registered by the last of its connections.
+  const requester = await via(1);
+  for (const client of [requester, tool]) await retried(() => client.send('tracked', 'x', { REPLY_TO_CLIENT: 'r' }));
   await cluster.kill(3);
   await until(async () => (await brokersOf(a, 'a')).length === 2);
   // A long poll that has lost one of its queues ends early.
@@ -65,6 +69,8 @@ test('members, locks, offsets, leases and replies span a cluster and survive the
     );
     t.deepEqual(bodiesOf(await retried(() => b.pull(topic, offset))), ['after']);
   }
+  await retried(() => b.request(324, { properties: 'REPLY_TO_CLIENT\u0001r' }, 'reply'));
+  await until(() => requester.pushed.some(({ code }) => code === 326));
   await retried(() => b.request(324, { properties: 'REPLY_TO_CLIENT\u0001a' }, 'reply'));
   t.is(String((await until(() => a.pushed.find(({ code }) => code === 326))).body), 'reply');
 });

@@ -211,6 +211,43 @@ test('a dead letter that another protocol forwards gets its own retries and orig
   );
 });
 
+test('a forwarded message is neither transactional nor timed again', async (t) => {
+  await wire.send('timer', 'x', { TIMER_DELAY_MS: '1', TIMER_DELAY_SEC: '0' });
+  const timed = Object.fromEntries(messagesOf(await wire.pull('timer'))[0]?.properties ?? []);
+  t.deepEqual(
+    Object.keys(timed).filter((name) => name.startsWith('TIMER')),
+    ['TIMER_DELIVER_MS'],
+  );
+  const { fields } = await wire.send('half', 'x', { ...timed, TRAN_MSG: 'true' });
+  const commitLogOffset = String(BigInt(`0x${fields.text('msgId').slice(16)}`));
+  const tranStateTableOffset = fields.text('queueOffset');
+  await wire.request(37, { producerGroup: 'half', commitLogOffset, tranStateTableOffset, commitOrRollback: 8 });
+  for (const response of [await wire.pull('half'), await wire.pop('half')])
+    await wire.send('onward', 'x', Object.fromEntries(messagesOf(response)[0]?.properties ?? []));
+  // Apache RocketMQ delivers both properties, and the Java client then sets the flag of a prepared message.
+  await wire.send('onward', 'x', { TRAN_MSG: 'true', PGROUP: 'elsewhere' }, { f: 4 });
+  t.is(await endOf('onward'), 3);
+});
+
+test('a forwarded request is answered to its requester, and retried with its own origin', async (t) => {
+  const [requester, forwarder] = [await open(), await open()];
+  await requester.send('asked', 'x', { REPLY_TO_CLIENT: 'requester', ORIGIN_MESSAGE_ID: 'earlier' });
+  const properties = Object.fromEntries(messagesOf(await wire.pull('asked'))[0]?.properties ?? []);
+  const { fields } = await forwarder.send('relayed', 'x', properties);
+  await wire.request(324, { properties: 'REPLY_TO_CLIENT\u0001requester' }, 'reply');
+  await until(() => requester.pushed.length + forwarder.pushed.length > 0);
+  t.like(requester.pushed, [{ code: 326 }]);
+  await wire.request(36, { group: 'relayed', offset: messagesOf(await wire.pull('relayed'))[0]?.physical ?? '' });
+  t.is(messagesOf(await wire.pull('%RETRY%relayed'))[0]?.properties.get('ORIGIN_MESSAGE_ID'), fields.text('msgId'));
+});
+
+test("only the namespace of ordered topics is accepted in the name server's key-value store", async (t) => {
+  for (const code of [100, 101]) {
+    t.is((await wire.request(code, { namespace: 'ORDER_TOPIC_CONFIG', key: 't', value: 'callboard:8' })).code, 0);
+    t.is((await wire.request(code, { namespace: 'other', key: 't', value: 'v' })).code, 3);
+  }
+});
+
 test('a queue with limits cannot be popped', async (t) => {
   await native.admin().queues.declare('limited', { topics: 'limited', settings: { concurrencyMax: 1 } });
   await wire.send('limited', 'work');

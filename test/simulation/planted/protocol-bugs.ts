@@ -156,8 +156,8 @@ const rocketmq = caughtBy('rocketmq', [
   {
     name: 'failed offset commit acknowledged',
     file: 'actors/rocketmq/remoting/offsets.ts',
-    old: "yield* commit(caller, groupName(fields.text('consumerGroup')),",
-    planted: "yield* ((...all) => attempt(commit(...all)))(caller, groupName(fields.text('consumerGroup')),",
+    old: 'yield* moveTo(caller, group, position);',
+    planted: 'yield* attempt(moveTo(caller, group, position));',
     why: 'the next consumer starts before the committed offset',
   },
   {

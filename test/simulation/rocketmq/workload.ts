@@ -8,6 +8,7 @@ import { halfMessages, timedMessages } from './held-messages.ts';
 import { orderly } from './orderly.ts';
 import { orderlyPop, pop } from './pop.ts';
 import { retries } from './retries.ts';
+import { switching } from './switching.ts';
 
 export const rocketmq: ClusterWorkload = {
   name: 'rocketmq',
@@ -37,6 +38,7 @@ export const rocketmq: ClusterWorkload = {
     'rocketmq: message popped again',
     'rocketmq: pop of a departed consumer',
     'rocketmq: ordered batch',
+    'rocketmq: pull after a pop',
     'rocketmq: committed half message',
     'rocketmq: check-back',
     'rocketmq: timed message',
@@ -48,6 +50,7 @@ export const rocketmq: ClusterWorkload = {
       retries: yield* retries(run),
       'POP consumers': yield* pop(run),
       'orderly POP consumers': yield* orderlyPop(run),
+      'switching consumers': yield* switching(run),
       'half messages': yield* halfMessages(run),
       'timed messages': yield* timedMessages(run),
     };

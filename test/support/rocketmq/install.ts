@@ -18,8 +18,8 @@ const QUICK_JVM = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC'];
 
 const here = (path: string): string => join(import.meta.dirname, path);
 
-/** Downloads a client unless it is installed, compiles `source` against it, and returns the class path. */
-export function compileWith(name: ClientName, tools: string, source: string): string {
+/** Downloads a client unless it is installed, and returns its folder. */
+function install(name: ClientName, tools: string): string {
   const { version, artifacts } = CLIENTS[name];
   const cwd = join(tools, `${name}-${version}`);
   if (!existsSync(join(cwd, 'lib'))) {
@@ -40,13 +40,32 @@ export function compileWith(name: ClientName, tools: string, source: string): st
     });
     renameSync(join(cwd, 'download'), join(cwd, 'lib'));
   }
-  const options = [...QUICK_JVM.map((flag) => `-J${flag}`), '-nowarn', '-proc:none', '-cp', 'lib/*', '-d', 'classes'];
-  execFileSync('javac', [...options, '-sourcepath', join(source, '..'), source], { cwd, stdio: 'inherit' });
-  return `${cwd}/classes:${cwd}/lib/*`;
+  return cwd;
 }
 
-export function javaCommand(name: ClientName, tools: string, main = CLIENTS[name].main): string[] {
-  return ['java', ...QUICK_JVM, '-Xmx512m', '-cp', compileWith(name, tools, here(`java/${main}.java`)), main];
+/** Compiles `source` against one or more clients, and returns the class path. */
+export function compileWith(name: ClientName, tools: string, source: string, ...others: ClientName[]): string {
+  const cwd = install(name, tools);
+  const libraries = [name, ...others].map((one) => `${install(one, tools)}/lib/*`).join(':');
+  const options = [...QUICK_JVM.map((flag) => `-J${flag}`), '-nowarn', '-proc:none', '-cp', libraries, '-d', 'classes'];
+  execFileSync('javac', [...options, '-sourcepath', join(source, '..'), source], { cwd, stdio: 'inherit' });
+  return `${cwd}/classes:${libraries}`;
+}
+
+export function javaCommand(
+  name: ClientName,
+  tools: string,
+  main = CLIENTS[name].main,
+  ...others: ClientName[]
+): string[] {
+  return [
+    'java',
+    ...QUICK_JVM,
+    '-Xmx512m',
+    '-cp',
+    compileWith(name, tools, here(`java/${main}.java`), ...others),
+    main,
+  ];
 }
 
 export function goCommand(tools: string): string[] {

@@ -28,6 +28,12 @@ const fullName = ({ namespace, name = '' }: GrpcResource = {}): string =>
 export const topicOf = (resource: GrpcResource | undefined): string => topicName(fullName(resource));
 export const groupOf = (resource: GrpcResource | undefined): string => groupName(fullName(resource));
 
+/** The resource by which a client of `namespace` knows a topic. */
+export function resourceOf(wireName: string, namespace: string | undefined): GrpcResource {
+  const prefix = namespace ? `${namespace}%` : '';
+  return { namespace, name: wireName.startsWith(prefix) ? wireName.slice(prefix.length) : wireName };
+}
+
 /** @param body the decompressed body. */
 export function fromGrpc({ system = {}, properties: pairs = [] }: GrpcMessage, body: Uint8Array): RocketMessage {
   if ((system.type ?? 0) > MESSAGE_TYPE.TRANSACTION)

@@ -9,7 +9,7 @@ final class Checks {
   }
 
   private static final Map<String, Future<?>> RESULTS = new LinkedHashMap<>();
-  private static final ExecutorService POOL = Executors.newFixedThreadPool(5);
+  private static final ExecutorService POOL = Executors.newFixedThreadPool(Integer.getInteger("threads", 5));
 
   static void add(String title, Scenario scenario) {
     if (!title.matches(System.getProperty("scenarios"))) return;
