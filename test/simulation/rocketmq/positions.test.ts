@@ -24,7 +24,7 @@ function group(messages: number, partitions = 1, settings: Partial<TopicSettings
     puller,
     popper,
     fill(count: number, properties = {}): void {
-      for (const _ of range(0, count)) tool.send(name, 'x'.repeat(500), properties)();
+      for (const _ of range(0, count)) tool.send(name, 'order', properties)();
     },
     position: (queueId = 0) =>
       puller
@@ -172,18 +172,18 @@ test('a gRPC consumer gets the retries that a push consumer has left, once', (t)
 });
 
 test('retention keeps the messages from the position on, whichever way the group got there', (t) => {
-  const g = group(0, 1, { keepUnconsumed: true, retentionMs: 1_000, segmentBytes: 1_024 });
-  const beginsNear = (position: number): void => {
+  const g = group(0, 1, { keepUnconsumed: true, retentionMs: 1_000, segmentMs: 1_000 });
+  const beginsAt = (position: number): void => {
     const begin = (): number => tool.request(31, g.place)().fields.count('offset');
-    for (let seconds = 0; seconds < 200 && begin() < position - 3; seconds++) advance(1_000);
-    t.true(begin() >= position - 3 && begin() <= position, `the log begins at ${begin()}`);
+    for (let seconds = 0; seconds < 20 && begin() < position; seconds++) advance(1_000);
+    t.is(begin(), position);
   };
   g.commit(0);
-  g.fill(30);
-  while (g.position() < 10) g.pop({ maxMsgNums: 1 });
-  beginsNear(10);
-  g.commit(20);
-  beginsNear(20);
+  for (let segment = 0; segment < 3; segment++, advance(2_500)) g.fill(1);
+  g.pop({ maxMsgNums: 1 });
+  beginsAt(1);
+  g.commit(2);
+  beginsAt(2);
 });
 
 test('a reset ends the long poll of a lite pull consumer, whose old position is no longer committed', (t) => {

@@ -8,12 +8,9 @@ needs('linux', 'java')(
   'a group switches between push, lite pull, POP and gRPC in every order, without a skip or a repeat',
   (t) => {
     t.timeout(900_000);
-    const command = javaCommand(
-      'rocketmq-5',
-      join(homedir(), '.cache', 'callboard-bench'),
-      'Switching',
-      'rocketmq-grpc',
-    );
+    const tools = join(homedir(), '.cache', 'callboard-bench');
+    // The gRPC client comes first, because mqadmin's libraries have other classes with the names of its stubs.
+    const command = javaCommand('rocketmq-grpc', tools, 'Switching', 'rocketmq-5');
     const script = join(import.meta.dirname, '../../../support/rocketmq/switching.ts');
     t.true(runIsolated(script, command));
   },

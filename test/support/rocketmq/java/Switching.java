@@ -26,6 +26,7 @@ public class Switching extends Remoting5 {
     ADMIN.start();
     Checks.add("ordered-topic", Switching::orderedTopic);
     Checks.add("retry", Switching::retryAfterSwitch);
+    Checks.add("running", Switching::switchRunningConsumer);
     Checks.add("reset", Switching::resetLitePull);
     Checks.add("forward", Switching::forward);
     addOrders(List.of());
@@ -58,6 +59,27 @@ public class Switching extends Remoting5 {
     drain(Kind.PUSH, name, 0, sent.size(), false);
     Checks.equal(sent, drain(Kind.GRPC, name, 1, sent.size(), true));
     await(() -> ADMIN.examineConsumeStats(name).computeTotalDiff() == 0);
+  }
+
+  static void switchRunningConsumer(String name) throws Exception {
+    create(name);
+    var started = new CompletableFuture<DefaultMQPushConsumer>();
+    var received = consume(name, name, message -> true, consumer -> {
+      configure(consumer, 1);
+      consumer.setClientRebalance(false);
+      started.complete(consumer);
+    });
+    var client = started.get().getDefaultMQPushConsumerImpl();
+    for (int step = 0; step < 4; step++) {
+      boolean pulls = step % 2 == 1;
+      ADMIN.setMessageRequestMode(NODES[0], name, name, pulls ? MessageRequestMode.PULL : MessageRequestMode.POP, 0, 30_000);
+      await(() -> {
+        client.getmQClientFactory().rebalanceImmediately();
+        return client.getRebalanceImpl().getPopProcessQueueTable().isEmpty() == pulls;
+      });
+      Checks.equal(fill(name, step), sortedBodies(received, MESSAGES_PER_STEP));
+      await(() -> lag(name) == 0);
+    }
   }
 
   static void resetLitePull(String name) throws Exception {
