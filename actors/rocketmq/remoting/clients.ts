@@ -15,7 +15,6 @@ import { groupConfig, topicConfig } from '../configs.ts';
 import type { Member } from '../contract.ts';
 import { allMembers, askRegistry, checkClientId } from '../memberships.ts';
 import { all, attempt } from '../outcomes.ts';
-import { watchNodes } from './failover.ts';
 import { answerChecks } from './half-messages.ts';
 import { type Exchange, memberOf } from './peer.ts';
 
@@ -45,7 +44,6 @@ export function* heartbeat(exchange: Exchange): Task<Outgoing> {
       consumeFromWhere: item.text('consumeFromWhere', 'CONSUME_FROM_LAST_OFFSET'),
       subscriptions,
     };
-    watchNodes(peer);
     if (consumer.consumeType === 'CONSUME_ACTIVELY') peer.resets.listen(caller, group);
     yield* peer.memberships.join(`consumer:${group}`, { ...member, consumer });
   }

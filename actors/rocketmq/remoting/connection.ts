@@ -102,8 +102,8 @@ export class RemotingConnection implements PushHandler {
       peer.reader.endWatches();
     } else if (message.type === 'rosterPush') this.#forward(message.frame, message.roster);
     else if (message.type === 'askClient') peer.answers.serve(message, from, askClient(peer, message.question));
-    else if (message.type !== 'rosterChanged') this.#rebalances.observe(message);
-    else if (message.roster.startsWith('consumer:')) this.#rebalances.membersChanged(message.roster);
+    else if (message.type === 'rosterChanged' && message.roster.startsWith('consumer:'))
+      this.#rebalances.membersChanged(message.roster);
     return message.type === 'askClient' || this.#session.receive(message);
   }
 
@@ -153,6 +153,7 @@ export class RemotingConnection implements PushHandler {
   }
 
   #respond({ opaque, binary, flag }: Envelope, code: number, outcome: Outgoing | RocketmqError): void {
+    this.#rebalances.watchNodes();
     const failed = outcome instanceof RocketmqError;
     if ((flag & FLAG.oneWay) === 0)
       this.#session.send(

@@ -10,10 +10,9 @@
  *
  * Tools would count the spare brokers' data again, so only connections that are known to send or consume get them.
  */
-import type { Down, Message } from '../../../runtime/actor.ts';
+import type { NodeId } from '../../../src/model/ids.ts';
 import { BROKER_NAME, groupOfRetryTopic, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
-import { metadataCacheAddress } from '../../metadata-cache/contract.ts';
 import type { Caller } from '../caller.ts';
 import type { Roster } from '../contract.ts';
 import { askRegistry } from '../memberships.ts';
@@ -35,6 +34,7 @@ const BLANKS_PER_BROKER = 3;
  * Otherwise they time out after 30 s. A rebalance reconnects, so it must not follow the loss at once.
  */
 const CLOSE_HANDLED_MS = 300;
+const NODE_CHECK_MS = 500;
 
 /** A consumer of a new group may ask for its route again after it has joined through another node. */
 const START_MS = 10_000;
@@ -88,18 +88,15 @@ export function* spareBrokers(
   return [...new Array<RouteBroker>(BLANKS_PER_BROKER * (spares.length + 1)).fill(blank), ...spares];
 }
 
-/** Call for each heartbeat of a consumer and each send of a requester, so that {@link Rebalances} learns of a lost node. */
-export function watchNodes(peer: Peer): void {
-  for (const { node } of otherNodes(peer)) peer.session.connection.context.watch(metadataCacheAddress(node, 0));
-}
-
-/** Tells a connection's consumers to rebalance. */
+/** Tells a connection's consumers to rebalance, and registers its clients again when a node is lost. */
 export class Rebalances {
   readonly #peer: Peer;
   /** How many more times each group is told to rebalance. */
   readonly #repeats = new Map<Roster, number>();
   /** Monotonic ms. */
   #quietUntil = 0;
+  /** The nodes that were reachable at the last check. Null until the checks begin. */
+  #nodes: readonly NodeId[] | null = null;
 
   constructor(peer: Peer) {
     this.#peer = peer;
@@ -109,11 +106,27 @@ export class Rebalances {
     this.#request(roster, this.#peer.session.connection.requestContext.metadata.clustered ? REPEATS : 1);
   }
 
-  observe(message: Message): void {
-    if (message.type !== 'down') return;
+  /** Call after each request. Only consumers and requesters depend on their registration. */
+  watchNodes(): void {
     const { memberships, connection } = this.#peer.session;
-    const { node, name } = (message as Down).address;
-    if (node === connection.context.node || !name.startsWith('metadata-cache/')) return;
+    if (this.#nodes !== null || !connection.requestContext.metadata.clustered) return;
+    if (memberships.rosters.some((roster) => /^(consumer|requester):/.test(roster))) run(this.#pollNodes());
+  }
+
+  /** An actor's watches are kept by name, so it cannot watch the same actor on each node instead. */
+  *#pollNodes(): Task {
+    const { session } = this.#peer;
+    for (this.#nodes = []; session.connection.open; yield* session.sleep(NODE_CHECK_MS)) this.#checkNodes();
+  }
+
+  #checkNodes(): void {
+    const { memberships, connection } = this.#peer.session;
+    const { metadata, isReachable } = connection.requestContext;
+    const isUp = (node: NodeId): boolean => isReachable(node) && !metadata.wasJustLost(node);
+    const before = this.#nodes;
+    if (before === null) return;
+    this.#nodes = metadata.cluster.members.map(({ id }) => id).filter(isUp);
+    if (before.every(isUp)) return;
     this.#quietUntil = connection.context.monotonic() + CLOSE_HANDLED_MS;
     // The registry may know the client by its connection to the lost node.
     memberships.scheduleRejoin();
@@ -129,7 +142,9 @@ export class Rebalances {
   *#repeat(roster: Roster): Task {
     const { session } = this.#peer;
     const fields = { consumerGroup: wireName(roster.replace('consumer:', '')) };
-    for (let left = this.#repeats.get(roster) ?? 0; left > 0; left = this.#repeats.get(roster) ?? 0) {
+    while (this.#repeats.get(roster)) {
+      this.#checkNodes();
+      const left = this.#repeats.get(roster) ?? 0;
       const quietMs = this.#quietUntil - session.connection.context.monotonic();
       if (quietMs > 0) {
         yield* session.sleep(Math.ceil(quietMs));

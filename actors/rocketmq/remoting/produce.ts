@@ -36,7 +36,6 @@ import {
   requireWritePerm,
   sendResultOf,
 } from '../sending.ts';
-import { watchNodes } from './failover.ts';
 import { sendHalf } from './half-messages.ts';
 import { type Exchange, memberOf, oneWayFrame, TO_CLIENT } from './peer.ts';
 import { replyTopicOf, TEMPLATE_QUEUES } from './topics.ts';
@@ -178,7 +177,6 @@ const unstored = ({ peer }: Exchange): Outgoing => ({
 
 function* awaitReplies(exchange: Exchange, clientId: string): Task {
   const { memberships } = exchange.peer;
-  watchNodes(exchange.peer);
   const renewedAt = memberships.get(`requester:${clientId}`)?.renewedAt ?? 0;
   if (exchange.caller.now - renewedAt >= REQUESTER_RENEWAL_MS)
     yield* memberships.join(`requester:${clientId}`, memberOf(exchange, clientId));
