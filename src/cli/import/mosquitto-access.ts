@@ -89,9 +89,19 @@ function widened(filter: string): string {
   return [...levels.slice(0, end < 0 ? -1 : end), '#'].join('/');
 }
 
-/** @param users all user names, or null if certificate logins make the list incomplete. */
-export function rulesOf(lines: readonly Line[], users: readonly string[] | null, report: Report): AclRule[] {
+/**
+ * @param users all user names, or null if certificate logins make the list incomplete.
+ * @param known the only users who get rights of their own, if the password file decides who may log in.
+ */
+export function rulesOf(
+  lines: readonly Line[],
+  users: readonly string[] | null,
+  report: Report,
+  known?: ReadonlySet<string>,
+): AclRule[] {
   const rules: (AclRule & { at: string })[] = [];
+  // Mosquitto admits no such user, but an account of that name may exist here.
+  const isStranger = (name: string): boolean => isUser(name) && known?.has(name) === false;
   // Rules before the first `user` line are for anonymous clients.
   let user: string | null = ANONYMOUS;
   for (const directive of lines.map(directiveOf)) {
@@ -99,12 +109,14 @@ export function rulesOf(lines: readonly Line[], users: readonly string[] | null,
     if (name === 'user' && value !== '') {
       user = isUser(value) ? value : null;
       if (user === null) report(at, `skipped with its topic lines: ${USER_RULE}`);
+      else if (isStranger(user))
+        report(at, `skipped the rights of user ${user}, who is not imported from the password file`);
       continue;
     }
     const { access, filter } = parseTopicLine(directive);
     const owner = name === 'pattern' ? '*' : user;
     const problem = problemOf(filter, name === 'pattern');
-    if (owner === null) continue;
+    if (owner === null || (access !== 'deny' && isStranger(owner))) continue;
     if (problem === null) rules.push({ ...ruleFor(owner, 'mqtt', filter, access), at });
     else if (access !== 'deny') report(at, `skipped: ${problem}`);
     else {

@@ -71,7 +71,8 @@ export function planMosquitto(path: string): ImportPlan {
     );
   const users = passwords ? usersOf(readLines(pathOf(passwords), { keepsMark: true }), report) : [];
   const names = certificates.includes('identity') ? null : users.map(({ name }) => name);
-  const granted = acl ? rulesOf(readLines(pathOf(acl)), names, report) : [ruleFor('*', 'mqtt', '*')];
+  const known = passwords && names ? new Set(names) : undefined;
+  const granted = acl ? rulesOf(readLines(pathOf(acl)), names, report, known) : [ruleFor('*', 'mqtt', '*')];
   const rules = [ruleFor('*', 'mqttClient', '*', 'read'), ...granted].filter(
     ({ user }) => !plugin && (admitsAnonymous || user !== ANONYMOUS),
   );

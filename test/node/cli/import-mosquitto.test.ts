@@ -301,3 +301,14 @@ test('an import can be repeated, keeps existing accounts, and a dry run changes 
     resolveSettings({ machine, file: readSettingsFile(file, readFileSync(file, 'utf8')) }).settings['auth.enabled'],
   );
 });
+
+test('a user who is missing from the password file gets its denials, but no rights', (t) => {
+  const notes: string[] = [];
+  const text = 'topic read open\nuser gone\ntopic #\ntopic deny secret\npattern read all\nuser a\ntopic own';
+  const rules = rulesOf(linesOf('acl', text), ['a'], (at, message) => notes.push(`${at} ${message}`), new Set(['a']));
+  t.deepEqual(
+    rules.map(({ effect, name }) => `${effect} ${name}`),
+    ['allow open', 'deny secret', 'allow all', 'allow own'],
+  );
+  t.regex(notes.join(), /^acl:2 skipped the rights of user gone/);
+});
