@@ -82,7 +82,8 @@ function find(context: CommandContext): Command {
     ]),
   );
   return self.option('--count <n>', 'most messages to show', '100').action(async () => {
-    const found = await search(self, context, filterOf(self.opts()), parseCount(self.opts().count, 1, 'count'));
+    const count = parseCount(self.opts().count, 1, 'count');
+    const found = await search(self, context, filterOf(self.opts()), count);
     const rows = found.map(({ partition, offset, timestamp, key, value, consumedBy }) => ({
       partition,
       offset,
@@ -94,6 +95,8 @@ function find(context: CommandContext): Command {
     print(context, globalsOf(self, context).json, found, () =>
       rows.length === 0 ? 'No archived message matches.' : table(rows),
     );
+    if (found.length === count)
+      context.console.errors.write(`Stopped after ${count}, so more messages may match. Raise --count to see them.\n`);
   });
 }
 

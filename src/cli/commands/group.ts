@@ -52,7 +52,7 @@ function describeText({ group, state, epoch, assignor, members, partitions }: Gr
   const known = partitions.flatMap(({ lag }) => (lag === 'unknown' ? [] : [lag.messages]));
   const unknown = partitions.length - known.length;
   const total = known.reduce((sum, one) => sum + one, 0);
-  const lag = `lag ${total} messages${unknown === 0 ? '' : `, unknown for ${unknown} partitions`}`;
+  const lag = `lag ${total} message${total === 1 ? '' : 's'}${unknown === 0 ? '' : `, unknown for ${unknown} partitions`}`;
   const who = table(
     members.map((member) => ({
       member: member.member,
