@@ -31,6 +31,7 @@ import {
   redirection,
   refuse,
 } from './request-context.ts';
+import { addUnconsumed } from './unconsumed.ts';
 
 type Success = Exclude<PartitionResponse, Refused>;
 type Found = Extract<PartitionResponse, { readonly type: 'found' }>;
@@ -56,7 +57,7 @@ export function partitionCall(context: RequestContext, request: PartitionCall, d
       deleteRecords(context, request, done);
       break;
     case 'describeTopic':
-      describeTopic(context, request.name, done);
+      describeTopic(context, request, done);
       break;
     case 'catalogLog':
       catalogLog(context, done);
@@ -182,7 +183,9 @@ function catalogLog(context: RequestContext, done: Done): void {
   );
 }
 
-function describeTopic(context: RequestContext, name: string, done: Done): void {
+function describeTopic(context: RequestContext, { name, unconsumed }: DescribeTopicRequest, then: Done): void {
+  const done: Done = (reply, holds) =>
+    unconsumed && reply?.call === 'describeTopic' ? addUnconsumed(context, reply, then) : then(reply, holds);
   context.topics.byName(name, false, (topic: Result<Topic>) => {
     if (topic.ok) describePartitions(context, topic.value, done);
     else refuse(done, topic.fault);

@@ -257,6 +257,8 @@ export type TopicChange = 'createTopic' | 'alterTopic' | 'deleteTopic';
 export interface DescribeTopicRequest {
   readonly call: 'describeTopic';
   readonly name: string;
+  /** Asks for {@link PartitionReport.unconsumed}. */
+  readonly unconsumed?: boolean;
 }
 export interface PartitionReport {
   readonly partition: PartitionIndex;
@@ -268,6 +270,8 @@ export interface PartitionReport {
   readonly durable: Offset;
   /** Log end offset. */
   readonly appended: Offset;
+  /** On request, if the partition has records: the first offset that any group, queue or session still needs. */
+  readonly unconsumed?: Offset;
   readonly bytes: number;
   readonly segments: number;
   /** Inclusive offset ranges that are corrupt on disk. */

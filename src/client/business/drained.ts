@@ -1,7 +1,9 @@
 /** Checks that a former location of a business id owes its consumers nothing. */
+
 import { isReadOnly } from '../../model/mirror/link.ts';
 import { deadLetterTopicOf, ROCKETMQ_RETRY_PREFIX, retryTopicOf } from '../../model/named-queue.ts';
 import type { Topic } from '../../model/topic.ts';
+import type { PartitionReport } from '../../requests/request.ts';
 import type { Admin, GroupDescription } from '../admin.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
@@ -10,6 +12,8 @@ import { type BusinessLocation, keyOf } from './directory.ts';
 
 /** If a group or queue has this many dead letters, some are assumed to be the location's. */
 const DEAD_LETTERS_READ_MAX = 1_000;
+/** If this many polls find only transaction markers, messages are assumed to follow. */
+const POLLS_MAX = 100;
 
 /**
  * Reads the places in the order in which a failed message passes them: the group's offsets, the scheduler, and the end of
@@ -33,23 +37,27 @@ export async function checkDrained(client: Client, location: BusinessLocation, i
   const left = isMirrored ? [] : await scheduledFor(client, targets);
   for (const group of groups)
     for (const { name } of existing([location.topic, ...retryTopicsOf(group)]))
-      if (await hasUnconsumed(admin, name, group)) left.push(`group ${group.group} has not consumed all of ${name}`);
+      if (await hasUnconsumed(client, name, group)) left.push(`group ${group.group} has not consumed all of ${name}`);
   const queues = isMirrored ? [] : (await admin.queues.list()).filter((queue) => queue.topics.includes(location.topic));
   for (const queue of queues)
     if (await hasUnfinished(client, queue, existing([location.topic, retryTopicOf(queue.name)])))
       left.push(`queue ${queue.name} has unfinished messages`);
   const readers = new Set([...groups.map(({ group }) => group), ...queues.map(({ name }) => name)]);
-  if (readers.size === 0 && (await hasUnconsumed(admin, location.topic)))
+  if (readers.size === 0 && (await hasUnconsumed(client, location.topic)))
     left.push(`no group has consumed all of ${location.topic}`);
   for (const name of losesRetries ? readers : []) {
     const topic = queues.find((queue) => queue.name === name)?.settings.deadLetterTopic ?? deadLetterTopicOf(name);
     if (existing([topic]).length > 0 && (await hasDeadLetters(admin, name, location.topic)))
       left.push(`${name} has dead letters to redrive or delete`);
   }
+  if (left.length === 0 && !isMirrored && (await hasOtherConsumer(client, location.topic)))
+    left.push(
+      `an MQTT session, an AMQP queue, or a group or queue that this user cannot see has not consumed all of ${location.topic}`,
+    );
 
   if (left.length > 0)
     throw new CallboardError('INVALID_REQUEST', `${keyOf(location)} is not drained: ${left.join('; ')}`, {
-      hint: 'Try again once these messages are done, or use force to give them up.',
+      hint: 'Try again once these messages are done, or give them up with --force, or with { force: true } in a program.',
     });
 }
 
@@ -72,12 +80,43 @@ async function scheduledFor(client: Client, topics: readonly Pick<Topic, 'id' | 
 }
 
 /** Includes the records of open transactions. */
-async function hasUnconsumed(admin: Admin, topic: string, group?: GroupDescription): Promise<boolean> {
+async function hasUnconsumed(client: Client, topic: string, group?: GroupDescription): Promise<boolean> {
   const read = group?.partitions.filter((part) => part.topic === topic);
   const committed = new Map(read?.map((part) => [part.partition, part.committed]));
-  return (await partitionsOf(admin, topic)).some(
-    ({ partition, begin, appended }) => appended > Math.max(begin, committed.get(partition) ?? -1),
-  );
+  for (const part of await partitionsOf(client.admin(), topic))
+    if (await hasMessages(client, topic, part, committed.get(part.partition) ?? -1)) return true;
+  return false;
+}
+
+async function hasOtherConsumer(client: Client, name: string): Promise<boolean> {
+  const described = await client.call({ call: 'describeTopic', name, unconsumed: true }).catch((error) => {
+    // An earlier release does not know the field.
+    if (error instanceof CallboardError && error.code === 'INVALID_REQUEST') return null;
+    throw error;
+  });
+  for (const part of described?.partitions ?? []) {
+    if ('fault' in part) throw CallboardError.from(part.fault);
+    if (await hasMessages(client, name, part, part.unconsumed ?? part.appended)) return true;
+  }
+  return false;
+}
+
+/** Some Kafka clients never commit the offsets of the transaction markers and aborted records at the end of a partition. */
+async function hasMessages(client: Client, topic: string, part: PartitionReport, offset: number): Promise<boolean> {
+  const { partition, begin, end, appended } = part;
+  const from = Math.max(begin, offset);
+  if (from >= appended || end < appended) return from < appended;
+  const reader = client.reader({ topic, partitions: [partition], from: { offset: from } });
+  try {
+    for (let polls = 0; polls < POLLS_MAX && (await reader.poll({ max: 1, waitMs: 50 })).length === 0; polls++)
+      if ((reader.positions().get(partition) ?? from) >= end) return false;
+    return true;
+  } catch (error) {
+    if (error instanceof CallboardError && error.code === 'TOPIC_DENIED') return true;
+    throw error;
+  } finally {
+    await reader.close();
+  }
 }
 
 async function hasUnfinished(

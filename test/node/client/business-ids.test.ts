@@ -1,6 +1,7 @@
 /** Moves a business id between two standalone nodes. */
 import test, { type ExecutionContext } from 'ava';
-import { BusinessId, CallboardError } from '../../../src/client/index.ts';
+import mqtt from 'mqtt';
+import { BusinessId, CallboardError, type Client, connect } from '../../../src/client/index.ts';
 import { moveUnderLoad } from '../../support/client/business-ids.ts';
 import { embedded, valuesIn } from '../../support/client/embedded.ts';
 import { until } from '../../support/until.ts';
@@ -143,3 +144,63 @@ for (const [topic, settings] of [
     await leased?.ack();
     await retires();
   });
+
+/** Creates a group without members, by consuming a message of the topic. */
+async function createGroup(client: Client, group: string, topics: string): Promise<void> {
+  await using consumer = client.consumer({ group, topics, from: 'begin' });
+  await new Promise((resolve, reject) => consumer.run(resolve).catch(reject));
+}
+
+test('retire passes the markers and aborted records that a group has not committed', async (t) => {
+  const message = { topic: 'marked', partition: 0, value: 'x' };
+  const { owes, retires } = await moved(t, 'marked');
+  const producer = west.client.transactionalProducer({ transactionalId: 'marked' });
+  await producer.transaction((transaction) => transaction.send(message));
+  await t.throwsAsync(
+    producer.transaction((transaction) => transaction.send(message).then(() => Promise.reject(new Error('no')))),
+  );
+  await createGroup(west.client, 'marked', 'marked');
+  await admin.resetGroup('marked', 'marked', 'begin');
+  await owes('group marked has not consumed all of marked');
+  await admin.resetGroup('marked', 'marked', { offset: 1 }, { partitions: [0] });
+  await retires();
+});
+
+test('retire waits for an MQTT session, and for the queues and groups that its user cannot see', async (t) => {
+  const password = 'a-long-enough-password';
+  const site = await embedded(
+    { 'auth.enabled': true, 'admin.password': password, 'mqtt.port': 0 },
+    { user: 'admin', password },
+  );
+  t.teardown(site.stop);
+  const [root, access, login] = [site.client.admin(), site.client.access(), { user: 'op', password }];
+  await root.createTopic('before', { partitions: 2, settings: { mqttPrefix: 'before' } });
+  await access.addUser('op', { password });
+  await access.addRules([
+    { user: 'op', effect: 'allow', action: 'all', type: 'topic', name: 'b', prefix: true, address: '*' },
+    { user: 'op', effect: 'allow', action: 'describe', type: 'group', name: 'seen', prefix: false, address: '*' },
+  ]);
+  await using operator = await connect({ server: site.server, ...login });
+  await using id = new BusinessId(operator, 'hidden', { connectOptions: () => login });
+  for (const topic of ['before', 'behind']) await id.move({ server: site.server, topic });
+  const port = site.node.listeners?.find(({ name }) => name === 'mqtt')?.port;
+  const session = (clean: boolean) =>
+    mqtt.connectAsync(`mqtt://127.0.0.1:${port}`, { clientId: 'device', clean, username: 'admin', password });
+  const device = await session(false);
+  await device.subscribeAsync('before/#', { qos: 1 });
+  await device.endAsync();
+  await site.client.producer().send({ topic: 'before', key: 'k', value: 'x' });
+  await createGroup(site.client, 'seen', 'before');
+  await root.resetGroup('seen', 'before', 'end');
+  const refused = () => t.throwsAsync(id.retire(), { message: /an MQTT session, .* has not consumed all of before$/ });
+  await refused();
+  await (await session(true)).endAsync();
+  await root.queues.declare('unseen-queue', { topics: 'before', from: 'begin' });
+  await refused();
+  await root.queues.delete('unseen-queue');
+  await createGroup(site.client, 'unseen', 'before');
+  await root.resetGroup('unseen', 'before', 'begin');
+  await refused();
+  await root.deleteGroup('unseen');
+  await until(() => id.retire().then(() => true), { retryErrors: true });
+});

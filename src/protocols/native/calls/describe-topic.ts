@@ -6,7 +6,7 @@ import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import type { DescribeTopicReply, DescribeTopicRequest, PartitionReport } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { topic, topicName } from '../common-shapes.ts';
-import { byField, faultShape, list, natural, optional, type Shape, struct } from '../shape.ts';
+import { byField, faultShape, flag, list, natural, optional, type Shape, struct } from '../shape.ts';
 import { replicaReport } from './cluster.ts';
 
 const offsetPair = list(natural<Offset>(), 2);
@@ -25,6 +25,7 @@ const report = struct<PartitionReport>({
   end: natural(),
   durable: natural(),
   appended: natural(),
+  unconsumed: optional(natural()),
   bytes: natural(),
   segments: natural(),
   damaged: list(range, Number.MAX_SAFE_INTEGER),
@@ -36,7 +37,10 @@ const missing = struct<{ readonly partition: PartitionIndex; readonly fault: Fau
 
 export const describeTopic: Call<'describeTopic'> = {
   kind: 9,
-  request: plain<'describeTopic', DescribeTopicRequest>('describeTopic', struct({ name: topicName })),
+  request: plain<'describeTopic', DescribeTopicRequest>(
+    'describeTopic',
+    struct<Omit<DescribeTopicRequest, 'call'>>({ name: topicName, unconsumed: optional(flag) }),
+  ),
   reply: plain<'describeTopic', DescribeTopicReply>(
     'describeTopic',
     struct<Omit<DescribeTopicReply, 'call'>>({
