@@ -136,7 +136,7 @@ inBrowser('an operator publishes to an AMQP exchange, then peeks at, purges and 
 inBrowser('an operator finds a message by its key', async (t) => {
   const { page, visit } = portal;
   await api('POST /topics/keyed/messages', {
-    messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}`, headers: { 'message-id': `id-${key}` } })),
+    messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}` })),
   });
   await visit('topics/keyed/find');
   await page.getByLabel('Key', { exact: true }).fill('A-17');
@@ -192,7 +192,11 @@ inBrowser('an operator finds an archived message and restores it', async (t) => 
   const { page, visit, problems } = portal;
   await api('POST /topics', { name: 'kept', partitions: 1, settings: { engine: 'local', archive: true } });
   await api('POST /topics/kept/messages', {
-    messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}` })),
+    messages: ['A-1', 'A-17'].map((key) => ({
+      key,
+      value: `order ${key}`,
+      headers: [{ key: 'message-id', value: `id-${key}` }],
+    })),
   });
   await until('the upload', async () => (await api('GET /archives/kept/messages')).items.length === 2, {
     retryErrors: true,
