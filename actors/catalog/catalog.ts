@@ -13,6 +13,7 @@ import { type CatalogRecord, decodeCatalogRecord, erasesHistory } from '../../sr
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { HeapAccount } from '../../src/model/heap-account.ts';
 import { CATALOG_PARTITION, type PartitionId } from '../../src/model/ids.ts';
+import type { NodeSettings } from '../../src/model/live-settings.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { StateLog, type StateLogMessage, type StateMachine } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
@@ -41,6 +42,7 @@ type Inbox =
 export interface CatalogInit {
   readonly codec: StateCodec;
   readonly defaults: TopicDefaults;
+  readonly settings?: NodeSettings;
   readonly heap: HeapAccount;
   /** The live setting `cluster.autoRebalance`. */
   readonly autoRebalance?: boolean;
@@ -57,6 +59,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   readonly owner = 'catalog';
   readonly #context: Context<Inbox>;
   readonly #defaults: TopicDefaults;
+  readonly #settings: NodeSettings | undefined;
   readonly #heap: HeapAccount;
   readonly #log: StateLog<CatalogRecord>;
   readonly #publisher: Publisher;
@@ -70,6 +73,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   constructor(context: Context<Inbox>, init: CatalogInit) {
     this.#context = context;
     this.#defaults = init.defaults;
+    this.#settings = init.settings;
     this.#heap = init.heap;
     this.#publisher = new Publisher(context, (shard) => ({ type: 'push', shard }));
     this.#log = new StateLog(context, CATALOG_PARTITION, this, init.codec, () => ++this.#requests);
@@ -115,8 +119,12 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
 
   #open(): void {
     this.#catalog.skipOrphans(this.#orphans ?? []);
-    if (this.#log.loaded)
+    if (this.#log.loaded) {
+      // The waiting requests are decided before the metadata cache has applied the stored settings.
+      for (const problem of this.#settings?.follow(this.#catalog.shared.documents) ?? [])
+        this.#context.log.warn({ problem }, 'a cluster setting cannot apply on this node');
       this.#publisher.begin(this.#catalog.topics(), this.#catalog.nextPartition, this.#catalog.shared.snapshot());
+    }
     for (const { message, from } of this.#queued.splice(0)) this.#decide(message, from);
   }
 
