@@ -6,7 +6,7 @@
  */
 import type { Actor, Address, Context, PeersChanged } from '../runtime/actor.ts';
 import { onNode } from '../runtime/address.ts';
-import { EARLIEST_TIME, type ForwardStep, SKEW_MS_MIN, TICK_MS } from '../runtime/broker-time.ts';
+import { EARLIEST_TIME, type ForwardStep, SKEW_MS_MIN, STEP_WAIT_MS, TICK_MS } from '../runtime/broker-time.ts';
 import { supports } from '../src/model/features.ts';
 import type { NodeId } from '../src/model/ids.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
@@ -30,8 +30,6 @@ interface AskTime {
 
 type Inbox = { readonly type: 'tick' } | AskTime | Reading | PeersChanged;
 
-/** How long a step must last before the broker's time follows it. */
-const STEP_WAIT_MS = 120_000;
 /** A node uses its own clock while that is this close to the agreed time. */
 const AGREEING_MS = 100;
 const READING_AGE_MS_MAX = 5_000;

@@ -29,6 +29,8 @@ export const SKEW_MS_MIN = 1_000;
 /** 2025-01-01. An earlier date comes from a machine that has lost its clock. */
 export const EARLIEST_TIME = 1_735_689_600_000;
 export const TICK_MS = 1_000;
+/** How long a step must last before the broker's time follows it. */
+export const STEP_WAIT_MS = 120_000;
 
 /** A machine's clock that is this close is used as it is, so that the broker agrees with local clients to the millisecond. */
 const SAME_MS = 20;
@@ -109,9 +111,9 @@ export class BrokerTime {
   }
 
   /** For a deadline whose start is unknown. Moves it behind the forward steps that have passed over it. */
-  restated(deadline: number): number {
+  restated(deadline: number, firstStep = 0): number {
     let moved = deadline;
-    for (let step = 0; step < this.#get(STEP_COUNT); step++) {
+    for (let step = firstStep; step < this.#get(STEP_COUNT); step++) {
       const by = this.#get(STEPS + 2 * step + 1);
       if (moved < this.#get(STEPS + 2 * step) - Math.max(0, by - LIFETIME_MS_MAX)) moved += by;
     }
@@ -120,7 +122,23 @@ export class BrokerTime {
 
   /** Like {@link restated}, and also moves a deadline that lies beyond a step if its message is older than that step. */
   restatedSince(deadline: number, timestamp: number): number {
-    return Math.max(this.restated(deadline), timestamp < 0 ? 0 : deadline + this.restated(timestamp) - timestamp);
+    if (timestamp < 0) return this.restated(deadline);
+    // A deadline before the timestamp may come from another clock than the timestamp does.
+    const first = timestamp <= deadline ? this.#stepsTakenBy(timestamp) : 0;
+    return Math.max(this.restated(deadline, first), deadline + this.restated(timestamp, first) - timestamp);
+  }
+
+  /**
+   * How many of the steps a producer's clock had taken when it gave this timestamp. A clock that stepped with the machine's
+   * gives timestamps from shortly before the step's end, which are nearer to the new time than to the old one.
+   */
+  #stepsTakenBy(timestamp: number): number {
+    for (let step = this.#get(STEP_COUNT) - 1; step >= 0; step--) {
+      const to = this.#get(STEPS + 2 * step);
+      const by = this.#get(STEPS + 2 * step + 1);
+      if (timestamp > to - 2 * STEP_WAIT_MS && timestamp > this.now() - by / 2) return step + 1;
+    }
+    return 0;
   }
 
   /**

@@ -520,8 +520,9 @@ export class Engine implements QueueEnvironment, DispatchSource {
     }
   }
 
-  recordForExpiry(queue: Queue, { log, logOffset }: IndexEntry): StoredMessage | null | undefined {
-    const needsTimestamp = queue.settings.messageTtlMs < 0 && this.client.context.time.doubtMs > 0;
+  recordForExpiry(queue: Queue, { log, logOffset, expiresAt }: IndexEntry): StoredMessage | null | undefined {
+    const { time } = this.client.context;
+    const needsTimestamp = (queue.settings.messageTtlMs < 0 && time.doubtMs > 0) || time.restated(expiresAt) > this.now;
     if (!needsTimestamp && this.dateLagMs === 0) return undefined;
     const message = this.reader.lookup(log, logOffset, queue);
     if (typeof message === 'string') return null;
@@ -534,7 +535,10 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   restated(expiresAt: number, lifetimeMs: number, timestamp: number): number {
     const { time } = this.client.context;
-    return lifetimeMs < 0 ? time.restatedSince(expiresAt, timestamp) : expiresAt + time.stepsWithin(lifetimeMs);
+    const byTimestamp = time.restatedSince(expiresAt, timestamp);
+    if (lifetimeMs < 0) return byTimestamp;
+    // After a false step, producers with a correct clock go on sending expiries that the step has passed.
+    return Math.max(expiresAt + time.stepsWithin(lifetimeMs), Math.min(byTimestamp, time.restated(expiresAt)));
   }
 
   beginTurn(): void {

@@ -66,9 +66,20 @@ export function headerNumber(headers: readonly RecordHeader[], name: string): nu
 /** With one of these, `expires-at` was computed from a duration: MQTT's interval, AMQP's expiration or a request's timeout. */
 const LIFETIME_MARKS: ReadonlySet<string> = new Set(['mqtt.qos', 'amqp.expiration', PROPERTY.replyTo]);
 
-/** The `expires-at` header if its producer has set it as a date, which a step of the clock does not move. */
+/** The `expires-at` header if its producer has set it as a date, by the producer's own clock. */
 export const expiryDateOf = (headers: readonly RecordHeader[]): number | undefined =>
   headers.some(({ key }) => LIFETIME_MARKS.has(key)) ? undefined : headerNumber(headers, PROPERTY.expiresAt);
+
+/** How long a message outlives its `expires-at` header because of steps of the clock, any of which may be false. */
+export function expiryGraceMs(
+  { headers, timestamp }: { readonly headers: readonly RecordHeader[]; readonly timestamp: number },
+  time: { readonly dateLagMs: number; restatedSince(deadline: number, timestamp: number): number },
+): number {
+  const expiresAt = headerNumber(headers, PROPERTY.expiresAt);
+  if (expiresAt === undefined) return 0;
+  const lagMs = expiryDateOf(headers) === undefined ? 0 : time.dateLagMs;
+  return Math.max(lagMs, time.restatedSince(expiresAt, timestamp) - expiresAt);
+}
 
 /**
  * The header name for a user property, escaped if it would be mistaken for something else.

@@ -1,13 +1,13 @@
 /** Where a message would go, and the times and priority with which it enters a queue. */
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import type { NewMessage, PublishedMessage } from '../../../src/model/message.ts';
-import { expiryDateOf, headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
+import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { DELAY_MS_MAX, delayOf, withDelayServed } from '../../../src/protocols/amqp/delays.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import type { AmqpQueue, VirtualHost } from './virtual-host.ts';
 
-type Clock = { now(): number; readonly time: { restated(deadline: number): number } };
+type Clock = { now(): number };
 
 /** Quorum queues tell two priorities apart: up to this one, and above. */
 const ORDINARY_PRIORITY_MAX = 4;
@@ -49,7 +49,8 @@ function ttlOf({ headers, timestamp }: PublishedMessage, clock: Clock): number {
   const expiresAt = headerNumber(headers, PROPERTY.expiresAt) ?? FOREVER;
   if (expiresAt === FOREVER) return FOREVER;
   if (expiresAt === timestamp) return 0;
-  return (expiryDateOf(headers) ?? clock.time.restated(expiresAt)) - Math.floor(clock.now());
+  // This is negative after a step over the expiry. The queue allows for that step as long as it is not undone.
+  return expiresAt - Math.floor(clock.now());
 }
 
 export function enqueueOptionsOf(

@@ -9,7 +9,7 @@ import type { Principal } from '../../../src/model/access.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { DropReason } from '../../../src/model/mqtt/events.ts';
 import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
-import { expiryDateOf } from '../../../src/model/properties.ts';
+import { expiryGraceMs } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { Encoder } from '../../../src/protocols/mqtt/encoder.ts';
 import { NO_PROPERTIES, PACKET_ID_MAX, type Properties, type Qos } from '../../../src/protocols/mqtt/packets.ts';
@@ -392,20 +392,16 @@ export class Outbox {
     return isSent;
   }
 
-  /** A forward step of the clock does not count towards a message's lifetime, and does not move a date. */
-  #expiryOf({ headers, timestamp }: Outgoing): number {
-    const { time } = this.#environment.host.context;
-    const date = expiryDateOf(headers);
-    return date === undefined ? time.restatedSince(expiryOf(headers), timestamp) : date + time.dateLagMs;
+  #expiryOf(message: Outgoing): number {
+    return expiryOf(message.headers) + expiryGraceMs(message, this.#environment.host.context.time);
   }
 
   #propertiesOf(message: Outgoing, now: number): Properties {
     const { headers, ids } = message;
     const { context } = this.#environment.host;
-    const expiresAt = expiryOf(headers);
-    const steppedMs = Number.isFinite(expiresAt) ? this.#expiryOf(message) - expiresAt : 0;
+    const graceMs = expiryGraceMs(message, context.time);
     return {
-      ...propertiesOf(headers, now - steppedMs, () => context.count('mqtt_properties_omitted', 1)),
+      ...propertiesOf(headers, now - graceMs, () => context.count('mqtt_properties_omitted', 1)),
       subscriptionIds: ids,
     };
   }

@@ -450,7 +450,9 @@ export class Queue {
     if (expiresAt === 0) return NEVER;
     const date = expiryDateOf(headers);
     if (date === undefined) return this.#restated(expiresAt, timestamp);
-    const byDate = Math.max(date, expiresAt) + this.#environment.dateLagMs;
+    const own = Math.max(date, expiresAt);
+    // A step may be false, so the date must have passed both with and without it.
+    const byDate = Math.max(own + this.#environment.dateLagMs, this.#environment.restated(own, -1, timestamp));
     const isTtlShorter = this.settings.messageTtlMs >= 0 && expiresAt < date;
     return isTtlShorter ? Math.min(byDate, this.#restated(expiresAt, timestamp)) : byDate;
   }
@@ -934,17 +936,12 @@ export class Queue {
       const entry = lane === null ? this.window.firstReady()?.entry : lane.peek();
       if (entry === undefined || entry.expiresAt === 0 || !this.mayExpire(entry)) break;
       // A message whose last moment is now has had its chance in the dispatch before this call.
-      // A date that a forward step has passed is restated too, so that its message is still there if the step was false.
-      const deadline = this.#restated(entry.expiresAt);
-      if (deadline > now) return deadline;
+      if (entry.expiresAt > now) return entry.expiresAt;
       const isReadable = !(entry instanceof Page) && this.remains === undefined;
       const record = isReadable ? this.#environment.recordForExpiry(this, entry) : undefined;
       if (record === null) break;
-      if (record !== undefined) {
-        const restated = this.#restated(entry.expiresAt, record.timestamp);
-        if (restated > now) return restated;
-        if (this.deadlineOf(entry.expiresAt, record) > now) return now + PENDING_STEP_POLL_MS;
-      }
+      const deadline = record ? this.deadlineOf(entry.expiresAt, record) : this.#restated(entry.expiresAt);
+      if (deadline > now) return this.#environment.dateLagMs > 0 ? now + PENDING_STEP_POLL_MS : deadline;
       if (!this.#discardHead(entry, 'expired')) break;
     }
     return NEVER;

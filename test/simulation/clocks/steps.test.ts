@@ -10,6 +10,8 @@ import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
+import { Channel } from '../amqp/client.ts';
+import { amqp } from '../amqp/workload.ts';
 import { Run } from '../cluster/run.ts';
 import { Link, persistent } from '../mqtt/client.ts';
 import { mqtt } from '../mqtt/workload.ts';
@@ -483,17 +485,19 @@ for (const stepMs of [8 * HOUR, -8 * HOUR])
     t.deepEqual([cluster.violations, arrived], [[], [[], ['date'], ['date', 'delay']]]);
   });
 
-function expiringQueue(scene: Scene) {
+function expiringQueue(scene: Scene, messageTtlMs = -1) {
   const { broker } = scene;
   const topic = scene.do(broker.createTopic('expiring'));
   const queue = { name: 'expiring' };
-  scene.do(broker.call({ call: 'declareQueue', queue }));
+  scene.do(broker.call({ call: 'declareQueue', queue, settings: { messageTtlMs, leaseMs: HOUR } }));
   scene.do(broker.call({ call: 'bind', queue, topic: topic.id }));
   return {
-    publish(value: string, inMs: number, ...others: string[]): void {
-      const headers = [textHeader(PROPERTY.expiresAt, scene.wall + inMs), ...others.map((name) => textHeader(name, 1))];
-      scene.do(broker.send([{ topic: topic.id, key: null, value: Buffer.from(value), headers }]));
+    /** @param timestamp what the producer's clock shows. */
+    publish(value: string, inMs: number | null, timestamp = scene.wall): void {
+      const headers = inMs === null ? [] : [textHeader(PROPERTY.expiresAt, timestamp + inMs)];
+      scene.do(broker.send([{ topic: topic.id, key: null, value: Buffer.from(value), headers, timestamp }]));
     },
+    ready: (): number => scene.do(broker.call({ call: 'describeQueue', queue })).report.ready,
     receive: (): string[] =>
       scene
         .do(broker.call({ call: 'acquire', queue, messagesMax: 9, bytesMax: MIB, waitMs: 500 }))
@@ -501,18 +505,100 @@ function expiringQueue(scene: Scene) {
   };
 }
 
-test('a forward step moves the end of a lifetime, and no expiry date', (t) => {
+for (const ttlMs of [-1, DAY]) {
+  test(`expiry dates by a clock that has stepped stay in a queue with messageTtlMs ${ttlMs}`, (t) => {
+    const scene = new Scene(t, 0);
+    const { publish, ready, receive } = expiringQueue(scene, ttlMs);
+    scene.step(8 * HOUR);
+    publish('during', 15_000);
+    scene.wait(FOLLOWED_MS);
+    t.is(ready(), 0);
+    publish('after', 2_000);
+    publish('valid', MINUTE);
+    scene.wait(5_000);
+    t.deepEqual(receive(), ['valid']);
+  });
+
+  test(`a lasting false step expires nothing early in a queue with messageTtlMs ${ttlMs}`, (t) => {
+    const scene = new Scene(t, 0);
+    const { publish, receive } = expiringQueue(scene, ttlMs);
+    publish('passed', 10 * MINUTE);
+    publish('expired', MINUTE);
+    publish('nearly passed', 61 * MINUTE);
+    scene.step(HOUR);
+    scene.wait(FOLLOWED_MS);
+    publish('correct clock', MINUTE, scene.wall - HOUR);
+    t.deepEqual(receive(), ['passed', 'nearly passed', 'correct clock']);
+    publish('expired after the correction', MINUTE, scene.wall - HOUR);
+    scene.step(-HOUR);
+    scene.wait(FOLLOWED_MS);
+    t.deepEqual(receive(), []);
+  });
+}
+
+test("a false step that outlasts a queue's time to live does not shorten it for a producer with a correct clock", (t) => {
   const scene = new Scene(t, 0);
-  const { publish, receive } = expiringQueue(scene);
-  const marks = ['mqtt.qos', 'amqp.expiration', PROPERTY.replyTo];
-  publish('before', HOUR);
-  publish('valid', 9 * HOUR);
-  for (const mark of marks) publish(mark, HOUR, mark);
-  scene.step(8 * HOUR);
-  publish('during', 15_000);
-  scene.wait(FOLLOWED_MS);
-  publish('after', -MINUTE);
-  t.deepEqual(receive(), ['valid', ...marks]);
+  const { publish, ready } = expiringQueue(scene, 10_000);
+  scene.step(DAY);
+  scene.wait(FOLLOWED_MS + 20_000);
+  publish('x', null, scene.wall - DAY);
+  scene.wait(5_000);
+  t.is(ready(), 1);
+  scene.wait(10_000);
+  t.is(ready(), 0);
+});
+
+test('MQTT and AMQP consumers get the messages whose expiry dates only a false step has passed', (t) => {
+  const settings = { ...mqtt.settings, ...amqp.settings };
+  const listeners = [mqtt, amqp].flatMap((workload) => workload.listeners ?? []);
+  const cluster = new SimulatedCluster({ seed: 1, standalone: true, shards: () => 1, settings, listeners });
+  const run = new Run(cluster);
+  const broker = new Broker(run);
+  const byMqtt: string[] = [];
+  const byAmqp: string[] = [];
+  function* script(): Task {
+    const topic = yield* broker.createTopic('dated', { mqttPrefix: 'dated', amqpExchange: 'amq.topic' });
+    const publish = (value: string, inMs: number) => {
+      const headers = [textHeader(PROPERTY.expiresAt, Math.floor(run.now) + inMs)];
+      return broker.send([{ topic: topic.id, key: Buffer.from('a'), value: Buffer.from(value), headers }]);
+    };
+    const channel = yield* Channel.open(run, 'reader');
+    yield* channel.call('queue.declare', { queue: 'dated', durable: true });
+    yield* channel.call('queue.bind', { queue: 'dated', exchange: 'amq.topic', routingKey: '#' });
+    const away = new Link(run, persistent('reader'));
+    yield* away.accepted();
+    yield* away.subscribe('dated/a', 1);
+    away.send({ cmd: 'disconnect' });
+    yield* cluster.sleep(1_000);
+    yield* publish('before', HOUR);
+    yield* publish('expired', MINUTE);
+    for (const node of cluster.nodes) node.clockErrorMs = DAY;
+    yield* cluster.sleep(FOLLOWED_MS);
+    yield* publish('after', HOUR);
+    yield* channel.call('basic.consume', { queue: 'dated' });
+    yield* new Link(run, persistent('reader'), (packet) => {
+      if (packet.cmd === 'publish')
+        byMqtt.push(`${packet.payload} ${Math.round((packet.properties?.messageExpiryInterval ?? 0) / 60)}`);
+    }).accepted();
+    yield* cluster.sleep(1_000);
+    byAmqp.push(...channel.deliveries.map(({ body }) => body));
+  }
+  cluster.runUntil(cluster.spawn(script()), HOUR, 'the script');
+  t.deepEqual([cluster.violations, byMqtt, byAmqp], [[], ['before 58', 'after 60'], ['before', 'after']]);
+});
+
+test('a false step and its correction send each passed date once, no delay, and one extra cron tick', (t) => {
+  const scene = new Scene(t, 0);
+  const [dated, ticks] = [scene.do(scene.broker.createTopic('dated')), scene.do(scene.broker.createTopic('ticks'))];
+  const repeat = { call: 'repeat', topic: ticks.id, name: 'tick', cron: '* * * * *', catchUpMs: DAY } as const;
+  scene.do(scene.cluster.call(scene.cluster.client('test'), { ...repeat, batch: batchOf() }));
+  for (const ms of [5 * MINUTE, HOUR, 2 * DAY]) scene.schedule(dated, scene.wall + ms, false);
+  scene.schedule(dated, HOUR);
+  for (const stepMs of [DAY, -DAY]) {
+    scene.step(stepMs);
+    scene.wait(190_000);
+  }
+  t.deepEqual([scene.count(dated), scene.count(ticks)], [2, 6 + 1]);
 });
 
 test('a waiting message outlasts a false step over its expiry date, as does one that is sent during the correction', (t) => {

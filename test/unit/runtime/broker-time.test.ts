@@ -119,3 +119,17 @@ test('only the latest steps are kept', (t) => {
     [13, 14, 15, 16, 17, 18, 19, 20],
   );
 });
+
+test("a deadline moves only by the steps that its producer's clock had not taken", (t) => {
+  const { time, machine } = start(TODAY);
+  const step = (ms: number): void => {
+    machine.wall += ms;
+    time.step(ms);
+  };
+  const graceAt = (timestamp: number): number => time.restatedSince(timestamp + 15_000, timestamp) - timestamp - 15_000;
+  const [before, fastClock, whilePending] = [TODAY, TODAY + HOUR, TODAY + DAY - 60_000];
+  step(DAY);
+  t.deepEqual([before, fastClock, whilePending].map(graceAt), [DAY, DAY, 0]);
+  step(2 * HOUR);
+  t.deepEqual([before, whilePending].map(graceAt), [DAY + 2 * HOUR, 2 * HOUR]);
+});
