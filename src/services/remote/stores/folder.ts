@@ -1,17 +1,21 @@
 /** An object store in a local or mounted folder. */
-import { type FileHandle, link, mkdir, open, readdir, rename, rmdir, stat, unlink } from 'node:fs/promises';
+import { type FileHandle, link, mkdir, open, readdir, readFile, rename, rmdir, stat, unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { syncFile } from '../../../client/sync-file.ts';
 import { realCause } from './folder-error.ts';
+import { isPartial, markedBy, markerOf, nullIfAbsent } from './in-place.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, type StoreEntry, StoreError } from './store.ts';
 import { type FileSystem, storeOn } from './temporaries.ts';
 
-/** Who may read the objects. `group` is as in the data folder. */
-export type Readers = 'group' | 'owner';
-const MODES = { group: { folder: 0o750, file: 0o640 }, owner: { folder: 0o700, file: 0o600 } } as const;
+/** Who may read the objects. `group` is as in the data folder. `programs` is the same for files that other programs read. */
+export type Readers = 'group' | 'owner' | 'programs';
+const SHARED = { folder: 0o750, file: 0o640 } as const;
+const MODES = { group: SHARED, programs: SHARED, owner: { folder: 0o700, file: 0o600 } } as const;
+const CANNOT_RENAME = ['ENOSYS', 'ENOTSUP', 'EOPNOTSUPP', 'EPERM', 'EACCES', 'EXDEV', 'EINVAL'];
 
 async function translate(error: NodeJS.ErrnoException): Promise<never> {
+  if (error instanceof StoreError) throw error;
   const { code = '', message } = await realCause(error);
   if (code === 'EROFS')
     throw new StoreError('rejected', `${message}; under systemd, allow the folder with ReadWritePaths= in the unit`);
@@ -40,42 +44,91 @@ async function readFully(file: FileHandle, position: number, into: Buffer): Prom
   return into.subarray(0, filled);
 }
 
-async function publish(temporary: string, path: string): Promise<void> {
-  await rename(temporary, path).catch((error: NodeJS.ErrnoException) => {
+/** A folder may forbid deletion, as a backup's target may. */
+const tryUnlink = (path: string): Promise<unknown> => Promise.allSettled([unlink(path)]);
+
+class FolderWriter {
+  readonly #readers: Readers;
+  #writesInPlace = false;
+
+  constructor(readers: Readers) {
+    this.#readers = readers;
+  }
+
+  async write(temporary: string, path: string, bytes: Uint8Array): Promise<void> {
+    const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: MODES[this.#readers].folder })) ?? path;
+    if (this.#writesInPlace || !(await this.#writeAndRename(temporary, path, bytes)))
+      await this.#writeInPlace(path, bytes);
+    for (let entry = path; entry.length >= firstCreated.length; entry = dirname(entry)) await syncFolderOf(entry);
+  }
+
+  #writeFile(path: string, bytes: Uint8Array): Promise<void> {
+    const write = (file: FileHandle) => file.writeFile(bytes).then(() => syncFile(file));
+    return withFile(path, 'w', write, MODES[this.#readers].file);
+  }
+
+  /** Returns false if the object must be written in place. */
+  async #writeAndRename(temporary: string, path: string, bytes: Uint8Array): Promise<boolean> {
+    await this.#writeFile(temporary, bytes);
+    const failure = await rename(temporary, path).catch((error: NodeJS.ErrnoException) => error);
+    if (!failure) return true;
     // Without its code, the error counts as temporary.
-    if (error.code === 'ENOENT') throw new Error(`${temporary} was deleted during the upload`);
-    // A folder that forbids deletion, as a backup's target may, also forbids renaming.
-    return link(temporary, path).catch(() => Promise.reject(error));
-  });
+    if (failure.code === 'ENOENT') throw new Error(`${temporary} was deleted during the upload`);
+    const linkFailure = await link(temporary, path).catch((error: NodeJS.ErrnoException) => error);
+    await tryUnlink(temporary);
+    if (!linkFailure) return true;
+    // Other programs know nothing of markers.
+    if (this.#readers === 'programs' || !CANNOT_RENAME.includes(failure.code ?? '')) throw failure;
+    this.#writesInPlace = linkFailure.code !== 'EEXIST';
+    return false;
+  }
+
+  /** See in-place.ts. A complete file is left alone, because rewriting it would truncate it first. */
+  async #writeInPlace(path: string, bytes: Uint8Array): Promise<void> {
+    const holds = async (file: string, content: Uint8Array) =>
+      (await readFile(file).catch(nullIfAbsent))?.equals(content);
+    const [marker, size] = [markerOf(path), Buffer.from(String(bytes.length))];
+    if (await holds(path, bytes)) await withFile(path, process.platform === 'win32' ? 'r+' : 'r', syncFile);
+    else {
+      if (!(await holds(marker, size))) await this.#writeFile(marker, size);
+      await syncFolderOf(marker);
+      await this.#writeFile(path, bytes);
+      if ((await stat(path).catch(nullIfAbsent)) === null) throw new Error(`${path} was deleted during the upload`);
+    }
+    await tryUnlink(marker);
+  }
 }
 
-async function writeDurably(temporary: string, path: string, bytes: Uint8Array, readers: Readers): Promise<void> {
-  const modes = MODES[readers];
-  const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: modes.folder })) ?? path;
-  const write = async (file: FileHandle): Promise<void> => {
-    await file.writeFile(bytes);
-    await syncFile(file);
-  };
-  await withFile(temporary, 'w', write, modes.file);
-  await publish(temporary, path);
+async function syncFolderOf(path: string): Promise<void> {
   // Windows cannot fsync a directory.
-  if (process.platform === 'win32') return;
-  for (let entry = path; entry.length >= firstCreated.length; entry = dirname(entry))
-    await withFile(dirname(entry), 'r', syncFile);
+  if (process.platform !== 'win32') await withFile(dirname(path), 'r', syncFile);
+}
+
+async function listWhole(folder: string): Promise<string[]> {
+  const names = new Set(await readdir(folder));
+  for (const name of [...names].map(markedBy))
+    if (name !== null && (await isPartial(join(folder, name)))) names.delete(name);
+  return [...names];
+}
+
+async function remove(path: string): Promise<void> {
+  const marked = markedBy(path);
+  if (marked !== null && (await isPartial(marked))) await unlink(marked).catch(nullIfAbsent);
+  await ((await stat(path)).isDirectory() ? rmdir(path) : unlink(path));
 }
 
 export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'group'): ObjectStore {
   const root = fileURLToPath(url);
+  const writer = new FolderWriter(readers);
   const at = <T>(key: string, run: (path: string) => Promise<T>): Promise<T> =>
     attempt(() => run(join(root, key)).catch(translate));
-  const list: ObjectStore['list'] = async (folder) =>
-    (await at(folder, (path) => readdir(path)).catch(nullIfMissing)) ?? [];
+  const list: ObjectStore['list'] = async (folder) => (await at(folder, listWhole).catch(nullIfMissing)) ?? [];
   const files: FileSystem = {
-    writeOnce: (temporary, key, bytes) =>
-      writeDurably(join(root, temporary), join(root, key), bytes, readers).catch(translate),
+    writeOnce: (temporary, key, bytes) => writer.write(join(root, temporary), join(root, key), bytes).catch(translate),
     get: (key, range, into) =>
       at(key, (path) =>
         withFile(path, 'r', async (file) => {
+          if (await isPartial(path)) throw new StoreError('missing', `the upload of ${path} is incomplete`);
           const [position, length] = range ?? [0, (await file.stat()).size];
           return readFully(file, position, into?.subarray(0, length) ?? Buffer.allocUnsafe(length));
         }),
@@ -90,11 +143,7 @@ export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'grou
       return entries;
     },
     async deleteOnce(key) {
-      const path = join(root, key);
-      await stat(path)
-        .then((found) => (found.isDirectory() ? rmdir(path) : unlink(path)))
-        .catch(translate)
-        .catch(nullIfMissing);
+      await remove(join(root, key)).catch(translate).catch(nullIfMissing);
     },
   };
   return storeOn(files, attempt);

@@ -77,7 +77,7 @@ export const filesSink = defineSink({
     const writers = new Set<PartitionFiles>();
     let pendingBytes = 0;
     const host: FilesHost = {
-      store: await openStore(storeSettings(options, context.settings), closed.signal),
+      store: await openStore(storeSettings(options, context.settings), closed.signal, 'programs'),
       name: context.name,
       format: options.format,
       intervalMs: options.intervalMs,
