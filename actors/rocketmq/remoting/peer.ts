@@ -1,9 +1,11 @@
 /** The state of one remoting connection, as its request handlers see it. */
+
 import { formatHostPort, parseHostPort } from '../../../src/model/host-port.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { PublishedMessage } from '../../../src/model/message.ts';
 import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
 import type { Topic } from '../../../src/model/topic.ts';
+import { spentTimerOf } from '../../../src/protocols/rocketmq/forwarding.ts';
 import { type Command, encodeFrame, FLAG, type Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
 import {
@@ -47,9 +49,6 @@ export const TO_CLIENT = {
 } as const;
 /** Other clients cause pushes, so a client that does not read them is disconnected. */
 const UNSENT_BYTES_MAX = 64 * MIB;
-
-/** Instructions that have been carried out. A consumer that forwarded the message would give them again. */
-const SPENT_PROPERTIES = ['TRAN_MSG', 'TIMER_DELAY_SEC', 'TIMER_DELAY_MS'];
 
 export const oneWayFrame = (request: Outgoing): Uint8Array =>
   encodeFrame({ opaque: 0, flag: FLAG.oneWay, binary: false }, request);
@@ -110,7 +109,6 @@ export class Peer {
     physical = physicalOffset(topic.partitions[record.partition] ?? 0, record.offset),
   ): Uint8Array {
     const origin = message.properties.has('DLQ_ORIGIN_TOPIC') ? this.#originOf(record) : undefined;
-    for (const name of SPENT_PROPERTIES) message.properties.delete(name);
     // A forwarded message may have the origin of an earlier retry.
     for (const name in origin) message.properties.delete(name);
     return encodeMessage(message, {
@@ -122,7 +120,7 @@ export class Peer {
       storeHostHex: this.storeHostHex,
       bodyCrc: this.session.tools.crc32(message.body),
       // Clients need the cluster to reply to a request, and the region to trace a delivery.
-      added: { CLUSTER: this.session.options.clusterName, ...TRACING, ...origin, ...added },
+      added: { CLUSTER: this.session.options.clusterName, ...TRACING, ...spentTimerOf(message), ...origin, ...added },
     });
   }
 

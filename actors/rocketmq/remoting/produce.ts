@@ -7,6 +7,7 @@ import type { NewMessage } from '../../../src/model/message.ts';
 import { DEAD_LETTER, textHeader } from '../../../src/model/properties.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { RocketmqError, succeeded, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
+import { dropSpentInstructions } from '../../../src/protocols/rocketmq/forwarding.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { decodeBatch, decodeProperties, encodeProperties } from '../../../src/protocols/rocketmq/messages.ts';
 import {
@@ -125,8 +126,11 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   const messages = fields.flag(names.batch)
     ? decodeBatch(bufferOf(message.body)).map((part) => ({ ...message, ...part }))
     : [message];
-  for (const part of messages)
-    if (group !== null || isOfOtherProducer(exchange, part)) part.properties.delete('TRAN_MSG');
+  for (const part of messages) {
+    dropSpentInstructions(part, fields.text(names.group, ''));
+    // A retried message keeps the properties of its first send.
+    if (group !== null) part.properties.delete('TRAN_MSG');
+  }
   const records = address(caller, topic, group === null ? fields.int32(names.queueId) : 0, messages);
   const first = records[0] as AddressedMessage;
   if (messages[0]?.properties.get('TRAN_MSG') === 'true')
@@ -150,14 +154,6 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   return {
     fields: { ...TRACING, msgId, queueId: first.partition, queueOffset, ...(recallHandle && { recallHandle }) },
   };
-}
-
-/**
- * A transactional producer puts its own group into PGROUP. The system flags cannot tell its message from a forwarded one,
- * because clients derive them from TRAN_MSG.
- */
-function isOfOtherProducer(exchange: Exchange, { properties }: RocketMessage): boolean {
-  return properties.has('PGROUP') && properties.get('PGROUP') !== exchange.fields.text(namesOf(exchange).group, '');
 }
 
 /**

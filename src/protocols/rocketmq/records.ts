@@ -54,6 +54,7 @@ const TRANSIENT = new Set([
   'CONSUME_START_TIME',
   'POP_CK',
   '1ST_POP_TIME',
+  'TIMER_SPENT',
 ]);
 
 const header = (key: string, value: string | number): RecordHeader => ({ key, value: Buffer.from(String(value)) });

@@ -212,21 +212,24 @@ test('a dead letter that another protocol forwards gets its own retries and orig
 });
 
 test('a forwarded message is neither transactional nor timed again', async (t) => {
-  await wire.send('timer', 'x', { TIMER_DELAY_MS: '1', TIMER_DELAY_SEC: '0' });
+  await wire.send('timer', 'x', { TIMER_DELAY_MS: '3600000', TIMER_DELAY_SEC: '0' });
   const timed = Object.fromEntries(messagesOf(await wire.pull('timer'))[0]?.properties ?? []);
-  t.deepEqual(
-    Object.keys(timed).filter((name) => name.startsWith('TIMER')),
-    ['TIMER_DELIVER_MS'],
-  );
-  const { fields } = await wire.send('half', 'x', { ...timed, TRAN_MSG: 'true' });
+  t.like(timed, { TIMER_DELAY_MS: '3600000', TIMER_DELAY_SEC: '0' });
+  const isDelayed = async (properties: typeof timed) =>
+    (await wire.send('timer', 'x', properties)).fields.has('recallHandle');
+  const { TIMER_DELAY_SEC: _, ...forAnHour } = timed;
+  t.deepEqual([await isDelayed(forAnHour), await isDelayed({ ...timed, TIMER_DELAY_MS: '60000' })], [false, true]);
+  const { fields } = await wire.send('half', 'x', { ...timed, TRAN_MSG: 'true', PGROUP: 'half' });
   const commitLogOffset = String(BigInt(`0x${fields.text('msgId').slice(16)}`));
   const tranStateTableOffset = fields.text('queueOffset');
   await wire.request(37, { producerGroup: 'half', commitLogOffset, tranStateTableOffset, commitOrRollback: 8 });
-  for (const response of [await wire.pull('half'), await wire.pop('half')])
-    await wire.send('onward', 'x', Object.fromEntries(messagesOf(response)[0]?.properties ?? []));
-  // Apache RocketMQ delivers both properties, and the Java client then sets the flag of a prepared message.
-  await wire.send('onward', 'x', { TRAN_MSG: 'true', PGROUP: 'elsewhere' }, { f: 4 });
-  t.is(await endOf('onward'), 3);
+  for (const response of [await wire.pull('half'), await wire.pop('half')]) {
+    const { PGROUP = '', ...others } = Object.fromEntries(messagesOf(response)[0]?.properties ?? []);
+    t.is(others.TRAN_MSG, 'true');
+    // The Java client sets the flag of a prepared message.
+    for (const properties of [others, { ...others, PGROUP }]) await wire.send('onward', 'x', properties, { f: 4 });
+  }
+  t.is(await endOf('onward'), 4);
 });
 
 test('a forwarded request is answered to its requester, and retried with its own origin', async (t) => {
