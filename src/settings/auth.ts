@@ -75,6 +75,11 @@ export const authRules = {
     oneOf('optional', 'required', 'identity'),
     'optional',
   ),
+  'mqtt.wildcardClients': setting(
+    'Which mqtt rules can allow a client with + or # in its id or user name. `own-rules` leaves out the rules for all users. `plain-ids` does too, and allows such an id nothing.',
+    oneOf('all-rules', 'own-rules', 'plain-ids'),
+    'all-rules',
+  ),
   'auth.encryptionKeys': {
     ...setting(
       'Keys for the signing keys and other secrets that the node stores. The first encrypts, and all decrypt.',
@@ -128,6 +133,7 @@ export const policyOptionsOf = (settings: AuthSettings & { readonly 'oidc.issuer
   enabled: settings['auth.enabled'],
   superusers: splitList(settings['auth.superusers']),
   userShare: settings['auth.userShare'],
+  wildcardClients: settings['mqtt.wildcardClients'],
   singleSignOn: settings['oidc.issuer'] !== '',
   now: brokerDateNow,
 });

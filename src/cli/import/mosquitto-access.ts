@@ -1,4 +1,5 @@
 /** Turns Mosquitto's password and ACL files into accounts and rules. Where the two brokers differ, it grants less. */
+import type { WildcardClients } from '../../core/access/rules.ts';
 import { type AclRule, ANONYMOUS } from '../../model/access.ts';
 import { includes, intersection } from '../../model/mqtt/overlap.ts';
 import { isFilter } from '../../model/mqtt/topics.ts';
@@ -98,7 +99,7 @@ export function rulesOf(
   users: readonly string[] | null,
   report: Report,
   known?: ReadonlySet<string>,
-): AclRule[] {
+): { rules: AclRule[]; wildcardClients?: WildcardClients } {
   const rules: (AclRule & { at: string })[] = [];
   // Mosquitto admits no such user, but an account of that name may exist here.
   const isStranger = (name: string): boolean => isUser(name) && known?.has(name) === false;
@@ -135,15 +136,19 @@ export function rulesOf(
       .map((deny) => [deny, withExceptions(deny, rules, users, report)]),
   );
   const perUser = [...denies].flatMap(([deny, stored]) => (stored[0] === deny ? [] : [deny]));
-  const deniesById = [...denies.keys()].some(({ name }) => name.includes('%c'));
-  return rules
-    .flatMap((rule) => {
-      if (rule.user !== '*' || rule.effect === 'deny') return denies.get(rule) ?? [rule];
-      if (deniesById && !rule.name.includes('%c'))
-        report(rule.at, 'this pattern also applies to client ids with + or #, which get no pattern in Mosquitto');
-      return withoutStrangers(rule, perUser, users, report);
-    })
-    .map(({ at: _, ...rule }) => rule);
+  const grants = new Map(
+    patterns
+      .filter(({ effect }) => effect === 'allow')
+      .map((allow) => [allow, withoutStrangers(allow, perUser, users, report)]),
+  );
+  // A user's copy of a pattern cannot be told from its own rules.
+  const [copied] = [...grants].find(([allow, stored]) => stored[0] !== allow && !allow.name.includes('%c')) ?? [];
+  if (copied)
+    report(copied.at, 'client ids with + or # get no rights, because this pattern would otherwise reach them');
+  return {
+    rules: rules.flatMap((rule) => denies.get(rule) ?? grants.get(rule) ?? [rule]).map(({ at: _, ...rule }) => rule),
+    ...(grants.size > 0 && { wildcardClients: copied ? 'plain-ids' : 'own-rules' }),
+  };
 }
 
 /** Stores a `pattern` grant for each known user if, as a rule for all, it would reach a user that Mosquitto denies. */
@@ -157,10 +162,8 @@ function withoutStrangers<Rule extends AclRule & { at: string }>(
   const general = ({ name }: Rule): string => name.replace(/[^/]*%[uc][^/]*/g, '+').replace(/^\$/, '_');
   const deny = perUserDenies.find((rule) => intersection(general(rule), general(allow)) !== null);
   const isPlain = (user: string): boolean => !/[+#]/.test(user);
-  if (users === null || (deny === undefined && (allow.name.includes('%u') || users.every(isPlain)))) return [allow];
-  const reason = deny
-    ? `the pattern deny at ${deny.at} exempts a user`
-    : 'Mosquitto grants no pattern to a user name with + or #';
+  if (users === null || deny === undefined) return [allow];
+  const reason = `the pattern deny at ${deny.at} exempts a user`;
   report(allow.at, `stored for each imported user, because ${reason}; accounts that you add later do not get it`);
   return [...users.filter(isPlain), ANONYMOUS].map((user) => ({ ...allow, user }));
 }

@@ -11,7 +11,8 @@ const words = (text: string): ReadonlySet<string> => new Set(text.split(/\s+/));
 /** These belong to a listener if `per_listener_settings` is on, and otherwise to all. */
 export const SECURITY = words('password_file acl_file allow_anonymous');
 const OF_LISTENER = words(`protocol socket_domain certfile keyfile cafile capath crlfile require_certificate
-  use_identity_as_username use_subject_as_username use_username_as_clientid mount_point psk_hint bind_interface`);
+  use_identity_as_username use_subject_as_username use_username_as_clientid mount_point psk_hint bind_interface
+  tls_version ciphers ciphers_tls1.3 max_connections`);
 const PLUGINS = words('plugin auth_plugin global_plugin plugin_load plugin_use');
 const OF_BRIDGE = words(`address addresses topic cleansession clientid keepalive_interval idle_timeout notifications
   notifications_local_only notification_topic restart_timeout round_robin start_type threshold try_private username password`);
@@ -20,11 +21,11 @@ const UNNEEDED = words(`pid_file user persistence retained_persistence persisten
   autosave_interval autosave_on_changes connection_messages set_tcp_nodelay websockets_log_level`);
 /** None of these decides who a client is or which topics it may use, so a note suffices. */
 const WITHOUT_EQUIVALENT = words(`accept_protocol_versions allow_duplicate_messages allow_zero_length_clientid
-  auth_plugin_deny_special_chars auto_id_prefix check_retain_source ciphers ciphers_tls1.3 dhparamfile
-  disable_client_cert_date_checks enable_control_api global_max_clients global_max_connections http_dir max_connections
+  auth_plugin_deny_special_chars auto_id_prefix check_retain_source dhparamfile
+  disable_client_cert_date_checks enable_control_api http_dir
   max_inflight_bytes max_qos maximum_qos max_queued_bytes max_topic_alias_broker memory_limit message_size_limit psk_file
   queue_qos0_messages retain_available retry_interval store_clean_interval tls_engine tls_engine_kpass_sha1 tls_keyform
-  tls_version upgrade_outgoing_qos websockets_headers_size`);
+  upgrade_outgoing_qos websockets_headers_size`);
 
 const BOOLEAN = ['true', 'false', '1', '0'];
 const CHOICES = new Map([
@@ -51,6 +52,7 @@ const EXPIRY_MS: Readonly<Record<string, number>> = {
 
 /** The setting, the size of Mosquitto's unit, and the setting's range. */
 const LIMITS: Readonly<Record<string, readonly [key: string, unit: number, least: number, most: number]>> = {
+  global_max_clients: ['mqtt.sessionsMax', 1, 16, 100_000_000],
   max_inflight_messages: ['mqtt.inflightMax', 1, 1, 10_000],
   max_queued_messages: ['mqtt.queuedMessagesMax', 1, 1, 100_000_000],
   max_packet_size: ['mqtt.packetBytesMax', 1, KIB / 8, 64 * MIB],
@@ -75,6 +77,8 @@ function parseValue({ at, name, value }: Directive): string {
   const [word = ''] = value.split(' ', 1);
   if (value === '') throw usage(`${at}: ${name} needs a value`);
   if (name === 'port' && !/^\+?\d+($|[\t#])/.test(word)) throw usage(`${at}: port is ${word}; expected a number`);
+  if (name.endsWith('max_connections') && !/^[+-]?\d+($|[\t#])/.test(word))
+    throw usage(`${at}: ${name} is ${word}; expected a number`);
   if (name === 'bind_address' && /[\s#]/.test(value))
     throw usage(`${at}: bind_address is ${JSON.stringify(value)}; expected an address, without a comment`);
   if (choices === undefined) return value;
@@ -89,7 +93,7 @@ type Options = Map<string, Directive>;
 function setOption(options: Options, directive: Directive): void {
   const { at, name } = directive;
   const [earlier, value] = [options.get(name), parseValue(directive)];
-  if (earlier && earlier.value !== value && !CHOICES.has(name) && name !== 'port')
+  if (earlier && earlier.value !== value && !CHOICES.has(name) && !/^port$|max_connections$/.test(name))
     throw usage(`${at}: ${name} is already set at ${earlier.at}`);
   options.set(name, { ...directive, value });
 }
@@ -167,7 +171,7 @@ class Reader {
     if (SECURITY.has(name)) setOption(this.#isPerListener ? options : this.#shared, directive);
     else if (OF_LISTENER.has(name)) setOption(options, directive);
     else if (name === 'port' || name === 'bind_address') setOption(this.#ofDefault, directive);
-    else if (name === 'clientid_prefixes') setOption(this.#shared, directive);
+    else if (name === 'clientid_prefixes' || name === 'global_max_connections') setOption(this.#shared, directive);
     else if (name === 'per_listener_settings') this.#setPerListener(directive);
     else if (PLUGINS.has(name)) this.plugin ??= directive;
     else if (Object.hasOwn(LIMITS, name)) Object.assign(this.limits, limitOf(directive, this.#report));

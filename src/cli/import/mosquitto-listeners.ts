@@ -1,4 +1,5 @@
 /** Turns Mosquitto's listeners into settings. A listener that cannot be opened as narrowly as it was is left out. */
+import { CONNECTIONS_MAX } from '../../settings/memory.ts';
 import type { Directive } from './mosquitto-files.ts';
 import type { ImportPlan, Report } from './plan.ts';
 
@@ -50,6 +51,12 @@ function tlsObstacleOf(listener: Listener): string | null {
   const { options } = listener;
   const usesIdentity = isOn(listener, 'use_identity_as_username');
   if (!options.has('keyfile')) return 'certfile needs keyfile';
+  // The version is the lowest one that Mosquitto accepts.
+  if (!/^tlsv1(\.[12])?$/.test(optionOf(listener, 'tls_version') ?? 'tlsv1.2'))
+    return 'tls_version cannot be kept, because a node accepts TLS 1.2 and 1.3; to allow both, remove the line from a copy of the file';
+  const ciphers = ['ciphers', 'ciphers_tls1.3'].find((name) => options.has(name));
+  if (ciphers)
+    return `${ciphers} has no equivalent; to allow the default ciphers of Node.js, remove the line from a copy of the file`;
   if (isOn(listener, 'use_subject_as_username') && !usesIdentity) return 'use_subject_as_username has no equivalent';
   if (!isOn(listener, 'require_certificate'))
     return usesIdentity ? 'use_identity_as_username refuses every client without require_certificate' : null;
@@ -89,6 +96,22 @@ export function chooseListeners(all: readonly Listener[], report: Report): Map<K
     chosen.delete('wsPort');
   }
   return chosen;
+}
+
+/** All ports have the same limit, so the lowest one counts. Mosquitto takes 0 and negative numbers as no limit. */
+export function connectionLimit(listeners: readonly Listener[], report: Report): Settings {
+  const perPort = ({ name, value }: Directive): number =>
+    Number.parseInt(value, 10) / (name === 'max_connections' ? 1 : listeners.length);
+  const [lowest] = listeners
+    .flatMap(({ options }) => [...options.values()])
+    .filter((option) => option.name.endsWith('max_connections') && perPort(option) > 0)
+    .sort((a, b) => perPort(a) - perPort(b));
+  if (lowest === undefined) return {};
+  report(
+    lowest.at,
+    `${lowest.name} becomes limits.connections, which applies to each port of every protocol, and is divided among the shards`,
+  );
+  return { 'limits.connections': Math.min(CONNECTIONS_MAX, Math.max(1, Math.floor(perPort(lowest)))) };
 }
 
 /** @param pathOf finds a file that the configuration names. */

@@ -7,6 +7,7 @@ import { type Directive, locate, readLines } from './mosquitto-files.ts';
 import {
   certificatesOf,
   chooseListeners,
+  connectionLimit,
   isLoopback,
   isOn,
   type Listener,
@@ -52,7 +53,11 @@ export function planMosquitto(path: string): ImportPlan {
   const pathOf = (option: Directive): string => locate(option, path);
   const [passwords, acl] = [model.options.get('password_file'), model.options.get('acl_file')];
   const chosen = chooseListeners(listeners, report);
-  const settings = { ...listenerSettings(chosen, pathOf, report), ...limits };
+  const settings = {
+    ...listenerSettings(chosen, pathOf, report),
+    ...connectionLimit([...chosen.values()], report),
+    ...limits,
+  };
   const certificates = [...chosen.values()].map(certificatesOf);
   const admitsAnonymous = isOn(model, 'allow_anonymous') && !plugin && certificates.some((mode) => mode !== 'identity');
   const isExposed = !isLoopback(String(settings['mqtt.host'] ?? 'localhost'));
@@ -72,13 +77,16 @@ export function planMosquitto(path: string): ImportPlan {
   const users = passwords ? usersOf(readLines(pathOf(passwords), { keepsMark: true }), report) : [];
   const names = certificates.includes('identity') ? null : users.map(({ name }) => name);
   const known = passwords && names ? new Set(names) : undefined;
-  const granted = acl ? rulesOf(readLines(pathOf(acl)), names, report, known) : [ruleFor('*', 'mqtt', '*')];
+  const { rules: granted, wildcardClients } = acl
+    ? rulesOf(readLines(pathOf(acl)), names, report, known)
+    : { rules: [ruleFor('*', 'mqtt', '*')] };
   const rules = [ruleFor('*', 'mqttClient', '*', 'read'), ...granted].filter(
     ({ user }) => !plugin && (admitsAnonymous || user !== ANONYMOUS),
   );
   const access = {
     'auth.enabled': true,
     'mqtt.onDenied': 'drop',
+    ...(wildcardClients && { 'mqtt.wildcardClients': wildcardClients }),
     ...(admitsAnonymous && { 'mqtt.allowAnonymous': true }),
     ...(isExposed &&
       (chosen.has('port') || chosen.has('wsPort')) &&

@@ -18,7 +18,7 @@ import { isStateTopic } from '../../model/mirror/link.ts';
 import type { ScramCredentials } from '../../model/password-hash.ts';
 import { SSO_GROUP, SSO_USER } from '../../model/principal.ts';
 import { isNamed } from './bans.ts';
-import { denyingRule, permits } from './rules.ts';
+import { denyingRule, isWithheld, permits, type WildcardClients } from './rules.ts';
 import { VersionedMap } from './versioned-map.ts';
 
 export const AUTH_NAMESPACE = 'auth';
@@ -66,6 +66,7 @@ export interface PolicyOptions {
   readonly userShare: number;
   /** Reserves the names of the provider's users and groups. */
   readonly singleSignOn?: boolean;
+  readonly wildcardClients?: WildcardClients;
   now(): number;
 }
 
@@ -296,7 +297,9 @@ export class Policy {
       banned,
       // A team has the rules of its app, but not its bans, so that it can still look into a banned app.
       rules: this.#rulesOf([...names, ...this.teamsOf(principal)]).filter(
-        (rule) => rule.address === '*' || inRange(parseRange(rule.address), address),
+        (rule) =>
+          (rule.address === '*' || inRange(parseRange(rule.address), address)) &&
+          !isWithheld(rule, principal, this.#options.wildcardClients),
       ),
     };
     this.#grants.set(principal, grants);

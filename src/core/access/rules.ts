@@ -54,6 +54,19 @@ export function permits(
   return first === undefined ? allowed : first.effect === 'allow';
 }
 
+/** The values of the setting `mqtt.wildcardClients`. */
+export type WildcardClients = 'all-rules' | 'own-rules' | 'plain-ids';
+
+/** Mosquitto grants no `pattern` to a client with a wildcard character in its id or user name. */
+export function isWithheld(
+  rule: AclRule,
+  { user, client = '' }: Subject,
+  mode: WildcardClients = 'all-rules',
+): boolean {
+  if (mode === 'all-rules' || rule.type !== 'mqtt' || rule.effect === 'deny') return false;
+  return rule.user === '*' ? /[+#]/.test(user + client) : mode === 'plain-ids' && /[+#]/.test(client);
+}
+
 /** Looks for a name that the filter matches and that is allowed, among the most general ones of each allow rule. */
 function permitsPart(rules: readonly LoginRule[], subject: Subject, action: Action, filter: string): boolean {
   return [...rules, ...(subject.rules ?? [])].some((rule) => {

@@ -24,12 +24,19 @@ const SEEDS = sized(3, 60);
 
 const authority = issue('authority');
 const server = issue('server', authority);
-const CERTIFICATES = { none: {}, valid: issue('lamp', authority), foreign: issue('lamp', issue('other')) };
-const LOGINS: { username?: string; password?: string }[] = [
+const CERTIFICATES = {
+  none: {},
+  valid: issue('lamp', authority),
+  wildcard: issue('x#y', authority),
+  foreign: issue('lamp', issue('other')),
+};
+const LOGINS: { username?: string; password?: string; clientId?: string }[] = [
   {},
   { username: 'lamp' },
   { username: 'lamp', password: 'new' },
   ...USERS.map((username) => ({ username, password: 'old' })),
+  { clientId: 'guest#1' },
+  { username: 'zoë', password: 'old', clientId: 'phone+1' },
 ];
 const CLIENTS = SCHEMES.flatMap((scheme) =>
   scheme === 'mqtt'
@@ -53,7 +60,7 @@ const denied = (): null => null;
 async function permitted(ports: Ports, candidates: typeof CLIENTS): Promise<string[]> {
   const facts = new Set<string>();
   const attempts = candidates.map(async ({ scheme, label, options }) => {
-    const who = `${options.username}:${options.password} on ${scheme} with certificate ${label}`;
+    const who = `${options.username}:${options.password} as ${options.clientId} on ${scheme} with certificate ${label}`;
     const common = { protocolVersion: 5, reconnectPeriod: 0, ca: authority.cert } as const;
     const client = await connectAsync(`${scheme}://127.0.0.1:${ports[scheme]}`, { ...common, ...options }, false).catch(
       denied,
@@ -85,7 +92,10 @@ for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++)
     const { settings, notes } = planMosquitto(path);
     // Without a password file, Mosquitto believes any user name. The import reports that such a client needs an account.
     const needsAccounts = notes.some(({ message }) => message.includes('needs an account'));
-    const clients = CLIENTS.filter(({ options }) => !needsAccounts || options.username === undefined);
+    const needsPlainIds = settings['mqtt.wildcardClients'] === 'plain-ids';
+    const clients = CLIENTS.filter(
+      ({ options }) => !(needsAccounts && options.username) && !(needsPlainIds && options.clientId),
+    );
 
     const mosquitto = spawn(MOSQUITTO, ['-c', path], { cwd: folder });
     t.teardown(() => void mosquitto.kill('SIGKILL'));

@@ -12,7 +12,7 @@ import { rulesOf } from '../../../src/cli/import/mosquitto-access.ts';
 import { linesOf } from '../../../src/cli/import/mosquitto-files.ts';
 import { cli } from '../../../src/cli/index.ts';
 import { connect } from '../../../src/client/index.ts';
-import { checkRule, permits } from '../../../src/core/access/rules.ts';
+import { checkRule, isWithheld, permits } from '../../../src/core/access/rules.ts';
 import { resolveSettings } from '../../../src/settings/config.ts';
 import { readSettingsFile } from '../../../src/settings/settings-file.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
@@ -128,6 +128,9 @@ test('a restriction without an equivalent closes the listener, withholds the rig
     'capath /absent\nrequire_certificate true',
     'use_identity_as_username true',
     'psk_hint devices',
+    'tls_version tlsv1.3',
+    'ciphers AES256-SHA',
+    'ciphers_tls1.3 TLS_AES_256_GCM_SHA384',
     'socket_domain ipv6',
   ])
     t.like(plan(open + lines).settings, { 'mqtt.enabled': false, 'auth.enabled': true }, lines);
@@ -144,6 +147,14 @@ test('a restriction without an equivalent closes the listener, withholds the rig
     message: /may lose cafile/,
   });
   t.throws(() => plan(`${open}include_dir /absent/conf.d/`), { message: /there is no folder/ });
+});
+
+test('the lowest connection limit is kept, and TLS options that restrict nothing close no listener', (t) => {
+  const text = `listener 1883\nciphers HIGH\nmax_connections -1\nlistener 8883\n${TLS}\ntls_version tlsv1.2\n`;
+  t.like(plan(text).settings, { 'mqtt.port': 1883, 'mqtt.tlsPort': 8883, 'limits.connections': undefined });
+  t.like(plan(`${text}max_connections 9\nmax_connections 50 # few`).settings, { 'limits.connections': 50 });
+  t.like(plan(`${text}max_connections 50\nglobal_max_connections 61`).settings, { 'limits.connections': 30 });
+  t.throws(() => plan(`${text}max_connections few`), { message: /max_connections is few; expected a number/ });
 });
 
 test('no password is imported that Mosquitto may refuse', (t) => {
@@ -209,7 +220,7 @@ test("the rules never grant more than Mosquitto's, and as much unless a note say
       ([who, access, filter]) => `${who === '*' ? 'pattern' : `user ${who}\ntopic`} ${access} ${filter}`,
     );
     let notes = 0;
-    const rules = rulesOf(linesOf('acl', text.join('\n')), ['a', 'b'], () => notes++);
+    const { rules } = rulesOf(linesOf('acl', text.join('\n')), ['a', 'b'], () => notes++);
     // The account `later` is added after the import.
     for (const user of ['a', 'b', 'later'])
       for (const action of ['read', 'write'] as const)
@@ -229,10 +240,12 @@ test("the rules never grant more than Mosquitto's, and as much unless a note say
 test('a pattern reaches no user that Mosquitto would deny, and its deny spares unrelated names', (t) => {
   const imported = (text: string, users: string[]) => {
     const notes: string[] = [];
-    const rules = rulesOf(linesOf('acl', text), users, (at, message) => notes.push(`${at} ${message}`));
+    const { rules, wildcardClients } = rulesOf(linesOf('acl', text), users, (at, message) =>
+      notes.push(`${at} ${message}`),
+    );
     const writes = (user: string, name: string, client = 'c') =>
       permits(
-        rules.filter((rule) => [user, '*'].includes(rule.user)),
+        rules.filter((rule) => [user, '*'].includes(rule.user) && !isWithheld(rule, { user, client }, wildcardClients)),
         { user, client },
         'write',
         { type: 'mqtt', name },
@@ -245,7 +258,11 @@ test('a pattern reaches no user that Mosquitto would deny, and its deny spares u
     [true, false, false],
   );
   t.true(exempt.writes('b', 'u/b/x') && exempt.writes('later', 'open'));
-  t.regex(exempt.notes, /^acl:3 stored for each imported user, because the pattern deny at acl:4 [^\n]*$/);
+  t.regex(
+    exempt.notes,
+    /^acl:3 stored for each imported user, because the pattern deny at acl:4 .*\nacl:3 client ids with \+ or # .*$/,
+  );
+  t.false(exempt.writes('b', 'u/b/x', 'c#'));
   const { writes } = imported('user a\ntopic tele/#\npattern deny cfg/%c/key\npattern cfg/#', ['a', 'site+7']);
   t.deepEqual(
     [writes('a', 'tele/x', 'x/y'), writes('a', 'cfg/x/y/key', 'x/y'), writes('a', 'cfg/x'), writes('site+7', 'cfg/x')],
@@ -260,7 +277,7 @@ test('any ACL text gives only valid rules, or is refused', (t) => {
   );
   const check = fc.property(fc.array(word, { maxLength: 12 }), (parts) => {
     try {
-      const rules = rulesOf(linesOf('acl', `topic deny ${parts.join(' ')}`), ['a'], () => {});
+      const { rules } = rulesOf(linesOf('acl', `topic deny ${parts.join(' ')}`), ['a'], () => {});
       return rules.every((rule) => checkRule(rule) === null);
     } catch (error) {
       return error instanceof CommandError;
@@ -305,7 +322,12 @@ test('an import can be repeated, keeps existing accounts, and a dry run changes 
 test('a user who is missing from the password file gets its denials, but no rights', (t) => {
   const notes: string[] = [];
   const text = 'topic read open\nuser gone\ntopic #\ntopic deny secret\npattern read all\nuser a\ntopic own';
-  const rules = rulesOf(linesOf('acl', text), ['a'], (at, message) => notes.push(`${at} ${message}`), new Set(['a']));
+  const { rules } = rulesOf(
+    linesOf('acl', text),
+    ['a'],
+    (at, message) => notes.push(`${at} ${message}`),
+    new Set(['a']),
+  );
   t.deepEqual(
     rules.map(({ effect, name }) => `${effect} ${name}`),
     ['allow open', 'deny secret', 'allow all', 'allow own'],
