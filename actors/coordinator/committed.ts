@@ -179,7 +179,8 @@ export class CommittedOffsets {
       const whole = leaderEpoch < 0 ? part : { ...part, leaderEpoch };
       parts.push(group?.pending.has(key) === true ? { ...whole, unstable: true } : whole);
     }
-    this.#log.respondAsLeader(incoming, { call: 'committed', parts });
+    const isVacant = !group?.members.size && !this.#state.groups.classicGroups.get(incoming.ask.group)?.members.size;
+    this.#log.respondAsLeader(incoming, { call: 'committed', parts, ...(incoming.ask.reportsVacancy && { isVacant }) });
   }
 }
 

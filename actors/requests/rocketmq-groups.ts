@@ -91,6 +91,26 @@ function describe(context: RequestContext, request: RequestOf<'describeGroup'>, 
   });
 }
 
+/** Kafka and native members read their own commits, so that they do not depend on the queue coordinators. */
+function committed(context: RequestContext, request: RequestOf<'committed'>, done: Done): void {
+  const { call, group, places } = request;
+  groupCall(context, { ...request, reportsVacancy: true }, (reply, holds) => {
+    if (reply?.call !== call) return done(reply, holds);
+    if (!reply.isVacant) return done({ call, parts: reply.parts }, holds);
+    listPopQueues(context, group, (queues) => {
+      const positions = new Map(reply.parts.map((part) => [keyOf(part), part]));
+      for (const { queue, start: offset } of orNone(queues)) {
+        const { topic, partition } = queue;
+        const part = positions.get(keyOf(queue));
+        if (offset > (part?.offset ?? -1) && !part?.unstable)
+          positions.set(keyOf(queue), { topic, partition, offset, metadata: '' });
+      }
+      const parts = places ? reply.parts.map((part) => positions.get(keyOf(part)) ?? part) : [...positions.values()];
+      done({ call, parts }, holds);
+    });
+  });
+}
+
 /** Kafka's tools show the offsets only of groups whose protocol type is `consumer`. */
 const inspectionOf = (members: readonly Member[]): ClassicReport => ({
   kind: 'classic',
@@ -181,6 +201,7 @@ export function groupCallWithRocketmq(context: RequestContext, request: GroupReq
   const { call } = request;
   if (call === 'groups') list(context, request, done);
   else if (call === 'describeGroup') describe(context, request, done);
+  else if (call === 'committed' && !request.isRocketmq) committed(context, request, done);
   else if (call === 'inspectGroup') inspect(context, request, done);
   else if (call === 'resetGroup' || call === 'deleteGroup' || call === 'dropOffsets') change(context, request, done);
   else if (call === 'commitOffsets' && isFromOutside(request)) change(context, request, done);

@@ -250,7 +250,7 @@ function* catchUp(caller: Caller, pop: Pop, state: Consumed): Task {
   const places = queuesOf(topic);
   const found = yield* allSettled(placesOf(caller, pop).map((place) => popQueueAt(caller, group, place)));
   const queues = found.flatMap((one) => (one === null || one instanceof RocketmqError ? [] : one));
-  const { parts } = yield* session.call({ call: 'committed', group, places });
+  const { parts } = yield* session.call({ call: 'committed', group, places, isRocketmq: true });
   let starts: readonly Position[] = parts.filter(({ offset }) => offset >= 0);
   const mayBeNew = pop.from === 'last' && starts.length + queues.length === 0;
   if (mayBeNew && (yield* popQueuesAt(caller, group, places)).length === 0) {

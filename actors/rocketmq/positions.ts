@@ -122,13 +122,13 @@ export function* popQueuesAt(caller: Caller, group: string, places: readonly Top
 /** The first unconsumed offset, or -1 if the group has no position in the queue. */
 export function* positionAt(caller: Caller, group: string, place: TopicIdPartition): Task<number> {
   const [popped] = yield* popQueuesAt(caller, group, [place]);
-  const { parts } = yield* caller.session.call({ call: 'committed', group, places: [place] });
+  const { parts } = yield* caller.session.call({ call: 'committed', group, places: [place], isRocketmq: true });
   return Math.max(parts[0]?.offset ?? -1, popped?.start ?? -1);
 }
 
 /** The same for each queue in which the group has a position, by {@link keyOf}. */
 export function* positionsOf({ session }: Caller, group: string): Task<Map<string, Position>> {
-  const { parts } = yield* session.call({ call: 'committed', group });
+  const { parts } = yield* session.call({ call: 'committed', group, isRocketmq: true });
   const { queues } = yield* session.call({ call: 'listQueues', name: group, brief: true });
   const positions = new Map<string, Position>(
     parts.filter(({ offset }) => offset >= 0).map((part) => [keyOf(part), part]),

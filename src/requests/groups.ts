@@ -108,9 +108,15 @@ export interface CommittedRequest {
   /** If set, the request fails unless this member exists and has this epoch. */
   readonly member?: string;
   readonly epoch?: number;
+  /** Set by RocketMQ's connections, which read the group's POP queues themselves. */
+  readonly isRocketmq?: boolean;
+  /** Set by the broker. Asks the coordinator for {@link CommittedReply.isVacant}. */
+  readonly reportsVacancy?: boolean;
 }
 export interface CommittedReply {
   readonly call: 'committed';
+  /** The group has no Kafka or native members. Clients do not get this field. */
+  readonly isVacant?: boolean;
   /** `offset` is -1 if nothing is committed. Kafka clients may commit other negative values with the same meaning. */
   readonly parts: readonly (TopicIdPartition & {
     readonly offset: number;
@@ -127,6 +133,8 @@ export interface GroupsRequest {
   readonly call: 'groups';
   /** Set by a mirror, to its id. The reply then has `mirrored` instead of `groups`. */
   readonly mirror?: string;
+  /** Set by the broker, to list only the groups that have offsets in this topic. */
+  readonly reading?: TopicIdPartition['topic'];
 }
 export interface GroupsReply {
   readonly call: 'groups';

@@ -71,7 +71,7 @@ function* startOf(caller: Caller, group: string, topic: Topic, place: TopicIdPar
   );
   const from = members[0]?.consumer?.consumeFromWhere;
   const places = queuesOf(topic);
-  const { parts } = yield* session.call({ call: 'committed', group, places });
+  const { parts } = yield* session.call({ call: 'committed', group, places, isRocketmq: true });
   const committed = parts[place.partition]?.offset ?? -1;
   if (committed >= 0) return committed;
   const readsTopic = parts.some(({ offset }) => offset >= 0);

@@ -85,6 +85,10 @@ test('any sequence of switches and resets continues at one position, which the l
         );
       t.deepEqual([g.position(), g.lags()], [position, [36 - position]]);
       t.like(call({ call: 'describeGroup', group: g.name }).partitions, [{ committed: position }]);
+      const { parts } = call({ call: 'committed', group: g.name });
+      t.like(parts, [{ offset: position }]);
+      const places = parts.map(({ topic, partition }) => ({ topic, partition }));
+      t.deepEqual(call({ call: 'committed', group: g.name, places }).parts, parts);
     }
   }
 });
@@ -101,6 +105,13 @@ for (const order of [false, true])
     g.commit(6);
     t.deepEqual(g.pop({ order }), [6, 7]);
   });
+
+test('a popped message that waits for its retry counts as lag, and a lite pull consumer gets it', (t) => {
+  const g = group(1);
+  const extraInfo = g.lease()[0]?.properties.get('POP_CK') ?? '';
+  t.is(g.popper.request(200_053, { ...g.place, extraInfo, offset: 0, invisibleTime: 3_600_000 })().code, STATUS.ok);
+  t.deepEqual([g.lags(), messagesOf(g.pull(g.position())()).length], [[1], 1]);
+});
 
 test('messages that a filter has passed over stay consumed after a switch', (t) => {
   const g = group(3);

@@ -8,7 +8,7 @@ export const committed: Call<'committed'> = {
   kind: 13,
   request: plain<'committed', CommittedRequest>(
     'committed',
-    struct<Omit<CommittedRequest, 'call'>>({
+    struct<Omit<CommittedRequest, 'call' | 'isRocketmq' | 'reportsVacancy'>>({
       group: groupName,
       places: optional(places),
       member: optional(clientId),
