@@ -110,11 +110,11 @@ export function queueCommand(context: CommandContext): Command {
 
 const list: AdminWork = async (admin, limits) => {
   const queues = await admin.queues.list(limits);
-  const rows = queues.map(({ name, ready, leased, delayed, parked, settings, topics, workerCount }) => ({
+  const rows = queues.map(({ name, ready, leased, delayed, scheduled = 0, parked, settings, topics, workerCount }) => ({
     queue: name,
     ready,
     leased,
-    delayed,
+    delayed: delayed + scheduled,
     parked,
     paused: settings.paused,
     topics: topics.join(),
@@ -158,6 +158,7 @@ function describeText({
   workerCount: _,
   workers,
   oldestTimestamp,
+  scheduled = 0,
   ...counts
 }: QueueDescription): string {
   const line = (values: object): string =>
@@ -168,7 +169,7 @@ function describeText({
     setting,
     value: showQuantity(setting, value),
   }));
-  const head = `${name} on ${topics.join(', ')}: ${line(counts)}\ntotal: ${line(totals)}`;
+  const head = `${name} on ${topics.join(', ')}: ${line({ ...counts, delayed: counts.delayed + scheduled })}\ntotal: ${line(totals)}`;
   const parked = parkedReason && `Dead letters or results are parked: ${parkedReason}`;
   const age = oldestTimestamp === undefined ? '' : `\noldest message: ${showAge(Date.now() - oldestTimestamp)} old`;
   const workerRows = workers?.map(({ clientId, protocol, user, address, leased }) => ({

@@ -41,6 +41,8 @@ export type QueueCounts = Pick<QueueReport, 'ready' | 'leased' | 'delayed' | 'pa
 export interface QueueDescription extends QueueCounts {
   readonly name: string;
   readonly topics: readonly string[];
+  /** The jobs that were added with a delay and are not due yet, if there are any. */
+  readonly scheduled?: number;
   /** Why the broker cannot move dead letters, while some are parked for that. */
   readonly parkedReason?: string;
   /** In a list, the workers of the partition that has the most. Absent from a node of an earlier release. */
@@ -280,11 +282,13 @@ function describe(
         : [],
     )
     .sort((one, other) => one.topic.localeCompare(other.topic) || one.partition - other.partition);
+  const scheduled = parts.reduce((sum, part) => sum + (part.scheduled ?? 0), 0);
   const parkedReason = parts.find((part) => part.parkedReason !== undefined)?.parkedReason;
   return {
     name,
     topics: [...topics].map(nameOf).sort(),
     ...sums(COUNTS, parts),
+    ...(scheduled > 0 && { scheduled }),
     ...(parkedReason && { parkedReason }),
     ...activityOf(parts),
     totals: sums(

@@ -216,6 +216,13 @@ test('an earlier failure stays hidden when the result of a replacing job passes 
   t.is(await jobs.get('f1'), undefined);
 });
 
+test('the description and the list of queues count delayed jobs', async (t) => {
+  await client.jobs('postponed').add('x', 'later', { delayMs: '1h' });
+  t.like(await admin.queues.describe('postponed'), { delayed: 0, scheduled: 1 });
+  t.regex((await command('queue describe postponed')).text, /0 leased, 1 delayed, 0 parked\n/);
+  t.regex((await command('queue list')).text, /^postponed +0 +0 +1 /m);
+});
+
 test('a paused queue delivers no job until it is resumed', async (t) => {
   const jobs = client.jobs('paused');
   await jobs.pause();

@@ -30,12 +30,8 @@ const defaultsOf = (name: string): QueueSettings => ({
 const shown = (settings: Settings) =>
   written({ ...settings, ...(settings.backoff && { backoff: showBackoff(settings.backoff) }) });
 
-/** Includes the delayed jobs, which a description leaves out. */
-async function unfinishedIn({ session }: Cluster, queue: QueueDescription): Promise<number> {
-  const { name, settings, ready, leased, delayed, parked } = queue;
-  const parts = settings.jobs ? (await session.call({ call: 'listQueues', name })).queues : [];
-  return parts.reduce((sum, { scheduled = 0 }) => sum + scheduled, ready + leased + delayed + parked);
-}
+const unfinishedIn = ({ ready, leased, delayed, parked, scheduled = 0 }: QueueDescription): number =>
+  ready + leased + delayed + parked + scheduled;
 
 async function present({ api, session }: Cluster) {
   const { definitions } = await api.broker.call({ call: 'queueDefinitions' });
@@ -131,7 +127,7 @@ export const queues: Section = {
       const lossesWith = (changed: Settings) => queueLosses(before.settings, { ...before.settings, ...changed });
       if (lossesWith(settings).length === 0) return;
       // The unfinished messages say nothing about the finished jobs that a limit removes.
-      const held = keepSettingIn(settings) ? null : await unfinishedIn(plan, before);
+      const held = keepSettingIn(settings) ? null : unfinishedIn(before);
       plan.destroys(lossOf(lossesWith(settings), held, lossesWith(settingsOf(fields.settings))));
     });
     plan.onPrune(async () => {
@@ -141,7 +137,7 @@ export const queues: Section = {
         if (listed.has(name) || topics.some((topic) => topic.endsWith(retryTopicOf('')))) continue;
         plan.queues.delete(name);
         plan.add('delete', 'queue', name, [], () => plan.session.call({ call: 'dropQueue', name }));
-        plan.destroys(lossOf(['its unfinished messages'], await unfinishedIn(plan, queue)));
+        plan.destroys(lossOf(['its unfinished messages'], unfinishedIn(queue)));
       }
     });
   },
