@@ -85,6 +85,29 @@ test.serial('a job queue is promoted with its results, and runs only its unfinis
   t.is((await after.get('cancelled'))?.state, 'cancelled');
 });
 
+test.serial('a promotion brings the leased, retried, delayed and half messages', async (t) => {
+  const { primary, standby } = t.context;
+  const topic = 'owed';
+  await primary.admin.createTopic(topic, { partitions: 1 });
+  await standby.mirrors.create(topic, { from: primary.from, topics: [topic] });
+  await primary.client.producer().send({ topic, value: 'leased' });
+  await using worker = primary.client.queue({ queue: topic, topics: topic, settings: { leaseMs: 3_600_000 } });
+  const leased = await worker.receive();
+  await primary.client.producer().send({ topic, value: 'retried' });
+  await (await worker.receive())[0]?.nack(LATER);
+  await primary.client.schedule({ topic, value: 'delayed' }, LATER);
+  await using undecided = primary.client.halfMessages({ group: topic, check: () => 'unknown', pollMs: 3_600_000 });
+  await undecided.prepare({ topic, value: 'half' }, { checkAfterMs: 500 });
+
+  await standby.mirrors.promote(topic, NOW);
+  t.like(await standby.admin.queues.describe(topic), { ready: 0, leased: 1, delayed: 1 });
+  await leased[0]?.ack();
+  await using _decider = standby.client.halfMessages({ group: topic, check: () => 'commit', pollMs: 20 });
+  const [delayed] = await standby.admin.scheduled.list({ topic });
+  await standby.admin.scheduled.reschedule(delayed?.handle ?? '', { delayMs: 0 });
+  await until('the delayed and the half message', async () => (await standby.admin.queues.describe(topic)).ready === 2);
+});
+
 test.serial('a reverse names the scheduled messages that a forced promotion has missed', async (t) => {
   const { primary, standby } = t.context;
   const message = { topic: 'reminders', value: 'wake up' };
