@@ -1,11 +1,12 @@
 /** The coordinator's admin requests: list, describe, configure and delete groups, and reset their offsets. */
+
 import type { Context } from '../../runtime/actor.ts';
 import { summaries } from '../../src/core/group/describe.ts';
 import { Group } from '../../src/core/group/group.ts';
 import { inspect } from '../../src/core/group/inspect.ts';
 import { emptyGroup } from '../../src/core/group/offsets/offsets.ts';
 import { offsetBytes } from '../../src/core/group/offsets/pending.ts';
-import { partitionKey } from '../../src/core/group/partition-sets.ts';
+import { partitionKey, topicOf } from '../../src/core/group/partition-sets.ts';
 import { alterSettings } from '../../src/core/group/settings.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
@@ -66,7 +67,7 @@ export class GroupAdministration {
   serve({ ask, ...incoming }: Incoming<Ask>): void {
     switch (ask.call) {
       case 'groups':
-        this.#log.respond(incoming, this.#list());
+        this.#log.respond(incoming, this.#list(ask));
         break;
       case 'describeGroup':
         this.#describe({ ...incoming, ask });
@@ -94,8 +95,14 @@ export class GroupAdministration {
     }
   }
 
-  #list(): GroupsReply {
-    return { call: 'groups', groups: [...summaries(this.#state.groups)] };
+  #list({ reading }: GroupsRequest): GroupsReply {
+    const { groups } = this.#state;
+    const reads = (name: string): boolean =>
+      [...(groups.get(name)?.offsets.keys() ?? [])].some((key) => topicOf(key) === reading);
+    return {
+      call: 'groups',
+      groups: [...summaries(groups)].filter(({ group }) => reading === undefined || reads(group)),
+    };
   }
 
   #inspect(incoming: Incoming<InspectGroupRequest>): void {

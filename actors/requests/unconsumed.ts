@@ -10,7 +10,8 @@ import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gather } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { queueCoordinatorAddress, type RetentionAnswer, type RetentionQuery } from '../queue-coordinator/contract.ts';
-import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { addHiddenRetries } from './hidden-retries.ts';
+import { type Done, type RequestContext, refuse } from './request-context.ts';
 
 /** A coordinator that is loading or moving does not answer. */
 const ANSWER_MS_MAX = 3_000;
@@ -47,7 +48,7 @@ export function addUnconsumed(context: RequestContext, reply: DescribeTopicReply
 
   const next = (): void => {
     const part = waiting.pop();
-    if (part === undefined) return void done({ ...reply, partitions }, NO_HOLDS);
+    if (part === undefined) return void addHiddenRetries(context, { ...reply, partitions }, done);
     const identity = { topic: reply.topic.id, index: part.partition };
     const dropsNothing = { begin: 0, before: 0, expiredBytes: 0, dropBefore: 0 };
     const query = { type: 'retentionQuery', log: part.id, identity, end: part.appended, ...dropsNothing } as const;

@@ -280,6 +280,8 @@ export interface PartitionReport {
 export interface DescribeTopicReply {
   readonly call: 'describeTopic';
   readonly topic: Topic;
+  /** With `unconsumed`: a group or queue of the topic has a retry or dead-letter topic, and the user may not describe both. */
+  readonly hasHiddenRetries?: boolean;
   /** In a cluster: the leader and replicas of each partition. */
   readonly placement?: readonly ReplicaReport[];
   readonly partitions: readonly (PartitionReport | { readonly partition: PartitionIndex; readonly fault: Fault })[];

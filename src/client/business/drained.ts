@@ -1,7 +1,12 @@
 /** Checks that a former location of a business id owes its consumers nothing. */
 
 import { isReadOnly } from '../../model/mirror/link.ts';
-import { deadLetterTopicOf, ROCKETMQ_RETRY_PREFIX, retryTopicOf } from '../../model/named-queue.ts';
+import {
+  deadLetterTopicOf,
+  ROCKETMQ_DEAD_LETTER_PREFIX,
+  ROCKETMQ_RETRY_PREFIX,
+  retryTopicOf,
+} from '../../model/named-queue.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { PartitionReport } from '../../requests/request.ts';
 import type { Admin, GroupDescription } from '../admin.ts';
@@ -49,11 +54,10 @@ export async function checkDrained(client: Client, location: BusinessLocation, i
     const topic = queues.find((queue) => queue.name === name)?.settings.deadLetterTopic ?? deadLetterTopicOf(name);
     if (existing([topic]).length > 0 && (await hasDeadLetters(admin, name, location.topic)))
       left.push(`${name} has dead letters to redrive or delete`);
+    for (const letters of existing([ROCKETMQ_DEAD_LETTER_PREFIX + name]))
+      if (await isUnread(client, letters.name)) left.push(`no group has consumed all dead letters in ${letters.name}`);
   }
-  if (left.length === 0 && !isMirrored && (await hasOtherConsumer(client, location.topic)))
-    left.push(
-      `an MQTT session, an AMQP queue, or a group or queue that this user cannot see has not consumed all of ${location.topic}`,
-    );
+  if (left.length === 0 && !isMirrored) left.push(...(await leftForOthers(client, location.topic, losesRetries)));
 
   if (left.length > 0)
     throw new CallboardError('INVALID_REQUEST', `${keyOf(location)} is not drained: ${left.join('; ')}`, {
@@ -88,7 +92,16 @@ async function hasUnconsumed(client: Client, topic: string, group?: GroupDescrip
   return false;
 }
 
-async function hasOtherConsumer(client: Client, name: string): Promise<boolean> {
+/** RocketMQ has no mark for a resolved dead letter. Its programs consume the topic instead. */
+async function isUnread(client: Client, topic: string): Promise<boolean> {
+  if (!(await hasUnconsumed(client, topic))) return false;
+  for (const group of await groupsOf(client.admin(), topic))
+    if (!(await hasUnconsumed(client, topic, group))) return false;
+  return true;
+}
+
+/** Asks the broker about the consumers that this user's lists leave out. */
+async function leftForOthers(client: Client, name: string, losesRetries: boolean): Promise<string[]> {
   const described = await client.call({ call: 'describeTopic', name, unconsumed: true }).catch((error) => {
     // An earlier release does not know the field.
     if (error instanceof CallboardError && error.code === 'INVALID_REQUEST') return null;
@@ -96,9 +109,15 @@ async function hasOtherConsumer(client: Client, name: string): Promise<boolean> 
   });
   for (const part of described?.partitions ?? []) {
     if ('fault' in part) throw CallboardError.from(part.fault);
-    if (await hasMessages(client, name, part, part.unconsumed ?? part.appended)) return true;
+    if (await hasMessages(client, name, part, part.unconsumed ?? part.appended))
+      return [
+        `an MQTT session, an AMQP queue, or a group or queue that this user cannot see has not consumed all of ${name}`,
+      ];
   }
-  return false;
+  if (!losesRetries || !described?.hasHiddenRetries) return [];
+  return [
+    `retries or dead letters may be left; to check them, this user needs the describe right on all groups and queues of ${name}, and on their retry and dead-letter topics`,
+  ];
 }
 
 /** Some Kafka clients never commit the offsets of the transaction markers and aborted records at the end of a partition. */

@@ -4,9 +4,10 @@ import mqtt from 'mqtt';
 import { BusinessId, CallboardError, type Client, connect } from '../../../src/client/index.ts';
 import { moveUnderLoad } from '../../support/client/business-ids.ts';
 import { embedded, valuesIn } from '../../support/client/embedded.ts';
+import { messagesOf, portOf, Remoting } from '../../support/rocketmq-wire.ts';
 import { until } from '../../support/until.ts';
 
-const west = await embedded();
+const west = await embedded({ 'rocketmq.enabled': true, 'rocketmq.port': 0 });
 const east = await embedded();
 test.after.always(() => Promise.all([west.stop(), east.stop()]));
 
@@ -181,7 +182,9 @@ test('retire waits for an MQTT session, and for the queues and groups that its u
     { user: 'op', effect: 'allow', action: 'describe', type: 'group', name: 'seen', prefix: false, address: '*' },
   ]);
   await using operator = await connect({ server: site.server, ...login });
-  await using id = new BusinessId(operator, 'hidden', { connectOptions: () => login });
+  await using id = new BusinessId(operator, 'hidden', {
+    connectOptions: (server) => (server === east.server ? {} : login),
+  });
   for (const topic of ['before', 'behind']) await id.move({ server: site.server, topic });
   const port = site.node.listeners?.find(({ name }) => name === 'mqtt')?.port;
   const session = (clean: boolean) =>
@@ -203,4 +206,34 @@ test('retire waits for an MQTT session, and for the queues and groups that its u
   await refused();
   await root.deleteGroup('unseen');
   await until(() => id.retire().then(() => true), { retryErrors: true });
+
+  // A move to another cluster also leaves the retry and dead-letter topics behind.
+  await id.move({ server: east.server, topic: 'beyond' });
+  const unchecked = () => t.throwsAsync(id.retire(), { message: /retries or dead letters may be left(?!.*unseen)/ });
+  await root.createTopic('elsewhere.dlq');
+  await createGroup(site.client, 'elsewhere', 'before');
+  await createGroup(site.client, 'unseen', 'before');
+  for (const group of ['seen', 'unseen']) await root.resetGroup(group, 'behind', 'end');
+  for (const topic of ['seen.retry', 'unseen.dlq', '.RETRY.unseen', '.DLQ.unseen']) {
+    await root.createTopic(topic);
+    await unchecked();
+    await root.deleteTopic(topic);
+  }
+  await root.queues.declare('unseen-queue', { topics: 'behind', settings: { deadLetterTopic: 'before' } });
+  await unchecked();
+  await root.queues.delete('unseen-queue');
+  await id.retire();
+});
+
+test('retire waits until a group has consumed the dead letters of a RocketMQ group', async (t) => {
+  const { owes, retires } = await moved(t, 'rocket');
+  const wire = await Remoting.open(portOf(west.node));
+  t.teardown(() => wire.socket.destroy());
+  await wire.send('rocket', 'order');
+  const offset = messagesOf(await wire.pull('rocket'))[0]?.physical ?? '';
+  await wire.request(36, { group: 'rocket', offset, delayLevel: -1 });
+  await wire.request(15, { consumerGroup: 'rocket', topic: 'rocket', queueId: 0, commitOffset: 1 });
+  await owes('no group has consumed all dead letters in .DLQ.rocket');
+  await wire.request(15, { consumerGroup: 'repair', topic: '%DLQ%rocket', queueId: 0, commitOffset: 1 });
+  await retires();
 });

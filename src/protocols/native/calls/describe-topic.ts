@@ -46,6 +46,7 @@ export const describeTopic: Call<'describeTopic'> = {
     struct<Omit<DescribeTopicReply, 'call'>>({
       topic,
       partitions: list(byField('fault', missing, report), PARTITIONS_PER_TOPIC_MAX),
+      hasHiddenRetries: optional(flag),
       placement: optional(list(replicaReport, PARTITIONS_PER_TOPIC_MAX)),
     }),
   ),
