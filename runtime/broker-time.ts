@@ -205,7 +205,17 @@ export class BrokerTime {
     return { at: this.now(), pendingMs: this.pendingMs, skewMs: this.skewMs, steps: this.steps };
   }
 
+  /** For a child process, which has the same monotonic clock but cannot share the memory. */
+  snapshot(): number[] {
+    return [...this.#slots];
+  }
+
   // ---- changes
+
+  /** Takes the time of the parent process from its {@link snapshot}. */
+  restore(snapshot: readonly number[]): void {
+    this.#slots.set(snapshot);
+  }
 
   /** Continues where the last run ended, because no earlier time can be right. */
   start(saved: SavedTime | null): void {

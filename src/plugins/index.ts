@@ -158,8 +158,10 @@ export type UntypedOptions = Readonly<Record<string, unknown>>;
 export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   /** The plugin's options, checked and with the schema's defaults. */
   readonly options: Options;
-  /** Unix ms. Unlike `Date.now`, it follows the manual clock of `testPlugin`. */
+  /** The broker's time, in Unix ms. Unlike `Date.now`, it follows the manual clock of `testPlugin`. */
   now(): number;
+  /** Add this to a message's `expires-at` header before you compare it with `now()`. It is 0 unless the clock has stepped. */
+  expiryGraceMs(message: ReceivedMessage): number;
   readonly self: ActorAddress<Inbox> & { readonly node: number };
   readonly state: PluginState;
   readonly log: Readonly<Record<'debug' | 'info' | 'warn' | 'error', (message: string) => void>>;

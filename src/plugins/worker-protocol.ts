@@ -79,9 +79,11 @@ export type WorkerCall =
 export type OfTenant<T> = T & { readonly tenant?: number | undefined };
 
 export type ToWorker =
-  | { readonly type: 'load'; readonly options: WorkerOptions }
+  | { readonly type: 'load'; readonly options: WorkerOptions; readonly time: readonly number[] }
   | { readonly type: 'start'; readonly stalls: readonly Stall[] }
-  | { readonly type: 'stop' | 'ping' }
+  | { readonly type: 'stop' }
+  /** `time` is a snapshot of the broker's time. */
+  | { readonly type: 'ping'; readonly time: readonly number[] }
   | { readonly type: 'call'; readonly id: number; readonly call: WorkerCall; readonly bytes: Uint8Array }
   | { readonly type: 'response'; readonly id: number; readonly response: Message };
 

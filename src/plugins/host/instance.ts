@@ -1,5 +1,6 @@
 /** One run of a plugin, from loading its module until it ends. */
 import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
+import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { startWorkerProcess, type WorkerProcess } from '../../../runtime/processes/worker-process.ts';
 import type { Ask } from '../broker.ts';
@@ -62,7 +63,7 @@ export class PluginInstance {
         for (const settle of this.#calls.values()) settle(null);
       });
     });
-    this.#process.send({ type: 'load', options });
+    this.#process.send({ type: 'load', options, time: brokerTime().snapshot() });
   }
 
   /** Runs the plugin's `start` handler, and resolves with whether it succeeded. */
@@ -98,7 +99,7 @@ export class PluginInstance {
   #checkResponsive(): void {
     const limitMs = this.#manifest?.deadlineMs ?? LOAD_MS_MAX;
     if (this.#silentMs > limitMs) this.kill(`it did not respond within its deadline of ${limitMs} ms`);
-    else if (this.#manifest !== undefined) this.#process.send({ type: 'ping' });
+    else if (this.#manifest !== undefined) this.#process.send({ type: 'ping', time: brokerTime().snapshot() });
     this.#silentMs += PING_MS;
   }
 

@@ -39,6 +39,7 @@ export interface ActorServices {
     Context,
     | 'options'
     | 'now'
+    | 'expiryGraceMs'
     | 'state'
     | 'log'
     | 'nodes'

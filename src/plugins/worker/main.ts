@@ -1,5 +1,6 @@
 /** Entry point of the process of one plugin, or of several built-in ones. Any uncaught error ends it, and the host starts a new one. */
 import type { Message } from '../../../runtime/actor.ts';
+import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import {
   enforceLimits,
@@ -121,6 +122,7 @@ class Tenant {
 
 enforceLimits();
 process.on('message', (message: OfTenant<ToWorker>) => {
+  if ('time' in message) brokerTime().restore(message.time);
   if (message.type === 'load') {
     tenants.set(message.tenant, new Tenant(message.tenant));
     tenantsMax = Math.max(tenantsMax, tenants.size);

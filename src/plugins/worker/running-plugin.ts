@@ -1,10 +1,13 @@
 /** A loaded plugin inside its process: builds its context, and turns the host's calls into handlers of its actor. */
+
 import { deserialize, serialize } from 'node:v8';
 import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
+import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import { ok } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { type BrokerEvent, matchesTopic } from '../../model/plugins.ts';
+import { expiryGraceMs } from '../../model/properties.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { ActorAddress, ActorContext, Delivery, Identity, Login } from '../index.ts';
 import type {
@@ -75,6 +78,7 @@ export class RunningPlugin {
     const api: ActorServices['api'] = {
       options: own,
       now,
+      expiryGraceMs: (message) => expiryGraceMs(message, brokerTime()),
       log,
       state: new DurableState(broker, `plugin-state/${name}`),
       nodes: () => broker.gateway({ type: 'liveNodes' }),

@@ -33,9 +33,10 @@ export class Engine {
   }
 
   contextOf(context: ActorContext<never, unknown>): ConnectorContext {
-    const { log, now, state, count, gauge, topic, clusterId } = context;
+    const { log, now, state, count, gauge, topic, clusterId, expiryGraceMs } = context;
     return {
       clusterId,
+      expiryGraceMs,
       isCompacted: async (name) => (await context.readTopic(name))?.isCompacted ?? false,
       async tellSources(message) {
         const { plugin } = namesOfConnector('*');

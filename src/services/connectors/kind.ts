@@ -64,7 +64,7 @@ interface Kind<Options> {
 export type Evaluate = (records: readonly ConnectorRecord[]) => Promise<(string[] | string)[]>;
 
 export interface ConnectorContext
-  extends Pick<ActorContext, 'log' | 'now' | 'state' | 'count' | 'gauge' | 'clusterId'> {
+  extends Pick<ActorContext, 'log' | 'now' | 'expiryGraceMs' | 'state' | 'count' | 'gauge' | 'clusterId'> {
   readonly findTopic: ActorContext['topic'];
   /** False also if the topic does not exist. */
   isCompacted(topic: string): Promise<boolean>;
@@ -259,7 +259,7 @@ export interface SourceKind<Options = never> extends Kind<Options> {
   /** Returns a warning if the messages of this sink may come back through the source without being recognized. */
   warnOf?(options: Options, sink: { readonly kind: SinkKind; readonly options: never }): string | undefined;
   /** Gets what any connector or plugin tells the sources, also on the nodes where `run` is not running. */
-  receive?(options: Options, message: unknown, now: number): void;
+  receive?(options: Options, message: unknown): void;
 }
 
 export const defineSink = <const Table extends OptionTable>(

@@ -50,7 +50,7 @@ function membersOf(engine: Engine): Members {
         }),
     },
     ...(source?.kind.receive && {
-      receive: (message, { now }) => source.kind.receive?.(source.options, message, now()),
+      receive: (message) => source.kind.receive?.(source.options, message),
     }),
     ...(source && {
       singleton: { backoff, deadLetterTopic, run: (context) => engine.guard(() => runSource(engine, source, context)) },

@@ -112,7 +112,8 @@ class AmqpLink implements Link {
     if (this.lifetime.failure !== undefined) throw this.lifetime.failure;
     if (routingKey === undefined && (key.length > 255 || !isUtf8(key)))
       throw new Refusal('the key cannot be a routing key, which is UTF-8 text of at most 255 bytes');
-    const headers = this.#renamed(headersWithout(this.#options.dropHeaders, message.headers));
+    const now = this.#context.now() - this.#context.expiryGraceMs(message);
+    const headers = withExpiration(this.#renamed(headersWithout(this.#options.dropHeaders, message.headers)), now);
     const properties = encodeProperties(headers, (name) =>
       refuseHeader(name, RESERVED.has(name) ? PROPERTY_LIMITS : TABLE_LIMITS),
     );
@@ -146,8 +147,7 @@ class AmqpLink implements Link {
         key: HEADER.types,
         value: Buffer.from(String(renamed[types]?.value).replace('"CC":', '"x-original-CC":')),
       };
-    const withMode = headers.some(({ key }) => key === PROPERTY.deliveryMode) ? renamed : [...renamed, PERSISTENT];
-    return withExpiration(withMode, this.#context.now());
+    return headers.some(({ key }) => key === PROPERTY.deliveryMode) ? renamed : [...renamed, PERSISTENT];
   }
 
   /** A return precedes its confirmation, but has no tag. If several messages could be meant, all count as returned. */

@@ -184,7 +184,7 @@ class MqttLink implements Link {
     const names = await this.#names.of(record);
     if (names === null) return null;
     const { local, remote: name } = names;
-    const now = this.#context.now();
+    const now = this.#context.now() - this.#context.expiryGraceMs(record.message);
     const sent = headersWithout(this.#options.dropHeaders, headers);
     const omitted: string[] = [];
     const properties = propertiesOf(sent, now, (header) => omitted.push(header));

@@ -40,8 +40,8 @@ export const mqttSource = defineSource({
   previewName: ({ remotePrefix, localPrefix, topics }, { key }) =>
     key === null ? undefined : mapName(key.toString(), remotePrefix, localPrefix, topics),
   warnOf: (options, sink) => (sink.kind === mqttSink ? loopWarning(sink.options, options) : undefined),
-  receive: (options, message, now) =>
-    echoesOf(options).expect((message as { mqttEchoes?: Announcement }).mqttEchoes ?? [], now),
+  receive: (options, message) =>
+    echoesOf(options).expect((message as { mqttEchoes?: Announcement }).mqttEchoes ?? [], performance.now()),
   async run(options, context) {
     const topic = context.topic ?? context.settings['mqtt.topic'];
     const local = { ...(await context.findTopic(topic)), own: shortId(await context.clusterId()) };
@@ -163,7 +163,7 @@ function inbound(
   const name = mapName(packet.topic, remotePrefix, localPrefix, topics);
   const properties = propertiesOf(packet);
   if (name === null || brokersPassed(properties.userProperties).includes(own)) return null;
-  if (!echoes.isEmpty && echoes.take(digestOf(remote, packet.topic, payload), context.now())) return null;
+  if (!echoes.isEmpty && echoes.take(digestOf(remote, packet.topic, payload), performance.now())) return null;
   properties.userProperties = withBroker(remote, packet.topic, properties.userProperties);
   const isUnderPrefix = isPrefix(mqttPrefix) && `${name}/`.startsWith(`${mqttPrefix}/`);
   return {
