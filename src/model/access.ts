@@ -162,3 +162,6 @@ export interface ServiceSecurity extends Authorizer {
 
 /** A secret as it is, or encrypted: the nonce, ciphertext and tag in base64. */
 export type StoredSecret = string | { readonly keyId: string; readonly encrypted: string };
+
+/** The values of the setting `mqtt.wildcardClients`. */
+export type WildcardClients = 'all-rules' | 'own-rules' | 'plain-ids';

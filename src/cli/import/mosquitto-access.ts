@@ -1,6 +1,5 @@
 /** Turns Mosquitto's password and ACL files into accounts and rules. Where the two brokers differ, it grants less. */
-import type { WildcardClients } from '../../core/access/rules.ts';
-import { type AclRule, ANONYMOUS } from '../../model/access.ts';
+import { type AclRule, ANONYMOUS, type WildcardClients } from '../../model/access.ts';
 import { includes, intersection } from '../../model/mqtt/overlap.ts';
 import { isFilter } from '../../model/mqtt/topics.ts';
 import { parseForeignHash } from '../../model/password-hash.ts';

@@ -1,5 +1,4 @@
 /** Turns Mosquitto's listeners into settings. A listener that cannot be opened as narrowly as it was is left out. */
-import { CONNECTIONS_MAX } from '../../settings/memory.ts';
 import type { Directive } from './mosquitto-files.ts';
 import type { ImportPlan, Report } from './plan.ts';
 
@@ -14,6 +13,9 @@ export interface Listener {
 
 type Settings = Record<string, ImportPlan['settings'][string]>;
 type Kind = 'port' | 'tlsPort' | 'wsPort' | 'wssPort';
+
+/** The highest value of `limits.connections`. */
+const CONNECTIONS_MAX = 1_000_000;
 
 export const isLoopback = (host: string): boolean => /^(localhost|127(\.\d+){3}|::1)$/.test(host);
 export const optionOf = ({ options }: Listener, name: string): string | undefined => options.get(name)?.value;

@@ -10,6 +10,7 @@ import {
   type ResourceType,
   type StoredSecret,
   type TopicMode,
+  type WildcardClients,
 } from '../../model/access.ts';
 import { type AddressRange, inRange, parseAddress, parseRange } from '../../model/address-range.ts';
 import { type Fault, type FaultCode, fault } from '../../model/faults.ts';
@@ -18,7 +19,7 @@ import { isStateTopic } from '../../model/mirror/link.ts';
 import type { ScramCredentials } from '../../model/password-hash.ts';
 import { SSO_GROUP, SSO_USER } from '../../model/principal.ts';
 import { isNamed } from './bans.ts';
-import { denyingRule, isWithheld, permits, type WildcardClients } from './rules.ts';
+import { denyingRule, isWithheld, permits } from './rules.ts';
 import { VersionedMap } from './versioned-map.ts';
 
 export const AUTH_NAMESPACE = 'auth';

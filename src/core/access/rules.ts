@@ -8,6 +8,7 @@ import {
   type Principal,
   RESOURCE_TYPES,
   type Resource,
+  type WildcardClients,
 } from '../../model/access.ts';
 import { parseRange } from '../../model/address-range.ts';
 import { vhostPrefix } from '../../model/amqp/mapping.ts';
@@ -53,9 +54,6 @@ export function permits(
   const first = subject.rules?.find((rule) => covers(rule, subject, action, resource));
   return first === undefined ? allowed : first.effect === 'allow';
 }
-
-/** The values of the setting `mqtt.wildcardClients`. */
-export type WildcardClients = 'all-rules' | 'own-rules' | 'plain-ids';
 
 /** Mosquitto grants no `pattern` to a client with a wildcard character in its id or user name. */
 export function isWithheld(
