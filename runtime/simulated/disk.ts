@@ -43,12 +43,20 @@ interface InjectedFaults {
   readonly misdirect: boolean;
 }
 
+/** The device below the page cache. Each method is called as its operation begins, and returns how long that waits, in ms. */
+export interface Device {
+  write(file: SimulatedFile, position: number, length: number): number;
+  /** @param file null for a folder. */
+  sync(file: SimulatedFile | null): number;
+}
+
 const HANG_POLL_MS = 100;
 
 export class SimulatedDisk implements Disk {
   readonly faults: Faults;
   /** Data at rest has been flipped, cut or restored. */
   wasTamperedWith = false;
+  device: Device | undefined;
   readonly #options: SimulatedDiskOptions;
   readonly #random: SeededRandom;
   readonly #latencyMs: readonly [number, number];
@@ -74,6 +82,7 @@ export class SimulatedDisk implements Disk {
     for (const call of this.#calls) if (this.#random.chance(0.5)) call.interrupted();
     const next = new SimulatedDisk(this.#options, this.faults);
     next.#capacityBytes = this.#capacityBytes;
+    next.device = this.device;
     next.wasTamperedWith = this.wasTamperedWith;
     next.#tree = kind === 'process' ? this.#tree : this.#tree.survivor(this.#random);
     return next;
@@ -147,6 +156,7 @@ export class SimulatedDisk implements Disk {
       done,
       (injected) => this.#write(node, bytes(), position, injected),
       () => this.#writePart(node.inode, bytes(), position),
+      this.device?.write(node, position, lengthOf(views)),
     );
   }
 
@@ -168,11 +178,12 @@ export class SimulatedDisk implements Disk {
   sync(file: DiskFile, done: Done): void {
     const node = this.#own(file);
     const mark = node.inode.mark();
-    this.#onFile('sync', node, done, ({ error }) => {
+    const act = ({ error }: InjectedFaults): Outcome<undefined> => {
       if (error === null) node.inode.sync(mark);
       else node.inode.forget(mark);
       return result(error);
-    });
+    };
+    this.#onFile('sync', node, done, act, undefined, this.device?.sync(node));
   }
 
   size(file: DiskFile, done: DoneWith<number>): void {
@@ -261,7 +272,14 @@ export class SimulatedDisk implements Disk {
       if (refusal !== null) return { error: diskError('EACCES', refusal) };
       return injected.error === null ? act(injected) : { error: injected.error };
     };
-    this.#call(operation, path, done, run, () => run(NO_FAULTS));
+    this.#call(
+      operation,
+      path,
+      done,
+      run,
+      () => run(NO_FAULTS),
+      operation === 'syncFolder' ? this.device?.sync(null) : 0,
+    );
   }
 
   #onFile<T>(
@@ -270,6 +288,7 @@ export class SimulatedDisk implements Disk {
     done: DoneWith<T>,
     act: (injected: InjectedFaults) => Outcome<T>,
     interrupted?: () => void,
+    deviceMs?: number,
   ): void {
     file.enter();
     const left: DoneWith<T> = (error, value) => {
@@ -277,7 +296,7 @@ export class SimulatedDisk implements Disk {
       if (error === null) done(null, value as T);
       else done(error);
     };
-    this.#call(operation, file.path, left, act, interrupted);
+    this.#call(operation, file.path, left, act, interrupted, deviceMs);
   }
 
   #call<T>(
@@ -286,9 +305,10 @@ export class SimulatedDisk implements Disk {
     done: DoneWith<T>,
     act: (injected: InjectedFaults) => Outcome<T>,
     interrupted: () => void = () => {},
+    deviceMs = 0,
   ): void {
     const effects = this.faults.take(operation, path);
-    let ms = this.#random.between(...this.#latencyMs);
+    let ms = deviceMs + this.#random.between(...this.#latencyMs);
     for (const effect of effects) if (effect.kind === 'slow') ms += effect.ms;
     const call: Call = { interrupted };
     this.#calls.add(call);
@@ -405,8 +425,10 @@ function result(error: DiskError | null): Outcome<undefined> {
   return error === null ? { value: undefined } : { error };
 }
 
+const lengthOf = (views: readonly Uint8Array[]): number => views.reduce((sum, view) => sum + view.length, 0);
+
 function joined(views: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(views.reduce((sum, view) => sum + view.length, 0));
+  const whole = new Uint8Array(lengthOf(views));
   let at = 0;
   for (const view of views) {
     whole.set(view, at);

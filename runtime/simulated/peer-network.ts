@@ -14,6 +14,8 @@ export class PeerNetwork {
   loss = 0;
   duplication = 0;
   latencyMsMax = 1;
+  /** Added to the random latency of every frame. */
+  delayMs = 0;
   /** Sees each frame that leaves a shard, and may change it. */
   observe: ((from: string, shard: number, to: PeerEndpoint, frame: Buffer) => void) | null = null;
   readonly #clock: Clock;
@@ -61,7 +63,10 @@ export class PeerNetwork {
         const key = `${to.name}/${to.shard}/${to.channel}`;
         const route = routes.get(key) ?? { lastArrivalAt: 0, frames: new Set() };
         routes.set(key, route);
-        const at = Math.max(now + this.#random.between(0.05, this.latencyMsMax), route.lastArrivalAt + 0.001);
+        const at = Math.max(
+          now + this.delayMs + this.#random.between(0.05, this.latencyMsMax),
+          route.lastArrivalAt + 0.001,
+        );
         route.lastArrivalAt = at;
         route.frames.add(frame);
         const deliver = (arrived: Buffer): void => {
