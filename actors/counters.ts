@@ -29,6 +29,13 @@ const storageCounters = [
   { name: 'journal_writes', kind: 'counter', help: 'Write groups written to the journal.' },
   { name: 'journal_bytes', kind: 'counter', help: 'Bytes written to the journal.' },
   { name: 'journal_syncs', kind: 'counter', help: 'Fsyncs of the journal.' },
+  { name: 'journal_sync_seconds', kind: 'counter', help: 'Time that the fsyncs of the journal have taken.' },
+  {
+    name: 'disk_write_seconds',
+    kind: 'gauge',
+    help: "Mean duration of the journal's latest fsyncs; 0 after a minute without one.",
+  },
+  { name: 'disk_stall_seconds', kind: 'gauge', help: 'How long the journal has been waiting for a write that hangs.' },
   { name: 'pack_bytes', kind: 'counter', help: 'Bytes written to packs.' },
   { name: 'journal_first_batches', kind: 'counter', help: 'Always 0; kept for existing dashboards.' },
   { name: 'pack_merges', kind: 'counter', help: "Completed merges of a shard's packs into segments." },

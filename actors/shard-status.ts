@@ -15,9 +15,18 @@ export type ShardStatusRequest =
   /** → `tree` */
   | { readonly type: 'describeTree'; readonly request: number }
   /** From the janitor: whether the shard is rejecting writes for lack of disk space. */
-  | { readonly type: 'writes'; readonly refused: boolean };
+  | { readonly type: 'writes'; readonly refused: boolean }
+  | ({ readonly type: 'durations' } & WriteDurations);
 
-export interface ShardStatusReport {
+/** From the journal. */
+interface WriteDurations {
+  /** The mean of its latest durable writes, or 0. */
+  readonly writeMs: number;
+  /** The age of a write that hangs, or 0. */
+  readonly stallMs: number;
+}
+
+export interface ShardStatusReport extends WriteDurations {
   readonly type: 'counted';
   readonly request: number;
   /** Increases with every restart of the shard. */
@@ -62,6 +71,8 @@ export const shardStatusAddress = (node: Address['node'], shard: number): Addres
 class ShardStatusActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   #refusingWrites = false;
+  #durations: WriteDurations = { writeMs: 0, stallMs: 0 };
+  #space: DiskSpace | undefined;
   #older: Reading;
   #newer: Reading;
 
@@ -99,15 +110,22 @@ class ShardStatusActor implements Actor<Inbox> {
         this.#refusingWrites = message.refused;
         this.#noteLoad();
         break;
+      case 'durations':
+        this.#durations = { writeMs: message.writeMs, stallMs: message.stallMs };
+        break;
       case 'count': {
         const { request } = message;
-        this.#context.disk.space((error, space) => ({ type: 'space', request, from, error, space }));
+        // A measurement would wait behind the writes that hang.
+        if (this.#durations.stallMs > 0 && this.#space !== undefined)
+          this.#reply({ type: 'space', request, from, error: null, space: this.#space });
+        else this.#context.disk.space((error, space) => ({ type: 'space', request, from, error, space }));
         break;
       }
       case 'describeTree':
         this.#context.reply<ShardTreeReport>(from, { type: 'tree', request: message.request, tree: this.#tree() });
         break;
       case 'space':
+        this.#space = message.space;
         this.#reply(message);
         break;
     }
@@ -138,6 +156,7 @@ class ShardStatusActor implements Actor<Inbox> {
           ? failed('STORAGE_FAILED', `free space of the data folder: ${error?.message ?? 'unknown'}`)
           : ok(space),
       refusingWrites: this.#refusingWrites,
+      ...this.#durations,
     };
     this.#context.reply(from, counted);
   }

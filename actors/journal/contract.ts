@@ -57,6 +57,8 @@ export type JournalRequest =
   | { readonly type: 'flushed'; readonly partition: PartitionId; readonly upTo: number }
   /** Memory is low: forces all partitions to flush their journaled batches to segments. */
   | { readonly type: 'hurry' }
+  /** The node is stopping, so `interval` batches no longer wait for their fsync. */
+  | { readonly type: 'stopping' }
   /** Starts within this time to delete, instead of recycling, all files and packs that have batches by then. */
   | { readonly type: 'erase'; readonly withinMs: number }
   /** Like `hurry`, from a partition that needs memory to start. It is repeated until there is some. */

@@ -1,6 +1,6 @@
 /**
- * File I/O for the journal actor: writes the current file and preallocates the next. Each file is opened twice, with
- * and without synchronous writes, so that only write groups that need durability pay for it.
+ * File I/O for the journal actor: writes the current file and preallocates the next. Synchronous writes and
+ * preallocation bypass the page cache, and all other writes use it, so a file has a handle for each.
  */
 
 import type { Context, Lease } from '../../runtime/actor.ts';
@@ -51,7 +51,7 @@ export class JournalFile {
   #create(path: string, fillBytes: number, done: OnDisk): void {
     const finish: OnDisk = (error) => (error === null ? done(null) : this.#discardNext(path, error, done));
     const filled: OnDisk = (error) => (error === null ? this.#syncFolder(finish) : finish(error));
-    this.#open(path, (error) => (error === null ? this.#fill(fillBytes, filled) : finish(error)));
+    this.#open(path, (error) => (error === null ? this.#fill(path, fillBytes, filled) : finish(error)));
   }
 
   #syncFolder(done: OnDisk): void {
@@ -74,7 +74,7 @@ export class JournalFile {
     this.#context.disk.write(file, [bytes], position, (error) => resume(() => done(error)));
   }
 
-  /** Makes all earlier writes durable. */
+  /** Makes the writes that have ended durable. */
   sync(done: OnDisk): void {
     assert(this.#handles !== null, 'a journal file must be open for an fsync');
     this.#context.disk.sync(this.#handles.plain, (error) => resume(() => done(error)));
@@ -119,7 +119,7 @@ export class JournalFile {
   }
 
   #open(path: string, done: OnDisk): void {
-    this.#context.disk.open(path, { mode: 'write', direct: true }, (error, plain) =>
+    this.#context.disk.open(path, { mode: 'write' }, (error, plain) =>
       resume(() => (plain === undefined ? done(error) : this.#openDurable(path, plain, done))),
     );
   }
@@ -135,32 +135,34 @@ export class JournalFile {
   }
 
   /** Preallocates the file with zeros. Skipped if no buffer is available; the file then grows with each write. */
-  #fill(bytes: number, done: OnDisk): void {
+  #fill(path: string, bytes: number, done: OnDisk): void {
     const lease = bytes === 0 ? null : this.#context.lease(PIECE_BYTES);
     if (lease === null) {
       done(null);
       return;
     }
     lease.bytes.fill(0);
-    this.#fillFrom(0, bytes, lease, (error) => {
-      lease.release();
-      done(error);
+    this.#context.disk.open(path, { mode: 'write', direct: true }, (error, file) => {
+      const finish: OnDisk = (failure) => {
+        lease.release();
+        if (file !== undefined) this.#closeOne(file);
+        done(failure);
+      };
+      return resume(() => (file === undefined ? finish(error) : this.#fillFrom(file, 0, bytes, lease, finish)));
     });
   }
 
-  #fillFrom(position: number, end: number, lease: Lease, done: OnDisk): void {
+  #fillFrom(file: DiskFile, position: number, end: number, lease: Lease, done: OnDisk): void {
     const { disk } = this.#context;
-    assert(this.#next !== null, 'the next journal file must be open for preallocation');
-    const { plain } = this.#next;
     if (position >= end) {
-      disk.sync(plain, (error) => resume(() => done(error)));
+      disk.sync(file, (error) => resume(() => done(error)));
       return;
     }
     const piece = lease.bytes.subarray(0, Math.min(PIECE_BYTES, end - position));
-    disk.write(plain, [piece], position, (error) =>
+    disk.write(file, [piece], position, (error) =>
       resume(() => {
         if (error !== null) done(error);
-        else this.#fillFrom(position + piece.length, end, lease, done);
+        else this.#fillFrom(file, position + piece.length, end, lease, done);
       }),
     );
   }

@@ -17,7 +17,7 @@ import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
-import type { FormatRequired } from '../metadata-cache/contract.ts';
+import { type FormatRequired, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import {
   type JournalRequest,
   type JournalResponse,
@@ -34,11 +34,17 @@ import { JournalRecovery } from './recovery.ts';
 import { Relief } from './relief.ts';
 import { removeFile } from './removal.ts';
 import { type JournalStart, readJournals } from './start.ts';
+import { WriteTimer } from './write-timer.ts';
 
 type Inbox = JournalRequest | FormatRequired | Down | Drain | Continuation;
 
 /** Interval for resending flush requests, which are lost when a partition crashes. */
 const REMIND_MS = 2_000;
+/** Bounds of the time for which small batches leave a slow disk free after a write. */
+const YIELD_MS = { min: 1, max: 10 };
+const YIELDING_BYTES_MAX = 16 * KIB;
+/** Tells the response about dense groups from the one about packs. */
+const DENSE_REQUEST = 1;
 
 class JournalActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
@@ -52,6 +58,12 @@ class JournalActor implements Actor<Inbox> {
   /** Requests that arrived before the packs were read. */
   readonly #early: (readonly [PackRequest, Address])[] = [];
   readonly #file: JournalFile;
+  readonly #timer: WriteTimer;
+  readonly #wake: FirstDeadline;
+  #hasAskedForFormat = false;
+  #isStopping = false;
+  /** Batches were waiting when the last synchronous write ended. */
+  #isContended = false;
   #draining = false;
   /** Deadline of the next fsync for topics with `interval` durability. */
   readonly #sync: FirstDeadline;
@@ -70,6 +82,8 @@ class JournalActor implements Actor<Inbox> {
     this.#context = context;
     this.#init = init;
     this.#file = new JournalFile(context);
+    this.#timer = new WriteTimer(context as Context<never>);
+    this.#wake = new FirstDeadline(context, () => this.#journal?.advance());
     this.#sync = new FirstDeadline(context, () => this.#journal?.syncDue());
     this.#erasure = new FirstDeadline(context, () => this.#erase());
     this.#recovery = new JournalRecovery(context, init.crc32c, init.journalFileBytes * init.journalFilesMax);
@@ -114,7 +128,11 @@ class JournalActor implements Actor<Inbox> {
         else this.#packs.receive(message, from);
         break;
       case 'formatRequired':
-        this.#packs?.formatRequired(message.isRaised);
+        if (message.request !== DENSE_REQUEST) this.#packs?.formatRequired(message.isRaised);
+        else if (this.#journal !== null) this.#journal.isDense ||= message.isRaised;
+        break;
+      case 'stopping':
+        this.#isStopping = true;
         break;
       case 'hurry':
         this.#hurry();
@@ -148,8 +166,25 @@ class JournalActor implements Actor<Inbox> {
 
   /** The batches received during one turn form one write group. */
   afterTurn(): void {
-    this.#journal?.advance();
+    if (this.#isStopping || this.#draining) this.#journal?.syncDue();
+    else if (!this.#yieldsToClients()) this.#journal?.advance();
     this.#perform();
+  }
+
+  /**
+   * A client that has just got its acknowledgement often sends again at once. On a slow disk, the batches that have been waiting
+   * give it a moment to share their write, instead of making it wait for that. Background batches give it longer.
+   */
+  #yieldsToClients(): boolean {
+    const journal = this.#journal;
+    if (journal === null || this.#timer.lastMs < YIELD_MS.min) return false;
+    const isSmall = this.#isContended && journal.queuedBytes <= YIELDING_BYTES_MAX;
+    const share = journal.hasOnlyBackground ? 1 / 2 : isSmall ? 1 / 8 : 0;
+    const ms = Math.min(YIELD_MS.max, share * this.#timer.lastMs);
+    if (ms < YIELD_MS.min) return false;
+    const leftMs = this.#timer.endedAt + ms - this.#context.monotonic();
+    if (leftMs > 0) this.#wake.within(Math.ceil(leftMs));
+    return leftMs > 0;
   }
 
   inspect(): unknown {
@@ -221,6 +256,7 @@ class JournalActor implements Actor<Inbox> {
       filesMax: this.#init.journalFilesMax,
       concurrentBytesMin: this.#init.journalBesideBytesMin,
       crc32c: this.#init.crc32c,
+      now: () => this.#context.monotonic(),
       memories: Array.from({ length: GROUPS_IN_FLIGHT }, (_, index) =>
         memory.bytes.subarray(index * GROUP_BYTES_MAX, (index + 1) * GROUP_BYTES_MAX),
       ),
@@ -258,6 +294,8 @@ class JournalActor implements Actor<Inbox> {
       resume(() => {
         this.#journal?.remind();
         this.#relief?.remind();
+        this.#timer.report();
+        this.#hasAskedForFormat = false;
         if (this.#isErasing && this.#journal !== null) this.#erasePacks(this.#journal);
         if (!this.#draining) this.#packs?.remind();
         if (this.#mustNotifyAgain && !this.#draining) this.#notifyAgain();
@@ -301,9 +339,10 @@ class JournalActor implements Actor<Inbox> {
         break;
       case 'syncLater':
         this.#sync.within(effect.ms);
+        if (journal.writesInBulk && !journal.isDense && !this.#hasAskedForFormat) this.#askForDenseFormat();
         break;
       case 'prepare':
-        this.#file.prepare(effect, (error) => journal.prepared(this.#reportError(error)));
+        this.#prepare(journal, effect);
         break;
       case 'use':
         this.#file.use();
@@ -344,6 +383,22 @@ class JournalActor implements Actor<Inbox> {
     }
   }
 
+  /** Only a node with `interval` topics raises its format. Until that is durable, groups are padded to whole blocks. */
+  #askForDenseFormat(): void {
+    this.#hasAskedForFormat = true;
+    const request = { type: 'requireFormat', request: DENSE_REQUEST, feature: 'denseJournal' } as const;
+    this.#context.send(metadataCacheAddress(this.#context.node, 0), request);
+  }
+
+  /** Preallocation takes long on any disk, and runs in the background, so it is not timed. */
+  #prepare(journal: Journal<Address>, effect: JournalEffect<Address> & { kind: 'prepare' }): void {
+    const startedAt = effect.fillBytes === 0 ? this.#timer.begin() : null;
+    this.#file.prepare(effect, (error) => {
+      if (startedAt !== null) this.#timer.end(startedAt, false);
+      journal.prepared(this.#reportError(error));
+    });
+  }
+
   /** While partitions wait to replay their batches, the others keep no cache. */
   #cacheBytes(usual: number): number {
     return this.#recovery.hasWaiting ? 0 : usual;
@@ -359,12 +414,21 @@ class JournalActor implements Actor<Inbox> {
     this.#context.count('journal_writes', 1);
     this.#context.count('journal_bytes', bytes.length);
     if (durable) this.#context.count('journal_syncs', 1);
-    this.#file.write(bytes, position, durable, (error) => journal.written(this.#reportError(error), number));
+    const startedAt = this.#timer.begin();
+    this.#file.write(bytes, position, durable, (error) => {
+      this.#timer.end(startedAt, durable);
+      this.#isContended = durable && journal.queuedBytes > 0;
+      journal.written(this.#reportError(error), number);
+    });
   }
 
   #syncNow(journal: Journal<Address>): void {
     this.#context.count('journal_syncs', 1);
-    this.#file.sync((error) => journal.synced(this.#reportError(error)));
+    const startedAt = this.#timer.begin();
+    this.#file.sync((error) => {
+      this.#timer.end(startedAt, true);
+      journal.synced(this.#reportError(error));
+    });
   }
 
   #reportError(error: DiskError | null): JournalError | null {

@@ -113,7 +113,8 @@ export class JournalRecovery {
         const lostAt = name === lost?.name ? lost.from : Number.POSITIVE_INFINITY;
         const take = this.#window(name, journal, lostAt);
         // The failed file may be missing: the journal deletes it if partitions do not resend their batches in time.
-        this.#scanner.scan(name, new FileScan(sequence, this.#crc32c), take, next, name === lost?.name ? next : null);
+        const hasFailed = name === lost?.name;
+        this.#scanner.scan(name, new FileScan(sequence, this.#crc32c), take, next, hasFailed ? next : null, !hasFailed);
       }
     };
     if (++this.#passes >= LAZY_PASSES) this.#startDormant(journal);

@@ -57,10 +57,18 @@ export class JournalScanner {
   /**
    * Scans a whole file. Throws on disk errors so that the supervisor retries.
    * @param onMissing called if the file is missing; without it, a missing file is an error.
+   * @param direct false for a file whose fsync has failed, because only the page cache may have its groups.
    */
-  scan(name: string, scan: FileScan, take: TakeWindow, done: () => void, onMissing: (() => void) | null = null): void {
+  scan(
+    name: string,
+    scan: FileScan,
+    take: TakeWindow,
+    done: () => void,
+    onMissing: (() => void) | null = null,
+    direct = true,
+  ): void {
     const path = `${JOURNAL_FOLDER}/${name}`;
-    this.#context.disk.open(path, { mode: 'read', direct: true }, (error, file) =>
+    this.#context.disk.open(path, { mode: 'read', direct }, (error, file) =>
       resume(() => {
         if (error?.code === 'ENOENT' && onMissing !== null) onMissing();
         else this.#scanAndClose(expect(error, file, path), scan, take, done);

@@ -139,7 +139,8 @@ class Start {
     const next = (): void => this.#repair(verdicts, index + 1, start);
     const makeDurable = (): void => {
       const from = verdict.unprovenFrom ?? Number.POSITIVE_INFINITY;
-      rewrite(this.#context, { path, direct: true, from, to: Number.POSITIVE_INFINITY }, next);
+      // A direct write could not cover the part of a block at which dense groups may end.
+      rewrite(this.#context, { path, direct: false, from, to: Number.POSITIVE_INFINITY }, next);
     };
     const cutAt = verdict.cutAt ?? discardedFrom(verdict);
     if (cutAt === null) makeDurable();

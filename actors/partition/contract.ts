@@ -67,6 +67,13 @@ type PartitionCall =
       readonly transaction?: { readonly id: string; readonly joins: boolean } | undefined;
       /** The producer's first batch for this partition was sent earlier and is not acknowledged yet. */
       readonly follows?: true | undefined;
+      /**
+       * For a state log, which has one append in flight. If positive, the batch has `interval` durability, unless the
+       * log is replicated.
+       */
+      readonly flushIntervalMs?: number;
+      /** No client waits for the batch. */
+      readonly isBackground?: boolean;
       /** The token of the promotion that writes this state log. */
       readonly mirror?: string;
     }

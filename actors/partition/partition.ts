@@ -77,6 +77,8 @@ const REFUSED_IN_RESTORE: readonly PartitionRequest['type'][] = ['append', 'mark
  * journal file whose fsync failed. The limit keeps a permanently broken partition from using up the shutdown timeout.
  */
 export const PARTITION_DRAIN_RESTARTS = 3;
+/** After this long, a stopping partition leaves its durable batches in the journal, from which the next start replays them. */
+const DRAIN_FLUSH_MS_MAX = 6_000;
 
 class PartitionActor implements Actor<Inbox>, AppendEvents {
   readonly #context: Context<Inbox>;
@@ -101,6 +103,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   /** Every message of this turn was an `append`. */
   #hasOnlyAppended = false;
   #drainRequested = false;
+  #isDrainLate = false;
   /** After a crash, shutdown waits for recovery: acknowledged batches may not be durable yet. */
   #mustRecover = false;
 
@@ -184,6 +187,10 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
       case 'drain':
         this.#drainRequested = true;
         this.#mustRecover = message.afterCrash === true;
+        this.#context.after(
+          DRAIN_FLUSH_MS_MAX,
+          resume(() => this.#hurryDrain()),
+        );
         break;
       default:
         this.#request(message, from);
@@ -611,6 +618,12 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
 
   readonly #progressed = (): void => this.#advance();
 
+  #hurryDrain(): void {
+    this.#isDrainLate = true;
+    this.#parts?.flushing.syncDue();
+    this.#context.send(journalAddress(this.#context.node, this.#context.shard), { type: 'stopping' });
+  }
+
   /** Clean shutdown: flushes all data to segments, then marks the manifest clean. Packed data stays where it is. */
   #drain(parts: Parts): void {
     this.#state = 'draining';
@@ -630,6 +643,10 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
       return;
     }
     if (log.replicated && log.highWatermark < log.logEndOffset) this.#context.stop();
+    if (this.#isDrainLate && appends.idle && log.durable === log.logEndOffset) {
+      this.#context.stop();
+      return;
+    }
     if (!appends.idle || !writer.idle || !maintenance.compaction.idle || this.#claim.busy) return;
     if (log.packState === 'packed' && flushing.settled && log.durable === log.logEndOffset) this.#context.stop();
     else if (!flushing.reached(log.logEndOffset)) {

@@ -195,7 +195,11 @@ export class System {
     const tooLate = setTimeout(deadlineMs + RESPONSE_GRACE_MS, ['an unresponsive shard'], { ref: false });
     const left = await Promise.race([this.#stopInOrder(performance.now() + deadlineMs), tooLate]);
     await this.#endAll();
-    if (left.length > 0) this.#options.logger.warn({ actors: left }, 'stopped before these actors were done');
+    if (left.length > 0)
+      this.#options.logger.warn(
+        { actors: left.slice(0, 20), count: left.length },
+        'stopped before these actors were done',
+      );
     return left;
   }
 

@@ -70,6 +70,9 @@ export const FEATURES = {
   /** Need no marker, because an earlier release only refuses the logins that depend on them. */
   teams: { title: 'the teams of apps', level: 8 },
   rotation: { title: 'two valid secrets', level: 8 },
+  /** Needs no marker, like packs. */
+  denseJournal: { title: 'dense write groups', level: 9, format: 9 },
+  sharedWrites: { title: "the writes that a connection's packets share", level: 9 },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

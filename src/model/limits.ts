@@ -123,3 +123,9 @@ export const STOPPING_MS_MAX = 10_000;
 export const OPERATOR_CONNECTIONS_MAX = 160;
 /** Such a connection is refused unless its hello arrives within this time. */
 export const OPERATOR_HELLO_MS_MAX = 2_000;
+
+/** From this duration of a durable write on, the disk limits a client that waits for each acknowledgement. */
+export const SLOW_WRITE_MS = 2;
+
+/** The flush interval of a state log's batch whose fsync will follow at once. It is too short for writing in bulk. */
+export const BRIEF_FLUSH_MS = 20;

@@ -477,3 +477,7 @@ export function checkTopicSettings(given: Readonly<Record<string, unknown>>): Re
   }
   return ok(checked as Partial<TopicSettings>);
 }
+
+/** How long the topic's acknowledged records may wait for their fsync. */
+export const flushIntervalOf = (topic: { readonly settings: TopicSettings } | undefined): number =>
+  topic?.settings.durability === 'interval' ? topic.settings.flushIntervalMs : 0;

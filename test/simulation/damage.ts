@@ -8,7 +8,7 @@ import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import { ENTRY_BYTES, readEntry } from '../../src/core/log/format/entry.ts';
 import { directoryBytes, extentBytes, PackDirectory } from '../../src/core/log/format/pack.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName, parsePackName } from '../../src/core/log/format/paths.ts';
-import { groupBytes } from '../../src/core/log/format/write-group.ts';
+import { sizeOf } from '../../src/core/log/format/write-group.ts';
 import { FileScan, type FoundGroup } from '../../src/core/log/journal/scan.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import type { Checker } from './checker.ts';
@@ -72,8 +72,7 @@ export class Damage {
       for (const { entry } of group.batches)
         if (entry.partition < FIRST_USER_PARTITION) this.#checker.internalLogFlipped();
         else this.#checker.flipped(entry.partition, true);
-      const { count, bodyBytes } = group.header;
-      disk.flip(path, group.position + this.#random.below(groupBytes(count, bodyBytes)), this.#random.below(8));
+      disk.flip(path, group.position + this.#random.below(sizeOf(group.header)), this.#random.below(8));
       this.#events.flipped('journal');
     });
   }

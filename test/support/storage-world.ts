@@ -226,8 +226,9 @@ export class StorageWorld {
 
   #metadataCache(context: Context): Actor {
     const receive = (message: Message, from: Address): void => {
-      const known = message as { type: string; partition?: PartitionId };
-      if (known.type === 'requireFormat') context.reply(from, { type: 'formatRequired', isRaised: true });
+      const known = message as { type: string; partition?: PartitionId; request?: number };
+      if (known.type === 'requireFormat')
+        context.reply(from, { type: 'formatRequired', request: known.request, isRaised: true });
       if (known.type !== 'subscribePartition') return;
       const settings = this.ownSettings.get(known.partition ?? -1) ?? this.settings;
       const configure = { type: 'configure', topic: id(1), topicName: 't', partition: id(0), settings };

@@ -4,7 +4,7 @@
  * operation are in flight.
  */
 import type { Context } from '../../../runtime/actor.ts';
-import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
+import type { DiskError, DiskFile, OpenOptions } from '../../../runtime/ports.ts';
 import {
   manifestPath,
   PARTITIONS_FOLDER,
@@ -34,9 +34,15 @@ export interface WriterEvents {
 
 type OnDisk = (error: DiskError | null) => void;
 
-/** A segment is opened with and without synchronous writes, so that only writes that need durability pay for it. */
-const FILE_KINDS = ['log', 'durable log', 'entries'] as const;
+/** A segment is opened for each way of writing it: directly, directly and synchronously, and through the page cache. */
+const FILE_KINDS = ['log', 'durable log', 'cached log', 'entries'] as const;
 type FileKind = (typeof FILE_KINDS)[number];
+const OPEN_OPTIONS: Readonly<Record<FileKind, OpenOptions>> = {
+  log: { mode: 'write', direct: true },
+  'durable log': { mode: 'write', direct: true, durable: true },
+  'cached log': { mode: 'write' },
+  entries: { mode: 'write', durable: true },
+};
 
 interface OpenFile {
   readonly file: DiskFile;
@@ -260,14 +266,17 @@ export class PartitionWriter {
       'segment_bytes',
       work.views.reduce((sum, view) => sum + view.length, 0),
     );
-    this.#write(work.segment, work.durable ? 'durable log' : 'log', work.views, work.position, (error) => {
+    const kind = work.durable ? 'durable log' : work.isCached ? 'cached log' : 'log';
+    this.#write(work.segment, kind, work.views, work.position, (error) => {
       for (const hold of holds) hold.release();
       done(error);
     });
   }
 
   #sync(segment: Segment, done: OnDisk): void {
-    this.#open(segment, 'log', (error, file) => {
+    // A descriptor that is opened later may not report the failed write-back of earlier pages.
+    const kind = this.#files.has(keyOf('cached log', segment)) ? 'cached log' : 'log';
+    this.#open(segment, kind, (error, file) => {
       if (error !== null || file === null) done(error);
       else this.#context.disk.sync(file, (failure) => resume(() => done(failure)));
     });
@@ -304,7 +313,7 @@ export class PartitionWriter {
       }
       const path = pathOf(kind, partition, segment);
       const open = (): void =>
-        disk.open(path, { mode: 'write', direct: kind !== 'entries', durable: kind !== 'log' }, (error, file) =>
+        disk.open(path, OPEN_OPTIONS[kind], (error, file) =>
           resume(() => {
             if (file !== undefined) this.#files.set(key, { file, segment });
             const isNamed = segment.created || (kind !== 'entries' && this.#named.has(segment));

@@ -1,16 +1,19 @@
 /** Helpers that drive the journal state machine and inspect its effects. */
+
 import { crc32c } from '@node-rs/crc32';
 import { ENTRY_BYTES, INDEX_SEED, writeEntry } from '../../../src/core/log/format/entry.ts';
 import { readHeader } from '../../../src/core/log/format/write-group.ts';
 import type { JournalEffect, JournalError, Store } from '../../../src/core/log/journal/effect.ts';
 import { GROUP_BYTES_MAX, Journal } from '../../../src/core/log/journal/journal.ts';
+import { readCrc, readEpoch } from '../../../src/model/batch.ts';
+import { writeInt64 } from '../../../src/model/bytes.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { batch } from '../storage-world.ts';
 
 export type Effect = JournalEffect<string>;
 
-export function begin(fileBytes = 64 * KIB): Journal<string> {
+export function begin(fileBytes = 64 * KIB, now = () => 0): Journal<string> {
   const memories = [new Uint8Array(GROUP_BYTES_MAX), new Uint8Array(GROUP_BYTES_MAX)];
   const first = { nextNumber: 1, nextSequence: 1, durable: new Map() };
   return new Journal({
@@ -21,15 +24,24 @@ export function begin(fileBytes = 64 * KIB): Journal<string> {
     concurrentBytesMin: 128 * KIB,
     crc32c,
     memories,
+    now,
     ...first,
   });
 }
 
 export function store(partition: number, base: number, rest: Partial<Store<string>> = {}): Store<string> {
   const body = batch([`${partition} at ${base}`]);
+  writeInt64(body, 0, base);
   const entry = new Uint8Array(ENTRY_BYTES);
   const place = { partition: id<PartitionId>(partition), base, next: base + 1, segment: 0, position: 0, durable: 0 };
-  const fields = { ...place, length: body.length, epoch: 0, maxTimestamp: 1, crc: 0, flags: 0 };
+  const fields = {
+    ...place,
+    length: body.length,
+    epoch: readEpoch(body),
+    maxTimestamp: 1,
+    crc: readCrc(body),
+    flags: 0,
+  };
   writeEntry(entry, 0, fields as never, INDEX_SEED);
   const client = `client ${partition}`;
   return { partition: place.partition, era: 1, entry, body, lease: undefined, flushIntervalMs: 0, client, ...rest };

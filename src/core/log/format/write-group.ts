@@ -7,9 +7,13 @@
  * | zeros up to a block boundary, except for a copy of the header in the last 64 bytes
  *
  * header: 0 magic "CBJ1" u32 | 4 shard u16 | 6 shards u16 | 8 file sequence i64 | 16 group number i64
- * 24 last durable group i64 | 32 entries u32 | 36 body bytes u32 | 40 continued u32 | 44 zeros | 60 CRC-32C u32
+ * 24 last durable group i64 | 32 entries u32 | 36 body bytes u32 | 40 continued u32
+ * 44 dense u32 | 48 file position of a dense group u32 | 52 zeros | 60 CRC-32C u32
  * ```
  * The header and entries are stored twice, so that after a bit flip the affected batch can still be identified.
+ *
+ * A dense group (format 9) is padded only to a multiple of 8 bytes, so that the groups between two fsyncs share blocks.
+ * After the last of them, zeros fill the block.
  */
 import { readInt64, readUint32, writeInt32, writeInt64 } from '../../../model/bytes.ts';
 import { copyBytes } from '../../../model/copy.ts';
@@ -20,6 +24,8 @@ import { DIRECT_FLAG, ENTRY_BYTES, isEntryValid, readEntryFlags, readEntryLength
 export const GROUP_MAGIC = 0x43424a31;
 export const GROUP_HEADER_BYTES = 64;
 const CHECKED_BYTES = 60;
+/** Every group and every copy of a header begins at a multiple of this. */
+export const GROUP_ALIGNMENT = 8;
 
 export interface GroupHeader {
   readonly shard: number;
@@ -35,12 +41,24 @@ export interface GroupHeader {
   readonly bodyBytes: number;
   /** Valid only together with the next group. Such a chain atomically replaces data lost with a failed file. */
   readonly continued: boolean;
+  /** The file position of a dense group. */
+  readonly denseAt?: number | undefined;
 }
 
-/** Bytes of a whole group on disk: a multiple of the block. */
-export function groupBytes(count: number, bodyBytes: number): number {
+/** Bytes of a whole group on disk, by default of one that is padded to whole blocks. */
+export function groupBytes(count: number, bodyBytes: number, unit = BLOCK_BYTES): number {
   const used = 2 * GROUP_HEADER_BYTES + 2 * count * ENTRY_BYTES + bodyBytes;
-  return Math.ceil(used / BLOCK_BYTES) * BLOCK_BYTES;
+  return Math.ceil(used / unit) * unit;
+}
+
+export const sizeOf = ({ count, bodyBytes, denseAt }: GroupHeader): number =>
+  groupBytes(count, bodyBytes, denseAt === undefined ? BLOCK_BYTES : GROUP_ALIGNMENT);
+
+/** Where the group begins that has a copy of its header at this file position. Negative if no copy belongs there. */
+export function startOf(header: GroupHeader, position: number): number {
+  const isStart = (at: number): boolean =>
+    header.denseAt === undefined ? at % BLOCK_BYTES === 0 : at === header.denseAt;
+  return [position, position + GROUP_HEADER_BYTES - sizeOf(header)].find(isStart) ?? -1;
 }
 
 /** Checksum seed for a write group's entries. */
@@ -80,7 +98,7 @@ export class GroupWriter {
     this.#bodies += body.length;
   }
 
-  /** Seals the group. @returns the bytes to write, a whole number of blocks; valid until the next `begin`. */
+  /** Seals the group. @returns its bytes, valid until the next `begin`. */
   finish(place: Omit<GroupHeader, 'count' | 'bodyBytes'>): Uint8Array {
     const memory = this.#memory;
     const seed = groupSeed(place.sequence, place.number, this.#crc32c);
@@ -88,11 +106,22 @@ export class GroupWriter {
     const tableEnd = GROUP_HEADER_BYTES + this.#count * ENTRY_BYTES;
     const mirror = tableEnd + this.#bodies;
     memory.copyWithin(mirror, GROUP_HEADER_BYTES, tableEnd);
-    const total = groupBytes(this.#count, this.#bodies);
+    const header = { ...place, count: this.#count, bodyBytes: this.#bodies };
+    const total = sizeOf(header);
     memory.fill(0, mirror + tableEnd - GROUP_HEADER_BYTES, total);
-    writeHeader(memory, { ...place, count: this.#count, bodyBytes: this.#bodies }, this.#crc32c);
+    writeHeader(memory, header, this.#crc32c);
     memory.copyWithin(total - GROUP_HEADER_BYTES, 0, GROUP_HEADER_BYTES);
     return memory.subarray(0, total);
+  }
+
+  /**
+   * Returns the bytes to write for a finished dense group. The first write to a block covers all of it, because the kernel
+   * would otherwise read the rest from the device.
+   */
+  withNewBlockFilled(group: Uint8Array, position: number): Uint8Array {
+    const used = (position + group.length) % BLOCK_BYTES;
+    if (used === 0 || used > group.length) return group;
+    return this.#memory.subarray(0, group.length + BLOCK_BYTES - used).fill(0, group.length);
   }
 }
 
@@ -106,6 +135,8 @@ function writeHeader(into: Uint8Array, header: GroupHeader, crc32c: Crc32c): voi
   writeInt32(into, 32, header.count);
   writeInt32(into, 36, header.bodyBytes);
   writeInt32(into, 40, header.continued ? 1 : 0);
+  writeInt32(into, 44, header.denseAt === undefined ? 0 : 1);
+  writeInt32(into, 48, header.denseAt ?? 0);
   writeInt32(into, CHECKED_BYTES, crc32c(into.subarray(0, CHECKED_BYTES)));
 }
 
@@ -123,6 +154,7 @@ export function readHeader(bytes: Uint8Array, at: number, crc32c: Crc32c): Group
     count: readUint32(bytes, at + 32),
     bodyBytes: readUint32(bytes, at + 36),
     continued: readUint32(bytes, at + 40) === 1,
+    ...(readUint32(bytes, at + 44) === 1 && { denseAt: readUint32(bytes, at + 48) }),
   };
 }
 
@@ -160,14 +192,14 @@ export function readEntries(bytes: Uint8Array, at: number, header: GroupHeader, 
 /** Checks the padding, which no checksum covers. */
 export function paddingIsZero(bytes: Uint8Array, at: number, header: GroupHeader): boolean {
   const from = at + GROUP_HEADER_BYTES + 2 * header.count * ENTRY_BYTES + header.bodyBytes;
-  const to = at + groupBytes(header.count, header.bodyBytes) - GROUP_HEADER_BYTES;
+  const to = at + sizeOf(header) - GROUP_HEADER_BYTES;
   for (let i = from; i < to; i++) if (bytes[i] !== 0) return false;
   return true;
 }
 
 /** Whether the two copies of the header are identical. */
 export function headersAgree(bytes: Uint8Array, at: number, header: GroupHeader): boolean {
-  const second = at + groupBytes(header.count, header.bodyBytes) - GROUP_HEADER_BYTES;
+  const second = at + sizeOf(header) - GROUP_HEADER_BYTES;
   for (let i = 0; i < GROUP_HEADER_BYTES; i++) if (bytes[at + i] !== bytes[second + i]) return false;
   return true;
 }

@@ -2,20 +2,23 @@
  * Read-only journal checks for `log dump` and `log verify`. Finds write groups, including those after a damaged one,
  * and verifies headers, entries, batches and padding.
  */
+
 import type { Crc32c } from '../../../model/crc.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
-import { BLOCK_BYTES } from '../../../model/limits.ts';
 import { DIRECT_FLAG, type Entry, mismatch, readEntry } from '../format/entry.ts';
 import {
+  GROUP_ALIGNMENT,
   GROUP_HEADER_BYTES,
   type GroupEntry,
   type GroupHeader,
-  groupBytes,
   headersAgree,
   paddingIsZero,
   readEntries,
   readHeader,
+  sizeOf,
+  startOf,
 } from '../format/write-group.ts';
+import { ceilBlock } from '../partition/chunk.ts';
 import type { Range } from './inspect.ts';
 
 /** A write group, possibly damaged. */
@@ -44,52 +47,26 @@ export type Region =
 export function* regionsOf(bytes: Uint8Array, sequence: number, crc32c: Crc32c): Generator<Region, void, undefined> {
   let at = 0;
   for (;;) {
-    const group = groupAt(bytes, at, sequence, crc32c);
-    if (group !== null) {
-      yield { kind: 'group', group };
-      at = group.end;
-      continue;
-    }
-    const next = nextGroup(bytes, at, sequence, crc32c);
-    if (next < 0) break;
-    yield { kind: 'lost', at, end: next };
-    at = next;
+    const group = nextGroup(bytes, at, sequence, crc32c);
+    if (group === null) break;
+    const isPadding = group.at === ceilBlock(at) && bytes.subarray(at, group.at).every((byte) => byte === 0);
+    if (group.at > at && !isPadding) yield { kind: 'lost', at, end: group.at };
+    yield { kind: 'group', group };
+    at = group.end;
   }
   yield { kind: 'rest', at };
 }
 
-/** Reads the group that starts at `at`, using either copy of its header. */
-function groupAt(bytes: Uint8Array, at: number, sequence: number, crc32c: Crc32c): GroupView | null {
-  if (at >= bytes.length) return null;
-  const header = ownHeader(bytes, at, sequence, crc32c) ?? headerAtEnd(bytes, at, sequence, crc32c);
-  if (header === null) return null;
-  const end = at + groupBytes(header.count, header.bodyBytes);
-  if (end > bytes.length) return null;
-  return { at, end, header, entries: readEntries(bytes, at, header, crc32c) };
-}
-
-function ownHeader(bytes: Uint8Array, at: number, sequence: number, crc32c: Crc32c): GroupHeader | null {
-  const header = readHeader(bytes, at, crc32c);
-  return header?.sequence === sequence ? header : null;
-}
-
-/** Finds the next trailing header copy, and returns it if its group starts at `at`. */
-function headerAtEnd(bytes: Uint8Array, at: number, sequence: number, crc32c: Crc32c): GroupHeader | null {
-  for (let end = at + BLOCK_BYTES; end <= bytes.length; end += BLOCK_BYTES) {
-    const header = ownHeader(bytes, end - GROUP_HEADER_BYTES, sequence, crc32c);
-    if (header === null) continue;
-    return groupBytes(header.count, header.bodyBytes) === end - at ? header : null;
+/** Finds the first whole group at or after `from`, by either copy of its header. */
+function nextGroup(bytes: Uint8Array, from: number, sequence: number, crc32c: Crc32c): GroupView | null {
+  for (let copy = from; copy < bytes.length; copy += GROUP_ALIGNMENT) {
+    const header = readHeader(bytes, copy, crc32c);
+    if (header?.sequence !== sequence) continue;
+    const at = startOf(header, copy);
+    const end = at + sizeOf(header);
+    if (at >= from && end <= bytes.length) return { at, end, header, entries: readEntries(bytes, at, header, crc32c) };
   }
   return null;
-}
-
-/** Position of the next readable group after `at`, or -1. */
-function nextGroup(bytes: Uint8Array, at: number, sequence: number, crc32c: Crc32c): number {
-  for (let next = at + BLOCK_BYTES; next < bytes.length; next += BLOCK_BYTES) {
-    const header = ownHeader(bytes, next, sequence, crc32c);
-    if (header !== null && next + groupBytes(header.count, header.bodyBytes) <= bytes.length) return next;
-  }
-  return -1;
 }
 
 /** Lists all corruption in a write group, in file order. */

@@ -17,6 +17,8 @@ export interface Store<Client> {
   readonly lease: Memory | undefined;
   /** Maximum delay before the fsync; 0 syncs with the write. */
   readonly flushIntervalMs: number;
+  /** No client waits for the batch. */
+  readonly isBackground?: boolean;
   readonly client: Client;
 }
 
@@ -36,7 +38,7 @@ export type JournalEffect<Client> =
       readonly position: number;
       readonly durable: boolean;
     }
-  /** Fsync the current file, then call `synced`. */
+  /** Fsync the current file, then call `synced`. Further writes may begin meanwhile. */
   | { readonly kind: 'sync' }
   /** Call `syncDue` after `ms`, unless an earlier call is scheduled. */
   | { readonly kind: 'syncLater'; readonly ms: number }
@@ -93,6 +95,8 @@ export interface JournalOptions {
   /** Queued bytes needed to start a second concurrent write. Smaller writes cost more than they save. */
   readonly concurrentBytesMin: number;
   readonly crc32c: Crc32c;
+  /** The monotonic clock, in ms. */
+  now(): number;
   /** One page-aligned buffer of GROUP_BYTES_MAX per concurrent write. */
   readonly memories: readonly Uint8Array[];
   /** Number of the next write group. */

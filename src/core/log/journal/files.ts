@@ -2,10 +2,12 @@
  * Tracks a shard's journal files: the current one, retired ones with data that partitions have yet to flush, and free
  * ones for reuse.
  */
+
 import { assert } from '../../../model/assert.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
 import { MIB } from '../../../model/limits.ts';
 import { NumberMap } from '../../../model/number-map.ts';
+import { ceilBlock } from '../partition/chunk.ts';
 
 /**
  * Concurrent partition flushes, indexed by the number of retired files. Flushes compete with journal writes, so they
@@ -19,6 +21,11 @@ const FREE_MAX = 2;
 const KEEP_BYTES_MAX = 4 * MIB;
 /** Directly written bytes per journal file. Recovery must read these batches until they are indexed. */
 const DIRECT_BYTES_MAX = 256 * MIB;
+/**
+ * A shard's first file is not preallocated, so that a node starts quickly and an idle shard takes no space. Each of its fsyncs
+ * also writes the file system's metadata, so a preallocated file replaces it after this many.
+ */
+const GROWING_SYNCS_MAX = 1_024;
 
 interface JournalFile {
   readonly name: string;
@@ -79,15 +86,20 @@ export class JournalFiles {
   #current: JournalFile | null = null;
   #sequence = -1;
   #position = 0;
-  /** Write position at the last fsync. */
+  /** Write position at the start of the last successful fsync, and of the running one. */
   #syncedPosition = 0;
+  #syncingPosition = 0;
+  /** The fsyncs of a current file that grows with its writes; null if it has its full size. */
+  #growingSyncs: number | null = null;
   #directBytes = 0;
   /** Bytes appended while the last retired file was current, including direct writes. */
   retiredBytes = 0;
   /** Discarded groups that may be partly written past the write position. The next write overwrites only the first. */
   #discardedGroups = 0;
-  /** For partitions with unsynced batches, their `needs` value at the last fsync, or 0. */
-  readonly #syncedNeeds = new NumberMap<number>();
+  /** For partitions that have written since the last fsync began, their `needs` value before that, or 0. */
+  #syncedNeeds = new NumberMap<number>();
+  /** The same for the batches that the running fsync covers. */
+  #coveredNeeds = new NumberMap<number>();
   #retired: JournalFile[] = [];
   #free: string[] = [];
   #nextSequence: number;
@@ -116,9 +128,9 @@ export class JournalFiles {
   get freeBytes(): number {
     return this.#bytesMax - this.#position;
   }
-  /** True if the next write would not overwrite all discarded groups. */
+  /** True if the next write could not overwrite all discarded groups, or only by writing a durable block again. */
   get hasStaleTail(): boolean {
-    return this.#discardedGroups > 1;
+    return this.#discardedGroups > (this.#position === ceilBlock(this.#position) ? 1 : 0);
   }
   /**
    * True if the next group takes the place and the number of a discarded one. It must be durable before another is
@@ -162,10 +174,13 @@ export class JournalFiles {
   get isReady(): boolean {
     return this.#ready !== null;
   }
-  /** True if the current file is half full and the next is not being prepared yet. */
+  /** True if the current file will soon be replaced, and the next is not being prepared yet. */
   get wantsNext(): boolean {
     if (this.#current === null || this.#preparing !== null || this.#ready !== null) return false;
-    return 2 * this.#position >= this.#bytesMax || 2 * this.#directBytes >= DIRECT_BYTES_MAX;
+    return this.#isCostly || 2 * this.#position >= this.#bytesMax || 2 * this.#directBytes >= DIRECT_BYTES_MAX;
+  }
+  get #isCostly(): boolean {
+    return (this.#growingSyncs ?? 0) >= GROWING_SYNCS_MAX;
   }
   get isErasing(): boolean {
     return this.#erasing.size > 0;
@@ -203,6 +218,7 @@ export class JournalFiles {
   }
 
   full(bytes: number): boolean {
+    if (this.#isCostly && this.isReady) return true;
     return this.#current === null || this.freeBytes < bytes || this.#directBytes >= DIRECT_BYTES_MAX;
   }
 
@@ -218,10 +234,12 @@ export class JournalFiles {
     this.#current = null;
     this.retiredBytes = this.#position + this.#directBytes;
     this.#syncedNeeds.clear();
+    this.#coveredNeeds.clear();
     current.behind = behind;
     current.partitions = current.needs.size;
-    // Do not recycle an oversized file, which would never shrink.
-    if (current.keep === 'recycle' && this.freeBytes < 0) current.keep = 'remove';
+    // Do not recycle an oversized file, which would never shrink, or a short one, which would grow again.
+    if (current.keep === 'recycle' && (this.freeBytes < 0 || (this.#isCostly && this.freeBytes > MIB)))
+      current.keep = 'remove';
     this.#retired.push(current);
     if (this.#discardedGroups === 0) return { cutAt: null, replacedFrom };
     // Do not recycle it either if reuse could race with the truncation.
@@ -229,10 +247,18 @@ export class JournalFiles {
     return { cutAt: this.#position, replacedFrom };
   }
 
+  /** The next group begins a new block, so that a torn write cannot destroy what this fsync makes durable. */
+  beginSync(): void {
+    if (this.#discardedGroups === 0) this.#position = ceilBlock(this.#position);
+    this.#syncingPosition = this.#position;
+    [this.#coveredNeeds, this.#syncedNeeds] = [this.#syncedNeeds, this.#coveredNeeds];
+  }
+
   /** Records a successful fsync of the current file. */
   synced(): void {
-    this.#syncedPosition = this.#position;
-    this.#syncedNeeds.clear();
+    this.#syncedPosition = this.#syncingPosition;
+    this.#coveredNeeds.clear();
+    if (this.#growingSyncs !== null) this.#growingSyncs++;
   }
 
   /**
@@ -244,11 +270,12 @@ export class JournalFiles {
     if (current === null) return;
     current.keep = current.behind === 0 ? 'remove' : 'replace';
     current.writtenTo = current.behind;
-    for (const partition of this.#syncedNeeds.keys() as PartitionId[]) {
-      const upTo = this.#syncedNeeds.get(partition) ?? 0;
-      if (upTo === 0) current.needs.delete(partition);
-      else if (current.needs.has(partition)) current.needs.set(partition, upTo as Offset);
-    }
+    for (const earlier of [this.#syncedNeeds, this.#coveredNeeds])
+      for (const partition of earlier.keys() as PartitionId[]) {
+        const upTo = earlier.get(partition) ?? 0;
+        if (upTo === 0) current.needs.delete(partition);
+        else if (current.needs.has(partition)) current.needs.set(partition, upTo as Offset);
+      }
     this.#flushRequests.clear();
   }
 
@@ -279,6 +306,7 @@ export class JournalFiles {
     this.#sequence = ready.sequence;
     this.#position = 0;
     this.#syncedPosition = 0;
+    this.#growingSyncs = ready.recycle === null && ready.fillBytes === 0 ? 0 : null;
     this.#directBytes = 0;
     this.#discardedGroups = 0;
   }

@@ -11,8 +11,8 @@ import type { JournalError, Store } from './effect.ts';
 export const GROUPS_IN_FLIGHT = 2;
 
 /**
- * How a group becomes durable: by a synchronous write, an immediate fsync, a deferred fsync, or together with the next
- * group.
+ * How a group becomes durable. `write` is a synchronous write, and the others go through the page cache: `later` is covered
+ * by the next fsync, `sync` by an fsync that must end before the next group is written, and `next` together with the next group.
  */
 export type SyncMode = 'write' | 'sync' | 'later' | 'next';
 
@@ -50,12 +50,9 @@ export class GroupsInFlight<Client> {
     return this.#writers.length > 0 && this.#groups.every(({ outcome }) => outcome === undefined || outcome === null);
   }
 
-  /**
-   * Whether a group with this mode may run concurrently. Modes must match: a synchronous write does not flush other
-   * writes.
-   */
+  /** Whether a group with this mode may start now. Only synchronous writes run concurrently, as the others share pages. */
   suits(syncMode: SyncMode): boolean {
-    return this.#groups.every((before) => before.syncMode === syncMode && syncMode !== 'sync');
+    return this.#groups.every((before) => before.syncMode === 'write' && syncMode === 'write');
   }
 
   /** Builds a group and returns the bytes to write. */
@@ -66,7 +63,7 @@ export class GroupsInFlight<Client> {
     for (const request of requests) writer.copyIntoGroup(request.entry, request.body);
     const bytes = writer.finish({ ...place, continued: syncMode === 'next' });
     this.#groups.push({ writer, requests, bytes: bytes.length, syncMode, outcome: undefined });
-    return bytes;
+    return place.denseAt === undefined ? bytes : writer.withNewBlockFilled(bytes, place.denseAt);
   }
 
   /** Records the completion of the write at `index`. */

@@ -2,12 +2,15 @@
  * State machine of a shard's journal, a write-ahead log with group commit. Batches that arrive during a write form the
  * next write group, so all partitions share one write and one fsync. It decides when to write, sync, switch files and
  * flush partitions, and emits effects instead of doing I/O. `Client` is the address type for responses.
+ *
+ * While all batches need an fsync, each group is one synchronous write. On a shard that also gets `interval` batches, all
+ * groups go to the page cache, where those batches are acknowledged, and the fsyncs run beside the writes.
  */
 import { assert } from '../../../model/assert.ts';
 import { isControl, readMarker } from '../../../model/control.ts';
 import { type Fault, fault } from '../../../model/faults.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
-import { BLOCK_BYTES, MIB } from '../../../model/limits.ts';
+import { BLOCK_BYTES, BRIEF_FLUSH_MS, MIB } from '../../../model/limits.ts';
 import { readEntryDurable, readEntryLength, readEntryNext } from '../format/entry.ts';
 import {
   type JournalEffect,
@@ -27,12 +30,28 @@ import { type BatchOwner, JournalUnsynced } from './unsynced.ts';
 /** Maximum size of one write. Larger writes would delay other partitions' small batches. */
 export const GROUP_BYTES_MAX = MIB / 2;
 
+/** Groups go through the page cache for this long after an `interval` batch, as a synchronous write would hold up the next. */
+const CACHED_MS = 120_000;
+/** The fsync begins after this part of a flush interval, so that it can end within the interval. */
+const SYNC_AFTER = 0.75;
+const NEVER = Number.POSITIVE_INFINITY;
+
+interface RunningSync {
+  /** The last group that it covers. */
+  readonly number: number;
+  /** From this time on, no further group is written until the fsync has ended. */
+  readonly deadline: number;
+  error: JournalError | null;
+}
+
 const isAbortMarker = ({ body }: Pick<Store<unknown>, 'body'>): boolean =>
   body !== null && isControl(body) && readMarker(body) === 'abort';
 
 export class Journal<Client> {
   readonly outbox: JournalEffect<Client>[] = [];
   readonly files: JournalFiles;
+  /** Set once the format of the data folder allows dense groups. */
+  isDense = false;
   readonly #options: JournalOptions;
   readonly #queue = new JournalQueue<Client>();
   /** Data that is written but not yet fsynced. */
@@ -45,7 +64,10 @@ export class Journal<Client> {
   #durableNumber: number;
   /** The last group with an abort marker, until a later group has recorded that it is durable; otherwise 0. */
   #unsealed = 0;
-  #syncing = false;
+  #syncing: RunningSync | null = null;
+  /** When the acknowledged batches that no fsync covers yet must be durable. */
+  #deadline = NEVER;
+  #cachedUntil: number | null = null;
   /** Preparing the next file in advance failed; retry only when it is needed. */
   #prepareFailed = false;
   #syncWanted = false;
@@ -70,8 +92,27 @@ export class Journal<Client> {
   }
 
   get idle(): boolean {
-    const isStill = !this.#syncing && this.#inFlight.count === 0 && !this.files.isPreparing;
-    return isStill && this.#queue.length === 0 && this.#unsynced.size === 0;
+    const isStill = this.#syncing === null && this.#inFlight.count === 0 && !this.files.isPreparing;
+    return isStill && this.#queue.length === 0 && !this.#needsSync;
+  }
+
+  /** There are written groups that no finished or running fsync covers. */
+  get #needsSync(): boolean {
+    return (this.#syncing?.number ?? this.#durableNumber) < this.#number - 1;
+  }
+
+  /** The shard has had `interval` batches lately. */
+  get writesInBulk(): boolean {
+    return this.#cachedUntil !== null;
+  }
+
+  get queuedBytes(): number {
+    return this.#queue.bytes;
+  }
+
+  /** The next write would have only batches that no client waits for. */
+  get hasOnlyBackground(): boolean {
+    return this.#queue.isBackground && !this.#syncWanted;
   }
 
   /** True if nothing remains to be flushed or stored again. */
@@ -134,17 +175,21 @@ export class Journal<Client> {
    * writes.
    */
   advance(): void {
-    if (this.#syncing) return;
+    if (this.#syncing === null) this.#startNext();
+    if (this.#syncing !== null && this.#mayWriteDuring(this.#syncing)) this.#writeGroup();
+  }
+
+  #startNext(): void {
     if (this.#inFlight.count > 0 || this.#isContinued) {
       if (this.#inFlight.count === 0 || this.#mayWriteConcurrently()) this.#writeGroup();
       return;
     }
-    if (this.#flushForced && this.#unsynced.size === 0) {
+    if (this.#flushForced && !this.#needsSync) {
       this.#flushForced = false;
       this.#retire();
     }
-    const isToSettle = this.#syncWanted || this.#holding || this.#refused.length > 0;
-    if (isToSettle && this.#unsynced.size > 0) {
+    const isToSettle = this.#syncWanted || this.#holding || this.#refused.length > 0 || this.files.hasStaleTail;
+    if (isToSettle && this.#needsSync) {
       this.#sync();
       return;
     }
@@ -175,9 +220,18 @@ export class Journal<Client> {
     return this.files.freeBytes - this.#inFlight.bytes >= this.#queue.nextGroupBytes;
   }
 
+  /** A disk that is slower than its clients holds them back here: at the deadline, and at the end of the file. */
+  #mayWriteDuring({ deadline }: RunningSync): boolean {
+    if (this.#queue.length === 0 || this.#inFlight.count > 0 || this.files.full(this.#queue.nextGroupBytes))
+      return false;
+    if (this.#holding || this.#flushForced || this.#refused.length > 0) return false;
+    if (this.#unsynced.anyLost || this.#queue.together > 0 || this.files.overwritesDiscarded) return false;
+    return this.#options.now() < Math.min(deadline, this.#deadline);
+  }
+
   #changeFile(): void {
     // Sync first: the next file's first group declares all earlier groups durable.
-    if (this.#unsynced.size > 0) {
+    if (this.#needsSync) {
       this.#sync();
       return;
     }
@@ -207,13 +261,15 @@ export class Journal<Client> {
     const ahead = this.#inFlight.bytes;
     // An atomic chain stays in one file, even past the size limit.
     const room = this.#isContinued || this.#queue.together > 0 ? GROUP_BYTES_MAX : files.freeBytes - ahead;
-    const count = this.#queue.fitting(Math.min(GROUP_BYTES_MAX, room));
+    // The buffer also holds the zeros after a dense group.
+    const count = this.#queue.fitting(Math.min(GROUP_BYTES_MAX - (this.isDense ? BLOCK_BYTES : 0), room));
     assert(count > 0 || this.#isContinued || this.#isSealDue, 'an empty write group must end a chain or be a seal');
     const syncMode = this.#syncModeOf(count);
     if (!this.#inFlight.suits(syncMode)) return;
     const { shard, shards } = this.#options;
     const number = this.#number + this.#inFlight.count;
-    const place = { shard, shards, sequence: files.sequence, number, durable: this.#durableNumber };
+    const denseAt = this.isDense && syncMode !== 'write' ? files.position : undefined;
+    const place = { shard, shards, sequence: files.sequence, number, durable: this.#durableNumber, denseAt };
     this.#isContinued ||= syncMode === 'next';
     const requests = this.#queue.take(count);
     if (requests.some(isAbortMarker)) this.#unsealed = number;
@@ -226,8 +282,16 @@ export class Journal<Client> {
   #syncModeOf(count: number): SyncMode {
     if (this.#queue.together > count) return 'next';
     if (this.#isContinued) return 'sync';
-    if (count > 0 && !this.#queue.isUrgent(count) && !this.files.overwritesDiscarded) return 'later';
-    return this.#durableNumber === this.#number - 1 ? 'write' : 'sync';
+    const isAllDurable = this.#durableNumber === this.#number - 1;
+    if (this.files.overwritesDiscarded) return isAllDurable ? 'write' : 'sync';
+    return this.#usesCache(count) || !isAllDurable ? 'later' : 'write';
+  }
+
+  #usesCache(count: number): boolean {
+    const intervalMs = this.#queue.longestInterval(count);
+    if (intervalMs > BRIEF_FLUSH_MS) this.#cachedUntil = this.#options.now() + CACHED_MS;
+    else if (this.#cachedUntil !== null && this.#options.now() >= this.#cachedUntil) this.#cachedUntil = null;
+    return intervalMs > 0 || this.writesInBulk;
   }
 
   /** Handles the completion of a write. The caller then advances the journal. */
@@ -235,57 +299,83 @@ export class Journal<Client> {
     this.#inFlight.complete(number - this.#number, error);
     for (let next = this.#inFlight.takeWritten(); next !== undefined; next = this.#inFlight.takeWritten())
       this.#groupWritten(next);
-    const { failure } = this.#inFlight;
-    if (failure?.full === true && !this.#isContinued) this.#refuseGroups(failure);
+    this.#handleFailure();
+  }
+
+  /** A write and an fsync may run together. If either fails, the other must end first. */
+  #handleFailure(): void {
+    const { failure, count } = this.#inFlight;
+    if (this.#syncing !== null) {
+      if (this.#syncing.error !== null && (count === 0 || failure !== null)) this.#failFile(this.#syncing.error);
+    } else if (failure?.full === true && !this.#isContinued) this.#refuseGroups(failure);
     else if (failure !== null) this.#failFile(failure);
   }
 
   #groupWritten({ requests, bytes, syncMode }: InFlightGroup<Client>): void {
     this.#number++;
-    let intervalMs = Number.POSITIVE_INFINITY;
     for (const request of requests) {
       const directBytes = request.body === null ? readEntryLength(request.entry, 0) : 0;
       this.files.wrote(request.partition, readEntryNext(request.entry, 0), directBytes);
       this.#unsynced.wrote(request);
-      intervalMs = Math.min(intervalMs, request.flushIntervalMs);
     }
     this.#isContinued = syncMode === 'next';
     if (this.files.advance(bytes, this.#number, this.#isContinued)) this.outbox.push({ kind: 'replaced' });
     if (this.files.wantsNext && !this.#prepareFailed) this.#prepare();
-    if (syncMode === 'write') this.#settle();
-    else if (syncMode === 'sync') this.#sync();
-    else if (syncMode === 'later') this.#acknowledgeWritten(requests, intervalMs);
+    if (syncMode === 'write') this.#settle(this.#cover());
+    else if (syncMode === 'sync') this.#sync(-NEVER);
+    else if (syncMode === 'later') this.#acknowledgeWritten(requests);
     for (const request of requests) release(request);
   }
 
-  #acknowledgeWritten(requests: readonly Store<Client>[], intervalMs: number): void {
+  #acknowledgeWritten(requests: readonly Store<Client>[]): void {
     for (const { client, partition, era: writeEpoch, upTo } of this.#unsynced.ack(requests))
       this.outbox.push({ kind: 'stored', client, partition, era: writeEpoch, upTo, durable: false });
-    this.outbox.push({ kind: 'syncLater', ms: intervalMs });
+    let intervalMs = NEVER;
+    for (const { flushIntervalMs } of requests) {
+      if (flushIntervalMs === 0) this.#syncWanted = true;
+      else intervalMs = Math.min(intervalMs, flushIntervalMs);
+    }
+    // A seal has no batches.
+    this.#syncWanted ||= requests.length === 0;
+    if (intervalMs === NEVER) return;
+    this.#deadline = Math.min(this.#deadline, this.#options.now() + intervalMs);
+    this.outbox.push({ kind: 'syncLater', ms: Math.floor(SYNC_AFTER * intervalMs) });
   }
 
-  /** Handles the `syncLater` timer. */
+  /** Makes the written groups durable. Call it at the `syncLater` timer. */
   syncDue(): void {
-    this.#syncWanted = true;
+    this.#syncWanted ||= this.#needsSync;
     this.advance();
   }
 
-  #sync(): void {
-    this.#syncing = true;
+  #sync(deadline = this.#deadline): void {
+    this.#syncing = { number: this.#cover(), deadline, error: null };
     this.#syncWanted = false;
+    this.#deadline = NEVER;
     this.outbox.push({ kind: 'sync' });
   }
 
-  synced(error: JournalError | null): void {
-    assert(this.#syncing, 'nothing was being synced');
-    this.#syncing = false;
-    if (error !== null) this.#failFile(error);
-    else this.#settle();
+  /** An fsync covers only the writes that have ended before it begins. Returns the number of the last. */
+  #cover(): number {
+    this.#unsynced.beginSync();
+    this.files.beginSync();
+    return this.#number - 1;
   }
 
-  /** Marks all written groups as durable and notifies their partitions. */
-  #settle(): void {
-    this.#durableNumber = this.#number - 1;
+  synced(error: JournalError | null): void {
+    const sync = this.#syncing;
+    assert(sync !== null, 'nothing was being synced');
+    sync.error = error;
+    if (error === null) {
+      this.#syncing = null;
+      this.#settle(sync.number);
+    }
+    this.#handleFailure();
+  }
+
+  /** Marks the covered groups as durable and notifies their partitions. */
+  #settle(number: number): void {
+    this.#durableNumber = number;
     for (const stored of this.#unsynced.settle()) this.outbox.push(stored);
     this.files.synced();
   }
@@ -315,6 +405,9 @@ export class Journal<Client> {
   #failFile(error: JournalError): void {
     const reason = storageFault(error);
     for (const written of this.#unsynced.lose()) this.#fail(written, reason);
+    this.#syncing = null;
+    this.#syncWanted = false;
+    this.#deadline = NEVER;
     this.#isContinued = false;
     this.#number = this.#durableNumber + 1;
     this.files.discard(this.#inFlight.count);
@@ -434,7 +527,7 @@ export class Journal<Client> {
       this.outbox.push({ kind: 'use' });
     }
     this.#flushForced = true;
-    this.#syncWanted ||= this.#unsynced.size > 0;
+    this.#syncWanted ||= this.#needsSync;
   }
 
   /** Repeats flush requests, in case a partition crashed before responding. */

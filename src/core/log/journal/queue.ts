@@ -50,10 +50,16 @@ export class JournalQueue<Client> {
     return count;
   }
 
-  /** Whether any of the first `count` batches needs an immediate fsync. */
-  isUrgent(count: number): boolean {
-    for (let index = 0; index < count; index++) if (this.#waiting[index]?.flushIntervalMs === 0) return true;
-    return false;
+  /** The longest flush interval among the first `count` batches. */
+  longestInterval(count: number): number {
+    let ms = 0;
+    for (let index = 0; index < count; index++) ms = Math.max(ms, this.#waiting[index]?.flushIntervalMs ?? 0);
+    return ms;
+  }
+
+  /** There are batches, but no client waits for any of them. */
+  get isBackground(): boolean {
+    return this.#waiting.length > 0 && this.#waiting.every(({ isBackground }) => isBackground);
   }
 
   take(count: number): readonly Store<Client>[] {

@@ -4,17 +4,19 @@
  */
 import type { Crc32c } from '../../../model/crc.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
-import { BLOCK_BYTES } from '../../../model/limits.ts';
 import { DIRECT_FLAG, mismatch, readEntry } from '../format/entry.ts';
 import {
-  GROUP_HEADER_BYTES,
+  GROUP_ALIGNMENT,
+  GROUP_MAGIC,
   type GroupHeader,
-  groupBytes,
   headersAgree,
   paddingIsZero,
   readEntries,
   readHeader,
+  sizeOf,
+  startOf,
 } from '../format/write-group.ts';
+import { ceilBlock, floorBlock } from '../partition/chunk.ts';
 import type { TailBatch } from '../partition/replay.ts';
 import { GROUP_BYTES_MAX } from './journal.ts';
 
@@ -42,6 +44,8 @@ export class FileScan {
   readonly #sequence: number;
   readonly #crc32c: Crc32c;
   #last = 0;
+  /** The file position after the last group. Windows begin at a block, and so up to one block earlier. */
+  #end = 0;
   /** An incomplete group at the end of the file. */
   unfinished: { readonly number: number; readonly position: number } | null = null;
 
@@ -53,33 +57,34 @@ export class FileScan {
   /** Scans a window that starts at file `position`. `whole` means that it reaches the end of the file. */
   scan(window: Uint8Array, position: number, whole: boolean): ScannedWindow {
     const groups: FoundGroup[] = [];
-    let at = 0;
+    let at = Math.max(0, this.#end - position);
     for (;;) {
-      if (!whole && window.length - at < 2 * GROUP_BYTES_MAX) return { groups, next: position + at, ended: false };
-      const start = this.#nextGroup(window, at);
+      if (!whole && window.length - at < 2 * GROUP_BYTES_MAX)
+        return { groups, next: floorBlock(position + at), ended: false };
+      const start = this.#nextGroup(window, at, position);
       if (start === null) {
-        const begun = this.#header(window, at);
-        if (begun !== null) this.unfinished = { number: begun.number, position: position + at };
+        for (const next of [ceilBlock(at), at]) {
+          const begun = this.#header(window, next);
+          if (begun !== null) this.unfinished = { number: begun.number, position: position + next };
+        }
         return { groups, next: position + at, ended: true };
       }
       const group = this.#read(window, start.at, start.header, position);
       this.#last = group.header.number;
       groups.push(group);
-      at = start.at + groupBytes(start.header.count, start.header.bodyBytes);
+      at = start.at + sizeOf(start.header);
+      this.#end = position + at;
     }
   }
 
-  /** Finds the first readable group at or after `at`, or null. */
-  #nextGroup(window: Uint8Array, at: number): { at: number; header: GroupHeader } | null {
-    const to = Math.min(window.length, at + 2 * GROUP_BYTES_MAX);
-    for (let block = at; block < to; block += BLOCK_BYTES) {
-      const header = this.#header(window, block);
-      if (header !== null && fits(window, block, header)) return { at: block, header };
-      const end = block + BLOCK_BYTES;
-      const footer = this.#header(window, end - GROUP_HEADER_BYTES);
-      if (footer === null) continue;
-      const begin = end - groupBytes(footer.count, footer.bodyBytes);
-      if (begin >= at) return { at: begin, header: footer };
+  /** Finds the first readable group at or after `from`, by either copy of its header. */
+  #nextGroup(window: Uint8Array, from: number, position: number): { at: number; header: GroupHeader } | null {
+    const to = Math.min(window.length, from + 2 * GROUP_BYTES_MAX);
+    for (let copy = from; copy < to; copy += GROUP_ALIGNMENT) {
+      const header = window[copy] === GROUP_MAGIC >>> 24 ? this.#header(window, copy) : null;
+      if (header === null) continue;
+      const at = startOf(header, position + copy) - position;
+      if (at >= from && at + sizeOf(header) <= window.length) return { at, header };
     }
     return null;
   }
@@ -106,10 +111,6 @@ export class FileScan {
     }
     return { header, position: position + at, batches, clean };
   }
-}
-
-function fits(window: Uint8Array, at: number, header: GroupHeader): boolean {
-  return groupBytes(header.count, header.bodyBytes) <= window.length - at;
 }
 
 /** The result of scanning one file. */

@@ -22,6 +22,8 @@ export interface Written<Client> extends BatchOwner<Client> {
 const REMINDERS_MAX = 2;
 
 export class JournalUnsynced<Client> {
+  /** The data that the running fsync covers, and the data that was written after it began. */
+  #covered: readonly Written<Client>[] = [];
   readonly #written = new NumberMap<Written<Client>>();
   /** End offset of each partition's acknowledged data that was lost with a file and is not yet durable again. */
   readonly #lost = new Map<PartitionId, Offset>();
@@ -29,10 +31,6 @@ export class JournalUnsynced<Client> {
   readonly #awaited = new Set<PartitionId>();
   #reminders = 0;
 
-  /** Number of partitions. */
-  get size(): number {
-    return this.#written.size;
-  }
   /** True while acknowledged data from a failed file is not durable. */
   get anyLost(): boolean {
     return this.#lost.size > 0;
@@ -50,29 +48,35 @@ export class JournalUnsynced<Client> {
       this.#written.set(partition, { kind: 'stored', durable: true, client, partition, era, upTo, acked: 0 as Offset });
   }
 
-  /** Marks a written group as acknowledged before its fsync, and returns the partitions to notify. */
+  /** Marks the `interval` batches of a written group as acknowledged, and returns the partitions to notify. */
   ack(requests: readonly Store<Client>[]): Iterable<Written<Client>> {
     const acknowledged = new Set<Written<Client>>();
-    for (const { partition } of requests) {
+    for (const { partition, flushIntervalMs } of requests) {
       const noted = this.#written.get(partition);
-      if (noted === undefined) continue;
+      if (noted === undefined || flushIntervalMs === 0) continue;
       noted.acked = noted.upTo;
       acknowledged.add(noted);
     }
     return acknowledged;
   }
 
+  beginSync(): void {
+    this.#covered = this.#written.values();
+    this.#written.clear();
+  }
+
   /** Handles a successful fsync and returns the data that became durable. */
   settle(): readonly Written<Client>[] {
-    const settled = this.#written.values();
-    this.#written.clear();
+    const settled = this.#covered;
+    this.#covered = [];
     if (this.anyLost) for (const { partition, upTo } of settled) this.clearLost(partition, upTo);
     return settled;
   }
 
   /** Handles a file failure and returns the data that was lost. */
   lose(): readonly Written<Client>[] {
-    const lost = this.#written.values();
+    const lost = [...this.#covered, ...this.#written.values()];
+    this.#covered = [];
     this.#written.clear();
     for (const { partition, acked } of lost)
       if (acked > (this.#lost.get(partition) ?? 0)) this.#lost.set(partition, acked);

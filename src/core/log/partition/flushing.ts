@@ -28,6 +28,8 @@ export type Work =
       readonly memories: readonly Memory[];
       readonly position: number;
       readonly durable: boolean;
+      /** Through the page cache, because producers wait for the write, but not for the device. */
+      readonly isCached: boolean;
       readonly writtenTo: number;
       readonly era: number;
       readonly attempt: number;
@@ -302,6 +304,7 @@ export class Flushing {
       position: Math.max(first.start, floorBlock(segment.written)),
       // A synchronous write does not cover earlier unsynced bytes, which need an fsync.
       durable: needsSync && segment.synced === segment.written,
+      isCached: isWaitedFor && !needsSync,
       writtenTo,
       era: this.#log.writeEpoch,
       attempt: this.#attempt,

@@ -123,6 +123,8 @@ export class PartitionLog {
   durable = 0 as Offset;
   /** Records below this offset meet the topic's durability guarantee on this node. */
   stored = 0 as Offset;
+  /** In an `fsync` log, the batches below this offset are stored as soon as they are written. */
+  intervalTo = 0;
   /** Records below this offset are committed and visible to consumers. */
   highWatermark = 0 as Offset;
   readonly direct = new DirectBatches();
@@ -350,7 +352,7 @@ export class PartitionLog {
     const durable = Math.max(flushedTo, Math.min(this.journalDurable, syncedTo ?? this.logEndOffset)) as Offset;
     if (durable > this.durable) this.durable = durable;
     const written = Math.min(this.journalWritten, writtenTo ?? this.logEndOffset);
-    const guaranteed = this.settings.durability === 'fsync' ? this.durable : written;
+    const guaranteed = this.settings.durability === 'fsync' ? Math.min(written, this.intervalTo) : written;
     this.stored = Math.max(this.stored, guaranteed, this.durable) as Offset;
     this.#raiseHighWatermark(flushedTo);
   }
@@ -432,6 +434,7 @@ export class PartitionLog {
       else this.#truncateSegment(segment, chunk, offset);
     }
     this.direct.truncate(offset);
+    this.intervalTo = Math.min(this.intervalTo, offset);
     this.stored = Math.min(this.stored, this.logEndOffset) as Offset;
     this.epochs = epochsBefore(this.epochs, this.logEndOffset);
     // Truncation closes a chunk. Start small again, or repeated failures would leave many large, nearly empty chunks.

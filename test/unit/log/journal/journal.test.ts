@@ -128,21 +128,16 @@ test('a group that overwrites a refused one is durable before the next is writte
   }
 });
 
-test('only groups with the same sync mode are written concurrently', (t) => {
+test('groups for the page cache are written one at a time', (t) => {
   const journal = begin(MIB);
-  t.deepEqual(kinds(besideEachOther(journal, 50)), ['write', 'write']);
+  t.deepEqual(kinds(besideEachOther(journal, 50)), ['write']);
   give(journal, store(67, 0, { body: new Uint8Array(140 * KIB) }));
   written(journal, null, 1);
-  t.deepEqual(kinds(take(journal)), ['stored', 'syncLater'], 'the batch that needs an fsync waits');
-  written(journal, null, 2);
-  t.like(
-    take(journal).find(({ kind }) => kind === 'write'),
-    { durable: false },
-  );
+  t.like(take(journal), [{ kind: 'stored' }, { kind: 'syncLater' }, { kind: 'write', durable: false }]);
   journal.syncDue();
   t.deepEqual(take(journal), [], 'the fsync waits for the write');
-  written(journal, null, 3);
-  t.deepEqual(kinds(take(journal)), ['sync']);
+  written(journal, null, 2);
+  t.is(kinds(take(journal)).at(-1), 'sync');
 });
 
 test('interval batches are acknowledged after the write and fsynced later', (t) => {
@@ -154,7 +149,7 @@ test('interval batches are acknowledged after the write and fsynced later', (t) 
   const effects = take(journal);
   t.deepEqual(kinds(effects), ['stored', 'syncLater']);
   t.like(effects[0], { durable: false });
-  t.like(effects[1], { ms: 50 });
+  t.like(effects[1], { ms: 37 });
   journal.syncDue();
   t.deepEqual(kinds(take(journal)), ['sync']);
   synced(journal, null);
@@ -175,10 +170,10 @@ test('a group after an unsynced one uses an fsync instead of a synchronous write
   written(journal, null, 2);
   t.deepEqual(kinds(take(journal)), ['sync']);
   give(journal, store(65, 1));
+  t.like(take(journal), [{ kind: 'write', durable: false }]);
+  written(journal, null, 3);
   synced(journal, null);
-  const third = take(journal);
-  t.deepEqual(kinds(third), ['stored', 'stored', 'write']);
-  t.like(third[2], { durable: true });
+  t.deepEqual(kinds(take(journal)), ['stored', 'stored', 'sync']);
 });
 
 for (const failing of ['durable write', 'fsync']) {
@@ -197,6 +192,7 @@ function failed(t: ExecutionContext, isFsync: boolean): void {
   if (isFsync) journal.syncDue();
   take(journal);
   give(journal, store(64, 2));
+  if (isFsync) written(journal, null, 3);
   if (isFsync) synced(journal, { full: false, message: 'EIO' });
   else written(journal, { full: false, message: 'EIO' }, 2);
   const effects = take(journal);
