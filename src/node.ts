@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { nodeCounters } from '../actors/counters.ts';
 import type { BrokerTime } from '../runtime/broker-time.ts';
+import { bootId } from '../runtime/disk/boot-id.ts';
 import {
   CLUSTER_FILE,
   type DataFolder,
@@ -19,6 +20,7 @@ import {
   raiseFormat,
 } from '../runtime/disk/data-directory.ts';
 import { probeDirect } from '../runtime/disk/direct-io.ts';
+import { timeDurableWrite } from '../runtime/disk/write-duration.ts';
 import { WriteFence } from '../runtime/disk/write-fence.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import { reach } from '../runtime/net/reachability.ts';
@@ -35,6 +37,7 @@ import { CERTIFICATE_SETTINGS } from './model/certificates.ts';
 import { FOLDER_FORMAT } from './model/features.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
+import { SLOW_WRITE_MS } from './model/limits.ts';
 import { type ListenerStatus, openListeners, usesQuic } from './model/listeners.ts';
 import { OUTAGE_CAUSES, OUTAGES } from './model/metadata/health.ts';
 import { adminHostOf } from './node/admin-host.ts';
@@ -85,6 +88,7 @@ const JOBS = [
 
 /** Shutdown timeout. Work that is unfinished by then is left to recovery at the next start. */
 const STOP_MS_MAX = 20_000;
+const NAMED_FOLDERS_MAX = 5;
 /** Fraction of host or container memory that repeatedly read segments may occupy in the page cache. */
 const REREAD_SHARE = 0.25;
 const READY_POLL_MS = 1;
@@ -249,6 +253,17 @@ function warnIfUnreachable(settings: Settings, { kafka }: RunningNode, logger: L
   }
 }
 
+function explainSlowDisk({ path }: DataFolder, settings: Settings, logger: Logger): void {
+  if (settings['topics.durability'] !== 'fsync' || settings['topics.engine'] !== 'local') return;
+  const ms = timeDurableWrite(path, SLOW_WRITE_MS);
+  if (ms < SLOW_WRITE_MS) return;
+  logger.info(
+    { writeMs: Math.round(ms) },
+    `this disk is slow: a client that waits for each acknowledgement can send at most ${Math.ceil(1_000 / ms)} messages per second. ` +
+      'With topics.durability=interval it does not wait, but a power failure can lose the latest messages; see docs/guides/slow-disks.md',
+  );
+}
+
 /** Names the partitions among the actors that did not finish a clean stop. Returns null if there are none. */
 function unflushedError(unfinished: readonly string[]): Error | null {
   const folders = unfinished.flatMap((actor) => {
@@ -256,7 +271,10 @@ function unflushedError(unfinished: readonly string[]): Error | null {
     return kind === 'partition' ? [partitionFolder(id(Number(key)))] : [];
   });
   if (folders.length === 0) return null;
-  return new Error(`failed to flush ${folders.join(', ')}; records acknowledged with interval durability may be lost`);
+  const others = folders.length > NAMED_FOLDERS_MAX ? ` and ${folders.length - NAMED_FOLDERS_MAX} more` : '';
+  return new Error(
+    `failed to flush ${folders.slice(0, NAMED_FOLDERS_MAX).join(', ')}${others}; records acknowledged with interval durability may be lost, but those of fsync topics are on disk`,
+  );
 }
 
 async function runIn(
@@ -283,6 +301,7 @@ async function runIn(
     : undefined;
   // After the checks, so that a rejected configuration leaves the folder usable by the previous release.
   raiseFormat(folder);
+  explainSlowDisk(folder, settings, logger);
   const plan = {
     ...(await planOf(folder, settings, listeners)),
     clustering: cluster?.plan,
@@ -382,6 +401,7 @@ async function planOf(
     version: VERSION,
     cluster: folder.identity.clusterId,
     // A member's time is not set yet, and may be that of its last run.
+    boot: bootId()?.slice(0, 8),
     startedAt: id<Timestamp>(brokerNow() + (isClustered(settings) ? Math.max(0, brokerTime().skewMs) : 0)),
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,

@@ -46,6 +46,8 @@ export interface Standing extends Pick<ClusterNode, 'alive' | 'impaired'> {
   readonly type: 'standing';
   /** The version of that metadata, or 0 if the sender has none. */
   readonly version: number;
+  /** How long the sender's own durable writes take. Absent from earlier releases. */
+  readonly writeMs?: number;
 }
 
 /** What a node knows about its own copy of the metadata when no controller responds. */

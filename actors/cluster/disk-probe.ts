@@ -2,8 +2,10 @@
  * Finds out whether the disk works by writing one block durably, again and again. That also covers an expired lease on
  * the data folder and a blocked thread pool. Time is counted in ticks, so that a paused process does not blame its disk.
  */
+
 import type { Context } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
+import { DiskComparison } from '../../src/core/catalog/cluster/disk-comparison.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
 import type { Impairment } from '../../src/model/metadata/health.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
@@ -14,14 +16,13 @@ const PROBE_EVERY_TICKS = 2;
 /** The disk is impaired when no probe has succeeded for this long, and sound again after as long without a slow one. */
 const VERDICT_TICKS = 8;
 const SLOW_TICKS = 3;
-/** A slow probe adds 2 to the score and a quick one takes 1 away. The disk is slow from this score until it is 0. */
-const SLOW_SCORE = 10;
 
 export class DiskProbe {
   impairment: Impairment | undefined;
-  /** Writes complete, but most take so long that the node makes a poor leader. */
-  isSlow = false;
-  #slowScore = 0;
+  readonly comparison = new DiskComparison();
+  #startedAt = 0;
+  /** How long a timer took beside the last probe. A busy shard delays both, which is not the disk's fault. */
+  #lagMs: number | null = null;
   readonly #context: Context<Continuation>;
   #file: DiskFile | undefined;
   #isPending = false;
@@ -51,6 +52,12 @@ export class DiskProbe {
   #probe(): void {
     const { disk } = this.#context;
     this.#isPending = true;
+    this.#startedAt = this.#context.monotonic();
+    this.#lagMs = null;
+    const noteLag = (): void => {
+      this.#lagMs = this.#context.monotonic() - this.#startedAt;
+    };
+    this.#context.after(1, resume(noteLag));
     if (this.#file !== undefined) disk.write(this.#file, [BLOCK], 0, (error) => resume(() => this.#finish(error)));
     else
       disk.open(PROBE_PATH, { mode: 'write', durable: true }, (error, file) =>
@@ -66,8 +73,9 @@ export class DiskProbe {
     this.#isPending = false;
     this.#error = error;
     if (error === null) {
-      this.#slowScore = Math.max(0, Math.min(SLOW_SCORE, this.#slowScore + (this.#badTicks >= SLOW_TICKS ? 2 : -1)));
-      this.isSlow = this.#slowScore >= (this.isSlow ? 1 : SLOW_SCORE);
+      const now = this.#context.monotonic();
+      const ms = this.#lagMs === null ? 0 : Math.max(0, now - this.#startedAt - 2 * this.#lagMs);
+      this.comparison.measured(ms, this.#badTicks >= SLOW_TICKS, now);
       this.#badTicks = 0;
     } else if (this.#file !== undefined) {
       this.#context.disk.close(this.#file, IGNORE_RESULT);

@@ -109,7 +109,7 @@ class Membership implements Actor<Inbox> {
     if (message.type === 'tick') this.#tick();
     else if (message.type === 'resume') message.run();
     else if (message.type === 'checkHealth') this.#checkHealth();
-    else if (message.type === 'standing') this.#status.record(from.node, message);
+    else if (message.type === 'standing') this.#heard(from.node, message);
     else if (message.type === 'describeStaleness') this.#describeStaleness(message, from);
     else if (message.type === 'metadataChanged') this.#shardTokens.set(from.name, message.shardToken ?? '');
     else if (message.type === 'down') this.#shardTokens.delete(message.address.name);
@@ -165,7 +165,7 @@ class Membership implements Actor<Inbox> {
   }
 
   get #reportedImpairment(): Impairment | undefined {
-    return this.#status.impairment ?? (this.#probe.isSlow ? 'disk-slow' : undefined);
+    return this.#status.impairment ?? (this.#probe.comparison.isSlow ? 'disk-slow' : undefined);
   }
 
   get #tokens(): string[] {
@@ -272,6 +272,12 @@ class Membership implements Actor<Inbox> {
     );
   }
 
+  #heard(node: NodeId, standing: Standing): void {
+    this.#status.record(node, standing);
+    if (standing.writeMs !== undefined)
+      this.#probe.comparison.reported(node, standing.writeMs, this.#context.monotonic());
+  }
+
   #sendStandings(): void {
     const { node, peers } = this.#context;
     const { info, nodes } = this.#init.metadata.cluster;
@@ -279,7 +285,8 @@ class Membership implements Actor<Inbox> {
       const { id, alive, impaired } = entry;
       if (id === node || this.#lastStandings.get(id) === entry || !peers?.isReachable(id)) continue;
       this.#lastStandings.set(id, entry);
-      const standing: Standing = { type: 'standing', version: info.version, alive, impaired };
+      const { writeMs } = this.#probe.comparison;
+      const standing: Standing = { type: 'standing', version: info.version, alive, impaired, writeMs };
       this.#context.send(onNode(node, membershipAddress(id)), standing);
     }
   }

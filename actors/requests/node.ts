@@ -53,7 +53,10 @@ function storageOf(
   if (!space.ok) return space;
   const { freeBytes, totalBytes } = space.value;
   const refusingWrites = counted.some((response) => response.refusingWrites);
-  return ok({ folder: facts.folder, direct: facts.direct, freeBytes, totalBytes, refusingWrites });
+  const writeMs = Math.ceil(Math.max(...counted.map((response) => response.writeMs)));
+  const stallMs = Math.max(...counted.map((response) => response.stallMs));
+  const durations = { ...(writeMs > 0 && { writeMs }), ...(stallMs > 0 && { stallMs }) };
+  return ok({ folder: facts.folder, direct: facts.direct, freeBytes, totalBytes, refusingWrites, ...durations });
 }
 
 function replyOf(

@@ -138,6 +138,17 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate in {{ $labels.setting }} of {{ $labels.instance }} expires within 14 days; see docs/guides/tls.md."
+      - alert: CallboardDiskSlow
+        expr: max by (job, instance) (callboard_disk_write_seconds) > 0.1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Durable writes of {{ $labels.instance }} take {{ $value | humanizeDuration }}; see docs/guides/slow-disks.md."
+      - alert: CallboardDiskStalled
+        expr: max by (job, instance) (callboard_disk_stall_seconds) > 10
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has not completed a write for {{ $value | humanizeDuration }}."
       - alert: CallboardClockSkewed
         expr: abs(callboard_clock_skew_seconds) > 1
         for: 1m

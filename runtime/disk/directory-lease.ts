@@ -5,10 +5,12 @@
  *
  * Only durations are compared, so the hosts' clocks need not agree. Renewing needs no free disk space.
  */
+
 import * as fs from 'node:fs';
 import { constants, hostname } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { bootId } from './boot-id.ts';
 import { fromErrno } from './disk-error.ts';
 import { deadlineAfter, type WriteFence } from './write-fence.ts';
 
@@ -191,11 +193,6 @@ const isMissing = ({ code, errno }: NodeJS.ErrnoException): boolean =>
 function mountId(folder: string): string {
   if (process.platform === 'linux' && LOCAL_FILE_SYSTEMS.has(fs.statfsSync(folder).type)) return 'local';
   return `${bootId() ?? hostname()}/${fs.statSync(folder).dev}`;
-}
-
-function bootId(): string | null {
-  const path = '/proc/sys/kernel/random/boot_id';
-  return fs.existsSync(path) ? fs.readFileSync(path, 'utf8').trim() : null;
 }
 
 function pidNamespace(): string | null {

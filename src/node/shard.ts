@@ -67,6 +67,8 @@ export interface ShardPlan {
   readonly remoteChannel?: string | undefined;
   readonly pluginHooks?: SharedArrayBuffer | undefined;
   readonly startedAt: Timestamp;
+  /** Identifies the host's latest start, if the operating system does. */
+  readonly boot?: string | undefined;
   /** Leader epoch of in-memory partitions. It increases on every start, because they restart empty. */
   readonly memoryEpoch: Epoch;
   /** Absolute path of the data folder. */
@@ -174,6 +176,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     })),
     raisedIdentities: plan.raisedIdentities,
     startedAt: plan.startedAt,
+    boot: plan.boot,
     memoryEpoch: plan.memoryEpoch,
     groupBounds: live.view(groupBoundsOf),
     schedulerLimits: live.view(schedulerLimitsOf),

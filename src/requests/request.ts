@@ -342,6 +342,10 @@ export interface NodeReply {
     readonly freeBytes: number;
     readonly totalBytes: number;
     readonly refusingWrites: boolean;
+    /** How long the latest durable writes took on the slowest shard, rounded up. Absent after a minute without one. */
+    readonly writeMs?: number;
+    /** How long a write has been hanging. Absent while the disk completes its writes. */
+    readonly stallMs?: number;
   };
 }
 

@@ -1,6 +1,8 @@
 /** `callboard status`: prints the node's identity, uptime, shard states, topic counts and disk usage. */
+
 import type { Command } from 'commander';
 import { expiresSoon } from '../../model/certificates.ts';
+import { SLOW_WRITE_MS } from '../../model/limits.ts';
 import { formatListener } from '../../model/listeners.ts';
 import { describeOutage } from '../../model/metadata/health.ts';
 import type { NodeReply } from '../../requests/request.ts';
@@ -33,6 +35,7 @@ export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
     `data        ${storage.folder}`,
     `writes      ${storage.direct ? 'direct, bypassing the page cache' : 'buffered: the file system does not support direct I/O'}`,
     `disk        ${free}${storage.refusingWrites ? '; WRITES ARE REFUSED until disk space is freed' : ''}`,
+    ...fsyncLines(storage),
     ...(node.listeners ?? []).map(
       (one) => `listener    ${one.error === undefined ? formatListener(one) : `${one.title} IS OFF: ${one.error}`}`,
     ),
@@ -45,6 +48,13 @@ export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
 function serviceLines({ outage, impaired }: Pick<NodeReply, 'outage' | 'impaired'>): string[] {
   if (outage) return [`service     OUT OF SERVICE (${outage}): ${describeOutage(outage)}; see the node's log`];
   return impaired ? [`service     IMPAIRED (${impaired}): ${describeOutage(impaired)}`] : [];
+}
+
+function fsyncLines({ writeMs, stallMs }: NodeReply['storage']): string[] {
+  if (stallMs !== undefined)
+    return [`fsync       STALLED: the disk has not completed a write for ${duration(stallMs)}`];
+  if (writeMs === undefined) return [];
+  return [`fsync       ${writeMs} ms${writeMs > SLOW_WRITE_MS ? '; see docs/guides/slow-disks.md' : ' or less'}`];
 }
 
 function clockLines({ clockSkewMs: ms }: Pick<NodeReply, 'clockSkewMs'>): string[] {

@@ -1,6 +1,8 @@
 /** The file `cluster.json` marks a data folder as a cluster node's, lists its starts, and shows whether its host crashed (R9). */
+
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { bootId } from '../../../runtime/disk/boot-id.ts';
 import {
   CLUSTER_FILE,
   type DataFolder,
@@ -25,14 +27,13 @@ interface ClusterFile {
 const LOST: ClusterFile = { migrated: false, bootId: '', clean: false, starts: [0] };
 const STARTS_KEPT = 100;
 const REGISTRATION_POLL_MS = 500;
-const BOOT_ID_PATH = '/proc/sys/kernel/random/boot_id';
 
 export class ClusterFolder {
   readonly migrated: boolean;
   readonly hostCrashed: boolean;
   readonly starts: readonly number[];
   readonly #path: string;
-  readonly #bootId = existsSync(BOOT_ID_PATH) ? readFileSync(BOOT_ID_PATH, 'utf8').trim() : '';
+  readonly #bootId = bootId() ?? '';
   /** The evidence of a crash stays in the file until the controller has recorded it. */
   #keepsEvidence: boolean;
   #timer: NodeJS.Timeout | undefined;

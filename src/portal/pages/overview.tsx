@@ -20,6 +20,7 @@ function Health({ nodes, alerts, fullApps, failingPlugins, replication: { unavai
   const down = nodes.filter(({ storage }) => storage === null).length;
   if (unavailable > 0) return linked('cluster', 'bad', `${plural(unavailable, 'partition')} unavailable`);
   if (nodes.some(({ storage }) => storage?.refusingWrites)) return <Badge tone="bad">A disk is full</Badge>;
+  if (nodes.some(({ storage }) => storage?.stallMs)) return <Badge tone="bad">A disk hangs</Badge>;
   if (alerts.critical > 0) return linked('alerts', 'bad', plural(alerts.critical, 'critical alert'));
   if (fullApps.length > 0) return linked('apps?sort=-full', 'bad', plural(fullApps.length, 'full app'));
   if (failingPlugins > 0) return linked('plugins', 'bad', `${plural(failingPlugins, 'plugin')} failing`);
@@ -142,6 +143,7 @@ export function OverviewPage({ tab }: { tab: string }) {
           format={duration}
           lines={{ p99: history.latencyP99, Median: history.latencyP50 }}
         />
+        <Chart title="Durable writes" format={duration} lines={{ 'Slowest disk': history.diskWriteMs }} />
       </div>
       <Lists {...data} />
     </Page>

@@ -100,6 +100,7 @@ export class SimulatedNode {
   #startCount = 0;
   #isStopping = false;
   #hostCrashed = false;
+  #powerFailures = 0;
 
   constructor(name: string, options: SimulatedNodeOptions) {
     this.id = id(1 + (options.membership?.seeds.indexOf(name) ?? 0));
@@ -167,6 +168,7 @@ export class SimulatedNode {
       this.#listeners,
       this.time.now() + (membership ? Math.max(0, this.time.skewMs) : 0),
       this.#startCount,
+      this.#powerFailures,
     );
     const clusterInit = membership && { cluster: this.#config(membership) };
     const protocols = Object.fromEntries(
@@ -220,7 +222,10 @@ export class SimulatedNode {
   crash(kind: CrashKind): void {
     if (this.up && this.time.isSet) this.#savedTime = this.time.saved;
     if (this.up && this.metadata?.registered) this.#hostCrashed = false;
-    if (kind === 'power') this.#hostCrashed = true;
+    if (kind === 'power') {
+      this.#hostCrashed = true;
+      this.#powerFailures++;
+    }
     for (const shard of this.shards) shard.abandon();
     this.#system = null;
     this.#options.world.crash(this.name, kind);
@@ -228,7 +233,7 @@ export class SimulatedNode {
   }
 
   /** Shuts down phase by phase. `done` learns whether all actors drained, and is not called if the node crashes first. */
-  stop(done: (isClean: boolean) => void): void {
+  stop(done: (isClean: boolean) => void, phaseMsMax = STOP_PHASE_MS_MAX): void {
     const system = this.#system;
     let isClean = !this.#isStopping && this.#deadShard === null;
     const drain = ([phase, ...later]: readonly number[]): void => {
@@ -240,7 +245,7 @@ export class SimulatedNode {
       }
       let open = this.shards.length;
       for (const shard of this.shards)
-        shard.drain(phase, STOP_PHASE_MS_MAX, (undrained) => {
+        shard.drain(phase, phaseMsMax, (undrained) => {
           isClean &&= undrained.length === 0;
           if (--open === 0) this.#options.world.clock.soon(() => drain(later));
         });
@@ -381,6 +386,7 @@ export function planOf(
   listeners: readonly SimulatedListener[],
   now: number,
   start: number,
+  boot = 0,
 ): ShardPlan {
   const flags = { 'native.host': '0.0.0.0', 'kafka.enabled': false, insecure: true, ...settings };
   return {
@@ -388,6 +394,7 @@ export function planOf(
     version: '0.0.0',
     cluster: 'simulated',
     startedAt: id(now),
+    boot: String(boot),
     memoryEpoch: id(start),
     folder: '/data',
     securityChannel: '',

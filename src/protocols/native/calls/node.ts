@@ -16,6 +16,8 @@ const storage = struct<NodeReply['storage']>({
   freeBytes: natural(),
   totalBytes: natural(),
   refusingWrites: flag,
+  writeMs: optional(natural()),
+  stallMs: optional(natural()),
 });
 const listener = struct<ListenerStatus>({
   name: anyString,

@@ -166,6 +166,18 @@ export const MEASURES = {
       complete: true,
     }),
   },
+  diskWriteMs: {
+    unit: 'ms for a durable write',
+    read: ({ nodes }) => ({
+      values: new Map(
+        [...nodes].map(([node, reading]) => [
+          `node-${node}`,
+          reading && (reading.status.storage.stallMs ?? reading.status.storage.writeMs ?? 0),
+        ]),
+      ),
+      complete: true,
+    }),
+  },
   errorsPerMinute: {
     unit: 'server errors per minute',
     read: ({ rates }) =>
@@ -256,6 +268,8 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('app-near-limit', 'appLimitPercent', 80, 60_000, 'warning'),
   rule('app-full', 'appsFull', 0, 0, 'critical'),
   rule('disk-space', 'diskUsedPercent', 90, 60_000, 'critical'),
+  rule('disk-slow', 'diskWriteMs', 100, 120_000, 'warning'),
+  rule('disk-stalled', 'diskWriteMs', 10_000, 0, 'critical'),
   rule('memory-full', 'shardsOutOfMemory', 0, 0, 'critical'),
   rule('shard-saturated', 'shardLoadPercent', 90, 300_000, 'warning'),
   rule('server-errors', 'errorsPerMinute', 10, 60_000, 'warning'),

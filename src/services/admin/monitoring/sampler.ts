@@ -119,7 +119,7 @@ function produceLatencyMs(rates: readonly Sample[], quantile: number): number | 
   return null;
 }
 
-export const totalsOf = ({ rates, samples, groups }: Snapshot) => ({
+export const totalsOf = ({ rates, samples, groups, nodes }: Snapshot) => ({
   messagesIn: rates && total(rates, 'topic_enqueued_messages'),
   messagesOut: rates && total(rates, 'protocol_dequeued_messages'),
   bytesIn: rates && total(rates, 'topic_enqueued_bytes'),
@@ -127,6 +127,10 @@ export const totalsOf = ({ rates, samples, groups }: Snapshot) => ({
   errors: rates && total(rates, 'request_errors'),
   latencyP50: rates && produceLatencyMs(rates, 0.5),
   latencyP99: rates && produceLatencyMs(rates, 0.99),
+  diskWriteMs: Math.max(
+    0,
+    ...[...nodes.values()].map((node) => node?.status.storage.stallMs ?? node?.status.storage.writeMs ?? 0),
+  ),
   connections: total(samples, 'protocol_connections'),
   pending: total(samples, 'queue_pending_messages'),
   lag: groups && totalLag(groups.flatMap(({ topics }) => topics ?? [])).messages,
