@@ -134,7 +134,12 @@ export class BrokerClient {
   }
 
   /** One attempt to commit a copy of the batch. */
-  append(log: PartitionId, batch: Uint8Array, then: (response: PartitionReply<'appended'>) => void): void {
+  append(
+    log: PartitionId,
+    batch: Uint8Array,
+    then: (response: PartitionReply<'appended'>) => void,
+    isBackground = false,
+  ): void {
     const lease = this.context.lease(batch.length);
     if (lease === null) {
       this.after(0, () =>
@@ -145,7 +150,7 @@ export class BrokerClient {
     copyBytes(lease.bytes, 0, batch);
     this.partition<'appended'>(
       log,
-      (request) => ({ type: 'append', request, acks: 'all', bytes: lease.bytes, lease }),
+      (request) => ({ type: 'append', request, acks: 'all', bytes: lease.bytes, lease, isBackground }),
       then,
     );
   }

@@ -1,6 +1,8 @@
 /** Appends messages exactly once on behalf of a state log's owner. See src/core/delivery/move.ts for the logged state. */
+
 import { admit, countFitting } from '../../src/core/delivery/admission.ts';
 import {
+  catchUp,
   type MovedMessage,
   type MoveRecord,
   Moves,
@@ -16,11 +18,14 @@ import { brokerProducerId } from '../../src/model/broker-producer.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
-import { KIB, MIB } from '../../src/model/limits.ts';
+import { BRIEF_FLUSH_MS, JOURNALED_BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
 import { textHeader } from '../../src/model/properties.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
-import { type BrokerClient, RETRY_MS } from './broker-client.ts';
+import { flushIntervalOf } from '../../src/model/topic.ts';
+import { FirstDeadline } from '../messaging/first-deadline.ts';
+import { DEFERRED } from '../state/proposals.ts';
+import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';
 import type { RecordReader } from './record-reader.ts';
 import { Tickets } from './tickets.ts';
 
@@ -30,9 +35,16 @@ export interface MoverOwner {
   readonly crc32c: Crc32c;
   readonly log: PartitionId;
   /** Must apply the record to {@link Mover.state}. */
-  propose(record: MoveRecord): void;
+  propose(record: MoveRecord, flushIntervalMs?: number): void;
   whenCommitted(then: () => void): void;
+  whenLogged(then: () => void): void;
 }
+
+/**
+ * `owed`: the owner has given up the message's source. `derived`: a recovery would move it again, so it may wait for others.
+ * `new`: a client is storing it, and is promised only the durability of its topic.
+ */
+type MoveKind = 'owed' | 'derived' | 'new';
 
 /** Larger values are logged by reference where possible. */
 const INLINE_BYTES_MAX = 64 * KIB;
@@ -40,6 +52,9 @@ const BATCH_BYTES = 512 * KIB;
 /** Keeps each step of the state log within one batch. The limit per target leaves room when one is unavailable. */
 const PENDING_BYTES_MAX = 5 * MIB;
 const TARGET_BYTES_MAX = 2 * MIB;
+/** Moves that may wait are gathered for this long, and up to this size. */
+const GATHER_MS = 2_000;
+const GATHERED_BYTES_MAX = 64 * KIB;
 const RETRY_MS_MAX = 2_000;
 /** Marks a message whose value was deleted before the move could read it. */
 const VALUE_LOST = textHeader('callboard.value-lost', 'true');
@@ -56,13 +71,24 @@ export class Mover {
   /** The targets whose batch in flight a full disk has refused. */
   readonly #refused = new Set<PartitionId>();
   readonly #onRefusal = new Map<PartitionId, Set<() => void>>();
+  /** The targets whose next batch has only moves that may wait. */
+  readonly #gathering = new Set<PartitionId>();
+  readonly #gatherTimer: FirstDeadline;
+  readonly #new = new WeakSet<MovedMessage>();
+  /** The targets whose sequence has been compared with the state's since it was loaded. */
+  readonly #compared = new Set<PartitionId>();
 
   constructor(owner: MoverOwner) {
     this.#owner = owner;
+    this.#gatherTimer = new FirstDeadline(owner.client.context, () => this.hurry());
   }
 
   /** A retryable fault means that too many moves are pending. */
-  move(source: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null {
+  move(
+    source: NewMessage & { readonly valueFrom?: RecordLocation },
+    appended?: () => void,
+    kind: MoveKind = 'owed',
+  ): Fault | null {
     const { topics, context } = this.#owner.client;
     const admitted = admit(source, topics.get(source.topic), context.now(), this.#owner.log);
     if ('code' in admitted) return admitted;
@@ -81,8 +107,24 @@ export class Mover {
     const reference = from && { valueFrom: { log: from.log, logOffset: from.logOffset } };
     const message = { key: copy(source.key), value: copy(value), headers, timestamp, size, ...reference };
     if (appended !== undefined) this.#callbacks.set(message, [appended]);
-    this.#owner.propose({ type: 'moveQueued', target, message });
+    if (kind === 'new') this.#new.add(message);
+    this.#owner.propose({ type: 'moveQueued', target, message }, kind === 'owed' ? 0 : DEFERRED);
+    this.#gather(target, kind === 'derived');
     return null;
+  }
+
+  #gather(log: PartitionId, mayWait: boolean): void {
+    const { messages, count, bytes } = this.state.targets.get(log) as MoveTarget;
+    if (!mayWait || bytes > GATHERED_BYTES_MAX) this.#gathering.delete(log);
+    else if (messages.length === count + 1) {
+      this.#gathering.add(log);
+      this.#gatherTimer.within(GATHER_MS);
+    }
+  }
+
+  /** Lets the next flush start the moves that are being gathered. */
+  hurry(): void {
+    this.#gathering.clear();
   }
 
   isMovingTo(topic: TopicId): boolean {
@@ -126,6 +168,7 @@ export class Mover {
   #after(message: MovedMessage, then: () => void): void {
     const callbacks = this.#callbacks.get(message) ?? [];
     callbacks.push(then);
+    this.hurry();
     this.#callbacks.set(message, callbacks);
   }
 
@@ -142,21 +185,51 @@ export class Mover {
   flush(): void {
     if (this.state.bytes === 0) return;
     for (const [log, target] of this.state.targets) {
-      if (target.messages.length === 0 || this.#sending.has(log)) continue;
+      if (target.messages.length === 0 || this.#sending.has(log) || this.#gathering.has(log)) continue;
       this.#sending.add(log);
-      if (target.count === 0) {
-        const bytesMax = this.#owner.client.topics.ownerOf(log)?.topic.settings.batchBytesMax ?? 0;
-        const count = countFitting(target.messages, Math.min(BATCH_BYTES, bytesMax));
-        this.#owner.propose({
-          type: 'moveStarted',
-          target: log,
-          count,
-          epoch: target.epoch,
-          sequence: target.sequence,
-        });
-      }
-      this.#owner.whenCommitted(() => this.#ticketsOf(log).take((ticket) => this.#build(log, target, ticket)));
+      if (this.#owner.client.metadata.clustered || this.#compared.has(log)) this.#start(log, target);
+      else this.#compare(log, target);
     }
+  }
+
+  /** After a power failure, the target may have batches that the state log has lost. It would drop others with their sequences. */
+  #compare(log: PartitionId, target: MoveTarget): void {
+    const { client, log: own } = this.#owner;
+    if (client.topics.ownerOf(log) === undefined) return void this.#start(log, target);
+    client.partition<'producers'>(
+      log,
+      (request) => ({ type: 'producers', request }),
+      (response) => {
+        if (response.type === 'refused') return void client.after(RETRY_MS, () => this.#compare(log, target));
+        const stored = response.producers.find(({ producer }) => producer === brokerProducerId(own));
+        const sequence = stored && catchUp(target, stored);
+        const { count, epoch, messages } = target;
+        this.#compared.add(log);
+        if (sequence === undefined) return this.#start(log, target);
+        this.#owner.propose({ type: 'moveStarted', target: log, count, epoch, sequence });
+        this.#finish({ type: 'moveFinished', target: log }, messages.slice(0, count));
+      },
+    );
+  }
+
+  #start(log: PartitionId, target: MoveTarget): void {
+    const owner = this.#owner;
+    const send = (): void => this.#ticketsOf(log).take((ticket) => this.#build(log, target, ticket));
+    if (target.count > 0) return void owner.whenCommitted(send);
+    const { messages, epoch, sequence } = target;
+    const bytesMax = owner.client.topics.ownerOf(log)?.topic.settings.batchBytesMax ?? 0;
+    const count = countFitting(messages, Math.min(BATCH_BYTES, bytesMax));
+    owner.propose({ type: 'moveStarted', target: log, count, epoch, sequence }, this.#flushIntervalOf(log, target));
+    owner.whenLogged(send);
+  }
+
+  /** New messages have their topic's durability. If both logs share a journal, the batch's fsync also covers the earlier state. */
+  #flushIntervalOf(log: PartitionId, { messages, bytes }: MoveTarget): number {
+    if (!messages.every((message) => this.#new.has(message))) return 0;
+    const { topics, context } = this.#owner.client;
+    const topic = topics.ownerOf(log)?.topic;
+    const sharesJournal = log % context.shards === context.shard && topic?.settings.engine !== 'memory';
+    return flushIntervalOf(topic) || (sharesJournal && bytes < JOURNALED_BATCH_BYTES_MAX / 2 ? BRIEF_FLUSH_MS : 0);
   }
 
   /** Only the targets that need tickets are remembered. */
@@ -205,7 +278,7 @@ export class Mover {
       readBaseSequence(batch) === target.sequence && readRecordCount(batch) === target.count,
       'a batch must be sent as it was logged',
     );
-    client.append(log, batch, (response) => {
+    const appended = (response: PartitionReply<'appended'>): void => {
       if (response.type === 'appended')
         this.#ticketsOf(log).report(response.baseOffset + target.count, () =>
           this.#finish({ type: 'moveFinished', target: log }, target.messages.slice(0, target.count)),
@@ -224,12 +297,15 @@ export class Mover {
         this.#refused.add(log);
         for (const end of [...(this.#onRefusal.get(log) ?? [])]) end();
       }
-    });
+    };
+    client.append(log, batch, appended, this.#callbacks.size === 0);
   }
 
   #finish(record: MoveRecord, messages: readonly MovedMessage[]): void {
     assert(this.#sending.has(record.target), 'only a batch in flight can end');
-    this.#owner.propose(record);
+    // Without `moveFinished`, a successor sends the batch again, and the target recognizes it.
+    this.#owner.propose(record, record.type === 'moveFinished' ? DEFERRED : 0);
+    if (record.type === 'moveDropped') this.#compared.delete(record.target);
     this.#sending.delete(record.target);
     this.#refused.delete(record.target);
     for (const message of messages) {

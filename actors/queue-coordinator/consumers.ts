@@ -109,7 +109,7 @@ export class Consumers {
       assert(!queue.window.hasChanges || engine.state.changedQueues.has(queue), 'the commit must include the leases');
       const unsent = { queue, owner, leases: reply.leases };
       this.#unsent.add(unsent);
-      engine.whenCommitted(() => {
+      engine.whenLogged(() => {
         if (!this.#unsent.has(unsent)) return respond(empty);
         const denied = engine.state.has(queue) ? recheck() : engine.whyDeleted(queue);
         if (denied !== null || sender.isClosed) this.#withhold(unsent);

@@ -57,6 +57,9 @@ interface Target {
 }
 type Source = Pick<StoredMessage, 'topic'>;
 
+/** The results and reports of a job need not be more durable than the job. */
+const reportKindOf = ({ flushIntervalMs }: Queue): 'new' | 'owed' => (flushIntervalMs > 0 ? 'new' : 'owed');
+
 export class DeadLetterWriter {
   readonly #client: BrokerClient;
   readonly #security: Security;
@@ -106,7 +109,7 @@ export class DeadLetterWriter {
     // A job has one result, but a message can have a dead letter in every queue, and again each time that it returns.
     const app = isResult(letter.reason) ? undefined : appOfTopic(metadata.documents, target.name)?.name;
     if (writes.isWaiting(app)) return 'later';
-    const refusal = this.#mover.move(message);
+    const refusal = this.#mover.move(message, undefined, isResult(letter.reason) ? reportKindOf(queue) : 'owed');
     if (refusal === null) {
       if (app !== undefined) writes.charge(app, contentBytes(message));
       return 'moved';
@@ -148,7 +151,11 @@ export class DeadLetterWriter {
           fault('UNKNOWN_TOPIC', `topic ${name} does not exist`))
         : (writeRefusal(topic) ??
           storageRefusal(this.#client.metadata.documents, topic.name) ??
-          this.#mover.move(withEvent(reportRecord(topic.id, runOf(topics, job), attempt, report)))));
+          this.#mover.move(
+            withEvent(reportRecord(topic.id, runOf(topics, job), attempt, report)),
+            undefined,
+            reportKindOf(queue),
+          )));
     if (refusal !== null) noteRefusal(context, 'dead_letter', queue.ref.name, refusal);
   }
 

@@ -122,6 +122,7 @@ export class Dispatcher {
     if (window.size < size) queue.wake();
     if (!queue.transient && (queue.changed || window.hasChanges)) state.changedQueues.add(queue);
     else state.changedQueues.delete(queue);
+    this.#engine.checkpoints.noteChanges(queue);
     if (queue.consumers.length === 0) window.shrink();
     this.#engine.turns.served(queue);
     state.recharge(queue);
@@ -184,7 +185,7 @@ export class Dispatcher {
           : deadLetters.write(queue, { message, reason, error, history, report, deliveryCount });
       if (outcome === 'later') return now + DEAD_LETTER_RETRY_MS;
       if (outcome === 'moved') this.#moves += reason === 'completed' ? RESULT_SHARE : 1;
-      if (this.#moves >= MOVES_PER_COMMIT) this.#engine.whenCommitted(() => this.#resumeMoves());
+      if (this.#moves >= MOVES_PER_COMMIT) this.#engine.whenLogged(() => this.#resumeMoves());
       if (outcome === 'refused' && queue.window.counts.parked === 0)
         this.#refusedUnder.set(queue, this.#conditionsOf(queue));
       if (outcome !== 'refused' && queue.settings.jobs && !('next' in message))

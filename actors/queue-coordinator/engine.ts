@@ -30,15 +30,16 @@ import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
 import { RecordReader } from '../delivery/record-reader.ts';
 import { StoredFeatures } from '../delivery/stored-features.ts';
-import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { layoutPorts, SchemaLayouts } from '../messaging/schema-layouts.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
+import { DEFERRED } from '../state/proposals.ts';
 import type { StateCodec } from '../state/record.ts';
 import { DeadLetterTurns } from './backlog/dead-letter-turns.ts';
 import { PageLoader } from './backlog/page-loader.ts';
 import { SparseReads } from './backlog/sparse-reads.ts';
 import { Spiller } from './backlog/spiller.ts';
+import { Checkpoints } from './checkpoints.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import type { DeadLetterTerms, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 import { Arrivals } from './hand-over/arrivals.ts';
@@ -79,9 +80,10 @@ export interface JobHooks {
   deleted(queue: Queue): void;
 }
 
-/** How long changes that no response waits for may stay unlogged. */
-const QUEUE_CHECKPOINT_MS = 50;
-const OFFSET_CHECKPOINT_MS = 1_000;
+/** Deferred records are written once there are this many, so that they never hold up routing. */
+const DEFERRED_RECORDS_MAX = 500;
+/** Changes nothing. Its fsync covers the earlier records. */
+const SYNC_RECORD: CoordinatorRecord = { type: 'routed', offsets: [] };
 /** Routing waits while the state log has more records to commit. */
 const UNCOMMITTED_RECORDS_MAX = 2_000;
 /** A user's own publishers are blocked at its share. The margin takes the messages that they have in flight. */
@@ -119,6 +121,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly pages: PageLoader = new PageLoader(this);
   readonly deadLetters: DeadLetterWriter;
   readonly arrivals: Arrivals;
+  readonly checkpoints: Checkpoints;
   readonly extensions = new Map<string, QueueExtension>();
   jobs: JobHooks | undefined;
   /** Queues to dispatch at the end of the turn. */
@@ -137,7 +140,6 @@ export class Engine implements QueueEnvironment, DispatchSource {
   /** What the timers have been shifted for. */
   #clock = { skippedMs: 0, steppedMs: 0 };
   readonly #stateLog: StateLog<CoordinatorRecord>;
-  readonly #checkpointTimer: FirstDeadline;
   readonly #filters = new WeakMap<QueueSettings, QueueFilter>();
   #layouts: SchemaLayouts | undefined;
   readonly #waiting: (() => void)[] = [];
@@ -148,6 +150,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly #atEndOfTurn: (() => void)[] = [];
   #mustCheckpoint = false;
   #checkpointing = false;
+  #needsFsync = false;
 
   constructor(
     client: BrokerClient,
@@ -172,11 +175,12 @@ export class Engine implements QueueEnvironment, DispatchSource {
       log,
       reader: this.reader,
       crc32c: init.codec.crc32c,
-      propose: (record) => this.#append(record),
+      propose: (record, flushIntervalMs) => this.#append(record, flushIntervalMs),
+      whenLogged: (then) => this.whenLogged(then),
       whenCommitted: (then) => this.whenCommitted(then),
     });
     this.deadLetters = new DeadLetterWriter(client, this.security, this.mover, this.extensions);
-    this.#checkpointTimer = new FirstDeadline(client.context, () => this.checkpoint());
+    this.checkpoints = new Checkpoints(client, () => this.checkpoint());
   }
 
   // ---- QueueEnvironment
@@ -325,6 +329,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   lookup(log: PartitionId, offset: number, queue: Queue, uncommitted = false): Lookup {
+    this.checkpoints.handles(queue, log);
     const selected = queue.extension === undefined ? undefined : this.selections.messageAt(log, offset, queue);
     if (selected !== undefined) return selected;
     const sparse = queue.window.backlog.indexed ? this.#sparse.lookup(log, offset, queue) : undefined;
@@ -443,26 +448,51 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   /** The checkpoint comes first, so that a recovery never routes earlier records with later bindings. */
-  propose(record: CoordinatorRecord): void {
-    this.checkpoint();
-    this.#append(record);
+  propose(record: CoordinatorRecord, flushIntervalMs = 0): void {
+    if (flushIntervalMs === 0) this.checkpoint();
+    else this.#collect();
+    this.#append(record, flushIntervalMs);
   }
 
-  #append(record: CoordinatorRecord): void {
-    this.#stateLog.propose(record);
+  #append(record: CoordinatorRecord, flushIntervalMs = 0): void {
+    const { checkpoints } = this;
+    this.#stateLog.defer(record);
     this.#mustCheckpoint = true;
+    if (flushIntervalMs > 0) checkpoints.note(flushIntervalMs);
+    if (flushIntervalMs !== DEFERRED) this.#stateLog.write(flushIntervalMs);
+    else if (this.#stateLog.uncommitted < DEFERRED_RECORDS_MAX) checkpoints.recordDeferred();
+    else this.#stateLog.write(checkpoints.flushIntervalMs);
   }
 
+  /** Has all changes so far written. */
   checkpoint(): void {
+    this.#collect();
+    this.#write(this.checkpoints.take());
+  }
+
+  #write(flushIntervalMs: number): void {
+    this.#stateLog.write(flushIntervalMs);
+    if (flushIntervalMs === 0 && this.#stateLog.mayBeUnsynced) this.#stateLog.propose(SYNC_RECORD);
+  }
+
+  /** Turns the changes of queues and offsets into records. */
+  #collect(): void {
     assert(!this.isRouting, 'after a checkpoint during routing, a recovery would route records twice');
     this.#mustCheckpoint = false;
     this.#checkpointing = true;
-    for (const record of this.state.checkpoint()) this.#stateLog.propose(record);
+    for (const queue of this.state.changedQueues) this.checkpoints.noteChanges(queue);
+    for (const record of this.state.checkpoint()) this.#stateLog.defer(record);
     this.#checkpointing = false;
   }
 
-  /** Calls back in a later turn, and never if the commit fails. */
+  /** Calls back in a later turn, once all changes so far are on disk, and never if the commit fails. */
   whenCommitted(then: () => void): void {
+    this.#needsFsync = true;
+    this.whenLogged(then);
+  }
+
+  /** Like {@link whenCommitted}, but the leases and acks of `interval` topics need only be written. */
+  whenLogged(then: () => void): void {
     this.#waiting.push(then);
     this.awaitingCommit++;
   }
@@ -561,7 +591,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   /** Must precede every call into the state log that may start a write. */
   seal(): void {
-    if (this.#mustCheckpoint) this.checkpoint();
+    if (this.#mustCheckpoint) this.#collect();
   }
 
   #runCommitted(): void {
@@ -584,8 +614,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
     this.#resumeReaders();
     if (this.#waiting.length > 0) this.#commitWaiting();
     this.seal();
-    if (this.state.changedQueues.size > 0) this.#checkpointTimer.within(QUEUE_CHECKPOINT_MS);
-    else if (this.state.changedOffsets.size > 0) this.#checkpointTimer.within(OFFSET_CHECKPOINT_MS);
+    if (isHeld) for (const queue of this.touched) this.checkpoints.noteChanges(queue);
+    this.checkpoints.schedule();
     this.client.context.gauge('queue_memory_bytes', this.init.queueBudget.bytes + this.init.indexBudget.bytes);
     return this.#committed.length > 0;
   }
@@ -593,8 +623,11 @@ export class Engine implements QueueEnvironment, DispatchSource {
   #commitWaiting(): void {
     this.checkpoint();
     const callbacks = this.#waiting.splice(0);
-    this.#stateLog.whenCommitted((failure) => {
+    const committed = (failure: Fault | null): void => {
       if (failure === null) this.#committed.push(callbacks);
-    });
+    };
+    if (this.#needsFsync) this.#write(0);
+    this.#stateLog.whenCommitted(committed, Number.POSITIVE_INFINITY);
+    this.#needsFsync = false;
   }
 }

@@ -43,6 +43,10 @@ import type { Arrivals } from './hand-over/arrivals.ts';
 import type { Selections, Selector } from './selections.ts';
 
 export interface QueueHandle {
+  /** Set it if the extension itself consumes the queue, and logs the results. Its changes then share later writes. */
+  isDerived: boolean;
+  /** The durability of its leases and acks: the shortest flush interval among its messages, and 0 for `fsync`. */
+  readonly flushIntervalMs: number;
   /** Never reused. */
   readonly id: number;
   readonly ref: QueueRef;
@@ -141,6 +145,8 @@ export type RoutedOutcome = PublishOutcome & { readonly queues: boolean; readonl
 
 export interface ExtensionInit extends WithServices {
   readonly startedAt: number;
+  /** Identifies the host's latest start, if the operating system does. */
+  readonly boot?: string | undefined;
   readonly mqtt: MqttOptions;
   readonly amqp: AmqpOptions;
 }
@@ -188,12 +194,19 @@ export interface ExtensionHost<Entry = unknown> {
   /** Counts bytes against a user's share without charging them. */
   attribute(user: string | undefined, bytes: number): void;
 
-  /** Applies a record and logs it after a checkpoint. Everything logged in one callback is atomic. */
-  propose(record: Entry): void;
+  /**
+   * Applies a record and logs it after a checkpoint. Everything logged in one callback is atomic.
+   * @param flushIntervalMs if positive, the record may have `interval` durability.
+   */
+  propose(record: Entry, flushIntervalMs?: number): void;
+  /** Like {@link propose}, for a record that a recovery would derive again. It shares a later write. */
+  defer(record: Entry): void;
   /** Packs the changes of queues for the log. Call it now and then while enqueuing many messages outside of routing. */
   checkpoint(): void;
   /** Calls back, in order, once all changes so far are committed. */
   whenCommitted(then: () => void): void;
+  /** Like {@link whenCommitted}, but changes with `interval` durability need only be written. */
+  whenLogged(then: () => void): void;
   after(ms: number, run: () => void): Timer;
   /** Requests a call of {@link QueueExtension.down}. */
   watch(address: Address): void;
@@ -230,6 +243,10 @@ export interface ExtensionHost<Entry = unknown> {
    * @param appended not called after a recovery, although the move still completes.
    */
   move(message: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null;
+  /** Like {@link move}, for a client's new message. Until it is appended, it need not be more durable than its topic. */
+  moveNew(message: NewMessage, appended: () => void): Fault | null;
+  /** Like {@link move}, for a message that a recovery would derive again. It waits a few seconds for others. */
+  moveLater(message: NewMessage & { readonly valueFrom?: RecordLocation }): Fault | null;
   /** Whether a move to the topic is pending, including one from before a recovery. */
   isMovingTo(topic: TopicId): boolean;
   /** Calls back once the pending moves, to all topics by default, are appended. May call back at once. */

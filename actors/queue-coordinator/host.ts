@@ -1,7 +1,9 @@
 /** Implements the interface that the coordinator offers to an extension. */
+
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { ok } from '../../src/model/faults.ts';
 import { HeapCharge } from '../../src/model/heap-charge.ts';
+import { DEFERRED } from '../state/proposals.ts';
 import { peek } from './browsing.ts';
 import type { Engine } from './engine.ts';
 import type { ExtensionHost } from './extension.ts';
@@ -42,9 +44,11 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     refusal: (subject) => init.queueBudget.refusal('QUEUE_FULL', subject),
     checkAllowance: (allowance, bytes) => init.queueBudget.checkShare(allowance, 'queueMemory', 'QUEUE_FULL', bytes),
     attribute: (user, bytes) => state.attribute(user, bytes),
-    propose: (record) => engine.propose({ type: 'extension', name, record }),
+    propose: (record, flushIntervalMs) => engine.propose({ type: 'extension', name, record }, flushIntervalMs),
+    defer: (record) => engine.propose({ type: 'extension', name, record }, DEFERRED),
     checkpoint: () => engine.checkpoint(),
     whenCommitted: (then) => engine.whenCommitted(then),
+    whenLogged: (then) => engine.whenLogged(then),
     after: (ms, run) => client.after(ms, run),
     watch: (address) => context.watch(address),
     queue: (ref) => (typeof ref === 'number' ? state.queues.get(ref) : state.find(ref)),
@@ -65,6 +69,8 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     isMovingTo: (topic) => engine.mover.isMovingTo(topic),
     whenMoved: (then, topic) => engine.mover.whenMoved(then, topic),
     whenMovedOrRefused: (then, topic) => engine.mover.whenMovedOrRefused(then, topic),
+    moveLater: (message) => engine.mover.move(message, undefined, 'derived'),
+    moveNew: (message, appended) => engine.mover.move(message, appended, 'new'),
     move: (message, appended) => engine.mover.move(message, appended),
   };
 }

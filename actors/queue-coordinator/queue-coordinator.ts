@@ -401,10 +401,11 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     const commit = (reply: QueueReply | Fault): void => {
       if (request === NO_REPLY) return;
       // A request that changes nothing commits nothing, so a deposed leader would answer it from stale state.
-      const isFrequent = 'call' in reply && (reply.call === 'settle' || reply.call === 'cancelAcquire');
-      engine.whenCommitted(() =>
-        isFrequent ? respond(reply) : this.#log.whenConfirmed((failure) => respond(failure ?? reply)),
-      );
+      const call = 'call' in reply && reply.call;
+      const isFrequent = call === 'settle' || call === 'cancelAcquire';
+      if (isFrequent || (call === 'addJobs' && !this.#client.metadata.clustered))
+        engine.whenLogged(() => respond(reply));
+      else engine.whenCommitted(() => this.#log.whenConfirmed((failure) => respond(failure ?? reply)));
     };
     // A sender that wants no reply could not learn of a refusal; its credit limits it instead.
     const waiting = this.#queued.length + (request === NO_REPLY ? 0 : engine.awaitingCommit + router.pendingBarriers);

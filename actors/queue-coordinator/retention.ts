@@ -41,6 +41,8 @@ export class Retention {
 
   /** Responds with the lowest needed offset, once the acks and relocations that it reflects are committed. */
   answer(query: RetentionQuery, respond: (answer: Omit<RetentionAnswer, 'type' | 'request'>) => void): void {
+    // A retained message is served from its original until its copy is stored.
+    this.#engine.mover.hurry();
     const popped = this.#popGroupsIn(query.log);
     if (query.erasure !== undefined) {
       runTask(new HeldRecords(this.#engine, query, query.erasure).answer(), (erasure) =>

@@ -350,7 +350,7 @@ export class Router {
     this.#isLogging =
       2 * this.#idleWork >= WORK_PER_TURN && this.#engine.state.changedQueues.size > UNLOGGED_QUEUES_MAX;
     if (this.#isLogging)
-      this.#engine.whenCommitted(() => {
+      this.#engine.whenLogged(() => {
         this.#isLogging = false;
       });
     if (this.#unlogged < UNLOGGED_ENTRIES_MAX) return;
@@ -431,6 +431,7 @@ export class Router {
     this.#work++;
     if (queue.consumers.length === 0) this.#idleWork++;
     this.#unlogged++;
+    this.#engine.checkpoints.handles(queue, (this.#message as StoredMessage).log);
     const isAccepted = queue.enqueue(this.#message as StoredMessage, options);
     if (!isAccepted) this.#rejected = true;
     else if (this.#engine.full && queue.ready > BACKLOG_WHEN_FULL) this.#blockedBy = queue;

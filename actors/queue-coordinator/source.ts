@@ -222,6 +222,7 @@ export class Source implements Waiter {
   #advance(log: PartitionId, offset: number): void {
     const { routed, changedOffsets } = this.#engine.state;
     assert(offset > this.#routed(log), 'routing must advance');
+    this.#engine.checkpoints.routedRecords += offset - this.#routed(log);
     routed.set(log, offset);
     changedOffsets.add(log);
   }

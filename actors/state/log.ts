@@ -189,13 +189,33 @@ export class StateLog<Entry> {
 
   /** Applies a record immediately and queues it for the log. {@link refusal} must be null. */
   propose(record: Entry): void {
+    this.defer(record);
+    this.write(0);
+  }
+
+  /** Like {@link propose}, but the record waits until something else causes a write. */
+  defer(record: Entry): void {
     assert(this.#phase === 'ready', `propose while ${this.#phase}`);
     this.#machine.apply(record);
     this.#proposals.add(record);
   }
 
+  /**
+   * Has the deferred records written. With a positive interval, a standalone node commits them before their fsync. A
+   * replicated log always waits for that, because its elections rely on it.
+   */
+  write(flushIntervalMs: number): void {
+    this.#proposals.write(this.#metadata === null ? flushIntervalMs : 0);
+  }
+
+  /** A power failure may undo committed records, until a further record has been proposed and committed. */
+  get mayBeUnsynced(): boolean {
+    return this.#proposals.mayBeUnsynced;
+  }
+
   /** Calls back when all records proposed so far are committed; synchronously if they already are. */
-  whenCommitted(settled: Settled): void {
+  whenCommitted(settled: Settled, flushIntervalMs = 0): void {
+    this.write(flushIntervalMs);
     this.#proposals.whenCommitted(settled);
   }
 
@@ -246,7 +266,10 @@ export class StateLog<Entry> {
     if (this.#phase !== 'ready' || this.#proposals.idle) return;
     this.#proposals.endStep();
     const next = this.#proposals.next(this.#context.now());
-    if (next !== null) this.#send({ type: 'append', request: this.#nextRequest(), acks: 'all', bytes: next.bytes });
+    if (next === null) return;
+    const { bytes, flushIntervalMs } = next;
+    const isBackground = !this.#proposals.isAwaited;
+    this.#send({ type: 'append', request: this.#nextRequest(), acks: 'all', bytes, flushIntervalMs, isBackground });
   }
 
   /**
@@ -381,6 +404,7 @@ export class StateLog<Entry> {
     switch (response.type) {
       case 'described':
         this.#partition = from as Address<PartitionRequest>;
+        this.#proposals.mayBeUnsynced = this.#metadata === null && response.durable < response.appended;
         this.#begin(response.begin, response.appended);
         break;
       case 'records':
@@ -568,6 +592,7 @@ export class StateLog<Entry> {
   #snapshotSoon(): void {
     if (this.#phase !== 'ready') return;
     this.#proposals.requestSnapshot();
+    this.write(0);
     if (this.#proposals.idle) this.#context.inSteps(this.#snapshot());
   }
 

@@ -15,8 +15,12 @@ export interface Outgoing {
   readonly bytes: Uint8Array;
   /** Number of records proposed since the replay, up to and including this batch. */
   readonly position: number;
+  readonly flushIntervalMs: number;
   readonly snapshot?: { readonly first: boolean; readonly last: boolean };
 }
+
+/** In place of a flush interval: the record needs no write of its own. */
+export const DEFERRED = -1;
 
 /** A snapshot is due when the log has grown by this much, and by twice the size of the last snapshot. */
 const SNAPSHOT_AFTER_BYTES = 4 * MIB;
@@ -33,6 +37,10 @@ export class StateProposals<Entry> {
   #outgoing: Outgoing[] = [];
   #inFlight: Outgoing | null = null;
   #waiting: { readonly position: number; readonly settled: Settled }[] = [];
+  /** The unpacked records must be written, and be durable within this time. Null while they may wait for others. */
+  #dueIntervalMs: number | null = null;
+  /** The last batch was committed, or will be, before its fsync. */
+  mayBeUnsynced = false;
   #snapshotBytes = 0;
   #bytesSinceSnapshot = 0;
 
@@ -47,6 +55,7 @@ export class StateProposals<Entry> {
     this.#packed = 0;
     this.#committed = 0;
     this.#steps = [[]];
+    this.#dueIntervalMs = null;
     this.#outgoing = [];
     this.#inFlight = null;
     this.#bytesSinceSnapshot = 0;
@@ -70,6 +79,17 @@ export class StateProposals<Entry> {
     this.#proposed++;
   }
 
+  get isAwaited(): boolean {
+    return this.#waiting.length > 0;
+  }
+
+  /** Has the records so far written. The strictest of the requests for one batch applies. */
+  write(flushIntervalMs: number): void {
+    if (this.#packed === this.#proposed) return;
+    this.#dueIntervalMs = Math.min(flushIntervalMs, this.#dueIntervalMs ?? flushIntervalMs);
+    this.mayBeUnsynced = this.#dueIntervalMs > 0;
+  }
+
   /** Closes the current step. Its records are written atomically. */
   endStep(): void {
     if (this.#steps.at(-1)?.length !== 0) this.#steps.push([]);
@@ -88,16 +108,17 @@ export class StateProposals<Entry> {
   /** Takes the next batch and marks it in flight. Returns null if none is queued or one is already in flight. */
   next(now: number): Outgoing | null {
     if (this.#inFlight !== null) return null;
-    if (this.#outgoing.length === 0) this.#pack(now);
+    if (this.#outgoing.length === 0 && this.#dueIntervalMs !== null) this.#pack(now, this.#dueIntervalMs);
     this.#inFlight = this.#outgoing.shift() ?? null;
     return this.#inFlight;
   }
 
-  #pack(now: number): void {
+  #pack(now: number, flushIntervalMs: number): void {
+    this.#dueIntervalMs = null;
     if (this.#packed === this.#proposed) return;
     for (const { bytes, count } of packSteps(this.#steps, this.#codec, now)) {
       this.#packed += count;
-      this.#outgoing.push({ bytes, position: this.#packed });
+      this.#outgoing.push({ bytes, position: this.#packed, flushIntervalMs });
     }
     this.#steps = [[]];
   }
@@ -141,7 +162,7 @@ export class StateProposals<Entry> {
    */
   *addSnapshot(records: Iterable<Entry>, now: number): Generator<void> {
     // The snapshot already reflects the pending proposals, so they must precede it in the log.
-    this.#pack(now);
+    this.#pack(now, 0);
     const batches: Packed[] = [];
     for (const batch of snapshotBatches(records, this.#codec, now)) {
       batches.push(batch);
@@ -150,7 +171,7 @@ export class StateProposals<Entry> {
     this.#snapshotBytes = 0;
     for (const [index, { bytes }] of batches.entries()) {
       const place = { first: index === 0, last: index === batches.length - 1 };
-      this.#outgoing.push({ bytes, position: this.#packed, snapshot: place });
+      this.#outgoing.push({ bytes, position: this.#packed, flushIntervalMs: 0, snapshot: place });
       this.#snapshotBytes += bytes.length;
     }
     this.#bytesSinceSnapshot = -this.#snapshotBytes;

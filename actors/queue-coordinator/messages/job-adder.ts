@@ -272,7 +272,8 @@ export class JobAdder {
   *#move(message: NewMessage): Task {
     const engine = this.#engine;
     const deadline = engine.now + MOVE_MS_MAX;
-    for (let refusal = engine.mover.move(message); refusal !== null; refusal = engine.mover.move(message)) {
+    const move = (): Fault | null => engine.mover.move(message, undefined, 'new');
+    for (let refusal = move(); refusal !== null; refusal = move()) {
       refuseIf(refusal.retryable && engine.now < deadline ? null : refusal);
       yield* pause(engine, MOVE_RETRY_MS);
     }

@@ -60,7 +60,7 @@ export class JobIds {
   /** Call after a decision that rests on more than the absence of an id from the table. */
   doubt(): void {
     this.#doubts++;
-    this.#engine.whenCommitted(() => this.#doubts--);
+    this.#engine.whenLogged(() => this.#doubts--);
   }
 
   /** The lowest 32 bits of the offsets at which such a job may be. Undefined if the table cannot tell. */
@@ -85,7 +85,7 @@ export class JobIds {
     this.#engine.atEndOfTurn(() => {
       const freed = this.#freed;
       this.#freed = [];
-      this.#engine.whenCommitted(() => {
+      this.#engine.whenLogged(() => {
         for (let at = 0; at < freed.length; at += 2) this.#table?.delete(freed[at] as number, freed[at + 1] as number);
         this.#recharge();
       });
@@ -103,7 +103,7 @@ export class JobIds {
     else if (this.#isComplete && this.isSettled && table.size > 2 * (length + this.#scheduled) + STALE_MAX) {
       // Most of the surplus may be jobs whose ends are being committed.
       this.doubt();
-      this.#engine.whenCommitted(() => {
+      this.#engine.whenLogged(() => {
         const isStale = table.size > 2 * (queue.window.length + this.#scheduled) + STALE_MAX + this.#freed.length;
         if (this.#table === table && isStale) this.#build();
       });

@@ -136,7 +136,7 @@ export class JobWatchers {
     const bare = state && plainlyHeld({ ...job.place, timestamp: id(0), key: null, value: null, headers: [] }, state);
     const headers = report === null ? [] : [{ key: JOB.report, value: report }];
     audience.jobs.delete(keyOf(job));
-    this.#engine.whenCommitted(() => {
+    this.#engine.whenLogged(() => {
       for (const watcher of job.watchers) {
         watcher.keys.delete(keyOf(job));
         if (bare === null || watcher.reportBytes >= REPORT_BYTES_MAX) watcher.gone.push(job.place);

@@ -40,6 +40,16 @@ export const isMoveRecord = (record: { readonly type: string }): record is MoveR
 export const pendingBytesOf = (message: MessageContent): number =>
   200 + 100 * message.headers.length + contentBytes(message);
 
+/** If the target has stored more than the state knows of: the sequence with which the batch in flight ends where the target does. */
+export function catchUp(
+  { epoch, sequence, count }: MoveTarget,
+  stored: { readonly epoch: number; readonly lastSequence: number },
+): number | undefined {
+  if (stored.epoch !== epoch || stored.lastSequence < 0) return undefined;
+  const ahead = (stored.lastSequence + 1 - sequence - count) & SEQUENCE_MAX;
+  return ahead > 0 && ahead < SEQUENCE_MAX / 2 ? (sequence + ahead) & SEQUENCE_MAX : undefined;
+}
+
 export class Moves {
   readonly targets = new Map<PartitionId, MoveTarget>();
   bytes = 0;

@@ -133,6 +133,10 @@ export class Queue {
   /** The consumer whose turn is next comes first. */
   consumers: readonly Consumer[] = [];
   lastLeaseId = 0;
+  /** Leases and acks have the durability of their messages: the shortest flush interval among them, and 0 for `fsync`. */
+  flushIntervalMs = 0;
+  /** Its consumer is part of the coordinator's state, so a recovery that routes the records again reaches the same result. */
+  isDerived = false;
   /** The queue has had a consumer whose deliveries are not logged. */
   hadUnloggedConsumer = false;
   /** A change outside the window awaits a checkpoint. */
