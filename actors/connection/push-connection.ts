@@ -42,8 +42,12 @@ export interface PushHandler extends Framing {
   /** The client id, for quotas and logs. */
   readonly client: string;
   readonly user?: string | undefined;
-  /** Whether the actor must outlive its socket to finish some work, for at most {@link LINGER_MS_MAX}. */
+  /** Whether the actor must outlive its socket to finish some work, for at most {@link FINISH_MS_MAX}. */
   readonly busy: boolean;
+  /** That work waits for consumers, which may never come, so it gets only {@link LINGER_MS_MAX}. */
+  readonly isBlocked?: boolean;
+  /** It has taken frames that it has yet to execute, so the client's close must wait. */
+  readonly holdsFrames?: boolean;
   /** Handles a timer or another actor's message. Returning false passes it on to the request layer. */
   receive(message: Message, from: Address): boolean;
   /** Called once per turn before output is flushed. A turn follows every write of {@link BACKLOG_BYTES} or more. */
@@ -87,8 +91,10 @@ type Inbox =
   | { readonly type: 'written'; readonly error: DiskError | null }
   | { readonly type: 'tick' };
 
-/** Time for the final write, the client's close and the handler's remaining work. */
+/** Time for the final write and the client's close. */
 const LINGER_MS_MAX = 3_000;
+/** Further time in which a node that stays up finishes what it has read, although the disk pauses. */
+const FINISH_MS_MAX = 60_000;
 const BUDGET_RETRY_MS = 250;
 /** Input is not parsed while this much output is waiting, so that a client that never reads cannot grow it. */
 const UNSENT_BYTES_MAX = 2 * MIB;
@@ -127,6 +133,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   #frameAt = NEVER;
   #writeAt = NEVER;
   #endAt = NEVER;
+  #finishAt = NEVER;
   #mutedUntil = 0;
   #advancesSeen = 0;
   readonly #loginEndsAt: number;
@@ -292,6 +299,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     if (!this.open) return;
     this.#state = 'ending';
     this.#endAt = this.context.monotonic() + LINGER_MS_MAX;
+    this.#finishAt = this.#endAt + FINISH_MS_MAX;
     this.#reader.end();
     this.#requests?.cancelLongPolls();
     this.#handler.closed(reason);
@@ -347,7 +355,9 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.#handler.afterTurn();
     if (this.publishedBytes > 0) this.#chargePublished();
     if (this.#outputBytes >= this.#chargeAt) this.#chargeOutput();
-    if (wasPaused && !this.#handler.paused) this.context.wake();
+    const isCloseDue =
+      this.open && this.#reader.closeReason !== null && !this.#reader.hasInput && !this.#handler.holdsFrames;
+    if ((wasPaused && !this.#handler.paused) || isCloseDue) this.context.wake();
     if (this.#outputHolds === 0 || !this.open) {
       if (this.#lone !== null) this.#writer.sendTransient(this.socket, this.#lone);
       if (this.#writer.bytes > 0) this.#flush();
@@ -426,13 +436,14 @@ export class PushConnection implements Actor<Inbox>, Writer {
     const isMuted = now < this.#mutedUntil || this.#writer.bytes >= UNSENT_BYTES_MAX;
     if (!isMuted) reader.read(this.#handler);
     // Time that input spends waiting for the broker does not count against the client.
-    const isHeldBack = reader.hasInput && (isMuted || reader.starved || this.#handler.paused);
+    const holdsFrames = this.#handler.holdsFrames === true;
+    const isHeldBack = holdsFrames || (reader.hasInput && (isMuted || reader.starved || this.#handler.paused));
     // The input of a client that has gone must make progress, or a blocked publisher would keep its session for good.
     const isActive = (isHeldBack && reader.closeReason === null) || reader.advances > this.#advancesSeen;
     this.#advancesSeen = reader.advances;
     if (isActive && this.#idleMs !== null) this.#idleAt = now + this.#idleMs;
     if (this.#idleMs === null) this.#extendHandshake(now);
-    if (!reader.hasInput) this.#frameAt = NEVER;
+    if (!reader.hasInput && !holdsFrames) this.#frameAt = NEVER;
     else if (isActive || this.#frameAt === NEVER) this.#frameAt = now + FRAME_MS_MAX;
     if (now >= this.#writeAt && this.#writer.hasAdvanced(this.socket)) this.#writeAt = now + WRITE_MS_MAX;
 
@@ -452,11 +463,13 @@ export class PushConnection implements Actor<Inbox>, Writer {
   #interrupt(why: Interruption, reason: string): void {
     if (this.open) this.#handler.interrupted(why, reason);
     this.end(reason);
+    if (why === 'shutdown') this.#finishAt = 0;
   }
 
   /** Advances the close. Returns true once the actor has stopped. */
   #finish(now: number): boolean {
     const isClosed = this.#reader.closeReason !== null;
+    if (now >= this.#endAt && this.#handler.busy) this.#outliveSocket(now);
     if (now >= this.#endAt || (isClosed && !this.#handler.busy && !this.#writer.writing)) {
       this.socket.destroy();
       this.context.stop();
@@ -467,6 +480,18 @@ export class PushConnection implements Actor<Inbox>, Writer {
       this.socket.end();
     }
     return false;
+  }
+
+  #outliveSocket(now: number): void {
+    this.socket.destroy();
+    this.#writer.close();
+    this.#state = 'ended';
+    if (now < this.#finishAt && !this.#handler.isBlocked) this.#endAt = now + LINGER_MS_MAX;
+    else if (this.#finishAt > 0)
+      this.context.log.warn(
+        { remote: this.socket.remote, client: this.#handler.client.slice(0, 100) },
+        'dropping the unacknowledged requests of a closed connection, which could not be finished in time',
+      );
   }
 
   /** Sets a single timer for the earliest deadline. */

@@ -6,6 +6,7 @@
 import type { Address, Down, Message } from '../../runtime/actor.ts';
 import { LOGIN_FRAME_BYTES_MAX, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import { CLUSTER_PROPERTY } from '../../src/model/mqtt/bridge.ts';
 import type { DisconnectReason } from '../../src/model/mqtt/events.ts';
@@ -224,6 +225,10 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
 
   get rightsVersion(): number {
     return (this.#session as Session).policy.rightsVersion;
+  }
+
+  get mayMix(): boolean {
+    return supports(this.#link.services.metadata.cluster, 'sharedWrites');
   }
 
   deny(name: string, { topic }: NewMessage): Fault | null {
@@ -554,6 +559,8 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
       this.#finalExpiry = grantedExpiry(sessionExpiry, this.#options);
     }
     this.#reason = 'normal';
+    if (reason === REASON.success && this.#will !== 'discard' && this.#pipeline.needsSession)
+      session.link.discardWill();
     if (reason === REASON.success) this.#will = 'discard'; // [MQTT-3.14.4-3]
     this.#pipeline.advance();
     this.#flush();

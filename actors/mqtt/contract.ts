@@ -181,6 +181,8 @@ export interface ExactlyOnceStep {
    * before. Only a coordinator of an earlier release also releases the id.
    */
   readonly isRefused?: boolean;
+  /** A message of QoS 0 or 1, which takes this path to keep its place among the others. QoS 0 has the packet id 0. */
+  readonly isPlain?: boolean;
 }
 
 /** A reason code, or the fault of a failed publish. */
@@ -209,6 +211,8 @@ export type LinkCommand =
       readonly writtenBytes: number;
       /** Deliveries wait for the client's fetch quota, which must not make its queues overflow. */
       readonly isPaced?: boolean;
+      /** The client has sent DISCONNECT, but the session is still needed for the packets before it. */
+      readonly discardsWill?: boolean;
       /** The client's messages that were denied, and the name of one. */
       readonly denied?: { readonly count: number; readonly topic: string } | null;
     }

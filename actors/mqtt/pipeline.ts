@@ -1,7 +1,8 @@
 /**
  * Executes a connection's packets in order. Consecutive publishes form stages, several of which may be in flight.
  * Work that takes another path, to the session's coordinator or to another partition, waits for everything before it,
- * and the reverse. Consecutive changes of subscriptions form a stage too.
+ * and the reverse. Consecutive changes of subscriptions form a stage too. QoS 2 of a persistent session goes through
+ * the coordinator, and the messages that wait beside it take the same path, so that they share its writes.
  */
 
 import { assert } from '../../src/model/assert.ts';
@@ -16,7 +17,7 @@ import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand, SubscriptionChan
 import type { Passed, RetainedLoad } from './retained-gate.ts';
 
 /** The response that a packet is owed. Without a message, `outcome` is known in advance. */
-export interface Entry extends ExactlyOnceStep {
+export interface Entry extends Pick<ExactlyOnceStep, 'packetId'> {
   response: 'none' | 'puback' | 'pubrec' | 'pubcomp' | 'pingresp';
   /** The topic name of a PUBLISH; after rewriting, unless it was refused. */
   readonly name?: string;
@@ -29,6 +30,8 @@ export interface Entry extends ExactlyOnceStep {
 export interface PipelineOwner {
   /** Messages that have waited while this changed are checked again with `deny`. */
   readonly rightsVersion: number;
+  /** Whether the coordinator takes messages of every QoS. */
+  readonly mayMix: boolean;
   deny(name: string, message: NewMessage): Fault | null;
   publish(messages: readonly NewMessage[], receiver: PublishReceiver): void;
   relay(messages: readonly NewMessage[], followsLog: boolean, done: () => void): void;
@@ -54,6 +57,8 @@ const messageOf = ({ message }: Entry): NewMessage | null => message;
 const stepOf = ({ packetId, message, response }: Entry): ExactlyOnceStep =>
   message === null && response === 'pubrec' ? { packetId, message, isRefused: true } : { packetId, message };
 
+const plainStepOf = ({ packetId, message }: Entry): ExactlyOnceStep => ({ packetId, message, isPlain: true });
+
 function affects(change: SubscriptionChange, entries: readonly Entry[]): boolean {
   if (entries.length * change.filters.length > PASSED_MAX) return true;
   return change.filters.some((one) => {
@@ -64,8 +69,10 @@ function affects(change: SubscriptionChange, entries: readonly Entry[]): boolean
 
 class Stage implements PublishReceiver {
   /** A `fence` does nothing, but separates the publishes before it from those after it. */
-  readonly work: 'publish' | 'exactlyOnce' | 'fence' | LinkCommand;
+  work: 'publish' | 'exactlyOnce' | 'fence' | LinkCommand;
   entries: Entry[];
+  /** The entries whose packet ids the coordinator has to look at. */
+  exactlyOnce: Set<Entry> | null = null;
   bytes = 0;
   /** The messages with the retain flag: how many go through the log, and those that do not. */
   retained = 0;
@@ -87,6 +94,10 @@ class Stage implements PublishReceiver {
     this.rightsVersion = rightsVersion;
     this.work = work;
     this.entries = entries;
+  }
+
+  get hasMessages(): boolean {
+    return this.work === 'publish' || this.work === 'exactlyOnce';
   }
 
   denials(): Denials {
@@ -141,8 +152,12 @@ export class Pipeline {
   /** @param claim the topic name, if the message is to be retained. */
   add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, retain = false, claim?: string): void {
     let stage = this.#last;
-    if (stage?.work === work && stage.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX) stage.entries.push(entry);
+    if (stage !== null && this.#takes(stage, work)) stage.entries.push(entry);
     else stage = this.#append(new Stage(this.#owner, work, [entry], this.#owner.rightsVersion));
+    if (work === 'exactlyOnce') {
+      stage.work = work;
+      stage.exactlyOnce = (stage.exactlyOnce ?? new Set()).add(entry);
+    }
     if (entry.via !== undefined) stage.relayed++;
     if (retain && entry.via === undefined) stage.retained++;
     else if (retain) {
@@ -156,10 +171,17 @@ export class Pipeline {
     this.#charge(stage, ENTRY_BYTES + packetBytes);
   }
 
+  /** Messages that can start at once keep the direct path, which is shorter and does not depend on the session. */
+  #takes(stage: Stage, work: 'publish' | 'exactlyOnce'): boolean {
+    if (stage.state !== 'waiting' || stage.bytes >= STAGE_BYTES_MAX) return false;
+    if (stage.work === work) return true;
+    return stage.hasMessages && this.#owner.mayMix && this.needsSession;
+  }
+
   /** A hub may publish between its SUBSCRIBEs, so a change passes the waiting messages that it does not match. */
   addChange(change: SubscriptionChange, packetBytes: number): void {
     const last = this.#last;
-    const passes = last?.work === 'publish' && last.state === 'waiting' && !affects(change, last.entries);
+    const passes = last?.hasMessages && last.state === 'waiting' && !affects(change, last.entries);
     const stage = passes ? this.#beforeLast : last;
     const work = stage?.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX ? stage.work : 'fence';
     if (typeof work === 'string' || work.op !== 'changes')
@@ -241,6 +263,7 @@ export class Pipeline {
       if (stage.work !== 'publish') {
         if (stage !== this.#first || !isReady) return;
         if (stage.work === 'fence') stage.state = 'done';
+        else if (stage.work === 'exactlyOnce') this.#sendThroughSession(stage);
         else this.#command(stage, stage.work);
         return;
       }
@@ -287,11 +310,15 @@ export class Pipeline {
     );
   }
 
-  #publish(stage: Stage): void {
+  #start(stage: Stage): void {
     this.#recheck(stage);
     stage.state = 'running';
     stage.open = 1;
     if (stage.relayed > 0) this.#relay(stage);
+  }
+
+  #publish(stage: Stage): void {
+    this.#start(stage);
     const all = stage.entries.map(messageOf);
     const messages = all.includes(null) ? all.filter((message) => message !== null) : (all as NewMessage[]);
     if (messages.length > 0) this.#owner.publish(messages, stage);
@@ -313,20 +340,28 @@ export class Pipeline {
     this.#owner.relay(messages, followsLog, () => stage.finished());
   }
 
-  #command(stage: Stage, work: 'exactlyOnce' | LinkCommand): void {
-    stage.state = 'running';
-    this.#recheck(stage);
-    const { entries, rightsVersion } = stage;
-    const steps = entries.map(stepOf);
-    this.#owner.command(work === 'exactlyOnce' ? { op: work, steps, rightsVersion } : work, (result) => {
+  #sendThroughSession(stage: Stage): void {
+    this.#start(stage);
+    const { exactlyOnce, rightsVersion } = stage;
+    const entries = stage.entries.filter((entry) => entry.message !== null || exactlyOnce?.has(entry));
+    const steps = entries.map((entry) => (exactlyOnce?.has(entry) ? stepOf(entry) : plainStepOf(entry)));
+    this.#owner.command({ op: 'exactlyOnce', steps, rightsVersion }, (result) => {
       if (result === undefined) {
         stage.entries = [];
-        if (work === 'exactlyOnce' || work.op === 'handover') this.abort();
+        this.abort();
       } else
         for (const [index, entry] of entries.entries()) {
           const outcome = (result as ExactlyOnceOutcome[])[index] as ExactlyOnceOutcome;
           if (!steps[index]?.isRefused || outcome === REASON.success) entry.outcome = outcome;
         }
+      stage.finished();
+    });
+  }
+
+  #command(stage: Stage, command: LinkCommand): void {
+    stage.state = 'running';
+    this.#owner.command(command, (result) => {
+      if (result === undefined && command.op === 'handover') this.abort();
       stage.state = 'done';
     });
   }

@@ -38,7 +38,13 @@ const ACKS_MAX = 20_000;
 const INTERRUPTED = fault('UNAVAILABLE', 'the session is moving; reconnect to resume it');
 
 /** What is left of a command after this many of its packets were acknowledged; null if nothing is. */
-function restOf(command: LinkCommand, acknowledged: number): LinkCommand | null {
+function restOf(command: LinkCommand, acknowledged: number, failure: Fault): LinkCommand | null {
+  // The messages may have been stored, and QoS 0 must not arrive twice.
+  if (command.op === 'exactlyOnce' && !failure.moved)
+    return {
+      ...command,
+      steps: command.steps.map((step) => (step.packetId === 0 ? { ...step, message: null } : step)),
+    };
   if (command.op !== 'changes') return command;
   let left = acknowledged;
   const changes = command.changes.filter(({ packetId }) => (packetId === 0 ? left <= 0 : left-- <= 0));
@@ -131,6 +137,12 @@ export class SessionLink {
     this.#resume = null;
   }
 
+  /** Without this, the client's next connection could take the session over first, which would publish the will. */
+  discardWill(): void {
+    this.#resume &&= { ...this.#resume, hasWill: false };
+    this.#whenLinked(() => this.#tell({ op: 'progress', acks: [], writtenBytes: 0, discardsWill: true }));
+  }
+
   report(): void {
     if (this.#waiting !== null) return;
     const { isPaced } = this.#link;
@@ -144,12 +156,15 @@ export class SessionLink {
     this.#denied = null;
     this.#unreportedBytes -= writtenBytes;
     if (++this.#reportsInFlight % REPORTS_PER_CONFIRMATION === 0) this.#reportAndConfirm(command);
-    else
-      this.#link.requestContext.tracker.tell(this.#coordinator, {
-        type: 'queueRequest',
-        request: NO_REPLY,
-        ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: this.#client, command },
-      });
+    else this.#tell(command);
+  }
+
+  #tell(command: LinkCommand): void {
+    this.#link.requestContext.tracker.tell(this.#coordinator, {
+      type: 'queueRequest',
+      request: NO_REPLY,
+      ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: this.#client, command },
+    });
   }
 
   /** One command may be under way at a time. `done` gets undefined if the session is lost. */
@@ -163,7 +178,7 @@ export class SessionLink {
           // After an interruption, the packets that the coordinator has sent may have been discarded.
           if (result.ok && (generation === this.#generation || rest.op !== 'changes')) return done(result.value);
           const failure = result.ok ? INTERRUPTED : result.fault;
-          const left = restOf(rest, this.#acknowledged);
+          const left = restOf(rest, this.#acknowledged, failure);
           if (this.#link.context.monotonic() >= until) this.#resume = null;
           if (generation === this.#generation || this.#resume === null) this.#interrupt(failure);
           if (this.#resume === null) done(undefined);

@@ -44,6 +44,11 @@ export class Environment {
     connections: 0,
     expired: 0,
   };
+  /**
+   * Set if QoS 2 packet ids may have `interval` durability. It is logged with them, so that a recovery can tell a power
+   * failure from a crash of the process.
+   */
+  readonly boot: string | undefined;
   /** A planned move has begun. */
   isLeaving = false;
 
@@ -56,6 +61,7 @@ export class Environment {
     this.security = init.requests.security;
     this.queueSettings = { deliveriesMax: -1, lengthMax: init.mqtt.queuedMessagesMax, overflow: 'drop-unsent' };
     this.metadata = init.requests.metadata;
+    this.boot = this.metadata.clustered ? undefined : init.boot;
   }
 
   /** Lifts the length limit of a queue whose subscriber waits for its fetch quota, or restores it without dropping a message. */

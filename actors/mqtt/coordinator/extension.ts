@@ -158,6 +158,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
 
   draining(): void {
     this.#retained?.saveNow();
+    for (const session of this.#lifecycle.connected.values()) this.#store.syncIds(session);
   }
 
   deposed(): void {
@@ -348,6 +349,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
       receiveExactlyOnce(this.#environment, this.#sources, this.#store, session, command, respond);
     else if (command.op === 'progress') {
       if (command.denied) this.#presence.dropped(session, 'publish_denied', command.denied.topic, command.denied.count);
+      if (command.discardsWill) this.#wills.disconnected(session.client, 'discard', session.expiry);
       if (command.isPaced) this.#store.setPaced(session, true);
       if (command.isPaced) for (const feed of session.link.outbox.feeds) if (feed instanceof SharedFeed) feed.paced();
       session.link.outbox.progress(command.acks, command.writtenBytes);

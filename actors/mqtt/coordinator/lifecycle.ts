@@ -97,6 +97,7 @@ export class Lifecycle {
   loaded(): void {
     for (const session of this.#store.sessions.values()) {
       this.#store.recoverQueue(session);
+      this.#store.recoverIds(session);
       if (session.offlineAt === 0) this.#interrupted.set(session, Number.POSITIVE_INFINITY);
       if (session.offlineAt !== 0) this.#scheduleExpiry(session);
       else if (session.peer !== null && this.#isResumable) this.#addOrphan(session);
@@ -332,6 +333,7 @@ export class Lifecycle {
 
   /** No packet may precede the response, and with it the CONNACK [MQTT-3.2.0-1]. */
   #start(session: Session, link: Link, respond: () => void): void {
+    if (this.#sources.hasInterval) this.#store.expectUnsynced(session, this.#store.matcher.table.of(session));
     link.outbox.requireCommit();
     link.outbox.afterOutput(respond);
     this.#startFeeds(session, link);

@@ -149,6 +149,7 @@ export class Outbox {
         this.encoder.ack('pubrel', packetId); // [MQTT-4.4.0-1]
       else this.#toResend = (this.#toResend ?? new Map()).set(positionOf(state), packetId);
     }
+    for (const packetId of this.#inflight.lostIds()) this.encoder.ack('pubrel', packetId);
   }
 
   handOver(): OutboxNote {
@@ -238,6 +239,7 @@ export class Outbox {
   /** Holds back the packets encoded so far, and any later ones, until the coordinator's changes are committed. */
   requireCommit(): void {
     this.#needsCommit = true;
+    this.#inflight.save(true);
   }
 
   acknowledge(type: 'suback' | 'unsuback', packetId: number, reasons: readonly number[]): void {
@@ -340,7 +342,7 @@ export class Outbox {
     if (this.#needsCommit || this.#awaitingCommit > 0) {
       this.#needsCommit = false;
       this.#awaitingCommit++;
-      this.#environment.host.whenCommitted(() => {
+      this.#environment.host.whenLogged(() => {
         this.#awaitingCommit--;
         then();
       });
@@ -350,7 +352,7 @@ export class Outbox {
   close(): void {
     for (const feed of this.feeds) feed.close();
     this.feeds = [];
-    this.#inflight.save(true);
+    this.#inflight.close();
   }
 
   #send(feed: Feed, message: Outgoing, now: number): void {
@@ -376,9 +378,9 @@ export class Outbox {
     } else this.borrowed.add(packetId, feed, position);
   }
 
-  #idFor({ earlierId: id }: Outgoing): number {
+  #idFor({ earlierId: id, qos }: Outgoing): number {
     const isFree = id !== undefined && this.#inflight.get(id) === undefined && !this.borrowed.has(id);
-    return isFree ? id : this.#inflight.freeId(this.borrowed);
+    return isFree ? id : this.#inflight.freeId(this.borrowed, qos === 2 ? this.#environment.boot : undefined);
   }
 
   #encode(message: Outgoing, packetId: number, dup: boolean, now: number): boolean {
@@ -423,8 +425,10 @@ export class Outbox {
     const state = this.#inflight.get(packetId);
     this.#probe.acknowledged(packetId, now);
     if (kind === ACK.puback && this.#strays > 0) this.#strays--;
+    if (kind === ACK.pubrec) this.#inflight.lostIdsReleased();
     if (state === undefined) {
       if (kind === ACK.puback) this.borrowed.acknowledged(packetId);
+      else if (kind === ACK.pubcomp) this.#inflight.lostIdsReleased(packetId);
       else if (kind === ACK.pubrec) this.encoder.ack('pubrel', packetId, REASON.packetIdNotFound);
     } else if (state === RELEASED) {
       if (kind === ACK.pubcomp) this.#inflight.delete(packetId);

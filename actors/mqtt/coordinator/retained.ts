@@ -154,6 +154,7 @@ export class RetainedStore implements Consumer {
     const queue = this.#environment.host.declare(QUEUE, { deliveriesMax: -1 }, { evenIfFull: true });
     if (!queue.ok) return queue.fault;
     this.#queue = queue.value;
+    this.#queue.isDerived = true;
     this.succession.start();
     queue.value.subscribe(this);
     this.#work();
@@ -426,7 +427,7 @@ export class RetainedStore implements Consumer {
     const source = topic === target ? headerText(headers, HEADER.source) : undefined;
     if (source !== undefined) {
       if (current !== undefined && source === this.#sourceText(current.sourceLog, current.sourceOffset))
-        this.#propose(recordOf({ ...current, topic, log, offset }));
+        this.#environment.host.defer(recordOf({ ...current, topic, log, offset }));
       return true;
     }
     if (!this.#retain(message, name, target)) return false;
@@ -472,12 +473,15 @@ export class RetainedStore implements Consumer {
       headers: [...headers, textHeader(HEADER.source, this.#sourceText(log, offset))],
     };
     const app = appOfTopic(this.#environment.metadata.documents, host.topics.get(topic)?.name ?? '');
-    const failure = topic === target ? null : host.move(copy);
+    // A recovery finds a record on disk again, so its copy and its entry can share the writes of later ones.
+    const isOnDisk = host.topics.get(topic)?.settings.engine === 'local';
+    const [move, propose] = isOnDisk ? [host.moveLater, host.defer] : [host.move, host.propose];
+    const failure = topic === target ? null : move(copy);
     if (failure?.retryable) return false;
     if (failure !== null) host.context.count('mqtt_retained_refused', 1);
-    if (value === null || failure !== null) this.#propose({ type: 'retainedDeleted', name });
+    if (value === null || failure !== null) propose({ type: 'retainedDeleted', name } satisfies RetainedRecord);
     else
-      this.#propose({
+      propose({
         type: 'retained',
         name,
         qos: qosOf(headers),
@@ -489,7 +493,7 @@ export class RetainedStore implements Consumer {
         sourceOffset: offset,
         ...(user !== undefined && { user }),
         ...(app && { bytes: contentBytes(copy) }),
-      });
+      } satisfies RetainedRecord);
     return true;
   }
 

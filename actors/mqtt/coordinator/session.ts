@@ -10,6 +10,7 @@ import type { Subscriber, Subscription } from '../../../src/core/routing/subscri
 import type { Principal } from '../../../src/model/access.ts';
 import { assert } from '../../../src/model/assert.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
+import { OPTION } from '../../../src/model/mqtt/topics.ts';
 import { QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
 import { accountOf, Usage } from '../../../src/model/usage.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
@@ -85,6 +86,9 @@ export interface Session extends Recipient {
 
 type PackedSubscription = readonly [filter: string, options: number, id: number];
 
+/** All inbound ids of the session belong to `interval` messages, so their releases have that durability too. */
+type Unsynced = readonly [boot: string, flushIntervalMs: number];
+
 type SessionChange =
   | {
       readonly type: 'session';
@@ -99,7 +103,7 @@ type SessionChange =
   | ({ readonly type: 'superseded'; readonly names: readonly string[] } & Omit<Superseded, 'names'>)
   | { readonly type: 'subscribed' | 'groupSubscribed'; readonly subscriptions: readonly PackedSubscription[] }
   | { readonly type: 'unsubscribed' | 'groupUnsubscribed'; readonly filter: string }
-  | { readonly type: 'received' | 'released'; readonly packetIds: readonly number[] };
+  | { readonly type: 'received' | 'released'; readonly packetIds: readonly number[]; readonly unsynced?: Unsynced };
 
 export type SessionRecord = (SessionChange & { readonly client: string }) | InflightRecord;
 
@@ -175,6 +179,7 @@ export class SessionStore {
   readonly sessions = new Map<string, Session>();
   readonly byUser = new Usage();
   readonly #environment: Environment;
+  readonly #unsynced = new Map<Session, Unsynced>();
   readonly #paced = new WeakSet<Session>();
   readonly #host: ExtensionHost;
 
@@ -211,11 +216,35 @@ export class SessionStore {
     return session;
   }
 
-  change(session: Session, change: SessionChange): void {
+  change(session: Session, change: SessionChange, flushIntervalMs = 0): void {
     const { client, persistent } = session;
-    if (persistent) this.#host.propose({ ...change, client });
+    if (persistent) this.#host.propose({ ...change, client }, flushIntervalMs);
     else this.apply({ ...change, client });
     this.#reserveQueue(session);
+  }
+
+  releaseIntervalOf(session: Session): number {
+    return this.#unsynced.get(session)?.[1] ?? 0;
+  }
+
+  /** If a power failure has undone a release, the client's next message with that id would be taken for a duplicate. */
+  recoverIds(session: Session): void {
+    const { boot } = this.#environment;
+    if ((this.#unsynced.get(session)?.[0] ?? boot) !== boot)
+      this.change(session, { type: 'released', packetIds: [...(session.received ?? [])] });
+    session.inflight?.recover(boot);
+  }
+
+  /** Call before a clean stop, after which a new start of the host is no sign of a power failure. */
+  syncIds(session: Session): void {
+    if (this.#unsynced.has(session)) this.change(session, { type: 'received', packetIds: [] });
+    session.inflight?.close();
+  }
+
+  /** Call before a commit that the client waits for anyway, so that its first QoS 2 message need not wait for the disk. */
+  expectUnsynced(session: Session, subscriptions: readonly Subscription[]): void {
+    if (subscriptions.some(({ options }) => (options & OPTION.qos) === 2))
+      session.inflight?.allowUnsynced(this.#environment.boot);
   }
 
   #reserveQueue(session: Session): void {
@@ -345,7 +374,7 @@ export class SessionStore {
   }
 
   inflightOf(session: Session): Inflight {
-    session.inflight ??= new Inflight(session.client, session.persistent ? this.#host : null);
+    session.inflight ??= new Inflight(session, session.persistent ? this.#host : null);
     return session.inflight;
   }
 
@@ -381,8 +410,10 @@ export class SessionStore {
       for (const group of groups?.values() ?? [])
         yield { type: 'groupSubscribed', client, subscriptions: [pack(group)] };
       for (const range of session.superseded ?? []) for (const change of changesOf(range)) yield { ...change, client };
-      if (received !== null) yield { type: 'received', client, packetIds: [...received] };
-      if (inflight !== null && inflight.size > 0) yield inflight.record();
+      const unsynced = this.#unsynced.get(session);
+      if (received !== null)
+        yield { type: 'received', client, packetIds: [...received], ...(unsynced && { unsynced }) };
+      if (inflight !== null && !inflight.isEmpty) yield inflight.record();
     }
   }
 
@@ -394,7 +425,8 @@ export class SessionStore {
         session.offlineAt = record.offlineAt;
         session.peer = record.peer ?? null;
         if (record.peer ?? record.reader) session.reader = record.reader;
-        if (record.offlineAt !== 0 && session.inflight?.size === 0) session.inflight = null;
+        if (record.offlineAt !== 0 && session.inflight?.isEmpty) session.inflight = null;
+        this.#unsynced.delete(session);
         break;
       case 'sessionEnded':
         this.#remove(session);
@@ -423,10 +455,12 @@ export class SessionStore {
       case 'received':
         session.received ??= new Set();
         for (const packetId of record.packetIds) session.received.add(packetId);
+        if (record.unsynced === undefined) this.#unsynced.delete(session);
+        else this.#unsynced.set(session, record.unsynced);
         break;
       case 'released':
         for (const packetId of record.packetIds) session.received?.delete(packetId);
-        if (session.received?.size === 0) session.received = null;
+        if (session.received?.size === 0) this.#forgetIds(session);
         break;
       case 'inflight':
         this.inflightOf(session).apply(record);
@@ -434,10 +468,15 @@ export class SessionStore {
     }
   }
 
+  #forgetIds(session: Session): void {
+    session.received = null;
+    this.#unsynced.delete(session);
+  }
+
   #remove(session: Session): void {
     this.matcher.table.clear(session);
     for (const filter of session.groups?.keys() ?? []) this.#removeGroup(session, filter);
-    session.received = null;
+    this.#forgetIds(session);
     this.sessions.delete(session.client);
     this.byUser.add(session.user, -1);
     this.#host.charge(-fixedBytesOf(session), session.user);

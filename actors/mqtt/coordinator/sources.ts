@@ -11,6 +11,7 @@ import { withScaledLimits } from '../../../src/model/ordered-topics.ts';
 import { headerText } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';
+import { flushIntervalOf } from '../../../src/model/topic.ts';
 import { names, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER } from '../../../src/protocols/mqtt/records.ts';
 import { gatherEach } from '../../messaging/gather.ts';
@@ -88,6 +89,10 @@ export class Sources {
 
   get topics(): TopicId[] {
     return [...this.#mapped.tags.keys()];
+  }
+
+  get hasInterval(): boolean {
+    return this.topics.some((topic) => flushIntervalOf(this.#environment.host.topics.get(topic)) > 0);
   }
 
   apply({ prefixes, topics }: SourcesRecord): void {

@@ -311,6 +311,7 @@ export class Subscriptions {
     this.#refuseDenied(attempt);
     const runs = this.#fitting(attempt, retained);
     this.#store.subscribe(session, items.filter(isOwn));
+    if (this.#sources.hasInterval) this.#store.expectUnsynced(session, items);
     for (const { kind, prefix, filter, reason } of items)
       if (kind === 'shared' && !isFailure(reason)) SharedFeed.start(this.#environment, session, link, prefix + filter);
     const reasons = items.map(({ reason }) => reason);

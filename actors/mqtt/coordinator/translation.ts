@@ -44,6 +44,15 @@ function translate(record: MqttRecord, ids: IdMap, hasAccounts: boolean): MqttRe
       const { peer: _, ...offline } = record;
       return [offline];
     }
+    // The mirror runs on another host, whose start is no sign of a power failure.
+    case 'received': {
+      const { unsynced: _, ...synced } = record;
+      return [synced];
+    }
+    case 'inflight': {
+      const { boot: _, ...synced } = record;
+      return [synced];
+    }
     case 'superseded':
       return [{ ...record, queue: ids.queueOf(record.queue) ?? 0 }];
     case 'group':
@@ -58,9 +67,7 @@ function translate(record: MqttRecord, ids: IdMap, hasAccounts: boolean): MqttRe
     case 'unsubscribed':
     case 'groupSubscribed':
     case 'groupUnsubscribed':
-    case 'received':
     case 'released':
-    case 'inflight':
     case 'joined':
     case 'left':
     case 'retainedDeleted':

@@ -116,6 +116,11 @@ export class Session {
     run.cluster.spawn(this.#stayConnected());
   }
 
+  /** The client would discard the next QoS 2 messages with these ids. */
+  get unreleasedIds(): number[] {
+    return [...this.#inbound];
+  }
+
   end(): void {
     this.#ended = true;
   }

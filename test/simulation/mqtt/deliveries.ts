@@ -30,7 +30,9 @@ export function* deliveries(run: Run): Task<Task> {
 
   function* publishAndCheck(): Task {
     yield* run.all(
-      ([1, 2, 2] as const).map((qos, index) => publish(run, `publisher-${index}`, qos, published, refused)),
+      ([[1], [2], [1, 2]] as const).map((levels, index) =>
+        publish(run, `publisher-${index}`, levels, published, refused),
+      ),
     );
     for (const [name, received] of recipients)
       yield* run.expectAll(`${name} never received`, () => received.lacking(published));
@@ -40,13 +42,13 @@ export function* deliveries(run: Run): Task<Task> {
   return publishAndCheck();
 }
 
-function* publish(run: Run, name: string, qos: 1 | 2, published: string[], refused: Set<string>): Task {
+function* publish(run: Run, name: string, levels: readonly (1 | 2)[], published: string[], refused: Set<string>): Task {
   const session = new Session(run, persistent(name, run.cluster.pick([4, 5])));
   session.onRefused = (payload) => refused.add(payload);
   for (let number = 1; !run.stopping; number++) {
     published.push(`${name}#${number}`);
     // A retained message takes another partition than the others.
-    yield* session.publish(`data/${name}`, `${name}#${number}`, qos, run.random.chance(0.2));
+    yield* session.publish(`data/${name}`, `${name}#${number}`, run.cluster.pick(levels), run.random.chance(0.2));
     if (run.random.chance(0.5)) yield* run.cluster.sleep(0, 600);
   }
   yield* session.flush();

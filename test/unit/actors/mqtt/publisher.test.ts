@@ -34,6 +34,7 @@ function connect(unsettled: readonly TopicId[] = []) {
   const running: ((failure?: Fault) => void)[] = [];
   const pipeline: Pipeline = new Pipeline({
     rightsVersion: 0,
+    mayMix: true,
     deny: () => null,
     publish(messages, receiver) {
       started.push(messages.map(({ value, partition }) => `${value}@${partition ?? 'key'}`).join(' '));
