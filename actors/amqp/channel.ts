@@ -1,6 +1,8 @@
 /** One AMQP channel: its delivery tags, consumers, confirms and transaction. Queues and exchanges are the coordinators'. */
+
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { ChannelDetails } from '../../src/model/amqp/reports.ts';
+import { supports } from '../../src/model/features.ts';
 import { contentBytes } from '../../src/model/message.ts';
 import { PROPERTY, textHeader } from '../../src/model/properties.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
@@ -18,7 +20,7 @@ import { decodeMethod, FRAME, type FrameWriter } from '../../src/protocols/amqp/
 import type { ClientTraits } from '../../src/protocols/amqp/handshake.ts';
 import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
 import { HEADER } from '../../src/protocols/amqp/properties.ts';
-import { type Reader, shortText } from '../../src/protocols/amqp/wire.ts';
+import { EMPTY, type Reader, shortText } from '../../src/protocols/amqp/wire.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { ChannelLinks } from './channel-links.ts';
 import { Confirms } from './confirms.ts';
@@ -27,8 +29,10 @@ import {
   type AttachCommand,
   type ChannelId,
   type ConsumeCommand,
+  type Declaration,
   type DeliveryCount,
   type Outgoing,
+  type Overtaken,
   type Publish,
   type PublishStatus,
   REPLY_TO,
@@ -38,11 +42,15 @@ import {
   type SettledRange,
   STATUS,
   type TopologyMethod,
+  type Upcoming,
 } from './contract.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
 import type { Coordinators } from './coordinators.ts';
+import { isDeclaration, lookAhead } from './look-ahead.ts';
 import { BATCH_BYTES, type PendingPublish, type Publisher, type PublishingChannel } from './publisher.ts';
+import { SentCounts } from './sent-counts.ts';
 import { type Unacked, UnackedDeliveries } from './unacked.ts';
+import type { WaitingChannels } from './waiting-channels.ts';
 
 export interface ChannelOwner {
   readonly link: PushConnection;
@@ -50,10 +58,7 @@ export interface ChannelOwner {
   readonly output: FrameWriter;
   readonly traits: ClientTraits;
   readonly user: string | undefined;
-  /** Stops reading, and runs the step once all earlier messages have their outcome. */
-  afterPublishes(step: () => void): void;
-  /** Stops reading until the returned function is called. */
-  pauseUntil<Values extends unknown[]>(done: (...values: Values) => void): (...values: Values) => void;
+  readonly waiting: WaitingChannels;
   fail(why: Reason, cause?: MethodName): void;
   forget(channel: Channel): void;
   openChannel(number: number): void;
@@ -76,6 +81,9 @@ interface Transaction {
 }
 
 const CONSUMERS_MAX = 10_000;
+const ACCEPTING_MAX = 32;
+/** A channel that sends more messages between two declarations of a queue stops counting them. */
+const COUNTED_MAX = 1_000;
 /** Heap estimates. */
 const CHANNEL_BYTES = 1_000;
 const CONSUMER_BYTES = 1_000;
@@ -100,10 +108,15 @@ export class Channel implements PublishingChannel {
   #lastTag = 0;
   #lastConsumer = 0;
   #lastQueue = '';
-  /** The count in the reply for {@link Channel.#lastQueue}, plus the messages sent there since; undefined if unknown. */
-  #expectedCount: number | undefined;
-  /** The default exchange has accepted a message, so the next ones will hardly close the channel. */
-  #mayPublish = false;
+  /** The count in the reply for {@link Channel.#lastQueue}, and the messages sent since; undefined if they tell nothing. */
+  #expected: { readonly count: number; readonly sent: SentCounts; messages: number } | undefined;
+  /** The exchanges that have accepted a message, so that the next ones will hardly close the channel. */
+  readonly #accepting = new Set<string>();
+  /** How many of the channel's messages have no outcome, and how many of those it takes to pass the last risky one. */
+  #pending = 0;
+  #risky = 0;
+  /** The coordinator has already made this many of the next declarations, and has checked the messages between them. */
+  #anticipated = 0;
   #prefetch = 0;
   #consumerBytes = 0;
   /** While a `queue.delete` runs: the consumers whose `basic.cancel` must follow its reply. */
@@ -148,7 +161,7 @@ export class Channel implements PublishingChannel {
   }
 
   #failInOrder(why: Reason, cause?: MethodName): void {
-    this.#owner.afterPublishes(() => this.#fail(why, cause));
+    this.#afterPublishes(() => this.#fail(why, cause));
   }
 
   /** The commands that restore the channel in a new session. */
@@ -209,27 +222,55 @@ export class Channel implements PublishingChannel {
     else if (method.name === 'basic.ack') this.#settle(method.deliveryTag, method.multiple, 'ack');
     else if (method.name === 'basic.nack' || method.name === 'basic.reject')
       this.#settle(method.deliveryTag, 'multiple' in method && method.multiple, method.requeue ? 'nack' : 'reject');
-    else if (method.name === 'queue.declare' && !this.#publisher.idle) this.#declareAhead(method);
+    else if (isDeclaration(method)) this.#declare(method);
     else this.#executeInOrder(method);
   }
 
-  /** Many programs declare a queue before each message. That need not wait until the previous one is on disk. */
-  #declareAhead(method: Method<'queue.declare'>): void {
-    const { queue, passive } = method;
-    const pending = this.#mayPublish && !passive && queue !== '' ? this.#publisher.pendingFor(queue) : undefined;
+  /** Many programs declare before each message. A declaration that changes nothing need not wait for the previous one. */
+  #declare(method: Declaration): void {
+    if (this.#anticipated > 0) this.#anticipated--;
+    const overtakes =
+      this.#publisher.idle || this.#risky > 0 || this.#transaction !== null ? undefined : this.#overtakenBy(method);
     const answered = ({ reply }: Answer): void => {
       if (reply !== undefined && this.open) this.#replyToTopology(method, reply);
       else this.#executeInOrder(method);
     };
-    if (pending === undefined) answered({});
-    else {
-      const overtakes = { pending, expected: queue === this.#lastQueue ? this.#expectedCount : undefined };
-      this.#links.call({ op: 'topology', method, serverNamed: false, overtakes }, this.#owner.pauseUntil(answered));
-    }
+    if (overtakes === undefined) answered({});
+    else this.#links.call({ op: 'topology', method, serverNamed: false, overtakes }, this.#pauseUntil(answered));
+  }
+
+  /** Undefined if the declaration has to wait for the connection's messages. */
+  #overtakenBy(method: Declaration): Overtaken | undefined {
+    if (!supports(this.#owner.link.services.metadata.cluster, 'sharedWrites')) return undefined;
+    if (method.name !== 'queue.declare' || method.noWait) return { pending: 0, expected: undefined };
+    const pending = this.#publisher.pendingFor(method.queue);
+    if (pending === undefined) return undefined;
+    const last = method.queue === this.#lastQueue ? this.#expected : undefined;
+    const routed = { pending: pending.routed, expected: last?.sent.routed ?? [] };
+    return { pending: pending.direct, expected: last && last.count + last.sent.direct, routed };
+  }
+
+  #lookAhead(): Upcoming[] {
+    if (this.#anticipated > 0 || this.#transaction !== null) return [];
+    const { waiting, options } = this.#owner;
+    return lookAhead(waiting.framesOf(this.number), options.messageBytesMax, (incoming) => ({
+      message: this.#messageOf(incoming, EMPTY),
+      bodyBytes: incoming.body.length,
+    }));
+  }
+
+  /** Holds back the channel's frames, and runs the step once the connection's earlier messages have their outcomes. */
+  #afterPublishes(step: () => void): void {
+    if (this.#publisher.idle) step();
+    else this.#publisher.afterPending(this.#pauseUntil(step));
+  }
+
+  #pauseUntil<Values extends unknown[]>(done: (...values: Values) => void): (...values: Values) => void {
+    return this.#owner.waiting.pauseUntil(this.number, done);
   }
 
   #executeInOrder(method: Method): void {
-    this.#owner.afterPublishes(() => {
+    this.#afterPublishes(() => {
       try {
         if (this.open) this.#execute(method);
         else this.#whileClosing(method);
@@ -308,7 +349,7 @@ export class Channel implements PublishingChannel {
         this.#owner.forget(this);
         this.#links.callAll(
           { op: 'closeChannel', channel: this.id },
-          this.#owner.pauseUntil(() => this.#send({ name: 'channel.close-ok' })),
+          this.#pauseUntil(() => this.#send({ name: 'channel.close-ok' })),
         );
         break;
       case 'access.request':
@@ -330,7 +371,12 @@ export class Channel implements PublishingChannel {
         'routingKey' in method ? { ...method, queue, routingKey: method.routingKey || queue } : { ...method, queue };
     }
     if (method.name === 'queue.delete') this.#cancelledTags = [];
-    this.#call(method, { op: 'topology', method, serverNamed }, ({ reply }) => {
+    if (method.name === 'exchange.delete') this.#accepting.delete(method.exchange);
+    // A new binding must not count for the earlier messages.
+    if (this.#expected?.messages) this.#expected = undefined;
+    const upcoming = isDeclaration(given) ? this.#lookAhead() : [];
+    this.#call(method, { op: 'topology', method, serverNamed, upcoming }, ({ reply, anticipated = 0 }) => {
+      this.#anticipated += anticipated;
       this.#replyToTopology(method, reply as Method);
       const cancelled = this.#cancelledTags ?? [];
       this.#cancelledTags = null;
@@ -341,27 +387,34 @@ export class Channel implements PublishingChannel {
   #replyToTopology(method: TopologyMethod, reply: Method): void {
     if (reply.name === 'queue.declare-ok') {
       this.#lastQueue = reply.queue;
-      this.#expectedCount = reply.messageCount;
-    } else this.#expectedCount = undefined;
+      const isCounted = !('noWait' in method && method.noWait);
+      this.#expected = isCounted
+        ? { count: reply.messageCount, sent: new SentCounts(reply.queue), messages: 0 }
+        : undefined;
+    } else if (!isDeclaration(method)) this.#expected = undefined;
     this.#reply(method, reply);
   }
 
   // ---- publishing
 
-  #publish({ method, headers, body, bytes }: IncomingMessage): void {
-    this.#incoming = null;
+  #messageOf({ method, headers }: IncomingMessage, body: Uint8Array): Publish {
     if (method.immediate) throw new AmqpError('NOT_IMPLEMENTED', 'immediate=true');
     let checked = headers;
     for (const header of headers) {
       const replacement = this.#checked(header);
       if (replacement !== header) checked = headers.with(headers.indexOf(header), replacement);
     }
-    const message: Publish = [this.id, method.exchange, method.routingKey, checked, body];
+    return [this.id, method.exchange, method.routingKey, checked, body];
+  }
+
+  #publish(incoming: IncomingMessage): void {
+    const { method, headers, body, bytes } = incoming;
+    this.#incoming = null;
+    const message = this.#messageOf(incoming, body);
     const sequence = this.#confirms.next();
-    const entry = { channel: this, message, mandatory: method.mandatory, sequence, bytes };
+    const entry = { channel: this, message, mandatory: method.mandatory, sequence, bytes, number: 0 };
     this.#owner.link.services.meter?.received(1, body.length);
-    const isCounted = method.exchange === '' && method.routingKey === this.#lastQueue && this.#transaction === null;
-    this.#expectedCount = isCounted && this.#expectedCount !== undefined ? this.#expectedCount + 1 : undefined;
+    this.#count(message, method.mandatory);
     this.#owner.link.publishedBytes += contentBytes({ key: null, value: body, headers }) + method.routingKey.length;
     if (this.#transaction === null) this.#publisher.add(entry);
     else {
@@ -369,6 +422,15 @@ export class Channel implements PublishingChannel {
       this.#growTransaction(this.#transaction, bytes).publishes.push(entry);
       this.#publisher.check(entry);
     }
+  }
+
+  /** A message is risky if it may close the channel or be returned, which must precede the next reply. */
+  #count(message: Publish, isMandatory: boolean): void {
+    const expected = this.#expected;
+    if (expected !== undefined && (++expected.messages > COUNTED_MAX || !expected.sent.add(message)))
+      this.#expected = undefined;
+    this.#pending++;
+    if (isMandatory || (this.#anticipated === 0 && !this.#accepting.has(message[1]))) this.#risky = this.#pending;
   }
 
   /** Validates a property, and fills in the address for direct reply-to. */
@@ -391,7 +453,9 @@ export class Channel implements PublishingChannel {
 
   published({ message, mandatory, sequence }: PendingPublish, status: PublishStatus): void {
     const isRefused = status !== STATUS.routed && status !== STATUS.unroutable;
-    this.#mayPublish ||= !isRefused && message[1] === '';
+    this.#pending--;
+    if (this.#risky > 0) this.#risky--;
+    if (!isRefused && this.#accepting.size < ACCEPTING_MAX) this.#accepting.add(message[1]);
     if (status !== STATUS.routed)
       this.#owner.link.context.count(isRefused ? 'amqp_publishes_refused' : 'amqp_messages_unroutable', 1);
     const meter = status === STATUS.unroutable ? this.#owner.link.services.meter : undefined;
@@ -439,7 +503,7 @@ export class Channel implements PublishingChannel {
   #commit(method: Method): void {
     const { publishes = [], bytes = 0 } = this.#transaction ?? {};
     if (bytes >= BATCH_BYTES) for (const entry of publishes) this.#publisher.check(entry);
-    this.#owner.afterPublishes(() => this.open && this.#applyTransaction(method));
+    this.#afterPublishes(() => this.open && this.#applyTransaction(method));
   }
 
   /** Acks follow the publishes, so a crash in between repeats a message instead of losing its results. */
@@ -451,7 +515,7 @@ export class Channel implements PublishingChannel {
       return;
     }
     for (const entry of publishes) this.#publisher.add(entry);
-    this.#owner.afterPublishes(() => {
+    this.#afterPublishes(() => {
       if (!this.open) return;
       for (const { delivery, action } of settled) this.#links.settle(delivery.origin, delivery.position, action);
       const committed = this.#expect(method, () => {
@@ -535,7 +599,7 @@ export class Channel implements PublishingChannel {
 
   #get(method: Method<'basic.get'>): void {
     const { noAck } = method;
-    this.#expectedCount = undefined;
+    this.#expected = undefined;
     const command = { op: 'get', channel: this.id, queue: this.#queueNamed(method.queue), noAck } as const;
     this.#call(method, command, ({ got, ackTimeoutMs }) => {
       if (got === undefined) return this.#send({ name: 'basic.get-empty', clusterId: '' });
@@ -561,7 +625,7 @@ export class Channel implements PublishingChannel {
       else this.#notifyCancelled(consumerTag);
       return;
     }
-    this.#expectedCount = undefined;
+    this.#expected = undefined;
     const deadline = noAck ? 0 : this.#expectAck(known?.ackTimeoutMs);
     this.#owner.output.reserve(push.cost);
     if (!noAck) this.#links.delivered(origin, push.messages.length);
@@ -611,9 +675,9 @@ export class Channel implements PublishingChannel {
     this.#links.call(command, this.#expect(method, done));
   }
 
-  /** Stops reading until the returned function gets the answer to a method. */
+  /** Holds back the channel's frames until the returned function gets the answer to a method. */
   #expect<Rest extends unknown[]>({ name }: Method, done: (answer: Answer, ...rest: Rest) => void) {
-    return this.#owner.pauseUntil((answer: Answer, ...rest: Rest) => {
+    return this.#pauseUntil((answer: Answer, ...rest: Rest) => {
       if (!this.open) this.#links.failed();
       else if (answer.error) this.#fail(answer.error, name);
       else done(answer, ...rest);

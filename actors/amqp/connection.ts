@@ -1,8 +1,9 @@
 /**
  * The AMQP side of a push connection: framing, the handshake, heartbeats and the set of channels.
- * Publishes and acks are pipelined. Any other method waits for the earlier publishes and holds back later frames,
- * so methods take effect in the order in which the client sent them.
+ * Publishes and acks are pipelined. Any other method waits for the earlier publishes and holds back the later
+ * frames of its channel, so a channel's methods take effect in the order in which the client sent them.
  */
+
 import type { Down, Message } from '../../runtime/actor.ts';
 import { type Credentials, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import type { Cause } from '../../src/model/activity/refusals.ts';
@@ -33,6 +34,7 @@ import type { ChannelId, SessionPush } from './contract.ts';
 import type { CoordinatorLink, LinkOwner } from './coordinator-link.ts';
 import { Coordinators } from './coordinators.ts';
 import { Publisher } from './publisher.ts';
+import { WaitingChannels } from './waiting-channels.ts';
 
 type Step = { readonly type: 'amqpStep'; readonly run: () => void };
 
@@ -58,6 +60,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   readonly link: PushConnection;
   readonly options: AmqpOptions;
   readonly output = new FrameWriter();
+  readonly waiting = new WaitingChannels();
   readonly id: string;
   readonly #security: Security;
   readonly #byNumber = new Map<number, Channel>();
@@ -69,7 +72,8 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   #lastChannel = 0;
   /** Monotonic ms. */
   #ackCheckAt = Number.POSITIVE_INFINITY;
-  #afterPublishes: (() => void) | null = null;
+  /** Runs once all channels and messages are finished. Nothing is read meanwhile. */
+  #afterAll: (() => void) | null = null;
   #awaitsAnswer = false;
   #detach: 'unneeded' | 'due' | 'sent' = 'unneeded';
   #memory: RequestMemory | null = null;
@@ -94,7 +98,8 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     if (this.#phase === 'closing') return false;
     return (
       this.#awaitsAnswer ||
-      this.#afterPublishes !== null ||
+      this.#afterAll !== null ||
+      this.waiting.full ||
       this.#isOverBudget ||
       this.#session?.publisher.full === true
     );
@@ -102,6 +107,14 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
 
   get busy(): boolean {
     return this.#detach !== 'unneeded';
+  }
+
+  get isBlocked(): boolean {
+    return this.#session?.publisher.isBlocked === true;
+  }
+
+  get holdsFrames(): boolean {
+    return this.#phase === 'running' && this.waiting.bytes > 0;
   }
 
   measure(bytes: Uint8Array, at: number): number {
@@ -120,7 +133,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     else if (bytes[end - 1] !== FRAME_END)
       this.#abort(`a frame must end with octet ${FRAME_END}, got ${bytes[end - 1]}`);
     else
-      this.#dispatch(
+      this.#admit(
         bytes[start] as number,
         readInt16(bytes, start + 1) & 0xffff,
         new Reader(bytes, start + FRAME_HEADER_BYTES, end - 1),
@@ -152,8 +165,9 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   afterTurn(): void {
     const session = this.#session;
     if (session !== null && this.#phase === 'running') {
-      const next = session.publisher.idle ? this.#afterPublishes : null;
-      if (next !== null) this.#afterPublishes = null;
+      if (!this.waiting.idle) this.#resumeChannels(session);
+      const next = session.publisher.idle && this.waiting.idle ? this.#afterAll : null;
+      if (next !== null) this.#afterAll = null;
       next?.();
       this.#account(session);
       if (session.coordinators.isSpread) for (const channel of this.#byId.values()) channel.lendCredit();
@@ -166,6 +180,11 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     session?.coordinators.report();
     if (session?.publisher.idle === false && this.#exists(session.vhost)) session.publisher.flush();
     if (this.#detach === 'due' && session?.publisher.idle) this.#sendDetach(session);
+  }
+
+  #resumeChannels({ publisher }: Session): void {
+    publisher.runWaiting();
+    this.waiting.resume((type, number, payload) => this.#dispatch(type, number, payload));
   }
 
   #sendDetach({ coordinators }: Session): void {
@@ -208,20 +227,16 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     return { ...summary, details };
   }
 
-  // ---- for channels, the publisher and the coordinator links
-
-  afterPublishes(run: () => void): void {
-    if (this.#session?.publisher.idle === false) this.#afterPublishes = run;
-    else run();
-  }
-
-  pauseUntil<Values extends unknown[]>(done: (...values: Values) => void): (...values: Values) => void {
+  /** Stops reading until the returned function is called. */
+  #pauseUntil<Values extends unknown[]>(done: (...values: Values) => void): (...values: Values) => void {
     this.#awaitsAnswer = true;
     return (...values) => {
       this.#awaitsAnswer = false;
       done(...values);
     };
   }
+
+  // ---- for channels, the publisher and the coordinator links
 
   after(ms: number, run: () => void): void {
     this.link.context.after(ms, step(run));
@@ -303,6 +318,13 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     }
   }
 
+  /** A method of the connection follows everything before it. */
+  #admit(type: number, number: number, payload: Reader): void {
+    if (this.#phase !== 'running' || this.waiting.idle) this.#dispatch(type, number, payload);
+    else if (number === 0 && type !== FRAME.heartbeat) this.#afterAll = () => this.#dispatch(type, number, payload);
+    else if (!this.waiting.hold(number, type, payload)) this.#dispatch(type, number, payload);
+  }
+
   #dispatch(type: number, number: number, payload: Reader): void {
     const channel = this.#phase === 'running' ? this.#byNumber.get(number) : undefined;
     if (channel !== undefined) channel.frame(type, payload);
@@ -374,7 +396,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
       { type: 'password', user: this.user ?? '', password: bufferOf(secret).toString() },
       (principal) => {
         const { coordinators } = this.#session as Session;
-        const confirm = this.pauseUntil(() => this.output.method(0, { name: 'connection.update-secret-ok' }));
+        const confirm = this.#pauseUntil(() => this.output.method(0, { name: 'connection.update-secret-ok' }));
         coordinators.call([...coordinators.links], { op: 'login', principal }, confirm);
       },
     );
@@ -430,11 +452,11 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
 
   /** Charges the shard's heap budget. Without room, reading waits for the messages in flight. */
   #account({ publisher }: Session): void {
-    let bytes = publisher.bytes;
+    let bytes = publisher.bytes + this.waiting.bytes;
     for (const channel of this.#byId.values()) bytes += channel.bytes;
     this.#memory ??= new RequestMemory(this.link.services.heapBudget);
     this.#isOverBudget = !this.#memory.resize(bytes, this.link.allowance);
-    if (this.#isOverBudget && publisher.idle)
+    if (this.#isOverBudget && publisher.idle && this.waiting.idle)
       this.fail(reason('RESOURCE_ERROR', this.#memory.refusal('channels, partial messages and transactions').message));
   }
 
@@ -457,11 +479,11 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
       this.link.end('the client closed the connection');
     };
     if (this.#phase !== 'running') confirm();
-    else
-      this.afterPublishes(() => {
-        this.#byId.clear();
-        this.#session?.coordinators.detach(this.pauseUntil(confirm));
-      });
+    else if (this.#session?.publisher.idle === false) this.#afterAll = () => this.#acceptClose();
+    else {
+      this.#byId.clear();
+      this.#session?.coordinators.detach(this.#pauseUntil(confirm));
+    }
   }
 
   #sendClose(why: Reason, cause?: MethodName): void {

@@ -63,17 +63,30 @@ export interface TopologyCommand {
   readonly method: TopologyMethod;
   readonly serverNamed: boolean;
   /**
-   * Set for a `queue.declare` that overtakes messages of its connection. The answer has no reply unless the queue exists
-   * and its count can be told without them.
+   * Set for a declaration that overtakes messages of its connection. The answer has no reply unless it changes nothing, and
+   * a queue's count can be told without waiting for them.
    */
   readonly overtakes?: Overtaken;
+  /**
+   * What the channel will do next. The coordinator makes these declarations now if the client cannot tell, so that they
+   * share this one's write. The channel repeats them in their turn, when they change nothing.
+   */
+  readonly upcoming?: readonly Upcoming[];
 }
 
+export type Declaration = Method<'exchange.declare' | 'exchange.bind' | 'queue.declare' | 'queue.bind'>;
+/** A message comes without its body. */
+export type Upcoming = Declaration | { readonly message: Publish; readonly bodyBytes: number };
+/** How many messages have this exchange and routing key. */
+export type Sent = readonly [exchange: string, routingKey: string, count: number];
+
 export interface Overtaken {
-  /** The connection's unconfirmed messages for the queue. Some may have arrived. */
+  /** The connection's unconfirmed messages for the queue, through the default exchange. Some may have arrived. */
   readonly pending: number;
-  /** The count in the channel's previous reply, plus the messages that it has sent to the queue since. */
+  /** The count in the channel's previous reply, plus the messages that it has sent to the queue since, in that way. */
   readonly expected: number | undefined;
+  /** What has to be added to both for the other exchanges, whose bindings only the coordinator knows. */
+  readonly routed?: { readonly pending: readonly Sent[]; readonly expected: readonly Sent[] };
 }
 
 /** Starts a session. It replaces the connection's earlier one, whose unacked messages return to their queues. */
@@ -192,6 +205,8 @@ export type Outgoing = readonly [
 export interface Answer {
   readonly error?: Reason;
   readonly reply?: Method;
+  /** How many of the upcoming declarations have been made. */
+  readonly anticipated?: number;
   /** For `rejoin`: the session has been handed over. */
   readonly hasSession?: boolean;
   /** From the primary, for `attach`. */

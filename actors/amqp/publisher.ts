@@ -2,14 +2,15 @@
  * Sends a connection's messages to the nearest coordinator, or to the primary while the load is light. Direct replies go
  * to the primary, which has their consumers. One batch is in flight, and later messages form the next.
  */
+
 import { assert } from '../../src/model/assert.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { Reason } from '../../src/protocols/amqp/errors.ts';
-import { copyKeysOf } from '../../src/protocols/amqp/properties.ts';
 import { EMPTY } from '../../src/protocols/amqp/wire.ts';
 import { type Answer, isDirectReply, type Publish, type PublishStatus, type Route, STATUS } from './contract.ts';
 import type { CoordinatorLink, LinkOwner } from './coordinator-link.ts';
 import type { Coordinators } from './coordinators.ts';
+import { SentCounts } from './sent-counts.ts';
 
 export interface PublishingChannel {
   readonly open: boolean;
@@ -25,6 +26,8 @@ export interface PendingPublish {
   /** 0 outside of confirm mode. */
   readonly sequence: number;
   readonly bytes: number;
+  /** Its place among the connection's messages, which the publisher assigns. */
+  number: number;
   /** Set if this entry only asks for a check of that one. */
   readonly checks?: PendingPublish;
 }
@@ -49,7 +52,9 @@ export class Publisher {
   readonly #queued: PendingPublish[] = [];
   /** The first messages of the queue are in flight, or wait for another attempt. */
   #inFlight = 0;
-  #blocked = false;
+  #added = 0;
+  readonly #waiting: { readonly added: number; readonly run: () => void }[] = [];
+  isBlocked = false;
   /** Memory of the messages that have no outcome yet. */
   bytes = 0;
 
@@ -67,6 +72,7 @@ export class Publisher {
   }
 
   add(entry: PendingPublish): void {
+    entry.number = ++this.#added;
     this.#queued.push(entry);
     this.bytes += entry.bytes;
   }
@@ -78,16 +84,25 @@ export class Publisher {
       this.add({ ...entry, message: message.with(4, EMPTY) as never, bytes: bytes - message[4].length, checks: entry });
   }
 
-  /** How many unconfirmed messages are for a queue. Undefined unless all name their queues and cannot be returned. */
-  pendingFor(queue: string): number | undefined {
-    if (!this.#coordinators.areUpgraded) return undefined;
-    let count = 0;
-    for (const { message, mandatory, checks } of this.#queued) {
-      const { 1: exchange, 2: routingKey, 3: headers } = message;
-      if (exchange !== '' || mandatory || checks !== undefined || copyKeysOf(headers).length > 0) return undefined;
-      if (routingKey === queue) count++;
-    }
-    return count;
+  /** Counts the unconfirmed messages. Undefined if that is not possible, or if one of them may be returned. */
+  pendingFor(queue: string): SentCounts | undefined {
+    const counts = new SentCounts(queue);
+    for (const { message, mandatory, checks } of this.#queued)
+      if (mandatory || checks !== undefined || !counts.add(message)) return undefined;
+    return counts;
+  }
+
+  /** Calls back from {@link runWaiting} once the messages so far have their outcomes. It must not be idle. */
+  afterPending(run: () => void): void {
+    this.#waiting.push({ added: this.#added, run });
+  }
+
+  runWaiting(): void {
+    while (
+      this.#waiting[0] !== undefined &&
+      this.#waiting[0].added < (this.#queued[0]?.number ?? Number.POSITIVE_INFINITY)
+    )
+      this.#waiting.shift()?.run();
   }
 
   flush(): void {
@@ -155,8 +170,8 @@ export class Publisher {
       else this.bytes -= entry.bytes;
     }
     while (queued.length > kept) queued.pop();
-    if (isBlocked !== this.#blocked) this.#owner.blocked(isBlocked);
-    this.#blocked = isBlocked;
+    if (isBlocked !== this.isBlocked) this.#owner.blocked(isBlocked);
+    this.isBlocked = isBlocked;
     if (isBlocked) this.#owner.after(BLOCKED_RETRY_MS, this.#resume);
     else this.#resume();
   };

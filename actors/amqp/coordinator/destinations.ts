@@ -62,3 +62,17 @@ export function enqueueOptionsOf(
   const priority = args['x-queue-type'] === 'quorum' ? (headerNumber(message.headers, PROPERTY.priority) ?? 0) : 0;
   return { tag, ttlMs: isStream ? FOREVER : ttlOf(message, clock), urgent: priority > ORDINARY_PRIORITY_MAX };
 }
+
+const KEYED_TYPES: ReadonlySet<string> = new Set(['direct', 'topic', 'fanout']);
+
+/** The queues of every message with this one routing key. Null if they depend on its headers or on further exchanges. */
+export function queuesByKey(vhost: VirtualHost, name: string, routingKey: string): ReadonlySet<string> | null {
+  const exchange = vhost.exchanges.get(name);
+  if (exchange === undefined) return null;
+  const { type, args } = exchange.effective;
+  let isPlain = KEYED_TYPES.has(type) && args['alternate-exchange'] === undefined;
+  exchange.matcher.match([routingKey], [], ({ destinationType }) => {
+    isPlain &&= destinationType === 'queue';
+  });
+  return isPlain ? destinationsOf(vhost, name, routingKey, []).queues : null;
+}

@@ -32,6 +32,8 @@ export class Peer {
   /** Its latest answer, and the round that this has completed. */
   state: Synced;
   round = 0;
+  /** The steps up to this version are in effect. If it restarts without them, it stores no message until it has them again. */
+  applied = 0;
   /** It has asked for syncs since the latest was sent. */
   isWoken = false;
   /** Its queues have messages for which no sync has been requested. */
@@ -43,6 +45,10 @@ export class Peer {
     this.selections = new PeerSelections(owner.environment);
     this.state = { version, stalled: false, publishing: false, follows: [], pressure: NO_PRESSURE };
     this.#rejectedFrom = owner.position();
+  }
+
+  has(version: number): boolean {
+    return Math.max(this.applied, this.state.version) >= version || this.state.stalled;
   }
 
   follows(topic: TopicId): boolean {

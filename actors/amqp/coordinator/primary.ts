@@ -171,9 +171,14 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     return this.#peers.length > 0 && this.storing + count > LIGHT_LOAD_MAX ? 'nearest' : undefined;
   }
 
-  wake({ log, awaited }: WakeCommand): void {
+  wake({ log, awaited, applied }: WakeCommand): void {
     const peer = this.#peers.find((one) => one.log === log);
     if (peer === undefined) return;
+    if (applied !== undefined) {
+      peer.applied = applied;
+      this.checkWaiting();
+      return;
+    }
     peer.isWoken = true;
     if (isSameCut(latestOf(awaited, this.#cut), this.#cut)) peer.sync();
   }
@@ -226,18 +231,16 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
 
   whenSettled(then: Done): void {
     const { version } = this.#history;
-    const hasSteps = ({ state }: Peer): boolean => state.version >= version || state.stalled;
     const { host } = this.environment;
     host.features.whenIdle(['hashExchanges', 'heldMessages'], () =>
-      host.whenCommitted(() => this.until(() => this.#peers.every(hasSteps), then)),
+      host.whenCommitted(() => this.until(() => this.#peers.every((peer) => peer.has(version)), then)),
     );
   }
 
   whenDefined(then: Done): void {
     const version = this.#awaitedVersion ?? this.#history.version;
-    const hasSteps = ({ state }: Peer): boolean => state.version >= version || state.stalled;
     if (this.#uncommitted > 0) this.whenSettled(then);
-    else this.until(() => this.#peers.every(hasSteps), then);
+    else this.until(() => this.#peers.every((peer) => peer.has(version)), then);
   }
 
   /** Calls back once the dead letters that confirmed messages have pushed out of their queues are stored. */

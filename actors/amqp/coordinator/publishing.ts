@@ -171,9 +171,8 @@ export class Publishing {
     let room = ROUTES_CHARS_MAX;
     const routes = messages.map((message, index): Route | Reason => {
       try {
-        const target = this.#resolve(message[1], message[2]);
-        this.#recordOf(message, bodyBytes[index] as number, target, 0);
-        const route = room > 0 ? this.#routeOf(message, target.source) : null;
+        const source = this.validate(message, bodyBytes[index] as number);
+        const route = room > 0 ? this.#routeOf(message, source) : null;
         room -= route?.length ?? 0;
         return route;
       } catch (error) {
@@ -182,6 +181,13 @@ export class Publishing {
       }
     });
     return { routes };
+  }
+
+  /** Returns where the message would be stored. Throws if it would close its channel. */
+  validate(message: Publish, bodyBytes: number): Source {
+    const target = this.#resolve(message[1], message[2]);
+    this.#recordOf(message, bodyBytes, target, 0);
+    return target.source;
   }
 
   #routeOf({ 1: exchange, 2: routingKey, 3: headers }: Publish, source: Source): Route {

@@ -202,12 +202,22 @@ export class Secondary extends Role<SecondaryRecord> {
     this.#expectsSync = publishing;
     const answer = ok({ version: this.#version, stalled, publishing, follows, pressure: this.ownPressure });
     const state = `${this.#version} ${follows}`;
-    if (state === this.#reported) respond(answer);
-    else
-      host.whenCommitted(() => {
-        this.#reported = state;
-        respond(answer);
-      });
+    if (state === this.#reported) return void respond(answer);
+    this.#reportApplied();
+    host.whenCommitted(() => {
+      this.#reported = state;
+      respond(answer);
+    });
+  }
+
+  /** The primary's log has the steps, so a client need not wait for this one, unless a restart could revive a deleted queue. */
+  #reportApplied(): void {
+    const { host, metadata } = this.environment;
+    const { steps } = this.#sync as SyncCommand;
+    if (!supports(metadata.cluster, 'sharedWrites') || steps.some(({ change }) => change.type === 'queueDeleted'))
+      return;
+    const { name: vhost, primary } = this.vhost;
+    tellPeer(this.environment, primary, { op: 'wake', vhost, log: host.log, awaited: [], applied: this.#version });
   }
 
   /** Joins the virtual host. Later changes of its topics arrive through the catalog. */

@@ -1,4 +1,5 @@
 /** Executes the commands of one connection. */
+
 import type { Address } from '../../../runtime/actor.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { causeOf, closesConnection, reasonOf } from '../../../src/protocols/amqp/errors.ts';
@@ -13,6 +14,7 @@ import {
   type SessionCommand,
   type TopologyCommand,
 } from '../contract.ts';
+import { anticipate } from './anticipation.ts';
 import { ChannelFeed, type ChannelNote } from './channel-feed.ts';
 import type { Client, Identity } from './client.ts';
 import { Primary } from './primary.ts';
@@ -143,7 +145,8 @@ export class Session {
   /** A secondary needs none, because the primary has waited for it before sending the connection there. */
   #needsBarrier(command: Command): boolean {
     const { role, vhost, environment } = this.client;
-    if (command.op === 'topology') return environment.host.rerouting || dependsOnRouting(vhost, command);
+    if (command.op === 'topology')
+      return environment.host.rerouting || Boolean(command.upcoming?.length) || dependsOnRouting(vhost, command);
     if (command.op !== 'get' && command.op !== 'consume') return false;
     const queue = role instanceof Primary ? vhost.queues.get(queueOf(command)) : undefined;
     if (queue === undefined) return false;
@@ -214,8 +217,9 @@ export class Session {
       return;
     }
     if ('name' in result) {
+      const anticipated = anticipate(this.client, this.#publishing, command.upcoming ?? []);
       if (command.method.name === 'queue.purge') this.#settle(respond, { reply: result });
-      else this.#define(respond, { reply: result });
+      else this.#define(respond, { reply: result, anticipated });
       return;
     }
     const { queue, action } = result;
@@ -275,8 +279,9 @@ export class Session {
         else respond(DONE);
         break;
       case 'closeChannel':
-        this.#closeChannel(command.channel);
-        this.#settle(respond);
+        // A channel that has only published has no acks to store.
+        if (this.#closeChannel(command.channel)) this.#settle(respond);
+        else respond(DONE);
         break;
       case 'login':
         client.principal = command.principal;
@@ -305,8 +310,8 @@ export class Session {
     return channel;
   }
 
-  #closeChannel(id: ChannelId): void {
+  #closeChannel(id: ChannelId): boolean {
     this.#channels.get(id)?.close(true);
-    this.#channels.delete(id);
+    return this.#channels.delete(id);
   }
 }

@@ -104,6 +104,8 @@ export interface WakeCommand {
   readonly log: PartitionId;
   /** The offsets that it waits for. */
   readonly awaited: Cut;
+  /** If set, it only reports that the steps up to this version are in effect. Its answer follows their commit. */
+  readonly applied?: number;
 }
 
 /** From the request layer to the primary, which passes a `get` on to the secondary that holds the queue. */

@@ -1,4 +1,5 @@
 /** The methods of the classes `exchange` and `queue`. */
+
 import { addDeclarer } from '../../../src/core/access/indirect.ts';
 import { findVhost } from '../../../src/model/amqp/vhosts.ts';
 import { type Feature, notSupported, supports } from '../../../src/model/features.ts';
@@ -18,8 +19,9 @@ import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import { tableToJson } from '../../../src/protocols/amqp/json.ts';
 import { type Binding, bindingId, checkBinding } from '../../../src/protocols/amqp/matchers.ts';
 import type { Method } from '../../../src/protocols/amqp/methods.ts';
-import { type Overtaken, REPLY_TO, type TopologyCommand, type TopologyMethod } from '../contract.ts';
+import { type Overtaken, REPLY_TO, type Sent, type TopologyCommand, type TopologyMethod } from '../contract.ts';
 import type { Client } from './client.ts';
+import { queuesByKey } from './destinations.ts';
 import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
 import type { QueueAction } from './sync.ts';
 import type { QueueCounts } from './traffic.ts';
@@ -78,7 +80,7 @@ export function dependsOnRouting(vhost: VirtualHost, { method, serverNamed, over
   return !vhost.bindings.has(bindingId(bindingOf(method)));
 }
 
-function bindingOf(method: BindMethod): Binding {
+export function bindingOf(method: BindMethod): Binding {
   const { exchange: source, routingKey, args } = method;
   const [destinationType, destination] =
     'queue' in method ? (['queue', method.queue] as const) : (['exchange', method.destination] as const);
@@ -97,6 +99,7 @@ export function executeTopology(
   { method, serverNamed, overtakes }: TopologyCommand,
   inspected?: Inspected,
 ): Method | Inspection | null {
+  if (overtakes !== undefined && dependsOnRouting(client.vhost, { op: 'topology', method, serverNamed })) return null;
   switch (method.name) {
     case 'exchange.declare':
       checkNotDefault(method.exchange);
@@ -202,14 +205,28 @@ function answerDeclare(
   return inspected?.queue === queue ? reply(inspected.ready, inspected.consumers) : { queue, action: 'touch' };
 }
 
+/** How many of the messages reach the queue. NaN if their keys do not tell. */
+function countRouted(vhost: VirtualHost, sent: readonly Sent[], queue: string): number {
+  let total = 0;
+  for (const [exchange, routingKey, count] of sent) {
+    const queues = queuesByKey(vhost, exchange, routingKey);
+    if (queues === null) return Number.NaN;
+    if (queues.has(queue)) total += count;
+  }
+  return total;
+}
+
 function answerAhead(
   client: Client,
   method: Method<'queue.declare'>,
-  { pending, expected }: Overtaken,
+  overtaken: Overtaken,
   inspected?: Inspected,
 ): Method | Inspection | null {
   const queue = client.vhost.queues.get(method.queue);
-  if (queue === undefined) return null;
+  const count = (sent: readonly Sent[] = []): number => countRouted(client.vhost, sent, method.queue);
+  const pending = overtaken.pending + count(overtaken.routed?.pending);
+  const expected = (overtaken.expected ?? Number.NaN) + count(overtaken.routed?.expected);
+  if (queue === undefined || Number.isNaN(pending)) return null;
   const result = answerDeclare(client, method, false, inspected);
   if (!('messageCount' in result) || pending === 0) return result;
   const ready = result.messageCount;
@@ -218,7 +235,7 @@ function answerAhead(
   const onlyGrows =
     (args['x-message-ttl'] ?? args['x-max-age'] ?? args['x-max-length'] ?? args['x-max-length-bytes']) === undefined;
   // Another client has changed the queue if the expected count is out of this range.
-  const isExpected = expected !== undefined && expected >= ready && expected <= ready + pending;
+  const isExpected = expected >= ready && expected <= ready + pending;
   return onlyGrows && isExpected && queue.consumers.size + (inspected?.consumers ?? 0) === 0
     ? ({ ...result, messageCount: expected } as Method)
     : null;

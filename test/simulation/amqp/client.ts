@@ -23,6 +23,10 @@ export class Channel {
   readonly returned = new Set<string>();
   /** The reply code with which the broker closed the channel or connection; otherwise 0. */
   error = 0;
+  /** The latest content header, whose short properties are readable as text. */
+  properties = '';
+  /** The channel on which the next methods are sent. A test that changes it opens the further channels itself. */
+  number = 1;
   readonly #run: Run;
   readonly #name: string;
   readonly #replies: Method[] = [];
@@ -39,7 +43,7 @@ export class Channel {
       const channel = new Channel(run, name);
       channel.connection.send(PROTOCOL_HEADER);
       channel.send('connection.start-ok', { mechanism: 'PLAIN', response: Buffer.from('\0user\0secret') });
-      channel.send('connection.tune-ok', { channelMax: 1, frameMax: 4_096 });
+      channel.send('connection.tune-ok', { channelMax: 100, frameMax: 4_096 });
       channel.send('connection.open', { vhost: '/' });
       return (yield* channel.call('channel.open')) && (!mode || (yield* channel.call(mode))) ? channel : null;
     });
@@ -52,6 +56,7 @@ export class Channel {
       const end = input.length < 7 ? Number.POSITIVE_INFINITY : 7 + input.readUInt32BE(3);
       if (input.length <= end) return 0;
       if (input[0] === FRAME.method) this.#handle(decodeMethod(new Reader(input, 7, end)));
+      else if (input[0] === FRAME.header) this.properties = input.toString('latin1', 7, end);
       else if (input[0] === FRAME.body) this.#handleBody(input.toString('utf8', 7, end));
       return end + 1;
     });
@@ -73,8 +78,8 @@ export class Channel {
   ): void {
     const zeros = Object.entries<FieldType>(METHODS[name][2]).map(([key, type]) => [key, ZERO[type]]);
     const writer = new FrameWriter();
-    writer.method(name.startsWith('connection.') ? 0 : 1, { ...Object.fromEntries(zeros), ...fields, name });
-    if (body !== undefined) writer.content(1, headers, Buffer.from(body));
+    writer.method(name.startsWith('connection.') ? 0 : this.number, { ...Object.fromEntries(zeros), ...fields, name });
+    if (body !== undefined) writer.content(this.number, headers, Buffer.from(body));
     this.#run.cluster.trace(`${this.#name} sends ${name} ${body ?? JSON.stringify(fields)}`);
     this.connection.send(writer.take());
   }
@@ -86,6 +91,14 @@ export class Channel {
     this.send(name, fields);
     yield* this.connection.expect(() => reply() !== undefined, RESPONSE_MS_MAX);
     return reply() ?? null;
+  }
+
+  /** Sends methods without waiting in between, and returns their replies once that many have arrived. */
+  *pipeline(replies: number, sendAll: () => void, timeoutMs = RESPONSE_MS_MAX): Task<Method[]> {
+    this.#replies.length = 0;
+    sendAll();
+    yield* this.connection.expect(() => this.#replies.length >= replies, timeoutMs);
+    return this.#replies.splice(0);
   }
 
   /** Publishes a mandatory message. */
