@@ -9,6 +9,7 @@ import { metricsPage } from './metrics.ts';
 import { nodeSettingsPage } from './node-settings.ts';
 import { statePage } from './state.ts';
 import { topicSettingsPage } from './topic-settings.ts';
+import { waitsPage } from './waits.ts';
 
 export const GENERATED_PAGES: Readonly<Record<string, () => string | Promise<string>>> = {
   'docs/reference/configuration.md': nodeSettingsPage,
@@ -16,6 +17,7 @@ export const GENERATED_PAGES: Readonly<Record<string, () => string | Promise<str
   'docs/reference/limits.md': limitsPage,
   'docs/reference/metrics.md': metricsPage,
   'docs/reference/state.md': statePage,
+  'docs/reference/waits.md': waitsPage,
   'docs/reference/cli.md': commandsPage,
 };
 

@@ -1,7 +1,9 @@
 /** Every planted bug, and the seed that last caught it. */
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bugs, type PlantedBug } from './bugs.ts';
+import { cacheBugs } from './cache-bugs.ts';
 import { clockBugs } from './clock-bugs.ts';
 import { clusterBugs } from './cluster-bugs.ts';
 import { jobBugs } from './job-bugs.ts';
@@ -16,6 +18,7 @@ import { waitBugs } from './wait-bugs.ts';
 export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...bugs,
   ...packBugs,
+  ...cacheBugs,
   ...queueBugs,
   ...jobBugs,
   ...clockBugs,

@@ -133,8 +133,8 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'large batches acked before their fsync',
     file: 'actors/partition/write/writer.ts',
-    old: "work.durable ? 'durable log' : 'log'",
-    planted: "work.durable ? 'log' : 'log'",
+    old: "work.durable ? 'durable log' :",
+    planted: "work.durable ? 'log' :",
     why: 'a power cut loses a batch that bypassed the journal, while its journal entry survives',
   },
   {
@@ -266,10 +266,10 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'durable write assumed to cover earlier writes',
     file: 'src/core/log/journal/journal.ts',
-    old: "return this.#durableNumber === this.#number - 1 ? 'write' : 'sync';",
-    planted: "return 'write';",
-    why: 'a power cut loses earlier unsynced writes and leaves a hole',
-    test: 'test/unit/log/journal/journal.test.ts',
+    old: 'const isAllDurable = this.#durableNumber === this.#number - 1;',
+    planted: 'const isAllDurable = true;',
+    why: 'a direct write shares a page with cached ones, which a power cut then loses',
+    test: 'test/unit/log/journal/page-cache.test.ts',
   },
   {
     name: 'deleted segment reported as corrupt',

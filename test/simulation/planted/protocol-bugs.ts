@@ -29,8 +29,8 @@ const mqtt = caughtBy('mqtt', [
   {
     name: 'deletion of a retained value not logged',
     file: 'actors/mqtt/coordinator/retained.ts',
-    old: "failure !== null) this.#propose({ type: 'retainedDeleted', name });",
-    planted: "failure !== null) this.apply({ type: 'retainedDeleted', name });",
+    old: "failure !== null) propose({ type: 'retainedDeleted'",
+    planted: "failure !== null) this.apply({ type: 'retainedDeleted'",
     why: 'a deleted value returns after a failover',
   },
   {

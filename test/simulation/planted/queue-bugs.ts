@@ -23,7 +23,7 @@ export const queueBugs: readonly PlantedBug[] = [
   {
     name: 'queues: unbind logged before its checkpoint',
     file: 'actors/queue-coordinator/engine.ts',
-    old: 'this.checkpoint();\n    this.#append(record);',
+    old: 'if (flushIntervalMs === 0) this.checkpoint();\n    else this.#collect();\n    this.#append(record, flushIntervalMs);',
     planted:
       "if (record.type !== 'unfollowed') this.checkpoint();\nthis.#append(record);\nif (record.type === 'unfollowed') this.#stateLog.flush();",
     why: 'a recovery routes confirmed messages without the binding',

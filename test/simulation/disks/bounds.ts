@@ -1,0 +1,61 @@
+/** The table of waits. The tests assert these bounds, and docs/reference/waits.md is generated from them. */
+import type { OperationName } from './measure.ts';
+
+const CLUSTER = { nodes: 3, shards: 3 };
+
+export const COLUMNS = [
+  { title: 'One node, `fsync`', unit: 'writes', durability: 'fsync', size: {} },
+  { title: 'One node, `interval`', unit: 'writes', durability: 'interval', size: {} },
+  { title: 'Cluster, `fsync`', unit: 'writes', durability: 'fsync', size: CLUSTER },
+  { title: 'Cluster, `interval`', unit: 'writes', durability: 'interval', size: CLUSTER },
+  { title: 'Cluster, round trips', unit: 'roundTrips', durability: 'fsync', size: CLUSTER },
+] as const;
+
+/** In the order of the columns. */
+export const BOUNDS: Readonly<Record<OperationName, readonly number[]>> = {
+  'MQTT: connect with a clean session': [0, 0, 1, 1, 2],
+  'MQTT: connect with a persistent session': [1, 1, 1, 1, 2],
+  'MQTT: subscribe with a clean session': [0, 0, 1, 1, 8],
+  'MQTT: QoS 0 until delivery': [1, 0, 1, 0, 2],
+  'MQTT: QoS 1 until delivery': [1, 0, 1, 0, 2],
+  'MQTT: retained QoS 1 until delivery': [1, 0, 1, 0, 3],
+  'MQTT: QoS 2 until the subscriber has PUBREL, clean sessions': [1, 0, 3, 2, 6],
+  'MQTT: QoS 2 until the subscriber has PUBLISH, persistent sessions': [2, 0, 4, 3, 5],
+  'MQTT: QoS 2 until the subscriber has PUBREL, persistent sessions': [3, 0, 4, 3, 8],
+  'MQTT: 100 pipelined publishes of all kinds and subscriptions, clean session': [3, 0, 3, 1, 8],
+  'MQTT: 100 pipelined publishes of all kinds and subscriptions, persistent session': [7, 1, 7, 5, 20],
+  'AMQP: connect': [0, 0, 0, 0, 1],
+  'AMQP: declare a durable queue': [1, 1, 1, 1, 5],
+  'AMQP: declare an exclusive queue': [0, 0, 1, 1, 3],
+  'AMQP: ten channels declare a queue at once': [2, 2, 3, 3, 7],
+  'AMQP: bind a queue': [1, 1, 1, 1, 5],
+  'AMQP: the first consumer of a queue': [1, 1, 1, 1, 2],
+  'AMQP: publish until delivery': [1, 0, 1, 0, 5],
+  'AMQP: publish until the confirm': [1, 0, 1, 0, 4],
+  'AMQP: open a channel, publish and close it': [1, 0, 1, 0, 5],
+  'AMQP: five calls in turn, with a reply queue': [10, 0, 10, 0, 52],
+  'AMQP: a call with direct reply-to': [1, 0, 1, 0, 6],
+  'AMQP: get and acknowledge a message': [0, 0, 0, 0, 6],
+  'AMQP: the next message at prefetch 1': [0, 0, 0, 0, 1],
+  'AMQP: 100 pipelined publishes and declarations that change nothing': [0, 0, 0, 0, 102],
+  'AMQP: 100 pipelined publishes and declarations of new objects': [2, 2, 7, 7, 126],
+  'Kafka: produce': [1, 0, 1, 0, 1],
+  'Kafka: produce a batch of 300 kB': [1, 0, 1, 0, 1],
+  'Kafka: commit offsets': [1, 1, 1, 1, 3],
+  'Kafka: join a group, without the initial delay': [2, 2, 2, 2, 4],
+  'Kafka: a transaction': [4, 3, 4, 3, 6],
+  'Kafka: a transaction with offsets': [6, 5, 6, 5, 9],
+  'RocketMQ: send': [1, 0, 1, 0, 2],
+  'RocketMQ: pop and acknowledge a message': [2, 0, 2, 2, 2],
+  'Create a topic': [1, 1, 4, 4, 3],
+  'Jobs: add': [1, 0, 1, 0, 1],
+  'Jobs: add with an id of its own': [1, 0, 1, 0, 4],
+  'Jobs: add with a delay': [1, 0, 1, 0, 1],
+  'Jobs: five in turn, each until its result': [15, 0, 15, 10, 26],
+  'Jobs: add until the start': [2, 0, 2, 1, 4],
+  'Jobs: add until the result': [3, 0, 3, 2, 6],
+  'Jobs: the first add to a new queue': [8, 7, 19, 18, 19],
+};
+
+/** Until a standalone node serves requests. The simulation leaves out the opening of the data folder. */
+export const START_BOUNDS = { first: 1, afterCrash: 2 };
