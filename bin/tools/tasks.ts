@@ -48,6 +48,7 @@ export const FAMILIES: Readonly<Record<string, Family>> = {
       client: node('--expose-gc', 'test/bench/client/run.ts'),
       cluster: node('test/bench/cluster/run.ts'),
       connectors: node('test/bench/connectors.ts'),
+      disks: node('test/bench/disks/run.ts'),
       fleet: node('test/bench/mqtt/fleet.ts'),
       jobs: node('test/bench/jobs.ts'),
       kafka: node('test/bench/kafka/run.ts'),

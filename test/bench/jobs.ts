@@ -1,26 +1,14 @@
 /** Usage: `npm run bench -- jobs [--rounds N] [--only bullmq|backlog] [--jobs N]`. The method is in docs/contributing/benchmarks.md. */
-import { spawn } from 'node:child_process';
-import { once as onceEvent } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { homedir, tmpdir } from 'node:os';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { connect } from '../../src/client/index.ts';
-import { freePorts } from '../../src/testing/free-ports.ts';
 import { TestNode } from '../support/node.ts';
-import { once, run } from './kafka/tools.ts';
+import { bullmq, type Contestant, callboard, DATA } from './job-queues.ts';
 import { elapsedMs, rateOf, usageOf, withNode } from './queues/broker.ts';
-
-interface Contestant {
-  add(id?: string, attempts?: number): Promise<unknown>;
-  /** Adds a job, and waits for its result. */
-  run(): Promise<unknown>;
-  /** Returns a function that stops the worker, once its results are stored. */
-  work(handler: () => string, concurrency: number): () => Promise<unknown>;
-  close(): Promise<unknown>;
-}
+import * as servers from './small/servers.ts';
 
 const { values } = parseArgs({
   options: {
@@ -29,8 +17,6 @@ const { values } = parseArgs({
     jobs: { type: 'string', default: '5000000' },
   },
 });
-const DATA = { to: 'someone@example.com', text: 'x'.repeat(60) };
-const PACKAGES = ['bullmq@6', 'ioredis@5'];
 const BULK = 5_000;
 /** Each is a third of the backlog. The first are retrying once a worker has failed them, and the last stay waiting. */
 const KINDS = [{ name: 'hook', backoff: '1d' }, { name: 'mail', delayMs: '1d' }, { name: 'mail' }];
@@ -116,56 +102,10 @@ const round = async (queue: Contestant): Promise<Record<string, number>> => ({
   'Add with own ids, from 100 callers, per s': await adding(queue, 10_000, 100, 'b'),
 });
 
-async function callboard(server: string, name: string): Promise<Contestant> {
-  const client = await connect(server);
-  const jobs = client.jobs(name);
-  await jobs.counts();
-  return {
-    add: (id, attempts) => jobs.add('mail', DATA, { id, attempts }),
-    run: async () => (await jobs.add('mail', DATA)).result(),
-    work(handler, concurrency) {
-      void jobs.work(handler, { concurrency });
-      return () => jobs.close();
-    },
-    close: () => client.close(),
-  };
-}
-
-async function bullmq(port: number, name: string): Promise<Contestant> {
-  const tools = join(homedir(), '.cache', 'callboard-bench');
-  mkdirSync(tools, { recursive: true });
-  once(tools, 'bullmq', console.log, (target) => run('npm', ['install', '--silent', '--prefix', target, ...PACKAGES]));
-  const { Queue, QueueEvents, Worker } = createRequire(join(tools, 'bullmq', 'index.js'))('bullmq');
-  const connection = { host: '127.0.0.1', port };
-  const queue = new Queue(name, { connection });
-  await queue.waitUntilReady();
-  // Listening costs time, so it lasts only from the first result until the worker stops.
-  let events: { waitUntilReady(): Promise<unknown>; close(): Promise<unknown> } | undefined;
-  return {
-    add: (jobId, attempts) => queue.add('mail', DATA, { jobId, ...(attempts && { attempts }) }),
-    async run() {
-      events ??= new QueueEvents(name, { connection });
-      await events?.waitUntilReady();
-      return (await queue.add('mail', DATA)).waitUntilFinished(events);
-    },
-    work(handler, concurrency) {
-      const worker = new Worker(name, async () => handler(), { connection, concurrency });
-      return async () => {
-        await Promise.all([worker.close(), events?.close()]);
-        events = undefined;
-      };
-    },
-    close: () => queue.close(),
-  };
-}
-
 async function againstBullmq(): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-bench-'));
-  const port = await freePorts(1);
-  const options = { bind: '127.0.0.1', port, dir: folder, save: '', appendonly: 'yes', appendfsync: 'always' };
-  const flags = Object.entries(options).flatMap(([name, value]) => [`--${name}`, String(value)]);
-  const redis = spawn('redis-server', flags, { stdio: 'ignore' });
-  await onceEvent(redis, 'spawn');
+  const redis = await servers.redis({ below: folder }, servers.REDIS_SYNCING);
+  const port = redis.ports?.redis as number;
   const node = await TestNode.start({ shards: 1 });
   try {
     const sides = [(name: string) => callboard(node.server, name), (name: string) => bullmq(port, name)];
@@ -185,7 +125,7 @@ async function againstBullmq(): Promise<void> {
     }
   } finally {
     await node.dispose();
-    redis.kill('SIGKILL');
+    await redis.stop();
     rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
   }
 }

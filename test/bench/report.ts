@@ -72,7 +72,7 @@ function missesList(title: string, verdicts: readonly Verdict[]): string {
   return `${title}:\n\n${lines.join('\n')}`;
 }
 
-function verdictTable(verdicts: readonly Verdict[]): string {
+export function verdictTable(verdicts: readonly Verdict[]): string {
   if (verdicts.length === 0) return '';
   const lines = verdicts.map(({ name, wanted, measured, state, note }) => [
     name,

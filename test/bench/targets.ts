@@ -38,3 +38,11 @@ export const FOOTPRINT_TARGETS = {
   idlePartitionsMib: 300,
   idlePartitionsCreatedSeconds: 10,
 } as const;
+
+/** The ratios of rates that `bench disks` wants on each delayed disk. */
+export const DISK_TARGETS = {
+  /** Of `durability=interval` to itself on the disk without a delay. */
+  intervalKeeps: 0.8,
+  /** Of `durability=fsync` to each peer that also syncs. */
+  fsyncAbove: 1,
+} as const;

@@ -16,7 +16,7 @@ export interface Verdict {
 /** Above this CPU utilization the generator is the bottleneck. */
 const GENERATOR_BOUND = 0.95;
 /** Above this background load, speed and latency are unreliable. */
-const OTHERS_CORES_MAX = 0.3;
+export const OTHERS_CORES_MAX = 0.3;
 
 export function verdictsOf(results: readonly SeriesResult[], rows: readonly Row[], syncMs: number): Verdict[] {
   const series = results.flatMap((result) => {

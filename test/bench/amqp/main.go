@@ -50,6 +50,7 @@ var (
 	undelivered = flag.Int("undelivered", 1000, "per publisher")
 	rate        = flag.Int("rate", 0, "messages per second of each publisher; 0 means as many as possible")
 	calls       = flag.String("calls", "", "runs a workload of calls.go instead: reply-to, reply-queue or declare")
+	queueType   = flag.String("queue-type", "", "the queues' x-queue-type, such as quorum")
 	warmUp      = flag.Duration("warm-up", 500*time.Millisecond, "")
 	duration    = flag.Duration("duration", 3*time.Second, "")
 
@@ -221,6 +222,16 @@ func (c *connection) consume(all []*publisher) {
 	}
 }
 
+// Returns a field table, without its length.
+func queueArguments() []byte {
+	if *queueType == "" {
+		return nil
+	}
+	const name, longString = "x-queue-type", "S"
+	field := append([]byte{byte(len(name))}, name+longString...)
+	return append(binary.BigEndian.AppendUint32(field, uint32(len(*queueType))), *queueType...)
+}
+
 func report() {
 	if *unconfirmed > 0 {
 		fmt.Println(min(confirmed.Load(), delivered.Load()))
@@ -244,7 +255,7 @@ func main() {
 	}
 	for number := range *queues {
 		c, flags := open(), noAck
-		c.call(queueDeclare, uint16(0), name(number), durable, []byte{})
+		c.call(queueDeclare, uint16(0), name(number), durable, queueArguments())
 		if *unconfirmed > 0 {
 			c.call(basicQos, uint32(0), uint16(prefetch), false)
 			flags = 0

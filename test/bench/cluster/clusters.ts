@@ -35,13 +35,15 @@ export async function createTopic(
   topic: string,
   numPartitions: number,
   { hasAccounts }: Options = {},
+  settings: Readonly<Record<string, string>> = {},
 ): Promise<void> {
   const login = hasAccounts && { sasl: { mechanism: 'plain', username: 'admin', password: ACCOUNT.password } as const };
   const retry = { retries: 200, maxRetryTime: 500 };
   const admin = new kafkajs.Kafka({ brokers: [...brokers], logLevel: 0, retry, ...login }).admin();
   await admin.connect();
   while ((await admin.describeCluster()).brokers.length < brokers.length) await sleep(200);
-  const configEntries = [{ name: 'min.insync.replicas', value: String(Math.min(2, brokers.length)) }];
+  const configs = { 'min.insync.replicas': String(Math.min(2, brokers.length)), ...settings };
+  const configEntries = Object.entries(configs).map(([name, value]) => ({ name, value }));
   await admin.createTopics({
     topics: [{ topic, numPartitions, replicationFactor: Math.min(3, brokers.length), configEntries }],
     waitForLeaders: false,

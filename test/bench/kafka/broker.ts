@@ -44,6 +44,8 @@ export interface BrokerOptions {
   readonly nodeFlags: readonly string[];
   /** Further flags for `callboard start`. */
   readonly flags?: readonly string[];
+  /** Further environment variables. */
+  readonly env?: NodeJS.ProcessEnv;
   /** The root of another checkout to run. */
   readonly checkout?: string | undefined;
   /** Callboard requires a login, and {@link ACCOUNT} may write to every topic. */
@@ -86,7 +88,8 @@ export class Broker extends ServerProcess<BrokerName> {
   async start(topic?: string): Promise<number> {
     const [program, args] = await this.#command();
     const answers = (): Promise<boolean> => this.#hasLeaders(topic);
-    const startMs = await this.run({ program, args, cwd: this.folder, answers, pollMs: POLL_MS });
+    const env = { ...process.env, ...this.#options.env };
+    const startMs = await this.run({ program, args, env, cwd: this.folder, answers, pollMs: POLL_MS });
     if (this.hasAccounts) await addAccount(`127.0.0.1:${this.#nativePort}`);
     return startMs;
   }

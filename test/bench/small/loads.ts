@@ -16,7 +16,7 @@ export type Run = (seconds: number, report: (messages: number) => void) => Promi
 /** Prepares a server for its runs. */
 export type Load = (server: Server, site: Site) => Promise<Run>;
 
-const SETTLE_MS = 500;
+export const SETTLE_MS = 500;
 const VALUE = Buffer.alloc(1_024, 'x');
 
 /** Runs one of the Go generators, which print the two counts. */
@@ -43,13 +43,20 @@ export async function inLoops(callers: number, call: () => Promise<unknown>, ...
   await Promise.all([clock(), ...Array.from({ length: callers }, loop)]);
 }
 
-/** @param flags those of kafka/senders/main.go. With accounts, the senders log in and are idempotent. */
+/**
+ * @param flags those of kafka/senders/main.go. With accounts, the senders log in and are idempotent.
+ * @param settings those of the topic.
+ */
 export const kafkaSenders =
-  (flags: { partitions: number; [name: string]: unknown }): Load =>
+  (
+    flags: { partitions: number; [name: string]: unknown },
+    topic = 'bench',
+    settings: Readonly<Record<string, string>> = {},
+  ): Load =>
   async ({ brokers = [], hasAccounts = false }, { tools }) => {
-    await createTopic(brokers, 'bench', flags.partitions, { hasAccounts });
+    await createTopic(brokers, topic, flags.partitions, { hasAccounts }, settings);
     const login = hasAccounts ? { ...ACCOUNT, idempotent: true } : {};
-    return generator(tools.senders, { broker: brokers.join(), topics: 'bench', ...login, ...flags });
+    return generator(tools.senders, { broker: brokers.join(), topics: topic, ...login, ...flags });
   };
 
 /** @param flags those of amqp/main.go. */

@@ -35,6 +35,11 @@ export class Server {
     process.once('exit', () => this.#signal('SIGKILL'));
   }
 
+  /** NaN unless the program runs. */
+  get pid(): number {
+    return Number(this.#child?.pid);
+  }
+
   async start(timeoutMs = 200_000): Promise<this> {
     this.#child = this.#spawn();
     const isListening = async (): Promise<boolean> => {
@@ -101,7 +106,11 @@ async function installRabbitmq(): Promise<string> {
 }
 
 /** Installs conda-forge's build on first use. */
-export async function startRabbitmq(folder: string, erlangFlags = '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none') {
+export async function startRabbitmq(
+  folder: string,
+  erlangFlags = '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none',
+  moreEnv: NodeJS.ProcessEnv = {},
+) {
   const prefix = await installRabbitmq();
   const port = await freePorts(3);
   writeFileSync(join(folder, 'plugins'), '[].');
@@ -117,6 +126,7 @@ export async function startRabbitmq(folder: string, erlangFlags = '+S 1 +sbwt no
     ...{ RABBITMQ_NODENAME: 'peer@localhost', RABBITMQ_MNESIA_BASE: folder, RABBITMQ_LOG_BASE: folder },
     ...{ RABBITMQ_CONFIG_FILE: join(folder, 'rabbitmq.conf'), RABBITMQ_ENABLED_PLUGINS_FILE: join(folder, 'plugins') },
     RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: erlangFlags,
+    ...moreEnv,
   };
   const mapper = await new Server(port + 1, ['epmd'], env).start();
   const server = await new Server(port, ['rabbitmq-server'], env).start();
