@@ -252,7 +252,7 @@ for (const waiting of ['a dead letter', 'a will'])
     t.true(scene.do(first.subscribe('readings', 1)));
     first.connection.close();
     const will = { topic: 'gone', payload: Buffer.from('gone'), qos: 1 } as const;
-    const sensor = new Link(run, { clientId: sibling, keepalive: 0, ...(waiting === 'a will' && { will }) });
+    const sensor = new Link(run, { clientId: sibling, keepalive: 0 });
     for (const messageId of [1, 2])
       sensor.send({
         cmd: 'publish',
@@ -264,8 +264,12 @@ for (const waiting of ['a dead letter', 'a will'])
         messageId,
       });
     scene.fill();
-    if (waiting === 'a will') sensor.connection.close();
-    else scene.do(finish(broker, 1, 'reject', named));
+    if (waiting === 'a will') {
+      // The node whose disk fills first closes its connections, so this one is opened afterwards.
+      const leaving = new Link(run, { clientId: sibling, will });
+      t.true(scene.do(leaving.accepted()));
+      leaving.connection.close();
+    } else scene.do(finish(broker, 1, 'reject', named));
 
     const leader = cluster.nodes.find(({ id }) => id === cluster.state.groupOf(log)?.leader) as SimulatedNode;
     const survivor = cluster.nodes.find((node) => node !== leader) as SimulatedNode;
