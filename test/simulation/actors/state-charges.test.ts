@@ -52,7 +52,7 @@ function extension(name: string, budget: HeapBudget): QueueExtension {
   const host = {
     log: RETAINED_COORDINATOR,
     context: { now: () => at, monotonic: () => 0, reply: ignore },
-    init: { mqtt: {}, requests: {} },
+    init: { mqtt: {}, requests: { metadata: {} } },
     freeBytes: Number.POSITIVE_INFINITY,
     charge: (bytes: number) => budget.note(bytes),
     openCharge: () => new HeapCharge(budget),
