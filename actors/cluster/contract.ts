@@ -48,6 +48,8 @@ export interface Standing extends Pick<ClusterNode, 'alive' | 'impaired'> {
   readonly version: number;
   /** How long the sender's own durable writes take. Absent from earlier releases. */
   readonly writeMs?: number;
+  /** The sender's own test write is overdue. */
+  readonly isWaiting?: boolean;
 }
 
 /** What a node knows about its own copy of the metadata when no controller responds. */

@@ -19,6 +19,8 @@ const SLOW_TICKS = 3;
 
 export class DiskProbe {
   impairment: Impairment | undefined;
+  /** The impairment is a pause that all disks share, as on one storage network, so moving leaders would not help. */
+  isShared = false;
   readonly comparison = new DiskComparison();
   #startedAt = 0;
   /** How long a timer took beside the last probe. A busy shard delays both, which is not the disk's fault. */
@@ -31,14 +33,22 @@ export class DiskProbe {
   /** Since the start of the first probe that has not succeeded. */
   #badTicks = 0;
   #goodTicks = 0;
+  /** Like the bad ticks, but only since the peers' disks have last been waiting too. */
+  #aloneTicks = 0;
 
   constructor(context: Context<Continuation>) {
     this.#context = context;
   }
 
-  tick(): void {
+  get isWaiting(): boolean {
+    return this.#error === null && this.#badTicks > SLOW_TICKS;
+  }
+
+  tick(arePeersWaiting = false): void {
     this.#badTicks = this.#isPending || this.#error !== null ? this.#badTicks + 1 : 0;
     this.#goodTicks = this.#error !== null || this.#badTicks >= VERDICT_TICKS / 2 ? 0 : this.#goodTicks + 1;
+    this.#aloneTicks = arePeersWaiting && this.#error === null ? 0 : Math.min(this.#badTicks, this.#aloneTicks + 1);
+    this.isShared = this.#aloneTicks < VERDICT_TICKS && (this.isShared || this.impairment === undefined);
     if (this.#badTicks >= VERDICT_TICKS) this.impairment = this.#cause();
     else if (this.#goodTicks >= VERDICT_TICKS) this.impairment = undefined;
     if (this.#ticks++ % PROBE_EVERY_TICKS === 0 && !this.#isPending) this.#probe();

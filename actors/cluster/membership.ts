@@ -129,7 +129,7 @@ class Membership implements Actor<Inbox> {
       incarnation: own?.incarnation ?? 0,
       reachable,
       stopping: this.#stopDeadline !== null,
-      impaired: this.#reportedImpairment,
+      impaired: impairment === 'disk-stalled' && this.#probe.isShared ? undefined : this.#reportedImpairment,
       setAside: this.#setAside,
     };
     const text = JSON.stringify(report);
@@ -197,7 +197,8 @@ class Membership implements Actor<Inbox> {
   }
 
   #checkHealth(): void {
-    this.#probe.tick();
+    this.#probe.tick(this.#status.arePeersWaiting);
+    if (this.#probe.isWaiting) this.#lastStandings.clear();
     this.#status.tick();
     this.#context.after(Math.max(CHECK_MS_MIN, this.#init.cluster.failureTimeoutMs / 4), { type: 'checkHealth' });
   }
@@ -286,7 +287,14 @@ class Membership implements Actor<Inbox> {
       if (id === node || this.#lastStandings.get(id) === entry || !peers?.isReachable(id)) continue;
       this.#lastStandings.set(id, entry);
       const { writeMs } = this.#probe.comparison;
-      const standing: Standing = { type: 'standing', version: info.version, alive, impaired, writeMs };
+      const standing: Standing = {
+        type: 'standing',
+        version: info.version,
+        alive,
+        impaired,
+        writeMs,
+        ...(this.#probe.isWaiting && { isWaiting: true }),
+      };
       this.#context.send(onNode(node, membershipAddress(id)), standing);
     }
   }

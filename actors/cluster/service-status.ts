@@ -45,6 +45,12 @@ export class ServiceStatus {
     return this.#standings.get(peer)?.version === 0;
   }
 
+  /** Whether the disks of all reachable peers are overdue. */
+  get arePeersWaiting(): boolean {
+    const reachable = [...this.#standings].filter(([peer]) => this.#context.peers?.isReachable(peer));
+    return reachable.length > 0 && reachable.every(([, { isWaiting }]) => isWaiting);
+  }
+
   tick(): void {
     const { version } = this.#metadata.cluster.info;
     const isBehind = version === this.#stale.version && this.#newest().version > version;
