@@ -1,6 +1,7 @@
 /**
  * Runs the alert rules on the controller. Rules, alerts and delivery positions are metadata documents, and an event is
- * recorded by compare-and-set before it is sent. It therefore happens once per cluster, also across a failover.
+ * recorded by compare-and-set before it is sent. It therefore happens once per cluster, also across a failover. A
+ * standalone node whose disk hangs keeps the documents in memory meanwhile, so that it can report that disk.
  */
 import type { Broker } from '../broker.ts';
 import type { Sampler } from '../monitoring/sampler.ts';
@@ -28,6 +29,8 @@ export class Alerts {
   readonly #broker: Broker;
   readonly #sampler: Sampler;
   #evaluator = new AlertEvaluator();
+  /** The documents that wait for the disk, by key. Null while it works. */
+  #unsaved: Map<string, string> | null = null;
 
   constructor(broker: Broker, sampler: Sampler) {
     this.#broker = broker;
@@ -54,6 +57,9 @@ export class Alerts {
       return;
     }
     const snapshot = await this.#sampler.snapshot(this.#broker.settings['alerts.intervalMs'] / 2);
+    const { nodes: members, node } = snapshot.cluster;
+    if (members.length === 0 && snapshot.nodes.get(node)?.status.storage.stallMs) this.#unsaved ??= new Map();
+    else await this.#save();
     const { value: before, version } = await this.#read('state', NO_ALERTS);
     const after = this.#evaluator.evaluate(
       before,
@@ -83,11 +89,20 @@ export class Alerts {
   }
 
   async #read<T>(key: string, initial: T): Promise<{ value: T; version: number }> {
+    const unsaved = this.#unsaved?.get(key);
+    if (unsaved !== undefined) return { value: JSON.parse(unsaved), version: 0 };
     const document = (await this.#broker.readDocuments(ALERTS)).find((document) => document.key === key);
     return document ? { value: JSON.parse(document.json), version: document.version } : { value: initial, version: 0 };
   }
 
-  #write(key: string, value: unknown, ifVersion: number): Promise<number> {
+  async #save(): Promise<void> {
+    const writes = [...(this.#unsaved ?? [])].map(([key, json]) => ({ key, json }));
+    if (writes.length > 0) await this.#broker.writeDocuments(ALERTS, writes);
+    this.#unsaved = null;
+  }
+
+  async #write(key: string, value: unknown, ifVersion: number): Promise<number> {
+    if (this.#unsaved?.set(key, JSON.stringify(value))) return ifVersion;
     return this.#broker.writeDocuments(ALERTS, [{ key, json: JSON.stringify(value), ifVersion }]);
   }
 }

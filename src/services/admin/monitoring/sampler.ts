@@ -69,8 +69,10 @@ export class Sampler {
       ),
     );
     const local = nodes.get(cluster.node);
-    const groups = local ? await readGroups(broker, local.status).catch(nullIfRefused) : null;
-    const queues = await readQueues(broker).catch(nullIfRefused);
+    // The coordinators would answer only once the disk resumes.
+    const isStalled = Boolean(local?.status.storage.stallMs);
+    const groups = local && !isStalled ? await readGroups(broker, local.status).catch(nullIfRefused) : null;
+    const queues = isStalled ? null : await readQueues(broker).catch(nullIfRefused);
     const backupAge = await readBackupAge(broker).catch(nullIfRefused);
     const complete = queues !== null && nodes.size === [...nodes.values()].filter(Boolean).length;
     const samples = [...nodes.values()]
