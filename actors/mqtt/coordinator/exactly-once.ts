@@ -15,7 +15,8 @@ import { DEFERRED } from '../../state/proposals.ts';
 import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } from '../contract.ts';
 import { authorizeWaiting, lagsBehind, rightsVersionOf } from '../rights.ts';
 import type { Environment, Respond } from './environment.ts';
-import type { Link, Session, SessionStore } from './session.ts';
+import type { Sender } from './handover.ts';
+import type { SessionStore } from './session.ts';
 import type { Sources } from './sources.ts';
 
 const MOVE_RETRY_MS = 20;
@@ -26,7 +27,8 @@ export function receiveExactlyOnce(
   { host, security, options, metadata, boot }: Environment,
   sources: Sources,
   store: SessionStore,
-  session: Session,
+  { session, principal }: Sender,
+  mayContinue: () => boolean,
   {
     steps,
     rightsVersion,
@@ -34,8 +36,6 @@ export function receiveExactlyOnce(
   }: Extract<LinkCommand, { op: 'exactlyOnce' }>,
   respond: Respond<ExactlyOnceOutcome[]>,
 ): void {
-  const { link } = session;
-  const { principal } = (link as Link).outbox;
   const outcomes: ExactlyOnceOutcome[] = [];
   const intercepted = new Map<NewMessage, Result<NewMessage>>();
   let open = 1;
@@ -97,7 +97,7 @@ export function receiveExactlyOnce(
   };
 
   const proceed = (): void => {
-    if (session.link !== link) return void respond(failed('UNAVAILABLE', 'the connection has lost its session'));
+    if (!mayContinue()) return void respond(failed('UNAVAILABLE', 'the connection has lost its session'));
     const isChecked = rightsVersion === rightsVersionOf(security, principal) || lagsBehind(security, rightsVersion);
     for (const step of steps.slice(outcomes.length)) {
       const outcome = perform(step, isChecked);

@@ -30,7 +30,7 @@ import { addresseesOf } from './addressees.ts';
 import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { receiveExactlyOnce } from './exactly-once.ts';
 import { type GroupCommand, type GroupNote, type GroupRecord, Groups } from './groups.ts';
-import { Handover } from './handover.ts';
+import { Handover, type Sender } from './handover.ts';
 import { Interest } from './interest.ts';
 import { Lifecycle, type LinkNote, type UnsentNote } from './lifecycle.ts';
 import { Presence } from './presence.ts';
@@ -330,23 +330,45 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
       case 'deleteRetained':
         deleteRetained(this.#environment, this.#sources, this.#retained as RetainedStore, command, respond);
         break;
+      case 'exactlyOnce': {
+        const sender = this.#senderOf(from);
+        const link = sender?.session.link;
+        const mayContinue = (): boolean =>
+          this.#handover.senderOf(from.name) !== undefined ||
+          (this.#lifecycle.connected.has(from.name) && sender?.session.link === link);
+        if (sender === undefined) this.#refuseUnlinked(respond);
+        else receiveExactlyOnce(this.#environment, this.#sources, this.#store, sender, mayContinue, command, respond);
+        break;
+      }
       default:
         this.#linkCommand(command, from, respond);
     }
   }
 
-  #linkCommand(command: Exclude<LinkCommand, { readonly op: 'handover' }>, from: Address, respond: Respond): void {
-    const { host } = this.#environment;
+  /** A replaced connection finishes its messages, and its successor waits for that. */
+  #senderOf({ name }: Address): Sender | undefined {
+    const session = this.#lifecycle.connected.get(name);
+    if (!session?.link || session.link.outbox.isSuspended) return this.#handover.senderOf(name);
+    return { session, principal: session.link.outbox.principal };
+  }
+
+  /** Waiting for the commit lets the notice of a takeover arrive first. */
+  #refuseUnlinked(respond: Respond): void {
+    this.#environment.host.whenLogged(() => respond(failed('UNAVAILABLE', 'the connection has lost its session')));
+  }
+
+  #linkCommand(
+    command: Exclude<LinkCommand, { readonly op: 'handover' | 'exactlyOnce' }>,
+    from: Address,
+    respond: Respond,
+  ): void {
     const session = this.#lifecycle.connected.get(from.name);
     if (command.op === 'disconnect' && !command.isDraining) this.#handover.release(from.name);
-    // Waiting for the commit lets the notice of a takeover arrive first.
     if (!session?.link || (session.link.outbox.isSuspended && command.op !== 'disconnect'))
-      host.whenCommitted(() => respond(failed('UNAVAILABLE', 'the connection has lost its session')));
+      this.#refuseUnlinked(respond);
     else if (command.op === 'changes') this.#subscriptions.change(session, session.link, command.changes, respond);
     else if (command.op === 'subscribe' || command.op === 'unsubscribe')
       this.#subscriptions.change(session, session.link, [command], respond);
-    else if (command.op === 'exactlyOnce')
-      receiveExactlyOnce(this.#environment, this.#sources, this.#store, session, command, respond);
     else if (command.op === 'progress') {
       if (command.denied) this.#presence.dropped(session, 'publish_denied', command.denied.topic, command.denied.count);
       if (command.discardsWill) this.#wills.disconnected(session.client, 'discard', session.expiry);

@@ -2,13 +2,24 @@
  * Keeps a client's order from one connection to the next. The earlier connection may leave publishes in flight, a will
  * or QoS 2 messages behind, which take other paths to the log. The next connection publishes only once they are stored.
  */
+
+import type { Principal } from '../../../src/model/access.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
+import type { Session } from './session.ts';
 
 /** The name of a connection actor that has lost its session, or the id of a will that is due. */
 type Holder = string | number;
 
+/** What the coordinator needs in order to store a connection's messages. */
+export interface Sender {
+  readonly session: Session;
+  readonly principal: Principal;
+}
+
 interface Hold {
+  /** Set for a replaced connection, which may still send the messages that it has read. */
+  readonly sender: Sender | undefined;
   readonly client: string;
   /** Called when this hold and all the client's earlier ones have ended. */
   readonly waiting: (() => void)[];
@@ -25,9 +36,9 @@ export class Handover {
   }
 
   /** The holder has messages of the client that have not reached the log or the mover yet. Idempotent. */
-  hold(holder: Holder, client: string): void {
+  hold(holder: Holder, client: string, sender?: Sender): void {
     if (this.#holds.has(holder)) return;
-    const hold = { client, waiting: [] };
+    const hold = { client, sender, waiting: [] };
     this.#holds.set(holder, hold);
     if (this.#byClient.get(client)?.push(hold) === undefined) this.#byClient.set(client, [hold]);
   }
@@ -41,6 +52,16 @@ export class Handover {
     holds.splice(index, 1);
     if (holds.length === 0) this.#byClient.delete(hold.client);
     for (const then of hold.waiting) after(holds[index - 1], then);
+  }
+
+  senderOf(connection: string): Sender | undefined {
+    return this.#holds.get(connection)?.sender;
+  }
+
+  /** Whether the holder waits for an earlier hold of its client. */
+  isBehind(holder: Holder): boolean {
+    const hold = this.#holds.get(holder);
+    return hold !== undefined && this.#byClient.get(hold.client)?.[0] !== hold;
   }
 
   isHeld(client: string): boolean {

@@ -404,7 +404,8 @@ export class Lifecycle {
             text: 'another connection has this client id',
           }),
         );
-      if (!isRetry) this.#handover.hold(outbox.address.name, clientId);
+      if (!isRetry)
+        this.#handover.hold(outbox.address.name, clientId, { session: current, principal: outbox.principal });
       this.disconnect(current, isRetry ? 'discard' : 'publish', cleanStart ? 'discarded' : 'takenover');
     }
     const session = this.#store.sessions.get(clientId);

@@ -44,7 +44,7 @@ export type WillRecord =
 export const FAILOVER_GRACE_MS = 10_000;
 const RETRY_MS = 200;
 const INTERCEPT_RETRY_MS = 10_000;
-/** How long a will waits for the last messages of a connection that was replaced. */
+/** A will that waits for the last messages of a replaced connection is due after this long, in case the coordinator fails. */
 const HANDOVER_MS_MAX = 5_000;
 
 /** An existing session may reconnect with a will of this size while memory is full. */
@@ -75,7 +75,9 @@ export class Wills {
     this.#sources = sources;
     this.#handover = handover;
     this.#charge = environment.host.openCharge();
-    this.#deadlines = new Deadlines(environment.host, (will) => this.#publish(will));
+    this.#deadlines = new Deadlines(environment.host, (will) =>
+      handover.isBehind(will.id) ? this.#publishInTurn(will) : this.#publish(will),
+    );
   }
 
   apply(record: WillRecord): void {

@@ -1,5 +1,6 @@
 /** A node whose disk pauses says so, and afterwards finishes what it has read from clients that have left. */
 import test from 'ava';
+import type { QoS } from 'mqtt-packet';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { batch, produceRequest } from '../../support/kafka/requests.ts';
 import { contentsOf } from '../amqp/client.ts';
@@ -56,6 +57,31 @@ for (const ending of ['DISCONNECT', 'DISCONNECT and a new connection', 'a closed
     await site.sleep(20_000);
     t.deepEqual(subscriber.payloads, ['first', 'last', ...(ending.includes('DISCONNECT') ? [] : ['will'])]);
   });
+
+for (const isPersistent of [true, false])
+  for (const clean of [true, false])
+    test.serial(
+      `a replaced connection of a ${isPersistent ? 'persistent' : 'clean'} session finishes its messages before its will and its successor's (clean start: ${clean})`,
+      async (t) => {
+        const { topic, subscriber } = await site.finish(mqttPair(site, false));
+        const clientId = site.newName();
+        const will = { topic, payload: Buffer.from('will') };
+        const device = await site.finish(MqttClient.connect(site, isPersistent, { clientId, will }));
+        function* reconnect() {
+          (yield* MqttClient.connect(site, isPersistent, { clientId, clean })).publish(topic, 1, { payload: 'next' });
+        }
+        const send = (payload: string, index: number) => () => {
+          device.publish(topic, (index % 3) as QoS, { payload });
+          if (index === 3) device.subscribe('commands');
+        };
+        await whilePaused(
+          ...BODIES.map(send),
+          () => device.link.connection.close(),
+          () => site.cluster.spawn(reconnect()),
+        );
+        t.deepEqual(subscriber.payloads, [...BODIES, 'will', 'next']);
+      },
+    );
 
 test.serial('the requests of closed Kafka and RocketMQ sockets are stored', async (t) => {
   const { name: topic } = await site.finish(site.run.createTopic(site.newName()));

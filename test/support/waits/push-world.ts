@@ -268,6 +268,7 @@ export class PushWorld {
         intercept: held('intercept', host.intercept),
         peek: held('peek', host.peek),
         whenCommitted: held('commit', host.whenCommitted),
+        whenLogged: held('commit', host.whenLogged),
         checkShare: (principal) =>
           principal && principal.user !== ROOT && this.#isHeld('share')
             ? fault('QUEUE_FULL', 'the share is full')
