@@ -101,6 +101,8 @@ export interface SubscribeCommand {
   /** 0 for automatic subscriptions, which get no SUBACK. */
   readonly packetId: number;
   readonly subscriptionId: number;
+  /** It stands in for a SUBSCRIBE that is still waiting, and leaves an existing subscription unchanged. */
+  readonly isProvisional?: boolean;
   /** `refusal` is a reason code if the connection has already refused the filter, otherwise 0. */
   readonly filters: readonly { readonly filter: string; readonly options: number; readonly refusal: number }[];
   /** The version of the rules under which the connection has checked it. */

@@ -9,11 +9,11 @@ import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
-import { filterMatches, parseFilter } from '../../src/model/mqtt/topics.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
 import type { Denials } from '../batcher/contract.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
 import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand, SubscriptionChange } from './contract.ts';
+import { affects, mayPass, provisionalOf } from './reordering.ts';
 import type { Passed, RetainedLoad } from './retained-gate.ts';
 
 /** The response that a packet is owed. Without a message, `outcome` is known in advance. */
@@ -28,9 +28,10 @@ export interface Entry extends Pick<ExactlyOnceStep, 'packetId'> {
 }
 
 export interface PipelineOwner {
+  readonly client: string;
   /** Messages that have waited while this changed are checked again with `deny`. */
   readonly rightsVersion: number;
-  /** Whether the coordinator takes messages of every QoS. */
+  /** Whether the coordinator takes messages of every QoS, and provisional subscriptions. */
   readonly mayMix: boolean;
   deny(name: string, message: NewMessage): Fault | null;
   publish(messages: readonly NewMessage[], receiver: PublishReceiver): void;
@@ -49,23 +50,12 @@ const BYTES_MAX = 1024 * KIB;
 const ENTRY_BYTES = 256;
 const STAGE_BYTES = 8 * KIB;
 
-/** A change of subscriptions is compared with at most this many publishes in order to pass them. */
-const PASSED_MAX = 200;
-
 const messageOf = ({ message }: Entry): NewMessage | null => message;
 
 const stepOf = ({ packetId, message, response }: Entry): ExactlyOnceStep =>
   message === null && response === 'pubrec' ? { packetId, message, isRefused: true } : { packetId, message };
 
 const plainStepOf = ({ packetId, message }: Entry): ExactlyOnceStep => ({ packetId, message, isPlain: true });
-
-function affects(change: SubscriptionChange, entries: readonly Entry[]): boolean {
-  if (entries.length * change.filters.length > PASSED_MAX) return true;
-  return change.filters.some((one) => {
-    const filter = parseFilter(typeof one === 'string' ? one : one.filter)?.filter ?? '';
-    return entries.some(({ name }) => name !== undefined && filterMatches(filter, name));
-  });
-}
 
 class Stage implements PublishReceiver {
   /** A `fence` does nothing, but separates the publishes before it from those after it. */
@@ -85,6 +75,9 @@ class Stage implements PublishReceiver {
   claims: { readonly entry: Entry; readonly name: string }[] | null = null;
   state: 'waiting' | 'claiming' | 'claimed' | 'running' | 'done' = 'waiting';
   next: Stage | null = null;
+  previous: Stage | null = null;
+  /** How many of its changes have a provisional subscription in an earlier stage. */
+  provided = 0;
   /** Of the oldest check among its messages. */
   rightsVersion: number;
   readonly #owner: PipelineOwner;
@@ -98,6 +91,14 @@ class Stage implements PublishReceiver {
 
   get hasMessages(): boolean {
     return this.work === 'publish' || this.work === 'exactlyOnce';
+  }
+
+  /** Its changes of subscriptions, if it takes more. */
+  get openChanges(): SubscriptionChange[] | null {
+    const { work, state, bytes } = this;
+    return typeof work !== 'string' && work.op === 'changes' && state === 'waiting' && bytes < STAGE_BYTES_MAX
+      ? work.changes
+      : null;
   }
 
   denials(): Denials {
@@ -125,7 +126,6 @@ export class Pipeline {
   readonly #owner: PipelineOwner;
   #first: Stage | null = null;
   #last: Stage | null = null;
-  #beforeLast: Stage | null = null;
   /** Estimated memory of the unfinished packets. */
   bytes = 0;
   /** Number of unfinished fences. */
@@ -152,6 +152,7 @@ export class Pipeline {
   /** @param claim the topic name, if the message is to be retained. */
   add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, retain = false, claim?: string): void {
     let stage = this.#last;
+    if (stage?.openChanges && entry.message !== null) stage = this.#passChanges(stage, work, entry);
     if (stage !== null && this.#takes(stage, work)) stage.entries.push(entry);
     else stage = this.#append(new Stage(this.#owner, work, [entry], this.#owner.rightsVersion));
     if (work === 'exactlyOnce') {
@@ -171,6 +172,21 @@ export class Pipeline {
     this.#charge(stage, ENTRY_BYTES + packetBytes);
   }
 
+  /**
+   * A hub may subscribe to each name that it has just published to. Its next messages then join the stage before those
+   * subscriptions, which this returns.
+   */
+  #passChanges(last: Stage, work: 'publish' | 'exactlyOnce', entry: Entry): Stage | null {
+    const { previous: stage, openChanges: changes } = last;
+    const earlier = stage?.previous?.openChanges;
+    if (!stage || !changes || !earlier || !this.#owner.mayMix) return null;
+    if (!this.#takes(stage, work) || !mayPass(entry, changes)) return null;
+    for (const change of changes.slice(last.provided))
+      earlier.push(provisionalOf(change, stage.entries, this.#owner.client));
+    last.provided = changes.length;
+    return stage;
+  }
+
   /** Messages that can start at once keep the direct path, which is shorter and does not depend on the session. */
   #takes(stage: Stage, work: 'publish' | 'exactlyOnce'): boolean {
     if (stage.state !== 'waiting' || stage.bytes >= STAGE_BYTES_MAX) return false;
@@ -182,14 +198,11 @@ export class Pipeline {
   addChange(change: SubscriptionChange, packetBytes: number): void {
     const last = this.#last;
     const passes = last?.hasMessages && last.state === 'waiting' && !affects(change, last.entries);
-    const stage = passes ? this.#beforeLast : last;
-    const work = stage?.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX ? stage.work : 'fence';
-    if (typeof work === 'string' || work.op !== 'changes')
-      this.addCommand({ op: 'changes', changes: [change] }, packetBytes);
-    else {
-      work.changes.push(change);
-      this.#charge(stage as Stage, ENTRY_BYTES + packetBytes);
-    }
+    const stage = passes ? last.previous : last;
+    if (stage?.openChanges) {
+      stage.openChanges.push(change);
+      this.#charge(stage, ENTRY_BYTES + packetBytes);
+    } else this.addCommand({ op: 'changes', changes: [change] }, packetBytes);
   }
 
   addCommand(command: LinkCommand, packetBytes: number): void {
@@ -209,7 +222,7 @@ export class Pipeline {
       for (let stage = this.#first; stage?.state === 'done'; stage = this.#first) {
         this.#first = stage.next;
         if (this.#first === null) this.#last = null;
-        if (stage === this.#beforeLast) this.#beforeLast = null;
+        else this.#first.previous = null;
         // A finished stage in the old generation would keep all its successors from being collected young.
         stage.next = null;
         this.bytes -= stage.bytes;
@@ -244,7 +257,7 @@ export class Pipeline {
   #append(stage: Stage): Stage {
     if (this.#last === null) this.#first = stage;
     else this.#last.next = stage;
-    this.#beforeLast = this.#last;
+    stage.previous = this.#last;
     this.#last = stage;
     this.#charge(stage, STAGE_BYTES);
     return stage;

@@ -21,7 +21,7 @@ const RESPONSES = ['none', 'puback', 'pubrec'] as const;
 const ALIAS_CHARS = 256;
 const ID_BYTES = 24;
 /** With this many changes of partition waiting, a connection stays in the retained partition until it has caught up. */
-const FENCES_MAX = 8;
+const FENCES_MAX = 2;
 
 export class Publisher {
   readonly #options: MqttOptions;

@@ -13,7 +13,6 @@ import {
   SubscriptionTable,
   subscriptionBytesMax,
 } from '../../../src/core/routing/subscription-table.ts';
-import type { Principal } from '../../../src/model/access.ts';
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
@@ -43,6 +42,7 @@ interface Item extends ParsedFilter, Subscriber {
   /** The Subscription Identifier, or 0. */
   readonly id: number;
   readonly isNew: boolean;
+  readonly isProvisional: boolean;
   /** The SUBACK code. */
   reason: number;
 }
@@ -98,6 +98,8 @@ function unseenBy({ ends }: RetainedMatches, { updates }: Attempt): [name: strin
 
 export class Subscriptions {
   readonly attempts = new Set<Attempt>();
+  /** The filters that a connection has only provisionally. */
+  readonly #provisional = new WeakMap<Link, Set<string>>();
   readonly #environment: Environment;
   readonly #sources: Sources;
   readonly #store: SessionStore;
@@ -160,7 +162,7 @@ export class Subscriptions {
   };
 
   #subscribe(session: Session, link: Link, commands: readonly SubscribeCommand[], done: Done): void {
-    const items = this.#admit(session, link.outbox.principal, commands);
+    const items = this.#admit(session, link, commands);
     const attempt: Attempt = { session, link, commands, items, done, retaining: [], table: null, updates: new Map() };
     this.attempts.add(attempt);
     gatherEach(
@@ -209,7 +211,8 @@ export class Subscriptions {
     }
   }
 
-  #admit(session: Session, principal: Principal, commands: readonly SubscribeCommand[]): Item[] {
+  #admit(session: Session, link: Link, commands: readonly SubscribeCommand[]): Item[] {
+    const { principal } = link.outbox;
     const { host, options: limits } = this.#environment;
     const added = new Set<string>();
     const room =
@@ -222,7 +225,7 @@ export class Subscriptions {
       if (freeBytes < 0) host.refusal('another subscription');
       return freeBytes >= 0;
     };
-    return commands.flatMap(({ filters, subscriptionId: id }) =>
+    return commands.flatMap(({ filters, subscriptionId: id, isProvisional = false }) =>
       filters.map(({ filter: given, options, refusal: denied }) => {
         const name = existingName(session, principal.user, given) ?? newName(this.#environment, principal, given);
         const [text, refused] = name === null ? [given, denied || REASON.notAuthorized] : [name, denied];
@@ -231,11 +234,23 @@ export class Subscriptions {
         const exists =
           (kind === 'shared' || this.#store.matcher.table.has(session, filter)) &&
           (kind === 'plain' || session.groups?.has(text));
-        const isNew = !added.has(text) && !exists;
+        const needsRoom = !added.has(text) && !exists;
+        const isNew = needsRoom || (!isProvisional && this.#provisional.get(link)?.delete(text) === true);
         const granted = Math.min(options & OPTION.qos, kind === 'shared' ? SHARED_QOS_MAX : 2);
-        const reason = refused || (isNew && (added.size >= room || !fits(text)) ? REASON.quotaExceeded : granted);
-        if (isNew && !isFailure(reason)) added.add(text);
-        return { kind, prefix, filter, options, id, isNew, reason, firstSubscription: 0, subscriptionCount: 0 };
+        const reason = refused || (needsRoom && (added.size >= room || !fits(text)) ? REASON.quotaExceeded : granted);
+        if (needsRoom && !isFailure(reason)) added.add(text);
+        return {
+          kind,
+          prefix,
+          filter,
+          options,
+          id,
+          isNew,
+          isProvisional,
+          reason,
+          firstSubscription: 0,
+          subscriptionCount: 0,
+        };
       }),
     );
   }
@@ -274,6 +289,8 @@ export class Subscriptions {
   #refuse(session: Session, item: Item, reason: number = REASON.quotaExceeded): void {
     const group = item.prefix + item.filter;
     item.reason = reason;
+    if (item.isNew && item.kind === 'plain' && this.#store.matcher.table.has(session, item.filter))
+      this.#store.change(session, { type: 'unsubscribed', filter: item.filter });
     if (!item.isNew || !session.groups?.has(group)) return;
     this.#store.change(session, { type: 'groupUnsubscribed', filter: group });
     this.#environment.ask(coordinatorOfScope(group), {
@@ -310,7 +327,10 @@ export class Subscriptions {
     }
     this.#refuseDenied(attempt);
     const runs = this.#fitting(attempt, retained);
-    this.#store.subscribe(session, items.filter(isOwn));
+    const own = items.filter((item) => isOwn(item) && (item.isNew || !item.isProvisional));
+    this.#store.subscribe(session, own);
+    for (const { isProvisional, filter } of own)
+      if (isProvisional) this.#provisional.set(link, (this.#provisional.get(link) ?? new Set<string>()).add(filter));
     if (this.#sources.hasInterval) this.#store.expectUnsynced(session, items);
     for (const { kind, prefix, filter, reason } of items)
       if (kind === 'shared' && !isFailure(reason)) SharedFeed.start(this.#environment, session, link, prefix + filter);
@@ -320,8 +340,8 @@ export class Subscriptions {
       if (packetId !== 0) link.outbox.acknowledge('suback', packetId, codes);
     }
     this.#enqueueRetained(attempt, runs, retained);
-    for (const { prefix, filter, options, reason, isNew } of items)
-      if (!isFailure(reason))
+    for (const { prefix, filter, options, reason, isNew, isProvisional } of items)
+      if (!isFailure(reason) && !isProvisional)
         this.#presence.emit(session, {
           type: 'mqttSubscribed',
           filter: prefix + filter,

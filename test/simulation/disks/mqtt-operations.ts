@@ -116,4 +116,15 @@ export const MQTT_OPERATIONS = {
   'MQTT: QoS 2 until the subscriber has PUBREL, persistent sessions': deliver(2, true, 'pubrel'),
   'MQTT: 100 pipelined publishes of all kinds and subscriptions, clean session': pipeline(false),
   'MQTT: 100 pipelined publishes of all kinds and subscriptions, persistent session': pipeline(true),
+  *'MQTT: 100 pipelined publishes and subscriptions that match them, persistent session'(site) {
+    const client = yield* MqttClient.connect(site, true);
+    return () => {
+      for (let index = 0; index < 50; index++) {
+        const device = site.newName();
+        client.publish(`${device}/state`, (index % 3) as QoS, { retain: index % 2 === 0 });
+        client.subscribe(`${device}/#`, 1);
+      }
+      return client.answered();
+    };
+  },
 } satisfies Record<string, Operation>;

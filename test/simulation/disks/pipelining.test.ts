@@ -1,11 +1,13 @@
 /** Packets that share their writes have the results that they would have one after the other. */
+
 import test from 'ava';
 import type { QoS } from 'mqtt-packet';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import type { Method } from '../../../src/protocols/amqp/methods.ts';
 import { sized } from '../../support/long.ts';
 import { Channel, contentsOf, lengthOf } from '../amqp/client.ts';
-import { mqttPair } from './mqtt-operations.ts';
+import { Link } from '../mqtt/client.ts';
+import { MqttClient, mqttPair } from './mqtt-operations.ts';
 import { PATIENCE_MS, Site } from './site.ts';
 
 const site = new Site({}, { shards: 2 });
@@ -26,6 +28,51 @@ for (const isPersistent of [true, false])
       t.deepEqual(subscriber.payloads, payloads);
     },
   );
+
+/** Sends a seeded series of messages and subscriptions, and returns the messages that the client itself gets. */
+function* mqttHistory(seed: number, isPipelined: boolean) {
+  const random = new SeededRandom(seed);
+  const prefix = site.newName();
+  const client = yield* MqttClient.connect(site, seed % 2 === 0);
+  for (let index = 0; index < 40; index++) {
+    const name = `${prefix}/${random.chance(0.8) ? index >> 1 : random.below(20)}`;
+    if (index % 2 === 1) client.subscribe(name, random.below(2) as QoS);
+    else client.publish(name, (1 + random.below(2)) as QoS, { payload: `${index}`, retain: random.chance(0.5) });
+    if (!isPipelined) yield* client.answered();
+  }
+  for (let index = 0; index < 20; index++) client.publish(`${prefix}/${index}`, 1, { payload: `last ${index}` });
+  yield* client.answered();
+  yield* site.cluster.sleep(200);
+  const messages = client.received.filter((packet) => packet.cmd === 'publish');
+  return Object.groupBy(
+    messages.map(({ topic, payload, qos, retain }) => [topic.slice(prefix.length), `${payload}`, qos, retain] as const),
+    ([name]) => name,
+  );
+}
+
+test.serial('pipelined MQTT messages and subscriptions give the deliveries of a client that waits', async (t) => {
+  for (let seed = 1; seed <= sized(6, 200); seed++)
+    t.deepEqual(
+      await site.finish(mqttHistory(seed, true)),
+      await site.finish(mqttHistory(seed, false)),
+      `seed ${seed}`,
+    );
+});
+
+test.serial('a subscription gets the response to a later request that has passed it', async (t) => {
+  const server: Link = new Link(site.run, { clientId: 'server', keepalive: 0 }, (packet) => {
+    if (packet.cmd === 'publish') server.send({ ...packet, topic: `${packet.payload}/response` });
+  });
+  await site.finish(server.subscribe('requests', 0));
+  const client = await site.finish(MqttClient.connect(site));
+  const names = Array.from({ length: 20 }, () => site.newName());
+  for (const name of names) {
+    client.publish(`${name}/state`, 1);
+    client.subscribe(`${name}/#`).publish('requests', 1, { payload: name });
+  }
+  await site.sleep(400);
+  t.deepEqual(client.payloads, names);
+});
 
 /** Sends a seeded series of declarations and messages, which may contain an error, and returns all that a client can see. */
 function* amqpHistory(seed: number, isPipelined: boolean) {

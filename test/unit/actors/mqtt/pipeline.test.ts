@@ -10,6 +10,7 @@ function run(packets: readonly string[]): string[] {
   const work: string[] = [];
   const pipeline = new Pipeline({
     rightsVersion: 0,
+    client: 'client',
     mayMix: true,
     deny: () => null,
     publish(messages, receiver) {

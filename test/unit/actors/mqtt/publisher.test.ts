@@ -34,6 +34,7 @@ function connect(unsettled: readonly TopicId[] = []) {
   const running: ((failure?: Fault) => void)[] = [];
   const pipeline: Pipeline = new Pipeline({
     rightsVersion: 0,
+    client: 'client',
     mayMix: true,
     deny: () => null,
     publish(messages, receiver) {
