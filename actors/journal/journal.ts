@@ -42,7 +42,6 @@ type Inbox = JournalRequest | FormatRequired | Down | Drain | Continuation;
 const REMIND_MS = 2_000;
 /** Bounds of the time for which small batches leave a slow disk free after a write. */
 const YIELD_MS = { min: 1, max: 10 };
-const YIELDING_BYTES_MAX = 16 * KIB;
 /** Tells the response about dense groups from the one about packs. */
 const DENSE_REQUEST = 1;
 
@@ -62,7 +61,7 @@ class JournalActor implements Actor<Inbox> {
   readonly #wake: FirstDeadline;
   #hasAskedForFormat = false;
   #isStopping = false;
-  /** Batches were waiting when the last synchronous write ended. */
+  /** Small batches were waiting when the last synchronous write ended. */
   #isContended = false;
   #draining = false;
   /** Deadline of the next fsync for topics with `interval` durability. */
@@ -178,7 +177,7 @@ class JournalActor implements Actor<Inbox> {
   #yieldsToClients(): boolean {
     const journal = this.#journal;
     if (journal === null || this.#timer.lastMs < YIELD_MS.min) return false;
-    const isSmall = this.#isContended && journal.queuedBytes <= YIELDING_BYTES_MAX;
+    const isSmall = this.#isContended && journal.hasSmallQueue;
     const share = journal.hasOnlyBackground ? 1 / 2 : isSmall ? 1 / 8 : 0;
     const ms = Math.min(YIELD_MS.max, share * this.#timer.lastMs);
     if (ms < YIELD_MS.min) return false;
@@ -417,7 +416,7 @@ class JournalActor implements Actor<Inbox> {
     const startedAt = this.#timer.begin();
     this.#file.write(bytes, position, durable, (error) => {
       this.#timer.end(startedAt, durable);
-      this.#isContended = durable && journal.queuedBytes > 0;
+      this.#isContended = durable && journal.hasSmallQueue;
       journal.written(this.#reportError(error), number);
     });
   }

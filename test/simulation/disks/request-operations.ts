@@ -123,6 +123,11 @@ export const REQUEST_OPERATIONS = {
       for (let count = 0; count < 5; count++) await (await jobs.add('x', 0)).result();
     };
   },
+  async 'Jobs: five at once, until their results of 20 kB'(site) {
+    const jobs = (await site.programs.start()).client.jobs(site.newName());
+    void jobs.work(() => 'x'.repeat(20_000), { concurrency: 5 });
+    return () => Promise.all(Array.from({ length: 5 }, async () => (await jobs.add('x', 0)).result()));
+  },
   async 'Jobs: add until the start'(site) {
     let started = Promise.withResolvers<void>();
     const jobs = await openJobs(site, () => started.resolve());

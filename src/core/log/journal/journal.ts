@@ -106,8 +106,8 @@ export class Journal<Client> {
     return this.#cachedUntil !== null;
   }
 
-  get queuedBytes(): number {
-    return this.#queue.bytes;
+  get hasSmallQueue(): boolean {
+    return this.#queue.isSmall;
   }
 
   /** The next write would have only batches that no client waits for. */

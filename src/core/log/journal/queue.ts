@@ -1,4 +1,5 @@
 /** FIFO queue of batches waiting for a journal write. */
+import { KIB } from '../../../model/limits.ts';
 import { groupBytes } from '../format/write-group.ts';
 import { release, type Store } from './effect.ts';
 
@@ -6,6 +7,8 @@ import { release, type Store } from './effect.ts';
 const QUEUE_MAX = 65_536;
 
 const bodyBytes = <Client>({ body }: Store<Client>): number => body?.length ?? 0;
+
+const SMALL_BYTES_MAX = 16 * KIB;
 
 export class JournalQueue<Client> {
   #waiting: Store<Client>[] = [];
@@ -55,6 +58,11 @@ export class JournalQueue<Client> {
     let ms = 0;
     for (let index = 0; index < count; index++) ms = Math.max(ms, this.#waiting[index]?.flushIntervalMs ?? 0);
     return ms;
+  }
+
+  /** There are batches, and the duration of their write hardly depends on their size. None of them bypasses the journal. */
+  get isSmall(): boolean {
+    return this.bytes > 0 && this.bytes <= SMALL_BYTES_MAX && this.#waiting.every(({ body }) => body !== null);
   }
 
   /** There are batches, but no client waits for any of them. */

@@ -22,13 +22,15 @@ export class DirectBatches {
   #largeInARow = 0;
   /** Both lists are empty. Small batches then need not look at them. */
   isEmpty = true;
+  /** A state log's next batch is to be acknowledged from the page cache, which only the journal does for such a log. */
+  prefersJournal = false;
 
   /**
    * Decides whether the next batch bypasses the journal. A direct write must first write the segment's backlog. Clients
    * send larger batches after a disk stall, and making those wait for the backlog would prolong the stall.
    */
   wants(length: number, segment: Segment): boolean {
-    if (length < JOURNALED_BATCH_BYTES_MAX) {
+    if (length < (this.prefersJournal ? JOURNALED_BYTES_MAX : JOURNALED_BATCH_BYTES_MAX)) {
       this.#largeInARow = 0;
       return false;
     }
