@@ -38,6 +38,10 @@ test.before(async () => {
 });
 test.after.always(() => node?.dispose());
 
+test.serial('the folder is raised to format 2, which the release refuses', (t) => {
+  t.is(JSON.parse(readFileSync(join(node.data, 'node.json'), 'utf8')).format, 2);
+});
+
 // The serial tests run in the order of the recording, because each changes the node's state.
 test.serial('records, groups, transactions and configs are recovered from the data folder', async (t) => {
   t.deepEqual(differences(readFixture('stored-data'), await readStoredData(node.kafkaPort)), []);
@@ -62,10 +66,6 @@ test.serial('CLI commands keep their flags, exit codes and JSON keys', async (t)
 
 test.serial('metrics keep their names, types and labels, and health responses their keys', async (t) => {
   t.deepEqual(missingNames(readFixture('http'), await httpNames(node)), []);
-});
-
-test('the folder is raised to format 2, which the release refuses', (t) => {
-  t.is(JSON.parse(readFileSync(join(node.data, 'node.json'), 'utf8')).format, 2);
 });
 
 test('exports and settings keep their names', async (t) => {
