@@ -1,11 +1,13 @@
 /** MQTT's QoS 2 through failures in the middle of its handshakes, with clients that reuse their packet ids at once. */
+
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { CrashKind } from '../../../runtime/simulated/disk.ts';
+import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { sized } from '../../support/long.ts';
-import { persistent, Session } from '../mqtt/client.ts';
-import { Site } from './site.ts';
+import { Link, persistent, Session } from '../mqtt/client.ts';
+import { PATIENCE_MS, Site } from './site.ts';
 
 const ROUNDS = sized(8, 150);
 const PAIRS = 3;
@@ -78,4 +80,33 @@ test.serial('with interval durability, a power failure affects no earlier or lat
   const isSafe = (payload: string) => payload.startsWith('safe');
   for (const { sent, received } of await runFailures(site, 'power'))
     t.deepEqual(received.filter(isSafe), sent.filter(isSafe));
+});
+
+test.serial('with fsync durability, a message whose PUBREC is lost in a power failure is stored once', async (t) => {
+  const site = new Site({}, { shards: 2 });
+  const topic = site.newName();
+  const subscriber = new Session(site.run, persistent(topic));
+  const received: string[] = [];
+  subscriber.onMessage = ({ payload }) => received.push(String(payload));
+  await site.finish(subscriber.subscribe(topic, 2));
+  const sent = Array.from({ length: ROUNDS }, () => site.newName());
+  function* publish(clientId: string, dup: boolean): Task {
+    let isReceived = false;
+    const link = new Link(site.run, persistent(clientId), ({ cmd }) => {
+      isReceived ||= cmd === 'pubrec';
+    });
+    yield* link.accepted();
+    const delay = site.delayJournal(coordinatorOfScope(clientId) % 2, 200);
+    // Retained messages share one partition, which is on another shard than half of the sessions.
+    link.send({ cmd: 'publish', topic, payload: clientId, qos: 2, retain: true, dup, messageId: 1 });
+    assert(yield* link.connection.expect(() => isReceived, PATIENCE_MS));
+    delay.remove();
+  }
+  for (const clientId of sent) {
+    await site.finish(publish(clientId, false));
+    site.restart('power');
+    await site.finish(publish(clientId, true));
+  }
+  await site.sleep(10_000);
+  t.deepEqual(received, sent);
 });

@@ -55,12 +55,18 @@ test.serial('a power cut keeps the interval acks of a channel that has been clos
 test.serial('whether a power cut takes the records or the state of a queue, it gets the later messages', async (t) => {
   const site = new Site(INTERVAL, { shards: 3 });
   for (let round = 0; round < ROUNDS; round++) {
-    const { queue } = await site.finish(halfConsumed(site));
+    const { channel: earlier, queue } = await site.finish(halfConsumed(site));
+    await site.sleep(1_000);
+    const delay = site.delayJournal(round % 3, 5_000);
+    for (const body of 'ef') earlier.publish('', queue, body);
+    for (const _ of 'cdef') await site.finish(takeDelivery(earlier));
+    await site.sleep(900);
+    delay.remove();
     site.restart('power');
     const channel = await site.finish(Channel.open(site.run, 'publisher', 'confirm.select'));
     for (const body of 'vwxyz') channel.publish('', queue, body);
     await site.finish(channel.confirms());
-    t.regex((await site.finish(contentsOf(site.run, queue))).join(''), /^a?b?c?d?vwxyz$/);
+    t.regex((await site.finish(contentsOf(site.run, queue))).join(''), /^c?d?e?f?vwxyz$/);
   }
 });
 

@@ -72,6 +72,12 @@ export class Site {
     cluster.runUntil(() => cluster.problems.length === 0, PATIENCE_MS, 'the restart');
   }
 
+  /** Makes the fsyncs of one shard's journal lag behind the others, until the result is removed. */
+  delayJournal(shard: number, ms: number): { remove(): void } {
+    const path = (name: string) => name.startsWith(`journal/${shard}-`);
+    return this.cluster.world.disk('n1').faults.add({ operations: ['sync'], effect: { kind: 'slow', ms }, path });
+  }
+
   newName(): string {
     return `name${++this.#names}`;
   }

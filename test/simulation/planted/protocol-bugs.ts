@@ -36,8 +36,8 @@ const mqtt = caughtBy('mqtt', [
   {
     name: 'replaced connection left open',
     file: 'actors/mqtt/coordinator/lifecycle.ts',
-    old: 'if (!isRetry)\n',
-    planted: 'if (false)\n',
+    old: 'if (!isRetry)\n        outbox',
+    planted: 'if (false)\n        outbox',
     why: 'two connections have one client id',
   },
   {
