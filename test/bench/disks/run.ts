@@ -14,7 +14,7 @@ import { ratesTable, verdictsOf } from './report.ts';
 import { FSYNC, INTERVAL, PEERS, WORKLOADS, type Workload } from './workloads.ts';
 
 const HELP = `Usage: npm run bench -- disks [options]
-Takes about seven minutes. Needs Linux, a C compiler and Go. The peers need Mosquitto, redis-server, micromamba for
+Takes about eight minutes. Needs Linux, a C compiler and Go. The peers need Mosquitto, redis-server, micromamba for
 RabbitMQ, and the tools of bench kafka. The first four options may be given several times.
 
   --only NAME      run only this workload (default: all but adds)
