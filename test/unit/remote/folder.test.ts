@@ -46,7 +46,17 @@ test('the cleanup deletes a partial object with its marker', async (t) => {
   interrupted.add(join(root, 'cleaned/b'));
   await t.throwsAsync(store.put('cleaned/b', CONTENT));
   await store.deleteTemporaries?.('cleaned', (name) => name === 'b');
-  t.deepEqual(readdirSync(join(root, 'cleaned')), ['a']);
+  t.deepEqual(await store.list('cleaned'), ['a']);
+  await store.delete('cleaned/a');
+  t.deepEqual(readdirSync(join(root, 'cleaned')), []);
+});
+
+test('a second writer that is killed after the first has finished leaves no partial object', async (t) => {
+  const store = storeFor();
+  await store.put('raced/a', CONTENT);
+  await store.deleteTemporaries?.('raced', () => true);
+  await fs.truncate(join(root, 'raced/a'), 2);
+  t.like(await t.throwsAsync(store.get('raced/a')), { kind: 'missing' });
 });
 
 test('files for other programs are not written in place', async (t) => {

@@ -95,7 +95,6 @@ class FolderWriter {
       await this.#writeFile(path, bytes);
       if ((await stat(path).catch(nullIfAbsent)) === null) throw new Error(`${path} was deleted during the upload`);
     }
-    await tryUnlink(marker);
   }
 }
 
@@ -113,8 +112,10 @@ async function listWhole(folder: string): Promise<string[]> {
 
 async function remove(path: string): Promise<void> {
   const marked = markedBy(path);
-  if (marked !== null && (await isPartial(marked))) await unlink(marked).catch(nullIfAbsent);
+  if (marked !== null && !(await isPartial(marked))) return;
+  if (marked !== null) await unlink(marked).catch(nullIfAbsent);
   await ((await stat(path)).isDirectory() ? rmdir(path) : unlink(path));
+  await tryUnlink(markerOf(path));
 }
 
 export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'group'): ObjectStore {

@@ -1,6 +1,7 @@
 /**
  * Keeps objects whole or absent on a mount that can neither rename nor link, such as one of a bucket. An object is written
  * under its own name, while a marker file beside it holds its full size. At any other size, the object counts as absent.
+ * The marker stays as long as the object, because a second writer of that key may still be running.
  */
 import { readFile, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
