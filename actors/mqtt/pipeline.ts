@@ -49,6 +49,8 @@ const BYTES_MAX = 1024 * KIB;
 /** Heap costs on top of the packet's size. The payloads of a stage pin the slab of their socket read. */
 const ENTRY_BYTES = 256;
 const STAGE_BYTES = 8 * KIB;
+/** How far back to look for the message that has made a subscription wait. */
+const RECENT_MESSAGES = 20;
 
 const messageOf = ({ message }: Entry): NewMessage | null => message;
 
@@ -180,6 +182,9 @@ export class Pipeline {
     const { previous: stage, openChanges: changes } = last;
     const earlier = stage?.previous?.openChanges;
     if (!stage || !changes || !earlier || !this.#owner.mayMix) return null;
+    // A single such subscription costs one write, and keeps its exact place among the packets.
+    const earlierMessages = stage.previous?.previous?.entries.slice(-RECENT_MESSAGES) ?? [];
+    if (!affects(earlier[0] as SubscriptionChange, earlierMessages)) return null;
     if (!this.#takes(stage, work) || !mayPass(entry, changes)) return null;
     for (const change of changes.slice(last.provided))
       earlier.push(provisionalOf(change, stage.entries, this.#owner.client));
