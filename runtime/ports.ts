@@ -112,7 +112,7 @@ export interface Socket {
   readonly encrypted?: boolean;
   /** Common name of the peer's verified certificate. */
   readonly certificate?: string | undefined;
-  /** Bytes that the OS has accepted so far, where that is known. It grows during a write to a slow peer. */
+  /** A count of bytes that grows during a write to a slow peer, where that is known. */
   readonly sentBytes?: number | undefined;
   /** Writes the views in order. They must not change until `done`, when the OS has accepted the bytes. */
   write(views: readonly Uint8Array[], done: Done): void;

@@ -579,12 +579,15 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     if (now >= this.#writeAt) this.#close('the client is not reading its responses');
     else if (this.#frameWatch.isLate(this.#reader, now)) this.#close(`a frame has stalled for ${FRAME_MS_MAX} ms`);
     else if (now >= this.#idleCheckAt) this.#checkIdle(now);
+    if (this.#frameWatch.hasAdvanced && this.#state === 'open' && this.#writer.bytes === 0)
+      this.#writer.send(this.#session.progressNotice?.() ?? [], NO_HOLDS);
   }
 
   /** An idle connection first frees its caches, and is closed if it stays idle. */
   #checkIdle(now: number): void {
     const { framesTaken } = this.#reader;
-    const isBusy = this.#inFlight > 0 || this.#reader.awaitsClient || framesTaken !== this.#framesSeen;
+    const isTransferring = this.#reader.awaitsClient || this.#writer.writing;
+    const isBusy = this.#inFlight > 0 || isTransferring || framesTaken !== this.#framesSeen;
     this.#framesSeen = framesTaken;
     const mayWait = this.#session.lacksGreeting && !this.#login.enabled;
     const isVerifying = this.#login.isVerifying && this.#context.now() - this.#openedAt < LOGIN_MS_MAX;

@@ -3,10 +3,12 @@
  * pending writes. All sockets of a thread share one read buffer, because Node's default of a new buffer per read uses
  * two to three times the CPU.
  */
+
 import { writeSync, writevSync } from 'node:fs';
 import { Socket as NetSocket, type OnReadOpts, type SocketConstructorOpts } from 'node:net';
 import { KIB } from '../../src/model/limits.ts';
 import type { Done, Socket, SocketHandlers } from '../ports.ts';
+import { sentBytesOf } from './send-progress.ts';
 
 /**
  * After `end`, input is discarded for this long while the peer closes. Closing with unread input would send a TCP
@@ -175,12 +177,6 @@ export class PlainSocket extends TcpSocket {
 /** Identifies a connection across its TCP and TLS socket objects. */
 export const connectionKey = ({ remoteAddress, remotePort, localAddress, localPort }: NetSocket): string =>
   `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
-
-/** The bytes that the OS has accepted from a TCP socket, read from its undocumented `_handle`. */
-export function sentBytesOf(socket: NetSocket): number | undefined {
-  const handle = (socket as { _handle?: { bytesWritten: number; writeQueueSize: number } | null })._handle;
-  return handle ? handle.bytesWritten - handle.writeQueueSize : undefined;
-}
 
 /**
  * Shows `decide` the first bytes of a connection until it returns something. It then drops `skip` of them, leaves the

@@ -1,8 +1,10 @@
 /** Adapts the stream of a TLS, WebSocket or QUIC connection to the network port. */
+
 import type { Socket as NetSocket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Socket, SocketHandlers } from '../ports.ts';
-import { owning, sentBytesOf, TcpSocket } from './socket.ts';
+import { sentBytesOf } from './send-progress.ts';
+import { owning, TcpSocket } from './socket.ts';
 
 export type Endpoints = Pick<Socket, 'remote' | 'local' | 'encrypted' | 'certificate'>;
 export type Accept = (socket: Socket) => SocketHandlers;
@@ -15,12 +17,14 @@ class StreamSocket extends TcpSocket {
   readonly certificate: string | undefined;
   readonly #endpoints: Endpoints;
   readonly #tcp: NetSocket | undefined;
+  readonly #stream: Duplex & { readonly sentBytes?: number };
 
   constructor(stream: Duplex, endpoints: Endpoints, tcp: NetSocket | undefined) {
     // Apart from the addresses, the base class uses only the methods of a stream.
     super(owning(stream as NetSocket));
     this.#endpoints = endpoints;
     this.#tcp = tcp;
+    this.#stream = stream;
     this.encrypted = endpoints.encrypted === true;
     this.certificate = endpoints.certificate;
   }
@@ -30,7 +34,7 @@ class StreamSocket extends TcpSocket {
   }
 
   override get sentBytes(): number | undefined {
-    return this.#tcp && sentBytesOf(this.#tcp);
+    return this.#tcp ? sentBytesOf(this.#tcp) : this.#stream.sentBytes;
   }
 
   override get local(): string {

@@ -4,7 +4,7 @@ import { isIP, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import { type WebSocket, WebSocketServer } from 'ws';
-import { PROGRESS_BYTES_MIN } from '../../src/model/limits.ts';
+import { PROGRESS_BYTES_MIN, WEBSOCKET_MESSAGE_BYTES } from '../../src/model/limits.ts';
 import type { WebSocketOptions } from '../ports.ts';
 
 /** A message is buffered whole before the protocol sees it, so input is limited until the node has first responded. */
@@ -52,6 +52,7 @@ export function websocketUpgrader(
 }
 
 function streamOf(websocket: WebSocket, socket: Socket): Duplex {
+  const messageBytes = websocket.protocol === 'callboard' ? WEBSOCKET_MESSAGE_BYTES : Infinity;
   let unanswered = 0;
   let ponging = false;
   const count = (chunk: Buffer): void => {
@@ -63,7 +64,12 @@ function streamOf(websocket: WebSocket, socket: Socket): Duplex {
     read: () => websocket.resume(),
     writev(chunks, done) {
       socket.off('data', count);
-      websocket.send(Buffer.concat(chunks.map(({ chunk }) => chunk)), done);
+      let rest = Buffer.concat(chunks.map(({ chunk }) => chunk));
+      socket.cork();
+      for (; rest.length > messageBytes; rest = rest.subarray(messageBytes))
+        websocket.send(rest.subarray(0, messageBytes));
+      websocket.send(rest, done);
+      socket.uncork();
     },
     final(done) {
       websocket.close();

@@ -63,6 +63,8 @@ export const LOGINS_WAITING_MAX = 20_000;
 export const FRAME_MS_MAX = 30_000;
 /** Fewer bytes do not count as an advance. The slowest mobile links carry several times as much in that time. */
 export const PROGRESS_BYTES_MIN = KIB;
+/** Native frames are split into WebSocket messages of this size, because a receiver sees progress only in whole messages. */
+export const WEBSOCKET_MESSAGE_BYTES = 8 * KIB;
 /** Idle connection timeout; Kafka's default. */
 export const IDLE_MS_MAX = 600_000;
 /** Time in which a socket write must advance. It expires if the client stops reading. */

@@ -46,6 +46,8 @@ export interface ProtocolSession {
   readonly leavesOnOutage?: boolean;
   /** At a shutdown, requests that have not started get no response, and a final error says so. */
   readonly takesStopNotice?: boolean;
+  /** What to send while a request is arriving slowly, if the client has asked for that. */
+  progressNotice?(): readonly Uint8Array[];
   /** The protocol has no greeting, so a client may connect ahead of use unless it must log in. */
   readonly lacksGreeting?: boolean;
   /** True once the client has sent a valid request. The longer idle timeout applies from then on. */

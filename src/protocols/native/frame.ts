@@ -25,6 +25,8 @@ const COUNTED_HEADER_BYTES = HEADER_BYTES - 4;
 export const RESPONSE_BIT = 0x80;
 /** Kind of an error response, whose fields are a `Fault`. */
 export const REFUSED_KIND = 0xff;
+/** Kind of a progress notice, whose fields are empty. No call can have it, because of {@link REFUSED_KIND}. */
+export const PROGRESS_KIND = 0x7f;
 
 export interface Frame {
   readonly kind: number;
@@ -86,6 +88,12 @@ export function openFrame(bytes: Uint8Array): Result<Frame> {
     fields: bytes.subarray(HEADER_BYTES, fieldsEnd),
     raw: bytes.subarray(fieldsEnd),
   });
+}
+
+/** The fields of a frame of which only the start has arrived, if they are complete. */
+export function fieldsOfPartial(start: Uint8Array): Uint8Array | undefined {
+  const end = start.length < HEADER_BYTES ? Infinity : HEADER_BYTES + u32(start, 12);
+  return end <= start.length ? start.subarray(HEADER_BYTES, end) : undefined;
 }
 
 /** Returns buffers to write in order: the header and fields, then the raw bytes, which are not copied. */

@@ -70,6 +70,9 @@ export const rowOf = (one: Delivery): number[] => [
   one.deliveryCount,
 ];
 
+export const leasedRanges = (rows: readonly (readonly number[])[]) =>
+  rows.map(([, , , , position = 0, leaseId = 0]) => ({ first: position, last: position, leaseId }));
+
 export function unpackDeliveries(
   rows: readonly (readonly number[])[],
   raw: Uint8Array,

@@ -9,10 +9,11 @@ import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
 import { OPEN_ACCESS, type SessionAccess } from '../../requests/access.ts';
 import type { ProduceRequest, Reply } from '../../requests/request.ts';
 import type { ProduceCall, ProtocolSession, SessionAction } from '../session.ts';
-import { DELAYED_JOBS, type Hello, type HelloAnswer, STOP_NOTICE } from './calls/hello.ts';
+import { DELAYED_JOBS, type Hello, type HelloAnswer, PROGRESS_NOTICES, STOP_NOTICE } from './calls/hello.ts';
 import { produce } from './calls/produce.ts';
 import { decodeRequest, encodeFault, encodeHelloResponse, encodeReply } from './codec.ts';
 import {
+  buildFrame,
   correlationOf,
   type FieldsCodec,
   FRAME_VERSION,
@@ -21,6 +22,7 @@ import {
   KIND_AT,
   measure,
   openFrame,
+  PROGRESS_KIND,
 } from './frame.ts';
 
 /** The node information sent in every hello response. */
@@ -39,6 +41,7 @@ export class NativeSession implements ProtocolSession {
   /** Client id; undefined until the hello arrives. */
   #client: string | undefined;
   #listsDelayedJobs = false;
+  #takesProgressNotices = false;
   #access = OPEN_ACCESS;
   #refusal: Fault | null = null;
 
@@ -101,6 +104,10 @@ export class NativeSession implements ProtocolSession {
     return response(number, reply === null ? [] : encodeReply(this.#codec, correlation, reply));
   }
 
+  progressNotice(): readonly Uint8Array[] {
+    return this.#takesProgressNotices ? buildFrame(PROGRESS_KIND, 0, this.#codec.encode({}), []) : [];
+  }
+
   /** A native session has no caches to free. */
   rest(): void {}
 
@@ -127,6 +134,7 @@ export class NativeSession implements ProtocolSession {
     const login = enabled ? ({ login: user === undefined ? 'required' : 'optional' } as const) : {};
     const features = this.#about.features.filter((feature) => hello.features.includes(feature));
     this.takesStopNotice = features.includes(STOP_NOTICE);
+    this.#takesProgressNotices = features.includes(PROGRESS_NOTICES);
     this.#listsDelayedJobs = features.includes(DELAYED_JOBS);
     return response(
       number,

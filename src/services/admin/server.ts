@@ -45,8 +45,11 @@ export interface Admin {
 /** Limit on request headers. These routes need only a few hundred bytes. */
 const HEADER_BYTES_MAX = 8 * 1024;
 const HEADER_MS_MAX = 5_000;
-/** Timeout for receiving a request, and for a client that does not read its response. */
+/** Time in which a request's body must advance, and the timeout for a client that does not read its response. */
 const REQUEST_MS_MAX = 10_000;
+/** A body occupies one of the few places for requests, so it may neither trickle nor take for ever. */
+const BODY_STEP_BYTES = 16 * 1024;
+const BODY_MS_MAX = 1_800_000;
 /** Input is passed to the HTTP parser in slices of this size, so parsing stops soon after a connection is closed. */
 const PIECE_BYTES = 1024;
 /** API requests may wait for messages or for a failover. */
@@ -121,7 +124,7 @@ export async function startAdmin(options: AdminOptions): Promise<Admin> {
   const server = (secure ?? createServer)({
     maxHeaderSize: HEADER_BYTES_MAX,
     headersTimeout: HEADER_MS_MAX,
-    requestTimeout: REQUEST_MS_MAX,
+    requestTimeout: BODY_MS_MAX,
     connectionsCheckingInterval: 1_000,
     keepAliveTimeout: REQUEST_MS_MAX,
   });
@@ -131,6 +134,7 @@ export async function startAdmin(options: AdminOptions): Promise<Admin> {
   server.on(secure ? 'secureConnection' : 'connection', readInPieces);
   behindProxy?.(server);
   server.on('request', (request, response) => {
+    if (hasBody(request)) watchBody(request);
     const app = services?.serves(request) ? services : undefined;
     const kind = kindOf(request, app !== undefined);
     const admission = connections.admit(request, response, kind);
@@ -166,6 +170,22 @@ function readInPieces(socket: Socket): void {
   });
 }
 
+const hasBody = ({ headers }: IncomingMessage): boolean =>
+  headers['transfer-encoding'] !== undefined || Number(headers['content-length'] ?? 0) > 0;
+
+/** Ends a request whose body has stopped arriving. */
+function watchBody(request: IncomingMessage): void {
+  const { socket } = request;
+  let seen = socket.bytesRead;
+  const timer = setTimeout(() => {
+    if (request.complete) return;
+    if (socket.bytesRead - seen >= BODY_STEP_BYTES) timer.refresh();
+    else rejectMalformed({ code: 'ERR_HTTP_REQUEST_TIMEOUT' }, socket);
+    seen = socket.bytesRead;
+  }, REQUEST_MS_MAX).unref();
+  request.once('close', () => clearTimeout(timer));
+}
+
 function kindOf({ url = '' }: IncomingMessage, isApi: boolean): RequestKind | null {
   const [path = ''] = url.split('?', 1);
   if (!isApi) return path === '/metrics' ? 'metrics' : null;
@@ -188,14 +208,12 @@ async function respond(
   const { method = '', url = '' } = request;
   const [path = ''] = url.split('?', 1);
   const route = routes.get(path);
-  const hasBody =
-    request.headers['transfer-encoding'] !== undefined || Number(request.headers['content-length'] ?? 0) > 0;
   if (!route) return send(request, response, text(404, 'no such path'));
   if (method !== 'GET' && method !== 'HEAD') {
     response.setHeader('allow', 'GET, HEAD');
     return send(request, response, text(405, 'only GET and HEAD are allowed'));
   }
-  if (hasBody) return send(request, response, text(413, 'requests must not have a body'));
+  if (hasBody(request)) return send(request, response, text(413, 'requests must not have a body'));
   send(request, response, await route.answer(view, scrape, url.slice(path.length)));
 }
 
@@ -223,7 +241,7 @@ const ERROR_STATUSES: Readonly<Record<string, string>> = {
 };
 
 /** Responds to a malformed, oversized or timed-out request and closes the connection. */
-function rejectMalformed(error: NodeJS.ErrnoException, socket: Socket): void {
+function rejectMalformed(error: Pick<NodeJS.ErrnoException, 'code'>, socket: Socket): void {
   if (!socket.writable || error.code === 'ECONNRESET') {
     socket.destroy();
     return;

@@ -72,3 +72,5 @@ export const helloAnswer = struct<HelloAnswer>({
 export const STOP_NOTICE = 'stopNotice';
 /** A feature: the client asks a job queue for its delayed jobs. Other clients get them among the scheduled messages. */
 export const DELAYED_JOBS = 'delayedJobs';
+/** A feature: while a request is arriving slowly, the node tells the client so, which cannot see its own upload advance. */
+export const PROGRESS_NOTICES = 'progressNotices';

@@ -31,7 +31,8 @@ import {
   places,
   topicName,
 } from '../common-shapes.ts';
-import { deliveryRows, packContents, rowOf, unpackContents, unpackDeliveries } from '../message-list.ts';
+import { RESPONSE_BIT } from '../frame.ts';
+import { deliveryRows, leasedRanges, packContents, rowOf, unpackContents, unpackDeliveries } from '../message-list.ts';
 import { plainCall, plainFields } from '../plain-call.ts';
 import {
   anyString,
@@ -47,6 +48,7 @@ import {
   type ShapesOf,
   struct,
   text,
+  ValidationContext,
 } from '../shape.ts';
 
 type Rows = readonly (readonly number[])[];
@@ -254,6 +256,19 @@ const receive: Call<'receive'> = {
     },
   },
 };
+
+/** Reads only the leases from the fields of a response. Returns undefined unless it answers `receive`. */
+export function leasesOfResponse(kind: number, fields: unknown) {
+  const value =
+    kind === (receive.kind | RESPONSE_BIT) ? received.read(fields, new ValidationContext(false)) : undefined;
+  if (value === undefined) return undefined;
+  const rangesOf = ({ leases, messages }: PartFields) =>
+    leases?.map(({ first, last, leaseId }) => ({ first, last, leaseId })) ?? leasedRanges(messages);
+  return {
+    leaseMs: value.leaseMs,
+    parts: value.parts.map((part) => ({ queue: part.queue, settlements: rangesOf(part) })),
+  };
+}
 
 const peeked = struct<{ messages: Rows }>({ messages: deliveryRows });
 
