@@ -24,6 +24,8 @@ export interface Job {
   readonly progress: JobProgress;
   /** How long one request is retried. */
   readonly timeoutMs: number;
+  /** An attempt may take longer while its data is moving. */
+  readonly awaitsTransfers?: boolean;
   readonly signal: AbortSignal;
 }
 
@@ -33,7 +35,7 @@ export async function call<R extends Request>(job: Job, request: R): Promise<Rep
   const deadline = performance.now() + timeoutMs;
   for (;;) {
     try {
-      return await client.call(request, { timeoutMs, signal });
+      return await client.call(request, job.awaitsTransfers ? { signal } : { timeoutMs, signal });
     } catch (error) {
       if (!(error instanceof CallboardError && error.retryable) || performance.now() >= deadline) throw error;
     }

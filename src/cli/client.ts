@@ -8,6 +8,7 @@ import { parseDuration } from './parse.ts';
 /** A node that does not complete the handshake within this time is reported as unreachable. */
 export const CONNECT_MS_MAX = 5_000;
 const TIMEOUT_DEFAULT = '30s';
+export const TIMEOUT_MS_DEFAULT = parseDuration(TIMEOUT_DEFAULT);
 const CONNECTION_CHECK_MS = 100;
 /** An outage is reported on standard error once it has lasted a full second. */
 const CHECKS_BEFORE_NOTICE = 11;
@@ -16,6 +17,9 @@ const CHECKS_BEFORE_NOTICE = 11;
 export function withTimeout(target: Command, byDefault = TIMEOUT_DEFAULT): Command {
   return target.option('--timeout <duration>', 'how long to wait for the node', byDefault);
 }
+
+export const hasGivenTimeout = (command: Command): boolean =>
+  (command.getOptionValueSource('timeout') ?? 'default') !== 'default';
 
 /** Runs `work` with a connected client, and closes the client even if `work` throws. */
 export async function withClient<T>(
@@ -55,7 +59,8 @@ export async function withClient<T>(
 /** Timeout and cancellation for one request. */
 export interface RequestLimits {
   readonly signal: AbortSignal;
-  readonly timeoutMs: number;
+  /** Absent for the client's default, which does not end a transfer. */
+  readonly timeoutMs: number | undefined;
 }
 
 /** Like {@link withClient}, with the limits taken from the command's `--timeout`. */
@@ -66,5 +71,7 @@ export function withTimedClient<T>(
 ): Promise<T> {
   const timeoutMs = parseDuration(command.opts<{ timeout?: string }>().timeout ?? TIMEOUT_DEFAULT);
   const connectMs = Math.min(timeoutMs, CONNECT_MS_MAX);
-  return withClient(command, context, connectMs, (client) => work(client, { signal: context.signal, timeoutMs }));
+  const isDefault = timeoutMs === TIMEOUT_MS_DEFAULT && !hasGivenTimeout(command);
+  const limits = { signal: context.signal, timeoutMs: isDefault ? undefined : timeoutMs };
+  return withClient(command, context, connectMs, (client) => work(client, limits));
 }

@@ -22,12 +22,19 @@ export interface PublisherOptions {
   readonly unit: 'line' | 'message';
 }
 
+/** Input is read only this far ahead of the link, so that messages do not use up their timeout while they wait. */
+const AHEAD_MS = 10_000;
+const AHEAD_BYTES_MIN = 256 * 1024;
+const AHEAD_GROWTH_MAX = 16;
+
 export class Publisher {
   readonly #context: CommandContext;
   readonly #producer: Producer;
   readonly #tally: Tally;
   readonly #options: PublisherOptions;
   #lineNumber = 0;
+  #aheadBytes = 0;
+  #aheadBytesMax = AHEAD_BYTES_MIN;
   #partitions = Number.POSITIVE_INFINITY;
   /** Larger messages may exceed the topic's limit, so their outcome is awaited before the next line is sent. */
   #safeBytes = Number.POSITIVE_INFINITY;
@@ -73,18 +80,29 @@ export class Publisher {
       if (this.#lineNumber === 1) this.#checkLineEnding(line);
       const message = this.#parse(line);
       if (message === null) continue;
+      const bytes = messageBytes(message);
       for (let copy = 0; copy < this.#options.repeat; copy++) {
+        if (this.#aheadBytes >= this.#aheadBytesMax) await this.#catchUp();
+        this.#aheadBytes += bytes;
         if (this.#producer.full) await this.#producer.writable({ signal });
         signal.throwIfAborted();
         if (this.#tally.hasFatalError) {
           this.#tally.stoppedAt = this.#location();
           return false;
         }
-        if (messageBytes(message) <= this.#safeBytes) this.#tally.send(this.#producer, message);
+        if (bytes <= this.#safeBytes) this.#tally.send(this.#producer, message);
         else await this.#sendLarge(message);
       }
     }
     return true;
+  }
+
+  async #catchUp(): Promise<void> {
+    const startedMs = performance.now();
+    await this.#producer.flush({ signal: this.#context.signal });
+    const growth = Math.min(AHEAD_GROWTH_MAX, AHEAD_MS / (performance.now() - startedMs));
+    this.#aheadBytesMax = Math.max(AHEAD_BYTES_MIN, this.#aheadBytes * growth);
+    this.#aheadBytes = 0;
   }
 
   async #sendLarge(message: InputMessage): Promise<void> {

@@ -24,7 +24,7 @@ export interface ConnectOptions extends LoginOptions, BootstrapOptions, Intercep
   readonly clientId?: string;
   /** Timeout for the initial connection in ms, shared among all servers; default 10,000. */
   readonly connectTimeoutMs?: number;
-  /** The connection is considered dead if a response takes longer than this, in ms; default 30,000. */
+  /** The connection is considered dead if a request makes no progress for this long, in ms; default 30,000. */
   readonly requestTimeoutMs?: number;
   /** Delays between reconnection attempts and retries. */
   readonly backoff?: BackoffOptions;

@@ -1,16 +1,16 @@
 /** The client's topic metadata cache. Concurrent lookups of the same topic share one request. */
+
 import type { TopicId } from '../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../model/limits.ts';
 import type { Topic } from '../model/topic.ts';
 import { CallboardError } from './errors.ts';
+import type { CallLimits } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
-import { abortable, ignore } from './wait.ts';
+import { abortable, ignore, withinTime } from './wait.ts';
 
-export interface ResolveOptions {
+export interface ResolveOptions extends CallLimits {
   /** Create the topic if it is missing and the node allows auto-creation. */
   readonly create?: boolean;
-  readonly timeoutMs?: number | undefined;
-  readonly signal?: AbortSignal | undefined;
 }
 
 interface Known {
@@ -59,7 +59,8 @@ export class Topics {
     if (request === undefined) {
       request = this.#request(name, options).finally(() => this.#requesting.delete(key));
       this.#requesting.set(key, request);
-    }
+    } else if (typeof options.timeoutMs === 'number')
+      request = withinTime(this.#connection.options.world.clock, options.timeoutMs, `the lookup of ${name}`, request);
     return abortable(request, options.signal);
   }
 
@@ -82,8 +83,8 @@ export class Topics {
     this.#byId.delete(known.topic.id);
   }
 
-  async #request(name: string, { create = false, timeoutMs }: ResolveOptions): Promise<Topic> {
-    const reply = await this.#connection.call({ call: 'resolve', names: [name], create }, { timeoutMs });
+  async #request(name: string, { create = false, timeoutMs, stallMs }: ResolveOptions): Promise<Topic> {
+    const reply = await this.#connection.call({ call: 'resolve', names: [name], create }, { timeoutMs, stallMs });
     const response = reply.topics[0];
     if (response === undefined) throw new CallboardError('BAD_FRAME', `the metadata response is missing topic ${name}`);
     if ('topic' in response) return this.#keep(response.topic);

@@ -22,7 +22,7 @@ const MEMORY_RETENTION = { retentionBytes: 4 * MIB, segmentBytes: MIB };
 export async function withTemporaryTopic(
   context: CommandContext,
   client: Client,
-  options: TopicChange & { readonly timeoutMs: number },
+  options: TopicChange & { readonly timeoutMs: number | undefined },
   work: (topic: Topic) => Promise<void>,
 ): Promise<void> {
   const name = `callboard-bench-${randomUUID()}`;

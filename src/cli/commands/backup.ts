@@ -14,7 +14,7 @@ import { verifyBackup } from '../../backup/verify.ts';
 import { CallboardError } from '../../client/index.ts';
 import { printable } from '../../model/printable.ts';
 import { quoteShort } from '../../model/text.ts';
-import { withClient } from '../client.ts';
+import { hasGivenTimeout, withClient } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { readSecret } from '../credentials.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -115,7 +115,7 @@ async function usingCluster<T>(
   const timeoutMs = parseDuration(self.opts().timeout);
   try {
     return await withClient(self, context, Math.min(timeoutMs, CONNECT_MS), (client) =>
-      work({ ...job, client, timeoutMs }),
+      work({ ...job, client, timeoutMs, awaitsTransfers: !hasGivenTimeout(self) }),
     );
   } catch (error) {
     if (error instanceof CallboardError && error.code === 'DATA_DAMAGED')

@@ -8,7 +8,7 @@ import type { OutgoingMessage } from '../../client/message.ts';
 import { isSetAsideName, SET_ASIDE_FOLDER } from '../../core/log/format/set-aside.ts';
 import { MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
-import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
+import { type RequestLimits, TIMEOUT_MS_DEFAULT, withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import type { FolderMetadata } from '../dependencies.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -88,7 +88,8 @@ function publishAll(found: readonly Found[], flags: Flags, invoked: Command, con
       await checkCluster(await context.dependencies.readFolderMetadata(flags.data), client, limits);
       checkTopics(found, await client.admin().listTopics(limits));
     }
-    const limit = (): AbortSignal => AbortSignal.any([limits.signal, AbortSignal.timeout(limits.timeoutMs)]);
+    const limit = (): AbortSignal =>
+      AbortSignal.any([limits.signal, AbortSignal.timeout(limits.timeoutMs ?? TIMEOUT_MS_DEFAULT)]);
     for (const one of found) {
       if (one.topic !== '') await using(folder, one.file, (file) => publish(client, file, one, flags, limit));
       await rename(join(folder, one.file), join(folder, one.file + SALVAGED_SUFFIX));

@@ -13,7 +13,7 @@ import { syncFile } from '../../client/sync-file.ts';
 import { encodeSetAsideHeader, SET_ASIDE_FOLDER, setAsideName } from '../../core/log/format/set-aside.ts';
 import { isControl, isTransactional } from '../../model/control.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { RequestLimits } from '../client.ts';
+import { type RequestLimits, TIMEOUT_MS_DEFAULT } from '../client.ts';
 import { CommandError, EXIT } from '../exit.ts';
 import { diskFolder } from './files.ts';
 import { openBatch, SALVAGED_SUFFIX, scanSetAside } from './set-aside-file.ts';
@@ -84,7 +84,7 @@ class LiveRecords {
   static async open(live: LivePartition, from: number): Promise<LiveRecords> {
     const { client, topic, partition, limits } = live;
     const reader = client.reader({ topic, partitions: [partition], fetchWaitMs: 20 });
-    const signal = AbortSignal.any([limits.signal, AbortSignal.timeout(limits.timeoutMs)]);
+    const signal = AbortSignal.any([limits.signal, AbortSignal.timeout(limits.timeoutMs ?? TIMEOUT_MS_DEFAULT)]);
     const end = (await reader.ends({ signal })).get(partition) ?? 0;
     await reader.seek({ offset: Math.min(from, end) }, partition, signal);
     return new LiveRecords(reader, live, end);
@@ -112,7 +112,7 @@ class LiveRecords {
   /** Only the reader's position proves that an offset has no record; a slow response does not. */
   async #at(offset: number): Promise<ReceivedMessage | undefined> {
     const { topic, partition, limits } = this.#live;
-    let deadline = performance.now() + limits.timeoutMs;
+    let deadline = performance.now() + (limits.timeoutMs ?? TIMEOUT_MS_DEFAULT);
     while ((this.#next?.offset ?? -1) < offset) {
       if (offset >= this.#end || (this.#reader.positions().get(partition) ?? 0) > offset) return undefined;
       if (performance.now() > deadline)
@@ -122,7 +122,7 @@ class LiveRecords {
           'Try again once the cluster is healthy.',
         );
       [this.#next] = await this.#reader.poll({ max: 1, waitMs: 50, signal: limits.signal });
-      if (this.#next !== undefined) deadline = performance.now() + limits.timeoutMs;
+      if (this.#next !== undefined) deadline = performance.now() + (limits.timeoutMs ?? TIMEOUT_MS_DEFAULT);
     }
     return this.#next?.offset === offset ? this.#next : undefined;
   }

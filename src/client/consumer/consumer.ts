@@ -163,10 +163,12 @@ export class Consumer<Extra = unknown> {
     this.#groupConnection = newConnection();
     this.#eventLoop = new EventLoopYield(this.#fetchConnection.options.world.clock);
     this.#throttle = new Throttle(this.#fetchConnection.options.world.clock);
-    this.#retry = policy && new GroupRetry(this.#groupConnection, group, policy);
+    // Heartbeats must not wait behind the upload of a failed message.
+    this.#retry = policy && new GroupRetry(this.#fetchConnection, group, policy);
     this.#errors = this.#groupConnection.reporter.sink(`group ${group}`, options.onError);
     this.#handlers = new RunningHandlers(this.#fetchConnection.options.world.clock);
     const onTransientError = this.#errors.transient;
+    this.#fetchConnection.onRepeatedTimeout = onTransientError;
     this.#feed = new Feed(this.#fetchConnection, { ...feed, waitsForTopics: true }, onTransientError, (stream) =>
       this.#assignment.progressOf(stream)?.moved(stream.position),
     );

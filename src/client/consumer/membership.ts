@@ -129,8 +129,8 @@ export class Membership {
   async #heartbeat(): Promise<void> {
     const owned = this.#owned;
     const request = this.#request(owned);
-    const timeoutMs = request.waitMs + this.#options.sessionMs;
-    const reply = await this.#connection.call(request, { timeoutMs, signal: this.#stop.signal });
+    const stallMs = request.waitMs + this.#options.sessionMs;
+    const reply = await this.#connection.call(request, { stallMs, signal: this.#stop.signal });
     if (owned !== null && this.#owned === owned) this.#owned = null;
     this.#onResponse(reply);
   }

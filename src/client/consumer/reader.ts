@@ -106,6 +106,7 @@ export class Reader<Extra = unknown> {
     this.#discoversPartitions = options.partitions === undefined;
     this.#onClose = onClose;
     this.#errors = connection.reporter.sink(`reader of ${options.topic}`, options.onError);
+    connection.onRepeatedTimeout = this.#errors.transient;
     this.#feed = new Feed(connection, { ...feed, waitsForTopics: false }, this.#errors.transient);
   }
 

@@ -37,7 +37,7 @@ export interface FetcherEvents {
   faulted(stream: PartitionStream, error: CallboardError): 'moves' | 'stops' | 'waits';
 }
 
-/** Per-partition size limit of a fetch response. */
+/** Per-partition size limit of a fetch response, except on a long link. */
 const PART_BYTES_MAX = MIB;
 /** Smallest response size limit to request, even if the prefetch budget is used up. */
 const RESPONSE_BYTES_MIN = 64 * KIB;
@@ -170,36 +170,40 @@ export class Fetcher {
   }
 
   /** Builds the next incremental fetch, or returns null if no stream needs data. */
-  #request({ connection, session, streams }: Source): FetchRequest | null {
+  #request({ connection, session, streams, lastBytes }: Source): FetchRequest | null {
     if (streams.size === 0) return null;
     let buffered = 0;
     for (const stream of this.#order) buffered += stream.bufferedBytes;
     const { prefetchBytes, fetchWaitMs, filter, rack } = this.#options;
     const share = Math.max(SHARE_BYTES_MIN, prefetchBytes / Math.max(this.#order.length, 1));
+    const { delayMs, receiveBytes } = connection.link;
+    // Each fetch of a backlog costs a long link a round trip, so it waits until there is room for much, and is filled up.
+    const isBulk = delayMs > 0 && lastBytes >= PART_BYTES_MAX / 2;
+    const refillBytes = isBulk ? prefetchBytes / 4 : prefetchBytes;
     const wanted = new Map<PartitionKey, PartitionStream>();
     let isComplete = true;
     for (const [key, stream] of streams) {
       if (!isActive(stream) || stream.fault !== null) continue;
       // An empty stream may always fetch, so that stalled partitions holding the budget cannot starve it.
-      const mayFetch = stream.bufferedBytes === 0 || (buffered < prefetchBytes && stream.bufferedBytes < share);
+      const mayFetch = stream.bufferedBytes === 0 || (buffered < refillBytes && stream.bufferedBytes < share);
       if (mayFetch) wanted.set(key, stream);
       else isComplete = false;
     }
     if (wanted.size === 0) return null;
     const limits = connection.greeting?.limits ?? { fetchBytes: PART_BYTES_MAX, waitMs: 0 };
+    const room = Math.floor(((prefetchBytes - buffered) * streams.size) / this.#order.length);
+    const bytesMax = Math.min(Math.max(room, RESPONSE_BYTES_MIN), receiveBytes, limits.fetchBytes);
+    const partBytes = Math.max(PART_BYTES_MAX, delayMs > 0 ? Math.min(Math.floor(share), limits.fetchBytes) : 0);
     return {
       call: 'fetch',
       session: session.number,
       ...(filter && session.number === 0 && { filter: markFilter(filter) }),
       ...(rack && session.number === 0 && connection.greeting?.features.includes(RACK_READS) && { rack }),
-      ...session.change(wanted, PART_BYTES_MAX),
-      bytesMin: 1,
-      bytesMax: Math.min(
-        Math.max(Math.floor(((prefetchBytes - buffered) * streams.size) / this.#order.length), RESPONSE_BYTES_MIN),
-        limits.fetchBytes,
-      ),
+      ...session.change(wanted, partBytes),
+      bytesMin: isBulk ? bytesMax : 1,
+      bytesMax,
       // Wait only briefly if partitions were excluded, so that they are fetched soon after they drain.
-      waitMs: Math.min(isComplete ? fetchWaitMs : INCOMPLETE_WAIT_MS, fetchWaitMs, limits.waitMs),
+      waitMs: isBulk ? 0 : Math.min(isComplete ? fetchWaitMs : INCOMPLETE_WAIT_MS, fetchWaitMs, limits.waitMs),
     };
   }
 
@@ -217,6 +221,7 @@ export class Fetcher {
     }
     source.backoff.reset();
     session.number = reply.session;
+    source.lastBytes = reply.parts.reduce((sum, { bytes }) => sum + bytes.length, 0);
     let mustBackOff = false;
     for (const part of reply.parts) mustBackOff = this.#read(source, session, part) || mustBackOff;
     if (mustBackOff) this.#pause(source);
@@ -275,6 +280,8 @@ class Source {
   session = new FetchSession();
   /** Sessions abandoned with a fetch outstanding. Each is closed when its response arrives. */
   abandonedSessions = 0;
+  /** The size of the last response's records. */
+  lastBytes = 0;
   requesting = false;
   cancelPause: (() => void) | null = null;
 
@@ -290,6 +297,9 @@ class Source {
 
   abandonFetch(): void {
     if (!this.requesting || this.abandonedSessions >= ABANDONED_SESSIONS_MAX) return;
+    // A response that is already arriving would be downloaded twice.
+    const { frameAtMs, transferAtMs } = this.connection.link;
+    if (transferAtMs > frameAtMs) return;
     this.abandonedSessions += 1;
     this.resetSession();
   }

@@ -89,7 +89,7 @@ export class JobWatch {
         waitMs: POLL_MS,
       } as const;
       watcher.polls++;
-      this.#connection.call(request, { timeoutMs: POLL_MS + RESPONSE_MS }, this.#generation).then(
+      this.#connection.call(request, { stallMs: POLL_MS + RESPONSE_MS }, this.#generation).then(
         ({ messages, gone }) => {
           watcher.polls--;
           watcher.answeredAtMs = clock.monotonicMs();

@@ -21,6 +21,15 @@ export class FrameAssembler {
     this.#measure = measure;
   }
 
+  get isMidFrame(): boolean {
+    return this.#frame !== null;
+  }
+
+  /** What has arrived of an incomplete frame. */
+  get partial(): Uint8Array | undefined {
+    return this.#frame?.subarray(0, this.#filled);
+  }
+
   /** Returns the frames that this chunk completes, or a fault that must close the connection. */
   push(chunk: Uint8Array): Result<readonly Uint8Array[]> {
     const frames: Uint8Array[] = [];

@@ -14,10 +14,18 @@ import { type ClusterIdentity, clusterReplaced } from './cluster-identity.ts';
 import type { ResponseHandler } from './connection.ts';
 
 export interface CallOptions {
-  /** Timeout for the whole call including retries, in ms; default 30,000. */
+  /**
+   * Timeout for the whole call including retries, in ms. The default is 30,000, and starts again while the call's data is
+   * moving over a slow link.
+   */
   readonly timeoutMs?: number | undefined;
   /** Cancels the call with ABORTED. A request that was already sent may still take effect. */
   readonly signal?: AbortSignal | undefined;
+}
+
+export interface CallLimits extends CallOptions {
+  /** Replaces the default timeout, which counts the time without progress. It also applies beside `timeoutMs`. */
+  readonly stallMs?: number | undefined;
 }
 
 /** The part of a reconnecting connection that a call needs. */
@@ -116,6 +124,7 @@ export class Call implements ResponseHandler {
   readonly #resolve: (reply: Reply) => void;
   readonly #reject: (error: CallboardError) => void;
   readonly #timeoutMs: number;
+  readonly #stallMs: number;
   readonly #backoff: Backoff;
   /** Ends a wait for the connection. Aborting is costly, and most calls never wait. */
   #cancelled: AbortController | undefined;
@@ -127,12 +136,16 @@ export class Call implements ResponseHandler {
   #doubt: CallboardError | null = null;
   #generation: number;
   #wasSubmitted = false;
+  #startedAtMs = 0;
+  /** When the current attempt last made progress. Failed attempts do not extend the timeout. */
+  #movedAtMs = -Infinity;
+  #isExtended = false;
   #ended = false;
 
   constructor(
     connection: CallChannel,
     request: Request,
-    options: CallOptions,
+    options: CallLimits,
     generation: number,
     resolve: (reply: Reply) => void,
     reject: (error: CallboardError) => void,
@@ -141,7 +154,8 @@ export class Call implements ResponseHandler {
     this.#request = request;
     this.#generation = generation;
     this.#signal = options.signal;
-    const timeoutMs = options.timeoutMs ?? TIMEOUT_MS_DEFAULT;
+    const timeoutMs = options.timeoutMs ?? Infinity;
+    this.#stallMs = options.stallMs ?? ((options.timeoutMs ?? null) === null ? TIMEOUT_MS_DEFAULT : Infinity);
     this.#timeoutMs = typeof timeoutMs === 'string' ? duration('timeoutMs', timeoutMs) : timeoutMs;
     this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
     this.#resolve = resolve;
@@ -154,10 +168,24 @@ export class Call implements ResponseHandler {
       return;
     }
     this.#unsubscribe = onAbort(this.#signal, this.#abort);
-    this.#cancelDeadline = this.#connection.options.world.clock.after(this.#timeoutMs, () =>
-      this.#fail(this.#timeoutError()),
-    );
+    this.#startedAtMs = this.#connection.options.world.clock.monotonicMs();
+    this.#expireAfter(Math.min(this.#timeoutMs, this.#stallMs));
     this.#attempt();
+  }
+
+  moved(atMs: number): void {
+    this.#movedAtMs = atMs;
+  }
+
+  #expireAfter(ms: number): void {
+    const { clock } = this.#connection.options.world;
+    this.#cancelDeadline = clock.after(ms, () => {
+      const leftMs =
+        Math.min(this.#startedAtMs + this.#timeoutMs, this.#movedAtMs + this.#stallMs) - clock.monotonicMs();
+      this.#isExtended = this.#stallMs < this.#timeoutMs && leftMs >= 1;
+      if (this.#isExtended) this.#expireAfter(leftMs);
+      else this.#fail(this.#timeoutError());
+    });
   }
 
   done(reply: Reply): void {
@@ -193,7 +221,9 @@ export class Call implements ResponseHandler {
 
   #attempt(): void {
     const { generation } = this.#connection.cluster;
+    this.#movedAtMs = -Infinity;
     if (this.#generation !== generation && this.#isTiedToCluster()) this.#fail(clusterReplaced());
+    else if (this.#isExtended) this.#fail(this.#timeoutError());
     else if (this.#connection.isReady) {
       this.#generation = generation;
       this.#wasSubmitted = true;
@@ -226,7 +256,8 @@ export class Call implements ResponseHandler {
     const cause = this.#last ?? this.#connection.failure;
     const why = cause === null ? '' : `; last error: ${cause.message}`;
     const code = cause?.code === 'DISCONNECTED' ? 'DISCONNECTED' : 'TIMED_OUT';
-    return new CallboardError(code, `${this.#request.call}: no response within ${this.#timeoutMs} ms${why}`, { cause });
+    const ms = Math.min(this.#timeoutMs, this.#stallMs);
+    return new CallboardError(code, `${this.#request.call}: no response within ${ms} ms${why}`, { cause });
   }
 
   #fail(error: CallboardError): void {

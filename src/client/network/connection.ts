@@ -1,7 +1,8 @@
 /**
  * A single connection to a node: performs the handshake, writes requests and matches responses by correlation id.
- * Limits in-flight requests and closes itself if a response is overdue. Reconnects and retries happen in higher layers.
+ * Limits in-flight requests and closes itself if one makes no progress. Reconnects and retries happen in higher layers.
  */
+
 import { REQUESTS_IN_FLIGHT_MAX, STOPPING_MS_MAX } from '../../model/limits.ts';
 import type { AuthenticateReply, AuthenticateRequest } from '../../requests/access.ts';
 import type { Reply, Request } from '../../requests/request.ts';
@@ -9,10 +10,12 @@ import { CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import type { Clock, ServerAddress, Socket, Transport } from '../ports.ts';
 import { FrameAssembler } from './assembler.ts';
+import { Congestion, Link, type Written } from './link.ts';
 import type { LogIn } from './login.ts';
 import {
   type Answered,
   type Greeting,
+  isProgressNotice,
   measureResponse,
   readGreeting,
   readResponse,
@@ -20,11 +23,13 @@ import {
   writeRequest,
 } from './wire.ts';
 
-/** Receives the outcome of one request. Exactly one method is called, once. */
+/** Receives the outcome of one request. Either `done` or `lost` is called, once. */
 export interface ResponseHandler {
   done(reply: Reply): void;
   /** The connection closed. If `sent` is false, the node has not started the request, and never will. */
   lost(error: CallboardError, sent: boolean): void;
+  /** The request, its response, or data ahead of them was still moving at this time. */
+  moved?(atMs: number): void;
 }
 
 export interface ConnectionOptions {
@@ -33,9 +38,10 @@ export interface ConnectionOptions {
   readonly server: ServerAddress;
   readonly clientId: string;
   readonly logIn?: LogIn | undefined;
+  readonly congestion?: Congestion;
   /** Timeout for connecting and completing the handshake. */
   readonly connectTimeoutMs: number;
-  /** The connection closes if a response takes this much longer than the request's own wait time. */
+  /** The connection closes if a request makes no progress for this long, beyond its own wait time. */
   readonly requestTimeoutMs: number;
 }
 
@@ -43,12 +49,18 @@ export interface ConnectionEvents {
   ready(greeting: Greeting): void;
   /** Called once, before pending requests are failed, so that their immediate retries do not use this connection. */
   closed(error: CallboardError): void;
+  /** Called at each check for overdue responses, with the start of a response that is still arriving. */
+  swept?(partial: Uint8Array | undefined): void;
 }
 
 interface Entry {
   readonly request: Request;
   readonly handler: ResponseHandler;
-  dueMs: number;
+}
+
+interface Pending extends Entry {
+  readonly written: Written;
+  movedAtMs: number;
 }
 
 /** For the requests whose only response is a refusal, which nothing waits for. */
@@ -59,13 +71,18 @@ const SWEEP_MS = 1_000;
 const RETIRE_MS_MAX = 2_000;
 
 export class Connection {
+  readonly link: Link;
+  hasTimedOut = false;
   readonly #options: ConnectionOptions;
   readonly #events: ConnectionEvents;
   readonly #socket: Socket;
   readonly #assembler: FrameAssembler;
-  readonly #pending = new Map<number, Entry>();
+  readonly #pending = new Map<number, Pending>();
   readonly #waiting = new Fifo<Entry>();
   #correlation = 0;
+  #hello: Written | undefined;
+  /** The link's `confirmedBytes` at the previous sweep. */
+  #sweptBytes = 0;
   #state: 'opening' | 'greeting' | 'login' | 'ready' | 'closed' = 'opening';
   #writable = true;
   #retirement: { readonly error: CallboardError; isAwaited(request: Request): boolean; stopTimer(): void } | undefined;
@@ -78,7 +95,9 @@ export class Connection {
     this.#options = options;
     this.#events = events;
     this.#assembler = new FrameAssembler(measureResponse);
-    this.#stopTimer = options.clock.after(options.connectTimeoutMs, () => this.close(this.#unreachable('no response')));
+    const { clock, connectTimeoutMs, congestion = new Congestion() } = options;
+    this.link = new Link(congestion);
+    this.#stopTimer = congestion.after(clock, connectTimeoutMs, () => this.#timeOut('no response'));
     this.#socket = options.transport.open(options.server, {
       opened: () => this.#sendHello(),
       data: (chunk) => this.#receive(chunk),
@@ -92,7 +111,7 @@ export class Connection {
    * ready.
    */
   submit(request: Request, handler: ResponseHandler): void {
-    const entry: Entry = { request, handler, dueMs: 0 };
+    const entry: Entry = { request, handler };
     if (this.#state === 'ready') {
       this.#waiting.push(entry);
       this.#flush();
@@ -117,7 +136,9 @@ export class Connection {
 
   #sendHello(): void {
     this.#state = 'greeting';
-    this.#socket.write(writeHello(this.#options.clientId));
+    const hello = writeHello(this.#options.clientId);
+    this.#hello = this.link.wrote(hello, this.#options.clock.monotonicMs());
+    this.#socket.write(hello);
   }
 
   #receive(chunk: Uint8Array): void {
@@ -126,6 +147,7 @@ export class Connection {
       this.close(this.#unreachable('the server responded with HTTP; this may be the admin port'));
       return;
     }
+    this.link.heard(this.#assembler.isMidFrame, this.#options.clock.monotonicMs());
     const frames = this.#assembler.push(chunk);
     if (frames.ok) {
       for (const frame of frames.value) this.#take(frame);
@@ -139,8 +161,12 @@ export class Connection {
       this.#onHandshake(frame);
       return;
     }
+    if (isProgressNotice(frame)) {
+      this.link.noticed();
+      return;
+    }
     const response = readResponse(frame);
-    if (response.ok) this.#onResponse(response.value);
+    if (response.ok) this.#onResponse(response.value, frame.length);
     else this.close(CallboardError.from(response.fault));
   }
 
@@ -152,6 +178,7 @@ export class Connection {
     }
     const { logIn, server } = this.#options;
     const { login } = greeting.value;
+    if (this.#hello !== undefined) this.link.answered(this.#hello, frame.length);
     this.#state = 'login';
     if (login !== undefined && logIn !== undefined) this.#logIn(logIn, () => this.#becomeReady(greeting.value));
     else if (login === 'required')
@@ -182,7 +209,7 @@ export class Connection {
           reject(this.#failure);
         }
       };
-      if (this.#failure === undefined) this.#write({ request, handler: { done, lost: reject }, dueMs: 0 });
+      if (this.#failure === undefined) this.#write({ request, handler: { done, lost: reject } });
       else reject(this.#failure);
     });
   }
@@ -194,11 +221,12 @@ export class Connection {
     this.#events.ready(greeting);
   }
 
-  #onResponse({ correlation, reply }: Answered): void {
+  #onResponse({ correlation, reply }: Answered, bytes: number): void {
     const entry = this.#pending.get(correlation);
     if (correlation === SILENT_CORRELATION) return;
     if (entry !== undefined) {
       this.#pending.delete(correlation);
+      this.link.answered(entry.written, bytes);
       entry.handler.done(reply);
     } else if (reply.call === 'refused' && reply.fault.code === 'SHUTTING_DOWN' && correlation === 0) {
       this.#hasStopNotice = true;
@@ -232,8 +260,13 @@ export class Connection {
     const correlation = isSilent(entry.request) ? SILENT_CORRELATION : this.#nextCorrelation();
     const frames = writeRequest(correlation, entry.request);
     if (expectsResponse(entry.request)) {
-      entry.dueMs = this.#options.clock.monotonicMs() + waitOf(entry.request) + this.#options.requestTimeoutMs;
-      this.#pending.set(correlation, entry);
+      const written = this.link.wrote(frames, this.#options.clock.monotonicMs());
+      this.#pending.set(correlation, {
+        request: entry.request,
+        handler: entry.handler,
+        written,
+        movedAtMs: written.atMs,
+      });
       this.#writable = this.#socket.write(frames);
     } else {
       this.#writable = this.#socket.write(frames);
@@ -249,12 +282,37 @@ export class Connection {
 
   #sweep(): void {
     this.#stopTimer = this.#options.clock.after(SWEEP_MS, () => {
-      const now = this.#options.clock.monotonicMs();
-      for (const entry of this.#pending.values()) {
-        if (entry.dueMs <= now) this.close(this.#unreachable(`no response to ${entry.request.call}`));
-      }
-      if (this.#failure === undefined) this.#sweep();
+      this.#checkProgress();
+      if (this.#failure !== undefined) return;
+      this.#sweep();
+      this.#events.swept?.(this.#assembler.partial);
     });
+  }
+
+  /**
+   * Any input counts for a request that may still be queued behind others. Once a later request has been answered, only a
+   * transfer counts, so that a busy connection does not hide a request that the node never answers.
+   */
+  #checkProgress(): void {
+    const { clock, requestTimeoutMs } = this.#options;
+    const { heardAtMs, transferAtMs, confirmedBytes } = this.link;
+    const now = clock.monotonicMs();
+    for (const { handler } of this.#waiting) handler.moved?.(heardAtMs);
+    for (const entry of this.#pending.values()) {
+      const movedAtMs = entry.written.end > this.#sweptBytes ? heardAtMs : transferAtMs;
+      if (movedAtMs > entry.movedAtMs) {
+        entry.movedAtMs = movedAtMs;
+        entry.handler.moved?.(movedAtMs);
+      }
+      if (entry.movedAtMs + waitOf(entry.request) + requestTimeoutMs <= now)
+        this.#timeOut(`no response to ${entry.request.call}`);
+    }
+    this.#sweptBytes = confirmedBytes;
+  }
+
+  #timeOut(why: string): void {
+    this.hasTimedOut = true;
+    this.close(this.#unreachable(why));
   }
 
   #closed(error?: Error): void {

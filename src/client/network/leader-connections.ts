@@ -56,6 +56,8 @@ export class LeaderConnections {
       onDisconnect: this.#onChange,
     });
     connection.onReady(this.#onChange);
+    // An advertised address that has never been reachable is no failure, since the main connection serves instead.
+    connection.onRepeatedTimeout = (error) => connection.server !== '' && this.#main.onRepeatedTimeout(error);
     this.#direct.set(route.node, { route, connection });
     return connection;
   }

@@ -10,9 +10,10 @@ import type { ServerAddress, World } from '../ports.ts';
 import { Reporter } from '../reporter.ts';
 import { Gate, ignore } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
-import { Call, type CallChannel, type CallOptions, needsItsResponse } from './call.ts';
+import { Call, type CallChannel, type CallLimits, needsItsResponse } from './call.ts';
 import { ClusterIdentity } from './cluster-identity.ts';
 import { Connection, type ResponseHandler } from './connection.ts';
+import { Congestion, Link } from './link.ts';
 import type { LogIn } from './login.ts';
 import type { Routes } from './routes.ts';
 import type { Greeting } from './wire.ts';
@@ -25,6 +26,7 @@ export interface ReconnectOptions {
   readonly routes?: Routes | undefined;
   /** Absent for a client's main connection, which alone may move the client to another cluster. */
   readonly cluster?: ClusterIdentity;
+  readonly congestion?: Congestion;
   readonly onDisconnect?: () => void;
   readonly clientId: string;
   readonly logIn?: LogIn | undefined;
@@ -36,9 +38,12 @@ export interface ReconnectOptions {
 
 /** Waiting does not cure these, so pending calls fail at once. Reconnecting continues. */
 const LOGIN_FAULTS: readonly string[] = ['AUTHENTICATION_REQUIRED', 'AUTHENTICATION_FAILED', 'BANNED'];
+/** A timeout counts as repeated if the previous one is no older than this, plus the request timeout. */
+const TIMEOUTS_APART_MS_MAX = 120_000;
+const REPORT_INTERVAL_MS = 30_000;
 
 export class ReconnectingConnection implements CallChannel {
-  readonly options: ReconnectOptions;
+  readonly options: ReconnectOptions & { readonly congestion: Congestion };
   readonly reporter: Reporter;
   readonly cluster: ClusterIdentity;
   /** `host:port` of the node that was last connected. */
@@ -47,6 +52,11 @@ export class ReconnectingConnection implements CallChannel {
   onEnded = ignore;
   /** Called before any request goes to a cluster that has replaced the previous one. */
   onReplaced: (error: CallboardError) => void = ignore;
+  /** Called every second while connected, with the start of a response that is still arriving. */
+  onSweep: (partial: Uint8Array | undefined) => void = ignore;
+  onRepeatedTimeout = ({ message }: CallboardError): void => this.reporter.status('warn', message);
+  /** That of the latest connection. */
+  link = new Link();
   readonly #isMain: boolean;
   readonly #backoff: Backoff;
   readonly #stopWatchingCluster: () => void;
@@ -58,6 +68,8 @@ export class ReconnectingConnection implements CallChannel {
   /** The cluster's generation at the last handshake. */
   #generation = 0;
   #server = 0;
+  #timedOutAtMs = -Infinity;
+  #reportedAtMs = -Infinity;
   #closed: CallboardError | null = null;
   #lastFailure: CallboardError | null = null;
   #stopTimer: (() => void) | null = null;
@@ -65,7 +77,7 @@ export class ReconnectingConnection implements CallChannel {
   constructor(options: ReconnectOptions) {
     this.#isMain = options.cluster === undefined;
     this.cluster = options.cluster ?? new ClusterIdentity();
-    this.options = { ...options, cluster: this.cluster };
+    this.options = { ...options, cluster: this.cluster, congestion: options.congestion ?? new Congestion() };
     this.#stopWatchingCluster = this.cluster.onReplaced((error) => {
       if (this.#greeting !== null) this.reconnect(error.message);
       this.onReplaced(error);
@@ -126,7 +138,7 @@ export class ReconnectingConnection implements CallChannel {
    */
   call<R extends Request>(
     request: R,
-    options: CallOptions = {},
+    options: CallLimits = {},
     generation = this.cluster.generation,
   ): Promise<ReplyOf<R['call']>> {
     // An error is created when its response arrives, and would have only the socket's frames.
@@ -167,9 +179,11 @@ export class ReconnectingConnection implements CallChannel {
           else this.#opened(server, greeting);
         },
         closed: (error) => this.#lost(error),
+        swept: (partial) => this.onSweep(partial),
       },
     );
     this.#connection = connection;
+    this.link = connection.link;
   }
 
   #opened({ host, port }: ServerAddress, greeting: Greeting): void {
@@ -184,6 +198,7 @@ export class ReconnectingConnection implements CallChannel {
 
   #lost(error: CallboardError): void {
     const wasReady = this.isReady;
+    const hasTimedOut = this.#connection?.hasTimedOut;
     this.#connection = null;
     this.#greeting = null;
     if (this.#closed !== null) return;
@@ -193,5 +208,17 @@ export class ReconnectingConnection implements CallChannel {
     this.#stopTimer = this.options.world.clock.after(this.#backoff.nextMs(), () => this.#connect());
     this.options.onDisconnect?.();
     if (wasReady) this.onEnded();
+    if (hasTimedOut) this.#timedOut(error);
+  }
+
+  #timedOut(cause: CallboardError): void {
+    const now = this.options.world.clock.monotonicMs();
+    const isRepeated = now - this.#timedOutAtMs <= TIMEOUTS_APART_MS_MAX + this.options.requestTimeoutMs;
+    this.#timedOutAtMs = now;
+    if (!isRepeated || now - this.#reportedAtMs < REPORT_INTERVAL_MS) return;
+    this.#reportedAtMs = now;
+    this.onRepeatedTimeout(
+      new CallboardError('TIMED_OUT', `the connection keeps timing out: ${cause.message}`, { cause }),
+    );
   }
 }

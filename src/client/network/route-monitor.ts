@@ -22,7 +22,7 @@ export class RouteMonitor {
   #cancelTimer = ignore;
 
   constructor(main: ReconnectingConnection, routes: Routes) {
-    this.#options = { ...main.options, requestTimeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS };
+    this.#options = { ...main.options, connectTimeoutMs: TIMEOUT_MS + 4 * main.link.delayMs };
     this.#routes = routes;
     const onHandshake = (): void => {
       const { greeting } = main;
@@ -64,10 +64,8 @@ export class RouteMonitor {
   async #poll(): Promise<void> {
     this.#connection ??= new ReconnectingConnection(this.#options);
     const connection = this.#connection;
-    const cancel = connection.isReady
-      ? this.#options.world.clock.after(ANSWER_MS_MAX, () => connection.reconnect('no response to routes'))
-      : ignore;
-    const { cluster, version, nodes, isolated } = await connection.call({ call: 'routes', topics: [] }).finally(cancel);
+    connection.onRepeatedTimeout = ignore;
+    const { cluster, version, nodes, isolated } = await askRoutes(connection, [], ANSWER_MS_MAX);
     if (isolated) {
       connection.reconnect('the node is cut off from its cluster');
       return;
@@ -78,7 +76,7 @@ export class RouteMonitor {
     if (!isNew && stale.length === 0) return;
     while (stale.length > 0) {
       const topics = stale.splice(0, NAMES_PER_REQUEST_MAX);
-      const reply = await connection.call({ call: 'routes', topics });
+      const reply = await askRoutes(connection, topics, TIMEOUT_MS);
       const groups = new Map(reply.groups?.map((found) => [found.group, found.inSync]));
       for (const topic of topics) {
         leaders.delete(topic);
@@ -92,4 +90,22 @@ export class RouteMonitor {
     this.#version = version;
     this.#routes.update(cluster, nodes);
   }
+}
+
+/** Leaves each node that does not answer in time, allowing for the link's round trip and congestion. */
+function askRoutes(connection: ReconnectingConnection, topics: readonly TopicId[], answerMs: number) {
+  const { congestion, world } = connection.options;
+  let cancel = ignore;
+  const watch = (ms: number): void => {
+    cancel();
+    cancel = congestion.after(world.clock, ms + connection.link.delayMs, () => {
+      if (connection.isReady) connection.reconnect('no response to routes');
+    });
+  };
+  if (connection.isReady) watch(answerMs);
+  const unsubscribe = connection.onReady(() => watch(TIMEOUT_MS));
+  return connection.call({ call: 'routes', topics }).finally(() => {
+    unsubscribe();
+    cancel();
+  });
 }

@@ -1,4 +1,5 @@
 /** What the transports of Node and of browsers share: the servers' URL scheme, and the framing over WebSocket. */
+import { WEBSOCKET_MESSAGE_BYTES as MESSAGE_BYTES } from '../../model/limits.ts';
 import { CallboardError } from '../errors.ts';
 import type { ServerAddress } from '../ports.ts';
 
@@ -16,8 +17,6 @@ export function schemeOf(servers: readonly ServerAddress[], tls: boolean): Schem
 export const isEncrypted = (scheme: Scheme): boolean => scheme !== 'tcp' && scheme !== 'ws';
 
 export const SUBPROTOCOL = 'callboard';
-/** Half of what a node accepts in one message. */
-const MESSAGE_BYTES = 64 * 1024;
 
 export function toMessages(chunks: readonly Uint8Array[]): Uint8Array[] {
   const bytes = Buffer.concat(chunks);

@@ -5,9 +5,18 @@ import { failed, ok, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_MAX } from '../../model/limits.ts';
 import { INDEXED_START } from '../../model/named-queue.ts';
 import type { HelloAnswer } from '../../protocols/native/calls/hello.ts';
-import { DELAYED_JOBS, STOP_NOTICE } from '../../protocols/native/calls/hello.ts';
+import { DELAYED_JOBS, PROGRESS_NOTICES, STOP_NOTICE } from '../../protocols/native/calls/hello.ts';
+import { leasesOfResponse } from '../../protocols/native/calls/queues.ts';
 import { type DecodedResponse, decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
-import { type FieldsCodec, FRAME_VERSION, measure, openFrame } from '../../protocols/native/frame.ts';
+import {
+  type FieldsCodec,
+  FRAME_VERSION,
+  fieldsOfPartial,
+  KIND_AT,
+  measure,
+  openFrame,
+  PROGRESS_KIND,
+} from '../../protocols/native/frame.ts';
 import { RACK_READS } from '../../requests/cluster.ts';
 import type { Reply, Request } from '../../requests/request.ts';
 
@@ -46,7 +55,7 @@ export function writeHello(clientId: string): readonly Uint8Array[] {
   return encodeHello(msgpack, 0, {
     versions: [FRAME_VERSION],
     client: clientId,
-    features: [INDEXED_START, STOP_NOTICE, RACK_READS, DELAYED_JOBS],
+    features: [INDEXED_START, STOP_NOTICE, RACK_READS, DELAYED_JOBS, PROGRESS_NOTICES],
   });
 }
 
@@ -72,6 +81,14 @@ export function readResponse(frame: Uint8Array): Result<Answered> {
   return response.type === 'reply'
     ? ok({ correlation, reply: response.reply })
     : failed('BAD_FRAME', 'unexpected second hello response');
+}
+
+export const isProgressNotice = (frame: Uint8Array): boolean => frame[KIND_AT] === PROGRESS_KIND;
+
+/** The leases of a `receive` response whose messages have yet to arrive. */
+export function readArrivingLeases(partial: Uint8Array): ReturnType<typeof leasesOfResponse> {
+  const fields = fieldsOfPartial(partial);
+  return fields && leasesOfResponse(partial[KIND_AT] as number, msgpack.decode(fields));
 }
 
 function readFrame(bytes: Uint8Array): Result<{ readonly correlation: number; readonly answer: DecodedResponse }> {

@@ -25,7 +25,7 @@ export interface AccumulatorOptions {
   readonly lingerMs: number;
   /** Whether open batches may go now, without waiting for `lingerMs`. */
   skipsLinger(): boolean;
-  readonly batchBytes: number;
+  batchBytes(queue: PartitionQueue): number;
   readonly deliveryTimeoutMs: number;
   readonly idempotent: boolean;
   readonly createTopics: boolean;
@@ -209,7 +209,9 @@ export class Accumulator {
 
   #resolve(topicState: TopicState): void {
     topicState.resolving = true;
-    this.#topics.resolve(topicState.name, { create: this.#options.createTopics, timeoutMs: RESOLVE_MS }).then(
+    const leftMs = (topicState.waiting.peek()?.deadlineMs ?? 0) - this.#world.clock.monotonicMs();
+    const limits = { stallMs: RESOLVE_MS, timeoutMs: Math.max(RESOLVE_MS, Math.ceil(leftMs)) };
+    this.#topics.resolve(topicState.name, { create: this.#options.createTopics, ...limits }).then(
       (topic) => {
         topicState.resolving = false;
         this.#applyMetadata(topicState, topic);
@@ -275,15 +277,16 @@ export class Accumulator {
       if (open.round === outgoing.round && fits(open, outgoing)) return open;
       this.#seal(open);
     }
+    const queue = this.#queueOf(topicState, topic, partition);
     const fresh: OpenBatch = {
       topicState,
-      queue: this.#queueOf(topicState, topic, partition),
+      queue,
       builder: this.#spare.pop() ?? new BatchBuilder(),
       receipts: [],
       round: outgoing.round,
       openedMs: this.#world.clock.monotonicMs(),
       deadlineMs: outgoing.deadlineMs,
-      bytesMax: this.#batchBytesMax(topic),
+      bytesMax: this.#batchBytesMax(queue),
       memoryBytes: 0,
     };
     topicState.open[partition] = fresh;
@@ -294,9 +297,9 @@ export class Accumulator {
   }
 
   /** The uncompressed size limit of a batch. Leaves headroom because incompressible data grows when compressed. */
-  #batchBytesMax({ settings }: Topic): number {
-    const spare = this.#options.compression === undefined ? 0 : settings.batchBytesMax / 8;
-    return Math.min(this.#options.batchBytes, settings.batchBytesMax - spare);
+  #batchBytesMax(queue: PartitionQueue): number {
+    const spare = this.#options.compression === undefined ? 0 : queue.batchBytesMax / 8;
+    return Math.min(this.#options.batchBytes(queue), queue.batchBytesMax - spare);
   }
 
   #queueOf(topicState: TopicState, topic: Topic, partition: number): PartitionQueue {
@@ -304,6 +307,7 @@ export class Accumulator {
       topicState.queues[partition] ??
       new PartitionQueue(topic.name, topic.id, partition as PartitionIndex, this.#options.idempotent);
     topicState.queues[partition] = queue;
+    queue.batchBytesMax = topic.settings.batchBytesMax;
     return queue;
   }
 
@@ -323,7 +327,7 @@ export class Accumulator {
     this.#open.delete(open);
     topicState.open[queue.partition] = undefined;
     topicState.sticky.turn(queue.partition, topicState.topic?.partitions.length ?? 1);
-    const count = builder.count;
+    const { count, bytes: plainBytes } = builder;
     // The batch is empty if its first message failed to encode.
     if (count === 0) return;
     const bytes = builder.finish(
@@ -334,7 +338,7 @@ export class Accumulator {
     topicState.stale = true;
     const start = { sequence: -1, uncertain: false, state: 'queued', attempts: 0, lastError: null } as const;
     this.#sealed = true;
-    this.#events.closed({ queue, bytes, count, receipts, memoryBytes, deadlineMs, round, ...start });
+    this.#events.closed({ queue, bytes, plainBytes, count, receipts, memoryBytes, deadlineMs, round, ...start });
   }
 
   /** Must be the caller's last step: sending can free memory, which re-enters `add` with blocked messages. */

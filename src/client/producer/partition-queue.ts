@@ -35,6 +35,10 @@ export interface FlushGroup {
 export interface Batch {
   readonly queue: PartitionQueue;
   readonly bytes: Uint8Array;
+  /** The size without compression. */
+  readonly plainBytes: number;
+  /** The batches that were merged into this one. They have the receipts, and are charged for the memory. */
+  readonly parts?: readonly Batch[];
   readonly count: number;
   readonly receipts: readonly Receipt[];
   /** Size charged against the producer's memory limit. */
@@ -68,6 +72,8 @@ export class PartitionQueue {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
   readonly idempotent: boolean;
+  /** The topic's limit. */
+  batchBytesMax = 0;
   identity: ProducerIdentity | null = null;
   /** True while the queue needs a new producer id. */
   renewing = false;
@@ -117,6 +123,12 @@ export class PartitionQueue {
 
   enqueue(batch: Batch): void {
     this.#queue.push(batch);
+  }
+
+  /** Puts `merged` in the place of adjacent batches that have never been sent. */
+  replace(parts: readonly Batch[], merged: Batch): Batch {
+    this.#queue.splice(this.#queue.indexOf(parts[0] as Batch), parts.length, merged);
+    return merged;
   }
 
   /** Returns the next batch to send, or null if none may be sent now. */

@@ -50,7 +50,10 @@ export interface ProducerOptions extends InterceptorOptions {
    * and for at most 5 ms.
    */
   readonly lingerMs?: number;
-  /** Uncompressed size at which a batch closes, in bytes; default 256 KiB. */
+  /**
+   * Uncompressed size at which a batch closes, in bytes; default 256 KiB. Unless it is given, batches are smaller on a thin
+   * link, and waiting ones are merged up to 1 MiB on a long fast link.
+   */
   readonly batchBytes?: number;
   /** Memory limit for unacknowledged messages, in bytes; default 32 MiB. At the limit, `send` waits. */
   readonly memoryBytes?: number;
@@ -152,9 +155,12 @@ export class Producer {
     const { requestTimeoutMs, world, routes } = connection.options;
     const selector = options.selector ?? 'sticky';
     this.#selector = selector === 'sticky' ? undefined : new PartitionSelector(selector, world, routes);
+    const batchBytes = positive('batchBytes', options.batchBytes ?? 256 * KIB);
+    const adapts = options.batchBytes === undefined;
+    const encoding = compression === 'none' ? {} : { compression: compressorOf(compression) };
     this.#sender = new Sender(
       connection,
-      { acks, idempotent, requestTimeoutMs, transaction },
+      { acks, idempotent, requestTimeoutMs, transaction, merging: adapts ? encoding : undefined },
       {
         stored: (batch, baseOffset) => this.#stored(batch, baseOffset),
         failed: (batch, error) => this.#failed(batch, error),
@@ -168,12 +174,12 @@ export class Producer {
         idempotent,
         lingerMs: notNegative('lingerMs', options.lingerMs ?? 5),
         skipsLinger: () => (options.lingerMs === undefined ? this.#sender.idle : options.lingerMs === 0),
-        batchBytes: positive('batchBytes', options.batchBytes ?? 256 * KIB),
+        batchBytes: (queue) => (adapts ? Math.min(batchBytes, this.#sender.sendBytes(queue)) : batchBytes),
         deliveryTimeoutMs: this.#deliveryTimeoutMs,
         createTopics: options.createTopics ?? true,
         partitioner: options.partitioner,
         selector: this.#selector,
-        compression: compression === 'none' ? undefined : compressorOf(compression),
+        compression: encoding.compression,
       },
       {
         closed: (batch) => {

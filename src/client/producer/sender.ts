@@ -4,6 +4,7 @@
  */
 
 import { readAttributes, TRANSACTIONAL_FLAG } from '../../model/batch.ts';
+import type { BatchOptions } from '../../model/batch-builder.ts';
 import { writeInt16 } from '../../model/bytes.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { KIB, MIB, WAIT_MS_MAX } from '../../model/limits.ts';
@@ -12,7 +13,9 @@ import { CallboardError, toError } from '../errors.ts';
 import { Backoff, pauseMs } from '../network/backoff.ts';
 import type { ResponseHandler } from '../network/connection.ts';
 import { LeaderConnections } from '../network/leader-connections.ts';
+import type { Link } from '../network/link.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { mergeFrom } from './merge.ts';
 import type { Batch, PartitionQueue, ProducerIdentity, Verdict } from './partition-queue.ts';
 
 /** A transactional producer supplies the identity, and replaces it only while no batch is in flight. */
@@ -28,6 +31,8 @@ export interface SenderOptions {
   readonly idempotent: boolean;
   /** Time that the node may take for one produce request. */
   readonly requestTimeoutMs: number;
+  /** How merged batches are encoded. Without it, none are merged. */
+  readonly merging?: BatchOptions | undefined;
 }
 
 /** The final outcome of each batch. */
@@ -90,12 +95,16 @@ export class Sender {
     return this.#leaders.greeting !== null;
   }
 
+  /** The request size that suits the partition's link. */
+  sendBytes(queue: PartitionQueue): number {
+    return (this.#sentOn.get(queue) ?? this.#connection).link.sendBytes;
+  }
+
   /** Queues a closed batch for the next {@link pump}. */
   add(batch: Batch): void {
     const { transaction } = this.#options;
     if (transaction?.identity) {
-      // The checksum is computed again when the batch gets its sequence.
-      writeInt16(batch.bytes, ATTRIBUTES_AT, readAttributes(batch.bytes) | TRANSACTIONAL_FLAG);
+      markTransactional(batch);
       if (batch.queue.identity !== transaction.identity) batch.queue.adopt(transaction.identity);
     }
     batch.queue.enqueue(batch);
@@ -136,9 +145,9 @@ export class Sender {
    * Batches on different connections could overtake each other, so a partition changes its connection only when none is
    * in flight; null means that it must wait. Without acks that moment is unknown, and the main connection is used.
    */
-  #connectionFor(queue: PartitionQueue): ReconnectingConnection | null {
+  #connectionFor(queue: PartitionQueue, now: number): ReconnectingConnection | null {
     const connection = this.#options.acks === 'none' ? this.#connection : this.#leaders.connectionFor(queue);
-    if (!connection.isReady) return null;
+    if (!connection.isReady || (this.#options.acks !== 'none' && connection.link.isFull(now))) return null;
     return queue.inFlight === 0 || this.#sentOn.get(queue) === connection ? connection : null;
   }
 
@@ -148,7 +157,7 @@ export class Sender {
     const batches: Batch[] = [];
     const now = this.#nowMs();
     const frameBytesMax = (this.#leaders.greeting?.limits.frameBytes ?? 0) - FIELDS_BYTES;
-    let bytes = 0;
+    let room = Math.min(REQUEST_BYTES, frameBytesMax);
     for (const queue of this.#busy) {
       const batch = queue.next(now);
       if (batch === null) continue;
@@ -156,16 +165,34 @@ export class Sender {
         this.#fail(batch, tooLarge(batch, frameBytesMax));
         continue;
       }
-      if (batches.length > 0 && bytes + batch.bytes.length > Math.min(REQUEST_BYTES, frameBytesMax)) continue;
-      const wanted = this.#connectionFor(queue);
+      if (batches.length > 0 && batch.bytes.length > room) continue;
+      const wanted = this.#connectionFor(queue, now);
+      // Otherwise an overloaded link would carry only batches that expire on the way.
+      if (wanted !== null && queue.hasBacklog && isHopeless(batch, wanted.link, now)) {
+        this.#fail(batch, this.#overdue(batch, 'the link is too slow for the backlog'));
+        continue;
+      }
       connection ??= wanted;
       if (wanted === null || wanted !== connection) continue;
       this.#sentOn.set(queue, wanted);
-      queue.sending(batch);
-      batches.push(batch);
-      bytes += batch.bytes.length;
+      if (this.#options.acks !== 'none') room = Math.min(room, wanted.link.sendBytes);
+      const sent = wanted.link.delayMs > 0 ? this.#merge(batch, room) : batch;
+      queue.sending(sent);
+      batches.push(sent);
+      room -= sent.bytes.length;
     }
+    // On a full link, the partitions take turns.
+    if (this.#busy.size > batches.length)
+      for (const { queue } of batches) if (this.#busy.delete(queue)) this.#busy.add(queue);
     return { connection, batches };
+  }
+
+  #merge(batch: Batch, bytesMax: number): Batch {
+    const { merging, transaction } = this.#options;
+    if (merging === undefined || !batch.queue.hasBacklog) return batch;
+    const merged = mergeFrom(batch, bytesMax, merging);
+    if (merged !== batch && transaction !== undefined) markTransactional(merged);
+    return merged;
   }
 
   #send(connection: ReconnectingConnection, batches: readonly Batch[]): void {
@@ -207,7 +234,12 @@ export class Sender {
   }
 
   #stored(batch: Batch, baseOffset: number): void {
-    if (batch.queue.stored(batch)) this.#events.stored(batch, baseOffset);
+    let offset = baseOffset;
+    if (batch.queue.stored(batch))
+      for (const part of batch.parts ?? [batch]) {
+        this.#events.stored(part, offset);
+        if (offset >= 0) offset += part.count;
+      }
     this.#removeIfIdle(batch.queue);
   }
 
@@ -241,7 +273,7 @@ export class Sender {
   }
 
   #fail(batch: Batch, error: CallboardError): void {
-    if (batch.queue.settle(batch)) this.#events.failed(batch, error);
+    if (batch.queue.settle(batch)) for (const part of batch.parts ?? [batch]) this.#events.failed(part, error);
     this.#removeIfIdle(batch.queue);
   }
 
@@ -316,10 +348,10 @@ export class Sender {
     this.pump();
   }
 
-  #overdue(batch: Batch): CallboardError {
+  #overdue(batch: Batch, otherwise = 'no response yet'): CallboardError {
     const cause = batch.lastError ?? batch.queue.refusal ?? this.#connection.failure;
     const where = `${batch.queue.topicName}/${batch.queue.partition}`;
-    const why = cause === null ? 'no response yet' : cause.message;
+    const why = cause === null ? otherwise : cause.message;
     // DISK_FULL implies that nothing was stored, so a batch with an unknown outcome reports TIMED_OUT.
     const code = cause?.code === 'DISK_FULL' && !batch.uncertain ? 'DISK_FULL' : 'TIMED_OUT';
     return new CallboardError(code, `${where}: not acknowledged within deliveryTimeoutMs: ${why}`, { cause });
@@ -328,6 +360,15 @@ export class Sender {
   #nowMs(): number {
     return this.#connection.options.world.clock.monotonicMs();
   }
+}
+
+/** The checksum is computed again when the batch gets its sequence. */
+function markTransactional({ bytes }: Batch): void {
+  writeInt16(bytes, ATTRIBUTES_AT, readAttributes(bytes) | TRANSACTIONAL_FLAG);
+}
+
+function isHopeless({ attempts, bytes, deadlineMs }: Batch, link: Link, nowMs: number): boolean {
+  return attempts === 0 && deadlineMs > nowMs && deadlineMs < link.answerAtMs(bytes.length, nowMs);
 }
 
 function partOf(reply: ProduceReply, { queue }: Batch): ProduceReply['parts'][number] | undefined {

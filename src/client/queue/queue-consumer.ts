@@ -166,6 +166,7 @@ export class QueueConsumer<Extra = unknown> {
     this.#source = new QueueSource(this.#connection, options.queue, options, this.#errors.transient, hooks);
     this.#source.settler.persists = () => this.#runs > 0 && !this.#isInterrupting;
     this.#hooks = hooks;
+    this.#connection.onRepeatedTimeout = this.#errors.transient;
     this.#connection.onReplaced = (error) => {
       this.#source.reset();
       while (this.#buffer.size > 0) this.#take();
@@ -364,7 +365,9 @@ export class QueueConsumer<Extra = unknown> {
       else if (this.#buffer.size === 0) await this.#lease(run);
       else {
         run.busy++;
-        await this.#handle(run, this.#nextBatch(run.messagesMax));
+        const messages = this.#nextBatch(run.messagesMax);
+        this.#leaseEarly(run);
+        await this.#handle(run, messages);
         run.busy--;
       }
     }
@@ -382,10 +385,18 @@ export class QueueConsumer<Extra = unknown> {
   #lease({ concurrency, busy, messagesMax, leaseSize, signal }: Run): Promise<void> {
     if (this.#options.prefetch !== undefined)
       return this.#fill(Math.max(this.#prefetch, messagesMax), Infinity, signal);
-    const ahead = messagesMax === 1 ? leaseSize.ahead(concurrency) : 0;
+    const ahead = messagesMax === 1 ? leaseSize.ahead(concurrency, this.#connection.link.delayMs) : 0;
     const count = Math.min(QUEUE_BATCH_MAX, (concurrency - busy) * messagesMax + ahead);
     // Leasing ahead pays off only with a backlog, so such a request does not wait.
     return this.#fill(count, ahead > 0 ? 0 : Infinity, signal, leaseSize);
+  }
+
+  /** On a long link, the next messages travel while the handlers are busy. */
+  #leaseEarly({ concurrency, messagesMax, leaseSize }: Run): void {
+    const { delayMs } = this.#connection.link;
+    if (delayMs === 0 || this.#polling !== null || messagesMax > 1 || this.#options.prefetch !== undefined) return;
+    const count = leaseSize.ahead(concurrency, delayMs) - this.#buffer.size;
+    if (count > 0 && count >= this.#buffer.size) this.#polling = this.#poll(count, 0, leaseSize);
   }
 
   async #handle(run: Run, messages: QueueMessage[]): Promise<void> {
@@ -515,7 +526,8 @@ export class QueueConsumer<Extra = unknown> {
   #returnLater(): void {
     this.#cancelReturn();
     if (this.#closing !== null || this.#buffer.size <= Math.min(this.#takers, 1)) return;
-    this.#cancelReturn = this.#clock.after(BUFFERED_MS_MAX, () => this.#returnBuffered());
+    const ms = BUFFERED_MS_MAX + 3 * this.#connection.link.delayMs;
+    this.#cancelReturn = this.#clock.after(ms, () => this.#returnBuffered());
   }
 
   #renewLater(): void {
@@ -533,7 +545,9 @@ export class QueueConsumer<Extra = unknown> {
     const leaseMs = Math.max(this.#source.leaseMs, Math.floor(requestedLeaseEnd(message) - sentMs));
     // A worker that is cut off gets no refusal, but its lease ends all the same.
     const expiresMs = this.#expiries.get(message) ?? sentMs + leaseMs;
-    if (sentMs >= Math.max(expiresMs, requestedLeaseEnd(message))) {
+    // During a transfer the lease keeper renews it, and only the responses are late.
+    const keptMs = this.#connection.link.transferAtMs + this.#source.leaseMs;
+    if (sentMs >= Math.max(expiresMs, keptMs, requestedLeaseEnd(message))) {
       const error = new CallboardError('STALE_LEASE', `the lease could not be renewed within ${leaseMs} ms`);
       if (this.#buffer.remove(new Set([message])) > 0) {
         this.#lost(message, error);

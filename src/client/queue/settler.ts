@@ -8,6 +8,7 @@ import type { ReconnectingConnection } from '../network/reconnecting-connection.
 import type { Clock } from '../ports.ts';
 import type { Reporter } from '../reporter.ts';
 import { ignore } from '../wait.ts';
+import type { LeaseKeeper } from './lease-keeper.ts';
 
 export type Decision = Pick<Settlement, 'action' | 'delayMs' | 'reason' | 'report' | 'stallsMax'>;
 
@@ -49,15 +50,17 @@ export class Settler {
   /** A settler serves the leases of one cluster. */
   readonly #generation: number;
   readonly #connection: ReconnectingConnection;
+  readonly #keeper: LeaseKeeper;
   readonly #onError: (error: CallboardError) => void;
   readonly #open = new Map<QueueRef, Batch>();
   readonly #unfinished = new Set<Promise<unknown>>();
 
-  constructor(connection: ReconnectingConnection, onError: (error: CallboardError) => void) {
+  constructor(connection: ReconnectingConnection, keeper: LeaseKeeper, onError: (error: CallboardError) => void) {
     this.reporter = connection.reporter;
     this.clock = connection.options.world.clock;
     this.#generation = connection.cluster.generation;
     this.#connection = connection;
+    this.#keeper = keeper;
     this.#onError = onError;
   }
 
@@ -113,6 +116,7 @@ export class Settler {
     this.#open.delete(queue);
     const settlements = ranges.map(({ first, last, leaseId, decision }) => ({ first, last, leaseId, ...decision }));
     for (;;) {
+      const stopKeeping = this.#keeper.keep(queue, settlements);
       try {
         const { outcomes } = await this.#connection.call({ call: 'settle', queue, settlements }, {}, this.#generation);
         for (const [index, { decision }] of ranges.entries())
@@ -125,6 +129,8 @@ export class Settler {
         if (!isOutage || !this.persists() || settlements.every(({ action }) => action === 'extend'))
           return ranges.map(() => error);
         this.#onError(error);
+      } finally {
+        stopKeeping();
       }
     }
   }

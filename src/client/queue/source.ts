@@ -11,6 +11,7 @@ import { FAILOVER_FAULTS } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { pick } from '../option-check.ts';
 import { Topics } from '../topics.ts';
+import { LeaseKeeper } from './lease-keeper.ts';
 import { ownedJobsOf } from './owned-jobs.ts';
 import { DECLARE_OPTIONS, type DeclareQueueOptions, declareForWorker, topicNames } from './queue-admin.ts';
 import { QueueMessage } from './queue-message.ts';
@@ -31,7 +32,7 @@ const OUTAGE_GAP_MS = 3_000;
 
 export class QueueSource {
   settler: Settler;
-  leaseMs = QUEUE_DEFAULTS.leaseMs;
+  readonly #keeper: LeaseKeeper;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #name: string;
@@ -58,7 +59,8 @@ export class QueueSource {
     { declare, names }: { declare?: () => Promise<QueueDefinition>; names?: readonly string[] | undefined } = {},
   ) {
     this.#names = names;
-    this.settler = new Settler(connection, onError);
+    this.#keeper = new LeaseKeeper(connection);
+    this.settler = new Settler(connection, this.#keeper, onError);
     this.#connection = connection;
     this.#topics = new Topics(connection);
     this.#name = name;
@@ -66,6 +68,10 @@ export class QueueSource {
     this.#options = pick(options, DECLARE_OPTIONS);
     this.#onError = onError;
     this.#declare = declare ?? (() => declareForWorker(connection, this.#topics, name, this.#options));
+  }
+
+  get leaseMs(): number {
+    return this.#keeper.leaseMs;
   }
 
   /** Whether its topics have existed, so that a missing one has been deleted and may return. */
@@ -80,7 +86,9 @@ export class QueueSource {
 
   /** Starts afresh in a cluster that has replaced the previous one. */
   reset(): void {
-    this.settler = Object.assign(new Settler(this.#connection, this.#onError), { persists: this.settler.persists });
+    this.settler = Object.assign(new Settler(this.#connection, this.#keeper, this.#onError), {
+      persists: this.settler.persists,
+    });
     this.#definition = null;
     this.#refreshAt = -Infinity;
   }
@@ -130,12 +138,12 @@ export class QueueSource {
           owner: this.#owner,
           places,
           messagesMax,
-          bytesMax: MIB,
+          bytesMax: Math.min(MIB, this.#connection.link.receiveBytes),
           stored: messagesMax >= STORED_FROM_MESSAGES,
           waitMs,
           ...terms,
         },
-        { timeoutMs: RESPONSE_MS_MAX + (waitMs > REFRESH_MS ? waitMs : 0) },
+        { stallMs: RESPONSE_MS_MAX + (waitMs > REFRESH_MS ? waitMs : 0) },
       )
       .catch((error: unknown) => {
         // A node that checks rights refuses the whole request for one deleted topic.
@@ -144,7 +152,7 @@ export class QueueSource {
         this.#onError(error);
         return { leaseMs: this.leaseMs, deliveriesMax: undefined, parts: [] };
       });
-    this.leaseMs = leaseMs;
+    this.#keeper.leaseMs = leaseMs;
     settler.deliveriesMax = deliveriesMax;
     const now = clock.monotonicMs();
     const wasQuiet = waitMs > REFRESH_MS && parts.length === 0 && now - startedMs > 0.95 * waitMs;

@@ -1,7 +1,7 @@
 /** Runs the real client against a simulated cluster, on its clock and network. */
 import { setImmediate as afterMicrotasks } from 'node:timers/promises';
 import type { Socket } from '../../../runtime/ports.ts';
-import { type Client, connect } from '../../../src/client/index.ts';
+import { type Client, type ConnectOptions, connect } from '../../../src/client/index.ts';
 import type { Clock, Transport } from '../../../src/client/ports.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
 import { NATIVE_PORT } from '../../../src/testing/simulation/node.ts';
@@ -68,7 +68,8 @@ export class Programs {
     });
   }
 
-  async start(): Promise<Program> {
+  /** @param adjust returns options that replace the usual ones. */
+  async start(adjust?: (transport: Transport, clock: Clock) => ConnectOptions): Promise<Program> {
     const { world, nodes } = this.#cluster;
     const name = `program-${++this.#count}`;
     const network = world.internet.host(name);
@@ -121,9 +122,9 @@ export class Programs {
     const random = { next: () => source.next(), uuid: () => Buffer.from(source.bytes(16)).toString('hex') };
     const servers = nodes.map((node) => `${node.name}:${NATIVE_PORT}`);
     const first = world.random.below(servers.length);
-    const options = { transport, clock, random, logger: QUIET };
+    const options = { transport, clock, random, logger: QUIET, ...adjust?.(transport, clock) };
     const client = await connect([...servers.slice(first), ...servers.slice(0, first)], options).catch(() => null);
-    if (client === null) return this.start();
+    if (client === null) return this.start(adjust);
     return Object.assign(state, {
       client,
       sleep: (ms: number, signal?: AbortSignal) =>

@@ -1,0 +1,47 @@
+/**
+ * Merges waiting batches of a partition. Only five can be in flight, so their size limits the throughput of a long link.
+ * They are merged just before they are sent, when the link's speed is known.
+ */
+import { decompress } from '../../compression/compression.ts';
+import { BatchBuilder, type BatchOptions } from '../../model/batch-builder.ts';
+import { MIB } from '../../model/limits.ts';
+import { openRecords } from '../../model/record.ts';
+import { crc32c } from '../checksum.ts';
+import { CallboardError } from '../errors.ts';
+import type { Batch } from './partition-queue.ts';
+
+/** A merged batch fails at the deadline of its first part. */
+const DEADLINES_APART_MS_MAX = 1_000;
+
+/** Returns a batch that has replaced `first` and its successors in their queue, or `first` if none fits. */
+export function mergeFrom(first: Batch, linkBytes: number, options: BatchOptions): Batch {
+  const { queue } = first;
+  const bytesMax = Math.min(linkBytes, MIB, queue.batchBytesMax);
+  const parts: Batch[] = [];
+  for (let at = queue.batches.indexOf(first), bytes = 0; at < queue.batches.length; at++) {
+    const batch = queue.batches[at] as Batch;
+    bytes += batch.plainBytes;
+    if (batch.attempts > 0 || bytes > bytesMax || batch.deadlineMs - first.deadlineMs > DEADLINES_APART_MS_MAX) break;
+    if (batch.round !== first.round) break;
+    parts.push(batch);
+  }
+  // The records' offset and time deltas grow, so the last part may not fit after all.
+  for (; parts.length > 1; parts.length = Math.floor(0.9 * parts.length)) {
+    const builder = rebuild(parts);
+    const { count, bytes: plainBytes } = builder;
+    const bytes = builder.finish(crc32c, options);
+    if (bytes.length <= queue.batchBytesMax) return queue.replace(parts, { ...first, bytes, plainBytes, count, parts });
+  }
+  return first;
+}
+
+function rebuild(parts: readonly Batch[]): BatchBuilder {
+  const builder = new BatchBuilder(parts.reduce((sum, { plainBytes }) => sum + plainBytes, 0));
+  for (const { bytes } of parts) {
+    const opened = openRecords(bytes, decompress, MIB);
+    if (!opened.ok) throw CallboardError.from(opened.fault);
+    const records = opened.value;
+    while (records.next()) builder.add(records.timestamp, records.key, records.value, records.headers);
+  }
+  return builder;
+}
