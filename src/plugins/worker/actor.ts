@@ -61,6 +61,7 @@ export class PluginActor {
   readonly #create: () => Behavior<unknown, unknown>;
   readonly #parent: PluginActor | null;
   readonly #context: Context;
+  readonly #deadlines = new Set<NodeJS.Timeout>();
   readonly #children = new Map<string, PluginActor>();
   readonly #timers = new Set<Timer>();
   #behavior: Behavior<unknown, unknown> | null = null;
@@ -133,11 +134,18 @@ export class PluginActor {
     const { deadlineMs, crash } = this.#services;
     // A running handler cannot be cancelled, so even a child's late handler ends the process.
     const deadline = setTimeout(crash, deadlineMs, `a handler did not finish within its deadline of ${deadlineMs} ms`);
+    this.#deadlines.add(deadline);
     try {
       return await handler(this.#context);
     } finally {
       clearTimeout(deadline);
+      this.#deadlines.delete(deadline);
     }
+  }
+
+  /** Starts the deadlines of all running handlers again. */
+  renewDeadlines(): void {
+    for (const deadline of this.#deadlines) deadline.refresh();
   }
 
   start(): Promise<boolean> {

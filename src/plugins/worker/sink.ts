@@ -37,6 +37,7 @@ const REJECTED_OVERHEAD_BYTES = 512;
 
 /** What the built-in connectors get beside the public context. */
 export interface SinkInternals {
+  renewDeadlines(): void;
   /** Stages the outputs and tombstones. `postpone` must stop at the offset, or else at the call's first message. */
   stageVersions(targets: Targets, versions: readonly Version[], postpone: (offset?: number) => void): Promise<void>;
 }
@@ -220,7 +221,10 @@ export class SinkCursor implements Cursor {
     return {
       ...context,
       next,
-      internals: { stageVersions: (...given) => this.#stageVersions(session, ...given) },
+      internals: {
+        renewDeadlines: () => this.#tools.actor.renewDeadlines(),
+        stageVersions: (...given) => this.#stageVersions(session, ...given),
+      },
       reject(message, error = '') {
         checkOpen();
         if (!session.rejected.has(message)) session.rejected.set(message, errorText(error));

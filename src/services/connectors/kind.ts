@@ -136,6 +136,8 @@ export interface WriteContext {
   readonly messages: readonly ReceivedMessage[];
   /** The messages of this call that the rule refused. */
   readonly refused: readonly ConnectorRecord[];
+  /** Says that the target has confirmed something, so that neither this write nor those behind it count as stuck. */
+  progressed?(): void;
   /** Counts a message as filtered instead of written. */
   skip(message: ReceivedMessage): void;
   /** Leaves the messages from this offset on for the next call, and lowers `next` to it. */

@@ -115,12 +115,14 @@ export async function openWriter(
       tally.add(isDropped ? 'filtered' : 'written', offset);
     }
     let next = context.next;
+    const { internals } = context as typeof context & { internals: SinkInternals };
     const writing: WriteContext = {
       get next() {
         return next;
       },
       messages: messages ?? [],
       refused: applied.unmapped,
+      progressed: () => internals.renewDeadlines(),
       skip: ({ offset }) => tally.change(offset, 'filtered'),
       stopAt(offset) {
         next = Math.min(next, offset);
@@ -132,7 +134,7 @@ export async function openWriter(
       },
       publish: (output, source) => context.stage(output, storedOf(source)),
       publishVersions: (targets, versions) =>
-        (context as typeof context & { internals: SinkInternals }).internals.stageVersions(
+        internals.stageVersions(
           targets,
           versions.map((version) => ({ ...version, source: storedOf(version.source) })),
           (offset) => writing.stopAt(offset ?? messages?.[0]?.offset ?? next),

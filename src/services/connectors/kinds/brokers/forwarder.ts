@@ -34,6 +34,8 @@ export class Disconnection extends Error {
   }
 }
 
+const PROGRESS_INTERVAL_MS = 1_000;
+
 /** Without an error, whether the record was sent. */
 type Outcome = Error | boolean;
 
@@ -51,6 +53,7 @@ export class Forwarder implements Sink {
   #connecting: Promise<Link> | undefined;
   /** Partitions take turns, so that a disconnection can be traced to one message. */
   #lastWrite: Promise<unknown> = Promise.resolve();
+  #progressedAt = -Infinity;
   #isClosed = false;
 
   constructor(connect: () => Promise<Link>) {
@@ -110,6 +113,9 @@ export class Forwarder implements Sink {
         if (result instanceof Refusal) context.refuse(message, result);
         else if (result === false) context.skip(message);
         else if (result !== true) throw result;
+        if (performance.now() - this.#progressedAt < PROGRESS_INTERVAL_MS) continue;
+        this.#progressedAt = performance.now();
+        context.progressed?.();
       }
     };
     for (const record of records) {

@@ -1,4 +1,5 @@
 /** Connects to the other MQTT broker, and finds out who it is. A connection is never resumed; the connector makes a new one. */
+
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { Duplex, Transform } from 'node:stream';
@@ -8,6 +9,7 @@ import type { ConnectorContext } from '../../kind.ts';
 import { Disconnection } from '../brokers/forwarder.ts';
 import { Lifetime } from '../brokers/lifetime.ts';
 import { loginOf, tlsOptions } from '../brokers/options.ts';
+import { awaitTransfers } from './keep-alive.ts';
 import { shortId } from './loops.ts';
 import type { BridgeOptions } from './options.ts';
 
@@ -89,6 +91,7 @@ export class Connection {
     this.client.connect();
     (this.client.stream as Partial<Socket>).setNoDelay?.(true);
     this.connack = await this.lifetime.within(connected);
+    awaitTransfers(this.client);
     return this;
   }
 
