@@ -43,6 +43,9 @@ interface Progress {
 
 type Incoming<Kind> = RaftMessage & { readonly kind: Kind };
 
+/** After this many terms without a commit, the timeout is multiplied, for the length of so many ordinary timeouts. */
+const EXTENSION = { failedTerms: 2, factorMax: 8, timeouts: 60 };
+
 export class Raft {
   readonly log: RaftLog;
   term = 0;
@@ -59,6 +62,7 @@ export class Raft {
   #leaderHeardAt = 0;
   #campaignAt: number | null = null;
   #failedElections = 0;
+  #extension = { factor: 1, until: 0 };
   #messages: RaftMessage[] = [];
   #written: Pick<RaftWrite, 'term' | 'vote' | 'commit'> = { term: 0, vote: null, commit: 0 };
 
@@ -141,10 +145,11 @@ export class Raft {
 
   /** Returns the time in ms until the next election attempt, or infinity. */
   tick(): number {
-    const { id, timeoutMs, jitterMs, random } = this.#options;
+    const { id, timeoutMs, jitterMs, random, isConnected } = this.#options;
     const now = this.#options.now();
     const isHeard = (server: ServerId): boolean =>
-      server === id || now - (this.#progress.get(server)?.heardAt ?? now) < timeoutMs;
+      server === id ||
+      now - (this.#progress.get(server)?.heardAt ?? now) < (isConnected(server) ? this.#patienceMs : timeoutMs);
     if (this.role === 'leader' && !hasMajority(this.log.voters, isHeard)) this.#becomeFollower(this.term);
     if (this.trustsLeader() || !this.log.voters.includes(id)) return Number.POSITIVE_INFINITY;
     this.#campaignAt ??= now + random() * jitterMs;
@@ -203,9 +208,9 @@ export class Raft {
   // ---- elections
 
   trustsLeader(): boolean {
-    const { now, timeoutMs, isConnected } = this.#options;
+    const { now, isConnected } = this.#options;
     if (this.role === 'leader') return true;
-    return this.leader !== null && now() - this.#leaderHeardAt < timeoutMs && isConnected(this.leader);
+    return this.leader !== null && now() - this.#leaderHeardAt < this.#patienceMs && isConnected(this.leader);
   }
 
   #becomeFollower(term: number): void {
@@ -224,16 +229,37 @@ export class Raft {
     this.#failedElections = 0;
   }
 
+  /** How long a connected server may be silent. */
+  get #patienceMs(): number {
+    const { now, timeoutMs } = this.#options;
+    return now() < this.#extension.until ? this.#extension.factor * timeoutMs : timeoutMs;
+  }
+
+  /**
+   * A term begins only with a majority's pre-votes. So if terms end without a commit, the servers are there, but too slow
+   * for the timeout, and every further election would fail in the same way.
+   */
+  #extendTimeout(term: number): void {
+    const { now, timeoutMs } = this.#options;
+    const failedTerms = term - 1 - (this.log.termAt(this.commit) ?? term);
+    if (failedTerms >= EXTENSION.failedTerms)
+      this.#extension = {
+        factor: Math.min(EXTENSION.factorMax, 2 * failedTerms),
+        until: now() + EXTENSION.timeouts * timeoutMs,
+      };
+  }
+
   /** The delay doubles with each attempt, so that elections also succeed over slow disks and networks. */
   #postponeCampaign(): void {
-    const { now, random, jitterMs, timeoutMs } = this.#options;
-    this.#campaignAt = now() + (1 + random()) * Math.min(timeoutMs, jitterMs * 2 ** this.#failedElections);
+    const { now, random, jitterMs } = this.#options;
+    this.#campaignAt = now() + (1 + random()) * Math.min(this.#patienceMs, jitterMs * 2 ** this.#failedElections);
   }
 
   #campaign(preVote: boolean): void {
     const { id } = this.#options;
     const { lastIndex, lastTerm, voters } = this.log;
     const term = this.term + 1;
+    if (!preVote) this.#extendTimeout(term);
     this.#postponeCampaign();
     if (preVote) this.#failedElections++;
     else {
@@ -252,7 +278,10 @@ export class Raft {
     const isUpToDate = (lastTerm - this.log.lastTerm || lastIndex - this.log.lastIndex) >= 0;
     const mayVote = preVote ? term > this.term && !this.trustsLeader() : (this.#vote ?? from) === from;
     const granted = isUpToDate && mayVote;
-    if (granted && !preVote) this.#vote = from;
+    if (granted && !preVote) {
+      this.#vote = from;
+      this.#extendTimeout(term);
+    }
     if (granted) this.#postponeCampaign();
     this.#send(from, { kind: 'vote', preVote, granted }, granted ? term : this.term);
   }
