@@ -333,6 +333,17 @@ export interface PeerStatus {
   readonly reachable: boolean;
 }
 
+/** The present load of a link, by which a sender of bulk data leaves room for other messages. */
+export interface PeerFlow {
+  /** The bytes that may be in flight. */
+  readonly windowBytes: number;
+  /** The path is slow, or has not carried enough to show otherwise. */
+  readonly isThin: boolean;
+  readonly queuedBytes: number;
+  /** A request or its response may be waiting behind other bytes. */
+  readonly isTransferring: boolean;
+}
+
 /** A handshake that failed although the other node is running. */
 export interface Dispute {
   /** The other node's name. */
@@ -357,6 +368,10 @@ export interface Peers {
   isReachable(node: NodeId): boolean;
   /** The node became unreachable within the last 1.5 s, so clients are probably still failing over. */
   wasJustLost(node: NodeId): boolean;
+  /** The shortest of the last few seconds. Undefined for this node, an unreachable one, and releases up to 0.4. */
+  roundTripMs(node: NodeId): number | undefined;
+  /** The data link that carries messages to this actor. */
+  flowTo(actor: Address<never>): PeerFlow | undefined;
   /** Resets this shard's data links to the node, so that every actor that waits for one of its actors gets `down`. */
   abandon(node: NodeId): void;
   /** Optionally hands back the `bytes` of a peer's message for reuse. The message must not be read afterwards. */

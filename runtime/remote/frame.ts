@@ -1,10 +1,11 @@
 /**
  * The frame format of remote links. All fields are little-endian.
  *
- *     0 version u8 | 1 type u8 | 2 channel u8 | 3 unused | 4 source node u32 | 8 source shard u16 | 10 unused
+ *     0 version u8 | 1 type u8 | 2 channel u8 | 3 probe u8 | 4 source node u32 | 8 source shard u16 | 10 echo u8 | 11 unused
  *     16 source session f64 | 24 target session f64 | 32 stream position f64 | 40 acknowledged position f64
  *
  * Positions count the payload bytes of a session. A handshake frame's payload is a JSON {@link Hello}.
+ * A data frame with a new probe number is acknowledged at once, with that number as the echo.
  */
 import type { Channel } from './peer-transport.ts';
 
@@ -29,6 +30,8 @@ export interface FrameHeader {
   readonly targetSession: number;
   readonly position: number;
   readonly acknowledged: number;
+  readonly probe?: number;
+  readonly echo?: number;
 }
 
 export interface Hello {
@@ -40,6 +43,8 @@ export interface Hello {
   readonly credential: string;
   /** False for releases up to 0.3, which expect heartbeats on every link. */
   readonly linksRest: boolean;
+  /** False for releases up to 0.4, which ignore probes. */
+  readonly echoes: boolean;
   /** Tells two processes with the same name apart. Releases up to 0.3 send none, which reads as -1. */
   readonly instance: number;
   /** The receiver is a member of the sender's cluster. Assumed for releases up to 0.3. */
@@ -53,6 +58,8 @@ export function writeFrameHeader(frame: Buffer, header: FrameHeader): Buffer {
   frame[0] = VERSION;
   frame[1] = TYPES.indexOf(header.type);
   frame[2] = CHANNELS.indexOf(header.channel);
+  frame[3] = header.probe ?? 0;
+  frame[10] = header.echo ?? 0;
   frame.writeUInt32LE(header.node, 4);
   frame.writeUInt16LE(header.shard, 8);
   frame.writeDoubleLE(header.sourceSession, 16);
@@ -78,6 +85,8 @@ export function readFrameHeader(frame: Uint8Array): FrameHeader | null {
     targetSession: view.getFloat64(24, true),
     position: view.getFloat64(32, true),
     acknowledged: view.getFloat64(40, true),
+    probe: view.getUint8(3),
+    echo: view.getUint8(10),
   };
 }
 
@@ -91,7 +100,7 @@ export function readHello(payload: Uint8Array): Hello | null {
   if (payload.length > HELLO_BYTES_MAX) return null;
   try {
     const fields = JSON.parse(Buffer.from(payload).toString());
-    const { name, shards, cluster, credential, linksRest, instance = -1, claims, reason = '' } = fields;
+    const { name, shards, cluster, credential, linksRest, echoes, instance = -1, claims, reason = '' } = fields;
     const hasText = [name, cluster, credential, reason].every((field) => typeof field === 'string');
     const hasShards = Number.isInteger(shards) && shards >= 1 && shards <= SHARDS_MAX;
     if (!hasText || !hasShards || typeof instance !== 'number') return null;
@@ -101,6 +110,7 @@ export function readHello(payload: Uint8Array): Hello | null {
       cluster,
       credential,
       linksRest: linksRest === true,
+      echoes: echoes === true,
       instance,
       claims: claims !== false,
       reason,

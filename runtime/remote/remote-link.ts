@@ -8,14 +8,18 @@
  */
 
 import { MIB } from '../../src/model/limits.ts';
+import type { PeerFlow } from '../actor.ts';
 import type { Clock, Random } from '../ports.ts';
 import { FRAME_HEADER_BYTES, type FrameHeader, type Hello, handshakeFrame, writeFrameHeader } from './frame.ts';
+import { LinkWindow, USUAL_WINDOW_BYTES } from './link-window.ts';
 import type { PeerEndpoint, PeerTransport } from './peer-transport.ts';
 import type { ReceiveBuffers } from './receive-buffers.ts';
 import { SendQueue } from './send-queue.ts';
 
-/** Bytes sent and not acknowledged. Requests are refused once as many again are queued. */
-const WINDOW_BYTES = MIB;
+/** Requests are refused while this much waits for the window. */
+const WRITABLE_BYTES = MIB;
+/** Only a whole frame is a sign of life, so frames shrink with the window. */
+const FRAMES_PER_WINDOW = 4;
 /** Responses cannot be refused, so the session ends if a peer lets this many pile up. Also the largest record. */
 const QUEUED_BYTES_MAX = 256 * MIB;
 /** "No responders" must last this long before the peer is suspected. */
@@ -38,13 +42,16 @@ export interface LinkOwner {
   readonly buffers: ReceiveBuffers;
   readonly failureTimeoutMs: number;
   hello(to: string): Hello;
+  echoesProbes(node: number): boolean;
+  /** Whether the links to this node may have more than the usual window in flight. */
+  hasMemoryFor(node: number): boolean;
   /** Returns false if the receiver's mailbox is full; the record is offered again later. */
   deliver(link: RemoteLink, record: Uint8Array): boolean;
   sessionEnded(link: RemoteLink, reason: string): void;
   reachabilityChanged(link: RemoteLink): void;
 }
 
-export class RemoteLink {
+export class RemoteLink implements PeerFlow {
   readonly node: number;
   readonly endpoint: PeerEndpoint;
   /** True from a timeout or failed delivery until the next handshake. A standing link starts like that. */
@@ -63,6 +70,10 @@ export class RemoteLink {
   #writers: (() => void)[] = [];
 
   #outgoing = new SendQueue();
+  #window: LinkWindow;
+  /** The peer's latest probe, and the latest that has been echoed. */
+  #peerProbe = 0;
+  #echoed = 0;
 
   #received = 0;
   #acknowledged = 0;
@@ -80,6 +91,7 @@ export class RemoteLink {
     this.node = node;
     this.endpoint = endpoint;
     this.#heartbeatMs = heartbeatMs;
+    this.#window = new LinkWindow(owner.failureTimeoutMs);
     this.#session = this.#newSession();
     this.#assembling = this.#prefix;
   }
@@ -102,7 +114,36 @@ export class RemoteLink {
   }
 
   get writable(): boolean {
-    return this.#outgoing.queuedBytes < WINDOW_BYTES;
+    return this.#outgoing.queuedBytes < WRITABLE_BYTES;
+  }
+
+  get windowBytes(): number {
+    return this.#owner.echoesProbes(this.node) ? this.#window.bytes : USUAL_WINDOW_BYTES;
+  }
+
+  get isThin(): boolean {
+    return this.windowBytes < USUAL_WINDOW_BYTES;
+  }
+
+  get queuedBytes(): number {
+    return this.#outgoing.queuedBytes;
+  }
+
+  get inFlightBytes(): number {
+    return this.#outgoing.sent - this.#outgoing.acknowledged;
+  }
+
+  get isTransferring(): boolean {
+    return this.inFlightBytes >= Math.min(this.windowBytes, USUAL_WINDOW_BYTES) || this.#assembling !== this.#prefix;
+  }
+
+  get roundTripMs(): number | undefined {
+    return this.#window.roundTripMs;
+  }
+
+  get #hasRoom(): boolean {
+    const bytes = this.inFlightBytes;
+    return bytes < this.windowBytes && (bytes < USUAL_WINDOW_BYTES || this.#owner.hasMemoryFor(this.node));
   }
 
   whenWritable(notify: () => void): void {
@@ -123,8 +164,8 @@ export class RemoteLink {
     if (this.#outgoing.queuedBytes > QUEUED_BYTES_MAX) this.reset('the peer does not read its responses');
     if (this.#state !== 'awake') return;
     const outgoing = this.#outgoing;
-    while (outgoing.queuedBytes > 0 && outgoing.sent - outgoing.acknowledged < WINDOW_BYTES)
-      this.#sendData(outgoing.takeFrame());
+    while (outgoing.queuedBytes > 0 && this.#hasRoom)
+      this.#sendData(outgoing.takeFrame(Math.ceil(this.windowBytes / FRAMES_PER_WINDOW)));
     if (this.writable) for (const notify of this.#writers.splice(0)) notify();
   }
 
@@ -210,6 +251,8 @@ export class RemoteLink {
       return false;
     }
     if (header.position < this.#received) return true;
+    this.#peerProbe = header.probe ?? 0;
+    this.#window.echoed(header.echo ?? 0, this.#owner.clock.monotonic());
     if (this.#state === 'resting' && header.position === this.#received && payload.length === 0) {
       if (header.type === 'data') this.#sendData(undefined, 'resting');
       return true;
@@ -225,10 +268,14 @@ export class RemoteLink {
     this.#heard();
     this.#received += payload.length;
     const wasBlocked = this.#undelivered.length > 0;
+    const hasProgress = header.acknowledged > this.#outgoing.acknowledged;
     this.#outgoing.acknowledge(header.acknowledged);
     this.#assemble(payload);
     if (!wasBlocked) this.#deliver();
     this.flush();
+    // A window that has shrunk may still be full, and would otherwise wait for the peer's next heartbeat.
+    const needsAck = hasProgress && this.queuedBytes > 0 && this.#window.requestProbe();
+    if (needsAck || this.#echoed !== this.#peerProbe) this.#sendData();
     return true;
   }
 
@@ -246,6 +293,8 @@ export class RemoteLink {
     this.#session = this.#newSession();
     this.#peerSession = 0;
     this.#outgoing.sent = this.#outgoing.acknowledged = 0;
+    this.#window = new LinkWindow(this.#owner.failureTimeoutMs);
+    this.#peerProbe = this.#echoed = 0;
     this.#undelivered = [];
     this.#assembling = this.#prefix;
     this.#received = this.#acknowledged = this.#filled = 0;
@@ -295,7 +344,7 @@ export class RemoteLink {
     }
   }
 
-  #deliver(): void {
+  #deliver(wasBlocked = false): void {
     const records = this.#undelivered;
     let count = 0;
     for (const record of records) {
@@ -304,13 +353,17 @@ export class RemoteLink {
       count++;
     }
     records.splice(0, count);
-    if (records.length > 0) this.#owner.clock.after(1, () => this.#deliver());
-    else if (this.#received - this.#acknowledged >= WINDOW_BYTES / 4) this.#sendData();
+    if (records.length > 0) this.#owner.clock.after(1, () => this.#deliver(true));
+    else if ((wasBlocked && count > 0) || this.#received - this.#acknowledged >= USUAL_WINDOW_BYTES / FRAMES_PER_WINDOW)
+      this.#sendData();
   }
 
   /** The default frame has no payload, and serves as a heartbeat or an acknowledgement. */
   #sendData(frame: Buffer = Buffer.allocUnsafe(FRAME_HEADER_BYTES), type: 'data' | 'resting' = 'data'): void {
     if (this.#undelivered.length === 0) this.#acknowledged = this.#received;
+    if (type === 'data')
+      this.#window.sending(this.inFlightBytes, frame.length > FRAME_HEADER_BYTES, this.#owner.clock.monotonic());
+    this.#echoed = this.#peerProbe;
     writeFrameHeader(frame, {
       type,
       channel: this.endpoint.channel,
@@ -320,6 +373,8 @@ export class RemoteLink {
       targetSession: this.#peerSession,
       position: this.#outgoing.sent - (frame.length - FRAME_HEADER_BYTES),
       acknowledged: this.#acknowledged,
+      probe: this.#window.probe,
+      echo: this.#echoed,
     });
     this.#transmit(frame);
   }

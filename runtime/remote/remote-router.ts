@@ -5,7 +5,8 @@
  * heartbeats. So every shard notices a lost node, and shard 0 notices a hung shard. The others rest unless they are used.
  */
 import type { NodeId } from '../../src/model/ids.ts';
-import type { Address, Dispute, Member, Message, PeerStatus } from '../actor.ts';
+import { MIB } from '../../src/model/limits.ts';
+import type { Address, Dispute, Member, Message, PeerFlow, PeerStatus } from '../actor.ts';
 import { onNode, Placements } from '../address.ts';
 import type { Remote, RemoteHost } from '../kernel/remote.ts';
 import type { TimerHandle } from '../ports.ts';
@@ -26,6 +27,8 @@ import { ReceiveBuffers } from './receive-buffers.ts';
 import { HANDSHAKE_RETRY_MS, LENGTH_BYTES, type LinkOwner, RemoteLink } from './remote-link.ts';
 
 const PEERS_MAX = 128;
+/** The peers share this equally. The links to a peer exceed their usual windows only within its share. */
+const IN_FLIGHT_BYTES_MAX = 20 * MIB;
 /** For each node. */
 const NAMES_KEPT_MAX = 1_024;
 /** Session id of the hello that discovers a peer's node id and shard count. No link uses it. */
@@ -100,9 +103,15 @@ export class RemoteRouter implements Remote {
         cluster: this.#cluster,
         credential: options.credential,
         linksRest: true,
+        echoes: true,
         instance: options.incarnationBase,
         claims: this.#members.some(({ name }) => name === to),
       }),
+      echoesProbes: (node) => this.#peers.get(node)?.hello.echoes === true,
+      hasMemoryFor: (node) => {
+        const bytes = this.#peers.get(node)?.links.reduce((sum, link) => sum + link.inFlightBytes, 0) ?? 0;
+        return bytes < IN_FLIGHT_BYTES_MAX / this.#peers.size;
+      },
       deliver: (link, record) => this.#deliver(link, record),
       sessionEnded: (link, reason) => {
         logger.debug({ peer: link.node, ...link.endpoint, reason }, 'link to a peer was reset');
@@ -153,6 +162,15 @@ export class RemoteRouter implements Remote {
 
   wasJustLost(node: NodeId): boolean {
     return this.#peers.get(node)?.links.some((link) => link.wasJustLost) ?? false;
+  }
+
+  roundTripMs(node: NodeId): number | undefined {
+    return this.#peers.get(node)?.data[0]?.roundTripMs;
+  }
+
+  flowTo({ node, name }: Address<never>): PeerFlow | undefined {
+    const peer = this.#peers.get(node);
+    return peer?.data[peer.placements.find(name)?.shard ?? 0];
   }
 
   abandon(node: NodeId): void {

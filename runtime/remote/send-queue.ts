@@ -22,12 +22,14 @@ export class SendQueue {
   acknowledged = 0;
   /** All but the last are full. */
   readonly #queued: Buffer[] = [];
+  /** The bytes of the first queued buffer that have been sent. */
+  #taken = 0;
   /** The transport may read a frame until the peer has acknowledged it. */
   readonly #inFlight: { readonly buffer: Buffer; readonly end: number }[] = [];
 
   append(bytes: Uint8Array): void {
     for (let at = 0; at < bytes.length; ) {
-      const used = this.queuedBytes % PAYLOAD_BYTES_MAX;
+      const used = (this.#taken + this.queuedBytes) % PAYLOAD_BYTES_MAX;
       if (used === 0) this.#queued.push(freeBuffers.pop() ?? Buffer.allocUnsafe(PEER_FRAME_BYTES_MAX));
       const part = bytes.subarray(at, at + PAYLOAD_BYTES_MAX - used);
       copyBytes(this.#queued.at(-1) as Buffer, FRAME_HEADER_BYTES + used, part);
@@ -37,12 +39,18 @@ export class SendQueue {
   }
 
   /** Returns the next frame with space for its header. There must be queued bytes. */
-  takeFrame(): Buffer {
-    const buffer = this.#queued.shift() as Buffer;
-    const length = Math.min(this.queuedBytes, PAYLOAD_BYTES_MAX);
-    const frame = buffer.subarray(0, FRAME_HEADER_BYTES + length);
+  takeFrame(payloadBytesMax: number): Buffer {
+    const buffer = this.#queued[0] as Buffer;
+    const start = this.#taken;
+    const rest = Math.min(this.queuedBytes, PAYLOAD_BYTES_MAX - start);
+    const length = Math.min(rest, payloadBytesMax);
+    // The header of a later part takes the place of bytes that were sent as a copy.
+    const frame = buffer.subarray(start, start + FRAME_HEADER_BYTES + length);
     this.queuedBytes -= length;
     this.sent += length;
+    this.#taken = length < rest ? start + length : 0;
+    if (length < rest) return Buffer.from(frame);
+    this.#queued.shift();
     if (length > COPIED_BYTES_MAX) {
       this.#inFlight.push({ buffer, end: this.sent });
       return frame;

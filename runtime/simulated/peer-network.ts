@@ -16,11 +16,15 @@ export class PeerNetwork {
   latencyMsMax = 1;
   /** Added to the random latency of every frame. */
   delayMs = 0;
+  /** What a node can receive. All frames to it wait in one queue, which is the worst case for heartbeats. */
+  bytesPerS = Number.POSITIVE_INFINITY;
   /** Sees each frame that leaves a shard, and may change it. */
   observe: ((from: string, shard: number, to: PeerEndpoint, frame: Buffer) => void) | null = null;
   readonly #clock: Clock;
   readonly #random: SeededRandom;
   readonly #receivers = new Map<string, PeerTransportHandlers>();
+  /** When each node's queue will be empty. */
+  readonly #freeAt = new Map<string, number>();
   readonly #cuts = new Set<string>();
   readonly #silenced = new Set<string>();
 
@@ -63,8 +67,10 @@ export class PeerNetwork {
         const key = `${to.name}/${to.shard}/${to.channel}`;
         const route = routes.get(key) ?? { lastArrivalAt: 0, frames: new Set() };
         routes.set(key, route);
+        const passedAt = Math.max(now, this.#freeAt.get(to.name) ?? 0) + (1_000 * frame.length) / this.bytesPerS;
+        this.#freeAt.set(to.name, passedAt);
         const at = Math.max(
-          now + this.delayMs + this.#random.between(0.05, this.latencyMsMax),
+          passedAt + this.delayMs + this.#random.between(0.05, this.latencyMsMax),
           route.lastArrivalAt + 0.001,
         );
         route.lastArrivalAt = at;

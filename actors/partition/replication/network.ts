@@ -2,12 +2,12 @@
  * A partition's connection to its other replicas. Requests and acknowledgements go through the peer's replicator, which
  * batches them. Other responses go directly.
  */
-import type { Address, Context, Message } from '../../../runtime/actor.ts';
+import type { Address, Context, Message, PeerFlow } from '../../../runtime/actor.ts';
 import { onNode } from '../../../runtime/address.ts';
 import { type FreeSpace, needsSpace } from '../../../src/core/log/free-space.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import type { CopyPacer } from '../../../src/core/replication/copy-pacer.ts';
-import type { ReplicaNetwork } from '../../../src/core/replication/protocol.ts';
+import { RANGE_BYTES_MAX, type ReplicaNetwork } from '../../../src/core/replication/protocol.ts';
 import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import {
@@ -57,6 +57,23 @@ export class PartitionNetwork implements ReplicaNetwork {
     if (this.isReachable(node) && (route.hasTurn || (this.#queuedBytes.get(node) ?? 0) < QUEUED_BYTES_MAX)) return true;
     this.awaitPeer(node);
     return false;
+  }
+
+  isCongested(node: NodeId): boolean {
+    const flow = this.#flowTo(node);
+    return flow?.isThin === true && flow.queuedBytes + (this.#queuedBytes.get(node) ?? 0) >= flow.windowBytes;
+  }
+
+  isTransferring(node: NodeId): boolean {
+    return this.#flowTo(node)?.isTransferring === true;
+  }
+
+  rangeBytes(node: NodeId): number {
+    return Math.min(RANGE_BYTES_MAX, this.#flowTo(node)?.windowBytes ?? RANGE_BYTES_MAX);
+  }
+
+  #flowTo(node: NodeId): PeerFlow | undefined {
+    return this.#context.peers?.flowTo(this.#route(node).replica);
   }
 
   mayCopy(node: NodeId, isLarge: boolean): boolean {

@@ -153,11 +153,17 @@ export class PartitionStore implements ReplicaStore {
       this.#parts.maintenance.advanceLogStart(offset as Offset);
   }
 
-  read(offset: Offset, limit: Offset, done: (batches: Batches | null) => void): void {
-    this.#parts.reads.locate(offset, RANGE_BYTES_MAX, limit, (located) => this.#read(located, offset, limit, done));
+  read(offset: Offset, limit: Offset, done: (batches: Batches | null) => void, bytesMax = RANGE_BYTES_MAX): void {
+    this.#parts.reads.locate(offset, bytesMax, limit, (located) => this.#read(located, offset, limit, bytesMax, done));
   }
 
-  #read(located: Result<Readable>, offset: Offset, limit: Offset, done: (batches: Batches | null) => void): void {
+  #read(
+    located: Result<Readable>,
+    offset: Offset,
+    limit: Offset,
+    bytesMax: number,
+    done: (batches: Batches | null) => void,
+  ): void {
     if (!located.ok || located.value.kind === 'end') done(null);
     else if (located.value.kind === 'chunk') {
       const { chunk, from, to } = located.value;
@@ -168,7 +174,7 @@ export class PartitionStore implements ReplicaStore {
       done({ base: chunk.baseAt(from), next: chunk.nextAt(to - 1), payload: { bytes, lease: chunk.memory.retain() } });
     } else {
       this.#parts.maintenance.used();
-      this.#parts.reads.reader.read(located.value.segment, offset, RANGE_BYTES_MAX, limit, (_fault, read) =>
+      this.#parts.reads.reader.read(located.value.segment, offset, bytesMax, limit, (_fault, read) =>
         done(
           read && {
             base: readBaseOffset(read.bytes),

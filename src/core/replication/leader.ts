@@ -3,7 +3,7 @@ import { assert } from '../../model/assert.ts';
 import { commonPrefix, lastEpoch } from '../../model/epoch-history.ts';
 import type { Epoch, NodeId } from '../../model/ids.ts';
 import type { PartitionPlacement } from '../../model/metadata/cluster.ts';
-import { Progress, RETRY_TICKS } from './progress.ts';
+import { Progress, RETRY_TICKS, silenceOf } from './progress.ts';
 import {
   type LogPosition,
   positionOf,
@@ -146,7 +146,9 @@ export class Leader {
 
   tick(): void {
     for (const follower of this.followers.values()) if (this.isRecovered || follower.position === null) follower.tick();
-    if (this.#fetch !== null && ++this.#fetch.silentTicks > 2 * RETRY_TICKS) this.lost(this.#fetch.source);
+    if (this.#fetch === null) return;
+    this.#fetch.silentTicks += silenceOf(this.#network, this.#fetch.source);
+    if (this.#fetch.silentTicks > 2 * RETRY_TICKS) this.lost(this.#fetch.source);
   }
 
   advance(): void {

@@ -17,6 +17,13 @@ export const WINDOW_RANGES = 256;
 /** Beyond this size, a learner's copy waits for one of its shard's few turns. */
 const LARGE_COPY_BYTES = 16 * MIB;
 
+/** Silence counts this many times less behind a transfer. It still counts, because a replica may drop a message. */
+const TRANSFER_PATIENCE = 30;
+
+/** What one tick without a response from the node adds towards a retry. */
+export const silenceOf = (network: ReplicaNetwork, node: NodeId): number =>
+  network.isTransferring?.(node) ? 1 / TRANSFER_PATIENCE : 1;
+
 interface ProgressOwner extends Sender {
   readonly placement: PartitionPlacement;
 }
@@ -115,7 +122,8 @@ export class Progress implements Acknowledgement {
     if (!this.isBehind) return;
     if (this.#behindTicks++ === 0) this.#goal = this.#leader.store.log.logEndOffset;
     const awaitsResponse = !this.#isReading && !(this.#isPaced && this.#inFlight.length === 0);
-    if (awaitsResponse && ++this.#silentTicks > RETRY_TICKS) this.probe();
+    if (awaitsResponse) this.#silentTicks += silenceOf(this.#network, this.#node);
+    if (this.#silentTicks > RETRY_TICKS) this.probe();
   }
 
   fence(): void {
@@ -132,8 +140,8 @@ export class Progress implements Acknowledgement {
     this.#cursor ??= cursorOf(this.position, log, epoch);
     const cursor = this.#cursor;
     while (this.#cursor === cursor && !this.#isReading) {
-      const hasRoom = this.#inFlightBytes < WINDOW_BYTES && this.#inFlight.length < WINDOW_RANGES;
-      const hasBatches = (hasRoom && cursor.next < log.logEndOffset && !this.#isSpared) || mustStartOver(cursor, log);
+      const hasBatches =
+        (cursor.next < log.logEndOffset && this.#hasRoom && !this.#isSpared) || mustStartOver(cursor, log);
       this.#hasReachedEnd ||= !hasBatches && cursor.next >= log.logEndOffset;
       const hasNews = this.#sentRound < round || this.#sentLogStart < log.logStartOffset;
       if (!(hasBatches || hasNews) || !this.#network.maySend(this.#node)) return;
@@ -141,10 +149,18 @@ export class Progress implements Acknowledgement {
       this.#isPaced = isCopy && !this.#network.mayCopy(this.#node, this.#copiedBytes > LARGE_COPY_BYTES);
       if (this.#isPaced) return;
       this.#isReading = true;
-      if (isCopy) nextTransfer(this.#leader, cursor, (message) => this.#sendCopy(cursor, message));
-      else if (hasBatches) nextTransfer(this.#leader, cursor, (message) => this.#send(cursor, message));
+      const bytesMax = this.#network.rangeBytes?.(this.#node);
+      if (isCopy) nextTransfer(this.#leader, cursor, (message) => this.#sendCopy(cursor, message), bytesMax);
+      else if (hasBatches) nextTransfer(this.#leader, cursor, (message) => this.#send(cursor, message), bytesMax);
       else this.#send(cursor, replicateMessage(this.#leader, cursor.next, cursor.next));
     }
+  }
+
+  /** One range may always be in flight, so that the partitions of a thin link take turns. */
+  get #hasRoom(): boolean {
+    const ranges = this.#inFlight.length;
+    if (ranges >= WINDOW_RANGES || this.#inFlightBytes >= WINDOW_BYTES) return false;
+    return ranges === 0 || !this.#network.isCongested?.(this.#node);
   }
 
   /** A replica with a full disk gets batches only if they cannot commit without it. It still learns of deletions. */

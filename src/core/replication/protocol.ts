@@ -132,7 +132,7 @@ export interface ReplicaStore {
   /** Raises the log start offset, at most to the high watermark. */
   trim(offset: number): void;
   /** Reads at least one batch, stopping at `limit`. Yields null on failure. May call back at once. */
-  read(offset: Offset, limit: Offset, done: (batches: Batches | null) => void): void;
+  read(offset: Offset, limit: Offset, done: (batches: Batches | null) => void, bytesMax?: number): void;
   producersAt(offset: Offset): unknown;
 }
 
@@ -143,6 +143,12 @@ export interface ReplicaNetwork {
   isFull?(node: NodeId): boolean;
   /** After returning false, the owner advances the state machine once there is room. */
   maySend(node: NodeId): boolean;
+  /** A thin link to the node has enough to send, so further ranges would only delay other messages. Default: false. */
+  isCongested?(node: NodeId): boolean;
+  /** Messages to or from the node may be waiting behind other bytes. Default: false. */
+  isTransferring?(node: NodeId): boolean;
+  /** The size of range that suits the link to the node. Default: {@link RANGE_BYTES_MAX}. */
+  rangeBytes?(node: NodeId): number;
   /** Whether the next range of a learner's backlog may be read now. If so, {@link copied} follows. */
   mayCopy(node: NodeId, isLarge: boolean): boolean;
   copied(node: NodeId, bytes: number, isLast: boolean): void;

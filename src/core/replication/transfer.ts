@@ -62,7 +62,12 @@ export function replicateMessage(
 }
 
 /** Yields null if the log could not be read. May call back at once. */
-export function nextTransfer(sender: Sender, cursor: Cursor, done: (message: Replicate | Reset | null) => void): void {
+export function nextTransfer(
+  sender: Sender,
+  cursor: Cursor,
+  done: (message: Replicate | Reset | null) => void,
+  bytesMax?: number,
+): void {
   const { store, epoch } = sender;
   const { log } = store;
   const { epochs } = log;
@@ -78,9 +83,9 @@ export function nextTransfer(sender: Sender, cursor: Cursor, done: (message: Rep
       return;
     }
     payload.lease?.release();
-    if (isDeleted) nextTransfer(sender, cursor, done);
+    if (isDeleted) nextTransfer(sender, cursor, done, bytesMax);
     else done({ type: 'reset', epoch, start, source: positionOf(log), producers: store.producersAt(start) });
   };
   if (from >= limit) finish({ base: from, next: from, payload: {} });
-  else store.read(from, limit, (batches) => (batches === null ? done(null) : finish(batches)));
+  else store.read(from, limit, (batches) => (batches === null ? done(null) : finish(batches)), bytesMax);
 }

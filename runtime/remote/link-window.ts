@@ -1,0 +1,87 @@
+/**
+ * Decides how many bytes a link may have in flight, from the round trips of its probes. The window holds what the path
+ * carries in its shortest round trip plus an allowed delay. So it grows on a long fast path, and on a thin one the
+ * heartbeats of other links do not wait behind it.
+ */
+import { KIB, MIB } from '../../src/model/limits.ts';
+
+/** Needs no share of the shard's allowance. Also the fixed window for a peer that does not echo probes. */
+export const USUAL_WINDOW_BYTES = MIB;
+const FIRST_BYTES = 64 * KIB;
+const BYTES_MIN = 16 * KIB;
+/** A partition's 4 MiB in flight, with room for their envelopes and for other messages. */
+const BYTES_MAX = 5 * MIB;
+/** Limits on one step. A single pause of either process must not close the window. */
+const GROWTH_MAX = 8;
+const SHRINKAGE_MAX = 2;
+/** For a while after it has shrunk, a quick probe may only mean that the other links have paused. */
+const CAUTION = { ms: 5_000, growthMax: 2.5 };
+const DELAY_MS_MAX = 1_000;
+const PROBE_MS = 2_000;
+const PROBE_NUMBERS = 255;
+const RECENT_PROBES = 3;
+
+/** Belongs to one session. */
+export class LinkWindow {
+  bytes = FIRST_BYTES;
+  /** The number of the latest probe, which every frame repeats. */
+  probe = 0;
+  readonly #delayMs: number;
+  #probedAt = Number.NEGATIVE_INFINITY;
+  /** The bytes that were in flight with the probe. Null after its echo. */
+  #probedBytes: number | null = null;
+  #shortestMs = Number.POSITIVE_INFINITY;
+  #shrunkAt = Number.NEGATIVE_INFINITY;
+  #recentMs: readonly number[] = [];
+
+  constructor(failureTimeoutMs: number) {
+    this.#delayMs = Math.min(DELAY_MS_MAX, failureTimeoutMs / 4);
+  }
+
+  get roundTripMs(): number | undefined {
+    return this.#recentMs.length === 0 ? undefined : Math.min(...this.#recentMs);
+  }
+
+  /** Makes the next frame a probe. Returns false if one is on its way already. */
+  requestProbe(): boolean {
+    if (this.#probedBytes === null) this.#probedAt = Number.NEGATIVE_INFINITY;
+    return this.#probedBytes === null;
+  }
+
+  /** Call for each frame, which may become a probe. */
+  sending(inFlightBytes: number, hasPayload: boolean, now: number): void {
+    const isIdleProbeDue = this.#probedBytes === null && now - this.#probedAt >= PROBE_MS;
+    const startsLoad = hasPayload && this.#isLoad(inFlightBytes) && !this.#isLoad(this.#probedBytes ?? 0);
+    if (!isIdleProbeDue && !startsLoad) return;
+    this.probe = 1 + (this.probe % PROBE_NUMBERS);
+    this.#probedAt = now;
+    this.#probedBytes = hasPayload ? inFlightBytes : 0;
+  }
+
+  echoed(probe: number, now: number): void {
+    const bytes = this.#probedBytes;
+    if (probe !== this.probe || bytes === null) return;
+    const ms = now - this.#probedAt;
+    this.#probedBytes = null;
+    this.#recentMs = [...this.#recentMs, ms].slice(-RECENT_PROBES);
+    if (this.#isLoad(bytes)) this.#resize(bytes, ms, now);
+    else this.#shortestMs = Math.min(this.#shortestMs, ms);
+  }
+
+  #isLoad(bytes: number): boolean {
+    return 2 * bytes >= Math.min(this.bytes, USUAL_WINDOW_BYTES);
+  }
+
+  /** Growth aims at half of the allowed delay, because other links may be growing into the same path. */
+  #resize(bytes: number, ms: number, now: number): void {
+    const queuedMs = Math.max(1, ms - (Number.isFinite(this.#shortestMs) ? this.#shortestMs : 0));
+    const factor = this.#delayMs / queuedMs;
+    if (factor < 1) this.#shrunkAt = now;
+    const growthMax = now - this.#shrunkAt < CAUTION.ms ? CAUTION.growthMax : GROWTH_MAX;
+    const wanted =
+      factor < 1
+        ? this.bytes * Math.max(1 / SHRINKAGE_MAX, factor)
+        : Math.max(this.bytes, bytes * Math.min(growthMax, factor / 2));
+    this.bytes = Math.floor(Math.min(BYTES_MAX, Math.max(BYTES_MIN, wanted)));
+  }
+}
