@@ -74,7 +74,7 @@ export class ChannelLinks {
   #getTwice(link: CoordinatorLink, command: GetCommand, done: (answer: Answer, link: CoordinatorLink) => void): void {
     link.call({ ...command, attempt: 'first' }, (answer) => {
       if (answer.got ?? answer.error) done(answer, link);
-      else this.call({ ...command, attempt: 'second' }, done);
+      else this.call({ ...command, attempt: 'second', expectsMessage: false }, done);
     });
   }
 

@@ -108,6 +108,8 @@ export class Channel implements PublishingChannel {
   #lastTag = 0;
   #lastConsumer = 0;
   #lastQueue = '';
+  /** The queue in which the latest `basic.get` has left messages. */
+  #backlogged = '';
   /** The count in the reply for {@link Channel.#lastQueue}, and the messages sent since; undefined if they tell nothing. */
   #expected: { readonly count: number; readonly sent: SentCounts; messages: number } | undefined;
   /** The exchanges that have accepted a message, so that the next ones will hardly close the channel. */
@@ -600,8 +602,10 @@ export class Channel implements PublishingChannel {
   #get(method: Method<'basic.get'>): void {
     const { noAck } = method;
     this.#expected = undefined;
-    const command = { op: 'get', channel: this.id, queue: this.#queueNamed(method.queue), noAck } as const;
+    const queue = this.#queueNamed(method.queue);
+    const command = { op: 'get', channel: this.id, queue, noAck, expectsMessage: queue === this.#backlogged } as const;
     this.#call(method, command, ({ got, ackTimeoutMs }) => {
+      this.#backlogged = got?.messageCount ? queue : '';
       if (got === undefined) return this.#send({ name: 'basic.get-empty', clusterId: '' });
       const { origin, message, messageCount } = got;
       const [position, redelivered, exchange, routingKey] = message;

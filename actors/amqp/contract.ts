@@ -47,6 +47,8 @@ export interface GetCommand {
   readonly noAck: boolean;
   /** See {@link Answer.isStoring}. Only the second attempt waits, so that a queue with messages answers at once. */
   readonly attempt?: 'first' | 'second';
+  /** The channel's previous get has left messages in this queue, so the first attempt needs no barrier. */
+  readonly expectsMessage?: boolean;
 }
 
 /** Sets the prefetch limit that a channel's consumers share. */
@@ -213,7 +215,7 @@ export interface Answer {
   readonly secondaries?: readonly PartitionId[];
   /** From the primary, for `get` and `consume`: the command must be sent to this secondary. */
   readonly at?: PartitionId;
-  /** With `at`, for `get`: the primary has messages that are not routed yet, so an empty queue is worth a second attempt. */
+  /** With `at`, for `get`: the primary may have messages that are not routed yet, so an empty queue is worth a second attempt. */
   readonly isStoring?: boolean;
   readonly statuses?: readonly PublishStatus[];
   /** For `publish`: the coordinator that should get the next messages, if it is another. */

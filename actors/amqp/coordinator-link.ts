@@ -67,6 +67,8 @@ export class CoordinatorLink {
   #reportsInFlight = 0;
   readonly #unconfirmed: ProgressCommand[] = [];
   #serial = 0;
+  /** The requeues, rejections and failed channels so far, and how many of them the coordinator has confirmed. */
+  readonly #returns = { made: 0, confirmed: 0 };
   epoch = 0;
   /** If this is the primary: the secondaries that it had when the session began. */
   secondaries: readonly PartitionId[] = [];
@@ -82,6 +84,10 @@ export class CoordinatorLink {
 
   get attached(): boolean {
     return this.#address !== null;
+  }
+
+  get owesOnlyAcks(): boolean {
+    return this.attached && this.#returns.made === this.#returns.confirmed;
   }
 
   whenAttached(then: () => void): void {
@@ -130,6 +136,7 @@ export class CoordinatorLink {
       if (origin.consumer !== 0) this.#forgotten.push([origin.channel, origin.consumer, 1]);
       return;
     }
+    if (action !== 'ack') this.#returns.made++;
     const previous = this.#settled.at(-1);
     if (previous?.origin === origin && previous.action === action && previous.last === position - 1)
       previous.last = position;
@@ -137,6 +144,7 @@ export class CoordinatorLink {
   }
 
   channelFailed(channel: ChannelId): void {
+    this.#returns.made++;
     this.#closed.push(channel);
   }
 
@@ -165,7 +173,9 @@ export class CoordinatorLink {
       return;
     }
     this.#reportsInFlight++;
+    const { made } = this.#returns;
     this.send(report, () => {
+      this.#returns.confirmed = made;
       this.#unconfirmed.length = 0;
       if (--this.#reportsInFlight === 0) for (const then of this.#awaitingReports.splice(0)) then();
     });

@@ -8,6 +8,10 @@ import { gather } from '../messaging/gather.ts';
 import type { Answer, DeliveryOrigin, SessionCommand } from './contract.ts';
 import { CoordinatorLink, type LinkOwner } from './coordinator-link.ts';
 
+/** The command's result does not depend on the acks at other coordinators, so only its reply waits for them. */
+const ignoresAcks = (command: SessionCommand): boolean =>
+  command.op === 'get' || (command.op === 'topology' && command.method.name === 'queue.bind');
+
 export class Coordinators {
   readonly primary: CoordinatorLink;
   readonly links: CoordinatorLink[];
@@ -71,14 +75,17 @@ export class Coordinators {
    * else the first answer.
    */
   call(to: readonly CoordinatorLink[], command: SessionCommand, done: (answer: Answer) => void): void {
-    const answered = gather<Answer>(to.length, (answers) =>
+    const others = this.links.filter((link) => to.length > 1 || link !== to[0]);
+    const overtaken = ignoresAcks(command) ? others.filter((link) => link.owesOnlyAcks) : [];
+    const awaited = others.filter((link) => !overtaken.includes(link));
+    const answered = gather<Answer>(to.length + overtaken.length, (answers) =>
       done(answers.find(({ error }) => error) ?? answers[0] ?? {}),
     );
-    const others = this.links.filter((link) => to.length > 1 || link !== to[0]);
-    const reported = gather<void>(others.length, () => {
+    for (const [index, link] of overtaken.entries()) link.whenReported(() => answered(to.length + index, {}));
+    const reported = gather<void>(awaited.length, () => {
       for (const [index, link] of to.entries()) link.call(command, (answer) => answered(index, answer));
     });
-    for (const [index, link] of others.entries()) link.whenReported(() => reported(index));
+    for (const [index, link] of awaited.entries()) link.whenReported(() => reported(index));
   }
 
   /** The primary is last, because it deletes the exclusive queues. */

@@ -3,7 +3,7 @@
 import type { Address, Context, Message, Timer } from '../../runtime/actor.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
-import type { PartitionId } from '../../src/model/ids.ts';
+import type { Epoch, PartitionId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
@@ -26,6 +26,7 @@ import {
   type RequestTrackerMessage,
 } from '../messaging/request-tracker.ts';
 import { TopicDirectory } from '../messaging/topic-directory.ts';
+import { type MetadataRequest, metadataCacheAddress, type ReplicaEpoch } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import { type Confirmation, Confirmations } from './confirmations.ts';
@@ -117,14 +118,30 @@ export class BrokerClient {
     then: (response: PartitionReply<'found'>) => void,
     deadline = this.context.monotonic() + TIMEOUT_MS,
   ): void {
-    this.partition<'found'>(
-      log,
-      (request) => ({ type: 'find', request, at }),
-      (response) => {
-        if (response.type === 'found' || !response.fault.retryable || this.context.monotonic() >= deadline)
-          then(response);
-        else this.after(RETRY_MS, () => this.find(log, at, then, deadline));
-      },
+    const answered = (response: PartitionReply<'found'>): void => {
+      if (response.type === 'found' || !response.fault.retryable || this.context.monotonic() >= deadline)
+        then(response);
+      else this.after(RETRY_MS, () => this.find(log, at, then, deadline));
+    };
+    const send = (replicaEpoch?: Epoch): void =>
+      this.partition<'found'>(log, (request) => ({ type: 'find', request, at, replicaEpoch }), answered);
+    if (at === 'end' && this.#hasFollowerOf(log)) this.#readReplicaEpoch(log, send);
+    else send();
+  }
+
+  #hasFollowerOf(log: PartitionId): boolean {
+    const { clustered, cluster, node } = this.metadata;
+    const group = clustered ? cluster.placementOf(log)?.group : undefined;
+    return group !== undefined && group.leader !== node && group.members.includes(node);
+  }
+
+  /** Asks the replica's shard, whose metadata may be newer than this shard's. */
+  #readReplicaEpoch(partition: PartitionId, then: (epoch?: Epoch) => void): void {
+    this.ask<MetadataRequest, ReplicaEpoch>(
+      metadataCacheAddress(this.context.node, partition % this.context.shards),
+      (request) => ({ type: 'readEpoch', request, partition }),
+      (response) => then(response.type === 'refused' ? undefined : response.epoch),
+      RETRY_MS,
     );
   }
 

@@ -4,7 +4,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { FeatureWith } from '../../src/model/features.ts';
-import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import type { Epoch, PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
 import type { Impairment, Outage } from '../../src/model/metadata/health.ts';
@@ -45,6 +45,8 @@ export type MetadataRequest =
   | { readonly type: 'follow'; readonly request: number }
   /** To shard 0: raises the data folder to the feature's format if all nodes support it → {@link FormatRequired}. */
   | { readonly type: 'requireFormat'; readonly request: number; readonly feature: FeatureWith<'format'> }
+  /** To the partition's shard → {@link ReplicaEpoch}. */
+  | { readonly type: 'readEpoch'; readonly request: number; readonly partition: PartitionId }
   /** Sent by a starting partition → `configure` or `gone`, repeated whenever its topic changes. */
   | { readonly type: 'subscribePartition'; readonly partition: PartitionId };
 
@@ -53,6 +55,13 @@ export interface FormatRequired {
   readonly request: number;
   /** The directory durably has the format, or a higher one. */
   readonly isRaised: boolean;
+}
+
+export interface ReplicaEpoch {
+  readonly type: 'replicaEpoch';
+  readonly request: number;
+  /** This node's replica has accepted no later epoch (R1). Undefined until the shard is registered. */
+  readonly epoch: Epoch | undefined;
 }
 
 export interface MetadataChanged {

@@ -16,7 +16,7 @@ import type { Topic } from '../../src/model/topic.ts';
 import { type CatalogPush, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
-import type { MetadataRequest, MetadataResponse } from './contract.ts';
+import type { MetadataRequest, MetadataResponse, ReplicaEpoch } from './contract.ts';
 import { MetadataCopy } from './copy.ts';
 import { FolderFormat, type IdentityFile } from './folder-format.ts';
 import { SharedMetadataUpdater } from './shared.ts';
@@ -98,6 +98,7 @@ class MetadataCache implements Actor<Inbox> {
       case 'outage':
       case 'readDocuments':
       case 'describeCluster':
+      case 'readEpoch':
       case 'resolve':
       case 'list':
       case 'follow':
@@ -163,6 +164,12 @@ class MetadataCache implements Actor<Inbox> {
       case 'readDocuments':
         this.#shared.readDocuments(message, from);
         break;
+      case 'readEpoch': {
+        const { registered, cluster } = this.#init.metadata;
+        const epoch = registered ? cluster.placementOf(message.partition)?.epoch : undefined;
+        this.#context.reply(from, { type: 'replicaEpoch', request: message.request, epoch } satisfies ReplicaEpoch);
+        break;
+      }
       case 'describeCluster':
         this.#shared.describeCluster(message.request, from);
         break;

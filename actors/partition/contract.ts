@@ -130,6 +130,8 @@ type PartitionCall =
       readonly type: 'find';
       readonly request: number;
       readonly at: 'begin' | 'end' | 'newest' | Timestamp;
+      /** The epoch of the replica on the sender's node, read for this request. It counts as that replica's confirmation. */
+      readonly replicaEpoch?: Epoch | undefined;
     } & Isolation)
   /**
    * Checks with a write quorum that this replica still leads → `found`, with the high watermark and the current epoch.

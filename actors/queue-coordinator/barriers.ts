@@ -121,6 +121,7 @@ export class Barriers {
     for (const log of logs) {
       const width = client.topics.ownerOf(log)?.topic.partitions.length ?? 1;
       const check = this.#checkEnd(log);
+      this.#engine.selections.expectDemand(log);
       reader.find(log, 'end', (response) => {
         assert(round.missing > 0, 'a barrier has got more end offsets than it asked for');
         if (response.type === 'found' && (response.ticket?.ends.length ?? 1) > width) {

@@ -343,6 +343,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     publisher.confirm();
     router.advanceBarriers();
     publisher.flush();
+    router.prepare(publisher.isWaiting);
     const hasWork = engine.endTurn(isHeld) || (!isHeld && (engine.touched.size > 0 || router.busy));
     if (hasWork && !this.#turnRequested) this.#requestTurn();
     departure.advance();

@@ -118,6 +118,11 @@ export class Router {
     return this.#lease.check();
   }
 
+  /** Lets the renewal of the lease overlap an append or a barrier's lookups, instead of following them. */
+  prepare(isPublishing: boolean): void {
+    if (isPublishing || this.#barriers.isAwaited) this.#lease.renewIfDue();
+  }
+
   get pendingBarriers(): number {
     return this.#barriers.pending;
   }

@@ -27,13 +27,19 @@ export class RoutingLease {
     this.#lengthMs = Math.min(ROUTING_LEASE_MS, FAILURE_TIMEOUT_SHARE * timeoutMs);
   }
 
-  /** Whether records may be routed and delivered now. Starts a renewal when half of the lease is over. */
+  /** Whether records may be routed and delivered now. */
   check(): boolean {
     if (!this.#isNeeded) return true;
-    const now = this.#engine.client.context.monotonic();
-    if (now >= this.#endsAt - this.#lengthMs / 2 && !this.#isRenewing) this.#renew(now);
-    this.isAwaited = now >= this.#endsAt;
+    this.renewIfDue();
+    this.isAwaited = this.#engine.client.context.monotonic() >= this.#endsAt;
     return !this.isAwaited;
+  }
+
+  /** Starts a renewal when half of the lease is over. */
+  renewIfDue(): void {
+    if (this.#isRenewing || !this.#isNeeded) return;
+    const now = this.#engine.client.context.monotonic();
+    if (now >= this.#endsAt - this.#lengthMs / 2) this.#renew(now);
   }
 
   get #isNeeded(): boolean {

@@ -23,6 +23,8 @@ export interface Selector {
   select(log: PartitionId, offset: number): 'loading' | 'end' | number;
   /** Routing has to reach {@link Selections.demandedIn} without delay. Also called for the logs of other followers. */
   demanded(log: PartitionId): void;
+  /** A barrier is looking up the log's end, which it will then demand. */
+  expectDemand?(log: PartitionId): void;
   /** The log's routed offset has moved back, or the log is no longer followed. */
   reset?(log: PartitionId): void;
 }
@@ -129,6 +131,10 @@ export class Selections {
     if (offset <= routed || offset <= (this.#demanded.get(log) ?? 0)) return;
     this.#demanded.set(log, offset);
     for (const { selector } of this.#engine.extensions.values()) selector?.demanded(log);
+  }
+
+  expectDemand(log: PartitionId): void {
+    this.#selectorOf(log)?.expectDemand?.(log);
   }
 
   /** Undefined once routing has reached it. */

@@ -271,6 +271,13 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     else this.environment.host.whenCommitted(wait);
   }
 
+  /** Like {@link whenCaughtUp}, but the secondary need not have passed the records of other coordinators' queues. */
+  whenSupplied(log: PartitionId, then: Done): void {
+    const isSupplied = this.#peers.some((peer) => peer.log === log && peer.isSupplied);
+    if (isSupplied && this.#committed === this.#history.version) then(null);
+    else this.whenCaughtUp(log, then);
+  }
+
   /**
    * Counts queues of one secondary, and deletes those that it has abandoned. Gives no counts if the queues are gone, or
    * the action is no longer allowed, by the time that the secondary is ready.

@@ -150,7 +150,15 @@ export class Session {
     if (command.op !== 'get' && command.op !== 'consume') return false;
     const queue = role instanceof Primary ? vhost.queues.get(queueOf(command)) : undefined;
     if (queue === undefined) return false;
-    return queue.handle === null || (command.op === 'get' ? queue.handle.ready === 0 : queue.isStream);
+    if (queue.handle === null && !this.#savesRoundTrips) return true;
+    if (command.op === 'consume') return queue.isStream;
+    return queue.handle === null ? !command.expectsMessage : queue.handle.ready === 0;
+  }
+
+  /** Whether the queues of secondaries get a barrier only where those of the primary do. */
+  get #savesRoundTrips(): boolean {
+    const { metadata, host } = this.client.environment;
+    return metadata.clustered && !host.rerouting;
   }
 
   /** Whether it must not overtake the unconfirmed messages of other connections, because it would miss or strand them. */
@@ -202,8 +210,9 @@ export class Session {
     if ((command.op !== 'get' && command.op !== 'consume') || !(role instanceof Primary)) return false;
     const at = vhost.queues.get(queueOf(command))?.remote?.at;
     if (at === undefined) return false;
-    const isStoring = command.op === 'get' && command.attempt === undefined && role.storing > 0;
-    role.whenCaughtUp(
+    const isStoring =
+      command.op === 'get' && command.attempt === undefined && (role.storing > 0 || command.expectsMessage === true);
+    role.whenSupplied(
       at,
       unlessFailed(respond, () => respond(ok({ at, isStoring }))),
     );

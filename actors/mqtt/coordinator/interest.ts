@@ -88,6 +88,14 @@ export class Interest implements Selector {
     if (this.#lines.get(log)?.request) this.#environment.host.selections.wake(log);
   }
 
+  /** Asks a distributor on another node for what it has read so far, which mostly saves the demand's round trip. */
+  expectDemand(log: PartitionId): void {
+    const line = this.#lines.get(log);
+    if (!line?.request || this.#distributorOf(log).node === this.#environment.metadata.node) return;
+    line.isAtEnd = false;
+    this.select(log, line.request.offset);
+  }
+
   reset(log: PartitionId): void {
     this.#abandon(this.#lines.get(log));
     this.#lines.delete(log);

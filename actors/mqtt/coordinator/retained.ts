@@ -170,8 +170,7 @@ export class RetainedStore implements Consumer {
     const { host } = this.#environment;
     host.barrier((failure) => {
       if (failure !== null) return respond(refusal(failure));
-      const logs = this.#sources.topics.flatMap((topic) => host.topics.get(topic)?.partitions ?? []);
-      const ends = new Map(logs.map((log) => [log, host.routedTo(log) ?? 0]));
+      const ends = new Map(this.#sources.position);
       const answer = ({ isComplete, ...found }: Found): void => {
         if (isComplete || isRepeated)
           respond(

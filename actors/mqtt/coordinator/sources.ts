@@ -4,7 +4,7 @@
  */
 
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
-import type { TopicId } from '../../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { firstIdsOf } from '../../../src/model/mirror/state.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
 import { withScaledLimits } from '../../../src/model/ordered-topics.ts';
@@ -152,6 +152,13 @@ export class Sources {
     const { host } = this.#environment;
     const own = host.log === RETAINED_COORDINATOR && this.retainedTopic !== undefined ? [this.retainedTopic] : [];
     this.#mapped.follow(then, own);
+  }
+
+  /** How far the topics' partitions are routed. */
+  get position(): [log: PartitionId, offset: number][] {
+    const { host } = this.#environment;
+    const logs = this.topics.flatMap((topic) => host.topics.get(topic)?.partitions ?? []);
+    return logs.map((log) => [log, host.routedTo(log) ?? 0]);
   }
 
   unfollowIfIdle(): void {

@@ -13,8 +13,10 @@ import {
   SubscriptionTable,
   subscriptionBytesMax,
 } from '../../../src/core/routing/subscription-table.ts';
-import { type Fault, fault, ok } from '../../../src/model/faults.ts';
+import type { Principal } from '../../../src/model/access.ts';
+import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { isSystemName, OPTION, type ParsedFilter, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
@@ -174,7 +176,7 @@ export class Subscriptions {
         else
           this.#environment.relays.wake(
             items.map(({ filter }) => filter),
-            () => this.#sources.follow((unrouted) => this.#queryRetained(attempt, unrouted)),
+            () => this.#catchUp(attempt),
           );
       },
     );
@@ -300,21 +302,58 @@ export class Subscriptions {
     } satisfies GroupCommand);
   }
 
+  #catchUp(attempt: Attempt): void {
+    if (this.#environment.metadata.clustered && attempt.items.some(wantsRetained)) this.#queryWhileCatchingUp(attempt);
+    else this.#sources.follow((unrouted) => this.#queryRetained(attempt, unrouted));
+  }
+
+  /**
+   * Saves round trips between nodes. The updates are complete only from where routing has caught up, so the query is
+   * repeated if its answer ends before that, or if an update has come in between.
+   */
+  #queryWhileCatchingUp(attempt: Attempt): void {
+    let answer: Result<RetainedMatches> | undefined;
+    let notedFrom: RetainedMatches['ends'] | undefined;
+    const join = (): void => {
+      if (answer === undefined || notedFrom === undefined) return;
+      const ends = answer.ok && new Map(answer.value.ends);
+      if (ends && notedFrom.some(([log, offset]) => (ends.get(log) ?? 0) < offset)) this.#queryRetained(attempt, null);
+      else this.#answered(attempt, answer);
+    };
+    attempt.retaining = attempt.items.filter(wantsRetained);
+    this.#sources.follow((unrouted) => {
+      const isOvertaken = attempt.updates.size > 0;
+      attempt.updates.clear();
+      if (unrouted !== null || isOvertaken) return this.#queryRetained(attempt, unrouted);
+      for (const { filter } of attempt.retaining) this.#interest.add(filter);
+      notedFrom = this.#sources.position;
+      join();
+    });
+    this.#askStore(attempt, (result) => {
+      answer = result;
+      join();
+    });
+  }
+
   #queryRetained(attempt: Attempt, failure: Fault | null): void {
     attempt.retaining = attempt.items.filter(wantsRetained);
-    const filters = attempt.retaining.map(({ filter }) => filter);
-    for (const filter of filters) this.#interest.add(filter);
-    if (failure !== null || filters.length === 0) this.#finish(attempt, failure, NO_MATCHES);
-    else
-      this.#environment.askPatiently<RetainedMatches>(
-        RETAINED_COORDINATOR,
-        { op: 'retained', filters, takesRuns: true } satisfies RetainedQuery,
-        (result) => {
-          if (!result.ok) return this.#finish(attempt, result.fault, NO_MATCHES);
-          this.#environment.host.barrier((unrouted) => this.#finish(attempt, unrouted, result.value));
-        },
-        QUERY_MS_MAX,
-      );
+    for (const { filter } of attempt.retaining) this.#interest.add(filter);
+    if (failure !== null || attempt.retaining.length === 0) this.#finish(attempt, failure, NO_MATCHES);
+    else this.#askStore(attempt, (result) => this.#answered(attempt, result));
+  }
+
+  #askStore({ retaining }: Attempt, then: Respond<RetainedMatches>): void {
+    const query: RetainedQuery = { op: 'retained', filters: retaining.map(({ filter }) => filter), takesRuns: true };
+    this.#environment.askPatiently(RETAINED_COORDINATOR, query, then, QUERY_MS_MAX);
+  }
+
+  /** Routing must not be behind the store when the filters become active. */
+  #answered(attempt: Attempt, result: Result<RetainedMatches>): void {
+    const { host } = this.#environment;
+    const isRouted = (log: PartitionId, end: number): boolean => !host.rerouting && (host.routedTo(log) ?? -1) >= end;
+    if (!result.ok) this.#finish(attempt, result.fault, NO_MATCHES);
+    else if (result.value.ends.every(([log, end]) => isRouted(log, end))) this.#finish(attempt, null, result.value);
+    else host.barrier((unrouted) => this.#finish(attempt, unrouted, result.value));
   }
 
   #finish(attempt: Attempt, failure: Fault | null, retained: RetainedMatches): void {

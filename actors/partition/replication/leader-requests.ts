@@ -158,7 +158,7 @@ export class LeaderRequests implements AppendQuorum {
       if (refusal !== null) this.#handler.refuse(message, from, refusal);
       else if (this.#defer({ message, from }, () => leader.logStartOnQuorum >= message.offset))
         maintenance.advanceLogStart(message.offset);
-    } else if (this.#dependsOnLogEnd(message)) {
+    } else if (this.#dependsOnLogEnd(message) && !this.#isConfirmedBySender(message, from)) {
       const round = ++leader.round;
       const end = message.type === 'confirm' && message.barrier ? leader.barrier() : 0;
       this.#defer({ message, from }, () => leader.confirmedRound >= round && log.highWatermark >= end);
@@ -171,6 +171,13 @@ export class LeaderRequests implements AppendQuorum {
     if (message.type === 'read') return message.offset > this.#parts.log.logEndOffset;
     if (message.type === 'find') return message.at !== 'begin';
     return message.type === 'confirm' || message.type === 'release' || message.type === 'trim';
+  }
+
+  /** With three replicas, this one and the sender's are a write quorum, which saves the round to the followers. */
+  #isConfirmedBySender(message: PartitionRequest, from: Address): boolean {
+    const { epoch, placement } = this.leader;
+    if (message.type !== 'find' || message.replicaEpoch !== epoch) return false;
+    return reachedByQuorum(placement, (node) => (node === from.node || node === this.#context.node ? 0 : -1)) === 0;
   }
 
   #describe(request: number, from: Address): void {

@@ -8,6 +8,7 @@ export const OPERATIONS = { ...MQTT_OPERATIONS, ...AMQP_OPERATIONS, ...REQUEST_O
 export type OperationName = keyof typeof OPERATIONS;
 
 const DELAY_MS = 200;
+const RUNS_MAX = 3;
 /** Lets the work that follows an operation end. */
 const PAUSE_MS = 600;
 
@@ -20,7 +21,20 @@ const DELAYS = {
   },
 };
 
-export async function countWaits(site: Site, name: OperationName, unit: keyof typeof DELAYS): Promise<number> {
+type Unit = keyof typeof DELAYS;
+
+/** @param bound round trips are measured again only while they exceed this. */
+export async function countWaits(site: Site, name: OperationName, unit: Unit, bound = 0): Promise<number> {
+  if (unit === 'writes') return countAtHome(site, name, unit, Number.NEGATIVE_INFINITY);
+  let worst = 0;
+  for (const node of site.cluster.nodes) {
+    site.run.home = node;
+    worst = Math.max(worst, await countAtHome(site, name, unit, bound));
+  }
+  return worst;
+}
+
+async function countAtHome(site: Site, name: OperationName, unit: Unit, bound: number): Promise<number> {
   const action = await site.finish<Action>(OPERATIONS[name](site));
   const time = async (delayMs: number): Promise<number> => {
     await site.sleep(PAUSE_MS);
@@ -32,9 +46,11 @@ export async function countWaits(site: Site, name: OperationName, unit: keyof ty
   };
   await site.finish(action());
   const baseMs = await time(0);
+  let count = Number.POSITIVE_INFINITY;
   // A periodic write, which the operation has not caused, can be in the way of a single run.
-  const slowMs = Math.min(await time(DELAY_MS), await time(DELAY_MS), await time(DELAY_MS));
-  return Math.max(0, Math.round((slowMs - baseMs) / DELAY_MS));
+  for (let runs = 0; runs < RUNS_MAX && count > bound; runs++)
+    count = Math.min(count, Math.round(((await time(DELAY_MS)) - baseMs) / DELAY_MS));
+  return Math.max(0, count);
 }
 
 export async function countStartWaits() {

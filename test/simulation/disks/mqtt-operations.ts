@@ -108,6 +108,14 @@ export const MQTT_OPERATIONS = {
     const client = yield* MqttClient.connect(site);
     return () => client.subscribe(site.newName()).answered();
   },
+  *'MQTT: QoS 1 until its ack, and then a subscription'(site) {
+    const client = yield* MqttClient.connect(site, true);
+    return function* () {
+      client.publish(site.newName(), 1);
+      yield* client.answered();
+      yield* client.subscribe(site.newName()).answered();
+    };
+  },
   'MQTT: QoS 0 until delivery': deliver(0, false),
   'MQTT: QoS 1 until delivery': deliver(1, true),
   'MQTT: retained QoS 1 until delivery': deliver(1, true, 'publish', true),

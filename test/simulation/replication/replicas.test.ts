@@ -1,5 +1,8 @@
 /** Replicated partitions in a simulated cluster: client guarantees, truncation, catch-up, repair and moves. */
 import test from 'ava';
+import { partitionAddress } from '../../../actors/partition/contract.ts';
+import type { Address, Message } from '../../../runtime/actor.ts';
+import { onNode } from '../../../runtime/address.ts';
 import { checkpointPath, segmentIndexPath, segmentPath } from '../../../src/core/log/format/paths.ts';
 import type { BatchProducer } from '../../../src/model/batch.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
@@ -307,4 +310,26 @@ test('a rebuild covers unused partitions and closes them again, and an idle one 
   t.is(open(), 0);
   for (const node of NODES) t.like(scenario.cell(node)?.inspect().held, { timers: 1 });
   t.false(scenario.logged(/dead letter/));
+});
+
+test("only a follower's report of the leader's own epoch replaces the round that confirms an end offset", (t) => {
+  const scenario = new Scenario();
+  const { network, world } = scenario.cluster;
+  const { epoch } = scenario.placement;
+  scenario.append(['a']);
+  network.delayMs = 50;
+  const roundTrips = (node: number, replicaEpoch?: number): number => {
+    const leader = onNode(id(node), partitionAddress(id(1), scenario.partition)) as Address;
+    const startedAt = world.clock.monotonic();
+    const responses: Message[] = [];
+    scenario.node(node).ask(leader, { type: 'find', at: 'end', replicaEpoch } as Message, (one) => responses.push(one));
+    scenario.until(() => responses.length > 0);
+    t.like(responses[0], { type: 'found', offset: 1 });
+    return Math.round((world.clock.monotonic() - startedAt) / 100);
+  };
+  t.deepEqual(
+    [epoch, epoch + 1, epoch - 1, undefined].map((reported) => roundTrips(2, reported)),
+    [1, 2, 2, 2],
+  );
+  t.is(roundTrips(1, epoch), 1);
 });
