@@ -114,10 +114,11 @@ function describe(
 const impairmentOf = ({ node: self, cluster, impairment }: ShardMetadata, node: NodeId): Impairment | undefined =>
   (node === self ? impairment : undefined) ?? cluster.nodes.get(node)?.impaired;
 
-function nodeStatus({ metadata, isReachable }: RequestContext, node: ClusterNode): NodeStatus {
+function nodeStatus({ metadata, isReachable, roundTripMs }: RequestContext, node: ClusterNode): NodeStatus {
   const { id, name, rack, version, state, alive, setAside, shardTokens } = node;
   const { cluster } = metadata;
   const impaired = impairmentOf(metadata, id);
+  const ms = roundTripMs(id);
   const partitionsWhere = (matches: (group: PartitionGroup) => boolean): number =>
     [...cluster.groups.values()].filter(matches).reduce((sum, group) => sum + cluster.partitionsOf(group.id).size, 0);
   return {
@@ -130,6 +131,7 @@ function nodeStatus({ metadata, isReachable }: RequestContext, node: ClusterNode
     ...(impaired && { impaired }),
     ...(setAside && { setAside }),
     reachable: isReachable(id),
+    ...(ms !== undefined && { roundTripMs: Math.round(10 * ms) / 10 }),
     shards: shardTokens.length,
     leaders: partitionsWhere(({ leader }) => leader === id),
     replicas: partitionsWhere((group) => nodesOf(group).includes(id)),

@@ -102,6 +102,7 @@ export interface RequestContext extends RequestServices, RequestSource {
   readonly tracker: RequestTracker;
   readonly topics: Topics;
   isReachable(node: Address['node']): boolean;
+  roundTripMs(node: Address['node']): number | undefined;
   readonly memory: RequestMemory;
   /** Numbers of long-polling requests, which are cancelled when the connection closes. */
   readonly longPolls: Set<number>;

@@ -201,6 +201,7 @@ export class Requests {
       tracker,
       topics: new Topics(tracker, services.metadata, context.shard, monotonic),
       isReachable: (node) => context.peers?.isReachable(node) ?? true,
+      roundTripMs: (node) => context.peers?.roundTripMs(node),
       longPolls: new Set(),
       leasingPolls: new Set(),
       isClosing: () => this.#closing,

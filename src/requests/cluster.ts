@@ -15,6 +15,8 @@ export interface NodeStatus extends Pick<ClusterNode, 'name' | 'rack' | 'version
   readonly impaired?: string;
   /** The number of files in which the node keeps committed records that the cluster has lost. */
   readonly setAside?: number;
+  /** From the responding node: the shortest of the last few seconds. Absent for that node, and if it is unknown. */
+  readonly roundTripMs?: number;
   readonly shards: number;
   /** Numbers of partitions, including state logs. */
   readonly leaders: number;

@@ -42,6 +42,12 @@ function notJoinedText({ node, staleMs = 0, emptyNodes = [] }: ClusterStatus): s
   ].join('\n');
 }
 
+function roundTripsText({ node: self, nodes }: ClusterStatus): string {
+  const known = nodes.filter(({ roundTripMs }) => roundTripMs !== undefined);
+  const list = known.map(({ node, roundTripMs }) => `${roundTripMs} ms to node ${node}`).join(', ');
+  return list && `Round trips from node ${self}: ${list}.`;
+}
+
 function statusText(status: ClusterStatus): string {
   const { cluster, node: self, outage, nodes, groups, moves, throttles, quorum, staleMs, emptyNodes = [] } = status;
   const roleOf = (id: number): string => {
@@ -90,6 +96,7 @@ function statusText(status: ClusterStatus): string {
   return [
     `cluster ${cluster}: ${control}`,
     table(rows),
+    roundTripsText(status),
     problems.join('\n'),
     groupsTable(groups),
     movesTable(moves),

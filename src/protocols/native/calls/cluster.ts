@@ -72,6 +72,7 @@ const nodeStatus = struct<NodeStatus>({
   reachable: flag,
   impaired: optional(anyString),
   setAside: optional(count),
+  roundTripMs: optional(amount),
   shards: count,
   leaders: count,
   replicas: count,
