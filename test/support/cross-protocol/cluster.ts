@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setDefaultCACertificates } from 'node:tls';
 import { issue } from '../../../runtime/net/certificates.ts';
 import { type Client, connect } from '../../../src/client/index.ts';
-import type { Settings } from '../../../src/settings/settings.ts';
+import type { ClusterOptions } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { PASSWORD, rule } from '../secure-node.ts';
 import { startCluster, type TestCluster } from '../start.ts';
@@ -35,7 +35,10 @@ export interface SecureCluster {
 }
 
 /** Makes this process trust only the cluster's authority, because the RocketMQ client has no option for one. */
-export async function startSecureCluster(settings: Partial<Settings> = {}, checkout?: string): Promise<SecureCluster> {
+export async function startSecureCluster(
+  settings: ClusterOptions['settings'] = {},
+  checkout?: string,
+): Promise<SecureCluster> {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-certificates-'));
   process.once('exit', () => rmSync(folder, { recursive: true }));
   const file = (name: string, text: string): string => {
@@ -67,7 +70,7 @@ export async function startSecureCluster(settings: Partial<Settings> = {}, check
         'rocketmq.port': 0,
         'rocketmq.grpcPort': firstGrpcPort + id - 1,
         'groups.initialRebalanceMs': 0,
-        ...settings,
+        ...(typeof settings === 'function' ? settings(id) : settings),
       };
     },
   });

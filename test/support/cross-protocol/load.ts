@@ -76,6 +76,7 @@ export class Load {
   readonly errors: string[] = [];
   readonly #acknowledgedAt = new Map<string, number>();
   readonly #senders: Promise<void>[] = [];
+  readonly #clients: ProtocolClient[] = [];
   readonly #options: Required<LoadOptions>;
   /** The messages of excused clients whose retries are not deduplicated. */
   readonly #doubtful = new Set<string>();
@@ -105,6 +106,7 @@ export class Load {
             },
           },
         });
+        this.#clients.push(client);
         return { peer, client };
       }),
     );
@@ -149,6 +151,11 @@ export class Load {
     console.table(Object.fromEntries(rows));
     if (this.#options.isStrict) failures.push(...this.peers.flatMap((peer) => peer.failures(this.#doubtful)));
     return failures;
+  }
+
+  async close(): Promise<void> {
+    this.#isRunning = false;
+    await Promise.allSettled(this.#clients.map((client) => client.close()));
   }
 
   /** A failed message is not sent again, so duplicates come only from client libraries or the broker. */
