@@ -13,7 +13,6 @@ import {
   SubscriptionTable,
   subscriptionBytesMax,
 } from '../../../src/core/routing/subscription-table.ts';
-import type { Principal } from '../../../src/model/access.ts';
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';

@@ -23,18 +23,19 @@ const DELAYS = {
 
 type Unit = keyof typeof DELAYS;
 
-/** @param bound round trips are measured again only while they exceed this. */
-export async function countWaits(site: Site, name: OperationName, unit: Unit, bound = 0): Promise<number> {
+/** Round trips are those of the worst node for the clients. */
+export async function countWaits(site: Site, name: OperationName, unit: Unit): Promise<number> {
   if (unit === 'writes') return countAtHome(site, name, unit, Number.NEGATIVE_INFINITY);
   let worst = 0;
   for (const node of site.cluster.nodes) {
     site.run.home = node;
-    worst = Math.max(worst, await countAtHome(site, name, unit, bound));
+    worst = Math.max(worst, await countAtHome(site, name, unit, worst));
   }
   return worst;
 }
 
-async function countAtHome(site: Site, name: OperationName, unit: Unit, bound: number): Promise<number> {
+/** @param floor no further run is made to get below this. */
+async function countAtHome(site: Site, name: OperationName, unit: Unit, floor: number): Promise<number> {
   const action = await site.finish<Action>(OPERATIONS[name](site));
   const time = async (delayMs: number): Promise<number> => {
     await site.sleep(PAUSE_MS);
@@ -48,7 +49,7 @@ async function countAtHome(site: Site, name: OperationName, unit: Unit, bound: n
   const baseMs = await time(0);
   let count = Number.POSITIVE_INFINITY;
   // A periodic write, which the operation has not caused, can be in the way of a single run.
-  for (let runs = 0; runs < RUNS_MAX && count > bound; runs++)
+  for (let runs = 0; runs < RUNS_MAX && count > floor; runs++)
     count = Math.min(count, Math.round(((await time(DELAY_MS)) - baseMs) / DELAY_MS));
   return Math.max(0, count);
 }

@@ -10,7 +10,7 @@ for (const [column, { title, unit, durability, size }] of COLUMNS.entries())
     const exceeded: string[] = [];
     let total = 0;
     for (const [name, bounds] of Object.entries(BOUNDS)) {
-      const count = await countWaits(site, name as OperationName, unit, bounds[column]);
+      const count = await countWaits(site, name as OperationName, unit);
       if (count > (bounds[column] as number)) exceeded.push(`${name}: ${count} instead of ${bounds[column]}`);
       total += count;
     }
