@@ -72,6 +72,7 @@ function entryText({ message, job, errors, worker, ...entry }: QueueEntry): stri
     name: job?.name,
     state: entry.state,
     reason: entry.reason,
+    note: entry.mayBeOutdated && 'a later job with this id may have finished and been deleted',
     attempts: entry.attempts,
     worker: worker && `${worker.clientId || '-'} (${worker.protocol}, user ${worker.user}, ${worker.address})`,
     queued: timeOf(entry.queuedAt),

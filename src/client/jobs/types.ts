@@ -89,7 +89,10 @@ export type NewJob<Types> = {
 }[JobName<Types>];
 
 interface JobFacts
-  extends Pick<QueueEntry, 'id' | 'state' | 'attempts' | 'queuedAt' | 'dueAt' | 'finishedAt' | 'reason' | 'worker'> {
+  extends Pick<
+    QueueEntry,
+    'id' | 'state' | 'attempts' | 'queuedAt' | 'dueAt' | 'finishedAt' | 'reason' | 'mayBeOutdated' | 'worker'
+  > {
   readonly key: string | undefined;
   readonly priority: number;
   readonly progress: unknown;

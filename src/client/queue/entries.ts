@@ -47,6 +47,11 @@ export interface QueueEntry {
   readonly finishedAt?: number;
   /** For a dead letter: `rejected`, `delivery-limit`, `expired` or `overflow`. */
   readonly reason?: string;
+  /**
+   * Set if `get` finds a failed job that has outlasted the records of its id in the queue's other topics. A later job with
+   * the id may then have finished and been deleted, so the failure does not show that the work is still undone.
+   */
+  readonly mayBeOutdated?: true;
   /** Who is running it. Unknown after a failover. */
   readonly worker?: RecordOrigin;
   /** Only in a job queue. */

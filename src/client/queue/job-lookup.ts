@@ -5,12 +5,14 @@ import {
   JOB,
   JOBS_PER_REQUEST_MAX,
   type JobOutcome,
+  ownIdOf,
   RESULT_PARTITIONS,
   replaces,
   reportIdOf,
   tokenOf,
 } from '../../model/job.ts';
 import { isLimited, keepLimitsOf } from '../../model/kept-jobs.ts';
+import type { PublishedMessage } from '../../model/message.ts';
 import { headerText } from '../../model/properties.ts';
 import type { Topic } from '../../model/topic.ts';
 import {
@@ -158,20 +160,23 @@ async function findFinished(
   };
   await Promise.all(places.map(search));
   const unverified = [...latest.values()].filter(({ id, state }) => state === 'failed' && !runs.get(id));
-  for (const { id } of await replacedAmong(view, unverified)) latest.delete(id);
+  const topic = unverified.length > 0 ? await view.topic(view.name) : undefined;
+  const records = await view.latest(
+    topic,
+    0,
+    unverified.map(({ id }) => id),
+  );
+  for (const job of unverified) {
+    const record = records.get(job.id);
+    if (record && isReplacedBy(record, job)) latest.delete(job.id);
+    else if (!record && ownIdOf(job.message.headers) !== undefined) latest.set(job.id, { ...job, mayBeOutdated: true });
+  }
   return { latest: [...latest.values()].filter((entry) => !expired.has(entry)), failedBefore };
 }
 
-/** The finished jobs whose ids were used again with `replace`. The queue reports no run for such a record, whose result may be gone. */
-async function replacedAmong(view: QueueView, jobs: readonly Draft[]): Promise<Draft[]> {
-  if (jobs.length === 0) return [];
-  const ids = jobs.map(({ id }) => id);
-  const records = await view.latest(await view.topic(view.name), 0, ids);
-  return jobs.filter(({ id, message, finishedAt = 0 }) => {
-    const record = records.get(id);
-    return record && replaces(record) && tokenOf(record) !== tokenOf(message) && record.timestamp > finishedAt;
-  });
-}
+/** Whether the job's id was used again with `replace`. The queue reports no run for such a record, whose result may be gone. */
+const isReplacedBy = (record: PublishedMessage, { message, finishedAt = 0 }: Draft): boolean =>
+  replaces(record) && tokenOf(record) !== tokenOf(message) && record.timestamp > finishedAt;
 
 /** Retention deletes whole segments, and so is later than this. */
 export const resultsSince = (view: QueueView, { settings }: Topic): number =>

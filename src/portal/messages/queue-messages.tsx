@@ -182,6 +182,7 @@ function factsOf({ job, worker, ...entry }: Entry): [string, Content][] {
     ['Due', dueAt && time(dueAt)],
     ['Finished', finishedAt && time(finishedAt)],
     ['Duration', startedAt && finishedAt && duration(finishedAt - startedAt)],
+    ['Note', entry.mayBeOutdated && 'A later job with this id may have finished and been deleted.'],
   ];
   return facts.filter(([, value]) => value !== undefined);
 }

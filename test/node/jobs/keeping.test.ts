@@ -216,6 +216,15 @@ test('an earlier failure stays hidden when the result of a replacing job passes 
   t.is(await jobs.get('f1'), undefined);
 });
 
+test('a failure that has outlasted the records of its id says that it may be outdated', async (t) => {
+  const jobs = client.jobs('forgotten');
+  await run(jobs, 'f1');
+  t.like(await jobs.get('f1'), { state: 'failed', mayBeOutdated: undefined });
+  await admin.alterTopic('forgotten', { settings: { retentionMs: 1 } });
+  await until(async () => (await jobs.get('f1'))?.mayBeOutdated === true);
+  t.like(await jobs.get('f1'), { state: 'failed' });
+});
+
 test('the description and the list of queues count delayed jobs', async (t) => {
   await client.jobs('postponed').add('x', 'later', { delayMs: '1h' });
   t.like(await admin.queues.describe('postponed'), { delayed: 0, scheduled: 1 });
