@@ -2,6 +2,7 @@
 import test from 'ava';
 import type { AmqpRecord } from '../../../actors/amqp/coordinator/extension.ts';
 import { AmqpMerge } from '../../../actors/amqp/coordinator/translation.ts';
+import { MqttMerge } from '../../../actors/mqtt/coordinator/translation.ts';
 import { Engine } from '../../../actors/queue-coordinator/engine.ts';
 import type { ExtensionInit } from '../../../actors/queue-coordinator/extension.ts';
 import { type IdMap, NO_IDS } from '../../../src/core/delivery/translation.ts';
@@ -23,6 +24,18 @@ test('a step that the secondaries of a virtual host still need gets the local id
   const ids: IdMap = { ...NO_IDS, topicOf: (topic) => id(topic + 10), queueOf: (queue) => queue + 20 };
   const adopted = new AmqpMerge({} as ExtensionInit, plan).adopt(engine as unknown as Engine, ids);
   t.deepEqual([...adopted], [stepOf(11, 22)]);
+});
+
+test("packet ids lose the source's boot id, so that another host does not take them for lost", (t) => {
+  const received = { type: 'received', client: 'sensor', packetIds: [7] };
+  const inflight = { type: 'inflight', client: 'sensor', states: [], lostUpTo: 3 };
+  const snapshot = () => [
+    { ...received, unsynced: ['boot', 1_000] },
+    { ...inflight, boot: 'boot' },
+  ];
+  const engine = { security: { enabled: false }, extensions: new Map([['mqtt', { snapshot }]]) };
+  const merge = new MqttMerge({ isAdopted: true, topics: new Set(), ownPrefixes: [''], sourcePrefixes: [''] });
+  t.deepEqual([...merge.adopt(engine as unknown as Engine, NO_IDS)], [received, inflight]);
 });
 
 const NEWER = { type: 'newer', topic: 1 };
