@@ -70,6 +70,7 @@ export const FEATURES = {
   /** Need no marker, because an earlier release only refuses the logins that depend on them. */
   teams: { title: 'the teams of apps', level: 8 },
   rotation: { title: 'two valid secrets', level: 8 },
+  datedJobs: { title: 'jobs with a date', level: 9, format: 9, marker: '9/dated-jobs' },
   /** Needs no marker, like packs. */
   denseJournal: { title: 'dense write groups', level: 9, format: 9 },
   sharedWrites: { title: "the writes that a connection's packets share", level: 9 },

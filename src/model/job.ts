@@ -17,6 +17,8 @@ export const JOB = {
   backoff: 'job.backoff',
   /** The job is `delayed` for this many ms, from when the queue reads its record. */
   delay: 'job.delay',
+  /** The date in Unix ms for which `delay` stands. The outbox sets it, so that a step of the clock does not shift `run_at`. */
+  dueAt: 'job.due-at',
   /** What to do if an unfinished job has the id: `keep` that job, or `replace` it. */
   ifExists: 'job.if-exists',
   /** The time limit of an attempt in ms, and the option `stallsMax`. The worker applies them. */

@@ -79,8 +79,9 @@ export function factsOf(queue: Queue, found: Found, state = stateOf(queue, found
       ...(state === 'running' && holder && { worker: holder }),
     };
   }
-  const { deliveries: attempts = 0, error = '', history = '', dueAt = 0, home = position } = past ?? {};
-  const until = state === 'delayed' || state === 'retrying' ? Math.max(0, Math.ceil(dueAt + window.shiftMs)) : 0;
+  const { deliveries: attempts = 0, error = '', history = '', home = position } = past ?? {};
+  const dueAt = window.dueTimeOf(found.entry, found.index?.shelf);
+  const until = state === 'delayed' || state === 'retrying' ? Math.max(0, Math.ceil(dueAt)) : 0;
   return {
     position: position >= ASIDE_START && !queue.settings.jobs ? home : position,
     state,

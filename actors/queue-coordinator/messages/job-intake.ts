@@ -24,7 +24,7 @@ import {
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { retryTopicOf } from '../../../src/model/named-queue.ts';
 import { isOrdered } from '../../../src/model/ordered-topics.ts';
-import { headerBytes } from '../../../src/model/properties.ts';
+import { headerBytes, headerNumber } from '../../../src/model/properties.ts';
 import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
 import type { ConfirmJobsRequest, QueueReply } from '../../../src/requests/queues.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
@@ -79,6 +79,13 @@ const FORGOTTEN = fault(
 
 const delayOf = (message: StoredMessage): number =>
   isRedriven(message) ? 0 : Math.min(JOB_DELAY_MS_MAX, headerDuration(message, JOB.delay) ?? 0);
+/** Only the outbox gives dates, and it never replaces a job. */
+function dateOf(message: StoredMessage): number | undefined {
+  const date = headerNumber(message.headers, JOB.dueAt);
+  return date !== undefined && delayOf(message) > 0 && !replaces(message)
+    ? Math.min(date, JOB_DELAY_MS_MAX)
+    : undefined;
+}
 const shortToken = (token = ''): string => (token.length > TOKEN_CHARS_MAX ? '' : token);
 
 export class JobIntake implements Screen {
@@ -176,12 +183,26 @@ export class JobIntake implements Screen {
       const mayBeTaken = !isChecked && (earlier !== undefined || ids.offsetsOf(hash)?.length !== 0);
       // During an upgrade, only the client knows that the cluster has the feature, which this node may not have heard yet.
       const waits = !isExtended && (delayOf(message) > 0 || replaces(message)) && (mayWait || !isForeign(message));
-      if (waits || at - first >= JOBS_PER_REQUEST_MAX || (mayBeTaken && at > first && replaces(message)))
+      if (
+        waits ||
+        this.#awaitsFormat(message) ||
+        at - first >= JOBS_PER_REQUEST_MAX ||
+        (mayBeTaken && at > first && replaces(message))
+      )
         end = at === first ? 0 : message.logOffset;
       else if (mayBeTaken) doubtful.add(earlier ?? message).add(message);
       if (hash !== 0 && !seen.has(hash)) seen.set(hash, message);
     }
     return { end, doubtful: [...doubtful].sort((one, other) => one.logOffset - other.logOffset) };
+  }
+
+  /** While a node runs 0.4.0, a job with a date goes by its delay. */
+  #dateOf(message: StoredMessage): number | undefined {
+    return supports(this.#engine.client.metadata.cluster, 'datedJobs') ? dateOf(message) : undefined;
+  }
+
+  #awaitsFormat(message: StoredMessage): boolean {
+    return this.#dateOf(message) !== undefined && !this.#engine.features.enable('datedJobs');
   }
 
   /** The log to which clients add jobs, if a successor can route it before the others. */
@@ -283,7 +304,7 @@ export class JobIntake implements Screen {
       return null;
     }
     if (idHash !== 0) intake.ids.add(idHash, logOffset);
-    return queue.isExtended ? { idHash, delayMs: delayOf(message), behind: verdict } : {};
+    return queue.isExtended ? { idHash, delayMs: delayOf(message), dueAt: this.#dateOf(message), behind: verdict } : {};
   }
 
   reset(): void {

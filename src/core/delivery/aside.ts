@@ -14,6 +14,7 @@ export const ASIDE_START = 2 ** 52;
 export type AsideKind = 'delayed' | 'retrying' | 'following' | 'returning';
 
 const KINDS: Readonly<Record<string, AsideKind>> = { w: 'delayed', b: 'retrying', f: 'following', n: 'returning' };
+const WHEELS = { delayed: 'w/', dated: 'w@', retrying: 'b/' } as const;
 
 /** A message is released at most this much after its due time. */
 const TICK_MS = 8;
@@ -33,14 +34,17 @@ export const laneOfShelf = (shelf: string): number => Number.parseInt(shelf.slic
 /** When the period of a timed shelf begins, or the position of the job that a follower waits for. */
 export const numberOfShelf = (shelf: string): number => Number(shelf.slice(2));
 
+/** Jobs that wait for a date have a wheel of their own, which steps of the clock do not shift. */
+export const isDatedShelf = (shelf: string | undefined): boolean => shelf?.startsWith(WHEELS.dated) === true;
+
 /** Undefined if the time has come. */
-export function timedShelf(kind: 'delayed' | 'retrying', dueAt: number, now: number): string | undefined {
+export function timedShelf(wheel: keyof typeof WHEELS, dueAt: number, now: number): string | undefined {
   if (dueAt <= now) return undefined;
   const due = Math.ceil(dueAt / TICK_MS);
   const present = Math.floor(now / TICK_MS);
   let width = 1;
   while (Math.floor(due / (width * SPOKES)) !== Math.floor(present / (width * SPOKES))) width *= SPOKES;
-  return `${kind === 'delayed' ? 'w' : 'b'}/${Math.floor(due / width) * width * TICK_MS}`;
+  return `${WHEELS[wheel]}${Math.floor(due / width) * width * TICK_MS}`;
 }
 
 /** The past of a message that has had no delivery. */

@@ -61,9 +61,11 @@ export interface EnqueueOptions {
   readonly ttlMs?: number;
   /** In a queue without priorities: two such messages are delivered for each ordinary one. */
   readonly urgent?: boolean;
-  /** These three need a queue that is extended. The first is that of the entry. */
+  /** These four need a queue that is extended. The first is that of the entry. */
   readonly idHash?: number;
   readonly delayMs?: number | undefined;
+  /** A date in Unix ms, which takes the place of the delay. It excludes `behind`. */
+  readonly dueAt?: number | undefined;
   /** The position of a running job, for whose end this one waits. */
   readonly behind?: number | undefined;
 }

@@ -410,17 +410,19 @@ export class Queue {
   }
 
   /** A job's tag is its own limit of attempts. Its delay counts from now, because the producer's clock may be wrong. */
-  #addJob(plain: IndexEntry, { headers }: Enqueued, { idHash, delayMs = 0, behind }: EnqueueOptions): void {
+  #addJob(plain: IndexEntry, { headers }: Enqueued, { idHash, delayMs = 0, dueAt, behind }: EnqueueOptions): void {
     const { window } = this;
     const tag = Math.min(JOB_ATTEMPTS_MAX, headerNumber(headers, JOB.attempts) ?? 0);
     const entry = idHash === undefined ? { ...plain, tag } : { ...plain, tag, idHash };
-    const now = this.#environment.now - window.shiftMs;
-    const shelf = behind === undefined ? timedShelf('delayed', now + delayMs, now) : followerShelf(behind);
+    const isDated = dueAt !== undefined;
+    const now = this.#environment.now - (isDated ? this.#environment.dateLagMs : window.shiftMs);
+    const due = isDated ? dueAt : now + delayMs;
+    const shelf = behind === undefined ? timedShelf(isDated ? 'dated' : 'delayed', due, now) : followerShelf(behind);
     if (shelf === undefined) window.add(entry);
     else {
       const isOwnExpiry = headerNumber(headers, PROPERTY.expiresAt) === entry.expiresAt;
       const expiresAt = entry.expiresAt === 0 || isOwnExpiry ? entry.expiresAt : entry.expiresAt + delayMs;
-      window.addAside(shelf, { ...entry, expiresAt, past: untried(entry.position, Math.ceil(now + delayMs)) });
+      window.addAside(shelf, { ...entry, expiresAt, past: untried(entry.position, Math.ceil(due)) });
     }
   }
 

@@ -5,6 +5,7 @@ import { packEntries } from './index/block.ts';
 import { Page } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import { creditOf, type Queue, type QueueEnvironment } from './queue.ts';
+import type { TimedShelves } from './shelves.ts';
 import { byPosition, type Slot } from './window.ts';
 
 /** More messages than this leave the window if they wait for a retry, or for a worker that knows their name. */
@@ -16,6 +17,8 @@ export const NAME_SHELVES_MAX = 1_000;
 const SLOTS_PER_TURN = 500;
 const SLOTS_PER_RECORD = 100;
 const RELEASED_PER_TURN = 2_000;
+/** A date that only a pending step back delays is checked this often, because the clock may return. */
+const PENDING_STEP_POLL_MS = 250;
 const NEVER = Number.POSITIVE_INFINITY;
 
 /** Releases the messages whose wait has ended. Returns when to call again, in Unix ms. */
@@ -24,17 +27,26 @@ export function releaseDue(queue: Queue, environment: QueueEnvironment): number 
   const { shelves } = window;
   if (shelves === null || queue.remains !== undefined) return NEVER;
   const now = environment.now - window.shiftMs;
-  const release = (shelf: QueueIndex): void => unshelve(queue, shelf, RELEASED_PER_TURN, environment, now);
+  const release = (shelf: QueueIndex, time = now): void => unshelve(queue, shelf, RELEASED_PER_TURN, environment, time);
   for (const [name, shelf] of shelves.following.length > 0 ? [...shelves.following.byName] : []) {
     const leader = window.get(numberOfShelf(name));
     if (leader?.state === 'leased') continue;
     if (leader !== undefined) queue.supersede(leader);
     release(shelf);
   }
-  // This does not wait for the spiller, which would spill the loaded pages again. It only moves entries that are in memory.
-  if (shelves.nextDueAt <= now) for (const shelf of shelves.dueBy(now)) release(shelf);
-  // A shelf that is still due waits for a page, which wakes the queue.
-  return shelves.nextDueAfter(now) + window.shiftMs;
+  const advance = (kind: keyof TimedShelves, time: number): number => {
+    // This does not wait for the spiller, which would spill the loaded pages again. It only moves entries that are in memory.
+    for (const [start, shelf] of shelves.timed[kind]) {
+      if (start > time) break;
+      release(shelf, time);
+    }
+    // A shelf that is still due waits for a page, which wakes the queue.
+    return shelves.timed[kind].find(([start]) => start > time)?.[0] ?? NEVER;
+  };
+  const nextDelayAt = advance('delays', now) + window.shiftMs;
+  if (shelves.timed.dates.length === 0) return nextDelayAt;
+  const nextDate = advance('dates', environment.now - environment.dateLagMs);
+  return Math.min(nextDelayAt, nextDate > environment.now ? nextDate : environment.now + PENDING_STEP_POLL_MS);
 }
 
 /** @param now is given for the shelves whose messages do not return to the window. */

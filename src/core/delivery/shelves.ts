@@ -3,7 +3,7 @@
  * delayed message of their key or beyond its concurrency limit, and dead letters that wait to be moved. Unlike slots,
  * shelves can be spilled. aside.ts has further kinds.
  */
-import { asideKindOf, numberOfShelf } from './aside.ts';
+import { asideKindOf, isDatedShelf, numberOfShelf } from './aside.ts';
 import { laneOf } from './backlog.ts';
 import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
 
@@ -15,6 +15,9 @@ export const isDeadShelf = (name: string): boolean => name.startsWith('d');
 export const subjectOf = (name: string): string => name.slice(name.indexOf('/') + 1);
 
 export const firstOf = (shelf: QueueIndex | undefined): number => shelf?.peek()?.position ?? Number.POSITIVE_INFINITY;
+
+/** Each shelf comes with the start of its period, and the earliest is first. */
+export type TimedShelves = Readonly<Record<'delays' | 'dates', readonly (readonly [number, QueueIndex])[]>>;
 
 export class ShelfSet implements IndexTotals {
   length = 0;
@@ -43,8 +46,8 @@ export class Shelves {
   /** The shelves of keys whose turn may have come, or that have gone. */
   readonly due = new Set<string>();
   readonly #sets = [this.blocked, this.dead, this.delayed, this.retrying, this.following, this.returning];
-  /** The timed shelves with the starts of their periods, earliest first. Null after one has come or gone. */
-  #timed: (readonly [number, QueueIndex])[] | null = null;
+  /** Null after a timed shelf has come or gone. */
+  #timed: TimedShelves | null = null;
 
   get count(): number {
     return this.#sets.reduce((sum, { byName }) => sum + byName.size, 0);
@@ -63,22 +66,16 @@ export class Shelves {
     return sets.reduce((sum, set) => sum + set[field], 0);
   }
 
-  get nextDueAt(): number {
-    return this.nextDueAfter(Number.NEGATIVE_INFINITY);
-  }
-
-  nextDueAfter(time: number): number {
-    return this.#byTime.find(([start]) => start > time)?.[0] ?? Number.POSITIVE_INFINITY;
-  }
-
-  dueBy(time: number): QueueIndex[] {
-    return this.#byTime.flatMap(([start, shelf]) => (start <= time ? shelf : []));
-  }
-
-  get #byTime(): readonly (readonly [number, QueueIndex])[] {
-    this.#timed ??= [...this.delayed.byName, ...this.retrying.byName]
+  /** The shelves that wait for the end of a delay, and those that wait for a date. */
+  get timed(): TimedShelves {
+    if (this.#timed !== null) return this.#timed;
+    const all = [...this.delayed.byName, ...this.retrying.byName]
       .map(([name, shelf]) => [numberOfShelf(name), shelf] as const)
       .sort(([one], [other]) => one - other);
+    this.#timed = {
+      delays: all.filter(([, { shelf }]) => !isDatedShelf(shelf)),
+      dates: all.filter(([, { shelf }]) => isDatedShelf(shelf)),
+    };
     return this.#timed;
   }
 

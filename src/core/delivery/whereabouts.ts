@@ -66,11 +66,11 @@ function waiting(queue: Queue, { message, now, passesFilter }: Inquiry, entry?: 
   };
 }
 
-function stateAside({ window }: Queue, shelf: string, { past }: IndexEntry): Whereabouts {
-  const { deliveries = 0, error = '', dueAt = 0 } = past ?? {};
+function stateAside({ window }: Queue, shelf: string, entry: IndexEntry): Whereabouts {
+  const { deliveries = 0, error = '' } = entry.past ?? {};
   const history = { ...(deliveries > 0 && { deliveries }), ...(error && { error }) };
   const state = asideKindOf(shelf);
-  if (state === 'delayed' || state === 'retrying') return { state, ...history, until: dueAt + window.shiftMs };
+  if (state === 'delayed' || state === 'retrying') return { state, ...history, until: window.dueTimeOf(entry, shelf) };
   if (state === 'following') return { state: 'waiting', reason: 'a job with its id is running' };
   return { state: 'waiting', ...history, ...(subjectOf(shelf) && { reason: 'no free worker handles its name' }) };
 }

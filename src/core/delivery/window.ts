@@ -9,7 +9,15 @@
 import { assert } from '../../model/assert.ts';
 import type { RecordOrigin } from '../../model/plugins.ts';
 import type { DeadLetterReason, QueueSettings } from '../../model/queue.ts';
-import { ASIDE_START, type AsideEntry, asideKindOf, returningShelf, timedShelf, withoutPast } from './aside.ts';
+import {
+  ASIDE_START,
+  type AsideEntry,
+  asideKindOf,
+  isDatedShelf,
+  returningShelf,
+  timedShelf,
+  withoutPast,
+} from './aside.ts';
 import { type Backlog, type EntrySink, laneOf, type PartitionBacklog } from './backlog.ts';
 import { Block, packEntries, unpackEntries } from './index/block.ts';
 import { addUsage, type IndexEntry, isInRange, type LogRange, type LogUsage, type Rewrite } from './index/entry.ts';
@@ -280,6 +288,11 @@ export class DeliveryWindow implements EntrySink {
       if (!backlog.indexed && asideKindOf(shelf.shelf))
         shelf.measure({ log: backlog.log, before: Number.POSITIVE_INFINITY }, usage);
     return usage.lowest;
+  }
+
+  /** When the wait of an entry on a timed shelf ends, in Unix ms. */
+  dueTimeOf({ past }: IndexEntry, shelf: string | undefined): number {
+    return (past?.dueAt ?? 0) + (isDatedShelf(shelf) ? 0 : this.shiftMs);
   }
 
   /** The entry with which a slot can leave the window, and return as it is now. */
@@ -580,9 +593,9 @@ export class DeliveryWindow implements EntrySink {
         shelf.shift();
       }
     });
-    const kind = asideKindOf(name) === 'retrying' ? 'retrying' : 'delayed';
+    const wheel = isDatedShelf(name) ? 'dated' : asideKindOf(name) === 'retrying' ? 'retrying' : 'delayed';
     for (const entry of entries.sort((one, other) => one.past.dueAt - other.past.dueAt)) {
-      const shelf = timedShelf(kind, entry.past.dueAt, now);
+      const shelf = timedShelf(wheel, entry.past.dueAt, now);
       if (shelf === undefined && this.backlog.indexed) this.#push(this.#atEndOfLane(entry));
       else this.#pushAside(shelf ?? returningShelf(0), entry);
     }

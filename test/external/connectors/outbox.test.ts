@@ -5,7 +5,7 @@ import { crc32c } from '../../../src/client/checksum.ts';
 import { outbox } from '../../../src/client/index.ts';
 import { type BatchProducer, readProducerId, stampProducer } from '../../../src/model/batch.ts';
 import { buildBatch } from '../../../src/plugins/worker/records.ts';
-import { parseHeaders } from '../../../src/services/connectors/kinds/outbox/rows.ts';
+import { dateOf, parseHeaders } from '../../../src/services/connectors/kinds/outbox/rows.ts';
 import { type Row, Tables } from '../../../src/services/connectors/kinds/outbox/tables.ts';
 import { Connections } from '../../../src/services/connectors/kinds/postgres/connections.ts';
 import { connectDatabase, database, RECREATE, start, TABLES, texts } from '../../support/connectors/outbox.ts';
@@ -92,6 +92,8 @@ serial('a row becomes a job with its options, in a queue that nothing has create
   await drained();
   const mails = client.jobs('mails', { onError: () => {} });
   t.like(await mails.get('later'), { state: 'delayed', data: 'later' });
+  const later = await client.admin().queues.messages.get('mails', 'later');
+  t.is(later?.dueAt, Number(later?.message.header('job.due-at')));
   const seen: unknown[] = [];
   void mails.work(({ data }) => (seen.push(data) && data === 'urgent' ? Promise.reject(new Error('no')) : null));
   await t.throwsAsync(mails.result('urgent'), { code: 'JOB_FAILED' });
@@ -99,6 +101,16 @@ serial('a row becomes a job with its options, in a queue that nothing has create
   t.is(seen[0], 'urgent');
   t.deepEqual(seen.sort(), ['plain', 'soon', 'urgent', 'urgent']);
   t.like(await mails.get('urgent'), { key: 'ada', priority: 9 });
+});
+
+test('run_at is a date by the clock that agrees with the database, and otherwise a delay', (t) => {
+  const [database, delay, hour] = [1_800_000_000_000, 15_000, 3_600_000];
+  const row = { due: database + delay, delay };
+  t.is(dateOf(row, database + 3_000, database + 3_000), row.due + 3_000);
+  t.is(dateOf(row, database - 8 * hour, database), row.due);
+  t.is(dateOf(row, database, database + 8 * hour), row.due);
+  t.is(dateOf(row, database + hour, database + hour), undefined);
+  t.is(dateOf({ due: database, delay: 0 }, database, database), undefined);
 });
 
 serial('a bad row is a dead letter or stays in the table, and arrives once it is mended', async (t) => {

@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { crc32c } from '../../../src/client/checksum.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
+import { JOB } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
 import type { Delivery, QueueRef } from '../../../src/model/queue.ts';
@@ -421,6 +422,68 @@ for (const [stepMs, ...errors] of [
     scene.wait(2_000);
     t.is(scene.count(topic), 2);
   });
+
+/** Adds jobs as the outbox does, and tells which ones have become ready. */
+function jobsOf(scene: Scene) {
+  const topic = scene.do(scene.broker.createTopic('jobs', { keyIndex: true }));
+  const queue = { name: 'jobs' };
+  scene.do(scene.broker.createTopic('jobs.results', { keyIndex: true }, 3));
+  scene.do(scene.broker.createTopic('jobs.dlq', { keyIndex: true }));
+  const settings = { jobs: true, deadLetterTopic: 'jobs.dlq', leaseMs: HOUR };
+  scene.do(scene.broker.call({ call: 'declareQueue', queue, settings }));
+  scene.do(scene.broker.call({ call: 'bind', queue, topic: topic.id }));
+  return {
+    add(name: string, delayMs: number, isDate = true): void {
+      const date = isDate ? [textHeader(JOB.dueAt, scene.wall + delayMs)] : [];
+      const messages = [
+        { key: null, value: Buffer.from(name), headers: [textHeader(PROPERTY.messageId, name), ...date] },
+      ];
+      scene.do(scene.broker.call({ call: 'addJobs', queue, topic: topic.id, messages, delaysMs: [delayMs] }));
+    },
+    dueAt: (name: string) => scene.do(scene.broker.call({ call: 'findJobs', queue, ids: [name] })).messages[0]?.until,
+    take: () =>
+      scene
+        .do(scene.broker.call({ call: 'acquire', queue, messagesMax: 9, bytesMax: MIB, waitMs: 100 }))
+        .messages.map(textOf),
+  };
+}
+
+for (const [stepMs, ...errors] of [
+  [8 * HOUR, 0],
+  [-8 * HOUR, 0],
+  [8 * HOUR, 0, 0, 0],
+] as const)
+  test(`a step of ${stepMs / HOUR} hours moves the delays of jobs, and not their dates, on ${errors.length} nodes`, (t) => {
+    const scene = new Scene(t, ...errors);
+    const jobs = jobsOf(scene);
+    const tomorrow = scene.wall + DAY;
+    jobs.add('before', DAY);
+    jobs.add('delay', DAY, false);
+    scene.step(stepMs);
+    const soon = scene.wall + 150_000;
+    jobs.add('during', 150_000);
+    scene.wait(FOLLOWED_MS + 4_000);
+    for (const node of scene.cluster.nodes) node.crash('process');
+    scene.start();
+    t.is(jobs.dueAt('before'), tomorrow);
+    t.is(Math.round(((jobs.dueAt('delay') ?? 0) - tomorrow) / MINUTE), stepMs / MINUTE);
+    scene.wait(soon - scene.wall - 1_000);
+    t.deepEqual(jobs.take(), []);
+    scene.wait(1_000);
+    t.deepEqual(jobs.take(), ['during']);
+  });
+
+test("a job's date passes as soon as a clock that had stepped back returns", (t) => {
+  const scene = new Scene(t, 0);
+  const jobs = jobsOf(scene);
+  jobs.add('dated', 10_000);
+  scene.step(-DAY);
+  scene.wait(20_000);
+  t.deepEqual(jobs.take(), []);
+  scene.step(DAY);
+  scene.wait(1_000);
+  t.deepEqual(jobs.take(), ['dated']);
+});
 
 test('a date that a step passes is due only once the step is taken, however long the step is', (t) => {
   const scene = new Scene(t, 0);

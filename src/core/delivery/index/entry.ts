@@ -20,7 +20,7 @@ export interface IndexEntry {
 export interface Past {
   /** The position that it had, or the start of its lane. */
   readonly home: number;
-  /** The end of its delay, without the window's `shiftMs`. */
+  /** The end of its delay, without the window's `shiftMs`, or the date for which it waits. */
   readonly dueAt: number;
   readonly deliveries: number;
   readonly stalls: number;

@@ -15,6 +15,7 @@ import type { Row } from './tables.ts';
 type Header = ReceivedMessage['headers'][number];
 
 const HEADERS_MAX = 10_000;
+const SKEW_MS_MAX = 60_000;
 const STRING = String.raw`"[^"\\]*(?:\\.[^"\\]*)*"`;
 const MEMBER = new RegExp(
   String.raw`\s*[{,]\s*(${STRING})\s*:\s*(?:(${STRING})|([\w.+-]+)|\{\s*"base64"\s*:\s*(${STRING})\s*\})`,
@@ -56,7 +57,22 @@ export function parseHeaders(json: string): Header[] {
 
 export const isDelayed = ({ delay }: Row): boolean => delay !== null && delay > 0;
 
-function jobHeaders(row: Row, name: string, delayMsMax: number): Header[] {
+/**
+ * Translates `run_at` to the broker's time or, during a pending step, to the machine's clock. If the database agrees with
+ * neither, one side's clock is wrong, and only a delay is right both before and after its correction.
+ */
+export function dateOf(
+  { due, delay }: Pick<Row, 'due' | 'delay'>,
+  now: number,
+  machineNow = Date.now(),
+): number | undefined {
+  if (due === null || delay === null || delay <= 0) return undefined;
+  const skewOf = (clock: number): number => Math.abs(clock + delay - due);
+  const clock = skewOf(now) <= skewOf(machineNow) ? now : machineNow;
+  return skewOf(clock) <= SKEW_MS_MAX ? clock + delay : undefined;
+}
+
+function jobHeaders(row: Row, name: string, now: number, delayMsMax: number): Header[] {
   const [ownId, backoff] = [textOf(row, 'job_id'), textOf(row, 'backoff')];
   if (ownId !== undefined && !isJobId(ownId))
     throw new Refusal(`job_id must have 1 to ${JOB_ID_CHARS_MAX} characters without control characters`);
@@ -68,6 +84,8 @@ function jobHeaders(row: Row, name: string, delayMsMax: number): Header[] {
   headers[PROPERTY.messageId] = ownId ?? unique;
   // The queue looks up the id of an appended record only if it has no token.
   if (ownId === undefined || isDelayed(row)) headers[JOB.token] = unique;
+  const date = dateOf(row, now);
+  if (date !== undefined) headers[JOB.dueAt] = String(date);
   return Object.entries(headers).map(([key, value]) => header(key, value));
 }
 
@@ -84,7 +102,7 @@ export function messageOf(row: Row, now: number, delayMsMax: number): ReceivedMe
   if (job !== undefined) {
     const reserved = headers.find(({ key }) => /^(job\.|message-id$|priority$)/.test(key));
     if (reserved) throw new Refusal(`a job cannot have the header ${quoteShort(reserved.key)}; use the job's columns`);
-    headers.push(...jobHeaders(row, job, delayMsMax));
+    headers.push(...jobHeaders(row, job, now, delayMsMax));
   }
   headers.push(header(OUTBOX_ID_HEADER, row.id));
   const value = bytesOf(row.value) ?? (job === undefined ? null : Buffer.from('null'));

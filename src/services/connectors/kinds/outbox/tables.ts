@@ -37,6 +37,8 @@ export interface Row extends Readonly<Record<(typeof TEXTS)[number] | 'key' | 'v
   readonly version: string;
   readonly size: number;
   readonly time: number | null;
+  /** `run_at` in Unix ms, and how far away it is by the database's clock. */
+  readonly due: number | null;
   readonly delay: number | null;
   readonly priority: number | null;
   readonly attempts: number | null;
@@ -134,6 +136,7 @@ export class Tables {
         SELECT pg_current_snapshot()::text AS snapshot;
         SELECT id, version, size::float8, ${content}, priority, attempts,
           floor(1000 * extract(epoch FROM message_time))::float8 AS time,
+          ceil(1000 * date_part('epoch', run_at)) AS due,
           ceil(1000 * (date_part('epoch', run_at) - date_part('epoch', now()))) AS delay
         FROM (
           SELECT *, xmin AS version, ${SIZE} AS size, sum(${SIZE}) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS total
