@@ -90,8 +90,8 @@ export class EventFeed {
         source === 'reports'
           ? this.#reported(record).catch((error) => this.#onError(toError(error)))
           : this.#finished(record, source);
-      void follow(this.#host, { ...place, signal: stop.signal, onStart, onMessage }).then(() =>
-        reject(new CallboardError('CLOSED', 'closed while subscribing to the events of jobs')),
+      void follow(this.#host, { ...place, signal: stop.signal, onStart, onMessage, onTimeout: this.#onError }).then(
+        () => reject(new CallboardError('CLOSED', 'closed while subscribing to the events of jobs')),
       );
     });
     this.#following.set(source, { stop, started });

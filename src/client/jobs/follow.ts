@@ -10,16 +10,23 @@ export interface Follower extends Pick<ReaderOptions, 'topic' | 'partitions'> {
   readonly signal: AbortSignal;
   /** Every later record reaches `onMessage`, until this is called again. Null if it has started. */
   onStart(failure: CallboardError | null): void;
+  onTimeout(error: CallboardError): void;
   onMessage(message: ReceivedMessage): Promise<void> | undefined;
 }
 
 const RETRY_MS = 2_000;
 const POLL_MS = 25_000;
 
-export async function follow(host: JobsHost, { signal, onStart, onMessage, ...source }: Follower): Promise<void> {
+export async function follow(
+  host: JobsHost,
+  { signal, onStart, onMessage, onTimeout, ...source }: Follower,
+): Promise<void> {
   const { clock } = host.connection.options.world;
+  const onError = (error: CallboardError): void => {
+    if (error.code === 'TIMED_OUT') onTimeout(error);
+  };
   while (!signal.aborted && !host.closed.aborted) {
-    const reader = host.reader({ ...source, from: 'end', onError: ignore });
+    const reader = host.reader({ ...source, from: 'end', onError });
     const leaves = [signal, host.closed].map((one) => onAbort(one, () => void reader.close()));
     try {
       await reader.open({ signal });

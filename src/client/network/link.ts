@@ -45,6 +45,8 @@ export interface Written {
   readonly end: number;
   /** How many of those were not known to have arrived. */
   readonly queuedBytes: number;
+  /** The link's total upload time until then. */
+  readonly uploadMs: number;
 }
 
 export class Link {
@@ -64,6 +66,8 @@ export class Link {
   #writtenBytes = 0;
   #writtenAtMs = -Infinity;
   #noticeAtMs = -Infinity;
+  /** For how long the node has reported advancing uploads. A pause of either side, or of the network, does not count. */
+  #uploadMs = 0;
 
   constructor(congestion = new Congestion()) {
     this.#congestion = congestion;
@@ -92,7 +96,8 @@ export class Link {
   wrote(views: readonly Uint8Array[], nowMs: number): Written {
     for (const { length } of views) this.#writtenBytes += length;
     this.#writtenAtMs = nowMs;
-    return { atMs: nowMs, end: this.#writtenBytes, queuedBytes: this.#writtenBytes - this.confirmedBytes };
+    const end = this.#writtenBytes;
+    return { atMs: nowMs, end, queuedBytes: end - this.confirmedBytes, uploadMs: this.#uploadMs };
   }
 
   heard(continuesFrame: boolean, nowMs: number): void {
@@ -103,16 +108,18 @@ export class Link {
 
   /** The node has said that a request is still arriving. */
   noticed(): void {
+    const gapMs = this.heardAtMs - this.#noticeAtMs;
+    this.#uploadMs += gapMs <= NOTICE_MS_MAX ? gapMs : TRANSFER_MS_MIN;
     this.#noticeAtMs = this.heardAtMs;
     this.#transferred(this.sendBytes);
   }
 
   /** Any response can raise the sizes. Only a transfer lowers them, because a slow node is no reason for small requests. */
-  answered({ atMs, end, queuedBytes }: Written, responseBytes: number): void {
+  answered({ atMs, end, queuedBytes, uploadMs }: Written, responseBytes: number): void {
     const totalMs = this.heardAtMs - atMs;
     this.#roundTripMs = Math.min(this.#roundTripMs ?? totalMs, totalMs);
     if (end > this.confirmedBytes && queuedBytes >= BYTES_MIN / 4)
-      this.sendBytes = this.#resize(this.sendBytes, queuedBytes, totalMs, this.#noticeAtMs - atMs);
+      this.sendBytes = this.#resize(this.sendBytes, queuedBytes, totalMs, this.#uploadMs - uploadMs);
     if (responseBytes >= BYTES_MIN / 4)
       this.receiveBytes = this.#resize(this.receiveBytes, responseBytes, totalMs, this.heardAtMs - this.frameAtMs);
     this.confirmedBytes = Math.max(this.confirmedBytes, end);

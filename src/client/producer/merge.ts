@@ -10,15 +10,20 @@ import { crc32c } from '../checksum.ts';
 import { CallboardError } from '../errors.ts';
 import type { Batch } from './partition-queue.ts';
 
-/** A merged batch fails at the deadline of its first part. */
-const DEADLINES_APART_MS_MAX = 1_000;
+/** A merged batch fails at the deadline of its last part, which the others exceed by at most this. */
+const DEADLINES_APART_MS_MAX = 100;
+/** A merged batch must be quick to store, because a topic's interceptors have a deadline for each batch. */
+const STORE_MS_MAX = 1_000;
 
 /** Returns a batch that has replaced `first` and its successors in their queue, or `first` if none fits. */
 export function mergeFrom(first: Batch, linkBytes: number, options: BatchOptions): Batch {
   const { queue } = first;
-  const bytesMax = Math.min(linkBytes, MIB, queue.batchBytesMax);
+  // Kafka's consumers fetch 1 MiB of a partition by default.
+  const storedBytesMax = Math.min(MIB, queue.batchBytesMax);
+  const bytesMax = Math.min(linkBytes, storedBytesMax, queue.bytesPerMs * STORE_MS_MAX);
   const parts: Batch[] = [];
-  for (let at = queue.batches.indexOf(first), bytes = 0; at < queue.batches.length; at++) {
+  // The last batch is left out, because only the response to a successor can show that a rejected batch is not stored.
+  for (let at = queue.batches.indexOf(first), bytes = 0; at < queue.batches.length - 1; at++) {
     const batch = queue.batches[at] as Batch;
     bytes += batch.plainBytes;
     if (batch.attempts > 0 || bytes > bytesMax || batch.deadlineMs - first.deadlineMs > DEADLINES_APART_MS_MAX) break;
@@ -30,7 +35,8 @@ export function mergeFrom(first: Batch, linkBytes: number, options: BatchOptions
     const builder = rebuild(parts);
     const { count, bytes: plainBytes } = builder;
     const bytes = builder.finish(crc32c, options);
-    if (bytes.length <= queue.batchBytesMax) return queue.replace(parts, { ...first, bytes, plainBytes, count, parts });
+    const last = parts.at(-1) as Batch;
+    if (bytes.length <= storedBytesMax) return queue.replace(parts, { ...last, bytes, plainBytes, count, parts });
   }
   return first;
 }

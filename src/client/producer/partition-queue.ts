@@ -6,7 +6,7 @@
  * batches return, then restarts from the head of the queue. A batch with an unknown outcome is never resent under a new
  * producer id, which could duplicate it.
  */
-import { type BatchProducer, SEQUENCE_MAX, stampProducer } from '../../model/batch.ts';
+import { SEQUENCE_MAX, stampProducer } from '../../model/batch.ts';
 import type { Fault, FaultCode } from '../../model/faults.ts';
 import type { PartitionIndex, ProducerEpoch, ProducerId, TopicId } from '../../model/ids.ts';
 import { PRODUCER_BATCHES_KEPT } from '../../model/limits.ts';
@@ -52,6 +52,8 @@ export interface Batch {
   uncertain: boolean;
   state: 'queued' | 'flying' | 'settled';
   attempts: number;
+  /** How often a merged batch was rejected while an earlier attempt's outcome was unknown. */
+  rejections?: number;
   lastError: CallboardError | null;
 }
 
@@ -67,6 +69,9 @@ const NOT_STORED: ReadonlySet<FaultCode> = new Set([
   'NOT_ENOUGH_REPLICAS',
 ]);
 
+/** How often a rejected merged batch is repeated, until the response to a successor shows that it may be split. */
+const REJECTIONS_MAX = 5;
+
 export class PartitionQueue {
   readonly topicName: string;
   readonly topic: TopicId;
@@ -79,6 +84,10 @@ export class PartitionQueue {
   renewing = false;
   /** End of the retry backoff, on the monotonic clock. */
   pausedUntilMs = 0;
+  /** No batches are merged before this time. */
+  mergesFromMs = 0;
+  /** How fast the latest batch was stored, apart from the link's round trip. */
+  bytesPerMs = 0;
   failures = 0;
   /** The node's most recent rejection. Cleared by a success. */
   refusal: CallboardError | null = null;
@@ -131,6 +140,24 @@ export class PartitionQueue {
     return merged;
   }
 
+  /**
+   * Puts the parts of a rejected batch back in its place, so that only those at fault fail. They divide its sequences, which
+   * keeps later batches behind them. Returns false if an earlier attempt may be stored, because the node would not recognise
+   * the parts as its duplicates.
+   */
+  split(batch: Batch): boolean {
+    const { identity } = this;
+    if (batch.parts === undefined || batch.uncertain || batch.sequence < 0 || identity === null) return false;
+    let { sequence } = batch;
+    for (const part of batch.parts) {
+      part.attempts = batch.attempts;
+      sequence = stamp(part, identity, sequence);
+    }
+    this.#queue.splice(this.#queue.indexOf(batch), 1, ...batch.parts);
+    this.#draining = true;
+    return true;
+  }
+
   /** Returns the next batch to send, or null if none may be sent now. */
   next(nowMs: number): Batch | null {
     if (this.pausedUntilMs > nowMs || this.#inFlight >= PARTITION_IN_FLIGHT_MAX) return null;
@@ -148,9 +175,7 @@ export class PartitionQueue {
     batch.state = 'flying';
     batch.attempts += 1;
     if (this.identity === null || batch.sequence >= 0) return;
-    batch.sequence = this.#sequence;
-    this.#sequence = (this.#sequence + batch.count) % (SEQUENCE_MAX + 1);
-    stampProducer(batch.bytes, producerOf(this.identity, batch.sequence), crc32c);
+    this.#sequence = stamp(batch, this.identity, this.#sequence);
   }
 
   /** Handles an acknowledgement. Returns false if the batch had already failed, for example by timing out. */
@@ -170,6 +195,10 @@ export class PartitionQueue {
     if (fault.retryable && !NOT_STORED.has(fault.code)) batch.uncertain = true;
     if (this.idempotent && fault.code === 'OUT_OF_ORDER_SEQUENCE') return this.#outOfOrder(batch, isHead);
     if (this.idempotent && fault.code === 'UNKNOWN_PRODUCER') return batch.uncertain ? 'fail' : this.#renew();
+    if (!fault.retryable && batch.parts !== undefined && batch.uncertain) {
+      batch.rejections = (batch.rejections ?? 0) + 1;
+      if (batch.rejections <= REJECTIONS_MAX) return this.#retry();
+    }
     return fault.retryable && (this.idempotent || !batch.uncertain) ? this.#retry() : 'fail';
   }
 
@@ -222,6 +251,10 @@ export class PartitionQueue {
     // The node would have recognised a duplicate, so this batch is not stored. Neither are later ones, which follow the
     // same gap.
     for (const later of this.#queue.slice(this.#queue.indexOf(batch))) later.uncertain = false;
+    // Nor are the rejected batches inside the gap. Nodes give its start only in the message.
+    const gapStart = Number(/, expected (\d+)/.exec(batch.lastError?.message ?? '')?.[1]);
+    for (const other of this.#queue)
+      if (other.rejections && other.sequence >= gapStart && other.sequence < batch.sequence) other.uncertain = false;
     return isHead ? this.#renew() : this.#retry();
   }
 
@@ -232,6 +265,9 @@ export class PartitionQueue {
   }
 }
 
-function producerOf(identity: ProducerIdentity, baseSequence: number): BatchProducer {
-  return { producerId: identity.producerId, producerEpoch: identity.epoch, baseSequence };
+/** Returns the sequence that follows the batch. */
+function stamp(batch: Batch, { producerId, epoch }: ProducerIdentity, baseSequence: number): number {
+  batch.sequence = baseSequence;
+  stampProducer(batch.bytes, { producerId, producerEpoch: epoch, baseSequence }, crc32c);
+  return (baseSequence + batch.count) % (SEQUENCE_MAX + 1);
 }

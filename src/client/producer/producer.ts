@@ -52,7 +52,7 @@ export interface ProducerOptions extends InterceptorOptions {
   readonly lingerMs?: number;
   /**
    * Uncompressed size at which a batch closes, in bytes; default 256 KiB. Unless it is given, batches are smaller on a thin
-   * link, and waiting ones are merged up to 1 MiB on a long fast link.
+   * link, and an idempotent producer merges waiting ones up to 1 MiB on a long fast link.
    */
   readonly batchBytes?: number;
   /** Memory limit for unacknowledged messages, in bytes; default 32 MiB. At the limit, `send` waits. */

@@ -59,6 +59,8 @@ const FAILOVER_FAULTS: ReadonlySet<unknown> = new Set([
   'NOT_ENOUGH_REPLICAS_AFTER_APPEND',
 ]);
 const FAILOVER_DOUBLINGS_MAX = 2;
+/** A rejected merged batch is sent twice, so its partition stops merging for this long. */
+const UNMERGED_MS = 60_000;
 
 export class Sender {
   readonly #connection: ReconnectingConnection;
@@ -189,7 +191,9 @@ export class Sender {
 
   #merge(batch: Batch, bytesMax: number): Batch {
     const { merging, transaction } = this.#options;
-    if (merging === undefined || !batch.queue.hasBacklog) return batch;
+    const { idempotent, hasBacklog, mergesFromMs } = batch.queue;
+    // Without sequences, later batches would overtake the parts of a rejected one.
+    if (merging === undefined || !idempotent || !hasBacklog || this.#nowMs() < mergesFromMs) return batch;
     const merged = mergeFrom(batch, bytesMax, merging);
     if (merged !== batch && transaction !== undefined) markTransactional(merged);
     return merged;
@@ -202,8 +206,9 @@ export class Sender {
       batch: bytes,
     }));
     const timeoutMs = Math.min(this.#options.requestTimeoutMs, WAIT_MS_MAX);
+    const sentAtMs = this.#nowMs();
     const handler: ResponseHandler = {
-      done: (reply) => this.#onResponse(batches, reply),
+      done: (reply) => this.#onResponse(batches, reply, this.#nowMs() - sentAtMs - connection.link.delayMs),
       lost: (error, sent) => this.#lost(batches, error, sent),
     };
     const { acks, transaction } = this.#options;
@@ -214,11 +219,11 @@ export class Sender {
     );
   }
 
-  #onResponse(batches: readonly Batch[], reply: Reply): void {
+  #onResponse(batches: readonly Batch[], reply: Reply, storeMs: number): void {
     if (reply.call === 'produce' && this.#options.acks === 'none') {
       for (const batch of batches) this.#stored(batch, -1);
     } else if (reply.call === 'produce') {
-      for (const batch of batches) this.#read(batch, partOf(reply, batch));
+      for (const batch of batches) this.#read(batch, partOf(reply, batch), storeMs);
     } else {
       const refusal =
         reply.call === 'refused' ? reply.fault : fault('INTERNAL', `expected a produce response, got ${reply.call}`);
@@ -227,10 +232,13 @@ export class Sender {
     this.pump();
   }
 
-  #read(batch: Batch, part: ProduceReply['parts'][number] | undefined): void {
+  #read(batch: Batch, part: ProduceReply['parts'][number] | undefined, storeMs: number): void {
     if (part === undefined) this.#refused(batch, fault('INTERNAL', 'the produce response is missing a partition'));
     else if ('fault' in part) this.#refused(batch, part.fault);
-    else this.#stored(batch, part.baseOffset);
+    else {
+      batch.queue.bytesPerMs = batch.plainBytes / Math.max(storeMs, 1);
+      this.#stored(batch, part.baseOffset);
+    }
   }
 
   #stored(batch: Batch, baseOffset: number): void {
@@ -244,7 +252,10 @@ export class Sender {
   }
 
   #refused(batch: Batch, refusal: Fault): void {
-    this.#applyVerdict(batch, batch.queue.refused(batch, refusal), true);
+    const { queue } = batch;
+    const verdict = queue.refused(batch, refusal);
+    if (verdict === 'fail' && queue.split(batch)) queue.mergesFromMs = this.#nowMs() + UNMERGED_MS;
+    else this.#applyVerdict(batch, verdict, true);
   }
 
   #lost(batches: readonly Batch[], error: CallboardError, sent: boolean): void {

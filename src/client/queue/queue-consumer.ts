@@ -276,7 +276,12 @@ export class QueueConsumer<Extra = unknown> {
     this.#isInterrupting = true;
     this.#cancelRenewal?.();
     this.#cancelReturn();
-    const cancelTimeout = this.#clock.after(CLOSE_MS_MAX, () => this.#connection.close());
+    const closeIfStalled = (): void => {
+      const leftMs = this.#connection.link.transferAtMs + CLOSE_MS_MAX - this.#clock.monotonicMs();
+      if (leftMs >= 1) cancelTimeout = this.#clock.after(leftMs, closeIfStalled);
+      else this.#connection.close();
+    };
+    let cancelTimeout = this.#clock.after(CLOSE_MS_MAX, closeIfStalled);
     const released = this.#release();
     // Even after an abort, a moment's wait spares the messages the rest of their leases.
     await abortable(released, signal).catch(() => this.#within(FORCED_CLOSE_MS, released));

@@ -68,7 +68,17 @@ async function work({ near, far, sleep }: Scene, count: number, handler: () => u
 const addJobs = ({ near }: Scene, count: number, data = '') =>
   near.jobs('j').addBulk(times(count, () => ({ name: 'job', data })));
 
+const largeResult = () => 'x'.repeat(BYTES / 20);
+
+async function rejectLarge(scene: Scene): Promise<void> {
+  await storeLarge(scene);
+  await (await scene.near.queue(queue).receive())[0]?.reject();
+  await scene.sleep(2_000);
+}
+
 interface Row {
+  /** 2 if the call downloads the data and uploads it again. */
+  readonly crossings?: number;
   prepare?(scene: Scene): Promise<unknown>;
   /** Moves {@link BYTES} over the link. */
   move(scene: Scene): Promise<unknown>;
@@ -134,12 +144,57 @@ const CALLS: Record<string, Row> = {
     },
   },
   'list of dead letters': {
-    async prepare(scene) {
-      await storeLarge(scene);
-      await (await scene.near.queue(queue).receive())[0]?.reject();
-      await scene.sleep(2_000);
-    },
+    prepare: rejectLarge,
     move: ({ far }) => far.admin().deadLetters.list('q'),
+  },
+  'retry in a group': {
+    crossings: 2,
+    prepare: storeLarge,
+    async move({ far }) {
+      const consumer = far.consumer({ group: 'g', topics: topic, from: 'begin', retry: true });
+      for await (const message of consumer) return await consumer.retry(message, { delayMs: 3_600_000 });
+    },
+  },
+  'reply to a request': {
+    waitMs: 30_000,
+    move({ near, far }) {
+      far.respond(queue, () => large.value).catch(ignore);
+      return near.request({ topic, value: '?' }, { timeoutMs: '2m' });
+    },
+  },
+  'repeating messages': {
+    move: ({ far }) =>
+      Promise.all(many(100).map((message) => far.schedule(message, { name: `r${message.key}`, cron: '0 0 1 1 *' }))),
+  },
+  'list of scheduled messages': {
+    prepare: ({ near }) => near.schedule(large, { delayMs: '1h' }),
+    move: ({ far }) => far.admin().scheduled.list({ topic }),
+  },
+  'redrive of dead letters': {
+    prepare: rejectLarge,
+    move: ({ far }) => far.admin().deadLetters.redrive('q'),
+  },
+  'add of many jobs': {
+    waitMs: 30_000,
+    move: (scene) => addJobs({ ...scene, near: scene.far }, 200, 'x'.repeat(BYTES / 200)),
+  },
+  'list of jobs': { prepare: addLarge, move: ({ far }) => far.jobs('j').list({ state: 'waiting' }) },
+  'wait for results': {
+    waitMs: 25_000,
+    async move(scene) {
+      const jobs = await addJobs({ ...scene, near: scene.far }, 20);
+      await Promise.all([...jobs.map((job) => job.result()), work({ ...scene, far: scene.near }, 20, largeResult)]);
+    },
+  },
+  'events of jobs': {
+    waitMs: 25_000,
+    prepare: (scene) => addJobs(scene, 20),
+    async move(scene) {
+      let events = 0;
+      await scene.far.jobs('j').on('completed', () => events++);
+      await work({ ...scene, far: scene.near }, 20, largeResult);
+      while (events < 20) await scene.sleep(1_000);
+    },
   },
   'add of a job': { waitMs: 30_000, move: (scene) => addLarge({ ...scene, near: scene.far }) },
   'get of a job': { prepare: addLarge, move: ({ far }) => far.jobs('j').get('a') },
@@ -150,16 +205,18 @@ const CALLS: Record<string, Row> = {
   },
   'results of jobs': {
     prepare: (scene) => addJobs(scene, 20),
-    move: (scene) => work(scene, 20, () => 'x'.repeat(BYTES / 20)),
+    move: (scene) => work(scene, 20, largeResult),
   },
 };
 
-for (const [name, { prepare, move, waitMs = 500 }] of Object.entries(CALLS)) {
+for (const [name, { prepare, move, waitMs = 500, crossings = 1 }] of Object.entries(CALLS)) {
   across(thin(), `${name}: the data crosses 128 kbit/s once, without a warning`, async (t, scene) => {
     await prepare?.(scene);
     await move(scene);
     t.deepEqual(scene.warnings, []);
-    t.true(scene.link.bytes > BYTES && scene.link.bytes < 1.3 * BYTES, `${scene.link.bytes} bytes`);
+    const ratio = scene.link.bytes / BYTES / crossings;
+    t.log(ratio);
+    t.true(ratio > 1 && ratio < 1.3);
   });
 
   across(thin(), `${name}: a link that goes silent is noticed in time, and reported`, async (t, scene) => {
@@ -285,6 +342,65 @@ across(long(), 'merged batches keep their records, compression and transaction',
     read,
     times(300, (index) => `${index} ${1e12 + index} kept`),
   );
+});
+
+for (const [cause, settings, keyless, resetsAt] of [
+  ['a record', { cleanup: 'compact' }, [100, 130, 500]],
+  ['a record, after a lost response,', { cleanup: 'compact' }, [30, 130, 750], 'INVALID_RECORD'],
+  ['its size', { batchBytesMax: 300_000 }, []],
+] as const)
+  across(
+    long(),
+    `a merged batch that is rejected for ${cause} fails no more sends than its parts would`,
+    async (t, { near, far, link }) => {
+      link.resetsAt = resetsAt;
+      const messages = many(780, 10_000).map(({ key, value }, index) => ({
+        topic,
+        value,
+        key: keyless.some((one) => one === index) ? null : key,
+      }));
+      const producers = [far.producer(), far.producer({ batchBytes: 256 * 1024 })];
+      for (const producer of producers) await producer.send({ ...large, partition: 3 });
+      await near.admin().alterTopic(topic, { settings });
+      const [merged = [], single] = await Promise.all(
+        producers.map((producer, partition) =>
+          Promise.all(
+            messages.map((message) =>
+              producer.send({ ...message, partition }).then(
+                ({ offset }) => offset,
+                () => -1,
+              ),
+            ),
+          ),
+        ),
+      );
+      const offsets = merged.filter((offset) => offset >= 0);
+      t.is(link.resetsAt, undefined);
+      t.deepEqual(merged, single);
+      t.deepEqual(
+        offsets,
+        times(780 - 26 * keyless.length, (index) => index),
+      );
+      t.like(await near.admin().offsets(topic, 'end'), [{ offset: offsets.length }]);
+    },
+  );
+
+across(new SlowLink(1e6, 2), 'a pause of a fast link fails no batch early', async (t, { far, link, sleep }) => {
+  const producer = far.producer({ deliveryTimeoutMs: 35_000 });
+  const sent = producer.sendBatch(many(600, 10_000).map((message) => ({ ...message, partition: 0 })));
+  await sleep(400);
+  link.up.pauseMs = 25_000;
+  t.is((await sent).length, 600);
+});
+
+across(thin(), 'a worker that closes uploads the results of its finished jobs', async (t, scene) => {
+  await addJobs(scene, 20);
+  const jobs = scene.far.jobs('j');
+  let runs = 0;
+  void jobs.work(() => ++runs && largeResult(), { concurrency: 20 });
+  while (runs < 20) await scene.sleep(1_000);
+  await jobs.close();
+  t.like(await scene.near.jobs('j').counts(), { completed: 20 });
 });
 
 across(long(), 'a worker with ten handlers finishes 8 jobs per round trip', async (t, scene) => {

@@ -9,6 +9,8 @@ interface Flow {
 /** Sends a piece of each connection in turn. */
 class Direction {
   bytes = 0;
+  /** Delays the next piece. */
+  pauseMs = 0;
   readonly #link: SlowLink;
   readonly #flows = new Set<Flow>();
   #isBusy = false;
@@ -38,10 +40,11 @@ class Direction {
     this.#flows.delete(flow);
     if (flow.chunks.length > 0) this.#flows.add(flow);
     this.bytes += piece.length;
-    clock.after((1_000 * piece.length) / bytesPerS, () => {
+    clock.after(this.pauseMs + (1_000 * piece.length) / bytesPerS, () => {
       clock.after(roundTripMs / 2, () => flow.deliver(piece));
       this.#next(clock);
     });
+    this.pauseMs = 0;
   }
 }
 
@@ -53,6 +56,8 @@ export class SlowLink {
   isSilent = false;
   /** How many connections the client has closed. */
   closes = 0;
+  /** Resets the connection on which the node sends this text, once. */
+  resetsAt: string | undefined;
 
   constructor(bytesPerS: number, roundTripMs: number) {
     this.bytesPerS = bytesPerS;
@@ -70,7 +75,12 @@ export class SlowLink {
         const up: Flow = { chunks: [], deliver: (piece) => socket.write([piece]) };
         const socket = inner.open(server, {
           ...handlers,
-          data: (chunk) => this.down.send(clock, down, chunk),
+          data: (chunk) => {
+            if (!this.resetsAt || !Buffer.from(chunk).includes(this.resetsAt))
+              return this.down.send(clock, down, chunk);
+            this.resetsAt = undefined;
+            socket.close();
+          },
           closed: (error) => this.isSilent || handlers.closed(error),
         });
         return {

@@ -187,6 +187,7 @@ export class Producers {
     if (first === expected) return ACCEPT;
     const known = findDuplicate(batches, epoch, first, lastSequence(first, readLastOffsetDelta(header, at)));
     if (known !== null) return { kind: 'duplicate', baseOffset: known.baseOffset, nextOffset: known.nextOffset };
+    // The JavaScript producer reads the expected sequence from this text.
     return refuse('OUT_OF_ORDER_SEQUENCE', producerId, `got sequence ${first}, expected ${expected}`);
   }
 
