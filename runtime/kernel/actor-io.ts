@@ -127,7 +127,7 @@ export class TrackedDisk implements ActorDisk<Message> {
 }
 
 /** Tracks which actor owns an accepted socket, and forwards socket events to that actor's handlers. */
-class AcceptedSocket implements SocketHandlers {
+class AcceptedSocket implements Required<SocketHandlers> {
   readonly socket: Socket;
   #owner: IoOwner;
   #handlers: SocketHandlers | null = null;
@@ -156,6 +156,10 @@ class AcceptedSocket implements SocketHandlers {
     const handlers = this.#handlers;
     // A socket without handlers was rejected, so its data is discarded.
     if (handlers !== null) this.#owner.receiveData(handlers, chunk);
+  }
+
+  progressed(): void {
+    this.#call(() => this.#handlers?.progressed?.());
   }
 
   closed(reason: string): void {

@@ -6,6 +6,7 @@ import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-j
 import { CALL_EVENT, CALL_HEADER_BYTES, decodeCallFrame, encodeCallFrame } from '../../src/model/call-frames.ts';
 import { FRAME_MS_MAX, KIB, MIB, PROGRESS_BYTES_MIN } from '../../src/model/limits.ts';
 import type { GrpcOptions } from '../ports.ts';
+import { sentBytesOf } from './send-progress.ts';
 
 type Call = ServerDuplexStream<Buffer, Buffer>;
 
@@ -18,11 +19,17 @@ const UNPARSED_BYTES_MAX = 64 * MIB;
 /** More input than this without a complete message is not HTTP/2 control traffic, and starts the frame timeout. */
 const UNTIMED_BYTES_MAX = 256 * KIB;
 const CHECK_MS = 250;
+/** Less output may be only the control traffic of HTTP/2, which goes on while the client reads no response. */
+const SENT_STEP_BYTES = 16 * KIB;
 /** Allowance for the HTTP/2 headers and control frames that accompany a message. */
 const FRAMING_BYTES = 4_096;
 const NO_BYTES = Buffer.alloc(0);
 
 class CallStream extends Duplex {
+  /** The socket below TLS. */
+  tcp: Socket | undefined;
+  /** Grows while the client reads, also within one long response. */
+  sentBytes = 0;
   readonly #socket: Socket;
   readonly #calls = new Map<number, { readonly call: Call; unsent: number }>();
   readonly #paused = new Set<Call>();
@@ -36,6 +43,7 @@ class CallStream extends Duplex {
   /** Since when a large message has been incomplete and not advanced, in monotonic ms. */
   #incompleteSince = performance.now();
   #readAtProgress = 0;
+  #sentAtProgress = 0;
   #stalled: (() => void) | null = null;
 
   constructor(socket: Socket) {
@@ -46,11 +54,20 @@ class CallStream extends Duplex {
       const now = performance.now();
       const hasAdvanced = socket.bytesRead - this.#readAtProgress >= PROGRESS_BYTES_MIN;
       if (hasAdvanced) this.#readAtProgress = socket.bytesRead;
+      if (this.#hasSent() || (hasAdvanced && this.#calls.size > 0)) this.emit('progress');
       if (hasAdvanced || this.#paused.size > 0 || socket.bytesRead - this.#readAtMessage <= UNTIMED_BYTES_MAX)
         this.#incompleteSince = now;
       if (socket.bytesRead - this.#parsed > UNPARSED_BYTES_MAX || now - this.#incompleteSince > FRAME_MS_MAX)
         this.destroy();
     }, CHECK_MS).unref();
+  }
+
+  #hasSent(): boolean {
+    const bytes = this.#unsent > 0 ? (sentBytesOf(this.tcp ?? this.#socket) ?? 0) - this.#sentAtProgress : 0;
+    if (bytes < SENT_STEP_BYTES) return false;
+    this.#sentAtProgress += bytes;
+    this.sentBytes += bytes;
+    return true;
   }
 
   serve(method: string, call: Call): void {
@@ -89,7 +106,10 @@ class CallStream extends Duplex {
     // An empty view would keep the last response in memory.
     this.#output = bytes.length > 0 ? bytes : NO_BYTES;
     if (this.#unsent < UNSENT_BYTES_MAX) done();
-    else this.#stalled = done;
+    else {
+      this.#stalled = done;
+      this.#sentAtProgress = sentBytesOf(this.tcp ?? this.#socket) ?? 0;
+    }
   }
 
   override _final(done: () => void): void {
@@ -138,10 +158,13 @@ function ignoreTimeouts(server: Server): void {
   );
 }
 
-/** Every method is registered as a bidirectional stream, which on the wire includes the other three kinds. */
+/**
+ * Every method is registered as a bidirectional stream, which on the wire includes the other three kinds.
+ * @param finish returns the socket below TLS.
+ */
 export function grpcUpgrader(
   { service, methods, messageBytesMax }: GrpcOptions,
-  finish: (socket: Socket, stream: Duplex) => void,
+  finish: (socket: Socket, stream: Duplex) => Socket | undefined,
 ): (socket: Socket) => void {
   const unchanged = (bytes: Buffer): Buffer => bytes;
   return (socket) => {
@@ -165,7 +188,7 @@ export function grpcUpgrader(
       stream.destroy();
       server.forceShutdown();
     });
-    finish(socket, stream);
+    stream.tcp = finish(socket, stream);
     server.createConnectionInjector(ServerCredentials.createInsecure()).injectConnection(socket);
     socket.resume();
   };

@@ -45,10 +45,11 @@ export async function serveHandshakes(
     clearTimeout(entry?.timer);
     return entry?.socket;
   };
-  const finish = (socket: Socket, stream: Duplex = socket): void => {
+  const finish = (socket: Socket, stream: Duplex = socket): Socket | undefined => {
     const tcp = forget(connectionKey(socket));
-    // One call of a gRPC connection can stall while others are read.
+    // A gRPC stream counts its own progress.
     acceptStream(stream, endpointsOf(socket), accept, grpc ? undefined : tcp);
+    return tcp;
   };
   let upgrade: (socket: Socket) => void = finish;
   if (websocket !== undefined) upgrade = (await import('./websocket.ts')).websocketUpgrader(websocket, finish);

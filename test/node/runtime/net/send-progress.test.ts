@@ -1,8 +1,13 @@
 /** The progress of a blocked write, on a real socket. */
+
 import { once } from 'node:events';
+import { connect as connectHttp2 } from 'node:http2';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import test from 'ava';
+import { grpcUpgrader } from '../../../../runtime/net/grpc.ts';
 import { sampleSendBuffers, sentBytesOf } from '../../../../runtime/net/send-progress.ts';
+import { CALL_EVENT, encodeCallFrame } from '../../../../src/model/call-frames.ts';
 import { MIB } from '../../../../src/model/limits.ts';
 
 test('a slow reader shows progress long before a third of the send buffer is free', async (t) => {
@@ -31,4 +36,28 @@ test('a slow reader shows progress long before a third of the send buffer is fre
     }
     t.true(read < MIB || process.platform !== 'linux', `${read} bytes`);
   }
+});
+
+test('a gRPC connection shows progress within one long response', async (t) => {
+  let calls!: Duplex & { readonly sentBytes?: number };
+  const upgrade = grpcUpgrader({ service: 's', methods: ['m'], messageBytesMax: MIB }, (socket, stream) => {
+    calls = stream.once('data', () => stream.write(encodeCallFrame(1, CALL_EVENT.message, Buffer.alloc(9 * MIB))));
+    return socket;
+  });
+  const server = createServer(upgrade).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const session = connectHttp2(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  t.teardown(() => {
+    session.destroy();
+    server.close();
+  });
+  const call = session.request({ ':method': 'POST', ':path': '/s/m', 'content-type': 'application/grpc' });
+  await once(call, 'response');
+  for (let read = 0; read < MIB; ) {
+    const chunk: Buffer | null = call.read();
+    if (chunk === null) await once(call, 'readable');
+    else read += chunk.length;
+  }
+  while (Number(calls.sentBytes) < MIB / 2) await once(calls, 'progress');
+  t.true(Number(calls.sentBytes) < 2 * MIB && calls.writableLength > 0);
 });
