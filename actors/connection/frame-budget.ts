@@ -1,6 +1,7 @@
 /**
  * Limits the memory reserved for partly received frames across a listener's connections. Announcing a large frame costs
- * a client nothing, but takes arena memory from the log. Slow senders are disconnected when the budget runs out.
+ * a client nothing, but takes arena memory from the log. When the budget runs out, slow senders are disconnected until
+ * they hold at most half of it.
  */
 import { MIB } from '../../src/model/limits.ts';
 
@@ -16,8 +17,10 @@ export interface PartialFrame {
 
 /** Minimum age of a frame before it can be evicted as slow. */
 const GRACE_MS = 500;
-/** Minimum transfer rate under memory pressure: about 128 kB/s. */
-const BYTES_PER_MS_LEAST = 128;
+/** A frame that arrives at less than 128 kB/s is slow. */
+const SLOW_BYTES_PER_MS = 128;
+/** A frame that arrives at less than 1 kB/s is never spared. */
+const BYTES_PER_MS_LEAST = 1;
 /** Frames up to this size have priority, so that many large reservations cannot starve small requests. */
 const SHORT_BYTES_MAX = MIB;
 /** Minimum interval between scans for slow frames, so that a flood of reservations does not scan once each. */
@@ -50,7 +53,7 @@ export class FrameBudget {
     const isTooMuch = this.#bytes > 0 && 2 * bytes > this.#bytesMax - this.#bytes;
     if (isTooMuch || (!isShort && this.#shortWaiting.size > 0)) {
       (isShort ? this.#shortWaiting : this.#longWaiting).add(frame);
-      if (now >= this.#scanAt) this.#shedSlow(now);
+      if (now >= this.#scanAt) this.#shedSlow(now, bytes);
       return false;
     }
     this.#held.set(frame, { bytes, since: now });
@@ -85,12 +88,16 @@ export class FrameBudget {
     if (this.#longWaiting.size > 0) this.#longWaiting.delete(frame);
   }
 
-  #shedSlow(now: number): void {
+  /** Spares the oldest slow frames. Otherwise senders on thin links would evict each other, and none would ever finish. */
+  #shedSlow(now: number, wantedBytes: number): void {
     this.#scanAt = now + SCAN_MS;
-    for (const [frame, { since }] of [...this.#held]) {
+    let room = Math.min(this.#bytesMax / 2, this.#bytesMax - 2 * wantedBytes);
+    for (const [frame, { bytes, since }] of [...this.#held]) {
       const ageMs = now - since;
       if (ageMs < GRACE_MS) return;
-      if (frame.filled < ageMs * BYTES_PER_MS_LEAST) frame.shed();
+      if (frame.filled >= ageMs * SLOW_BYTES_PER_MS) continue;
+      if (bytes <= room && frame.filled >= ageMs * BYTES_PER_MS_LEAST) room -= bytes;
+      else frame.shed();
     }
   }
 }

@@ -49,7 +49,7 @@ const HEADER_MS_MAX = 5_000;
 const REQUEST_MS_MAX = 10_000;
 /** A body occupies one of the few places for requests, so it may neither trickle nor take for ever. */
 const BODY_STEP_BYTES = 16 * 1024;
-const BODY_MS_MAX = 1_800_000;
+const BODY_MS_MAX = 3_600_000;
 /** Input is passed to the HTTP parser in slices of this size, so parsing stops soon after a connection is closed. */
 const PIECE_BYTES = 1024;
 /** API requests may wait for messages or for a failover. */

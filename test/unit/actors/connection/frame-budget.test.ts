@@ -105,3 +105,24 @@ test('scans for slow frames are rate-limited', (t) => {
   for (let claim = 0; claim < 1_000; claim++) budget.take(new Frame(), 1);
   t.is(slow.sheds, 1);
 });
+
+test('senders on thin links that exceed the budget all finish, and leave room for a fast one', (t) => {
+  let now = 0;
+  const budget = new FrameBudget(16 * MIB, () => now);
+  const unfinished = new Set(Array.from({ length: 40 }, () => new Frame()));
+  const fast = new Frame();
+  let [admittedAt, longestWaitMs] = [0, 0];
+  for (; unfinished.size > 0 && now < 400_000; now += 250) {
+    for (const frame of unfinished) if (frame.filled > 0 || budget.take(frame, MIB)) frame.filled += 4_000;
+    for (const frame of unfinished) {
+      if (frame.filled >= MIB) unfinished.delete(frame);
+      else if (frame.sheds === 0) continue;
+      budget.release(Object.assign(frame, { filled: 0, sheds: 0 }));
+    }
+    if (budget.take(fast, MIB)) admittedAt = now;
+    budget.release(fast);
+    longestWaitMs = Math.max(longestWaitMs, now - admittedAt);
+  }
+  t.is(unfinished.size, 0);
+  t.true(longestWaitMs <= 1_000, `${longestWaitMs} ms`);
+});
