@@ -1,6 +1,7 @@
 /** Connects to the other MQTT broker, and finds out who it is. A connection is never resumed; the connector makes a new one. */
 
 import { randomBytes } from 'node:crypto';
+import type { ClientRequest } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex, Transform } from 'node:stream';
 import type { IClientOptions, IConnackPacket, MqttClient } from 'mqtt';
@@ -9,7 +10,7 @@ import type { ConnectorContext } from '../../kind.ts';
 import { Disconnection } from '../brokers/forwarder.ts';
 import { Lifetime } from '../brokers/lifetime.ts';
 import { loginOf, tlsOptions } from '../brokers/options.ts';
-import { awaitTransfers } from './keep-alive.ts';
+import { awaitTransfers, UploadRate } from './keep-alive.ts';
 import { shortId } from './loops.ts';
 import type { BridgeOptions } from './options.ts';
 
@@ -23,6 +24,8 @@ const MESSAGE_REASONS = new Set([0x81, 0x87, 0x90, 0x95, 0x99, 0x9a, 0x9b]);
 const UNKNOWN_REASON = /Invalid pub(ack|rec) reason code/;
 /** MQTT 3 can refuse a message only by closing the connection, which may also have other causes. */
 const SILENT_CLOSES_MAX = 5;
+
+const uploadRates = new WeakMap<BridgeOptions, UploadRate>();
 
 export interface Session {
   /** This cluster's id in the list of the brokers that a message has passed. */
@@ -86,12 +89,22 @@ export class Connection {
     };
   }
 
-  async open(): Promise<this> {
+  async open(rate: UploadRate): Promise<this> {
+    let socket: Socket | undefined;
+    this.client.options.wsOptions = {
+      ...this.client.options.wsOptions,
+      finishRequest(request: ClientRequest) {
+        request.once('socket', (opened) => {
+          socket = opened;
+        });
+        request.end();
+      },
+    };
     const connected = new Promise<IConnackPacket>((resolve) => this.client.once('connect', resolve));
     this.client.connect();
     (this.client.stream as Partial<Socket>).setNoDelay?.(true);
     this.connack = await this.lifetime.within(connected);
-    awaitTransfers(this.client);
+    awaitTransfers(this.client, socket ?? (this.client.stream as Duplex), rate);
     return this;
   }
 
@@ -145,7 +158,9 @@ async function dial(options: BridgeOptions, session: Session, version: 4 | 5, as
       (packet) => packet.cmd === 'connect' && Object.assign(packet, { bridgeMode: true }),
     );
   session.prepare?.(connection);
-  return connection.open();
+  const rate = uploadRates.get(options) ?? new UploadRate();
+  uploadRates.set(options, rate);
+  return connection.open(rate);
 }
 
 /** The broker was reached, and did not take the CONNECT packet. */

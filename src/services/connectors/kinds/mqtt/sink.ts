@@ -1,4 +1,5 @@
 /** The outgoing half of an MQTT bridge. The local topic is its buffer while the other broker is away. */
+
 import type { IClientPublishOptions } from 'mqtt';
 import { DEFAULT_TOPIC_MARK, isPrefix, RETAINED_TOPIC_MARK } from '../../../../model/mqtt/mapping.ts';
 import { isTopicName } from '../../../../model/mqtt/topics.ts';
@@ -30,6 +31,7 @@ import { checkConnection } from '../brokers/options.ts';
 import { type Connection, connectBridge } from './connection.ts';
 import { type Announcement, brokersPassed, digestOf, hasBeenAt, shortId, withBroker } from './loops.ts';
 import { BRIDGE_OPTIONS, checkMqttUrl, mapName, topicName } from './options.ts';
+import { PingReceipts } from './ping-receipts.ts';
 
 const OPTIONS = { ...BRIDGE_OPTIONS, name: optional(topicName), qos: optional(integer(0, 2)), dropHeaders };
 type Options = OptionsOf<typeof OPTIONS>;
@@ -147,8 +149,7 @@ class MqttLink implements Link {
   /** Each message is published after the one before it. */
   #lastTurn: Promise<unknown> = Promise.resolve();
   #announcing: { readonly entries: Announcement[number][]; readonly done: Promise<unknown> } | undefined;
-  #nextPing: Promise<void> | undefined;
-  readonly #pings: (() => void)[] = [];
+  readonly #receipts: PingReceipts;
 
   constructor(connection: Connection, options: Options, context: ConnectorContext, own: string, names: Names) {
     names.forget();
@@ -160,7 +161,7 @@ class MqttLink implements Link {
     this.#own = own;
     const { receiveMaximum = WINDOW_MAX } = connection.connack?.properties ?? {};
     this.window = connection.version === 5 ? Math.min(WINDOW_MAX, receiveMaximum) : MQTT_3_WINDOW;
-    connection.client.on('packetreceive', ({ cmd }) => cmd === 'pingresp' && this.#pings.shift()?.());
+    this.#receipts = new PingReceipts(connection.client);
   }
 
   close(): void {
@@ -240,7 +241,7 @@ class MqttLink implements Link {
     if (this.lifetime.failure !== undefined) return Promise.reject(this.lifetime.failure);
     const confirmed = new Promise<void>((resolve, reject) =>
       client.publish(name, payload, options, (error) => {
-        if (!error) return resolve(options.qos === 0 ? this.#afterPing() : undefined);
+        if (!error) return resolve();
         const { code } = error as { code?: number };
         // The library refuses a message that exceeds the limits in the CONNACK.
         if (FINAL_REASONS.has(code ?? 0) || error.message.startsWith('Publish refused'))
@@ -249,18 +250,7 @@ class MqttLink implements Link {
         else client.stream.destroy();
       }),
     );
-    return this.lifetime.within(confirmed);
-  }
-
-  /** QoS 0 has no acknowledgement, but a response to a later PINGREQ shows that the message has arrived. */
-  #afterPing(): Promise<void> {
-    this.#nextPing ??= new Promise((resolve) =>
-      setImmediate(() => {
-        this.#nextPing = undefined;
-        this.#pings.push(resolve);
-        if (this.lifetime.failure === undefined) this.#connection.client.sendPing();
-      }),
-    );
-    return this.#nextPing;
+    const arrived = options.qos === 0 ? this.#receipts.after(payload.length) : undefined;
+    return this.lifetime.within(confirmed.then(() => arrived));
   }
 }
