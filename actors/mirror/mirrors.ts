@@ -30,6 +30,8 @@ import { isRetryable, retrying, verifyTopic } from './manager/verification.ts';
 
 /** A status waits this long for fresh offsets, and otherwise shows the last ones. */
 const STATUS_WAIT_MS = 2_000;
+/** Once the topics exist, their records can fill a thin link, and the rest of the first round then takes long. */
+const FIRST_ROUND_WAIT_MS = 15_000;
 const REVERSE_CHECK_MS = 200;
 const LOAD_WAIT_MS = 20;
 const LOAD_WAITS_MAX = 100;
@@ -151,7 +153,8 @@ class Mirrors implements Actor {
     const host = this.#host;
     job.proceed('the mirror exists, and is creating its topics');
     yield* sync.copySchemas();
-    yield* sync.round();
+    const round = host.spawn(sync.round());
+    while ((yield* round(FIRST_ROUND_WAIT_MS)) === undefined) if (sync.findings.has('topics')) break;
     yield* host.spawn(sync.copyState([]))(STATUS_WAIT_MS);
     for (;;) {
       const { topics, problems, name } = statusOf(host, sync);
