@@ -110,7 +110,9 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   }
 
   get isBlocked(): boolean {
-    return this.#session?.publisher.isBlocked === true;
+    if (this.#session === null) return false;
+    const { publisher, coordinators } = this.#session;
+    return publisher.isBlocked || coordinators.links.some((link) => link.hasGivenUp);
   }
 
   get holdsFrames(): boolean {

@@ -70,6 +70,8 @@ export class CoordinatorLink {
   /** The requeues, rejections and failed channels so far, and how many of them the coordinator has confirmed. */
   readonly #returns = { made: 0, confirmed: 0 };
   epoch = 0;
+  /** It will not attach again, so its commands never finish. */
+  hasGivenUp = false;
   /** If this is the primary: the secondaries that it had when the session began. */
   secondaries: readonly PartitionId[] = [];
   /** The cost of the deliveries that have not been reported as written. */
@@ -251,7 +253,10 @@ export class CoordinatorLink {
         this.secondaries = answerOf(result)?.secondaries ?? [];
         this.#linked(address);
       } else if (result.fault.retryable && context.monotonic() < since + UNAVAILABLE_MS_MAX) this.#lost(since);
-      else this.#owner.fail(this.#unavailable(result.fault.message));
+      else {
+        this.hasGivenUp = true;
+        this.#owner.fail(this.#unavailable(result.fault.message));
+      }
     });
   }
 

@@ -44,7 +44,7 @@ export interface PushHandler extends Framing {
   readonly user?: string | undefined;
   /** Whether the actor must outlive its socket to finish some work, for at most {@link FINISH_MS_MAX}. */
   readonly busy: boolean;
-  /** That work waits for consumers, which may never come, so it gets only {@link LINGER_MS_MAX}. */
+  /** That work waits for consumers or a coordinator, which may never come, so it gets only {@link LINGER_MS_MAX}. */
   readonly isBlocked?: boolean;
   /** It has taken frames that it has yet to execute, so the client's close must wait. */
   readonly holdsFrames?: boolean;
