@@ -47,11 +47,6 @@ export class Peer {
     this.#rejectedFrom = owner.position();
   }
 
-  /** It has answered every sync that concerns it. */
-  get isSupplied(): boolean {
-    return !this.hasArrivals && this.round >= this.#dueRound;
-  }
-
   has(version: number): boolean {
     return Math.max(this.applied, this.state.version) >= version || this.state.stalled;
   }

@@ -45,6 +45,8 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   #awaitedVersion: number | null = null;
   /** Secondaries learn only of committed steps. Null until the replay is complete. */
   #committed: number | null = null;
+  /** The latest round with other news than routed records. */
+  #announcedRound = 1;
   round = 1;
 
   constructor(environment: Environment, name: string) {
@@ -189,6 +191,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
 
   routedElsewhere(queue: AmqpQueue, message: StoredMessage): 'accepted' {
     queue.arrivals++;
+    queue.arrivalRound = this.round + 1;
     if (overflowsAsDeadLetters(queue.args)) this.#overflowing.set(queue.remote?.at as PartitionId, queue);
     for (const peer of this.#peers) {
       if (peer.log !== queue.remote?.at) continue;
@@ -243,6 +246,17 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     else this.until(() => this.#peers.every((peer) => peer.has(version)), then);
   }
 
+  /**
+   * Whether every acknowledged message is routed. A confirm follows routing, but the acknowledgement of a mapped topic's
+   * producer does not, and nor do the dead letters that a confirmed message has pushed out.
+   */
+  get hasRoutedAcknowledged(): boolean {
+    const { host, sources } = this.environment;
+    if (host.rerouting || !this.ready || this.#overflowing.size > 0) return false;
+    const topics = sources.followed(this.vhost.name);
+    return topics.length === 1 && !host.isMovingTo(topics[0] as TopicId);
+  }
+
   /** Calls back once the dead letters that confirmed messages have pushed out of their queues are stored. */
   whenOverflowMoved(then: () => void): void {
     const secondaries = [...this.#overflowing];
@@ -271,9 +285,11 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     else this.environment.host.whenCommitted(wait);
   }
 
-  /** Like {@link whenCaughtUp}, but the secondary need not have passed the records of other coordinators' queues. */
-  whenSupplied(log: PartitionId, then: Done): void {
-    const isSupplied = this.#peers.some((peer) => peer.log === log && peer.isSupplied);
+  /** Like {@link whenCaughtUp}, but the secondary need not have passed the records of other queues. */
+  whenSupplied(queue: AmqpQueue, then: Done): void {
+    const log = queue.remote?.at as PartitionId;
+    const round = Math.max(this.#announcedRound, queue.arrivalRound);
+    const isSupplied = this.#peers.some((peer) => peer.log === log && peer.round >= round);
     if (isSupplied && this.#committed === this.#history.version) then(null);
     else this.whenCaughtUp(log, then);
   }
@@ -330,7 +346,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   }
 
   #announce(): void {
-    this.round++;
+    this.#announcedRound = ++this.round;
     this.#cut = this.position();
     for (const peer of this.#peers) peer.sync();
   }

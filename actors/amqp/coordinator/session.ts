@@ -157,8 +157,7 @@ export class Session {
 
   /** Whether the queues of secondaries get a barrier only where those of the primary do. */
   get #savesRoundTrips(): boolean {
-    const { metadata, host } = this.client.environment;
-    return metadata.clustered && !host.rerouting;
+    return this.client.environment.metadata.clustered && this.client.primary.hasRoutedAcknowledged;
   }
 
   /** Whether it must not overtake the unconfirmed messages of other connections, because it would miss or strand them. */
@@ -208,12 +207,13 @@ export class Session {
   #redirects(command: Command, respond: Respond): boolean {
     const { role, vhost } = this.client;
     if ((command.op !== 'get' && command.op !== 'consume') || !(role instanceof Primary)) return false;
-    const at = vhost.queues.get(queueOf(command))?.remote?.at;
-    if (at === undefined) return false;
+    const queue = vhost.queues.get(queueOf(command));
+    if (queue?.remote === undefined) return false;
+    const { at } = queue.remote;
     const isStoring =
       command.op === 'get' && command.attempt === undefined && (role.storing > 0 || command.expectsMessage === true);
     role.whenSupplied(
-      at,
+      queue,
       unlessFailed(respond, () => respond(ok({ at, isStoring }))),
     );
     return true;

@@ -157,6 +157,8 @@ export interface AmqpQueue {
   abandoned: boolean;
   /** At the primary: the messages that it has routed to a secondary's queue. */
   arrivals: number;
+  /** The round whose sync brings the latest of those messages. */
+  arrivalRound: number;
   /** Identifies the last record that reached the queue, which several bindings may match. */
   routingStamp: number;
   readonly traffic: QueueTraffic;
@@ -686,6 +688,7 @@ export class VirtualHost {
       expiry: null,
       abandoned: false,
       arrivals: 0,
+      arrivalRound: 0,
       routingStamp: 0,
       traffic: new QueueTraffic(this.#host.context.monotonic()),
     };

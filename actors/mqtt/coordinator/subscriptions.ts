@@ -78,6 +78,8 @@ const QUERY_MS_MAX = 25_000;
 const isOwn = ({ kind, reason }: Item): boolean => kind !== 'shared' && !isFailure(reason);
 const wantsRetained = (item: Item): boolean =>
   isOwn(item) && (item.options & (item.isNew ? OPTION.noRetained : OPTION.noRetained | OPTION.retainedIfNew)) === 0;
+const hasValues = ({ runs, matches, unsaved }: RetainedMatches): boolean =>
+  [runs, matches, unsaved].some((values) => values?.length);
 const idsOf = ({ id }: Item): readonly number[] => (id === 0 ? NO_IDS : [id]);
 
 function itemsMatching(attempt: Attempt, levels: readonly string[]): Item[] {
@@ -346,12 +348,13 @@ export class Subscriptions {
     this.#environment.askPatiently(RETAINED_COORDINATOR, query, then, QUERY_MS_MAX);
   }
 
-  /** Routing must not be behind the store when the filters become active. */
+  /** If the store has values, routing must reach its position, or the active filters would deliver older ones after them. */
   #answered(attempt: Attempt, result: Result<RetainedMatches>): void {
     const { host } = this.#environment;
     const isRouted = (log: PartitionId, end: number): boolean => !host.rerouting && (host.routedTo(log) ?? -1) >= end;
     if (!result.ok) this.#finish(attempt, result.fault, NO_MATCHES);
-    else if (result.value.ends.every(([log, end]) => isRouted(log, end))) this.#finish(attempt, null, result.value);
+    else if (!hasValues(result.value) || result.value.ends.every(([log, end]) => isRouted(log, end)))
+      this.#finish(attempt, null, result.value);
     else host.barrier((unrouted) => this.#finish(attempt, unrouted, result.value));
   }
 
