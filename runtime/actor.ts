@@ -372,6 +372,8 @@ export interface Peers {
   roundTripMs(node: NodeId): number | undefined;
   /** The data link that carries messages to this actor. */
   flowTo(actor: Address<never>): PeerFlow | undefined;
+  /** The control link, which only shard 0 has. */
+  controlFlowTo(node: NodeId): PeerFlow | undefined;
   /** Resets this shard's data links to the node, so that every actor that waits for one of its actors gets `down`. */
   abandon(node: NodeId): void;
   /** Optionally hands back the `bytes` of a peer's message for reuse. The message must not be read afterwards. */

@@ -180,6 +180,7 @@ class RaftActor implements Actor<Inbox> {
       random: () => context.random.next(),
       isConnected: (server: ServerId) =>
         context.peers?.status().some(({ node, connected }) => connected && node === nodeOfServer(server)) ?? false,
+      isTransferring: (server: ServerId) => context.peers?.controlFlowTo(nodeOfServer(server))?.isTransferring === true,
     };
     this.#raft = new Raft(options, writes);
   }

@@ -8,7 +8,7 @@ import { createServer as createTlsServer, Server as TlsServer } from 'node:tls';
 import { owning, readAs, readingInto } from '../net/socket.ts';
 import type { Pem } from '../net/tls.ts';
 import { accepts, type Credentials } from './credentials.ts';
-import { PEER_FRAME_BYTES_MAX } from './peer-transport.ts';
+import { PEER_FRAME_BYTES_MAX, type PeerTransportHandlers } from './peer-transport.ts';
 import type { Warn } from './rate-limited-log.ts';
 
 const LINE_BYTES_MAX = 4_096;
@@ -24,6 +24,8 @@ export interface EndpointOptions extends Credentials {
   readonly port: number;
   /** With `ca`, peers must present a certificate that it signed. */
   readonly tls: Pem | null;
+  /** Also the interval of the peers' pings. */
+  readonly failureTimeoutMs: number;
 }
 
 export interface Endpoint {
@@ -33,7 +35,9 @@ export interface Endpoint {
   close(): void;
 }
 
-export function listenForPeers(options: EndpointOptions, receive: (frame: Uint8Array) => void, warn: Warn): Endpoint {
+type Receiver = Pick<PeerTransportHandlers, 'frame' | 'arriving'>;
+
+export function listenForPeers(options: EndpointOptions, receiver: Receiver, warn: Warn): Endpoint {
   const { host, port, tls } = options;
   const info = { server_id: 'callboard', version: '2.10.0', proto: 1, headers: true, auth_required: true };
   const sockets = new Set<Socket>();
@@ -44,7 +48,12 @@ export function listenForPeers(options: EndpointOptions, receive: (frame: Uint8A
     track(socket);
     // The server counts the original socket towards its connection limit until that is destroyed.
     socket.on('close', () => raw.destroy());
-    const parser = new NatsParser(options, receive, () => socket.writableNeedDrain || socket.write('PONG\r\n'));
+    let pongedAt = Number.POSITIVE_INFINITY;
+    const pong = (): void => {
+      pongedAt = performance.now();
+      if (!socket.writableNeedDrain) socket.write('PONG\r\n');
+    };
+    const parser = new NatsParser(options, receiver, pong);
     const reject = (reason: string): void => {
       warn({ from: socket.remoteAddress, reason }, 'rejected a connection to the cluster port');
       socket.owner = null;
@@ -57,6 +66,8 @@ export function listenForPeers(options: EndpointOptions, receive: (frame: Uint8A
       onData(chunk) {
         const error = parser.push(chunk as Buffer);
         if (error !== null) reject(error);
+        // The peer's ping may be waiting behind these bytes, and its client closes a connection that gets no pong.
+        else if (performance.now() - pongedAt > 2 * options.failureTimeoutMs) pong();
       },
     };
     if (tls) socket.on('data', (chunk: Buffer) => socket.owner?.onData(chunk));
@@ -94,7 +105,7 @@ export function listenForPeers(options: EndpointOptions, receive: (frame: Uint8A
 export class NatsParser {
   authenticated = false;
   readonly #credentials: Credentials;
-  readonly #receive: (frame: Uint8Array) => void;
+  readonly #receiver: Receiver;
   readonly #pong: () => void;
   #line = '';
   /** Size of the payload being read, including its CRLF; 0 while a line is being read. */
@@ -103,9 +114,9 @@ export class NatsParser {
   #payload: Buffer | null = null;
   #filled = 0;
 
-  constructor(credentials: Credentials, receive: (frame: Uint8Array) => void, pong: () => void) {
+  constructor(credentials: Credentials, receiver: Receiver, pong: () => void) {
     this.#credentials = credentials;
-    this.#receive = receive;
+    this.#receiver = receiver;
     this.#pong = pong;
   }
 
@@ -138,13 +149,16 @@ export class NatsParser {
       this.#payload ??= Buffer.allocUnsafe(PEER_FRAME_BYTES_MAX + 2);
       this.#payload.set(part, this.#filled);
       this.#filled += part.length;
-      if (this.#filled < this.#expected) return true;
+      if (this.#filled < this.#expected) {
+        this.#receiver.arriving?.(this.#payload.subarray(this.#headerBytes, this.#filled));
+        return true;
+      }
       payload = this.#payload;
     }
     const end = this.#expected - 2;
     this.#expected = this.#filled = 0;
     if (payload.readUInt16BE(end) !== 0x0d0a) return false;
-    this.#receive(payload.subarray(this.#headerBytes, end));
+    this.#receiver.frame(payload.subarray(this.#headerBytes, end));
     return true;
   }
 

@@ -13,7 +13,6 @@ export interface NatsTransportOptions extends EndpointOptions {
   readonly name: string;
   /** URLs of the NATS servers; empty for the embedded endpoint. */
   readonly servers: readonly string[];
-  readonly failureTimeoutMs: number;
   /** The files from which `tls` was read when the node started. */
   readonly tlsFiles?: TlsFiles | undefined;
 }
@@ -120,10 +119,11 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
     used.clear();
   };
   return {
+    reportsCloses: true,
     open(given) {
       handlers = given;
       sweeper = setInterval(closeUnused, Math.max(UNUSED_MS, options.failureTimeoutMs)).unref();
-      endpoint = listenForPeers({ ...options, port: options.port + shard }, (frame) => given.frame(frame), warn);
+      endpoint = listenForPeers({ ...options, port: options.port + shard }, given, warn);
       stopFollowing = followTls(options, warn, (renewed) => {
         endpoint?.renew(renewed);
         tls = renewed;

@@ -16,6 +16,8 @@ export interface PeerEndpoint {
 export interface PeerTransportHandlers {
   /** The frame is only valid during the call. */
   frame(bytes: Uint8Array): void;
+  /** More of a frame has arrived, but not all. `start` is the frame so far, and only valid during the call. */
+  arriving?(start: Uint8Array): void;
   /**
    * A frame could not be delivered. `certain` is false for NATS "no responders", which also occurs while a live peer
    * reconnects to another server.
@@ -24,6 +26,8 @@ export interface PeerTransportHandlers {
 }
 
 export interface PeerTransport {
+  /** It reports a peer whose process has ended without being given a frame for it. */
+  readonly reportsCloses?: boolean;
   /** Starts receiving the frames addressed to this shard. Called once. */
   open(handlers: PeerTransportHandlers): void;
   /** The frame stays unchanged until it has arrived. It is dropped if no connection can be made. */

@@ -18,7 +18,7 @@ import { SendQueue } from './send-queue.ts';
 
 /** Requests are refused while this much waits for the window. */
 const WRITABLE_BYTES = MIB;
-/** Only a whole frame is a sign of life, so frames shrink with the window. */
+/** Through a NATS server, only a whole frame is a sign of life, so frames shrink with the window. */
 const FRAMES_PER_WINDOW = 4;
 /** Responses cannot be refused, so the session ends if a peer lets this many pile up. Also the largest record. */
 const QUEUED_BYTES_MAX = 256 * MIB;
@@ -60,6 +60,7 @@ export class RemoteLink implements PeerFlow {
   #wasUsed = false;
   readonly #owner: LinkOwner;
   readonly #heartbeatMs: number;
+  readonly #handshakeMs: number;
   #session: number;
   /** 0 while there is no session. */
   #peerSession = 0;
@@ -90,7 +91,9 @@ export class RemoteLink implements PeerFlow {
     this.#owner = owner;
     this.node = node;
     this.endpoint = endpoint;
-    this.#heartbeatMs = heartbeatMs;
+    // More than four heartbeats per timeout only help where it takes an undeliverable frame to reveal a dead peer.
+    this.#heartbeatMs = Math.max(heartbeatMs, owner.transport.reportsCloses ? owner.failureTimeoutMs / 4 : 0);
+    this.#handshakeMs = Math.min(heartbeatMs, HANDSHAKE_RETRY_MS);
     this.#window = new LinkWindow(owner.failureTimeoutMs);
     this.#session = this.#newSession();
     this.#assembling = this.#prefix;
@@ -198,14 +201,14 @@ export class RemoteLink implements PeerFlow {
     this.suspected = false;
   }
 
-  /** @param wasPaused this thread was stalled, so the silence says nothing about the peer. */
-  tick(now: number, wasPaused: boolean): void {
+  /** @param lateMs how long this thread was stalled. It has yet to read the frames that have arrived meanwhile. */
+  tick(now: number, lateMs: number): void {
     if (this.#state === 'resting') return;
-    if (wasPaused) this.#heardAt = now;
+    if (lateMs > this.#owner.failureTimeoutMs / 2) this.#heardAt = now;
     const timeoutMs = this.#owner.failureTimeoutMs * (this.#state === 'waking' ? WAKING_TIMEOUTS : 1);
-    if (!this.suspected && now - this.#heardAt > timeoutMs) this.#suspect('timeout');
+    if (!this.suspected && now - lateMs - this.#heardAt > timeoutMs) this.#suspect('timeout');
     const isOpen = this.#state === 'awake' && this.connected;
-    const intervalMs = isOpen ? this.#heartbeatMs : Math.min(this.#heartbeatMs, HANDSHAKE_RETRY_MS);
+    const intervalMs = isOpen ? this.#heartbeatMs : this.#handshakeMs;
     if (now - this.#sentAt < 0.9 * intervalMs) return;
     if (isOpen) this.#sendData();
     else this.#sendHandshake('hello', 0);
@@ -241,6 +244,11 @@ export class RemoteLink implements PeerFlow {
     if (!connects) return;
     this.suspected = false;
     this.#owner.reachabilityChanged(this);
+  }
+
+  /** A part of a frame is a sign of life too, because the frame may have been sized for a faster path. */
+  arriving({ sourceSession, targetSession }: FrameHeader): void {
+    if (sourceSession === this.#peerSession && targetSession === this.#session) this.#heard();
   }
 
   /** Returns false for a frame of another session. */
@@ -293,7 +301,7 @@ export class RemoteLink implements PeerFlow {
     this.#session = this.#newSession();
     this.#peerSession = 0;
     this.#outgoing.sent = this.#outgoing.acknowledged = 0;
-    this.#window = new LinkWindow(this.#owner.failureTimeoutMs);
+    this.#window = new LinkWindow(this.#owner.failureTimeoutMs, this.#window.bytes);
     this.#peerProbe = this.#echoed = 0;
     this.#undelivered = [];
     this.#assembling = this.#prefix;

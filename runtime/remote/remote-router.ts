@@ -135,6 +135,7 @@ export class RemoteRouter implements Remote {
     if (this.#timer !== null || this.#closed) return;
     this.#owner.transport.open({
       frame: (frame) => this.#receive(frame),
+      arriving: (start) => this.#arriving(start),
       unreachable: (endpoint, certain) => this.#unreachable(endpoint, certain),
     });
     this.#tick();
@@ -171,6 +172,10 @@ export class RemoteRouter implements Remote {
   flowTo({ node, name }: Address<never>): PeerFlow | undefined {
     const peer = this.#peers.get(node);
     return peer?.data[peer.placements.find(name)?.shard ?? 0];
+  }
+
+  controlFlowTo(node: NodeId): PeerFlow | undefined {
+    return this.#peers.get(node)?.control;
   }
 
   abandon(node: NodeId): void {
@@ -228,17 +233,17 @@ export class RemoteRouter implements Remote {
   }
 
   readonly #tick = (): void => {
-    const { clock, transport, node, shard, failureTimeoutMs } = this.#owner;
+    const { clock, transport, node, shard } = this.#owner;
     const now = clock.monotonic();
     const intervalMs = Math.min(this.#heartbeatMs(shard === 0 ? 'control' : 'data'), HANDSHAKE_RETRY_MS);
-    const wasPaused = now - this.#tickedAt > intervalMs + failureTimeoutMs / 2;
+    const lateMs = Math.max(0, now - this.#tickedAt - intervalMs);
     this.#tickedAt = now;
     const undiscovered = new Set(this.#names);
     for (const peer of this.#peers.values()) {
       const isWanted = undiscovered.delete(peer.hello.name);
       for (const link of peer.links) {
         if (isLost(peer) && !this.#isStanding(peer.hello, link.endpoint.shard)) link.giveUp();
-        if (isWanted || !link.suspected) link.tick(now, wasPaused);
+        if (isWanted || !link.suspected) link.tick(now, lateMs);
       }
     }
     if (now - this.#sweptAt >= (this.#options.idleMs ?? IDLE_MS)) this.#restIdleLinks(now);
@@ -276,6 +281,11 @@ export class RemoteRouter implements Remote {
       if (peer.hello.name === name) linkOf(peer, shard, channel)?.unreachable(certain);
   }
 
+  #arriving(start: Uint8Array): void {
+    const header = readFrameHeader(start);
+    if (header?.type === 'data') linkOf(this.#peers.get(header.node), header.shard, header.channel)?.arriving(header);
+  }
+
   #receive(frame: Uint8Array): void {
     if (this.#closed) return;
     const header = readFrameHeader(frame);
@@ -293,7 +303,7 @@ export class RemoteRouter implements Remote {
     linkOf(peer, header.shard, header.channel)?.receiveHandshake(header);
     if (peer === undefined || peer === known || !this.#names.includes(peer.hello.name)) return;
     // By the next tick, this node could be a leader whose watches fail because some of its links have never connected.
-    for (const link of peer.links) link.tick(this.#owner.clock.monotonic(), false);
+    for (const link of peer.links) link.tick(this.#owner.clock.monotonic(), 0);
   }
 
   #admit(header: FrameHeader, payload: Uint8Array): Peer | undefined {

@@ -236,16 +236,19 @@ export class LeaderRequests implements AppendQuorum {
   /** Fails the requests that have lost their quorum or waited too long. */
   tick(): void {
     const shortage = this.#shortage('leader');
-    if (this.#held.length > 0 && (shortage !== null || ++this.#heldTicks > HELD_TICKS_MAX)) {
+    const { silence } = this.leader;
+    if (this.#held.length > 0) this.#heldTicks += silence;
+    for (const request of this.#deferred) request.ticks += silence;
+    if (this.#held.length > 0 && (shortage !== null || this.#heldTicks > HELD_TICKS_MAX)) {
       this.#heldTicks = 0;
       for (const held of this.#held.take()) this.#giveUp(held, shortage ?? this.#slowNodes());
     }
     for (const request of this.#deferred.splice(0))
-      if (shortage === null && ++request.ticks <= HELD_TICKS_MAX) this.#deferred.push(request);
+      if (shortage === null && request.ticks <= HELD_TICKS_MAX) this.#deferred.push(request);
       else this.#giveUp(request, shortage ?? this.#slowNodes());
     const { appends } = this.#parts;
     const at = this.acknowledgedTo;
-    this.#stalled = { at, ticks: appends.hasWaiting && at === this.#stalled.at ? this.#stalled.ticks + 1 : 0 };
+    this.#stalled = { at, ticks: appends.hasWaiting && at === this.#stalled.at ? this.#stalled.ticks + silence : 0 };
     const isStalled = this.#stalled.ticks > STALLED_TICKS_MAX;
     const reason = this.#shortage('all') ?? (isStalled ? this.#slowNodes() : null);
     if (reason === null) return;

@@ -22,6 +22,8 @@ export interface RaftOptions {
   random(): number;
   /** The transport's opinion, which reveals a dead leader before the timeout. It never affects safety. */
   isConnected(server: ServerId): boolean;
+  /** Heartbeats to or from the server may be waiting behind a large entry or a snapshot. Default: false. */
+  isTransferring?(server: ServerId): boolean;
 }
 
 /** `write` must be durable before the messages are sent and before entries up to `commit` are applied. */
@@ -147,6 +149,7 @@ export class Raft {
   tick(): number {
     const { id, timeoutMs, jitterMs, random, isConnected } = this.#options;
     const now = this.#options.now();
+    this.#excuseTransfers(now);
     const isHeard = (server: ServerId): boolean =>
       server === id ||
       now - (this.#progress.get(server)?.heardAt ?? now) < (isConnected(server) ? this.#patienceMs : timeoutMs);
@@ -227,6 +230,12 @@ export class Raft {
     this.#leaderHeardAt = this.#options.now();
     this.#campaignAt = null;
     this.#failedElections = 0;
+  }
+
+  #excuseTransfers(now: number): void {
+    const { isTransferring } = this.#options;
+    if (this.leader !== null && isTransferring?.(this.leader)) this.#leaderHeardAt = now;
+    for (const [server, progress] of this.#progress) if (isTransferring?.(server)) progress.heardAt = now;
   }
 
   /** How long a connected server may be silent. */

@@ -144,6 +144,12 @@ export class Leader {
     if (this.#fetch?.source === node) this.#fetch = null;
   }
 
+  /** What one tick adds to a request's wait for a quorum. It is less while every reachable follower is behind a transfer. */
+  get silence(): number {
+    const reachable = [...this.followers.keys()].filter((node) => this.#network.isReachable(node));
+    return reachable.length === 0 ? 1 : Math.max(...reachable.map((node) => silenceOf(this.#network, node)));
+  }
+
   tick(): void {
     for (const follower of this.followers.values()) if (this.isRecovered || follower.position === null) follower.tick();
     if (this.#fetch === null) return;

@@ -20,6 +20,7 @@ import { World } from '../../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../../runtime/threads/in-process.ts';
 import type { NodeId } from '../../../src/model/ids.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
+import { DistantNode } from '../../support/cluster/distant-node.ts';
 import { startNatsServers } from '../../support/nats-servers.ts';
 import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
@@ -33,11 +34,11 @@ interface Identity {
 }
 
 /** Node `n` has `n` shards, and its only actor lives on the last one. */
-async function setUp(t: ExecutionContext, mode: string) {
+async function setUp(t: ExecutionContext, mode: string, secondName?: string) {
   const nats = mode === 'nats-server' ? await startNatsServers(1) : null;
   t.teardown(() => nats?.stop());
   const first = await freePorts(3);
-  const names = [`127.0.0.1:${first}`, `127.0.0.1:${first + 1}`];
+  const names = [`127.0.0.1:${first}`, secondName ?? `127.0.0.1:${first + 1}`];
   const clock = new NodeClock();
   const network = new PeerNetwork(clock, new SeededRandom(1));
   network.duplication = 0.2;
@@ -182,6 +183,27 @@ for (const [mode, need] of [['simulated'], ['embedded'], ['nats-server', 'nats']
     t.deepEqual(b.context.peers?.disputes(), []);
   });
 }
+
+test.serial(
+  'embedded: a link that turns thin survives frames and pings that take longer than their timeouts',
+  async (t) => {
+    const link = new DistantNode(0);
+    await link.listen(2);
+    t.teardown(() => link.close());
+    const { start } = await setUp(t, 'embedded', link.settings['cluster.advertised']);
+    const failureTimeoutMs = 2_000;
+    const a = await start(1, { failureTimeoutMs });
+    const b = await start(2, { failureTimeoutMs, port: link.settings['cluster.port'] as number });
+    await until(() => a.connected() && b.connected());
+    a.context.watch(a.other);
+    a.context.send(a.other, { type: 'data', bytes: new Uint8Array(4_000_000) });
+    await until(() => b.received.length === 1);
+    link.bytesPerS = 80_000;
+    a.context.send(a.other, { type: 'data', bytes: new Uint8Array(900_000) });
+    await until(() => b.received.length === 2 || a.received.length > 0, { timeoutMs: 60_000 });
+    t.deepEqual(a.received, []);
+  },
+);
 
 test('embedded: frames wait for a new connection, and an unused connection is closed', async (t) => {
   const port = await freePorts(2);

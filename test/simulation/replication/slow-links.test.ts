@@ -1,5 +1,6 @@
 /** Replication fills a long link, and a thin link only makes it slow. */
 import test from 'ava';
+import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
@@ -135,4 +136,51 @@ test('links to a release that ignores probes keep a window of 1 MiB', (t) => {
   links.awaitHealth();
   links.produce(16, MB / 4);
   t.is(Math.round(Math.max(...links.frames.map(({ at }) => links.bytesIn(at, 100))) / MB), 1);
+});
+
+for (const roundTripMs of [2, 200])
+  test(`the window opens within four round trips on a fast link whose round trip has risen to ${roundTripMs} ms`, (t) => {
+    const links = new Links(1, 0);
+    const { cluster } = links;
+    cluster.network.latencyMsMax = 0.06;
+    cluster.network.delayMs = roundTripMs / 2;
+    links.finish(cluster.sleep(3_000));
+    links.produce(16, MB / 4);
+    const first = links.frames.find(({ bytes }) => bytes > 10_000)?.at as number;
+    const sent = links.bytesIn(first, 4 * roundTripMs);
+    t.true(sent >= 4 * MB, `${sent} bytes`);
+  });
+
+test('a link that was fast carries a large batch and a large metadata entry at 1 Mbit/s and less, and nothing times out', (t) => {
+  const links = new Links(1, 30);
+  const { cluster, topic } = links;
+  links.produce(16, MB / 4);
+  cluster.network.bytesPerS = 125_000;
+  links.finish(cluster.sleep(11_000));
+  const { resets, now } = links;
+  const responses: string[] = [];
+  const controller = cluster.nodes.find(({ id }) => id === cluster.state.info.controller) as SimulatedNode;
+  const batch = batchOf([`${'x'.repeat(MB)} ~0`], cluster.world.clock.now());
+  const parts = [{ topic: topic.id, partition: id<PartitionIndex>(0), batch }];
+  let outcome: unknown;
+  cluster
+    .client('producer', links.leader)
+    .call({ call: 'produce', acks: 'all', timeoutMs: 30_000, parts }, 30_000, (given) => {
+      outcome = given;
+    });
+  links.finish(cluster.sleep(1_500));
+  cluster.network.bytesPerS = 60_000;
+  cluster.runUntil(() => outcome !== undefined, 60_000, 'the batch');
+  cluster.network.bytesPerS = 125_000;
+  t.like(outcome, { type: 'reply' });
+  t.notRegex(JSON.stringify(outcome), /fault/);
+  const writes = [{ key: 'large', json: '0'.repeat(0.3 * MB) }];
+  const request = { type: 'writeDocuments', request: 0, namespace: 'plugin-state/test', writes } as const;
+  controller.ask(catalogAddress(controller.id), request, ({ type }) => responses.push(type));
+  cluster.runUntil(() => responses.length > 0, 60_000, 'the entry');
+  t.deepEqual(responses, ['documentsWritten']);
+  t.is(links.resets, resets);
+  const sent = links.bytesIn(now, links.now - now);
+  t.true(sent < 1.3 * 1.3 * MB, `${sent} bytes`);
+  t.deepEqual(cluster.violations, []);
 });

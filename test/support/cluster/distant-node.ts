@@ -6,6 +6,10 @@ import type { Settings } from '../../../src/settings/settings.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 
 const HOST = '127.0.0.1';
+/** On a thin link, the connections take turns with this much each. */
+const TURN_BYTES = 8_192;
+/** Smaller chunks use up bandwidth, but need no turn of their own. */
+const SMALL_BYTES = 1_024;
 
 export class DistantNode {
   /** Shared by all connections to the node. */
@@ -26,8 +30,8 @@ export class DistantNode {
     for (let shard = 0; shard < shards; shard++) {
       const server = createServer({ noDelay: true }, (peer) => {
         const node = connect({ host: HOST, port: inner + shard, noDelay: true });
-        this.#forward(peer, node, (bytes) => this.#reserve(bytes));
-        this.#forward(node, peer, () => performance.now());
+        this.#forward(peer, node, true);
+        this.#forward(node, peer, false);
       });
       this.#servers.push(server);
       await once(server.listen(outer + shard, HOST), 'listening');
@@ -38,19 +42,23 @@ export class DistantNode {
     for (const server of this.#servers) server.close();
   }
 
-  /** Returns when the bytes will have passed. */
-  #reserve(bytes: number): number {
-    this.#freeAt = Math.max(this.#freeAt, performance.now()) + (1_000 * bytes) / this.bytesPerS;
-    return this.#freeAt;
+  async #writeSlowly(to: Socket, chunk: Buffer): Promise<void> {
+    for (let at = 0; at < chunk.length && to.writable; at += TURN_BYTES) {
+      const part = chunk.subarray(at, at + TURN_BYTES);
+      const now = performance.now();
+      this.#freeAt = Math.max(this.#freeAt, now) + (1_000 * part.length) / this.bytesPerS;
+      if (part.length > SMALL_BYTES && this.#freeAt > now) await sleep(this.#freeAt - now);
+      to.write(part);
+    }
   }
 
-  #forward(from: Socket, to: Socket, passedAt: (bytes: number) => number): void {
-    let previous = Promise.resolve();
-    const inOrder = (bytes: number, run: () => void): void => {
-      const due = sleep(Math.max(0, passedAt(bytes) + this.#delayMs - performance.now()));
+  #forward(from: Socket, to: Socket, isLimited: boolean): void {
+    let previous: Promise<unknown> = Promise.resolve();
+    const inOrder = (run: () => unknown): void => {
+      const due = sleep(this.#delayMs);
       previous = previous.then(() => due).then(run);
     };
-    from.on('data', (chunk: Buffer) => inOrder(chunk.length, () => to.write(chunk)));
-    from.on('error', () => from.destroy()).on('close', () => inOrder(0, () => to.destroySoon()));
+    from.on('data', (chunk: Buffer) => inOrder(() => (isLimited ? this.#writeSlowly(to, chunk) : to.write(chunk))));
+    from.on('error', () => from.destroy()).on('close', () => inOrder(() => to.destroySoon()));
   }
 }

@@ -2,25 +2,29 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import type { Settings } from '../../../../src/settings/settings.ts';
 import { restartInTurn } from '../../../../src/testing/chaos/rolling-restart.ts';
 import type { TestCluster } from '../../../../src/testing/cluster.ts';
 import { DistantNode } from '../../../support/cluster/distant-node.ts';
 import { startSecureCluster } from '../../../support/cross-protocol/cluster.ts';
 import { Load } from '../../../support/cross-protocol/load.ts';
+import { NOTICES_FAILURES } from '../../../support/start.ts';
 import { until } from '../../../support/until.ts';
 
 const ROUND_TRIP_MS = 30;
+/** With the long timeout of other tests, overload would cause no elections. */
+const DEFAULT_TIMING = { 'cluster.failureTimeoutMs': 1_000 };
 const RATE = 10;
 const BACKLOG = { messages: 200, bytes: 100_000 };
 
-async function start(t: ExecutionContext) {
+async function start(t: ExecutionContext, timing: Partial<Settings>) {
   t.timeout(900_000);
   const links = [1, 2, 3].map(() => new DistantNode(ROUND_TRIP_MS));
   for (const link of links) {
     await link.listen(3);
     t.teardown(() => link.close());
   }
-  const { cluster, admin, stop } = await startSecureCluster((id) => links[id - 1]?.settings ?? {});
+  const { cluster, admin, stop } = await startSecureCluster((id) => ({ ...links[id - 1]?.settings, ...timing }));
   t.teardown(stop);
   const load = new Load(cluster.nodes, { timeoutMs: 20_000 });
   t.teardown(() => load.close());
@@ -68,7 +72,7 @@ async function latencyOf(load: Load): Promise<number> {
 }
 
 test.serial('nothing is lost in a kill, a rolling restart, and a rebuild over 10 Mbit/s', async (t) => {
-  const { cluster, admin, links, load, step } = await start(t);
+  const { cluster, admin, links, load, step } = await start(t, NOTICES_FAILURES);
   const { nodes } = await admin.admin().describeCluster();
   t.is(nodes.filter(({ roundTripMs = 0 }) => roundTripMs > 0.9 * ROUND_TRIP_MS).length, 2);
   await step('a kill', async () => {
@@ -93,7 +97,7 @@ test.serial('nothing is lost in a kill, a rolling restart, and a rebuild over 10
 });
 
 test.serial('a minute without enough CPU, in which a node is killed, loses nothing and ends by itself', async (t) => {
-  const { cluster, admin, load, step } = await start(t);
+  const { cluster, admin, load, step } = await start(t, DEFAULT_TIMING);
   const normalMs = await latencyOf(load);
   await step('overload', async () => {
     await Promise.all([starve(cluster, 60_000), sleep(20_000).then(() => cluster.kill(1))]);

@@ -9,7 +9,7 @@ function parse(stream: string, chunkBytes = 65_536) {
   const frames: string[] = [];
   const parser = new NatsParser(
     { credential: 'secret' },
-    (frame) => frames.push(Buffer.from(frame).toString('latin1')),
+    { frame: (frame) => frames.push(Buffer.from(frame).toString('latin1')) },
     () => undefined,
   );
   const bytes = Buffer.from(stream, 'latin1');
