@@ -10,7 +10,9 @@ import { overflowsAsDeadLetters } from '../../../src/protocols/amqp/arguments.ts
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { gather } from '../../messaging/gather.ts';
 import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
+import type { Publish } from '../contract.ts';
 import { type Cut, isSameCut, latestOf } from './cut.ts';
+import { destinationsOf } from './destinations.ts';
 import type { Environment } from './environment.ts';
 import { HeldMessages } from './held-messages.ts';
 import { History, type HistoryRecord } from './history.ts';
@@ -29,6 +31,8 @@ const LAG_MS = 1_000;
 const LIGHT_LOAD_MAX = 4;
 /** Each coordinator copies the topology, so a virtual host that is already larger gets none merely for later growth. */
 const WIDENED_QUEUES_MAX = 1_000;
+/** After such a pause between batches, the secondaries' routing leases have probably ended. */
+const PAUSE_MS = 500;
 const UNAVAILABLE_MS_MAX = 20_000;
 
 export class Primary extends Role<HistoryRecord> implements PeerOwner {
@@ -47,6 +51,10 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   #committed: number | null = null;
   /** The latest round with other news than routed records. */
   #announcedRound = 1;
+  /** When the latest batch arrived. */
+  #storedAt = 0;
+  /** The queues of secondaries to which it has sent a consumer. */
+  readonly consumed = new WeakSet<AmqpQueue>();
   round = 1;
 
   constructor(environment: Environment, name: string) {
@@ -171,6 +179,21 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
 
   betterPublisher(count: number): 'nearest' | undefined {
     return this.#peers.length > 0 && this.storing + count > LIGHT_LOAD_MAX ? 'nearest' : undefined;
+  }
+
+  /** An early sync makes a secondary renew its routing lease while the message is stored, instead of afterwards. */
+  override expect({ 1: exchange, 2: routingKey, 3: headers }: Publish): void {
+    const { host, metadata } = this.environment;
+    if (!metadata.clustered) return;
+    const now = host.context.monotonic();
+    const wasIdle = now - this.#storedAt >= PAUSE_MS;
+    this.#storedAt = now;
+    if (!wasIdle || !isSameCut(this.#cut, this.position())) return;
+    const { queues } = destinationsOf(this.vhost, exchange, routingKey, headers);
+    const reached = [...queues].map((name) => this.vhost.queues.get(name) as AmqpQueue);
+    const logs = new Set(reached.filter((queue) => this.consumed.has(queue)).map(({ remote }) => remote?.at));
+    if (logs.size > 0) this.round++;
+    for (const peer of this.#peers) if (logs.has(peer.log)) peer.sync();
   }
 
   wake({ log, awaited, applied }: WakeCommand): void {

@@ -137,6 +137,7 @@ export class Publishing {
     if (stored.length === 0) finish([]);
     else {
       role.storing++;
+      if (statuses[0] === null) role.expect?.(messages[0] as Publish);
       const origin = environment.mayIntercept() && this.#client.origin;
       environment.host.publish(origin ? stored.map((record) => ({ ...record, origin })) : stored, finish, () =>
         this.#denials(

@@ -5,7 +5,7 @@ import { supports } from '../../../src/model/features.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { gatherEach } from '../../messaging/gather.ts';
-import type { Answer } from '../contract.ts';
+import type { Answer, Publish } from '../contract.ts';
 import { Congestion } from './congestion.ts';
 import type { Environment } from './environment.ts';
 import type { Source } from './sources.ts';
@@ -53,6 +53,8 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
    * a heavy load the primary could not store all messages itself. Call this before a batch of `count` is stored.
    */
   abstract betterPublisher(count: number): Answer['publishAt'];
+  /** Called with the first message of a batch that is about to be stored. */
+  expect?(message: Publish): void;
   abstract propose(change: Change): void;
   abstract discard(queue: LocalQueue): void;
   /** Calls back once all changes so far are committed, and in effect at every coordinator. */

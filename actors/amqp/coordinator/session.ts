@@ -210,6 +210,7 @@ export class Session {
     const queue = vhost.queues.get(queueOf(command));
     if (queue?.remote === undefined) return false;
     const { at } = queue.remote;
+    if (command.op === 'consume') role.consumed.add(queue);
     const isStoring =
       command.op === 'get' && command.attempt === undefined && (role.storing > 0 || command.expectsMessage === true);
     role.whenSupplied(
