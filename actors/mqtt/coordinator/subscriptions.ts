@@ -326,7 +326,7 @@ export class Subscriptions {
       const isOvertaken = attempt.updates.size > 0;
       attempt.updates.clear();
       if (unrouted !== null || isOvertaken) return this.#queryRetained(attempt, unrouted);
-      for (const { filter } of attempt.retaining) this.#interest.add(filter);
+      this.#selectUpdates(attempt);
       notedFrom = this.#sources.position;
       join();
     });
@@ -338,9 +338,13 @@ export class Subscriptions {
 
   #queryRetained(attempt: Attempt, failure: Fault | null): void {
     attempt.retaining = attempt.items.filter(wantsRetained);
-    for (const { filter } of attempt.retaining) this.#interest.add(filter);
+    this.#selectUpdates(attempt);
     if (failure !== null || attempt.retaining.length === 0) this.#finish(attempt, failure, NO_MATCHES);
     else this.#askStore(attempt, (result) => this.#answered(attempt, result));
+  }
+
+  #selectUpdates({ retaining }: Attempt): void {
+    for (const { filter } of retaining) this.#interest.add(filter);
   }
 
   #askStore({ retaining }: Attempt, then: Respond<RetainedMatches>): void {

@@ -55,7 +55,7 @@ const scripted: readonly PlantedBug[] = [
   {
     name: 'filter added only when the SUBSCRIBE ends',
     file: 'actors/mqtt/coordinator/subscriptions.ts',
-    old: 'for (const filter of filters) this.#interest.add(filter);',
+    old: 'for (const { filter } of retaining) this.#interest.add(filter);',
     planted: '',
     why: 'a subscriber keeps an outdated retained value',
   },
