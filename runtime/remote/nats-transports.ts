@@ -119,7 +119,6 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
     used.clear();
   };
   return {
-    reportsCloses: true,
     open(given) {
       handlers = given;
       sweeper = setInterval(closeUnused, Math.max(UNUSED_MS, options.failureTimeoutMs)).unref();

@@ -26,8 +26,6 @@ export interface PeerTransportHandlers {
 }
 
 export interface PeerTransport {
-  /** It reports a peer whose process has ended without being given a frame for it. */
-  readonly reportsCloses?: boolean;
   /** Starts receiving the frames addressed to this shard. Called once. */
   open(handlers: PeerTransportHandlers): void;
   /** The frame stays unchanged until it has arrived. It is dropped if no connection can be made. */

@@ -60,7 +60,6 @@ export class RemoteLink implements PeerFlow {
   #wasUsed = false;
   readonly #owner: LinkOwner;
   readonly #heartbeatMs: number;
-  readonly #handshakeMs: number;
   #session: number;
   /** 0 while there is no session. */
   #peerSession = 0;
@@ -91,9 +90,7 @@ export class RemoteLink implements PeerFlow {
     this.#owner = owner;
     this.node = node;
     this.endpoint = endpoint;
-    // More than four heartbeats per timeout only help where it takes an undeliverable frame to reveal a dead peer.
-    this.#heartbeatMs = Math.max(heartbeatMs, owner.transport.reportsCloses ? owner.failureTimeoutMs / 4 : 0);
-    this.#handshakeMs = Math.min(heartbeatMs, HANDSHAKE_RETRY_MS);
+    this.#heartbeatMs = heartbeatMs;
     this.#window = new LinkWindow(owner.failureTimeoutMs);
     this.#session = this.#newSession();
     this.#assembling = this.#prefix;
@@ -208,7 +205,7 @@ export class RemoteLink implements PeerFlow {
     const timeoutMs = this.#owner.failureTimeoutMs * (this.#state === 'waking' ? WAKING_TIMEOUTS : 1);
     if (!this.suspected && now - lateMs - this.#heardAt > timeoutMs) this.#suspect('timeout');
     const isOpen = this.#state === 'awake' && this.connected;
-    const intervalMs = isOpen ? this.#heartbeatMs : this.#handshakeMs;
+    const intervalMs = isOpen ? this.#heartbeatMs : Math.min(this.#heartbeatMs, HANDSHAKE_RETRY_MS);
     if (now - this.#sentAt < 0.9 * intervalMs) return;
     if (isOpen) this.#sendData();
     else this.#sendHandshake('hello', 0);

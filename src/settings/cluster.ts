@@ -63,11 +63,7 @@ export const clusterRules = {
   ),
   'cluster.rack': setting('Rack or availability zone. Replicas are spread over racks.', optionalText, ''),
   'cluster.autoRebalance': setting('Run `cluster rebalance` after a node has joined.', boolean, false),
-  'cluster.heartbeatMs': setting(
-    'How often a node checks its peers, and sends them heartbeats through NATS servers. Direct connections need only four heartbeats per failure timeout.',
-    time(10, 60_000),
-    50,
-  ),
+  'cluster.heartbeatMs': setting('Heartbeat interval between nodes.', time(10, 60_000), 50),
   'cluster.failureTimeoutMs': setting(
     'A node that is silent for this long is treated as failed.',
     time(100, 600_000),

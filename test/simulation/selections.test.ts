@@ -163,7 +163,8 @@ test(
   script,
   function* (run) {
     const [publisher, ...others] = yield* devices(run);
-    for (let round = 0; round < 4 * others.length; round++) {
+    for (let round = 0; round < 8 * others.length; round++) {
+      if (round === 2 * others.length) run.cluster.network.latencyMsMax = 20;
       const { link, received } = others[round % others.length] as Device;
       const name = `state/${round}`;
       function* change(): Task {
