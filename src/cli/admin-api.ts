@@ -1,7 +1,8 @@
 /** Calls a node's admin HTTP API with the command's credentials. */
+
 import { json } from 'node:stream/consumers';
 import type { Command } from 'commander';
-import { type Client, connect } from '../client/client.ts';
+import { type Client, openClient } from '../client/client.ts';
 import { CallboardError } from '../client/errors.ts';
 import { HttpClient, Stalled } from '../client/http/http-client.ts';
 import { isConfidential } from '../model/access.ts';
@@ -66,21 +67,25 @@ async function discover(self: Command, context: CommandContext): Promise<string>
   const { servers } = globalsOf(self, context);
   const credentials = credentialsOf(self, context.console);
   const { signal } = context;
-  const connectTimeoutMs = Math.min(parseDuration(self.opts().timeout), CONNECT_MS_MAX) / servers.length;
+  const timeoutMs = parseDuration(self.opts().timeout);
+  const connectTimeoutMs = Math.min(timeoutMs, CONNECT_MS_MAX) / servers.length;
   let failure: unknown;
   for (const server of servers) {
     const url = new URL(server.includes('://') ? server : `tcp://${server}`);
     const isSecure = /^(tls|wss|quic|https):/.test(url.protocol) || !!credentials.tls;
     let client: Client | undefined;
     try {
-      client = await connect({
-        ...credentials,
-        server,
-        clientId: 'callboard-cli',
-        discover: false,
-        connectTimeoutMs,
-        signal,
-      });
+      client = await openClient(
+        {
+          ...credentials,
+          server,
+          clientId: 'callboard-cli',
+          discover: false,
+          connectTimeoutMs,
+          signal,
+        },
+        timeoutMs <= CONNECT_MS_MAX,
+      );
       const reported = await client.call({ call: 'routes', topics: [] }, { signal });
       // An earlier release reports no port.
       const { port, tls } = reported.admin ?? { port: DEFAULT_PORT, tls: isSecure };

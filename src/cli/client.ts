@@ -1,6 +1,7 @@
 /** Connects a command to a node, applies its timeout and interrupt signal, and closes the client afterwards. */
+
 import type { Command } from 'commander';
-import { type Client, connect } from '../client/client.ts';
+import { type Client, openClient } from '../client/client.ts';
 import { type CommandContext, globalsOf } from './command.ts';
 import { credentialsOf } from './credentials.ts';
 import { parseDuration } from './parse.ts';
@@ -42,13 +43,16 @@ export async function withClient<T>(
       errors.write(`No node answers at ${server}; trying for ${Math.round(connectTimeoutMs / 1_000)} s.\n`);
   }, CONNECTION_CHECK_MS);
   try {
-    client = await connect({
-      ...credentialsOf(command, context.console),
-      servers,
-      clientId: 'callboard-cli',
-      connectTimeoutMs,
-      signal: context.signal,
-    });
+    client = await openClient(
+      {
+        ...credentialsOf(command, context.console),
+        servers,
+        clientId: 'callboard-cli',
+        connectTimeoutMs,
+        signal: context.signal,
+      },
+      hasGivenTimeout(command) && parseDuration(command.opts().timeout) <= connectTimeoutMs,
+    );
     return await work(client);
   } finally {
     clearInterval(monitor);

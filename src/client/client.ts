@@ -101,6 +101,11 @@ export async function connect(
   const options: ConnectOptions = namesServers
     ? { ...second, ...(first !== '' && { servers: [first].flat().map(String) }) }
     : ((first as ConnectOptions | undefined) ?? second ?? {});
+  return await openClient(options, options.connectTimeoutMs !== undefined);
+}
+
+/** @param hasDeadline `connectTimeoutMs` also ends a login that is making progress. */
+export async function openClient(options: ConnectOptions, hasDeadline: boolean): Promise<Client> {
   const reporter = checkConnectOptions(options);
   const connectTimeoutMs = positive('connectTimeoutMs', options.connectTimeoutMs ?? 10_000);
   const configured = configuredServers(options);
@@ -130,6 +135,7 @@ export async function connect(
   });
   try {
     await connection.ready.wait({ clock: world.clock, timeoutMs: connectTimeoutMs, signal: options.signal });
+    if (!hasDeadline) await connection.finishAttempt(options.signal);
     if (connection.greeting === null)
       throw connection.failure ?? new CallboardError('DISCONNECTED', 'no server answered in time');
     watchStatus(connection, options.onStatus);

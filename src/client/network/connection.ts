@@ -9,6 +9,7 @@ import type { Reply, Request } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import type { Clock, ServerAddress, Socket, Transport } from '../ports.ts';
+import { ignore } from '../wait.ts';
 import { FrameAssembler } from './assembler.ts';
 import { Congestion, Link, type Written } from './link.ts';
 import type { LogIn } from './login.ts';
@@ -39,7 +40,7 @@ export interface ConnectionOptions {
   readonly clientId: string;
   readonly logIn?: LogIn | undefined;
   readonly congestion?: Congestion;
-  /** Timeout for connecting and completing the handshake. */
+  /** Timeout for each step of connecting: opening the socket, the handshake, and each response of the login. */
   readonly connectTimeoutMs: number;
   /** The connection closes if a request makes no progress for this long, beyond its own wait time. */
   readonly requestTimeoutMs: number;
@@ -69,16 +70,23 @@ const SILENT_CORRELATION = 0xffff_ffff;
 const SWEEP_MS = 1_000;
 /** Release 0.2.0 does not say that a node is stopping, so any node that is down gets this long to respond. */
 const RETIRE_MS_MAX = 2_000;
+/** A socket that opens this slowly has crossed a full link. The later steps then get a multiple of its time. */
+const SLOW_OPENING_MS = 250;
+const OPENINGS_PER_STEP = 5;
 
 export class Connection {
   readonly link: Link;
   hasTimedOut = false;
   readonly #options: ConnectionOptions;
   readonly #events: ConnectionEvents;
+  readonly #congestion: Congestion;
   readonly #socket: Socket;
   readonly #assembler: FrameAssembler;
   readonly #pending = new Map<number, Pending>();
   readonly #waiting = new Fifo<Entry>();
+  readonly #startedAtMs: number;
+  /** How long the socket took to open. */
+  #openingMs = 0;
   #correlation = 0;
   #hello: Written | undefined;
   /** The link's `confirmedBytes` at the previous sweep. */
@@ -88,22 +96,28 @@ export class Connection {
   #retirement: { readonly error: CallboardError; isAwaited(request: Request): boolean; stopTimer(): void } | undefined;
   #hasStopNotice = false;
   #failure: CallboardError | undefined;
-  #stopTimer: () => void;
+  #stopTimer: () => void = ignore;
   #stopRenewal: (() => void) | undefined;
 
   constructor(options: ConnectionOptions, events: ConnectionEvents) {
     this.#options = options;
     this.#events = events;
     this.#assembler = new FrameAssembler(measureResponse);
-    const { clock, connectTimeoutMs, congestion = new Congestion() } = options;
-    this.link = new Link(congestion);
-    this.#stopTimer = congestion.after(clock, connectTimeoutMs, () => this.#timeOut('no response'));
+    this.#congestion = options.congestion ?? new Congestion();
+    this.link = new Link(this.#congestion);
+    this.#startedAtMs = options.clock.monotonicMs();
+    this.#awaitStep();
     this.#socket = options.transport.open(options.server, {
       opened: () => this.#sendHello(),
       data: (chunk) => this.#receive(chunk),
       drained: () => this.#drained(),
       closed: (error) => this.#closed(error),
     });
+  }
+
+  /** Whether it is not ready yet, but has reached a node that responds, or that cannot have responded yet. */
+  get isUnderWay(): boolean {
+    return this.#state === 'login' || (this.#state === 'greeting' && this.#openingMs >= SLOW_OPENING_MS);
   }
 
   /**
@@ -134,7 +148,17 @@ export class Connection {
     this.#flush();
   }
 
+  #awaitStep(): void {
+    const { clock, connectTimeoutMs } = this.#options;
+    if (this.#state === 'ready' || this.#state === 'closed') return;
+    this.#stopTimer();
+    const ms = Math.max(connectTimeoutMs, OPENINGS_PER_STEP * this.#openingMs);
+    this.#stopTimer = this.#congestion.after(clock, ms, () => this.#timeOut('no response'));
+  }
+
   #sendHello(): void {
+    this.#openingMs = this.#options.clock.monotonicMs() - this.#startedAtMs;
+    this.#awaitStep();
     this.#state = 'greeting';
     const hello = writeHello(this.#options.clientId);
     this.#hello = this.link.wrote(hello, this.#options.clock.monotonicMs());
@@ -199,6 +223,7 @@ export class Connection {
 
   /** Bypasses the queue, which opens only after the login. */
   #authenticate(request: AuthenticateRequest): Promise<AuthenticateReply> {
+    this.#awaitStep();
     return new Promise((resolve, reject) => {
       const done = (reply: Reply): void => {
         if (reply.call === 'authenticate') resolve(reply);

@@ -16,8 +16,10 @@ const THIN_BYTES_MAX = MIB;
 const LONG_MS_MIN = 10;
 /** A frame that takes this long counts as a transfer. */
 const TRANSFER_MS_MIN = 250;
-/** The node reports an unfinished upload more often than this. */
-const NOTICE_MS_MAX = 1_000;
+/** The node reports an unfinished upload within this time. */
+const FIRST_NOTICE_MS_MAX = 1_000;
+/** Later reports can be this far apart while TCP repairs a loss behind a full router queue. */
+const NOTICE_MS_MAX = 4_000;
 const CONGESTED_MS_MAX = 30_000;
 
 /** Shared by the connections of a client, because one of them can fill the link for all. */
@@ -82,7 +84,8 @@ export class Link {
   /** Whether bulk data should wait. A request that has arrived but gets no response holds it up only briefly. */
   isFull(nowMs: number): boolean {
     if (2 * (this.#writtenBytes - this.confirmedBytes) <= this.sendBytes) return false;
-    return nowMs - Math.max(this.#writtenAtMs, this.#noticeAtMs) < NOTICE_MS_MAX + 2 * this.delayMs;
+    const heldUntilMs = Math.max(this.#writtenAtMs + FIRST_NOTICE_MS_MAX, this.#noticeAtMs + NOTICE_MS_MAX);
+    return nowMs < heldUntilMs + 2 * this.delayMs;
   }
 
   /** When a request of this size would be answered, with a margin. Unless the link has proved thin, that is now. */

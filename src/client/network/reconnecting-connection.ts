@@ -41,6 +41,7 @@ const LOGIN_FAULTS: readonly string[] = ['AUTHENTICATION_REQUIRED', 'AUTHENTICAT
 /** A timeout counts as repeated if the previous one is no older than this, plus the request timeout. */
 const TIMEOUTS_APART_MS_MAX = 120_000;
 const REPORT_INTERVAL_MS = 30_000;
+const ATTEMPT_POLL_MS = 100;
 
 export class ReconnectingConnection implements CallChannel {
   readonly options: ReconnectOptions & { readonly congestion: Congestion };
@@ -117,6 +118,13 @@ export class ReconnectingConnection implements CallChannel {
   /** Notified each time a connection is established. */
   get ready(): Gate {
     return this.#ready;
+  }
+
+  /** Waits for the end of an attempt to connect that is making progress. Each of its steps has a timeout. */
+  async finishAttempt(signal: AbortSignal | undefined): Promise<void> {
+    const attempt = this.#connection;
+    while (attempt?.isUnderWay)
+      await this.#ready.wait({ clock: this.options.world.clock, timeoutMs: ATTEMPT_POLL_MS, signal });
   }
 
   /** Calls `run` after each successful handshake. Returns a function that unsubscribes. */

@@ -170,7 +170,8 @@ export class Sender {
       if (batches.length > 0 && batch.bytes.length > room) continue;
       const wanted = this.#connectionFor(queue, now);
       // Otherwise an overloaded link would carry only batches that expire on the way.
-      if (wanted !== null && queue.hasBacklog && isHopeless(batch, wanted.link, now)) {
+      const hasRivals = this.#busy.size > 1 || queue.batches.length > queue.inFlight + 1;
+      if (wanted !== null && hasRivals && isHopeless(batch, wanted.link, now)) {
         this.#fail(batch, this.#overdue(batch, 'the link is too slow for the backlog'));
         continue;
       }

@@ -12,6 +12,11 @@ interface Leases {
   readonly settlements: readonly Omit<Settlement, 'action'>[];
 }
 
+/** On a full link, a new login can take longer than a short lease. */
+const SECOND_IDLE_MS = 30_000;
+/** A transfer pauses while TCP repairs a loss. */
+const TRANSFER_GAP_MS_MAX = 5_000;
+
 export class LeaseKeeper {
   leaseMs = QUEUE_DEFAULTS.leaseMs;
   readonly #connection: ReconnectingConnection;
@@ -41,10 +46,10 @@ export class LeaseKeeper {
     const now = this.#nowMs();
     const arriving = partial && readArrivingLeases(partial);
     this.leaseMs = arriving?.leaseMs ?? this.leaseMs;
-    if (now - this.#usedAtMs > this.leaseMs) this.#closeSecond();
+    if (now - this.#usedAtMs > Math.max(this.leaseMs, SECOND_IDLE_MS)) this.#closeSecond();
     const dueMs = now - this.leaseMs / 6;
     const { transferAtMs, frameAtMs } = this.#connection.link;
-    if (transferAtMs < dueMs) return;
+    if (transferAtMs < now - Math.max(this.leaseMs / 6, TRANSFER_GAP_MS_MAX)) return;
     if (arriving !== undefined && Math.max(frameAtMs, this.#arrivingRenewedAtMs) <= dueMs) {
       this.#arrivingRenewedAtMs = now;
       for (const leases of arriving.parts) this.#renew(leases);

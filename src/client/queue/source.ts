@@ -2,7 +2,7 @@
 
 import type { Fault } from '../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
-import { MIB } from '../../model/limits.ts';
+import { KIB, MIB } from '../../model/limits.ts';
 import { type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS } from '../../model/queue.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
@@ -29,9 +29,13 @@ const RESPONSE_MS_MAX = 30_000;
 const OUTAGE_MS = 10_000;
 /** An outage has ended once no poll has failed for this long. */
 const OUTAGE_GAP_MS = 3_000;
+/** About half of what 128 kbit/s carries. */
+const FIRST_BYTES_PER_LEASE_MS = 9;
+const FIRST_BYTES_MIN = 32 * KIB;
 
 export class QueueSource {
   settler: Settler;
+  #hasReceived = false;
   readonly #keeper: LeaseKeeper;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
@@ -72,6 +76,13 @@ export class QueueSource {
 
   get leaseMs(): number {
     return this.#keeper.leaseMs;
+  }
+
+  /** The first response must also suit a short lease, because nothing has measured the link yet. */
+  get #bytesMax(): number {
+    const leaseMs = this.#definition?.settings.leaseMs ?? this.leaseMs;
+    const firstBytes = Math.max(FIRST_BYTES_MIN, FIRST_BYTES_PER_LEASE_MS * leaseMs);
+    return Math.min(MIB, this.#connection.link.receiveBytes, this.#hasReceived ? MIB : firstBytes);
   }
 
   /** Whether its topics have existed, so that a missing one has been deleted and may return. */
@@ -138,7 +149,7 @@ export class QueueSource {
           owner: this.#owner,
           places,
           messagesMax,
-          bytesMax: Math.min(MIB, this.#connection.link.receiveBytes),
+          bytesMax: this.#bytesMax,
           stored: messagesMax >= STORED_FROM_MESSAGES,
           waitMs,
           ...terms,
@@ -153,6 +164,7 @@ export class QueueSource {
         return { leaseMs: this.leaseMs, deliveriesMax: undefined, parts: [] };
       });
     this.#keeper.leaseMs = leaseMs;
+    this.#hasReceived ||= parts.length > 0;
     settler.deliveriesMax = deliveriesMax;
     const now = clock.monotonicMs();
     const wasQuiet = waitMs > REFRESH_MS && parts.length === 0 && now - startedMs > 0.95 * waitMs;

@@ -277,6 +277,42 @@ across(
   },
 );
 
+across(
+  thin(),
+  'a burst that is spread over three nodes stops sending what cannot arrive in time',
+  async (t, { far, link }) => {
+    const producer = far.producer();
+    const outcomes = await Promise.all(
+      many(3_000, 1_000).map((message) => producer.send(message).then(() => 'stored', String)),
+    );
+    const delivered = 1_000 * outcomes.filter((outcome) => outcome === 'stored').length;
+    t.true(outcomes.some((outcome) => outcome.includes('too slow for the backlog')));
+    t.true(link.up.bytes < 1.3 * delivered, `${link.up.bytes} bytes for ${delivered}`);
+  },
+  3,
+);
+
+across(
+  new SlowLink(16_000, 2_000),
+  'a client with three addresses connects at its first attempt over a full link',
+  async (t, { link }) => {
+    t.is(link.closes, 0);
+  },
+  3,
+);
+
+across(
+  new SlowLink(16_000, 1_000),
+  'short leases outlast their downloads on a full link',
+  async (t, { near, far, warnings }) => {
+    for (const message of many(12, 50_000)) await near.producer().send(message);
+    const worker = far.queue({ ...queue, settings: { leaseMs: 5_000 } });
+    const keys: string[] = [];
+    await worker.run(({ key }) => void (keys.push(String(key)) === 12 && worker.close()), { concurrency: 10 });
+    t.deepEqual([new Set(keys).size, warnings], [12, []]);
+  },
+);
+
 across(thin(), 'fetches shrink until messages arrive every few seconds', async (t, { near, far, now }) => {
   await near.producer({ batchBytes: 8_000 }).sendBatch(many(1_000));
   const gaps: number[] = [];

@@ -71,10 +71,12 @@ export class SlowLink {
   carry(inner: Transport, clock: Clock): Transport {
     return {
       open: (server, handlers) => {
+        let isClosed = false;
         const down: Flow = { chunks: [], deliver: handlers.data };
         const up: Flow = { chunks: [], deliver: (piece) => socket.write([piece]) };
         const socket = inner.open(server, {
-          ...handlers,
+          opened: () => void clock.after(this.roundTripMs, () => isClosed || handlers.opened()),
+          drained: handlers.drained,
           data: (chunk) => {
             if (!this.resetsAt || !Buffer.from(chunk).includes(this.resetsAt))
               return this.down.send(clock, down, chunk);
@@ -89,6 +91,7 @@ export class SlowLink {
             return true;
           },
           close: () => {
+            isClosed = true;
             this.closes++;
             this.up.drop(up);
             this.down.drop(down);
