@@ -285,7 +285,7 @@ export class CoordinatorLink {
         if (response.type === 'refused') services.meter?.failed(response.fault);
         done(response);
       },
-      startedAt + RESPONSE_MS_MAX,
+      startedAt + RESPONSE_MS_MAX + (command.op === 'publish' ? (services.plugins?.interceptMs ?? 0) : 0),
     );
   }
 }

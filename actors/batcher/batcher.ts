@@ -161,7 +161,11 @@ class Batcher implements Actor {
     for (const [index, message] of messages.entries()) {
       const topic = interceptor?.active ? topics.get(message.topic) : undefined;
       if (topic !== undefined && interceptor?.applies(topic.id, topic.name))
-        interceptor.add(message, topic.name, message.origin ?? origin, (result) => proceed(index, result));
+        interceptor.add(message, topic.name, message.origin ?? origin, (result) => {
+          // The wait for the interceptor does not use up the time for the append.
+          publication.deadline = context.monotonic() + TIMEOUT_MS;
+          proceed(index, result);
+        });
       else proceed(index, ok(message));
     }
   }

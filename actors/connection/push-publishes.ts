@@ -8,6 +8,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { type BatcherRequest, type BatcherResponse, batcherAddress, type PublishGuard } from '../batcher/contract.ts';
+import { INTERCEPT_MS_MAX } from '../plugins/contract.ts';
 import { RESPONSE_MS_MAX } from '../requests/request-context.ts';
 import type { ProtocolMeter } from '../requests/traffic.ts';
 
@@ -29,6 +30,10 @@ interface Pending {
 
 const WRITABLE: BatcherWritable = { type: 'batcherWritable' };
 
+/** A request has an origin only if it may have to wait for an interceptor. */
+const deadlineOf = ({ startedAt, request }: Pending): number =>
+  startedAt + RESPONSE_MS_MAX + (request.origin === undefined ? 0 : INTERCEPT_MS_MAX);
+
 export class PushPublishes {
   readonly #context: Context;
   readonly #meter: ProtocolMeter | undefined;
@@ -48,7 +53,7 @@ export class PushPublishes {
 
   /** When {@link PushPublishes.tick} is next due, in monotonic ms. */
   get nextDeadline(): number {
-    return this.#first === null ? Number.POSITIVE_INFINITY : this.#first.startedAt + RESPONSE_MS_MAX;
+    return this.#first === null ? Number.POSITIVE_INFINITY : deadlineOf(this.#first);
   }
 
   start(messages: readonly NewMessage[], receiver: PublishReceiver, now: number, origin?: RecordOrigin): void {
@@ -88,14 +93,14 @@ export class PushPublishes {
 
   tick(now: number): void {
     if (now >= this.nextDeadline)
-      this.#failUpTo(now - RESPONSE_MS_MAX, fault('TIMED_OUT', `${this.#batcher.name} did not respond in time`));
+      this.#failUpTo(now, fault('TIMED_OUT', `${this.#batcher.name} did not respond in time`));
   }
 
-  /** Fails the requests that started by that time, but none that their receivers start meanwhile. */
-  #failUpTo(startedAt: number, why: Fault): void {
+  /** Fails the requests that are due by that time, but none that their receivers start meanwhile. */
+  #failUpTo(time: number, why: Fault): void {
     const newest = this.#number;
     for (let first = this.#first; first !== null; first = this.#first) {
-      if (first.startedAt > startedAt || first.request.request < newest) return;
+      if (deadlineOf(first) > time || first.request.request < newest) return;
       const outcomes = first.request.messages.map(() => ({ fault: why }));
       this.#meter?.failed(why);
       this.#complete(first, null, outcomes);

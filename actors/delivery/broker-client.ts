@@ -189,7 +189,7 @@ export class BrokerClient {
               ? response.results
               : messages.map(() => ({ ok: false, fault: response.fault })),
           ),
-        PUBLISH_TIMEOUT_MS,
+        PUBLISH_TIMEOUT_MS + this.#plugins.interceptMs,
       );
   }
 
@@ -203,7 +203,7 @@ export class BrokerClient {
       (request) => ({ type: 'publish', request, messages, guard }),
       (response) =>
         then(response.type === 'published' ? response.outcomes : messages.map(() => ({ fault: response.fault }))),
-      PUBLISH_TIMEOUT_MS,
+      PUBLISH_TIMEOUT_MS + (this.#plugins?.interceptMs ?? 0),
     );
   }
 }

@@ -20,6 +20,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
 import { BRIEF_FLUSH_MS, JOURNALED_BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
+import { ROUTE_HEADER } from '../../src/model/plugins.ts';
 import { textHeader } from '../../src/model/properties.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
 import { flushIntervalOf } from '../../src/model/topic.ts';
@@ -103,7 +104,8 @@ export class Mover {
       (this.state.targets.get(target)?.bytes ?? 0) >= TARGET_BYTES_MAX
     )
       return fault('OVERLOADED', 'too many messages are waiting to be moved');
-    const headers = source.headers.map((header) => ({ key: header.key, value: copy(header.value) }));
+    const kept = source.valueFrom ? source.headers.filter(({ key }) => key !== ROUTE_HEADER) : source.headers;
+    const headers = kept.map((header) => ({ key: header.key, value: copy(header.value) }));
     const reference = from && { valueFrom: { log: from.log, logOffset: from.logOffset } };
     const message = { key: copy(source.key), value: copy(value), headers, timestamp, size, ...reference };
     if (appended !== undefined) this.#callbacks.set(message, [appended]);

@@ -9,6 +9,9 @@ import type { BrokerEvent, PluginAction, RecordOrigin } from '../../src/model/pl
 import type { Topic } from '../../src/model/topic.ts';
 import type { ActorStatus } from '../../src/requests/cluster.ts';
 
+/** How long single messages wait for a busy interceptor. The plugin's own deadline ends the wait for one that is stuck. */
+export const INTERCEPT_MS_MAX = 600_000;
+
 /** Comes with one record batch. */
 export interface InterceptCall {
   readonly kind: 'intercept';
@@ -24,13 +27,27 @@ export interface InterceptCall {
   readonly addedVersion?: number;
   /** Who published the records, from each index on. */
   readonly origins?: readonly (readonly [index: number, origin: RecordOrigin])[];
+  /** The records that the broker has copied from a topic. The interceptors of that topic skip them. */
+  readonly copies?: readonly (readonly [index: number, source: string])[];
+  /** How long the caller waits. */
+  readonly timeoutMs?: number;
+}
+
+/** Identifies an attempt to change a plugin on all nodes. */
+export interface PluginChange {
+  readonly id: number;
+  readonly coordinator: NodeId;
 }
 
 /** → the status of the plugins. The host repeats the call on every node with `local` set. */
 export interface ManageCall {
   readonly kind: 'manage';
   /** `check` loads a file without starting it → its manifest. `names` → those of the plugins, with the connectors'. */
-  readonly action: PluginAction | 'check' | 'names';
+  readonly action: PluginAction | 'check' | 'names' | 'prepare' | 'try' | 'commit' | 'abort';
+  /** Set for the last four actions. */
+  readonly change?: PluginChange;
+  /** A reload leaves the plugin running if its code is the same. */
+  readonly ifChanged?: true;
   readonly name: string;
   readonly local?: true;
   readonly file?: string | undefined;

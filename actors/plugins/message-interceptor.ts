@@ -10,7 +10,7 @@ import { contentBytes, type NewMessage } from '../../src/model/message.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { Records } from '../../src/model/record.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
-import type { InterceptCall, PluginOutcome, Rejection } from './contract.ts';
+import { INTERCEPT_MS_MAX, type InterceptCall, type PluginOutcome, type Rejection } from './contract.ts';
 import type { ShardPlugins } from './shard-plugins.ts';
 import { TopicOrder } from './topic-order.ts';
 
@@ -18,7 +18,6 @@ const CALL_BYTES_MAX = 512 * KIB;
 /** Keeps a stalled plugin from using up the memory of other topics' messages. */
 const TOPIC_BYTES_MAX = 24 * MIB;
 const MESSAGE_OVERHEAD_BYTES = 500;
-const TIMEOUT_MS = 20_000;
 
 type Then = (result: Result<NewMessage>) => void;
 
@@ -98,15 +97,20 @@ export class MessageInterceptor {
       return;
     }
     const builder = new BatchBuilder();
-    for (const { message } of group.entries) {
+    const copies: [number, string][] = [];
+    for (const [index, { message }] of group.entries.entries()) {
+      if (message.copiedFrom !== undefined) copies.push([index, message.copiedFrom]);
       const { key, value, headers, timestamp = -1 } = message;
       // An invalid timestamp is refused later, when the message is admitted.
       builder.add(Number.isSafeInteger(timestamp) && timestamp >= 0 ? timestamp : clock.now(), key, value, headers);
     }
     plugins.call(
       tracker,
-      { call: { ...group.call, origins: group.origins }, payload: builder.finish(crc32c) },
-      clock.monotonic() + TIMEOUT_MS,
+      {
+        call: { ...group.call, origins: group.origins, copies, timeoutMs: INTERCEPT_MS_MAX },
+        payload: builder.finish(crc32c),
+      },
+      clock.monotonic() + INTERCEPT_MS_MAX,
       finish,
     );
   }

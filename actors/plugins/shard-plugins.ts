@@ -12,6 +12,7 @@ import {
 } from '../../src/model/plugins.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import {
+  INTERCEPT_MS_MAX,
   type InterceptCall,
   type PluginCallFields,
   type PluginGatewayRequest,
@@ -41,6 +42,11 @@ export class ShardPlugins {
     if (!loaded || documents.version(SCHEMAS_NAMESPACE) > 0) return true;
     const { intercepts, addedVersion } = this.hooks();
     return intercepts.length > 0 || documents.version(ADDED_PLUGINS) > addedVersion;
+  }
+
+  /** The time to add to the timeout of a request that publishes single messages. */
+  get interceptMs(): number {
+    return this.hooks().intercepts.length > 0 ? INTERCEPT_MS_MAX : 0;
   }
 
   /** Returns null if publishes to the topic are stored as they are. */

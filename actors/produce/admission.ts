@@ -124,7 +124,7 @@ export class Admission {
 
   /** A rewritten batch keeps its producer id, epoch, sequence and record count, so it is deduplicated like any other. */
   #intercept(slot: Slot, topic: Topic): void {
-    const { services, tracker } = this.#tools;
+    const { context, services, tracker } = this.#tools;
     const call = services.plugins?.interceptCall(topic.name, false);
     if (!call) return;
     const intercepted = this.#awaiting(slot.submission, (result: Result<Uint8Array | undefined>) => {
@@ -134,7 +134,7 @@ export class Admission {
     const { origin } = slot.submission.message.source.owner;
     services.plugins?.interceptBatch(
       tracker,
-      call,
+      { ...call, timeoutMs: slot.deadline - context.monotonic() },
       origin,
       slot.bytes,
       slot.lease?.retain(),

@@ -27,7 +27,8 @@ export function scheduleIntercepted(context: RequestContext, request: Delayed, d
     const client = context.origin?.() ?? BROKER_ORIGIN;
     // The requests of one RocketMQ connection may come from several users.
     const origin = { ...client, user: request.delegation?.runAs.user ?? client.user };
-    plugins?.interceptBatch(tracker, call, origin, request.batch, undefined, deadline, (result) => {
+    const timed = { ...call, timeoutMs: RESPONSE_MS_MAX };
+    plugins?.interceptBatch(tracker, timed, origin, request.batch, undefined, deadline, (result) => {
       const denied = context.security.version === rightsVersion ? null : denySender(context, request);
       if (denied !== null) refuse(done, denied);
       else if (result.ok) schedulingCall(context, { ...request, batch: result.value ?? request.batch }, done);

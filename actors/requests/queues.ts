@@ -68,6 +68,12 @@ function tellCoordinator(context: RequestContext, ask: SettleRequest, done: Done
 
 const waitOf = (request: QueueRequest): number => ('waitMs' in request ? request.waitMs : 0);
 
+/** A protocol's command has an origin if its messages may be intercepted. */
+const isPublishing = (request: QueueRequest): boolean =>
+  request.call === 'enqueue' ||
+  request.call === 'addJobs' ||
+  (request.call === 'queueCommand' && 'origin' in Object(request.command));
+
 function withOrigin(context: RequestContext, request: QueueRequest): QueueRequest {
   const publishes = request.call === 'enqueue' || request.call === 'addJobs';
   if (!publishes || !context.plugins?.mayIntercept || context.origin === undefined) return request;
@@ -164,7 +170,7 @@ function askOnce(
       context.leasingPolls.delete(cancel);
       then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault });
     },
-    context.monotonic() + waitMs + RESPONSE_MS_MAX,
+    context.monotonic() + waitMs + RESPONSE_MS_MAX + (isPublishing(call) ? (context.plugins?.interceptMs ?? 0) : 0),
   );
   const cancel = (): void => abandon(context, log, call, number);
   if (waitMs > 0) context.leasingPolls.add(cancel);

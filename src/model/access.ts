@@ -142,9 +142,13 @@ export interface Identity {
   /**
    * Rights for this login, such as `{ action: 'write', type: 'mqtt', name: 'fleet/%c/#' }`. By default a rule allows, on the topic
    * with exactly this name. The first rule that covers a request decides, unless a stored rule denies it.
+   * An `mqtt` rule also lets the client use its client id, unless another rule allows client ids to the user.
    */
   readonly rules?: readonly (Pick<LoginRule, 'action' | 'name'> & Partial<LoginRule>)[];
 }
+
+/** How long a login waits for an authenticator. */
+export const AUTHENTICATOR_MS_MAX = 5_000;
 
 /** Checks credentials against an external system. Null leaves them to the next authenticator; an exception denies. */
 export type Authenticator = (credentials: Credentials, origin: Origin) => Promise<Identity | null>;

@@ -71,6 +71,7 @@ export const FEATURES = {
   teams: { title: 'the teams of apps', level: 8 },
   rotation: { title: 'two valid secrets', level: 8 },
   datedJobs: { title: 'jobs with a date', level: 9, format: 9, marker: '9/dated-jobs' },
+  pluginTrials: { title: 'the trial of a changed plugin on all nodes', level: 9 },
   /** Needs no marker, like packs. */
   denseJournal: { title: 'dense write groups', level: 9, format: 9 },
   sharedWrites: { title: "the writes that a connection's packets share", level: 9 },

@@ -32,6 +32,8 @@ export interface NewMessage extends MessageContent {
   readonly token?: string;
   /** For interceptors, if the messages of one request have several publishers. Set only if a plugin may ask. */
   readonly origin?: RecordOrigin;
+  /** The topic from which the broker has copied the message, whose interceptors have therefore seen it. */
+  readonly copiedFrom?: string | undefined;
 }
 
 export type PublishOutcome =

@@ -17,6 +17,9 @@ export const ADDED_PLUGINS = 'plugin-added';
 /** In the `configText` of a state topic: the name of the topic whose keys decide which of its partitions holds a value. */
 export const STORE_SOURCE = 'callboard.store-source';
 
+/** Holds an interceptor's routing decision. A copy of the record must not have it, or it would be routed again. */
+export const ROUTE_HEADER = 'callboard-route';
+
 export const isOptions = (value: unknown): value is object =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
@@ -73,6 +76,8 @@ export interface PluginStatus {
   readonly partitions?: number;
   /** Up to ten partitions that make no progress, each with the reason. */
   readonly stalled?: readonly string[];
+  /** A hash of the loaded file and the files that it imports, apart from installed packages. Absent until they have loaded. */
+  readonly digest?: string;
 }
 
 export type BrokerEvent =

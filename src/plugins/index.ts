@@ -175,7 +175,7 @@ export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   after(ms: number, message: Inbox): Timer;
   /** The next interval starts when the message has been handled. */
   every(ms: number, message: Inbox): Timer;
-  /** Starts a child. If it throws, `create` is called again after a backoff; a sixth crash in a minute crashes its parent. */
+  /** Starts a child. If it throws, `create` is called again after a backoff; a sixth failed start in a minute crashes its parent. */
   spawn<Message>(name: string, create: () => Behavior<Message, Options>): ActorAddress<Message>;
   /** Stops a child once it has handled the messages in its mailbox. */
   stop(child: ActorAddress<never>): Promise<void>;
@@ -372,6 +372,11 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
   authenticate?(login: Login, context: ActorContext<Inbox, Options>): Awaitable<Identity | undefined>;
   /** Like `authenticate`, for MQTT clients without a password. `login.certificate` is verified, and `login.username` is not. */
   identify?(login: Origin, context: ActorContext<Inbox, Options>): Awaitable<Identity | undefined>;
+  /**
+   * Lets this many calls of `authenticate` and `identify`, from 1 to 500, run at once, beside the plugin's other handlers.
+   * Without it, a login waits for its turn like any other handler.
+   */
+  readonly concurrentLogins?: number;
 }
 
 /**

@@ -6,11 +6,27 @@ import type { Logger } from '../../runtime/ports.ts';
 import type { Credentials, Origin } from '../model/access.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 
+/** A monotonic time that all processes of the machine share. */
+export const machineMs = (): number => Number(process.hrtime.bigint()) / 1e6;
+
+/** A plugin's own files as one process has loaded them. Contents are in Latin-1. */
+export interface PluginCode {
+  readonly file: string;
+  /** By URL. */
+  readonly modules: ReadonlyMap<string, { readonly content: string; readonly format?: string }>;
+  /** The URL of each import, by its parent and specifier. */
+  readonly imports: ReadonlyMap<string, string>;
+  /** What the disk had at each URL that an import could have meant. */
+  readonly paths: ReadonlyMap<string, string | null>;
+}
+
 export interface WorkerOptions {
   /** Absolute path of the module, or null for the built-in schema validator. */
   readonly file: string | null;
   /** The module is part of Callboard, and loads without the hooks that compile TypeScript. */
   readonly isBuiltIn?: true;
+  /** Loaded instead of the files on the disk. */
+  readonly pinned?: PluginCode | undefined;
   /** As the operator gave them. */
   readonly options: object;
   readonly node: NodeId;
@@ -31,6 +47,8 @@ export interface Manifest extends Pick<WorkerOptions, 'deadlineMs' | 'onFailure'
   readonly receives?: boolean;
   readonly authenticates: boolean;
   readonly identifies: boolean;
+  /** Absent for built-in plugins. */
+  readonly digest?: string;
 }
 
 export interface PluginMetric {
@@ -68,19 +86,33 @@ export interface WorkerReport {
   readonly blocked: readonly string[];
 }
 
+interface Expiring {
+  /** When the caller stops waiting, in {@link machineMs}. */
+  readonly expiresAt?: number;
+}
+
 /** `rejected` lists the records that earlier interceptors refused. */
-export type ChainedIntercept = InterceptCall & { readonly rejected: readonly Rejection[] };
+export type ChainedIntercept = InterceptCall & Expiring & { readonly rejected: readonly Rejection[] };
+export type LoginCall = Expiring & { readonly kind: 'authenticate'; readonly login: Credentials & Origin };
+
+export interface InterceptOutcome extends PluginOutcome<Rejection[]> {
+  /** The last rejected record has missed the deadline, and the process ends. The next one must do the other records. */
+  readonly isPartial?: true;
+}
+
 export type WorkerCall =
   | Exclude<PluginCall, { kind: 'intercept' | 'manage' | 'connectors' }>
   | ChainedIntercept
-  | { readonly kind: 'authenticate'; readonly login: Credentials & Origin };
+  | LoginCall;
 
 /** `tenant` names the plugin in a process that several share. */
 export type OfTenant<T> = T & { readonly tenant?: number | undefined };
 
 export type ToWorker =
   | { readonly type: 'load'; readonly options: WorkerOptions; readonly time: readonly number[] }
-  | { readonly type: 'start'; readonly stalls: readonly Stall[] }
+  /** In a trial, only the `start` handler runs. The consumers and the singleton wait for `activate`. */
+  | { readonly type: 'start'; readonly stalls: readonly Stall[]; readonly isTrial: boolean }
+  | { readonly type: 'activate' }
   | { readonly type: 'stop' }
   /** `time` is a snapshot of the broker's time. */
   | { readonly type: 'ping'; readonly time: readonly number[] }
@@ -88,6 +120,8 @@ export type ToWorker =
   | { readonly type: 'response'; readonly id: number; readonly response: Message };
 
 export type FromWorker =
+  /** Sent also if the code fails to load. */
+  | { readonly type: 'code'; readonly code: PluginCode }
   | { readonly type: 'loaded'; readonly manifest: Manifest }
   | { readonly type: 'started' }
   /** A tenant has stopped, or has failed to load for this reason. None of its code runs any more. */

@@ -32,6 +32,7 @@ export const MEDIUM_IMPORTANCE = [
   'cluster.rack',
   'remote.url',
   'plugins',
+  'plugin.watch',
   'connectors',
   'topics.autoCreate',
   'topics.partitions',

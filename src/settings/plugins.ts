@@ -2,7 +2,7 @@
 import { GIB, MIB } from '../model/limits.ts';
 import { isOptions } from '../model/plugins.ts';
 import { HIDDEN } from '../model/printable.ts';
-import { bytes, oneOf, optionalText, type Parser, setting, splitList, time } from './parsers.ts';
+import { boolean, bytes, oneOf, optionalText, type Parser, setting, splitList, time } from './parsers.ts';
 
 export interface ConfiguredPlugin {
   readonly file: string;
@@ -57,6 +57,11 @@ export const pluginRules = {
     'The folder from which "callboard plugin add" may load modules. If empty, this node loads no added plugins.',
     optionalText,
     '',
+  ),
+  'plugin.watch': setting(
+    'Reload a plugin when its file, or a file that it imports, changes. Meant for development.',
+    boolean,
+    false,
   ),
   'plugin.deadlineMs': setting(
     'A plugin restarts if one handler takes longer than this, unless it sets its own deadline.',

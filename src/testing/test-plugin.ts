@@ -15,6 +15,7 @@ import { Broker } from '../plugins/broker.ts';
 import type { ActorAddress, Identity, Login, Plugin, Timer } from '../plugins/index.ts';
 import { type ConsumePlan, namesOf, planOf, stateTopicOf } from '../plugins/worker/consume-plan.ts';
 import { type Configured, configure, expect } from '../plugins/worker/definition.ts';
+import { stackOf } from '../plugins/worker/handler-failures.ts';
 import type { Ledger } from '../plugins/worker/ledger.ts';
 import { draftOf } from '../plugins/worker/publisher.ts';
 import { buildBatch, messageAt } from '../plugins/worker/records.ts';
@@ -81,7 +82,7 @@ export async function testPlugin<Inbox, Options>(
  */
 export class TestedPlugin<Inbox = never> {
   readonly logs: { readonly level: 'debug' | 'info' | 'warn' | 'error'; readonly text: string }[] = [];
-  /** What restarted the plugin. */
+  /** What restarted the plugin, and the errors of its interceptor, logins, events and `receive`. */
   readonly crashes: unknown[] = [];
   readonly #configured: Configured;
   readonly #plan: ConsumePlan | undefined;
@@ -219,6 +220,7 @@ export class TestedPlugin<Inbox = never> {
   async login(login: Login): Promise<Identity | null> {
     const outcome = await this.#call({ kind: 'authenticate', login });
     await this.#settle();
+    if (outcome?.result.ok === false) throw this.crashes.at(-1);
     return outcome?.result.ok ? (outcome.result.value as Identity | null) : null;
   }
 
@@ -241,9 +243,10 @@ export class TestedPlugin<Inbox = never> {
   /** Runs the `stop` handlers. */
   async stop(): Promise<void> {
     for (const { cursor } of this.#cursors.values()) await cursor.close?.();
+    const crashes = this.crashes.length;
     await Promise.race([this.#running?.stop(), this.#crashed]);
     this.#running = undefined;
-    if (this.#isDown) throw this.crashes.at(-1);
+    if (this.#isDown || this.crashes.length > crashes) throw this.crashes.at(-1);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -285,6 +288,7 @@ export class TestedPlugin<Inbox = never> {
           if (isCurrent()) this.#stalls = stalls;
         },
       },
+      onError: (error) => void this.crashes.push(error instanceof Error ? error : new Error(stackOf(error))),
       crash: (reason) => {
         if (!isCurrent()) return;
         if (this.#attempt !== null) this.#stalls = withStall(this.#stalls, this.#attempt, String(reason));

@@ -179,7 +179,8 @@ export class HeldMessages {
     const record = addressedTo(target, exchange, routingKeyOf(source, message))(headers, message.value);
     const delayed = timed(record, Math.floor(host.context.now()), Math.min(DELAY_MS_MAX, delayOf(headers)));
     const token = `${host.log}/${id}/${message.position}`;
-    host.publish([{ ...delayed, token, delegation: delegationOf(security, runAs, rights) }], ([outcome]) =>
+    const copiedFrom = host.topics.get(message.topic)?.name;
+    host.publish([{ ...delayed, token, copiedFrom, delegation: delegationOf(security, runAs, rights) }], ([outcome]) =>
       settle(outcome !== undefined && 'handle' in outcome),
     );
   }

@@ -229,6 +229,7 @@ function* deadLetter(
   message: RocketMessage,
   reason: string,
   sourceRights?: readonly Right[],
+  copiedFrom?: string,
 ): Task {
   // A forwarded message may have the history of an earlier step.
   for (const name of Object.values(DEAD_LETTER)) message.properties.delete(name);
@@ -243,7 +244,7 @@ function* deadLetter(
     caller,
     group,
     deadLetterTopic(group),
-    { ...record, headers: [...record.headers, ...history] },
+    { ...record, headers: [...record.headers, ...history], copiedFrom },
     sourceRights,
   );
 }
@@ -266,7 +267,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
   message.reconsumeTimes++;
   caller.session.count(`back ${topic.id} ${group}`, 1, message.body.length);
   if (level < 0 || message.reconsumeTimes > retriesMax)
-    yield* deadLetter(caller, group, message, level < 0 ? 'rejected' : 'delivery-limit', sourceRights);
+    yield* deadLetter(caller, group, message, level < 0 ? 'rejected' : 'delivery-limit', sourceRights, topic.name);
   else {
     properties.set('DELAY', String(level || FIRST_RETRY_LEVEL + message.reconsumeTimes - 1));
     const delayMs =
@@ -277,7 +278,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
       caller,
       group,
       retryTopic(group),
-      { ...toRecord(message), deliverAt: caller.now + delayMs },
+      { ...toRecord(message), deliverAt: caller.now + delayMs, copiedFrom: topic.name },
       sourceRights,
     );
   }

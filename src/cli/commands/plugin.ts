@@ -15,7 +15,7 @@ import { table } from '../output.ts';
 /** The summary and an example's arguments. */
 const HELP: Readonly<Record<PluginAction, readonly [string, string]>> = {
   list: ['List the plugins of every node.', ''],
-  reload: ["Load a plugin's file again. If that fails, the old code keeps running.", ' redact'],
+  reload: ["Load a plugin's files again. If that fails on any node, all nodes keep the old code.", ' redact'],
   disable: ['Stop a plugin until it is enabled. Publishes to its topics are stored unchanged.', ' redact'],
   enable: ['Start a disabled plugin.', ' redact'],
   add: [
@@ -76,17 +76,24 @@ function pluginsText(plugins: readonly PluginStatus[]): string {
     stalled.map((text) => `${name} on node ${node} is stalled at ${printable(text)}`),
   );
   const rows = table(
-    plugins.map(({ name, node, state, restarts, memoryBytes, intercepts, consumes, partitions, lastError }) => ({
-      name,
-      node,
-      state,
-      restarts,
-      memory: `${Math.round(memoryBytes / MIB)} MiB`,
-      intercepts: intercepts.join() || '-',
-      consumes: consumes.join() || '-',
-      partitions: (consumes.length > 0 ? partitions : undefined) ?? '-',
-      'last error': lastError || '-',
-    })),
+    plugins.map(
+      ({ name, node, state, restarts, memoryBytes, intercepts, consumes, partitions, digest, lastError }) => ({
+        name,
+        node,
+        state,
+        restarts,
+        memory: `${Math.round(memoryBytes / MIB)} MiB`,
+        intercepts: intercepts.join() || '-',
+        consumes: consumes.join() || '-',
+        partitions: (consumes.length > 0 ? partitions : undefined) ?? '-',
+        digest: digest ?? '-',
+        'last error': lastError || '-',
+      }),
+    ),
   );
-  return [rows, ...stalls].join('\n');
+  const loaded = plugins.filter(({ digest, state }) => digest !== undefined && state !== 'disabled');
+  const mismatches = loaded
+    .filter((one) => loaded.some(({ name, digest }) => name === one.name && digest !== one.digest))
+    .map(({ name }) => `The nodes have different code for ${name}. Give them the same files, and reload it.`);
+  return [rows, ...stalls, ...new Set(mismatches)].join('\n');
 }

@@ -10,6 +10,7 @@ export function startCommand(context: CommandContext): Command {
   const start = command('start', 'Start a node and serve until Ctrl-C or SIGTERM.', [
     'callboard start',
     'callboard start --data /var/lib/callboard --shards 4',
+    'callboard start --plugins my-plugin.ts --plugin-watch',
     'CALLBOARD_NATIVE_PORT=7700 callboard start --config callboard.yaml',
   ]);
   return withSettings(start, context.dependencies).action(async (_options: unknown, self: Command) => {

@@ -55,6 +55,11 @@ export class JobSender {
   readonly #name: string;
   readonly #waiting = new Fifo<Waiting>();
   #isSending = false;
+  /** Jobs are numbered as they go to the producer. */
+  #lastSent = 0;
+  #lastStored = 0;
+  /** Set while the jobs of a rejected batch are sent one by one. New jobs wait for that. */
+  #resending: Promise<unknown> | undefined;
 
   constructor(host: JobsHost, name: string) {
     this.#host = host;
@@ -89,8 +94,30 @@ export class JobSender {
       await host.scheduler().send({ ...message, partition: HOME }, { delayMs });
       return { holder: null };
     }
-    const sent = await host.producer().send(message, signal && { signal });
+    const sent = await this.#store(message, signal);
     return { holder: null, place: isOwned ? this.#placeOf(sent) : undefined };
+  }
+
+  /** An interceptor or a schema rejects a whole batch for one job. The others are sent again, unless that would reorder them. */
+  async #store(message: OutgoingMessage, signal?: AbortSignal): Promise<Sent> {
+    while (this.#resending !== undefined) await this.#resending;
+    const producer = this.#host.producer();
+    const number = ++this.#lastSent;
+    try {
+      const sent = await producer.send(message, signal && { signal });
+      this.#lastStored = Math.max(this.#lastStored, number);
+      return sent;
+    } catch (error) {
+      if (toError(error).code !== 'REJECTED_RECORD') throw error;
+      const resent = (this.#resending ?? Promise.allSettled([producer.flush()])).then(() =>
+        this.#lastStored > number ? Promise.reject(error) : producer.send(message, signal && { signal }),
+      );
+      const last: Promise<unknown> = Promise.allSettled([resent]).then(() => {
+        if (this.#resending === last) this.#resending = undefined;
+      });
+      this.#resending = last;
+      return resent;
+    }
   }
 
   #placeOf({ topic, partition, offset }: Sent): JobPlace | undefined {
@@ -124,7 +151,7 @@ export class JobSender {
     const stored: (readonly [Waiting, JobPlace])[] = [];
     const send = async (job: Waiting): Promise<void> => {
       try {
-        const place = this.#placeOf(await this.#host.producer().send(job.message));
+        const place = this.#placeOf(await this.#store(job.message));
         if (place === undefined) job.resolve({ holder: null });
         else stored.push([job, place]);
       } catch (error) {

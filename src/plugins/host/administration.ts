@@ -5,6 +5,7 @@ import type { ManageCall } from '../../../actors/plugins/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
+import { supports } from '../../model/features.ts';
 import type { NodeId } from '../../model/ids.ts';
 import {
   ADDED_PLUGINS,
@@ -17,15 +18,12 @@ import {
 import { type Broker, faultOf } from '../broker.ts';
 import type { Manifest } from '../worker-protocol.ts';
 import type { AddedPlugin } from './added-plugins.ts';
+import { askNodes, type ChangePlan, changeEverywhere, invalid, type Step, takeStep } from './changes.ts';
 import type { HostServices } from './instance.ts';
-import { DISABLED_PLUGINS, type Roster } from './roster.ts';
+import { DISABLED_PLUGINS, RELOADS, type Roster } from './roster.ts';
 import { loadInstance } from './supervisor.ts';
 
-type Step = Omit<ManageCall, 'kind' | 'local'>;
-
 const CHECK_RETRY_MS = 10_000;
-
-const invalid = (message: string): CallboardError => new CallboardError('INVALID_PLUGIN', message);
 
 export class PluginAdministration {
   readonly #roster: Roster;
@@ -34,6 +32,8 @@ export class PluginAdministration {
   /** This node's plugins when the registrations were last checked. */
   #checkedNames: string | undefined;
   #checkAt = 0;
+  /** Serializes the changes that this node coordinates. */
+  #changing: Promise<unknown> = Promise.resolve();
 
   constructor(roster: Roster, services: HostServices) {
     this.#roster = roster;
@@ -46,7 +46,7 @@ export class PluginAdministration {
       return this.#applyHere(call).then(ok, (error: Error) =>
         failed('INVALID_PLUGIN', `node ${this.#broker.node}: ${error.message}`),
       );
-    return this.#applyEverywhere(call).then(ok, (error) => ({ ok: false, fault: faultOf(error) }));
+    return this.#coordinate(call).then(ok, (error) => ({ ok: false, fault: faultOf(error) }));
   }
 
   /**
@@ -72,11 +72,24 @@ export class PluginAdministration {
     }
   }
 
-  async #applyEverywhere(call: ManageCall): Promise<PluginStatus[]> {
+  /** The live node with the lowest id makes all changes, one at a time. */
+  async #coordinate(call: ManageCall): Promise<PluginStatus[]> {
+    const broker = this.#broker;
+    if (call.action === 'list') return this.#broadcast({ action: 'list', name: '' });
+    const featureLevel = await broker.gateway<number>({ type: 'featureLevel' });
+    const hasTrials = supports({ featureLevel }, 'pluginTrials');
+    const first = Math.min(...(await broker.gateway<NodeId[]>({ type: 'liveNodes' }))) as NodeId;
+    if (hasTrials && first !== broker.node) return broker.gateway({ type: 'pluginCall', call }, first);
+    const result = this.#changing.then(() => this.#applyEverywhere(call, hasTrials));
+    this.#changing = Promise.allSettled([result]);
+    return result;
+  }
+
+  /** @param hasTrials false while a node runs an earlier release. Each node then changes on its own. */
+  async #applyEverywhere(call: ManageCall, hasTrials: boolean): Promise<PluginStatus[]> {
     const { action, name } = call;
     const all = await this.#broadcast({ action: 'list', name: '' });
-    if (action === 'list') return all;
-    if (action === 'add') return this.#add(call, all);
+    if (action === 'add') return this.#add(call, all, hasTrials);
     const names = new Set(all.map((plugin) => plugin.name));
     if (!names.has(name))
       throw new CallboardError(
@@ -84,20 +97,55 @@ export class PluginAdministration {
         `no plugin is named "${name}"; loaded: ${[...names].join(', ') || 'none'}`,
       );
     if (action === 'remove') return this.#remove(name);
-    if (action !== 'reload') await this.#writeDisabled(name, action === 'disable');
-    const statuses = await this.#broadcast({ action, name });
-    if (action === 'reload') await this.#storeManifest(name);
+    const own = all.filter((plugin) => plugin.name === name);
+    const isDisabled = own.some(({ state }) => state === 'disabled');
+    if (action === 'reload' && isDisabled) throw invalid(`plugin ${name} is disabled; enable it instead`);
+    const isTried = hasTrials && (action === 'reload' || (action === 'enable' && isDisabled));
+    if (!isTried && action !== 'reload') await this.#writeDisabled(name, action === 'disable');
+    const statuses = await (isTried ? this.#loadAgain(call, own) : this.#broadcast({ action, name }));
+    if (action !== 'disable') await this.#storeManifest(name);
     return statuses;
   }
 
-  /** Stores nothing unless every live node can load the file with these options. */
-  async #add({ file = '', options = '{}' }: Step, all: readonly PluginStatus[]): Promise<PluginStatus[]> {
+  /** Reloads or enables a plugin. */
+  #loadAgain({ action, name, ifChanged }: Step, own: readonly PluginStatus[]): Promise<PluginStatus[]> {
+    return changeEverywhere(this.#broker, { name }, async ({ digest }, id) => ({
+      starts: !ifChanged || own.some((status) => status.digest !== digest),
+      commit: async () => {
+        if (action === 'enable') await this.#writeDisabled(name, false);
+        else await this.#broker.writeDocuments(RELOADS, [{ key: name, json: JSON.stringify({ id, digest }) }]);
+        return 0;
+      },
+    }));
+  }
+
+  async #add(
+    { file = '', options = '{}' }: Step,
+    all: readonly PluginStatus[],
+    hasTrials: boolean,
+  ): Promise<PluginStatus[]> {
     const parsed = parseOptions(options);
     if (!parsed.ok) throw CallboardError.from(parsed.fault);
+    const planOf = (manifest: Manifest, now: number) => this.#planAdd(file, parsed.value, all, manifest, now);
+    if (hasTrials) return changeEverywhere(this.#broker, { name: '', file, options }, planOf);
     const manifests = await this.#broadcast<Manifest>({ action: 'check', name: '', file, options });
     const names = [...new Set(manifests.map(({ name }) => name))];
     if (names.length > 1) throw invalid(`${file} differs between the nodes: it is named ${names.join(' and ')}`);
-    const manifest = manifests[0] as Manifest;
+    const name = names[0] as string;
+    const version = await (await planOf(manifests[0] as Manifest, brokerNow())).commit();
+    const statuses = await this.#broadcast({ action: 'add', name, version });
+    const broken = statuses.find(({ state, stalled }) => state === 'restarting' && !stalled?.length);
+    if (broken) throw invalid(`${name} was added, but keeps restarting on node ${broken.node}: ${broken.lastError}`);
+    return statuses;
+  }
+
+  async #planAdd(
+    file: string,
+    options: object,
+    all: readonly PluginStatus[],
+    manifest: Manifest,
+    now: number,
+  ): Promise<ChangePlan> {
     const { name } = manifest;
     const configured = all.find((plugin) => plugin.name === name && !plugin.added);
     if (configured) throw invalid(`the plugins setting of node ${configured.node} already has a plugin named ${name}`);
@@ -107,19 +155,16 @@ export class PluginAdministration {
     if (stored && stored.file !== basename(file))
       throw invalid(`${stored.file} was already added under the name ${name}; remove it first`);
     if (!stored) await this.#writeDisabled(name, false);
-    const now = brokerNow();
     const added: AddedPlugin = {
       ...{ file: basename(file), manifest },
-      ...(await this.#roster.options.seal(name, parsed.value)),
+      ...(await this.#roster.options.seal(name, options)),
       ...{ addedAt: stored?.addedAt ?? now, changedAt: now },
     };
-    const { version } = await this.#broker.writeDocuments(ADDED_PLUGINS, [
-      { key: name, json: JSON.stringify(added), ifVersion },
-    ]);
-    const statuses = await this.#broadcast({ action: 'add', name, version });
-    const broken = statuses.find(({ state, stalled }) => state === 'restarting' && !stalled?.length);
-    if (broken) throw invalid(`${name} was added, but keeps restarting on node ${broken.node}: ${broken.lastError}`);
-    return statuses;
+    const write = { key: name, json: JSON.stringify(added), ifVersion };
+    return {
+      starts: !all.some((plugin) => plugin.name === name && plugin.state === 'disabled'),
+      commit: async () => (await this.#broker.writeDocuments(ADDED_PLUGINS, [write])).version,
+    };
   }
 
   async #remove(name: string): Promise<PluginStatus[]> {
@@ -128,6 +173,7 @@ export class PluginAdministration {
     const { version } = await this.#broker.writeDocuments(ADDED_PLUGINS, [{ key: name, json: null }]);
     const statuses = await this.#broadcast({ action: 'remove', name, version });
     if (statuses.length === 0) await this.#writeDisabled(name, false);
+    await this.#broker.writeDocuments(RELOADS, [{ key: name, json: null }]);
     return statuses;
   }
 
@@ -151,17 +197,13 @@ export class PluginAdministration {
 
   /** @throws with the errors of all nodes that fail. */
   async #broadcast<T = PluginStatus>(step: Step, to: 'liveNodes' | 'allNodes' = 'liveNodes'): Promise<T[]> {
-    const request = { type: 'pluginCall', call: { kind: 'manage', ...step, local: true } } as const;
-    const nodes = await this.#broker.gateway<NodeId[]>({ type: to });
-    const results = await Promise.allSettled(nodes.map((node) => this.#broker.gateway<T[]>(request, node)));
-    const faults = results.flatMap((result) => (result.status === 'rejected' ? faultOf(result.reason) : []));
-    if (faults[0])
-      throw CallboardError.from({ ...faults[0], message: faults.map(({ message }) => message).join('; ') });
-    return results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
+    return askNodes(this.#broker, await this.#broker.gateway<NodeId[]>({ type: to }), step);
   }
 
-  async #applyHere({ action, name, file = '', options = '{}', version = 0 }: Step): Promise<unknown[]> {
+  async #applyHere(step: Step): Promise<unknown[]> {
+    const { action, name, file = '', options = '{}', version = 0, change } = step;
     const roster = this.#roster;
+    if (change !== undefined) return takeStep(roster, step, change);
     if (action === 'check') {
       const [instance, manifest] = await loadInstance(roster.sourceOf(file, JSON.parse(options), true), this.#services);
       instance.kill('it was only checked');

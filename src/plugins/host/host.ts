@@ -9,6 +9,7 @@ import type {
   Rejection,
 } from '../../../actors/plugins/contract.ts';
 import type { Logger } from '../../../runtime/ports.ts';
+import { AUTHENTICATOR_MS_MAX } from '../../model/access.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { Sample } from '../../model/metrics.ts';
 import { matchesTopic } from '../../model/plugins.ts';
@@ -17,10 +18,12 @@ import type { Settings } from '../../settings/settings.ts';
 import type { Ask } from '../broker.ts';
 import type { HookTable } from '../hook-table.ts';
 import type { Identity, Login } from '../index.ts';
+import { machineMs } from '../worker-protocol.ts';
 import { PluginAdministration } from './administration.ts';
 import type { HostServices } from './instance.ts';
 import { Roster } from './roster.ts';
 import { PluginSupervisor } from './supervisor.ts';
+import { watchPlugins } from './watcher.ts';
 
 const STOPPING = { result: failed('SHUTTING_DOWN', 'the node is stopping') };
 
@@ -54,6 +57,7 @@ export class PluginHost {
     this.#roster = new Roster(settings, this.#services, () => this.#publishHooks());
     this.#administration = new PluginAdministration(this.#roster, this.#services);
     this.#createConnectors = createConnectors;
+    if (settings['plugin.watch']) void watchPlugins(this.#roster, this.#administration, logger);
   }
 
   connectors(): Promise<Connectors> {
@@ -122,13 +126,14 @@ export class PluginHost {
    */
   async authenticate(login: Login): Promise<Identity | null> {
     let isUndecided = false;
+    const expiresAt = machineMs() + AUTHENTICATOR_MS_MAX;
     const hook = login.type === 'none' ? 'identifies' : 'authenticates';
     for (const plugin of this.#enabled.filter(({ manifest }) => manifest[hook])) {
-      const outcome = await plugin.call({ kind: 'authenticate', login }, new Uint8Array(0));
+      const outcome = await plugin.call({ kind: 'authenticate', login, expiresAt }, new Uint8Array(0));
       if (outcome?.result.ok && outcome.result.value !== null) return outcome.result.value as Identity;
-      isUndecided ||= outcome === null || (!outcome.result.ok && outcome.result.fault.code === 'OVERLOADED');
+      isUndecided ||= !outcome?.result.ok;
     }
-    if (isUndecided) throw new Refusal('UNAVAILABLE', 'an authenticator is down or overloaded');
+    if (isUndecided) throw new Refusal('UNAVAILABLE', 'an authenticator has failed, or is down or overloaded');
     return null;
   }
 
@@ -182,6 +187,7 @@ export class PluginHost {
 
   /** The validator runs last, so that it sees the records as they will be stored. */
   async #intercept(call: InterceptCall, original: Uint8Array): Promise<PluginOutcome> {
+    const expiresAt = machineMs() + (call.timeoutMs ?? Number.POSITIVE_INFINITY);
     if (call.addedVersion !== undefined) {
       await this.#roster.reach(call.addedVersion);
       if (this.#roster.addedVersion < call.addedVersion) return STOPPING;
@@ -194,7 +200,7 @@ export class PluginHost {
     let bytes = original;
     let rejected: readonly Rejection[] = [];
     for (const plugin of chain) {
-      const outcome = await plugin.call({ ...call, rejected }, bytes);
+      const outcome = await plugin.call({ ...call, rejected, expiresAt }, bytes);
       if (outcome !== null) {
         if (!outcome.result.ok) return outcome;
         bytes = outcome.batch ?? bytes;

@@ -7,6 +7,7 @@ import type { Ask } from '../broker.ts';
 import type {
   FromWorker,
   Manifest,
+  PluginCode,
   Stall,
   ToWorker,
   WorkerCall,
@@ -35,6 +36,7 @@ export class PluginInstance {
   readonly #process: WorkerProcess<ToWorker>;
   readonly #services: HostServices;
   readonly #calls = new Map<number, (outcome: PluginOutcome | null) => void>();
+  #hasEnded = false;
   #lastCall = 0;
   /** Counts ticks instead of elapsed time, so that a pause of the node itself is not blamed on the plugin. */
   #silentMs = 0;
@@ -48,6 +50,8 @@ export class PluginInstance {
   report: WorkerReport = { memoryBytes: 0, metrics: [], partitions: 0, blocked: [] };
   /** The stall that applies if the process ends now. */
   attempt: Stall | null = null;
+  /** Its files, also if they failed to load. Undefined for a built-in plugin. */
+  code: PluginCode | undefined;
   #onStalls: ((stalls: readonly Stall[]) => void) | undefined;
 
   constructor(options: WorkerOptions, services: HostServices, launch: Launch = launchAlone) {
@@ -59,6 +63,7 @@ export class PluginInstance {
       this.#onLoaded = resolve;
       void this.ended.then(() => {
         clearInterval(timer);
+        this.#hasEnded = true;
         resolve(null);
         for (const settle of this.#calls.values()) settle(null);
       });
@@ -67,9 +72,18 @@ export class PluginInstance {
   }
 
   /** Runs the plugin's `start` handler, and resolves with whether it succeeded. */
-  start(stalls: readonly Stall[], onStalls: (stalls: readonly Stall[]) => void): Promise<boolean> {
+  start(stalls: readonly Stall[], onStalls: (stalls: readonly Stall[]) => void, isTrial = false): Promise<boolean> {
     this.#onStalls = onStalls;
-    this.#process.send({ type: 'start', stalls });
+    return this.#advance({ type: 'start', stalls, isTrial });
+  }
+
+  /** Ends a trial: starts the consumers and the singleton. */
+  activate(): Promise<boolean> {
+    return this.#advance({ type: 'activate' });
+  }
+
+  #advance(message: ToWorker): Promise<boolean> {
+    this.#process.send(message);
     return new Promise((resolve) => {
       this.#onStarted = resolve;
       void this.ended.then(() => resolve(false));
@@ -78,6 +92,7 @@ export class PluginInstance {
 
   /** Resolves with null if the process ends first. */
   call(call: WorkerCall, bytes: Uint8Array): Promise<PluginOutcome | null> {
+    if (this.#hasEnded) return Promise.resolve(null);
     const id = ++this.#lastCall;
     this.#process.send({ type: 'call', id, call, bytes });
     return new Promise((resolve) => this.#calls.set(id, resolve));
@@ -105,6 +120,9 @@ export class PluginInstance {
 
   #receive(message: FromWorker): void {
     switch (message?.type) {
+      case 'code':
+        this.code = message.code;
+        break;
       case 'loaded':
         this.#manifest = message.manifest;
         this.#silentMs = 0;

@@ -3,6 +3,7 @@
 import { EventEmitter, once } from 'node:events';
 import { resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
+import type { PluginChange } from '../../../actors/plugins/contract.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
 import { ADDED_PLUGINS, PLUGINS_MAX } from '../../model/plugins.ts';
@@ -12,12 +13,16 @@ import { configuredPlugins } from '../../settings/plugins.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { Broker, LONG_POLL_MS } from '../broker.ts';
 import { PluginOptions } from '../plugin-options.ts';
+import type { Manifest } from '../worker-protocol.ts';
 import { type AddedPlugin, locate } from './added-plugins.ts';
 import type { HostServices } from './instance.ts';
-import { type PluginSource, PluginSupervisor } from './supervisor.ts';
+import { loadInstance, type PluginSource, PluginSupervisor } from './supervisor.ts';
+import { Trial } from './trial.ts';
 
 /** A disabled plugin has a document under its name. */
 export const DISABLED_PLUGINS = 'disabled-plugins';
+/** The last reload of each plugin, as `{ id, digest }` under its name. */
+export const RELOADS = 'plugin-start/reloads';
 const RETRY_MS = 100;
 const TRANSACTION_MS = 60_000;
 
@@ -40,6 +45,10 @@ export class Roster {
   #stopped = false;
   /** The version of the added plugins that `all` reflects. */
   addedVersion = 0;
+  /** The latest change in which this node has taken part. */
+  trial: Trial | undefined;
+  #reloads: ReadonlyMap<string, string> | undefined;
+  #lastChange = 0;
 
   /** @param changed called when a plugin's manifest or state, or the set of plugins, has changed. */
   constructor(settings: Settings, services: HostServices, changed: () => void) {
@@ -58,6 +67,10 @@ export class Roster {
   /** Includes the plugins of connectors. */
   get names(): string[] {
     return [...this.all, ...this.attached].map(({ manifest }) => manifest.name);
+  }
+
+  get isStopped(): boolean {
+    return this.#stopped;
   }
 
   named(name: string): PluginSupervisor | undefined {
@@ -79,6 +92,28 @@ export class Roster {
       },
       ...(isAdded && { locate: () => locate(settings['plugin.folder'], file as string) }),
     };
+  }
+
+  /** Loads a plugin's files again, or a file with new options, and makes that the current trial. */
+  async prepare(change: PluginChange, subject: PluginSupervisor | PluginSource): Promise<Manifest> {
+    this.#lastChange = change.id;
+    const candidate = await (subject instanceof PluginSupervisor
+      ? subject.loadCandidate()
+      : loadInstance(subject, this.#services).then(([instance, manifest]) => ({
+          source: subject,
+          instance,
+          manifest,
+        })));
+    const { source, instance, manifest } = candidate;
+    if (this.#stopped || this.#lastChange !== change.id) {
+      instance.kill('it is not needed');
+      throw new Error('the node is stopping, or another change has begun');
+    }
+    const known = this.named(manifest.name);
+    const plugin = known ?? new PluginSupervisor(source, this.#services, this.#changed, manifest);
+    this.trial?.decide(false);
+    this.trial = new Trial(change, plugin, candidate, known === undefined, this.broker);
+    return manifest;
   }
 
   async attach(plugin: PluginSupervisor): Promise<void> {
@@ -111,6 +146,7 @@ export class Roster {
     if (this.#isFollowing) return;
     this.#isFollowing = true;
     void this.#follow(ADDED_PLUGINS, (documents, version) => this.#applyAdded(documents, version));
+    void this.#follow(RELOADS, async (documents) => this.#applyReloads(documents));
     void this.#follow(DISABLED_PLUGINS, async (documents) => {
       this.#disabled = new Set(documents.map(({ key }) => key));
       for (const plugin of [...this.all, ...this.attached]) this.#applyEnabled(plugin);
@@ -125,7 +161,12 @@ export class Roster {
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#applied.emit('applied');
-    await Promise.all([...this.#leaving, ...[...this.all, ...this.attached].map((plugin) => plugin.stop())]);
+    this.trial?.decide(false);
+    await Promise.all([
+      this.trial?.plugin.stop(),
+      ...this.#leaving,
+      ...[...this.all, ...this.attached].map((plugin) => plugin.stop()),
+    ]);
   }
 
   async #follow(
@@ -150,6 +191,26 @@ export class Roster {
     if (this.#disabled !== undefined) void plugin.setEnabled(!this.#disabled.has(plugin.manifest.name));
   }
 
+  /** Returns the plugin if this node has tried out the change, and now runs it. */
+  #commit(id: number): PluginSupervisor | undefined {
+    return this.trial?.id === id && this.trial.decide(true) ? this.trial.plugin : undefined;
+  }
+
+  /** Catches up with the reloads that this node has missed while it was cut off. */
+  #applyReloads(documents: readonly MetadataDocument[]): void {
+    const before = this.#reloads;
+    this.#reloads = new Map(documents.map(({ key, json }) => [key, json]));
+    for (const [name, json] of this.#reloads) {
+      const { id, digest } = JSON.parse(json);
+      if (this.#commit(id) || before === undefined || before.get(name) === json) continue;
+      this.named(name)
+        ?.reload(digest)
+        .catch(({ message: reason }: Error) =>
+          this.#services.logger.error({ plugin: name, reason }, 'cannot follow the reload of a plugin'),
+        );
+    }
+  }
+
   async #applyAdded(documents: readonly MetadataDocument[], version: number): Promise<void> {
     if (documents.length > 0) await this.broker.gateway({ type: 'followTopics' });
     if (this.#stopped) return;
@@ -168,8 +229,11 @@ export class Roster {
       };
       const known = before.get(name);
       before.delete(name);
-      const plugin = known?.plugin ?? new PluginSupervisor(source, this.#services, this.#changed, stored.manifest);
+      const tried = this.#commit(stored.changedAt);
+      const plugin =
+        known?.plugin ?? tried ?? new PluginSupervisor(source, this.#services, this.#changed, stored.manifest);
       this.#added.set(name, { stored, plugin });
+      if (tried === plugin) continue;
       if (known === undefined) {
         const loaded = plugin.preload();
         // The file may have been edited while the node was down, so the stored manifest may lack topics.

@@ -6,7 +6,9 @@ import { KIB, MIB } from '../../model/limits.ts';
 import type { PluginStatus } from '../../model/plugins.ts';
 import type { ActorStatus } from '../../requests/cluster.ts';
 import {
+  type InterceptOutcome,
   type Manifest,
+  type PluginCode,
   type PluginMetric,
   type Stall,
   type WorkerCall,
@@ -36,9 +38,11 @@ interface QueuedCall {
   readonly resolve: (outcome: PluginOutcome | null) => void;
 }
 
-/** Calls that are sent in order. A plugin has one lane. */
+/** Calls that are sent in order. A plugin has one lane for logins, one for messages and one for the rest. */
 interface Lane {
   readonly queue: Fifo<QueuedCall>;
+  /** The calls that an earlier process has left unanswered. They go first. */
+  readonly resent: Fifo<QueuedCall>;
   pendingBytes: number;
   inFlightBytes: number;
 }
@@ -53,11 +57,25 @@ export interface PluginSource {
   openOptions?(): object;
 }
 
-export async function loadInstance(source: PluginSource, services: HostServices): Promise<[PluginInstance, Manifest]> {
-  const file = (await source.locate?.()) ?? source.worker.file;
+/** A process that has loaded the module, and is not started yet. */
+export interface Candidate {
+  readonly source: PluginSource;
+  readonly instance: PluginInstance;
+  readonly manifest: Manifest;
+}
+
+/** @param onRead gets the files, also if they fail to load. */
+export async function loadInstance(
+  source: PluginSource,
+  services: HostServices,
+  pinned?: PluginCode,
+  onRead?: (code: PluginCode) => void,
+): Promise<[PluginInstance, Manifest]> {
+  const file = pinned?.file ?? (await source.locate?.()) ?? source.worker.file;
   const options = source.openOptions?.() ?? source.worker.options;
-  const instance = new PluginInstance({ ...source.worker, file, options }, services, source.launch);
+  const instance = new PluginInstance({ ...source.worker, file, options, pinned }, services, source.launch);
   const manifest = await instance.loaded;
+  if (instance.code !== undefined) onRead?.(instance.code);
   if (manifest === null) throw new Error(`cannot load ${file ?? 'the schema validator'}: ${await instance.ended}`);
   return [instance, manifest];
 }
@@ -79,6 +97,16 @@ export class PluginSupervisor {
   #crashedAt: number[] = [];
   #stalls: readonly Stall[] = [];
   #calls = 0;
+  /** The code that has last started. A restart runs it again, so that an edited file does not take effect on one node. */
+  #pinned: PluginCode | undefined;
+  /** A process whose `start` has been called, while the nodes decide whether to keep it. */
+  #onTrial: PluginInstance | undefined;
+  /** A process that ends because of one record, which has been rejected. */
+  #excused: PluginInstance | undefined;
+  /** Of the code that this node has loaded. The manifest may have come from another node. */
+  #digest: string | undefined;
+  /** The content of each file when the plugin was last loaded from the disk, by URL. */
+  filesRead: ReadonlyMap<string, string | null> = new Map();
   /** Calls wait while the plugin is `starting`, and fail at once while it is `restarting` after a failure. */
   state: PluginStatus['state'] = 'starting';
   manifest: Manifest;
@@ -94,7 +122,8 @@ export class PluginSupervisor {
   static async load(source: PluginSource, services: HostServices, changed: () => void): Promise<PluginSupervisor> {
     const [instance, manifest] = await loadInstance(source, services);
     const plugin = new PluginSupervisor(source, services, changed, manifest);
-    plugin.#instance = instance;
+    plugin.#adopt({ source, instance, manifest });
+    plugin.#noteFiles(instance.code);
     return plugin;
   }
 
@@ -124,6 +153,7 @@ export class PluginSupervisor {
       memoryBytes,
       added: locate !== undefined,
       partitions,
+      ...(this.#digest && { digest: this.#digest }),
       stalled: [...blocked, ...stalls].slice(0, STALLS_SHOWN_MAX),
     };
   }
@@ -153,8 +183,13 @@ export class PluginSupervisor {
 
   /** Resolves with null if the plugin is not running, or fails before it responds. */
   async call(call: WorkerCall, bytes: Uint8Array): Promise<PluginOutcome | null> {
-    const name = this.#source.worker.file === null && call.kind === 'intercept' ? call.topic : '';
-    const lane = this.#lanes.get(name) ?? { queue: new Fifo<QueuedCall>(), pendingBytes: 0, inFlightBytes: 0 };
+    const name = this.#laneOf(call);
+    const lane = this.#lanes.get(name) ?? {
+      queue: new Fifo<QueuedCall>(),
+      resent: new Fifo<QueuedCall>(),
+      pendingBytes: 0,
+      inFlightBytes: 0,
+    };
     const isFull = lane.pendingBytes >= QUEUE_BYTES_MAX || this.#pendingBytes >= LANES_QUEUE_BYTES_MAX;
     if (isFull && call.kind !== 'partitionsChanged')
       return { result: failed('OVERLOADED', `too many calls are waiting for plugin ${this.manifest.name}`) };
@@ -177,7 +212,7 @@ export class PluginSupervisor {
   /** Loads the module ahead of the start. If that fails, the start tries again and reports the error. */
   preload(): Promise<unknown> {
     const load = async (): Promise<void> => {
-      this.#instance = await this.#loadAgain();
+      this.#adopt(await this.loadCandidate());
     };
     return Promise.allSettled([this.#serialize(load)]);
   }
@@ -192,6 +227,7 @@ export class PluginSupervisor {
     return this.#serialize(async () => {
       this.#source = source;
       this.manifest = manifest;
+      this.#pinned = undefined;
       if (this.state === 'disabled') return;
       await this.#retire('starting');
       await this.#restart();
@@ -203,25 +239,67 @@ export class PluginSupervisor {
       if (!enabled) await this.#retire('disabled');
       else if (this.state === 'starting') await (this.#instance ? this.#run(this.#instance) : this.#restart());
       else if (this.state === 'disabled') {
+        this.#pinned = undefined;
         this.#enter('starting');
         await this.#restart();
       }
     });
   }
 
-  /** @throws if the new code fails to load, in which case the old code keeps running, or if it fails to start. */
-  reload(): Promise<void> {
+  /** Loads the module in another process, by default from the disk. The running code is not affected. */
+  async loadCandidate(pinned?: PluginCode): Promise<Candidate> {
+    const source = this.#source;
+    const [instance, manifest] = await loadInstance(source, this.#services, pinned, (code) => {
+      if (pinned === undefined) this.#noteFiles(code);
+    });
+    if (manifest.name === this.manifest.name) return { source, instance, manifest };
+    instance.kill('renamed');
+    throw new Error(
+      `plugin ${this.manifest.name} is now named ${manifest.name}; to rename it, ${source.locate ? 'remove and add it' : 'restart the node'}`,
+    );
+  }
+
+  /**
+   * Stops the running code and resolves once the candidate has started. Calls wait for the verdict, which keeps the
+   * candidate or returns to the previous state.
+   * @throws if the candidate fails to start.
+   */
+  tryOut(candidate: Candidate, verdict: Promise<boolean>, isNew: boolean): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const decide = (): Promise<boolean> => {
+        resolve();
+        return verdict;
+      };
+      const step = (): Promise<void> => {
+        // A candidate whose `start` hangs must not outlast the decision against it.
+        void verdict.then((keeps) => (keeps ? undefined : candidate.instance.stop()));
+        return this.#swap(candidate, decide, isNew);
+      };
+      this.#serialize(step).then(() => {
+        if (this.#instance !== candidate.instance) candidate.instance.kill('it was not kept');
+        reject(new Error(`plugin ${this.manifest.name} has stopped`));
+      }, reject);
+    });
+  }
+
+  /**
+   * Reloads the plugin on this node only.
+   * @param digest of the code that the other nodes run.
+   * @throws if the new code is another one, or fails to load or start. The old code then keeps running.
+   */
+  reload(digest?: string): Promise<void> {
     return this.#serialize(async () => {
-      if (this.state === 'disabled') throw new Error(`plugin ${this.manifest.name} is disabled; enable it instead`);
-      const instance = await this.#loadAgain();
-      await this.#retire('starting');
-      if (!(await this.#run(instance)))
-        throw new Error(`plugin ${this.manifest.name} failed to start: ${this.#lastError}`);
+      if (this.state === 'disabled' || (digest !== undefined && digest === this.#digest)) return;
+      const candidate = await this.loadCandidate();
+      const found = candidate.manifest.digest;
+      if ((digest ?? found) === found) return this.#swap(candidate, async () => true, false);
+      candidate.instance.kill('it has other code');
+      throw new Error(`its files have the digest ${found}, but the other nodes run ${digest}`);
     });
   }
 
   stop(): Promise<void> {
-    if (this.state !== 'running') this.#instance?.kill('the node is stopping');
+    if (this.state !== 'running') (this.#onTrial ?? this.#instance)?.kill('the node is stopping');
     return this.#serialize(() => this.#retire('stopped'));
   }
 
@@ -231,40 +309,69 @@ export class PluginSupervisor {
     return result;
   }
 
-  async #loadAgain(): Promise<PluginInstance> {
-    const [instance, manifest] = await loadInstance(this.#source, this.#services);
-    if (manifest.name !== this.manifest.name) {
-      instance.kill('renamed');
-      throw new Error(
-        `plugin ${this.manifest.name} is now named ${manifest.name}; to rename it, ${this.#source.locate ? 'remove and add it' : 'restart the node'}`,
-      );
+  async #swap(candidate: Candidate, decide: () => Promise<boolean>, isNew: boolean): Promise<void> {
+    const { instance, manifest } = candidate;
+    const wasDisabled = this.state === 'disabled';
+    this.#noteFiles(instance.code);
+    await this.#retire(wasDisabled ? 'disabled' : 'starting');
+    const starting = this.#start(instance, true);
+    this.#onTrial = instance;
+    this.#dispatch();
+    const hasStarted = await starting;
+    const isKept = hasStarted && (await decide());
+    this.#onTrial = undefined;
+    if (isKept) {
+      this.#pinned = instance.code;
+      return this.#run(this.#adopt(candidate), instance.activate());
     }
+    await instance.stop();
+    if (isNew) this.#enter('stopped');
+    else if (!wasDisabled) await this.#restart();
+    if (hasStarted) return;
+    const reason = await instance.ended;
+    this.#services.logger.error({ plugin: manifest.name, reason }, 'the new code of a plugin failed to start');
+    throw new Error(`plugin ${manifest.name} failed to start: ${reason.split('\n', 1)[0]}`);
+  }
+
+  #adopt({ source, instance, manifest }: Candidate): PluginInstance {
+    this.#source = source;
+    this.#instance = instance;
+    this.#digest = manifest.digest;
     this.manifest = manifest;
     return instance;
   }
 
+  /** A load that finds no file leaves the known ones. */
+  #noteFiles(code: PluginCode | undefined): void {
+    if (code?.paths.size) this.filesRead = code.paths;
+  }
+
   #restart(): Promise<unknown> {
-    return this.#loadAgain().then(
-      (instance) => this.#run(instance),
+    return this.loadCandidate(this.#pinned).then(
+      (candidate) => this.#run(this.#adopt(candidate)),
       (error: Error) => this.#failed(error.message),
     );
   }
 
-  async #run(instance: PluginInstance): Promise<boolean> {
+  #start(instance: PluginInstance, isTrial: boolean): Promise<boolean> {
+    const onStalls = (stalls: readonly Stall[]): void => {
+      if (this.#instance !== instance) return;
+      this.#stalls = stalls;
+      this.#lastError = stalls.at(-1)?.error ?? this.#lastError;
+    };
+    return instance.start(this.#stalls, onStalls, isTrial);
+  }
+
+  async #run(instance: PluginInstance, starting = this.#start(instance, false)): Promise<void> {
     const startedAt = performance.now();
-    this.#instance = instance;
     this.lastInstance = instance;
     void instance.ended.then((reason) => {
       if (performance.now() - startedAt > STABLE_MS) this.#backoffMs = BACKOFF_MS_MIN;
       if (this.#instance === instance) this.#failed(reason, instance.attempt);
     });
-    const started = await instance.start(this.#stalls, (stalls) => {
-      if (this.#instance !== instance) return;
-      this.#stalls = stalls;
-      this.#lastError = stalls.at(-1)?.error ?? this.#lastError;
-    });
-    if (started && this.#instance === instance) this.#enter('running');
-    return started;
+    if (!(await starting) || this.#instance !== instance) return;
+    this.#pinned = instance.code;
+    this.#enter('running');
   }
 
   async #retire(state: PluginStatus['state']): Promise<void> {
@@ -284,21 +391,22 @@ export class PluginSupervisor {
   /** @param attempt set if the `consume` handler was running. Its partition then backs off instead of the whole plugin. */
   #failed(reason: string, attempt: Stall | null = null): void {
     if (reason.endsWith(MOVED)) {
-      this.#instance = null;
-      this.#enter('starting');
-      void this.#serialize(async () => {
-        if (this.state === 'starting' && this.#instance === null) await this.#restart();
-      });
+      this.#restartNow();
       return;
     }
     if (attempt !== null) this.#backoffMs = BACKOFF_MS_MIN;
-    const waitMs = this.#backoffMs;
+    const isExcused = this.#instance === this.#excused;
+    const waitMs = isExcused ? 0 : this.#backoffMs;
     this.#services.logger.error({ plugin: this.manifest.name, reason, waitMs }, 'a plugin failed and will restart');
     this.#instance = null;
     this.#lastError = reason.split('\n', 1)[0] as string;
     this.#restarts++;
     this.#crashedAt = [...this.#recentCrashes(), performance.now()];
     if (attempt !== null) this.#stalls = withStall(this.#stalls, attempt, this.#lastError);
+    if (isExcused) {
+      this.#restartNow();
+      return;
+    }
     this.#backoffMs = Math.min(2 * waitMs, BACKOFF_MS_MAX);
     this.#enter('restarting');
     const restart = async (): Promise<void> => {
@@ -306,6 +414,20 @@ export class PluginSupervisor {
     };
     clearTimeout(this.#restartTimer);
     this.#restartTimer = setTimeout(() => this.#serialize(restart), waitMs);
+  }
+
+  /** Calls wait for the next process. */
+  #restartNow(): void {
+    this.#instance = null;
+    this.#enter('starting');
+    void this.#serialize(async () => {
+      if (this.state === 'starting' && this.#instance === null) await this.#restart();
+    });
+  }
+
+  #laneOf(call: WorkerCall): string {
+    if (call.kind === 'authenticate' || call.kind === 'deliver') return call.kind;
+    return this.#source.worker.file === null && call.kind === 'intercept' ? call.topic : '';
   }
 
   #enter(state: PluginStatus['state']): void {
@@ -319,14 +441,17 @@ export class PluginSupervisor {
   }
 
   #dispatchLane(lane: Lane): void {
+    // A `start` handler may wait for the delivery of a message to another node that is on trial too.
+    const onTrial = lane === this.#lanes.get('deliver') ? this.#onTrial : undefined;
+    const instance = this.state === 'running' ? this.#instance : onTrial;
     while (
-      this.state !== 'starting' &&
+      (this.state !== 'starting' || instance) &&
       lane.inFlightBytes < IN_FLIGHT_BYTES_MAX &&
       this.#inFlightBytes < LANES_IN_FLIGHT_BYTES_MAX
     ) {
-      const next = lane.queue.shift();
+      const next = lane.resent.shift() ?? lane.queue.shift();
       if (next === undefined) return;
-      if (this.state === 'running') void this.#send(this.#instance as PluginInstance, lane, next);
+      if (instance) void this.#send(instance, lane, next);
       else next.resolve(null);
     }
   }
@@ -335,7 +460,19 @@ export class PluginSupervisor {
     const size = CALL_OVERHEAD_BYTES + bytes.length;
     lane.inFlightBytes += size;
     this.#inFlightBytes += size;
-    resolve(await instance.call(call, bytes));
+    const outcome = await instance.call(call, bytes);
+    const { isPartial, result } = (outcome ?? {}) as Partial<InterceptOutcome>;
+    if (call.kind === 'intercept' && isPartial && result?.ok) {
+      this.#excused = instance;
+      await instance.ended;
+      lane.resent.push({ call: { ...call, rejected: result.value }, bytes, resolve });
+    } else if (
+      outcome === null &&
+      this.state === 'starting' &&
+      (call.kind === 'intercept' || call.kind === 'authenticate')
+    )
+      lane.resent.push({ call, bytes, resolve });
+    else resolve(outcome);
     const wasFull = this.#inFlightBytes >= LANES_IN_FLIGHT_BYTES_MAX;
     lane.inFlightBytes -= size;
     this.#inFlightBytes -= size;

@@ -4,7 +4,10 @@ import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises'
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import type { ActorAddress, ActorContext, Behavior, Delivery, Timer } from '../index.ts';
 import { expect, NAME, NAME_HELP } from './definition.ts';
+import type { HandlerFailures } from './handler-failures.ts';
 
+/** The name of all children in the failure log. */
+export const CHILD = 'a child actor';
 const MAILBOX_MAX = 10_000;
 const CRASHES_MAX = 5;
 const CRASH_WINDOW_MS = 60_000;
@@ -35,6 +38,7 @@ export const SYSTEM_CLOCK: PluginClock = {
 export interface ActorServices {
   readonly deadlineMs: number;
   readonly clock: PluginClock;
+  readonly failures: HandlerFailures;
   readonly api: Pick<
     Context,
     | 'options'
@@ -66,6 +70,7 @@ export class PluginActor {
   readonly #timers = new Set<Timer>();
   #behavior: Behavior<unknown, unknown> | null = null;
   #tail: Promise<unknown> = Promise.resolve();
+  #started: Promise<boolean> | undefined;
   #queued = 0;
   #unfinished = 0;
   #crashedAt: number[] = [];
@@ -109,15 +114,15 @@ export class PluginActor {
     return name ? this.#children.get(name)?.find(rest) : this;
   }
 
-  /** Queues a handler, and resolves with whether it ran and succeeded. */
-  run(handler: (context: Context) => unknown): Promise<boolean> {
+  /** Queues a handler, and resolves with whether it ran and succeeded. `onLate` is called before its deadline ends the process. */
+  run(handler: (context: Context) => unknown, onLate?: () => void): Promise<boolean> {
     this.#queued++;
     this.#unfinished++;
     const result = this.#tail.then(async () => {
       // Lets the process answer pings between handlers.
       await turn();
       this.#queued--;
-      const succeeded = await this.#attempt(handler);
+      const succeeded = await this.#attempt(handler, onLate);
       while (this.#behavior === null && !this.#ended) {
         await sleep(BACKOFF_MS_MIN * 2 ** this.#crashedAt.length);
         await this.#attempt(() => this.#incarnate());
@@ -130,10 +135,13 @@ export class PluginActor {
   }
 
   /** Runs a handler under the deadline, but outside the mailbox. Its error is the caller's to handle. */
-  async beside<T>(handler: (context: Context) => T | Promise<T>): Promise<T> {
+  async beside<T>(handler: (context: Context) => T | Promise<T>, onLate?: () => void): Promise<T> {
     const { deadlineMs, crash } = this.#services;
     // A running handler cannot be cancelled, so even a child's late handler ends the process.
-    const deadline = setTimeout(crash, deadlineMs, `a handler did not finish within its deadline of ${deadlineMs} ms`);
+    const deadline = setTimeout(() => {
+      onLate?.();
+      crash(`a handler did not finish within its deadline of ${deadlineMs} ms`);
+    }, deadlineMs);
     this.#deadlines.add(deadline);
     try {
       return await handler(this.#context);
@@ -148,13 +156,15 @@ export class PluginActor {
     for (const deadline of this.#deadlines) deadline.refresh();
   }
 
+  /** Further calls return the result of the first. */
   start(): Promise<boolean> {
-    return this.run(() => this.#incarnate());
+    this.#started ??= this.run(() => this.#incarnate());
+    return this.#started;
   }
 
   deliver(message: unknown, from: ActorAddress): Delivery {
     if (this.isFull) return 'full';
-    void this.run((context) => this.#behavior?.receive?.(message, context, from));
+    void this.run(() => this.#receive(message, from));
     return 'sent';
   }
 
@@ -163,7 +173,7 @@ export class PluginActor {
     await this.run(async (context) => {
       this.#ended = true;
       await Promise.all([...this.#children.values()].map((child) => child.stop()));
-      await this.#behavior?.stop?.(context);
+      await this.#services.failures.contain('stop', () => this.#behavior?.stop?.(context));
       this.#release();
     });
   }
@@ -174,15 +184,28 @@ export class PluginActor {
     this.#release();
   }
 
+  /** An error costs only the message. A child also starts again, with fresh state. */
+  async #receive(message: unknown, from: ActorAddress): Promise<void> {
+    const { failures } = this.#services;
+    const handle = (): unknown => this.#behavior?.receive?.(message, this.#context, from);
+    if (this.#parent === null) return void (await failures.contain('receive', handle));
+    try {
+      await failures.within(CHILD, handle);
+    } catch (error) {
+      failures.report(CHILD, error, `(${this.#context.self.actor})`);
+      this.#release();
+    }
+  }
+
   #incarnate(): unknown {
     this.#behavior = this.#create();
     return this.#behavior.start?.(this.#context);
   }
 
-  async #attempt(handler: (context: Context) => unknown): Promise<boolean> {
+  async #attempt(handler: (context: Context) => unknown, onLate?: () => void): Promise<boolean> {
     if (this.#ended) return false;
     try {
-      await this.beside(handler);
+      await this.beside(handler, onLate);
       return true;
     } catch (error) {
       this.#crashed(error);
@@ -195,7 +218,7 @@ export class PluginActor {
     this.#crashedAt = [...this.#crashedAt.filter((at) => now - at < CRASH_WINDOW_MS), now];
     this.#release();
     if (this.#parent !== null && this.#crashedAt.length <= CRASHES_MAX) {
-      this.#context.log.warn(`child ${this.#context.self.actor} crashed: ${error}`);
+      this.#services.failures.report(CHILD, error, `(${this.#context.self.actor})`);
       return;
     }
     this.#ended = true;
@@ -232,7 +255,7 @@ export class PluginActor {
     expect(ms >= 0 && ms <= TIMER_MS_MAX, 'the delay', ms, `0 to ${TIMER_MS_MAX} ms`);
     const fire = async (context: Context): Promise<void> => {
       if (!this.#timers.has(timer)) return;
-      await this.#behavior?.receive?.(message, context, context.self);
+      await this.#receive(message, context.self);
       if (repeats && this.#timers.has(timer)) timeout = arm();
       else timer.cancel();
     };

@@ -1,7 +1,6 @@
 /** Imports a plugin module and checks what it declares. */
 
 import { existsSync } from 'node:fs';
-import module from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 import { parseBackoff } from '../../model/backoff.ts';
@@ -9,7 +8,6 @@ import { mergeQueueSettings } from '../../model/queue-settings.ts';
 import { checkName, isInternal } from '../../model/topic.ts';
 import type { Plugin, Topics } from '../index.ts';
 import type { Manifest, WorkerOptions } from '../worker-protocol.ts';
-import { load, resolve } from './module-hooks.ts';
 import { checkOptions } from './options.ts';
 
 export type AnyPlugin = Plugin<unknown, unknown>;
@@ -132,6 +130,7 @@ const plugin = object({
   onEvent: optional(handler),
   authenticate: optional(handler),
   identify: optional(handler),
+  concurrentLogins: optional(integer(1, 500)),
 });
 
 export function checkDefinition(exported: unknown): AnyPlugin {
@@ -149,18 +148,8 @@ export async function configure(exported: unknown, given: object): Promise<Confi
   return { definition: checkDefinition({ ...declared, ...(await declared.configure(options)) }), options };
 }
 
-function registerHooks(): void {
-  if (module.registerHooks) module.registerHooks({ load, resolve });
-  else module.register(`./module-hooks${import.meta.url.slice(-3)}`, import.meta.url);
-}
-
-export async function importPlugin({
-  file,
-  options,
-  isBuiltIn,
-}: WorkerOptions & { file: string }): Promise<Configured> {
-  if (!existsSync(file)) throw new Error('the file does not exist');
-  if (!isBuiltIn) registerHooks();
+export async function importPlugin({ file, options, pinned }: WorkerOptions & { file: string }): Promise<Configured> {
+  if (!pinned && !existsSync(file)) throw new Error('the file does not exist');
   return configure((await import(pathToFileURL(file).href)).default, options);
 }
 

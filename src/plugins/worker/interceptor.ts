@@ -1,5 +1,6 @@
 /** Runs a plugin's interceptor over one batch, and rebuilds the batch if a record changed. */
-import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
+
+import { createHash } from 'node:crypto';
 import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { checkMessage } from '../../client/message.ts';
@@ -17,14 +18,18 @@ import {
 import { recordBytesMax } from '../../model/batch-builder.ts';
 import { checkBatch, scanRecords } from '../../model/batch-check.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
+import { contentBytes } from '../../model/message.ts';
 import { BROKER_ORIGIN, matchesTopic } from '../../model/plugins.ts';
 import { Records } from '../../model/record.ts';
 import { checkName, isCompacted, type Topic } from '../../model/topic.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { ActorContext, InterceptedRecord, Verdict } from '../index.ts';
-import type { ChainedIntercept, Manifest } from '../worker-protocol.ts';
+import type { ChainedIntercept, InterceptOutcome, Manifest } from '../worker-protocol.ts';
 import { type AnyPlugin, expect, listOf } from './definition.ts';
+import type { HandlerFailures } from './handler-failures.ts';
+import type { LateVerdicts } from './late-verdicts.ts';
 import { buildBatch, messageAt, type TimedContent, toBuffer } from './records.ts';
+import { fingerprintOf, RetriedRecords } from './retried-records.ts';
 import { parseRoute, routeHeader } from './route-header.ts';
 
 export const REASON_CHARS_MAX = 500;
@@ -32,9 +37,13 @@ export const REASON_CHARS_MAX = 500;
 const RECORD_OVERHEAD_BYTES = 128;
 const VERDICT_MEMBERS = ['key', 'value', 'headers', 'route', 'reject'];
 
+/** By the index of the record. */
+export type BatchVerdicts = readonly [rejected: Map<number, string>, changed: Map<number, TimedContent>];
+
 export interface InterceptorSetup {
   readonly broker: Broker;
   readonly manifest: Manifest;
+  readonly failures: HandlerFailures;
   readonly intercept: NonNullable<AnyPlugin['intercept']>;
   /** Limit on a batch's uncompressed size. */
   readonly batchBytesMax: number;
@@ -61,32 +70,66 @@ function checkVerdict(verdict: Verdict): void {
     Object.keys(verdict).every((key) => VERDICT_MEMBERS.includes(key));
   expect(isValid, 'the verdict', verdict, `undefined, or an object with ${VERDICT_MEMBERS.join(', ')}`);
   expect(!Array.isArray(verdict.headers), 'headers', verdict.headers, 'an object');
+  const isRoute = verdict.route === undefined || listOf(verdict.route).every((topic) => typeof topic === 'string');
+  expect(isRoute, 'route', verdict.route, 'a topic name, or a list of them');
   const invalid = checkMessage({ topic: '', ...verdict });
   if (invalid !== null) throw invalid;
 }
 
+const isThenable = (value: unknown): boolean => typeof (value as Partial<PromiseLike<unknown>>)?.then === 'function';
+
 export class BatchInterception {
   readonly #setup: InterceptorSetup;
   readonly #call: ChainedIntercept;
-  readonly #rejected: Map<number, string>;
-  readonly #changed = new Map<number, TimedContent>();
+  readonly #late: LateVerdicts<BatchVerdicts>;
+  #rejected: Map<number, string>;
+  #changed = new Map<number, TimedContent>();
   readonly #topics = new Map<string, Promise<Topic>>();
-  /** What the handler threw first. The batch is still finished, so that one bad message does not fail the others. */
-  failure: { readonly error: unknown } | null = null;
+  readonly #batch: Uint8Array;
+  /** The records that the plugin has seen when they were first published. */
+  readonly #copies = new Set<number>();
+  #body: Result<Uint8Array> | undefined;
+  #records: Records | undefined;
+  #index = -1;
+  #origin = BROKER_ORIGIN;
+  #nextOrigin = 0;
+  #isInHandler = false;
 
-  constructor(setup: InterceptorSetup, call: ChainedIntercept) {
+  constructor(setup: InterceptorSetup, late: LateVerdicts<BatchVerdicts>, call: ChainedIntercept, batch: Uint8Array) {
     this.#setup = setup;
+    this.#late = late;
     this.#call = call;
+    this.#batch = batch;
     this.#rejected = new Map(call.rejected);
+    for (const [index, source] of call.copies ?? [])
+      if (matchesTopic(setup.manifest.intercepts, source)) this.#copies.add(index);
   }
 
-  async run(batch: Uint8Array, context: ActorContext<unknown, unknown>): Promise<PluginOutcome<Rejection[]>> {
-    const body = openBody(batch, this.#setup.batchBytesMax);
-    if (!body.ok) return { result: body };
+  /** Exempts the retries and dead letters of a consumer group. It has no effect once the batch has been begun. */
+  async findRetries(group: string): Promise<void> {
+    if (this.#body !== undefined) return;
+    const body = this.#open();
+    if (!body.ok) return;
+    const retried = new RetriedRecords(this.#setup.broker, group);
     try {
-      await this.#handleAll(new Records(batch, body.value), context);
-      context.count('records_intercepted', readRecordCount(batch));
-      context.count('records_rejected', this.#rejected.size - this.#call.rejected.length);
+      for (let index = 0, records = new Records(this.#batch, body.value); records.next(); index++)
+        if (await retried.has(messageAt(records, this.#call.topic, -1))) this.#copies.add(index);
+    } catch (error) {
+      this.#body = failed('UNAVAILABLE', `cannot read the original of a retried record: ${faultOf(error).code}`);
+    }
+  }
+
+  /** Handles at least one record. Returns null if `performance.now()` reaches `endsAt` before the batch is finished. */
+  async proceed(context: ActorContext<unknown, unknown>, endsAt: number): Promise<InterceptOutcome | null> {
+    const batch = this.#batch;
+    const body = this.#open();
+    if (!body.ok) return { result: body };
+    const earlier = this.#records ? undefined : this.#late.find(this.#call, () => this.#fingerprint(body.value));
+    this.#records ??= new Records(batch, body.value);
+    try {
+      if (earlier !== undefined) [this.#rejected, this.#changed] = earlier;
+      else if (await this.#handleSome(this.#records, context, endsAt)) this.#finished(body.value, context);
+      else return null;
       const result = ok([...this.#rejected]);
       return this.#changed.size === 0 ? { result } : { result, batch: this.#rebuild(batch, body.value) };
     } catch (error) {
@@ -94,33 +137,82 @@ export class BatchInterception {
     }
   }
 
-  async #handleAll(records: Records, context: ActorContext<unknown, unknown>): Promise<void> {
-    const { manifest, intercept } = this.#setup;
+  /** Rejects the record that has missed the deadline. A plugin that fails open holds up no record while it restarts. */
+  giveUp(): InterceptOutcome | null {
+    const { name, onFailure } = this.#setup.manifest;
+    if (!this.#isInHandler || onFailure === 'open') return null;
+    this.#reject(this.#index, `plugin ${name} took too long for this record`);
+    return { result: ok([...this.#rejected]), isPartial: true };
+  }
+
+  #finished(body: Uint8Array, context: ActorContext<unknown, unknown>): void {
+    context.count('records_intercepted', readRecordCount(this.#batch) - this.#copies.size);
+    context.count('records_rejected', this.#rejected.size - this.#call.rejected.length);
+    this.#late.keep(this.#call, () => ({
+      fingerprint: this.#fingerprint(body),
+      verdicts: [this.#rejected, this.#changed],
+      bytes: [...this.#changed.values()].reduce(
+        (sum, one) => sum + RECORD_OVERHEAD_BYTES + contentBytes(one),
+        body.length,
+      ),
+    }));
+  }
+
+  #fingerprint(body: Uint8Array): string {
+    const batch = this.#batch;
+    const hash = createHash('sha256').update(
+      `${this.#call.topic} ${readProducerId(batch)} ${readBaseSequence(batch)} `,
+    );
+    for (const records = new Records(batch, body); records.next(); ) hash.update(fingerprintOf(records));
+    return hash.digest('base64');
+  }
+
+  #open(): Result<Uint8Array> {
+    this.#body ??= this.#late.noteExpiry(this.#call)
+      ? failed('UNAVAILABLE', `the batch waited too long for plugin ${this.#setup.manifest.name}`)
+      : openBody(this.#batch, this.#setup.batchBytesMax);
+    return this.#body;
+  }
+
+  /** Returns whether the batch is finished. */
+  async #handleSome(records: Records, context: ActorContext<unknown, unknown>, endsAt: number): Promise<boolean> {
+    const { manifest, intercept, failures } = this.#setup;
     const { topic, independent, origins = [] } = this.#call;
-    let origin = BROKER_ORIGIN;
-    let nextOrigin = 0;
-    for (let index = 0; records.next() && (independent || this.#rejected.size === 0); index++) {
-      const run = origins[nextOrigin];
-      if (run?.[0] === index) [origin, nextOrigin] = [Object.freeze(run[1]), nextOrigin + 1];
+    while ((independent || this.#rejected.size === 0) && records.next()) {
+      const index = ++this.#index;
+      const run = origins[this.#nextOrigin];
+      if (run?.[0] === index) [this.#origin, this.#nextOrigin] = [Object.freeze(run[1]), this.#nextOrigin + 1];
       if (this.#rejected.has(index)) continue;
       // Frozen, so that an assignment fails instead of being ignored.
-      const record = Object.freeze(Object.assign(messageAt(records, topic, -1), { origin }));
-      let verdict: Verdict | undefined;
+      const record = Object.freeze(Object.assign(messageAt(records, topic, -1), { origin: this.#origin }));
+      let targets: readonly string[] | undefined;
+      this.#isInHandler = true;
       try {
-        const returned = intercept.handle(record, context);
-        verdict = (returned instanceof Promise ? await returned : returned) as Verdict | undefined;
-        if (verdict !== undefined) checkVerdict(verdict);
+        const returned = this.#copies.has(index) ? undefined : intercept.handle(record, context);
+        targets = this.#follow(record, (isThenable(returned) ? await returned : returned) as Verdict | undefined);
       } catch (error) {
-        this.failure ??= { error };
-        verdict = manifest.onFailure === 'open' ? {} : { reject: `plugin ${manifest.name} failed on this record` };
+        failures.report('intercept', error, `on a record for ${topic}`);
+        if (manifest.onFailure === 'open') this.#follow(record, undefined);
+        else this.#reject(index, `plugin ${manifest.name} failed on this record`);
       }
-      if (verdict?.reject !== undefined) this.#reject(index, verdict.reject);
-      else if (verdict !== undefined || manifest.routesTo.length > 0) {
-        const content = this.#apply(record, verdict ?? {});
-        if (content !== record) this.#changed.set(index, content);
-        if (verdict?.route !== undefined) await this.#route(index, content, listOf(verdict.route));
-      }
+      this.#isInHandler = false;
+      if (targets !== undefined) await this.#route(index, this.#changed.get(index) ?? record, targets);
+      if (performance.now() >= endsAt) return false;
     }
+    return true;
+  }
+
+  /**
+   * Rejects or changes the current record, and returns the topics to which it must be routed.
+   * @throws if the verdict is invalid.
+   */
+  #follow(record: InterceptedRecord, verdict: Verdict | undefined): string[] | undefined {
+    if (verdict !== undefined) checkVerdict(verdict);
+    else if (this.#setup.manifest.routesTo.length === 0) return undefined;
+    if (verdict?.reject !== undefined) return void this.#reject(this.#index, verdict.reject);
+    const content = this.#apply(record, verdict ?? {});
+    if (content !== record) this.#changed.set(this.#index, content);
+    return verdict?.route === undefined ? undefined : listOf(verdict.route);
   }
 
   #reject(index: number, reason: string): void {
@@ -180,8 +272,10 @@ export class BatchInterception {
 
   #rebuild(batch: Uint8Array, body: Uint8Array): Uint8Array {
     const contents: TimedContent[] = [];
-    for (const records = new Records(batch, body); records.next(); )
-      contents.push(this.#changed.get(contents.length) ?? messageAt(records, '', -1));
+    for (const records = new Records(batch, body); records.next(); ) {
+      const { key, value, headers } = this.#changed.get(contents.length) ?? records;
+      contents.push({ key, value, headers, timestamp: records.timestamp });
+    }
     const producer = {
       producerId: readProducerId(batch),
       producerEpoch: readProducerEpoch(batch),

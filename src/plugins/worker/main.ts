@@ -12,8 +12,10 @@ import {
 import { type Ask, Broker } from '../broker.ts';
 import type { FromWorker, OfTenant, ToWorker, WorkerOptions } from '../worker-protocol.ts';
 import { SYSTEM_CLOCK } from './actor.ts';
+import { digestOf, recordCode } from './code.ts';
 import type { StallKeeper } from './consumer.ts';
-import { importPlugin } from './definition.ts';
+import { type Configured, importPlugin } from './definition.ts';
+import { strayErrors } from './handler-failures.ts';
 import { RunningPlugin } from './running-plugin.ts';
 
 const tenants = new Map<number | undefined, Tenant>();
@@ -28,6 +30,8 @@ class Tenant {
   #loading: Promise<unknown> | undefined;
   #plugin!: RunningPlugin;
   #isStopping = false;
+  #digest: string | undefined;
+  #checking: Promise<void> | undefined;
 
   constructor(id: number | undefined) {
     this.#id = id;
@@ -44,16 +48,25 @@ class Tenant {
         this.#loading = this.#load(message.options).then(
           (plugin) => {
             this.#plugin = plugin;
-            return this.#send({ type: 'loaded', manifest: plugin.manifest });
+            return this.#send({
+              type: 'loaded',
+              manifest: { ...plugin.manifest, ...(this.#digest && { digest: this.#digest }) },
+            });
           },
           // The stack of a load error shows only the module loader.
           (error) => this.#leave(reasonOf(error?.message ?? error)),
         );
         return this.#loading;
       case 'start':
+        this.#checking = this.#plugin.checkStores();
+        await this.#checking;
         if (this.#isStopping) return;
-        await this.#plugin.start(message.stalls);
+        await (message.isTrial ? this.#plugin.actor.start() : this.#plugin.start(message.stalls));
         await this.#sendPong();
+        await this.#send({ type: 'started' });
+        return message.isTrial || this.#plugin.refreshPartitions();
+      case 'activate':
+        await this.#plugin.start([]);
         await this.#send({ type: 'started' });
         return this.#plugin.refreshPartitions();
       case 'stop':
@@ -61,6 +74,8 @@ class Tenant {
       case 'ping':
         return this.#sendPong();
       case 'call':
+        // In a trial, a message from another node must queue behind the `start` handler.
+        if (message.call.kind === 'deliver') await this.#checking;
         return this.#plugin.handle(message.call, message.bytes, (outcome) =>
           this.#send({ type: 'outcome', id: message.id, outcome }),
         );
@@ -86,10 +101,22 @@ class Tenant {
     const broker = new Broker(options.node, ask);
     const environment = { options, broker, log, keeper, clock: SYSTEM_CLOCK, crash: this.crash };
     const { file } = options;
-    if (file !== null) return new RunningPlugin(await importPlugin({ ...options, file }), environment);
+    if (file !== null) return new RunningPlugin(await this.#import({ ...options, file }), environment);
     const { SchemaValidator } = await import('./schema-validator.ts');
     const validator = new SchemaValidator(broker);
     return new RunningPlugin({ definition: validator.definition, options: {} }, { ...environment, validator });
+  }
+
+  async #import(options: WorkerOptions & { file: string }): Promise<Configured> {
+    if (options.isBuiltIn) return importPlugin(options);
+    const finishRecording = recordCode(options.file, options.pinned);
+    try {
+      return await importPlugin(options);
+    } finally {
+      const code = finishRecording();
+      this.#digest = digestOf(code);
+      await this.#send({ type: 'code', code });
+    }
   }
 
   async #stop(): Promise<void> {
@@ -121,6 +148,12 @@ class Tenant {
 }
 
 enforceLimits();
+process.on('unhandledRejection', (error) => {
+  const report = strayErrors.getStore();
+  if (report !== undefined) report(error);
+  // A plugin may have a listener of its own.
+  else if (process.listenerCount('unhandledRejection') === 1) exitWithReason(error);
+});
 process.on('message', (message: OfTenant<ToWorker>) => {
   if ('time' in message) brokerTime().restore(message.time);
   if (message.type === 'load') {

@@ -1,7 +1,9 @@
 /** The header that stores an interceptor's routing decision with the record: `<plugin>:<topic>:<partition>`. */
+
+import { ROUTE_HEADER } from '../../model/plugins.ts';
 import type { RecordHeader } from '../../model/record.ts';
 
-export const ROUTE_HEADER = 'callboard-route';
+export { ROUTE_HEADER };
 
 export interface Route {
   readonly plugin: string;

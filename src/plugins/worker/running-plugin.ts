@@ -9,7 +9,7 @@ import { MIB } from '../../model/limits.ts';
 import { type BrokerEvent, matchesTopic } from '../../model/plugins.ts';
 import { expiryGraceMs } from '../../model/properties.ts';
 import { type Broker, faultOf } from '../broker.ts';
-import type { ActorAddress, ActorContext, Delivery, Identity, Login } from '../index.ts';
+import type { ActorAddress, ActorContext, Delivery } from '../index.ts';
 import type {
   ChainedIntercept,
   Manifest,
@@ -19,18 +19,21 @@ import type {
   WorkerOptions,
   WorkerReport,
 } from '../worker-protocol.ts';
-import { type ActorServices, PluginActor } from './actor.ts';
+import { type ActorServices, CHILD, PluginActor } from './actor.ts';
 import { planOf } from './consume-plan.ts';
 import type { StallKeeper } from './consumer.ts';
 import { Consumption } from './consumption.ts';
 import type { Decoders } from './decoders.ts';
 import { type AnyPlugin, type Configured, expect, manifestOf, NAME, NAME_HELP } from './definition.ts';
 import { forwardedSource } from './forwarder.ts';
-import { BatchInterception } from './interceptor.ts';
+import { HandlerFailures } from './handler-failures.ts';
+import { Interceptions } from './interceptions.ts';
+import { PluginLogins } from './logins.ts';
 import { Publisher } from './publisher.ts';
 import type { SchemaValidator } from './schema-validator.ts';
 import { Singleton } from './singleton.ts';
 import { DurableState } from './state.ts';
+import { checkStores } from './store-check.ts';
 import { Tailer } from './tailer.ts';
 import { topicReaderOf } from './topic-reader.ts';
 
@@ -38,7 +41,7 @@ const REJECTION_LOG_MS = 1_000;
 const METRICS_MAX = 100;
 const CONSUME_METRICS = ['consume_failures', 'dead_letters'];
 /** These do not count against the limit. */
-const HOST_METRICS = [...CONSUME_METRICS, 'missed_messages'];
+const HOST_METRICS = [...CONSUME_METRICS, 'missed_messages', 'handler_failures', 'events_dropped'];
 const MESSAGE_BYTES_MAX = MIB;
 /** A batch is copied several times, so it may take only this share of the memory limit. */
 const BATCH_MEMORY_SHARE = 1 / 16;
@@ -50,6 +53,8 @@ export interface WorkerEnvironment extends Pick<ActorServices, 'crash' | 'clock'
   readonly log: ActorContext['log'];
   /** Takes the batches if the plugin is the built-in validator. */
   readonly validator?: SchemaValidator;
+  /** Gets each error of the plugin's own handlers that does not restart it. */
+  onError?(error: unknown): void;
 }
 
 /** Resolves when the outcome has been written to the host. */
@@ -64,6 +69,11 @@ export class RunningPlugin {
   readonly #definition: AnyPlugin;
   readonly #environment: WorkerEnvironment;
   readonly #tailers: Tailer[] = [];
+  readonly #failures: HandlerFailures;
+  readonly #logins: PluginLogins;
+  readonly #interceptions: Interceptions | undefined;
+  /** The batches and logins that are not answered yet. */
+  readonly #unanswered = new Set<Promise<unknown>>();
   #nextLogAt = 0;
 
   constructor({ definition, options: own }: Configured, environment: WorkerEnvironment) {
@@ -97,7 +107,12 @@ export class RunningPlugin {
       count: (metric, by = 1) => this.#measure('counter', metric, by),
       gauge: (metric, value) => this.#measure('gauge', metric, value),
     };
-    const services = { api, deadlineMs, crash, clock, send: this.#send.bind(this) };
+    const failures = new HandlerFailures(log.error, (error, handler) => {
+      api.count('handler_failures');
+      if (handler !== CHILD) environment.onError?.(error);
+    });
+    this.#failures = failures;
+    const services = { api, failures, deadlineMs, crash, clock, send: this.#send.bind(this) };
     this.actor = new PluginActor(services, { plugin: name, node: broker.node }, () => definition);
     const plan = planOf(definition);
     const shared = { broker, actor: this.actor, publisher, clock, api };
@@ -110,6 +125,10 @@ export class RunningPlugin {
     }
     if (routesTo.length > 0)
       this.#tailers.push(new Tailer(broker, publisher, forwardedSource(broker, publisher, this.manifest), log.warn));
+    this.#logins = new PluginLogins(definition, this.actor, failures, deadlineMs);
+    const setup = { broker, failures, manifest: this.manifest, batchBytesMax: this.#batchBytesMax };
+    this.#interceptions =
+      definition.intercept && new Interceptions({ ...setup, intercept: definition.intercept }, this.actor);
     if (definition.intercept) for (const metric of ['records_intercepted', 'records_rejected']) api.count(metric, 0);
   }
 
@@ -130,6 +149,13 @@ export class RunningPlugin {
     if (await this.actor.start()) await this.singleton?.follow();
   }
 
+  /** @throws if the plugin would lose its stored values. Call it before {@link start}. */
+  async checkStores(): Promise<void> {
+    const { broker, options, log } = this.#environment;
+    const plan = planOf(this.#definition);
+    if (plan !== undefined && !options.isBuiltIn) await checkStores(broker, plan, log.warn);
+  }
+
   refreshPartitions(): void {
     for (const tailer of this.#tailers) void tailer.refresh();
   }
@@ -137,6 +163,7 @@ export class RunningPlugin {
   async stop(): Promise<void> {
     await Promise.all([...this.#tailers.map((tailer) => tailer.stop()), this.singleton?.stop()]);
     await this.#environment.validator?.finishBatches();
+    await Promise.all(this.#unanswered);
     await this.actor.stop();
   }
 
@@ -145,11 +172,9 @@ export class RunningPlugin {
     switch (call.kind) {
       case 'intercept':
         if (validator !== undefined) return this.#validate(validator, call, bytes).then(respond);
-        return this.actor.run((context) => this.#intercept(call, bytes, context, respond));
+        return this.#track(this.#intercept(call, bytes, respond));
       case 'authenticate':
-        return this.actor.run(async (context) =>
-          respond({ result: ok(await this.#authenticate(call.login, context)) }),
-        );
+        return this.#track(this.#logins.decide(call).then((result) => respond({ result })));
       case 'deliver':
         return respond({ result: ok(this.#deliver(call.actor, bytes)) });
       case 'events':
@@ -161,41 +186,28 @@ export class RunningPlugin {
     }
   }
 
-  async #authenticate(login: Login, context: ActorContext<unknown, unknown>): Promise<Identity | null> {
-    const identity = await this.#definition[login.type === 'none' ? 'identify' : 'authenticate']?.(login, context);
-    if (!identity) return null;
-    const { user, expiresAt, rules } = identity;
-    expect(
-      typeof user === 'string' && Number.isFinite(expiresAt ?? 0),
-      'the identity',
-      identity,
-      '{ user, expiresAt?, rules? }',
-    );
-    return { user, ...(expiresAt !== undefined && { expiresAt }), ...(rules && { rules }) };
+  #track(answered: Promise<void>): Promise<void> {
+    this.#unanswered.add(answered);
+    return answered.finally(() => this.#unanswered.delete(answered));
   }
 
   #notify(event: BrokerEvent): void {
     if (this.actor.isFull) this.#measure('counter', 'events_dropped', 1);
-    else void this.actor.run((context) => this.#definition.onEvent?.(event, context));
+    else
+      void this.actor.run((context) =>
+        this.#failures.contain('onEvent', () => this.#definition.onEvent?.(event, context)),
+      );
   }
 
-  async #intercept(
-    call: ChainedIntercept,
-    batch: Uint8Array,
-    context: ActorContext<unknown, unknown>,
-    respond: Respond,
-  ): Promise<void> {
-    const { broker } = this.#environment;
-    const { intercept } = this.#definition;
+  #intercept(call: ChainedIntercept, batch: Uint8Array, respond: Respond): Promise<void> {
     // The call may have been queued before a reload changed the topics.
-    if (!intercept || !matchesTopic(this.manifest.intercepts, call.topic))
-      return respond({ result: ok(call.rejected) });
-    const batchBytesMax = this.#batchBytesMax;
-    const interception = new BatchInterception({ broker, manifest: this.manifest, intercept, batchBytesMax }, call);
-    const outcome = await interception.run(batch, context);
-    this.#logRejection(call, outcome);
-    await respond(outcome);
-    if (interception.failure !== null) throw interception.failure.error;
+    if (!matchesTopic(this.manifest.intercepts, call.topic)) return respond({ result: ok(call.rejected) });
+    return new Promise((resolve) =>
+      this.#interceptions?.add(call, batch, (outcome) => {
+        this.#logRejection(call, outcome);
+        resolve(respond(outcome));
+      }),
+    );
   }
 
   async #validate(validator: SchemaValidator, call: ChainedIntercept, batch: Uint8Array): Promise<PluginOutcome> {

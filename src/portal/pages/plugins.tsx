@@ -59,6 +59,7 @@ export const PluginsPage = () => (
         ['Intercepts', ({ intercepts }) => intercepts.join(', ') || '–', 'code'],
         ['Consumes', ({ consumes }) => consumes.join(', ') || '–', 'code'],
         ['Node', ({ node }) => node, 'number', 'node'],
+        ['Digest', ({ digest }) => digest ?? '–', 'code'],
         ['Restarts', ({ restarts }) => restarts, 'number', 'restarts'],
         ['Memory', ({ memoryBytes }) => bytes(memoryBytes), 'number', 'memoryBytes'],
         ['', actions, 'actions'],

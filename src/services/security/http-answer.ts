@@ -3,7 +3,7 @@ import type { Identity, LoginRule } from '../../model/access.ts';
 
 const ACTIONS: Readonly<Record<string, LoginRule['action']>> = { publish: 'write', subscribe: 'read', all: 'all' };
 /** The service has seen the client id, so its consent covers it. */
-const OWN_CLIENT_ID = { action: 'read', type: 'mqttClient', name: '%c' };
+export const OWN_CLIENT_ID = { action: 'read', type: 'mqttClient', name: '%c' };
 const EVERY_NAME = { action: 'all', type: 'mqtt', name: '*' };
 
 type Fields = Readonly<Record<string, unknown>>;

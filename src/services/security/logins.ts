@@ -9,6 +9,7 @@ import { type Account, documentKeys, type Policy, type Secrets, secretsOf } from
 import { isUserName, USER_NAME_RULE } from '../../core/access/rules.ts';
 import {
   ANONYMOUS,
+  AUTHENTICATOR_MS_MAX,
   type Authenticator,
   type Credentials,
   type Origin,
@@ -18,13 +19,13 @@ import {
 import { loginFailure, Refusal } from '../../model/refusal.ts';
 import { type AuthSettings, checkMechanism } from '../../settings/auth.ts';
 import type { Keyring } from '../../settings/keyring.ts';
+import { OWN_CLIENT_ID } from './http-answer.ts';
 import { identify } from './identify.ts';
 import type { JwtVerifier } from './jwt.ts';
 import { decoyCredential, isLongSecret, type Passwords, sameSecret } from './passwords.ts';
 import { checkAuthorizationId, finishScram, parseBearer, parsePlain, type ScramExchange, startScram } from './sasl.ts';
 import { isServiceToken, verifyServiceToken } from './service-token.ts';
 
-const PLUGIN_MS_MAX = 5_000;
 const LOG_INTERVAL_MS = 100;
 const JWT = /^eyJ[\w-]+\.[\w-]+\.[\w-]+$/;
 const MECHANISM_OF = { password: 'PLAIN', token: 'OAUTHBEARER', signature: 'SIGNATURE' } as const;
@@ -55,6 +56,16 @@ function admit(policy: Policy, principal: Principal): Principal {
 function identityOf(user: string, secrets: Secrets | undefined): Identity {
   if (secrets === undefined) throw loginFailure();
   return { user, stamp: secrets.stamp };
+}
+
+/** Rights on MQTT names are of no use without a client id. Where a rule about client ids exists, that decides instead. */
+function withClientId(policy: Policy, identity: Identity, { clientId }: Origin): Identity {
+  const { user, rules = [] } = identity;
+  if (clientId === undefined || !rules.some(({ type, effect }) => type === 'mqtt' && effect === 'allow'))
+    return identity;
+  const all = [...rules, ...policy.rulesNaming(user).values(), ...policy.rulesNaming('*').values()];
+  if (all.some(({ type, effect }) => type === 'mqttClient' && effect === 'allow')) return identity;
+  return { ...identity, rules: [...rules, ...loginRulesOf([OWN_CLIENT_ID])] };
 }
 
 export class Logins {
@@ -270,13 +281,13 @@ export class Logins {
 
   async #askOutside(credentials: Credentials, origin: Origin): Promise<Identity | null> {
     for (const authenticator of this.#options.authenticators) {
-      const timeout = setTimeout(PLUGIN_MS_MAX, 'late' as const, { ref: false });
+      const timeout = setTimeout(AUTHENTICATOR_MS_MAX, 'late' as const, { ref: false });
       const result = await Promise.race([authenticator(credentials, origin), timeout]).catch((error: unknown) => {
         throw error instanceof Refusal ? error : loginFailure();
       });
       if (result === 'late')
-        throw new Refusal('UNAVAILABLE', `an authenticator did not respond within ${PLUGIN_MS_MAX} ms`);
-      if (result) return this.#vouched(result);
+        throw new Refusal('UNAVAILABLE', `an authenticator did not respond within ${AUTHENTICATOR_MS_MAX} ms`);
+      if (result) return withClientId(await this.#options.readPolicy(), this.#vouched(result), origin);
     }
     return null;
   }

@@ -66,19 +66,26 @@ test.serial('a hung or blocked plugin restarts, and does not delay other topics 
   }
 });
 
-test.serial(
-  'failing closed refuses the record that threw, and stores nothing unchanged during the restart',
-  async (t) => {
-    await reloadWith("intercept: { onFailure: 'closed',");
-    await t.throwsAsync(producer.send({ topic: 'probe.closed', value: 'throw' }), { code: 'REJECTED_RECORD' });
-    await producer.send({ topic: 'probe.closed', value: 'retried' });
-    t.deepEqual(await readTexts(client, 'probe.closed', 1), ['RETRIED']);
-    t.is((await running()).lastError, 'Error: thrown on request');
-  },
-);
+test.serial('failing closed refuses only the record that throws or hangs', async (t) => {
+  await reloadWith("deadlineMs: 3000, intercept: { onFailure: 'closed',");
+  const { restarts } = await running();
+  const send = (value: string) => client.enqueue('closed', { topic: 'probe.closed', value }).catch(({ code }) => code);
+  await admin.createTopic('probe.closed');
+  await admin.queues.declare('closed', { topics: 'probe.closed', settings: { lengthMax: 10 } });
+  t.is(await send('throw'), 'REJECTED_RECORD');
+  t.like(await running(), { restarts });
+  t.like(await Promise.all(['a', 'hang', 'b'].map(send)), [{ offset: 0 }, 'REJECTED_RECORD', { offset: 1 }]);
+  t.deepEqual(await readTexts(client, 'probe.closed', 2), ['A', 'B']);
+  t.like(await running(), { restarts: restarts + 1 });
+});
 
 test.serial('a failed reload keeps the old code running', async (t) => {
   await t.throwsAsync(reloadWith('intercept {'), { code: 'INVALID_PLUGIN', message: /probe\.ts.*\(\d+:\d+\)/ });
+  const { digest } = await running();
+  await t.throwsAsync(reloadWith("start() { throw new Error('no key') }, intercept: {"), {
+    message: /failed to start.*no key/,
+  });
+  t.like(await admin.listPlugins(), [{ state: 'running', digest }]);
   await producer.send({ topic: 'probe.old', value: 'old' });
   t.deepEqual(await readTexts(client, 'probe.old', 1), ['OLD']);
 });

@@ -40,7 +40,11 @@ writeFileSync(
   `const rules = [{ action: 'read', type: 'mqttClient', name: '%c' }, { action: 'all', type: 'mqtt', name: 'badges/%u' }];
    export default {
      name: 'badges',
-     authenticate: ({ password, clientId }) => (password === 'badge' ? { user: clientId, rules } : undefined),
+     authenticate: ({ user, password, clientId }) => {
+       if (password === 'fleet') return { user, rules: [{ action: 'write', type: 'mqtt', name: 'fleet/%c/#' }] };
+       if (password === 'throw') throw new Error('thrown on request');
+       return password === 'badge' ? { user: clientId, rules } : undefined;
+     },
      identify: ({ certificate }) => (certificate === 'badge' ? { user: 'holder', rules } : undefined),
    };`,
 );
@@ -156,6 +160,19 @@ test.serial('a plugin and the service decide on certificates, on the TLS port be
   await t.throwsAsync(publishes('badge', 'badges/other'), { message: /Not authorized/ });
   await t.throwsAsync(publishes('stranger', 'fleet/c1/x'), { message: /Bad User Name/ });
   t.is(await (await login('any', 'badge', { clientId: 'b1' })).publish('badges/b1', 'x'), 0);
+});
+
+test.serial("a plugin's MQTT rule includes the client id, unless a stored rule limits the user's ids", async (t) => {
+  t.is(await (await login('van', 'fleet', { clientId: 'v1' })).publish('fleet/v1/x', 'x'), 0);
+  await secure.access.addRules([{ user: 'van', action: 'read', type: 'mqttClient', name: '%u' }]);
+  t.is(await codeOf('van', 'fleet', { clientId: 'v2' }), NOT_AUTHORIZED);
+  t.is(await codeOf('van', 'fleet', { clientId: 'van' }), 0);
+});
+
+test.serial('an error in a plugin fails only its own login', async (t) => {
+  const codes = ['throw', 'badge'].map((password) => codeOf('any', password, { clientId: password }));
+  t.deepEqual(await Promise.all(codes), [UNAVAILABLE, 0]);
+  t.like(await secure.admin.admin().listPlugins(), [{ state: 'running', restarts: 0 }]);
 });
 
 test.serial('an anonymous client has the rights of ANONYMOUS, and a name needs a password', async (t) => {

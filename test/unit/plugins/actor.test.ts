@@ -6,6 +6,7 @@ import { TopicOrder } from '../../../actors/plugins/topic-order.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { Behavior } from '../../../src/plugins/index.ts';
 import { type ActorServices, PluginActor, SYSTEM_CLOCK } from '../../../src/plugins/worker/actor.ts';
+import { HandlerFailures, stackOf } from '../../../src/plugins/worker/handler-failures.ts';
 import { until } from '../../support/until.ts';
 
 const SELF = { plugin: 'test', node: 1 };
@@ -15,7 +16,7 @@ async function start(behavior: Behavior<unknown, unknown>): Promise<{ actor: Plu
   const services = {
     deadlineMs: 60_000,
     clock: SYSTEM_CLOCK,
-    api: { log: { warn: String } },
+    failures: new HandlerFailures(String, String),
     crash: (why: unknown) => crashes.push(why),
   };
   const actor = new PluginActor(services as unknown as ActorServices, SELF, () => behavior);
@@ -53,7 +54,7 @@ test('timers fire once, repeat, or are cancelled', async (t) => {
   t.deepEqual(received.slice(0, 4), ['once', 'again', 'again', 'again']);
 });
 
-test('a crashed child restarts with fresh state and keeps its mailbox, until it crashes too often', async (t) => {
+test('a crashed child restarts with fresh state and keeps its mailbox, however many messages it fails on', async (t) => {
   const counts: number[] = [];
   const createChild = (): Behavior<string, unknown> => {
     let count = 0;
@@ -62,8 +63,41 @@ test('a crashed child restarts with fresh state and keeps its mailbox, until it 
   const { actor, crashes } = await start({ start: (context) => context.spawn('child', createChild) });
   for (const message of ['count', 'count', 'a', 'count', ...'bcdef', 'count'])
     actor.find(['child'])?.deliver(message, SELF);
+  await until(() => counts.length === 4);
+  t.deepEqual([counts, crashes], [[1, 2, 1, 1], []]);
+});
+
+test('a child that cannot start crashes its parent', async (t) => {
+  const { crashes } = await start({
+    start: ({ spawn }) => spawn('child', () => ({ start: () => Promise.reject('no') })),
+  });
   await until(() => crashes.length);
-  t.deepEqual([counts, crashes], [[1, 2, 1], ['f']]);
+  t.deepEqual(crashes, ['no']);
+});
+
+test('a repeating timer goes on after its handler has thrown', async (t) => {
+  let ticks = 0;
+  const { actor, crashes } = await start({
+    start: ({ every }) => every(1, 'tick'),
+    receive: () => Promise.reject(++ticks),
+  });
+  await until(() => ticks >= 3);
+  await actor.stop();
+  t.deepEqual(crashes, []);
+});
+
+test('the failure log bounds the lines of each handler, and keeps the frames behind a long message', (t) => {
+  const lines: string[] = [];
+  const log = new HandlerFailures((line) => lines.push(line), String);
+  for (let count = 0; count < 100; count++) log.report('intercept', new Error('x'.repeat(10_000)));
+  log.report('onEvent', 'text');
+  t.deepEqual(lines.slice(5), ["onEvent failed: 'text'"]);
+  t.regex(lines[0] ?? '', /actor\.test\.ts:\d/);
+  const anything = fc.anything({ withNullPrototype: true, withBigInt: true });
+  fc.assert(
+    fc.property(anything, (value) => stackOf(value).length <= 2_000),
+    { seed: 1 },
+  );
 });
 
 test('publishes resume once and in order per topic, whatever order they become ready in', (t) => {

@@ -17,6 +17,7 @@ const status = struct<PluginStatus>({
   consumes: list(anyString, ITEMS_MAX),
   onFailure: oneOf('open', 'closed'),
   memoryBytes: natural(),
+  digest: optional(anyString),
   added: optional(flag),
   partitions: optional(natural()),
   stalled: optional(list(anyString, ITEMS_MAX)),

@@ -17,6 +17,7 @@ const status = fc.record(
     consumes: fc.array(name),
     onFailure: fc.constantFrom('open', 'closed'),
     memoryBytes: fc.nat(),
+    digest: name,
     added: fc.boolean(),
     partitions: fc.nat(),
     stalled: fc.array(name),

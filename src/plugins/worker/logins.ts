@@ -1,0 +1,87 @@
+/** Runs a plugin's `authenticate` and `identify`: in its mailbox, or up to `concurrentLogins` at a time beside it. */
+import { setImmediate as turn } from 'node:timers/promises';
+import { Fifo } from '../../client/fifo.ts';
+import { loginRulesOf } from '../../core/access/login-rules.ts';
+import { AUTHENTICATOR_MS_MAX } from '../../model/access.ts';
+import { failed, ok, type Result } from '../../model/faults.ts';
+import type { Identity, Login } from '../index.ts';
+import { type LoginCall, machineMs } from '../worker-protocol.ts';
+import type { PluginActor } from './actor.ts';
+import { type AnyPlugin, expect } from './definition.ts';
+import type { HandlerFailures } from './handler-failures.ts';
+
+type Decision = Result<Identity | null>;
+
+const UNDECIDED = failed('UNAVAILABLE', 'the plugin did not decide on the login');
+
+const handlerOf = ({ type }: Login) => (type === 'none' ? 'identify' : 'authenticate');
+
+function checkIdentity(identity: Identity): Identity {
+  const { user, expiresAt, rules } = identity;
+  const isValid = typeof user === 'string' && Number.isFinite(expiresAt ?? 0);
+  expect(isValid, 'the identity', { user, expiresAt }, '{ user, expiresAt?, rules? }');
+  if (rules) loginRulesOf(rules);
+  return structuredClone({ user, ...(expiresAt !== undefined && { expiresAt }), ...(rules && { rules }) });
+}
+
+export class PluginLogins {
+  readonly #definition: AnyPlugin;
+  readonly #actor: PluginActor;
+  readonly #failures: HandlerFailures;
+  readonly #deadlineMs: number;
+  readonly #waiting = new Fifo<() => void>();
+  #unfinished = 0;
+  #turn: Promise<unknown> = Promise.resolve();
+  /** How long the last call of the handler took. */
+  #lastMs = 0;
+
+  constructor(definition: AnyPlugin, actor: PluginActor, failures: HandlerFailures, deadlineMs: number) {
+    this.#definition = definition;
+    this.#actor = actor;
+    this.#failures = failures;
+    this.#deadlineMs = deadlineMs;
+  }
+
+  async decide(call: LoginCall): Promise<Decision> {
+    const { concurrentLogins } = this.#definition;
+    if (concurrentLogins !== undefined) return this.#decideBeside(call, concurrentLogins);
+    let decision: Decision = UNDECIDED;
+    await this.#actor.run(async () => {
+      decision = await this.#ask(call);
+    });
+    return decision;
+  }
+
+  /** These calls may overlap, so a late one is given up without a restart. */
+  async #decideBeside(call: LoginCall, limit: number): Promise<Decision> {
+    if (++this.#unfinished > limit) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    // Lets the process answer pings between handlers that compute, such as a password hash.
+    this.#turn = this.#turn.then(() => turn());
+    await this.#turn;
+    const decision = await new Promise<Decision>((resolve) => {
+      const timer = setTimeout(() => {
+        this.#failures.report(handlerOf(call.login), `it did not finish within its deadline of ${this.#deadlineMs} ms`);
+        resolve(UNDECIDED);
+      }, this.#deadlineMs);
+      void this.#ask(call)
+        .then(resolve)
+        .finally(() => clearTimeout(timer));
+    });
+    this.#unfinished--;
+    this.#waiting.shift()?.();
+    return decision;
+  }
+
+  /** Skips a login that would be abandoned before it is decided. Otherwise a long queue would make every one too late. */
+  async #ask({ login, expiresAt = Number.POSITIVE_INFINITY }: LoginCall): Promise<Decision> {
+    const startedAt = machineMs();
+    if (expiresAt - startedAt < Math.min(2 * this.#lastMs, AUTHENTICATOR_MS_MAX / 2)) return UNDECIDED;
+    const handler = handlerOf(login);
+    const decision = await this.#failures.contain(handler, async () => {
+      const identity = await this.#definition[handler]?.(login, this.#actor.context);
+      return ok(identity ? checkIdentity(identity) : null);
+    });
+    this.#lastMs = machineMs() - startedAt;
+    return decision ?? UNDECIDED;
+  }
+}
