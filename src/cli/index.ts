@@ -145,6 +145,7 @@ const commands: Readonly<Record<string, Load>> = {
   connector: async () => (await import('./commands/connector.ts')).connectorCommand,
   mirror: async () => (await import('./commands/mirror.ts')).mirrorCommand,
   plugin: async () => (await import('./commands/plugin.ts')).pluginCommand,
+  actor: async () => (await import('./commands/actor.ts')).actorCommand,
   app: async () => (await import('./commands/app.ts')).appCommand,
   user: async () => (await import('./commands/user.ts')).userCommand,
   acl: async () => (await import('./commands/acl.ts')).aclCommand,

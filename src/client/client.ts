@@ -8,6 +8,7 @@ import { resultsTopicOf } from '../model/job.ts';
 import { checkName } from '../model/topic.ts';
 import type { ReplyOf, Request } from '../requests/request.ts';
 import { Access } from './access.ts';
+import { Actors } from './actors.ts';
 import { Admin } from './admin.ts';
 import {
   BROADCAST_OPTIONS,
@@ -156,6 +157,7 @@ export class Client {
   readonly #adding = new Set<Promise<unknown>>();
   readonly #jobsEnded = new AbortController();
   #jobsHost: JobsHost | undefined;
+  #actorProducer: Producer | undefined;
   #scheduler: ScheduleSender | undefined;
   #requestReply: RequestReply | undefined;
   #closing: Promise<void> | null = null;
@@ -307,6 +309,24 @@ export class Client {
     const jobs = (options === undefined && this.#jobs.get(name)) || new Jobs(this.#hostJobs(), name, options ?? {});
     if (options === undefined) this.#jobs.set(name, jobs);
     return jobs as unknown as Jobs<Types>;
+  }
+
+  /**
+   * Returns the keyed actors of the plugin with this name.
+   * @example const reply = await client.actors('accounts').ask('ada', { deposit: 5 });
+   */
+  actors<State = unknown>(name: string): Actors<State> {
+    this.#checkOpen();
+    if (!/^[A-Za-z][\w-]{0,63}$/.test(requiredName('name', name)))
+      throw new CallboardError('INVALID_OPTION', `name must be a plugin's name, not ${JSON.stringify(name)}`);
+    const send = async (message: OutgoingMessage): Promise<Sent> => {
+      this.#actorProducer ??= this.producer({ createTopics: false });
+      return this.#actorProducer.send(message);
+    };
+    return new Actors(
+      { connection: this.#connection, topics: this.#topics, send, request: this.request.bind(this) },
+      name,
+    );
   }
 
   /** Sends to a topic of a queue with a length limit, and rejects with QUEUE_FULL if the queue refuses the message. */

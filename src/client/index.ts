@@ -5,6 +5,7 @@ export type { AclRule, Ban, TopicMode } from '../model/access.ts';
 export type { ConnectorSample, ConnectorStatus, ConnectorTest, SampleResult } from '../model/connectors.ts';
 export type { DelegationReport } from '../model/delegations.ts';
 export type { GroupLimits } from '../model/group-limits.ts';
+export type { ActorSnapshot } from '../model/keyed-actors.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
 export type { MoveThrottle } from '../model/metadata/throttles.ts';
 export type {
@@ -29,6 +30,7 @@ export type {
 } from '../requests/cluster.ts';
 export type { Acks, GroupSummary, Lag } from '../requests/request.ts';
 export { Access, type DelegationSelection, type Delegations, type RuleOptions, type UserOptions } from './access.ts';
+export { type ActorAskOptions, type ActorSendOptions, Actors } from './actors.ts';
 export {
   Admin,
   type GroupDescription,

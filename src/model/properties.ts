@@ -19,13 +19,16 @@ export const PROPERTY = {
   keys: 'keys',
 } as const;
 
+/** In place of a reply's value: why the request failed. */
+export const REPLY_ERROR = 'reply-error';
+
 /** The history of a dead letter. Topic, partition and offset name the place where it was first published. */
 export const DEAD_LETTER = {
   queue: 'dlq.queue',
   topic: 'dlq.topic',
   partition: 'dlq.partition',
   offset: 'dlq.offset',
-  /** The message's own timestamp. Only the dead letters of connectors, sinks and singletons have it. */
+  /** The message's own timestamp. Only the dead letters of connectors, sinks, singletons and keyed actors have it. */
   timestamp: 'dlq.timestamp',
   reason: 'dlq.reason',
   error: 'dlq.error',

@@ -7,8 +7,9 @@ import type { Credentials, Identity, Origin } from '../model/access.ts';
 import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
 import type { Backoff } from '../model/queue.ts';
 import type { Layout } from '../model/values/layout.ts';
+import type { KeyedActor, KeyedBehavior } from './keyed/api.ts';
 
-export type { Backoff, BrokerEvent, OutgoingMessage, ReceivedMessage, RecordOrigin, Sent };
+export type { Backoff, BrokerEvent, KeyedActor, KeyedBehavior, OutgoingMessage, ReceivedMessage, RecordOrigin, Sent };
 
 type Awaitable<T> = T | Promise<T>;
 
@@ -315,7 +316,7 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
   /** Processes stored messages. */
   readonly consume?: {
     readonly topics: Topics;
-    /** Where to start in a partition without a committed offset. Default: `begin`. */
+    /** Where to start in the partitions that exist when it first runs. Later ones are read whole. Default: `begin`. */
     readonly from?: 'begin' | 'end';
     /** Messages per call. Default: 500. */
     readonly batchMax?: number;
@@ -357,6 +358,8 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
     /** Called for each partition that this node leads, and again after the backoff if the writer has thrown. */
     open(partition: OpenedPartition, context: ActorContext<Inbox, Options>): Awaitable<SinkWriter<Inbox, Options>>;
   };
+  /** Replaces `consume` with a durable actor for each key. {@link defineActors} fills it in. */
+  readonly actors?: KeyedBehavior<unknown, Options>;
   /** Work that one node of the cluster does, such as reading from another system. */
   readonly singleton?: {
     /** Default: exponential from 100 ms to 30 s. */
@@ -387,4 +390,36 @@ export function definePlugin<Inbox = never, Options = UntypedOptions>(
   plugin: Plugin<Inbox, Options>,
 ): Plugin<Inbox, Options> {
   return plugin;
+}
+
+/** The argument of {@link defineActors}. */
+export interface ActorsDefinition<State, Options = UntypedOptions>
+  extends KeyedBehavior<State, Options>,
+    Pick<Plugin<never, Options>, 'name' | 'options' | 'deadlineMs' | 'start' | 'stop'> {
+  /** Returns the members that depend on the options, such as `from`. They replace those given here. */
+  configure?(
+    options: Options,
+  ): Awaitable<Partial<KeyedBehavior<NoInfer<State>, Options> & Pick<Plugin, 'name' | 'deadlineMs'>>>;
+}
+
+/**
+ * Makes a plugin that has a durable actor for each key, with its own state and one alarm.
+ * @example
+ * export default defineActors({
+ *   name: 'counters',
+ *   initial: () => ({ count: 0 }),
+ *   receive: (message, self) => self.reply(++self.state.count),
+ * });
+ */
+export function defineActors<State, Options = UntypedOptions>(
+  definition: ActorsDefinition<State, Options>,
+): Plugin<never, Options> {
+  const { configure, ...declared } = definition;
+  const pluginOf = ({ name, options, deadlineMs, start, stop, ...actors }: typeof declared) =>
+    ({ name, options, deadlineMs, start, stop, actors }) as Plugin<never, Options>;
+  if (configure === undefined) return pluginOf(declared);
+  return {
+    ...pluginOf(declared),
+    configure: async (options) => pluginOf({ ...declared, ...(await configure(options)) }),
+  };
 }

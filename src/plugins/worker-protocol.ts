@@ -49,6 +49,10 @@ export interface Stall {
   readonly aloneUntil: number;
   /** Failed calls. 0 while it is not known which message of a batch fails. */
   readonly attempts: number;
+  /** The size of the next process's batches. */
+  readonly batchMax?: number;
+  /** The messages of keyed actors that were running alone when a process ended, once for each time. */
+  readonly suspects?: readonly string[];
   readonly error: string;
 }
 

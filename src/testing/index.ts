@@ -6,4 +6,10 @@ export { type ClusterOptions, startCluster, type TestCluster } from './cluster.t
 export { SIMULATED_FAULTS, type SimulatedFault } from './simulation/faults.ts';
 export { type ClusterSimulationOptions, type ClusterSimulationResult, simulateCluster } from './simulation/simulate.ts';
 export type { TestNode } from './test-node.ts';
-export { type Interception, type TestedPlugin, type TestPluginOptions, testPlugin } from './test-plugin.ts';
+export {
+  type Interception,
+  type TestedActor,
+  type TestedPlugin,
+  type TestPluginOptions,
+  testPlugin,
+} from './test-plugin.ts';

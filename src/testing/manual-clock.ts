@@ -3,6 +3,7 @@ import type { Timer } from '../plugins/index.ts';
 import type { PluginClock } from '../plugins/worker/actor.ts';
 
 export class ManualClock implements PluginClock {
+  readonly steps = { steppedMs: 0, dateLagMs: 0, steppedSince: (): number => 0 };
   readonly #timers = new Set<{ readonly at: number; readonly run: () => void }>();
   #now: number;
 

@@ -9,19 +9,30 @@ import type { Address, Message } from '../../runtime/actor.ts';
 import { ReceivedMessage } from '../client/received-message.ts';
 import { admit } from '../core/delivery/admission.ts';
 import { type Fault, fault, ok } from '../model/faults.ts';
-import { id, type PartitionId, type TopicId } from '../model/ids.ts';
+import { id, type Offset, type PartitionId, type TopicId } from '../model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../model/message.ts';
 import type { MetadataDocument } from '../model/metadata/documents.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../model/topic.ts';
 import type { Ask } from '../plugins/broker.ts';
 import type { ActorAddress } from '../plugins/index.ts';
 import { toBuffer } from '../plugins/worker/records.ts';
+import type { CommittedRequest } from '../requests/groups.ts';
 
-type Request = BatcherRequest | CatalogRequest | MetadataRequest | PartitionRequest | PluginGatewayRequest;
+/** The only request to a group's coordinator: that for its committed offsets. */
+type OffsetsRequest = { readonly type: 'ask'; readonly ask: CommittedRequest };
+type Request =
+  | OffsetsRequest
+  | BatcherRequest
+  | CatalogRequest
+  | MetadataRequest
+  | PartitionRequest
+  | PluginGatewayRequest;
 
 export class MemoryBroker {
   readonly sent: { readonly to: ActorAddress; readonly message: unknown }[] = [];
   readonly published: ReceivedMessage[] = [];
+  /** Those that the plugin has committed. */
+  readonly offsets = new Map<PartitionId, Offset>();
   readonly #partitions: number;
   readonly #now: () => number;
   readonly #topics = new Map<string, Topic>();
@@ -90,6 +101,16 @@ export class MemoryBroker {
         if (request.create || this.#topics.has(name)) return { type: 'resolved', topic: this.topic(name) };
         return { type: 'refused', fault: fault('UNKNOWN_TOPIC', `topic ${name} does not exist`) };
       }
+      case 'list':
+        return { type: 'topics', topics: this.topics };
+      case 'ask': {
+        const logs = request.ask.places?.map(({ topic, partition }) => this.topics[topic]?.partitions[partition]);
+        return {
+          type: 'reply',
+          reply: { parts: logs?.map((log) => ({ offset: this.offsets.get(log as PartitionId) ?? -1 })) },
+        };
+      }
+      case 'alter':
       case 'create':
         return { type: 'changed', topic: this.topic(request.name, request.partitions, request.settings) };
       case 'publish':

@@ -8,9 +8,12 @@ import type { ReceivedMessage } from '../client/received-message.ts';
 import { ANONYMOUS } from '../model/access.ts';
 import { BATCH_HEADER_BYTES } from '../model/batch.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../model/ids.ts';
+import { type ActorSnapshot, actorTopicsOf, PARTITION_KEY, snapshotOf } from '../model/keyed-actors.ts';
 import { MIB } from '../model/limits.ts';
 import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
+import { PROPERTY, REPLY_ERROR } from '../model/properties.ts';
 import { Records } from '../model/record.ts';
+import { payloadOf } from '../model/strict-json.ts';
 import { Broker } from '../plugins/broker.ts';
 import type { ActorAddress, Identity, Login, Plugin, Timer } from '../plugins/index.ts';
 import { type ConsumePlan, namesOf, planOf, stateTopicOf } from '../plugins/worker/consume-plan.ts';
@@ -18,6 +21,7 @@ import { type Configured, configure, expect } from '../plugins/worker/definition
 import type { Ledger } from '../plugins/worker/ledger.ts';
 import { draftOf } from '../plugins/worker/publisher.ts';
 import { buildBatch, messageAt } from '../plugins/worker/records.ts';
+import { type ReadPartition, redrivenFor } from '../plugins/worker/redrive.ts';
 import { parseRoute, ROUTE_HEADER } from '../plugins/worker/route-header.ts';
 import { RunningPlugin } from '../plugins/worker/running-plugin.ts';
 import { applyChanges, type StoredValues } from '../plugins/worker/store.ts';
@@ -41,6 +45,19 @@ export interface Interception {
   readonly rejected: string | null;
   /** The topics that get a copy. */
   readonly routedTo: readonly string[];
+}
+
+/** One of the plugin's keyed actors. A value that is neither text nor bytes is sent as JSON. */
+export interface TestedActor<State = unknown> {
+  /** A copy of its committed state. Undefined if it has none. */
+  readonly state: State | undefined;
+  /** When its alarm is due, on the manual clock. Null if none is set. */
+  readonly alarmAt: number | null;
+  /** Set while a failed message or alarm waits for the clock to advance. */
+  readonly retry: ActorSnapshot['retry'];
+  send(value?: unknown): Promise<void>;
+  /** Resolves with the reply. Rejects with RESPONDER_FAILED if the handler fails, without waiting for the retries. */
+  ask(value?: unknown): Promise<ReceivedMessage>;
 }
 
 const NODE = id<NodeId>(1);
@@ -83,14 +100,14 @@ export class TestedPlugin<Inbox = never> {
   readonly logs: { readonly level: 'debug' | 'info' | 'warn' | 'error'; readonly text: string }[] = [];
   /** What restarted the plugin. */
   readonly crashes: unknown[] = [];
-  readonly #configured: Configured;
-  readonly #plan: ConsumePlan | undefined;
+  #configured: Configured;
+  #plan: ConsumePlan | undefined;
   readonly #clock: ManualClock;
   readonly #broker: MemoryBroker;
-  readonly #offsets = new Map<PartitionId, Offset>();
+  #asks = 0;
   /** By `state topic/partition`. */
   readonly #stores = new Map<string, StoredValues>();
-  readonly #cursors = new Map<PartitionId, { readonly cursor: Cursor; retry?: Timer | undefined }>();
+  readonly #cursors = new Map<PartitionId, { readonly cursor: Cursor; retry?: Timer | undefined; alarm?: Timer }>();
   #running: RunningPlugin | undefined;
   #stalls: readonly Stall[] = [];
   #attempt: Stall | null = null;
@@ -113,7 +130,10 @@ export class TestedPlugin<Inbox = never> {
 
   /** The committed messages of `context.publish`, in order. */
   get published(): ReceivedMessage[] {
-    return this.#broker.published.filter(({ topic }) => topic !== this.#deadLetterTopic);
+    const { repartition, reply } = actorTopicsOf(this.#configured.definition.name);
+    const isOwn = (topic: string): boolean =>
+      [this.#deadLetterTopic, repartition, reply].includes(topic) || topic.startsWith(`${this.#plan?.retryTopic}.`);
+    return this.#broker.published.filter(({ topic }) => !isOwn(topic));
   }
 
   get deadLetters(): ReceivedMessage[] {
@@ -132,7 +152,7 @@ export class TestedPlugin<Inbox = never> {
 
   /** The messages whose offsets are not committed, because their partition waits for a retry. */
   get pending(): ReceivedMessage[] {
-    return this.#partitions().flatMap(({ id }) => this.#broker.log(id).slice(this.#offsets.get(id) ?? 0));
+    return this.#partitions().flatMap(({ id }) => this.#broker.log(id).slice(this.#broker.offsets.get(id) ?? 0));
   }
 
   /** The values of `context.state`. */
@@ -149,11 +169,47 @@ export class TestedPlugin<Inbox = never> {
   /** A copy of a partition's committed store. The topic may be omitted if only one has been consumed. */
   store<T = unknown>(topic?: string, partition = 0): Map<string, T> {
     const plan = this.#plan;
+    if (plan?.actors) throw new TypeError('the plugin has keyed actors; use actor(key).state');
     if (!plan?.hasStore) throw new TypeError('the plugin has no store');
-    const topics = [...new Set(this.#partitions().map((one) => one.topic.name))];
+    const topics = [...new Set(this.#partitions().map((one) => (one.source ?? one).topic.name))].filter(
+      (name) => stateTopicOf(plan, name) !== null,
+    );
     expect(topic !== undefined || plan.isSingleton || topics.length < 2, 'topic', topic, topics.join(' or '));
     const values = this.#storeOf(plan, topic ?? topics[0] ?? '', partition) ?? [];
     return new Map([...values].map(([key, json]) => [key, JSON.parse(json)]));
+  }
+
+  /** The keyed actor of this key. Its members always show what is committed now. */
+  actor<State = unknown>(key: string): TestedActor<State> {
+    if (this.#plan?.actors === undefined) throw new TypeError('the plugin has no keyed actors');
+    const { inbox, reply } = actorTopicsOf(this.#configured.definition.name);
+    const read = (): ActorSnapshot<State> | undefined => {
+      const store = [...this.#stores.values()].find((values) => values.has(key));
+      return store && snapshotOf(key, store.get(key) as string, store.get(PARTITION_KEY));
+    };
+    const send = async (value: unknown, headers = {}) =>
+      this.consume({ topic: inbox, key, value: payloadOf(value, 'value'), headers });
+    return {
+      get state() {
+        return read()?.version ? read()?.state : undefined;
+      },
+      get alarmAt() {
+        return read()?.alarmAt ?? null;
+      },
+      get retry() {
+        return read()?.retry;
+      },
+      send: (value) => send(value),
+      ask: async (value) => {
+        const asked = String(++this.#asks);
+        await send(value, { [PROPERTY.replyTo]: reply, [PROPERTY.correlationId]: asked });
+        const answer = this.#broker.published.findLast(
+          (one) => one.topic === reply && one.header(PROPERTY.correlationId) === asked,
+        );
+        if (answer !== undefined && answer.header(REPLY_ERROR) === undefined) return answer;
+        throw new CallboardError('RESPONDER_FAILED', answer?.header(REPLY_ERROR) ?? read()?.retry?.error ?? 'no reply');
+      },
+    };
   }
 
   /** Appends messages to their topics, without interceptors, and lets the plugin consume them. */
@@ -222,14 +278,24 @@ export class TestedPlugin<Inbox = never> {
     return outcome?.result.ok ? (outcome.result.value as Identity | null) : null;
   }
 
-  /** Moves the clock, and runs the timers and retries that become due, in order, and then a sink's `idle`. */
+  /** Moves the clock, and runs the timers, alarms and retries that become due, in order, and then a sink's `idle`. */
   async advance(ms: number): Promise<void> {
     expect(Number.isSafeInteger(ms) && ms >= 0, 'ms', ms, 'a whole number from 0');
     const end = this.now + ms;
     const crashes = this.crashes.length;
     while (this.#clock.step(end)) await this.#work();
-    for (const { cursor } of this.#cursors.values()) if (cursor.idleMs) await cursor.advance([], cursor.offset);
+    for (const { cursor } of this.#cursors.values())
+      if (this.#plan?.sink && cursor.idleMs) await cursor.advance([], cursor.offset);
     if (this.crashes.length > crashes) throw this.crashes[crashes];
+  }
+
+  /** Like {@link restart}, with other code or options. Use it to test `migrate`. */
+  async reload<Options>(plugin: Plugin<Inbox, Options>, options: object = {}): Promise<void> {
+    const configured = await configure(plugin, JSON.parse(JSON.stringify(options)));
+    const [{ name }, before] = [configured.definition, this.#configured.definition];
+    expect(name === before.name, 'name', name, before.name);
+    [this.#configured, this.#plan, this.#stalls] = [configured, planOf(configured.definition), []];
+    await this.restart();
   }
 
   /** Ends the plugin as a crash does, and starts it on its committed state. Variables of its module keep their values. */
@@ -259,7 +325,7 @@ export class TestedPlugin<Inbox = never> {
   async #start(): Promise<void> {
     this.#running?.actor.kill();
     void this.#running?.singleton?.stop();
-    for (const { retry } of this.#cursors.values()) retry?.cancel();
+    for (const { retry, alarm } of this.#cursors.values()) for (const timer of [retry, alarm]) timer?.cancel();
     this.#cursors.clear();
     this.#isDown = false;
     let onCrash = (): void => undefined;
@@ -318,7 +384,18 @@ export class TestedPlugin<Inbox = never> {
     do {
       await setImmediate();
       if (this.#isDown) await this.#start();
-    } while (this.#plugin.actor.isBusy || (await this.#deliver()));
+    } while (this.#plugin.actor.isBusy || (await this.#deliver()) || (await this.#wake()));
+  }
+
+  /** Runs the due alarms of one partition. If there are none, it returns false, and makes the clock stop at the next ones. */
+  async #wake(): Promise<boolean> {
+    for (const state of this.#cursors.values()) {
+      const { dueInMs = Number.POSITIVE_INFINITY, offset } = state.cursor;
+      state.alarm?.cancel();
+      if (dueInMs <= 0) return state.cursor.advance([], offset).then(() => true);
+      if (Number.isFinite(dueInMs)) state.alarm = this.#clock.after(dueInMs, () => undefined);
+    }
+    return false;
   }
 
   /** Delivers the messages of one partition. Returns false if none has any that are due. */
@@ -342,10 +419,10 @@ export class TestedPlugin<Inbox = never> {
     return false;
   }
 
-  #open(partition: LedPartition): Cursor {
+  #open(partition: ReadPartition): Cursor {
     const plan = this.#plan as ConsumePlan;
-    const store = this.#storeOf(plan, partition.topic.name, partition.index);
-    const offsets = this.#offsets;
+    const store = this.#storeOf(plan, (partition.source ?? partition).topic.name, partition.index);
+    const { offsets } = this.#broker;
     const ledger: Ledger = {
       get offset() {
         return offsets.get(partition.id) ?? id<Offset>(0);
@@ -371,10 +448,11 @@ export class TestedPlugin<Inbox = never> {
     return values;
   }
 
-  #partitions(): LedPartition[] {
-    return this.#broker.topics
+  #partitions(): ReadPartition[] {
+    const read = this.#broker.topics
       .filter(({ name }) => this.#plan?.reads(name))
       .flatMap((topic) => topic.partitions.map((log, index): LedPartition => ({ id: log, index: id(index), topic })));
+    return this.#plan ? [...read, ...redrivenFor(this.#plan, read, this.#broker.topics)] : [];
   }
 
   #append(topic: string, draft: ReturnType<typeof draftOf>): ReceivedMessage {

@@ -1,6 +1,9 @@
 /** Helpers that the plugin and schema tests share. */
+import { readFileSync } from 'node:fs';
+import { stripTypeScriptTypes } from 'node:module';
 import { join } from 'node:path';
 import type { Client, ReceivedMessage } from '../../src/client/index.ts';
+import type { Plugin } from '../../src/plugins/index.ts';
 import { root } from './source.ts';
 import { until } from './until.ts';
 
@@ -25,3 +28,10 @@ export const readTexts = async (...args: Parameters<typeof read>): Promise<(stri
   (await read(...args)).map((message) => message.text());
 
 export const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => String(index));
+
+/** Imports an example, whose `callboard/plugin` is then the source instead of the build. */
+export async function importExample(name: string): Promise<Plugin> {
+  const api = new URL('../../src/plugins/index.ts', import.meta.url).href;
+  const source = stripTypeScriptTypes(readFileSync(example(name), 'utf8')).replace('callboard/plugin', api);
+  return (await import(`data:text/javascript,${encodeURIComponent(source)}`)).default;
+}

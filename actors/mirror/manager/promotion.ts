@@ -124,7 +124,7 @@ function* switchOver(
   const rest = { sourceSeenAt: sync.seenAt, notes, ...state };
   // A promotion that finishes after a crash has no client to report to.
   yield* record(host, sync, topics, { ...(yield* report(host, sync, topics)), ...rest });
-  yield* retrying(host, () => sync.promote(ids, plan), isRetryable);
+  yield* retrying(host, () => sync.promote(ids, plan, !options.force), isRetryable);
   if (topics.length === 0) return { topics: [], complete: true, ...rest, ...lastPromotionOf(host, sync) };
   const asking = latestEnds(host, sync, topics, options.force ? FORCED_WAIT_MS : PLANNED_WAIT_MS);
   const promotion = { ...(yield* report(host, sync, topics, asking)), ...rest };

@@ -402,8 +402,8 @@ export class MirrorSync {
     return this.#promotions.run(this.#adopter.preview(topics));
   }
 
-  promote(topics: readonly TopicId[] | null, plan: Plan | null): Task {
-    return this.#promotions.run(this.#adopter.promote(topics, plan));
+  promote(topics: readonly TopicId[] | null, plan: Plan | null, wasPlanned = false): Task {
+    return this.#promotions.run(this.#adopter.promote(topics, plan, wasPlanned));
   }
 
   abandonPromotion(): Task {

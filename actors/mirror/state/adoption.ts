@@ -80,16 +80,24 @@ export class Adopter {
   }
 
   /** Makes the topics, or all, writable. Calls of this and of {@link resume} must not overlap. */
-  *promote(topics: readonly TopicId[] | null, plan: Plan | null): Task {
+  *promote(topics: readonly TopicId[] | null, plan: Plan | null, wasPlanned: boolean): Task {
     yield* this.resume();
     const { mirror } = this.#owner;
     if (this.#selected(topics).length === 0 && (topics !== null || mirror.state === 'promoted')) return;
     if (plan === null) {
       if (topics === null) yield* this.#owner.end();
-      return yield* this.#makeWritable(topics, undefined);
+      return yield* this.#makeWritable({ topics, wasPlanned }, undefined);
     }
     const token = freshUuid(this.#host.context.random);
-    const adoption = { mirror: mirror.id, topics, logs: [...plan.logs], token, ends: [], isInstalled: false };
+    const adoption = {
+      mirror: mirror.id,
+      topics,
+      logs: [...plan.logs],
+      token,
+      ends: [],
+      isInstalled: false,
+      wasPlanned,
+    };
     yield* this.#store(undefined, adoption);
     yield* this.#owner.state.reading(this.#run(adoption));
   }
@@ -135,7 +143,7 @@ export class Adopter {
     const cut = this.#owner.state.saved;
     if (cut === undefined && !isInstalled) throw damage('the copied state was deleted');
     const plan = cut !== undefined && !isInstalled ? yield* this.#install(adoption, cut) : undefined;
-    yield* this.#makeWritable(topics, cut, plan);
+    yield* this.#makeWritable(adoption, cut, plan);
     yield* this.#store(adoption, null);
   }
 
@@ -206,7 +214,11 @@ export class Adopter {
     yield* installSchedules(source.side, own, schedulers, token);
   }
 
-  *#makeWritable(topics: Adoption['topics'], cut: SavedCut | undefined, plan?: Plan): Task {
+  *#makeWritable(
+    { topics, wasPlanned = false }: Pick<Adoption, 'topics' | 'wasPlanned'>,
+    cut: SavedCut | undefined,
+    plan?: Plan,
+  ): Task {
     const adoptedTo = cut?.logs
       .filter(([log]) => !isQueueLog(log) && log !== RELOCATION_LOG)
       .map(([log, , end]) => [log, end] as const);
@@ -218,7 +230,7 @@ export class Adopter {
       const link = { ...(mirror as MirrorLink), state: 'promoted' } as const;
       const adopted = !cut?.behind?.includes(topic) && plan?.writersOf(copy);
       const promoted = origin && {
-        origin: { ...origin, copiedTo, ...(adoptedTo && { adoptedTo }), ...(adopted && { adopted }) },
+        origin: { ...origin, copiedTo, wasPlanned, ...(adoptedTo && { adoptedTo }), ...(adopted && { adopted }) },
       };
       yield* host.changeTopic({ action: 'link', topic, mirror: link.id, link, ...promoted });
     });

@@ -1,6 +1,6 @@
 /** Request/reply over topics, with the `reply-to` and `correlation-id` headers that MQTT, AMQP and RocketMQ also use. */
 
-import { headerBytes, PROPERTY } from '../../model/properties.ts';
+import { headerBytes, PROPERTY, REPLY_ERROR } from '../../model/properties.ts';
 import { Reader } from '../consumer/reader.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { wasInterrupted } from '../handlers.ts';
@@ -37,7 +37,6 @@ interface Pending {
   reject(error: unknown): void;
 }
 
-const ERROR_HEADER = 'reply-error';
 const RESPONDER_CHECK_MS = 500;
 const REPLY_TOPIC_SETTINGS = { retentionMs: 3_600_000, segmentMs: 3_600_000 };
 
@@ -109,7 +108,7 @@ export class RequestReply {
       // Another responder takes over a request that was interrupted by `close`.
       if (wasInterrupted([request], error)) throw error;
       // The causes are not for the requester.
-      headers[ERROR_HEADER] = errorText(toError(error).message);
+      headers[REPLY_ERROR] = errorText(toError(error).message);
       if (error !== request.signal.reason) onError(toError(error));
     }
     await this.#producer.send({ topic, value, headers });
@@ -166,7 +165,7 @@ export class RequestReply {
   async #dispatch(reader: Reader): Promise<void> {
     for await (const reply of reader) {
       const pending = this.#pending.get(reply.header(PROPERTY.correlationId) ?? '');
-      const error = reply.header(ERROR_HEADER);
+      const error = reply.header(REPLY_ERROR);
       if (error === undefined) pending?.resolve(reply);
       else pending?.reject(new CallboardError('RESPONDER_FAILED', error ?? ''));
     }

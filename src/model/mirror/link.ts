@@ -85,6 +85,8 @@ export interface TopicOrigin {
   readonly consumers?: readonly string[];
   /** Set by the promotion: where the copied records end in each partition. */
   readonly copiedTo?: readonly number[];
+  /** The promotion waited until the source was idle, so no transaction is copied in part. */
+  readonly wasPlanned?: boolean;
   /** It replaced a topic whose queues and sessions the source had adopted, so those that are left here are outdated. */
   readonly hasReturned?: boolean;
   /** Set by a promotion that has adopted the source's state: how far it had the logs of the schedulers. */

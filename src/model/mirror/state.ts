@@ -81,6 +81,7 @@ export interface Adoption {
   /** Where this cluster's own records end in each log. */
   readonly ends: readonly (readonly [PartitionId, number])[];
   readonly isInstalled: boolean;
+  readonly wasPlanned?: boolean;
 }
 
 const parsed = new WeakMap<MetadataDocument, unknown>();

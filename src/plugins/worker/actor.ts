@@ -19,6 +19,8 @@ export interface PluginClock {
   now(): number;
   /** For durations. */
   monotonic(): number;
+  /** Default: those of the broker's time. */
+  readonly steps?: { readonly steppedMs: number; readonly dateLagMs: number; steppedSince(at: number): number };
   after(ms: number, run: () => void): Timer;
 }
 

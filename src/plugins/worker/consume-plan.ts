@@ -1,6 +1,8 @@
 /** A plugin's `consume` declaration with its defaults, and the names of the group and the topics that belong to it. */
+
+import { actorTopicsOf } from '../../model/keyed-actors.ts';
 import { deadLetterTopicOf, retryTopicOf } from '../../model/named-queue.ts';
-import { matchesTopic } from '../../model/plugins.ts';
+import { matchesTopic, pluginOfGroup } from '../../model/plugins.ts';
 import type { Backoff } from '../../model/queue.ts';
 import type { AnyPlugin } from './definition.ts';
 import { backoffOf, listOf } from './definition.ts';
@@ -10,7 +12,7 @@ type Consume = NonNullable<AnyPlugin['consume']>;
 const BATCH_MESSAGES_DEFAULT = 500;
 const DELIVERIES_DEFAULT = 5;
 export const BACKOFF_DEFAULT: Backoff = { type: 'exponential', initialMs: 100, maxMs: 30_000 };
-const PLUGIN_TOPIC = /^plugin\.[\w-]+\.(dlq|retry|state(\..+)?)$/;
+const PLUGIN_TOPIC = /^plugin\.[\w-]+\.(dlq|repartition|(retry|state|inbox)(\..+)?)$/;
 
 export interface ConsumePlan extends Required<Pick<Consume, 'handle' | 'from' | 'batchMax' | 'deadLetterTopic'>> {
   readonly group: string;
@@ -20,6 +22,8 @@ export interface ConsumePlan extends Required<Pick<Consume, 'handle' | 'from' | 
   readonly isSingleton: boolean;
   /** Set if the plugin has a sink, in which case `handle` is not called. */
   readonly sink?: AnyPlugin['sink'];
+  /** Set if the plugin has keyed actors, in which case `handle` is not called either. */
+  readonly actors?: AnyPlugin['actors'];
   /** The plugin has a `singleton` beside its sink. */
   readonly hasSingleton?: boolean;
   readonly hasStore: boolean;
@@ -37,8 +41,9 @@ export function namesOf(name: string, deadLetterTopic?: string) {
   return { group, retryTopic: retryTopicOf(group), deadLetterTopic: deadLetterTopic ?? deadLetterTopicOf(group) };
 }
 
-/** Undefined if the plugin has neither `consume` nor `sink`. */
-export function planOf({ name, consume, sink, singleton }: AnyPlugin): ConsumePlan | undefined {
+/** Undefined if the plugin has none of `consume`, `sink` and `actors`. */
+export function planOf({ name, consume, sink, singleton, actors }: AnyPlugin): ConsumePlan | undefined {
+  if (actors !== undefined) return actorPlanOf(name, actors);
   if (sink === undefined) return consume && consumePlanOf(name, consume);
   const { backoff = BACKOFF_DEFAULT, commit = 'offset' } = sink;
   const retry = { deliveriesMax: -1, backoff };
@@ -47,6 +52,13 @@ export function planOf({ name, consume, sink, singleton }: AnyPlugin): ConsumePl
     sink,
     hasSingleton: singleton !== undefined,
   };
+}
+
+function actorPlanOf(name: string, actors: NonNullable<AnyPlugin['actors']>): ConsumePlan {
+  const { inbox, repartition } = actorTopicsOf(name);
+  const { from, retry = true } = actors;
+  const reading = { topics: [...listOf(from?.topics), inbox, repartition], from: from?.start ?? 'begin' };
+  return { ...consumePlanOf(name, { ...actors, ...reading, retry, store: true, handle: () => undefined }), actors };
 }
 
 function consumePlanOf(name: string, consume: Consume): ConsumePlan {
@@ -72,10 +84,11 @@ function consumePlanOf(name: string, consume: Consume): ConsumePlan {
 
 /** The state topic of the store that a topic's messages use. The retry topic has a store only in a singleton or a sink. */
 export function stateTopicOf(
-  { group, hasStore, isSingleton, retryTopic, sink }: ConsumePlan,
+  { group, hasStore, isSingleton, retryTopic, sink, actors }: ConsumePlan,
   topic: string,
 ): string | null {
   if (!hasStore) return null;
+  if (actors !== undefined) return topic === actorTopicsOf(pluginOfGroup(group)).repartition ? `${group}.state` : null;
   if (isSingleton) return `${group}.state`;
   return topic === retryTopic && sink === undefined ? null : `${group}.state.${topic}`;
 }

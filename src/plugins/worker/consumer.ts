@@ -2,7 +2,6 @@
  * Delivers the messages of partitions to a plugin's `consume` handler. A failure holds back only its own partition, which
  * is retried with backoff until the handler succeeds or the message becomes a dead letter.
  */
-import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { OutgoingMessage, Sent } from '../../client/message.ts';
 import { errorText } from '../../client/queue/content.ts';
@@ -14,14 +13,17 @@ import type { DeadLetterReason } from '../../model/queue.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
 import type { Broker } from '../broker.ts';
 import type { ActorContext, ConsumeContext } from '../index.ts';
-import type { Stall } from '../worker-protocol.ts';
+import type { Stall, WorkerOptions } from '../worker-protocol.ts';
 import type { PluginActor, PluginClock } from './actor.ts';
+import { type BatchLimit, shrunk } from './batch-limit.ts';
 import type { ConsumePlan } from './consume-plan.ts';
 import { deadLettersOf } from './dead-letters.ts';
 import { expect } from './definition.ts';
+import type { FailureLog } from './failure-log.ts';
 import type { Ledger } from './ledger.ts';
 import { type Draft, draftOf, type Output, type Publisher } from './publisher.ts';
 import { type Batch, inBatches, offsetAfter } from './records.ts';
+import { asOriginal, type ReadPartition } from './redrive.ts';
 import { type StoreChanges, StoreView } from './store.ts';
 import type { Cursor } from './tailer.ts';
 
@@ -38,7 +40,9 @@ export interface StallKeeper {
   keep(stalls: readonly Stall[]): void;
 }
 
-export interface ConsumerTools {
+export interface PluginTools {
+  readonly worker: WorkerOptions;
+  readonly deadlineMs: number;
   readonly plan: ConsumePlan;
   readonly broker: Broker;
   readonly actor: PluginActor;
@@ -48,7 +52,16 @@ export interface ConsumerTools {
   readonly api: Pick<ActorContext, 'log' | 'count'>;
 }
 
+export interface ConsumerTools extends PluginTools {
+  readonly failures: FailureLog;
+  readonly limit: BatchLimit;
+}
+
+export const KEYED_ACTORS_HINT = 'for a timer that uses stored state, use keyed actors: defineActors and self.setAlarm';
+
 export class Stalls {
+  /** The announced stalls of the calls that are running, oldest first. */
+  readonly #running = new Set<Stall>();
   readonly #keeper: StallKeeper;
   readonly #byPartition = new Map<PartitionId, Stall>();
 
@@ -73,6 +86,18 @@ export class Stalls {
     this.#keeper.keep(this.all);
   }
 
+  /** For calls that may overlap. If the process ends, the host keeps the stall of the latest one that is still running. */
+  async during<T>(stall: Stall, call: () => Promise<T>): Promise<T> {
+    this.#running.add(stall);
+    try {
+      await this.#keeper.attempt(stall);
+      return await call();
+    } finally {
+      this.#running.delete(stall);
+      void this.#keeper.attempt([...this.#running].at(-1) ?? null);
+    }
+  }
+
   end(partition: PartitionId): void {
     if (this.#byPartition.delete(partition)) this.#keeper.keep(this.all);
   }
@@ -89,7 +114,8 @@ interface Call {
 export class ConsumerCursor implements Cursor {
   readonly #tools: ConsumerTools;
   readonly #stalls: Stalls;
-  readonly #partition: LedPartition;
+  readonly #partition: ReadPartition;
+  readonly #isRedriven: boolean;
   readonly #ledger: Ledger;
   /** After a batch has failed, its messages are delivered one by one, to find the one that fails. */
   #aloneUntil = 0;
@@ -100,7 +126,8 @@ export class ConsumerCursor implements Cursor {
   #uncommittedBytes = 0;
   offset: Offset;
 
-  constructor(tools: ConsumerTools, stalls: Stalls, partition: LedPartition, ledger: Ledger) {
+  constructor(tools: ConsumerTools, stalls: Stalls, partition: ReadPartition, ledger: Ledger) {
+    this.#isRedriven = partition.source !== undefined || partition.topic.name === tools.plan.retryTopic;
     this.#tools = tools;
     this.#stalls = stalls;
     this.#partition = partition;
@@ -113,12 +140,15 @@ export class ConsumerCursor implements Cursor {
   }
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
-    const { plan, clock } = this.#tools;
+    const { limit, clock } = this.#tools;
+    // Redriven messages are not consecutive in their original partitions.
+    const countMax = ({ offset }: ReceivedMessage): number =>
+      this.#isRedriven || offset < this.#aloneUntil ? 1 : limit.messages;
     if (clock.monotonic() >= this.#retryAt)
       await this.#ledger.exclusively(async () => {
         let startedAt = clock.monotonic();
         let isFinished = true;
-        for (const batch of inBatches(messages, (first) => (first.offset < this.#aloneUntil ? 1 : plan.batchMax))) {
+        for (const batch of inBatches(messages, countMax)) {
           isFinished = await this.#deliver(batch);
           if (!isFinished) break;
           const isDue = clock.monotonic() - startedAt >= TRANSACTION_MS || this.#uncommittedBytes >= TRANSACTION_BYTES;
@@ -150,13 +180,14 @@ export class ConsumerCursor implements Cursor {
 
   /** Returns false if the batch must be delivered again. */
   async #deliver(batch: Batch): Promise<boolean> {
-    const { plan, api } = this.#tools;
+    const { plan, api, failures } = this.#tools;
     const { id, topic, index } = this.#partition;
     const [first] = batch;
+    const shown: Batch = this.#isRedriven ? [asOriginal(plan, first)] : batch;
     const known = this.#stalls.get(id);
     const { attempts = 0, error = '' } = known?.offset === first.offset ? known : {};
     if (batch.length === 1 && attempts >= plan.deliveriesMax) {
-      await this.#deadLetter(new Map([[first, error]]), 'delivery-limit', attempts);
+      await this.#deadLetter(new Map([[shown[0], error]]), 'delivery-limit', attempts);
       this.offset = offsetAfter(batch);
       // Committed at once, because the attempts are forgotten when a later message fails.
       await this.#commit();
@@ -171,14 +202,14 @@ export class ConsumerCursor implements Cursor {
       attempts: isolates && batch.length > 1 ? 0 : attempts + 1,
       error: '',
     };
-    const failure = await this.#call(batch, stall);
+    const failure = await this.#call(shown, stall);
     if (failure === null) {
       this.offset = offsetAfter(batch);
       return true;
     }
     api.count('consume_failures');
-    api.log.warn(`the handler failed at ${stall.place} offset ${stall.offset}: ${failure}`);
-    this.#stalls.set({ ...stall, error: failure });
+    failures.report('consume', failure.error, `at ${stall.place} offset ${stall.offset}`);
+    this.#stalls.set({ ...stall, error: errorText(failure.error) });
     this.#holdBack(stall);
     return false;
   }
@@ -191,17 +222,19 @@ export class ConsumerCursor implements Cursor {
   }
 
   /** Returns why the call failed, or null. */
-  async #call(batch: Batch, stall: Stall): Promise<string | null> {
-    const { plan, actor, keeper, publisher } = this.#tools;
+  async #call(batch: Batch, stall: Stall): Promise<{ error: unknown } | null> {
+    const { plan, actor, keeper, publisher, limit } = this.#tools;
     const call: Call = { drafts: [], rejected: new Map(), isOpen: true };
-    let failure: string | null = null;
+    let failure: { error: unknown } | null = null;
     const hasRun = await actor.run(async (context) => {
-      await keeper.attempt(stall);
+      await keeper.attempt({ ...stall, batchMax: shrunk(batch.length) });
       try {
-        await this.#handle(batch, this.#contextOf(context, call, batch));
+        const startedAt = performance.now();
+        await plan.handle(batch, this.#contextOf(context, call, batch));
+        limit.succeeded(batch.length, performance.now() - startedAt);
       } catch (error) {
         if (plan.restartsOnFailure) throw error;
-        failure = errorText(error);
+        failure = { error };
       } finally {
         call.isOpen = false;
       }
@@ -213,7 +246,7 @@ export class ConsumerCursor implements Cursor {
       if (error instanceof CallboardError && error.retryable) throw error;
       return `cannot publish: ${errorText(error)}`;
     });
-    if (typeof outputs === 'string') return outputs;
+    if (typeof outputs === 'string') return { error: outputs };
     this.#stage(outputs);
     for (const [key, json] of call.store?.changes ?? []) {
       this.#changes.set(key, json);
@@ -223,20 +256,12 @@ export class ConsumerCursor implements Cursor {
     return null;
   }
 
-  /** A message of the retry topic no longer belongs to the partition whose store it needs. */
-  #handle(batch: Batch, context: ConsumeContext<unknown, unknown>): unknown {
-    const { handle, hasStore, retryTopic } = this.#tools.plan;
-    if (!hasStore || this.#ledger.store !== undefined) return handle(batch, context);
-    for (const message of batch)
-      context.reject(message, `a plugin with a store per partition cannot read ${retryTopic}; redrive with --to TOPIC`);
-    return undefined;
-  }
-
   #contextOf(context: ActorContext<unknown, unknown>, call: Call, batch: Batch): ConsumeContext<unknown, unknown> {
     const { store: committed, isTransactional } = this.#ledger;
     const earlier = this.#changes;
     const checkOpen = (): void => {
-      if (!call.isOpen) throw new Error('the consume handler has returned, so its transaction has ended');
+      if (!call.isOpen)
+        throw new Error(`the consume handler has returned, so its transaction has ended; ${KEYED_ACTORS_HINT}`);
     };
     const buffer = (message: OutgoingMessage): Promise<Sent> => {
       checkOpen();

@@ -4,47 +4,77 @@ import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { coordinatorOf } from '../../core/group/hash.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { PLUGIN_CONSUMERS } from '../../model/plugins.ts';
-import { ConsumerCursor, type ConsumerTools, Stalls } from './consumer.ts';
+import type { Stall } from '../worker-protocol.ts';
+import { BatchLimit } from './batch-limit.ts';
+import { ConsumerCursor, type ConsumerTools, KEYED_ACTORS_HINT, type PluginTools, Stalls } from './consumer.ts';
+import { FailureLog } from './failure-log.ts';
+import { firstStartOf, startIn } from './first-start.ts';
 import { KeyOrder } from './key-order.ts';
 import { type Ledger, openGroupLedger } from './ledger.ts';
+import { hasStorePerPartition, type ReadPartition, RedriveCursor, redrivenFor } from './redrive.ts';
 import { SinkCursor } from './sink.ts';
 import { DurableState } from './state.ts';
+import type { StoredValues } from './store.ts';
 import type { Cursor, TailedSource } from './tailer.ts';
-import { Task } from './transaction-ledger.ts';
+import { type StoreMeter, Task } from './transaction-ledger.ts';
 
-interface Start {
-  readonly topics: string;
-  readonly partition: number;
+function refuseStore(): never {
+  throw new TypeError(`only consume.handle and the writers of a sink have the store; ${KEYED_ACTORS_HINT}`);
 }
 
 export class Consumption implements TailedSource {
   readonly stalls: Stalls;
   readonly selection: TailedSource['selection'];
-  readonly #tools: ConsumerTools;
+  protected readonly tools: ConsumerTools;
+  protected readonly meter: StoreMeter | undefined;
   readonly #keyOrder: KeyOrder;
-  readonly #transactionMs: number;
   /** By partition. A singleton has one, under the key null. */
   readonly #tasks = new Map<PartitionId | null, Task>();
 
-  constructor(tools: ConsumerTools, transactionMs: number) {
+  constructor(tools: PluginTools) {
     const { patterns, isSingleton, group } = tools.plan;
-    this.#tools = tools;
-    this.#transactionMs = transactionMs;
+    const failures = new FailureLog(tools.api.log.warn, () => undefined);
+    this.tools = { ...tools, failures, limit: new BatchLimit(tools.plan.batchMax, tools.deadlineMs) };
     this.#keyOrder = new KeyOrder(tools.broker, group);
     this.stalls = new Stalls(tools.keeper);
     // A singleton runs beside its group's coordinator, and so fails over with it.
     this.selection = { patterns, ...(isSingleton && { ledWith: coordinatorOf(group) as PartitionId }) };
+    if (tools.plan.hasStore) Object.defineProperty(tools.actor.context, 'store', { get: refuseStore });
+  }
+
+  /** The stores that this node has loaded, or is loading. */
+  protected get stores(): StoredValues[] {
+    return [...this.#tasks.values()].flatMap(({ store }) => store ?? []);
+  }
+
+  /** @param stalls those that the plugin's previous process left. */
+  async start(stalls: readonly Stall[]): Promise<void> {
+    const { broker, limit, plan, api } = this.tools;
+    this.stalls.restore(stalls);
+    limit.restore(stalls);
+    if (limit.messages < plan.batchMax)
+      api.log.warn(
+        `a call has ended the process, so batches start again at ${limit.messages} messages; if it missed its deadline, lower batchMax from ${plan.batchMax}`,
+      );
+    // If this fails, opening a partition tries again.
+    await Promise.allSettled([plan.from === 'end' && firstStartOf(broker, plan), this.register()]);
+  }
+
+  async alsoReads(partitions: readonly LedPartition[]): Promise<ReadPartition[]> {
+    const { broker, plan } = this.tools;
+    if (!hasStorePerPartition(plan) || (await broker.findTopic(plan.retryTopic)) === null) return [];
+    return redrivenFor(plan, partitions, await broker.topics());
   }
 
   /** While the same plugin reads the source of a mirrored topic, the mirror brings its offsets, store and output. */
   reads({ name, mirror, origin }: LedPartition['topic']): boolean {
-    const { plan } = this.#tools;
+    const { plan } = this.tools;
     return plan.reads(name) && !(mirror?.state === 'copying' && origin?.consumers?.includes(plan.group));
   }
 
   /** Tells the mirrors of this cluster which topics the plugin reads. A failure is retried when a partition is opened. */
   async register(): Promise<void> {
-    const { broker, plan } = this.#tools;
+    const { broker, plan } = this.tools;
     const consumers = new DurableState(broker, PLUGIN_CONSUMERS);
     if (String(await consumers.get(plan.group)) !== String(plan.patterns))
       await consumers.set(plan.group, plan.patterns);
@@ -59,7 +89,7 @@ export class Consumption implements TailedSource {
   }
 
   missed({ topic, index }: LedPartition, from: Offset, to: Offset): void {
-    const { api } = this.#tools;
+    const { api } = this.tools;
     api.count('missed_messages', to - from);
     api.log.error(`offsets ${from} to ${to - 1} of ${topic.name}/${index} were deleted before they were read`);
   }
@@ -70,40 +100,25 @@ export class Consumption implements TailedSource {
   }
 
   cursorOn(partition: LedPartition, ledger: Ledger): Cursor {
-    const { sink } = this.#tools.plan;
-    if (sink !== undefined) return new SinkCursor(this.#tools, sink, this.stalls, partition, ledger, this.#keyOrder);
-    return new ConsumerCursor(this.#tools, this.stalls, partition, ledger);
+    const { plan } = this.tools;
+    const { sink } = plan;
+    if (hasStorePerPartition(plan) && partition.topic.name === plan.retryTopic)
+      return new RedriveCursor(this.tools, partition, ledger);
+    if (sink !== undefined) return new SinkCursor(this.tools, sink, this.stalls, partition, ledger, this.#keyOrder);
+    return new ConsumerCursor(this.tools, this.stalls, partition, ledger);
   }
 
-  /**
-   * For a sink that starts at the end: the newest partition when it first ran on these topics. Later ones have higher
-   * ids, and are read from their beginning, because messages can arrive before the sink has opened them.
-   */
-  async lastSkippedPartition(): Promise<number> {
-    const { broker, plan } = this.#tools;
-    if (plan.sink === undefined || plan.from === 'begin') return Number.POSITIVE_INFINITY;
-    const state = new DurableState(broker, `plugin-start/${plan.group}`);
-    const topics = plan.patterns.join();
-    const known = await state.get<Start>('start');
-    if (known?.topics === topics) return known.partition;
-    const partition = (await broker.topics()).reduce(
-      (last, { partitions }) => Math.max(last, partitions.at(-1) ?? -1),
-      -1,
-    );
-    return (await state.update<Start>('start', (other) => (other?.topics === topics ? other : { topics, partition })))
-      .partition;
-  }
-
-  async #openLedger(partition: LedPartition, restartAt: Offset | null): Promise<Ledger> {
-    const { broker, plan: declared } = this.#tools;
-    const plan =
-      partition.id > (await this.lastSkippedPartition()) ? { ...declared, from: 'begin' as const } : declared;
-    if (!plan.isTransactional) return openGroupLedger(broker, plan, partition, restartAt);
-    const key = plan.isSingleton ? null : partition.id;
+  async #openLedger(partition: ReadPartition, restartAt: Offset | null): Promise<Ledger> {
+    const { broker, plan, publisher, worker } = this.tools;
+    const isOwn = partition.topic.name.startsWith(`${plan.group}.`);
+    const from = isOwn || plan.from === 'begin' ? 'begin' : startIn(partition.id, await firstStartOf(broker, plan));
+    if (!plan.isTransactional) return openGroupLedger(broker, { ...plan, from }, partition, restartAt);
+    const { source = partition } = partition;
+    const key = plan.isSingleton ? null : source.id;
     const task =
       this.#tasks.get(key) ??
-      new Task({ broker, publisher: this.#tools.publisher, plan, timeoutMs: this.#transactionMs }, partition);
+      new Task({ broker, publisher, plan, timeoutMs: worker.transactionMs, meter: this.meter }, source);
     this.#tasks.set(key, task);
-    return task.open(partition, restartAt);
+    return task.open(partition, from, restartAt);
   }
 }

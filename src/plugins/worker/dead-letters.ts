@@ -16,7 +16,7 @@ import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
 import type { Broker } from '../broker.ts';
 import type { ConsumePlan } from './consume-plan.ts';
 
-export type DeadLetterPlan = Pick<ConsumePlan, 'group' | 'retryTopic' | 'deadLetterTopic' | 'sink'>;
+export type DeadLetterPlan = Pick<ConsumePlan, 'group' | 'retryTopic' | 'deadLetterTopic' | 'sink' | 'actors'>;
 
 /** Upper bounds of what a batch and a header take beside their content. */
 const [BATCH_OVERHEAD_BYTES, HEADER_OVERHEAD_BYTES] = [128, 10];
@@ -27,7 +27,7 @@ type Header = readonly [string, string | Uint8Array | null];
 const bytesOf = (parts: readonly Header[1][]): number =>
   parts.reduce((sum, part) => sum + Buffer.byteLength(part ?? ''), 0);
 
-/** A sink's message that the topic cannot hold is truncated, so that it does not stop the others. Also creates the topic. */
+/** A sink's or actor's message that the topic cannot hold is truncated, so that it does not stop the others. Also creates the topic. */
 export async function deadLettersOf(
   broker: Broker,
   plan: DeadLetterPlan,
@@ -46,7 +46,7 @@ export async function deadLettersOf(
   return all.map(([message, error]): OutgoingMessage => {
     const isBack = message.topic === plan.retryTopic;
     const timestamp = (isBack && message.header(DEAD_LETTER.timestamp)) || message.timestamp;
-    const isOfConsumer = plan.sink === undefined && message.partition >= 0;
+    const isOfConsumer = plan.sink === undefined && plan.actors === undefined && message.partition >= 0;
     const history = { ...(!isOfConsumer && { timestamp }), reason, error, deliveries };
     const own = plan.sink === undefined || isBack ? message.headers : keepHistory(message.headers);
     const added: Header[] = [
@@ -57,7 +57,7 @@ export async function deadLettersOf(
     const { key, value } = message;
     const headers = [...withoutHistory(own).map(({ key, value }): Header => [key, value]), ...added];
     const bytes = bytesOf([key, value, ...headers.flat()]) + HEADER_OVERHEAD_BYTES * headers.length;
-    if (plan.sink === undefined || bytes + BATCH_OVERHEAD_BYTES <= settings.batchBytesMax)
+    if ((plan.sink ?? plan.actors) === undefined || bytes + BATCH_OVERHEAD_BYTES <= settings.batchBytesMax)
       return { topic, key, value, headers };
     const startOf = (part: Buffer | null) =>
       part?.subarray(0, Math.min(KEPT_BYTES, settings.batchBytesMax >> 3)) ?? null;

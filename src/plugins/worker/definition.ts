@@ -5,6 +5,7 @@ import module from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 import { parseBackoff } from '../../model/backoff.ts';
+import { actorTopicsOf } from '../../model/keyed-actors.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 import { checkName, isInternal } from '../../model/topic.ts';
 import type { Plugin, Topics } from '../index.ts';
@@ -114,6 +115,27 @@ const consumer =
     );
   };
 
+const actorMembers = object({
+  from: optional(object({ topics, key: optional(handler), start: reading.from })),
+  partitions: optional(integer(1, 256)),
+  concurrency: optional(integer(1, 1_000)),
+  retry: optional(object({ deliveriesMax: optional(integer(1, 100)), backoff })),
+  deadLetterTopic,
+  version: optional(integer(1, 2 ** 31 - 1)),
+  acceptForcedPromotion: optional(rule("a mirror's name", (value) => typeof value === 'string')),
+  initial: handler,
+  migrate: optional(handler),
+  receive: handler,
+  alarm: optional(handler),
+});
+const actors: Check = (value, path) => {
+  actorMembers(value, path);
+  const { version = 1, migrate, from, deadLetterTopic: dead = '' } = value as NonNullable<AnyPlugin['actors']>;
+  expect(version === 1 || migrate !== undefined, `${path}.migrate`, migrate, 'a function, because version is above 1');
+  const isRead = listOf(from?.topics).includes(dead) || /^plugin\.[\w-]+\.(inbox|repartition|state|retry)$/.test(dead);
+  expect(!isRead, `${path}.deadLetterTopic`, dead, 'a topic that actors do not read');
+};
+
 const plugin = object({
   name: rule(NAME_HELP, (value) => typeof value === 'string' && NAME.test(value)),
   // An ArkType schema is a function.
@@ -125,6 +147,7 @@ const plugin = object({
   ),
   consume: optional(consumer(consumeMembers)),
   sink: optional(consumer(sinkMembers)),
+  actors: optional(actors),
   singleton: optional(object({ backoff, deadLetterTopic, run: handler })),
   start: optional(handler),
   receive: optional(handler),
@@ -137,7 +160,8 @@ const plugin = object({
 export function checkDefinition(exported: unknown): AnyPlugin {
   expect(exported !== undefined, 'the default export', exported, 'definePlugin({ name, … })');
   plugin(exported, 'plugin');
-  const { consume, sink } = exported as AnyPlugin;
+  const { consume, sink, actors } = exported as AnyPlugin;
+  expect(!actors || !(consume ?? sink), 'plugin.actors', actors, 'none, because the plugin has consume or sink');
   expect(!consume || !sink, 'plugin.sink', sink, 'none, because the plugin has consume');
   return exported as AnyPlugin;
 }
@@ -172,7 +196,9 @@ export const manifestOf = (definition: AnyPlugin, defaults: WorkerOptions): Mani
   onFailure: definition.intercept?.onFailure ?? defaults.onFailure,
   intercepts: listOf(definition.intercept?.topics),
   routesTo: listOf(definition.intercept?.routesTo),
-  consumes: listOf((definition.consume ?? definition.sink)?.topics),
+  consumes: listOf((definition.consume ?? definition.sink ?? definition.actors?.from)?.topics).concat(
+    definition.actors ? actorTopicsOf(definition.name).inbox : [],
+  ),
   events: definition.onEvent !== undefined,
   receives: definition.receive !== undefined,
   authenticates: definition.authenticate !== undefined,

@@ -4,7 +4,6 @@ import { CallboardError } from '../../client/errors.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { Broker } from '../broker.ts';
-import type { ConsumePlan } from './consume-plan.ts';
 import type { Output } from './publisher.ts';
 import type { StoreChanges, StoredValues } from './store.ts';
 
@@ -29,10 +28,14 @@ export interface Ledger {
   ): Promise<void>;
 }
 
+/** Where to start in a partition that has no committed offset. */
+export type StartAt = 'begin' | 'end' | Offset;
+type Reading = { readonly group: string; readonly from: StartAt };
+
 /** Returns the offset at which to continue, and whether it is committed. */
 export async function findStart(
   broker: Broker,
-  { group, from, retryTopic }: ConsumePlan,
+  { group, from }: Reading,
   { id, topic, index }: LedPartition,
   restartAt: Offset | null,
 ): Promise<{ offset: Offset; isCommitted: boolean }> {
@@ -40,13 +43,13 @@ export async function findStart(
   if (parts[0]?.unstable) throw new CallboardError('UNAVAILABLE', 'a transaction is committing its offset');
   const offset = restartAt ?? ((parts[0]?.offset ?? -1) as Offset);
   if (offset >= 0) return { offset, isCommitted: true };
-  const at = topic.name === retryTopic ? 'begin' : from;
-  return { offset: (await broker.partition<'found'>(id, { type: 'find', at })).offset, isCommitted: false };
+  if (typeof from === 'number') return { offset: from, isCommitted: false };
+  return { offset: (await broker.partition<'found'>(id, { type: 'find', at: from })).offset, isCommitted: false };
 }
 
 export async function openGroupLedger(
   broker: Broker,
-  plan: ConsumePlan,
+  plan: Reading,
   partition: LedPartition,
   restartAt: Offset | null,
 ): Promise<Ledger> {

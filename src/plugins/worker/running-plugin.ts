@@ -10,6 +10,7 @@ import { type BrokerEvent, matchesTopic } from '../../model/plugins.ts';
 import { expiryGraceMs } from '../../model/properties.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { ActorAddress, ActorContext, Delivery, Identity, Login } from '../index.ts';
+import { KeyedConsumption } from '../keyed/keyed-consumption.ts';
 import type {
   ChainedIntercept,
   Manifest,
@@ -100,11 +101,11 @@ export class RunningPlugin {
     const services = { api, deadlineMs, crash, clock, send: this.#send.bind(this) };
     this.actor = new PluginActor(services, { plugin: name, node: broker.node }, () => definition);
     const plan = planOf(definition);
-    const shared = { broker, actor: this.actor, publisher, clock, api };
+    const shared = { broker, actor: this.actor, publisher, clock, api, deadlineMs, worker: options };
     this.singleton = definition.singleton && new Singleton(name, definition.singleton, shared);
     if (plan !== undefined) {
       const tools = { ...shared, plan, keeper };
-      this.consumption = new Consumption(tools, options.transactionMs);
+      this.consumption = plan.actors ? new KeyedConsumption(tools) : new Consumption(tools);
       this.#tailers.push(new Tailer(broker, publisher, this.consumption, log.warn));
       for (const metric of CONSUME_METRICS) api.count(metric, 0);
     }
@@ -124,9 +125,7 @@ export class RunningPlugin {
 
   /** @param stalls those that the plugin's previous process left. */
   async start(stalls: readonly Stall[]): Promise<void> {
-    this.consumption?.stalls.restore(stalls);
-    // If this fails, opening a partition tries again.
-    await Promise.allSettled([this.consumption?.lastSkippedPartition(), this.consumption?.register()]);
+    await this.consumption?.start(stalls);
     if (await this.actor.start()) await this.singleton?.follow();
   }
 

@@ -8,15 +8,16 @@ import type { Backoff } from '../../model/queue.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
 import type { OutgoingMessage, SingletonContext, Timer } from '../index.ts';
 import { BACKOFF_DEFAULT, namesOf } from './consume-plan.ts';
-import type { ConsumerTools } from './consumer.ts';
+import type { PluginTools } from './consumer.ts';
 import { type DeadLetterPlan, deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, backoffOf } from './definition.ts';
+import { stackOf } from './failure-log.ts';
 import { HELD_MS, Holds } from './holds.ts';
 import { draftOf } from './publisher.ts';
 import { toBuffer } from './records.ts';
 
 type Declaration = NonNullable<AnyPlugin['singleton']>;
-type Tools = Omit<ConsumerTools, 'plan' | 'keeper'>;
+type Tools = Omit<PluginTools, 'plan' | 'keeper'>;
 
 /** What the built-in connectors get beside the public context. */
 export interface SingletonInternals extends Pick<Tools, 'broker' | 'publisher'> {
@@ -87,13 +88,15 @@ export class Singleton {
   }
 
   async #runOnce(stopping: AbortController): Promise<void> {
-    const { clock, api } = this.#tools;
+    const { clock, api, worker } = this.#tools;
     const { signal } = stopping;
     let reason = 'it returned before it was stopped';
+    let stack = '';
     try {
       await this.#declaration.run(this.#contextOf(signal));
     } catch (error) {
       reason = errorText(error);
+      if (!worker.isBuiltIn) stack = `\n${stackOf(error)}`;
     }
     if (signal.aborted) return;
     stopping.abort();
@@ -104,7 +107,7 @@ export class Singleton {
     );
     this.#retryAt = clock.monotonic() + waitMs;
     this.error = reason;
-    api.log.warn(`${reason} (retrying in ${waitMs} ms)`);
+    api.log.warn(`${reason} (retrying in ${waitMs} ms)${stack}`);
   }
 
   #contextOf(signal: AbortSignal): SingletonContext<unknown, unknown> & { readonly internals: SingletonInternals } {

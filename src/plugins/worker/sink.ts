@@ -2,6 +2,7 @@
  * Delivers one partition to the writer that a plugin's `sink` opens for it. A failure is never blamed on a message: the
  * writer is closed, and after a backoff a new one continues at the committed offset.
  */
+import { setImmediate } from 'node:timers/promises';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { OutgoingMessage } from '../../client/message.ts';
 import { errorText } from '../../client/queue/content.ts';
@@ -11,6 +12,7 @@ import { KIB, MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
 import type { SinkContext, SinkWriter } from '../index.ts';
+import { shrunk } from './batch-limit.ts';
 import { ClaimLog, type Targets, type Version } from './claims/log.ts';
 import { type ConsumerTools, RECOMMIT_MS, type Stalls } from './consumer.ts';
 import { deadLettersOf } from './dead-letters.ts';
@@ -121,10 +123,10 @@ export class SinkCursor implements Cursor {
   }
 
   async close(): Promise<void> {
-    const { actor, api } = this.#tools;
+    const { actor, failures } = this.#tools;
     const writer = this.#session?.writer;
     this.#session = undefined;
-    await actor.beside(() => writer?.close?.()).catch((error) => api.log.warn(`close failed: ${errorText(error)}`));
+    await actor.beside(() => writer?.close?.()).catch((error) => failures.report('close', error));
   }
 
   async #open(): Promise<void> {
@@ -171,7 +173,7 @@ export class SinkCursor implements Cursor {
   }
 
   async #deliver(session: Session, messages: Iterable<ReceivedMessage>, readEnd: Offset): Promise<void> {
-    const { plan, actor, clock } = this.#tools;
+    const { limit, clock } = this.#tools;
     const isManual = this.#sink.commit === 'manual';
     const { writer } = session;
     const from = this.offset;
@@ -189,13 +191,13 @@ export class SinkCursor implements Cursor {
       }
     }
     // Looks one batch ahead, so that the last one also covers the transaction markers after it.
-    const batches = inBatches(mustWait ? due() : messages, () => plan.batchMax);
+    const batches = inBatches(mustWait ? due() : messages, () => limit.messages);
     let batch: readonly ReceivedMessage[] = batches.next().value ?? [];
     do {
       const following = batches.next().value;
       this.offset = following ? offsetAfter(batch) : (Math.max(from, next) as Offset);
       const [given, end] = [batch, this.offset];
-      await actor.beside((context) => {
+      await this.#call(given.length, (context) => {
         const extended = this.#contextOf(context, session, from);
         return this.offset > from ? writer.write(given, extended) : writer.idle?.(extended);
       });
@@ -205,6 +207,24 @@ export class SinkCursor implements Cursor {
     const isWaiting = next === from && readEnd > from;
     this.#keyWaitMs = isWaiting ? Math.min(2 * this.#keyWaitMs || KEY_WAIT_MS.min, KEY_WAIT_MS.max) : 0;
     if (isWaiting) this.#retryAt = clock.monotonic() + this.#keyWaitMs;
+  }
+
+  /** The built-in connectors renew their deadlines instead of taking smaller batches. */
+  async #call(messages: number, handler: (context: Parameters<Sink['open']>[1]) => unknown): Promise<unknown> {
+    const { actor, limit, worker } = this.#tools;
+    if (worker.isBuiltIn || messages === 0) return actor.beside(handler);
+    const { id, topic, index } = this.#partition;
+    const place = { partition: id, place: `${topic.name}/${index}`, offset: this.#ledger.offset };
+    const timed = async (): Promise<void> => {
+      const startedAt = performance.now();
+      await actor.beside(handler);
+      limit.succeeded(messages, performance.now() - startedAt);
+    };
+    // Lets the process answer pings between calls that only compute.
+    await setImmediate();
+    // One message cannot be split, so the whole plugin backs off if it ends the process.
+    if (messages === 1) return timed();
+    return this.#stalls.during({ ...place, aloneUntil: 0, attempts: 0, error: '', batchMax: shrunk(messages) }, timed);
   }
 
   #contextOf(
@@ -363,7 +383,7 @@ export class SinkCursor implements Cursor {
   }
 
   async #backOff(error: unknown, isOpening: boolean): Promise<void> {
-    const { plan, clock, api } = this.#tools;
+    const { plan, clock, api, worker, failures } = this.#tools;
     const { id, topic, index } = this.#partition;
     await this.close();
     this.offset = this.#ledger.offset;
@@ -375,6 +395,8 @@ export class SinkCursor implements Cursor {
     this.#retryAt = clock.monotonic() + waitMs;
     this.#stalls.set({ ...stall, error: errorText(error) });
     api.count('consume_failures');
-    api.log.warn(`${errorText(error)} (retrying ${stall.place} offset ${stall.offset} in ${waitMs} ms)`);
+    const retry = `(retrying ${stall.place} offset ${stall.offset} in ${waitMs} ms)`;
+    if (worker.isBuiltIn) api.log.warn(`${errorText(error)} ${retry}`);
+    else failures.report('sink', error, retry);
   }
 }

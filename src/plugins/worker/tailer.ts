@@ -24,6 +24,8 @@ export interface Cursor {
   /** The size of a read, and the longest wait for messages, if they differ from the defaults. */
   readonly bytesMax?: number;
   readonly idleMs?: number | undefined;
+  /** The time until it has work without new messages. */
+  readonly dueInMs?: number;
   close?(): Promise<void>;
   /**
    * Handles the messages and advances to `next`, or less far. Also called without messages while the partition is idle.
@@ -36,6 +38,8 @@ export interface TailedSource {
   readonly selection: PartitionSelection;
   /** Narrows the selection. */
   reads?(topic: LedPartition['topic']): boolean;
+  /** The partitions to read together with the selected ones, whichever node leads them. */
+  alsoReads?(partitions: readonly LedPartition[]): Promise<readonly LedPartition[]>;
   assigned?(partitions: ReadonlySet<PartitionId>): void;
   /** Retention has overtaken the cursor. */
   missed?(partition: LedPartition, from: Offset, to: Offset): void;
@@ -52,6 +56,7 @@ export class Tailer {
   readonly #errors = new Map<LedPartition, string>();
   readonly #cursors = new Set<Cursor>();
   readonly #slots: Promise<unknown>[] = [];
+  #refreshes = { started: 0, applied: 0 };
   #stopped = false;
 
   constructor(broker: Broker, publisher: Publisher, source: TailedSource, warn: (text: string) => void) {
@@ -74,8 +79,13 @@ export class Tailer {
   async refresh(): Promise<void> {
     while (!this.#stopped) {
       try {
+        const refresh = ++this.#refreshes.started;
         const led = await this.#broker.gateway<LedPartition[]>({ type: 'ledPartitions', ...this.#source.selection });
-        return this.#assign(led.filter(({ topic }) => this.#source.reads?.(topic) ?? true));
+        const selected = led.filter(({ topic }) => this.#source.reads?.(topic) ?? true);
+        const others = (await this.#source.alsoReads?.(selected)) ?? [];
+        if (refresh < this.#refreshes.applied) return;
+        this.#refreshes.applied = refresh;
+        return this.#assign([...selected, ...others]);
       } catch {
         await setTimeout(RETRY_MS_MIN);
       }

@@ -20,7 +20,7 @@ import { STORE_SOURCE } from '../../model/plugins.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import type { Broker } from '../broker.ts';
 import { type ConsumePlan, stateTopicOf } from './consume-plan.ts';
-import { findStart, type Ledger } from './ledger.ts';
+import { findStart, type Ledger, type StartAt } from './ledger.ts';
 import type { Output, Publisher } from './publisher.ts';
 import { buildBatch, committedMessages, runsOf, type TimedContent } from './records.ts';
 import { applyChanges, type StoreChanges, type StoredValues } from './store.ts';
@@ -52,7 +52,15 @@ interface State {
   readTo: Offset;
 }
 
+/** Keeps a store that is being loaded from filling the heap. */
+export interface StoreMeter {
+  create(): StoredValues;
+  /** @throws if the stores are too large. */
+  check(): void;
+}
+
 export interface TaskTools {
+  readonly meter: StoreMeter | undefined;
   readonly broker: Broker;
   readonly publisher: Publisher;
   readonly plan: ConsumePlan;
@@ -62,21 +70,28 @@ export interface TaskTools {
 export class Task {
   readonly #tools: TaskTools;
   readonly #transaction: string;
+  readonly #source: LedPartition;
   #session: Session | null = null;
   #state: State | undefined;
   #tail: Promise<unknown> = Promise.resolve();
 
-  constructor(tools: TaskTools, { topic, index }: LedPartition) {
+  constructor(tools: TaskTools, source: LedPartition) {
+    const { topic, index } = source;
     const { group, isSingleton } = tools.plan;
     this.#tools = tools;
+    this.#source = source;
     this.#transaction = isSingleton ? group : `${group}/${topic.name}/${index}`;
   }
 
-  open(partition: LedPartition, restartAt: Offset | null): Promise<Ledger> {
+  get store(): StoredValues | undefined {
+    return this.#state?.values;
+  }
+
+  open(partition: LedPartition, from: StartAt, restartAt: Offset | null): Promise<Ledger> {
     const { broker, plan } = this.#tools;
     return this.#inTurn(async () => {
-      const session = this.#session ?? (await this.#openSession(partition));
-      const start = await findStart(broker, plan, partition, restartAt);
+      const session = this.#session ?? (await this.#openSession(this.#source));
+      const start = await findStart(broker, { ...plan, from }, partition, restartAt);
       const ledger = {
         offset: start.offset,
         store: this.#state?.values,
@@ -123,6 +138,7 @@ export class Task {
     const [index, count] = plan.isSingleton ? [0, 1] : [partition.index, partition.topic.partitions.length];
     // A sink's store describes its progress in a partition, so its topic may grow.
     const mark = plan.isSingleton || plan.sink !== undefined ? {} : { [STORE_SOURCE]: partition.topic.name };
+    if (stateTopic !== null && STORE_SOURCE in mark) await checkPartitions(broker, partition.topic.name, stateTopic);
     const topic = stateTopic === null ? null : await broker.ensureTopic(stateTopic, count, STATE_SETTINGS, mark);
     if (topic !== null && topic.settings.cleanup !== 'compact')
       throw new Error(`the cleanup of ${topic.name} is ${topic.settings.cleanup}; a store needs compact`);
@@ -137,7 +153,7 @@ export class Task {
     const { broker } = this.#tools;
     if (this.#state?.log !== log) {
       const { offset } = await broker.partition<'found'>(log, { type: 'find', at: 'begin' });
-      this.#state = { topic, log, values: new Map(), readTo: offset };
+      this.#state = { topic, log, values: this.#tools.meter?.create() ?? new Map(), readTo: offset };
     }
     const state = this.#state;
     // A deposed or new leader could report an end that lacks the last transaction.
@@ -149,6 +165,18 @@ export class Task {
         if (value === null) state.values.delete(String(key));
         else state.values.set(String(key), value.toString());
       state.readTo = read.next;
+      this.#checkSize();
+    }
+  }
+
+  #checkSize(): void {
+    try {
+      this.#tools.meter?.check();
+    } catch (error) {
+      // The other partitions need the memory.
+      this.#state?.values.clear();
+      this.#state = undefined;
+      throw error;
     }
   }
 
@@ -220,6 +248,18 @@ export class Task {
     }
     return end;
   }
+}
+
+/** The catalog keeps a source from growing, but it may be deleted and created again with another number of partitions. */
+async function checkPartitions(broker: Broker, sourceName: string, stateName: string): Promise<void> {
+  const [source, state] = await Promise.all([broker.findTopic(sourceName), broker.findTopic(stateName)]);
+  if (source === null || state === null || source.id < state.id) return;
+  const [now, before] = [source.partitions.length, state.partitions.length];
+  if (now !== before)
+    throw new CallboardError(
+      'INVALID_PLUGIN',
+      `${sourceName} has ${now} partitions, but its store has ${before}, so keys would lose their values; create it again with ${before}, or delete ${stateName} to start with an empty store`,
+    );
 }
 
 function recordsOf(changes: StoreChanges): TimedContent[] {

@@ -2,6 +2,7 @@
 import type { PluginStatus } from '../../model/plugins.ts';
 import { path, request } from '../api.ts';
 import { Action } from '../components/action.tsx';
+import { ActorLookup } from '../components/actor-lookup.tsx';
 import { Badge, Empty, Facts, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { bytes } from '../format.ts';
@@ -64,5 +65,6 @@ export const PluginsPage = () => (
         ['', actions, 'actions'],
       ]}
     />
+    <ActorLookup />
   </Page>
 );

@@ -8,11 +8,15 @@ import { connect } from '../../../src/client/index.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
 import { type Ask, Broker } from '../../../src/plugins/broker.ts';
+import { defineActors } from '../../../src/plugins/index.ts';
 import { SYSTEM_CLOCK } from '../../../src/plugins/worker/actor.ts';
 import type { AnyPlugin } from '../../../src/plugins/worker/definition.ts';
 import { committedMessages } from '../../../src/plugins/worker/records.ts';
 import { RunningPlugin } from '../../../src/plugins/worker/running-plugin.ts';
+import type { Cursor } from '../../../src/plugins/worker/tailer.ts';
+import { readTexts } from '../../support/plugins.ts';
 import { startNode } from '../../support/start.ts';
+import { until } from '../../support/until.ts';
 
 const NODE = id<NodeId>(1);
 const LOST = { type: 'refused', fault: fault('UNAVAILABLE', 'injected') } as Message;
@@ -53,19 +57,23 @@ const counter = (name: string, singleton: boolean): AnyPlugin => ({
   },
 });
 
-/** One process of the plugin. Its function consumes up to an offset, and opens a new cursor after each error. */
-async function owner(definition: AnyPlugin, partition: LedPartition, ask: Ask) {
-  const broker = new Broker(NODE, ask);
+function processOf(definition: AnyPlugin, broker: Broker, clock = SYSTEM_CLOCK): RunningPlugin {
   const log = { debug: String, info: String, warn: String, error: String };
   const limits = { deadlineMs: 600_000, memoryBytes: 2 ** 29, transactionMs: 600_000 };
-  const plugin = new RunningPlugin(
+  return new RunningPlugin(
     { definition, options: {} },
     {
-      ...{ broker, log, clock: SYSTEM_CLOCK, keeper: { attempt: async () => undefined, keep: String } },
+      ...{ broker, log, clock, keeper: { attempt: async () => undefined, keep: String } },
       options: { file: '', options: {}, node: NODE, onFailure: 'closed', ...limits },
       crash: (error) => void Promise.reject(error),
     },
   );
+}
+
+/** One process of the plugin. Its function consumes up to an offset, and opens a new cursor after each error. */
+async function owner(definition: AnyPlugin, partition: LedPartition, ask: Ask) {
+  const broker = new Broker(NODE, ask);
+  const plugin = processOf(definition, broker);
   // The start makes requests too, at which the process may crash.
   const starting = plugin.start([]);
   const open = () => plugin.consumption?.open(partition, null);
@@ -159,4 +167,37 @@ test('a topic with a store per partition grows only after its state topic', asyn
   }
   await t.throwsAsync(admin.alterTopic('keyed', { partitions: 2 }), { message: /plugin\.keyed\.state\.keyed/ });
   for (const name of ['single', 'plugin.keyed.state.keyed', 'keyed']) await admin.alterTopic(name, { partitions: 2 });
+});
+
+test('an alarm that a deposed owner runs is fenced', async (t) => {
+  started ??= start();
+  const { client, direct } = await started;
+  const broker = new Broker(NODE, direct);
+  let [aheadMs, calls] = [0, 0];
+  const clock = { ...SYSTEM_CLOCK, now: () => Date.now() + aheadMs, monotonic: () => performance.now() + aheadMs };
+  const definition = defineActors<number, unknown>({
+    ...{ name: 'fenced', partitions: 1, initial: () => 0 },
+    receive: (_, self) => self.setAlarm('1h'),
+    alarm: (self) => self.publish({ topic: 'fenced.out', value: `call ${++calls}` }),
+  }) as AnyPlugin;
+  const open = async (suffix: string) => {
+    const plugin = processOf(definition, broker, clock);
+    await plugin.start([]);
+    const topic = await broker.topic(`plugin.fenced.${suffix}`);
+    const partition = { id: topic.partitions[0], index: 0, topic } as LedPartition;
+    const cursor = (await plugin.consumption?.open(partition, null)) as Cursor;
+    return async () => {
+      const { offset } = cursor;
+      const read = await broker.partition<'records'>(partition.id, { type: 'read', offset, bytesMax: 2 ** 20 });
+      await cursor.advance(committedMessages(read, topic.name, 0, offset), read.next);
+    };
+  };
+  const [forward, deposed] = [await open('inbox'), await open('repartition')];
+  await client.actors('fenced').send('a');
+  await forward().then(deposed);
+  const successor = await open('repartition');
+  aheadMs = 7_200_000;
+  await t.throwsAsync(until(() => deposed().then(() => calls === 1)));
+  await until(() => successor().then(() => calls === 2));
+  t.deepEqual(await readTexts(client, 'fenced.out', 1), ['call 2']);
 });

@@ -46,8 +46,10 @@ export function* expire(
 /** A plugin's store holds the result of the records before its offset, and would count them again without it. */
 function hasStore(topics: Topics, { name }: Group, key: PartitionKey): boolean {
   if (!name.startsWith('plugin.')) return false;
-  const stores = [`${name}.state`, `${name}.state.${topics.byId(topicOf(key))?.name}`];
-  return stores.some((store) => topics.byName(store) !== undefined);
+  const topic = topics.byId(topicOf(key))?.name;
+  const stores = [`${name}.state`, `${name}.state.${topic}`];
+  // Redriven messages reach a store too.
+  return topic?.startsWith(`${name}.retry`) || stores.some((store) => topics.byName(store) !== undefined);
 }
 
 /** True if no member subscribes to the topic. False during a classic rebalance, when subscriptions are unknown. */

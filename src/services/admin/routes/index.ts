@@ -2,6 +2,7 @@
 
 import type { Api } from '../api.ts';
 import { rightsRoutes, userRoutes } from './access.ts';
+import { actorRoutes } from './actors.ts';
 import { alertRoutes } from './alerts.ts';
 import { amqpRoutes } from './amqp.ts';
 import { amqpObjectRoutes } from './amqp-objects.ts';
@@ -59,6 +60,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   alertRoutes,
   connectorRoutes,
   pluginRoutes,
+  actorRoutes,
   schemaRoutes,
   loginRoutes,
   appRoutes,

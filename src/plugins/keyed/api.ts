@@ -1,0 +1,63 @@
+/** The public types of keyed actors. See docs/guides/actors.md. */
+import type { OutgoingMessage } from '../../client/message.ts';
+import type { Duration } from '../../client/options.ts';
+import type { ReceivedMessage } from '../../client/received-message.ts';
+import type { Backoff } from '../../model/queue.ts';
+
+/** The actor of one key. All that a handler does through it is committed together, or not at all if the handler throws. */
+export interface KeyedActor<State, Options = Readonly<Record<string, unknown>>> {
+  readonly key: string;
+  /** Change it in place, or assign to it. It must be JSON data of up to 256 KiB, without `Date`, `Map` or other classes. */
+  state: State;
+  /** When the alarm is due, in Unix ms. Null if none is set, as at the start of the `alarm` handler. */
+  readonly alarmAt: number | null;
+  /** The plugin's options. */
+  readonly options: Options;
+  readonly log: Readonly<Record<'debug' | 'info' | 'warn' | 'error', (message: string) => void>>;
+  /** The broker's time, in Unix ms. Unlike `Date.now`, it follows the manual clock of `testPlugin`. */
+  now(): number;
+  /** Replaces the actor's one alarm. It takes a delay of up to ten years, in ms or as text such as `5min`, or a `Date`. */
+  setAlarm(when: Duration | Date): void;
+  clearAlarm(): void;
+  /** Sends to the actor of another key, or with `actors` to one of another plugin. Values other than text and bytes are sent as JSON. */
+  send(key: string, value?: unknown, options?: Pick<OutgoingMessage, 'headers'> & { readonly actors?: string }): void;
+  /** Publishes to a topic. If the topic refuses the message, the handler counts as failed. */
+  publish(message: OutgoingMessage): void;
+  /** Answers the message, if its sender has asked. Values other than text and bytes are sent as JSON. */
+  reply(value?: unknown): void;
+  /** Removes the state and the alarm when the handler returns. The key's next message starts again from `initial`. */
+  delete(): void;
+}
+
+/** What the actors of a plugin do. */
+export interface KeyedBehavior<State, Options = Readonly<Record<string, unknown>>> {
+  /** Topics whose messages go to the actors too, beside those that clients send to the inbox. */
+  readonly from?: {
+    /** A topic name, a prefix followed by `*`, or a list of up to 100 of those. */
+    readonly topics: string | readonly string[];
+    /** Chooses the actor, or returns null to skip the message. Default: the message's key. */
+    key?(message: ReceivedMessage): string | null;
+    /** With `end`, the messages from before the plugin's first start are skipped. Default: `begin`. */
+    readonly start?: 'begin' | 'end';
+  };
+  /** Over how many partitions, and so at most how many nodes, the actors are spread. It cannot change. Default: 6. */
+  readonly partitions?: number;
+  /** How many async handlers of different keys may run at once in each partition. Default: 32. */
+  readonly concurrency?: number;
+  /** Only the failing key waits for a retry. Default: 5 attempts, with pauses that double from 100 ms. */
+  readonly retry?: { readonly deliveriesMax?: number; readonly backoff?: Backoff | string };
+  /** Default: `plugin.NAME.dlq`. */
+  readonly deadLetterTopic?: string;
+  /** The version of the state's shape. Raising it needs `migrate`, and it can never be lowered. Default: 1. */
+  readonly version?: number;
+  /** The name of a mirror whose forced promotion the actors go on from, although its last moments may be lost or repeated. */
+  readonly acceptForcedPromotion?: string;
+  /** Returns the state of an actor that does not exist yet. */
+  initial(key: string): State;
+  /** Converts the state that an older `version` has stored, when its key is next used. */
+  migrate?(state: unknown, version: number): NoInfer<State>;
+  /** Handles one message. The handlers of one key run one at a time. */
+  receive(message: ReceivedMessage, self: KeyedActor<NoInfer<State>, Options>): unknown;
+  /** Runs when the alarm is due, and after the messages that were stored before that time. */
+  alarm?(self: KeyedActor<NoInfer<State>, Options>): unknown;
+}

@@ -1,0 +1,58 @@
+/**
+ * Finds the message whose handler ends the process, as an endless loop does. The host remembers only the latest announced
+ * attempt. So after such an end, the handlers of all partitions run one at a time, each announced, until the batch is passed.
+ */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import type { StallKeeper, Stalls } from '../worker/consumer.ts';
+import type { Stall } from '../worker-protocol.ts';
+
+/** One crash may have had another cause, such as an operator's signal. */
+const CRASHES_MAX = 2;
+const SUSPECTS_MAX = 2_000;
+
+export class CrashFinder {
+  readonly #stalls: Stalls;
+  readonly #keeper: StallKeeper;
+  #tail: Promise<unknown> = Promise.resolve();
+
+  constructor(stalls: Stalls, keeper: StallKeeper) {
+    this.#stalls = stalls;
+    this.#keeper = keeper;
+  }
+
+  get isSearching(): boolean {
+    return this.#stalls.all.length > 0;
+  }
+
+  /** The stall that applies if the process ends in a batch that starts at `offset`, and may reach `until`. */
+  stallOf({ id, topic, index }: LedPartition, offset: number, until: number): Stall {
+    return (
+      this.#stalls.get(id) ?? {
+        partition: id,
+        place: `${topic.name}/${index}`,
+        offset,
+        aloneUntil: until,
+        attempts: 0,
+        error: '',
+      }
+    );
+  }
+
+  /** The reason of the last crash, if this message has caused too many. */
+  verdictOn({ suspects = [], error }: Stall, suspect: string): string | undefined {
+    return suspects.filter((one) => one === suspect).length >= CRASHES_MAX ? error : undefined;
+  }
+
+  alone(stall: Stall, suspect: string, handler: () => unknown): Promise<unknown> {
+    const result = this.#tail.then(async () => {
+      await this.#keeper.attempt({ ...stall, suspects: [...(stall.suspects ?? []), suspect].slice(-SUSPECTS_MAX) });
+      try {
+        return await handler();
+      } finally {
+        await this.#keeper.attempt(null);
+      }
+    });
+    this.#tail = Promise.allSettled([result]);
+    return result;
+  }
+}

@@ -1,0 +1,111 @@
+/**
+ * Runs a plugin's keyed actors as two stages of one consumer. A SourceCursor copies each message to the repartition topic,
+ * into the partition of its actor. There an ActorCursor runs the handlers on that partition's store.
+ *
+ * The inbox is a source like any other. So it does not matter how a client hashes keys, and no client needs a right on the
+ * repartition topic, with which it could read or forge the messages of other topics.
+ */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import type { Offset, PartitionId } from '../../model/ids.ts';
+import { actorTopicsOf, PARTITION_KEY } from '../../model/keyed-actors.ts';
+import { isReadOnly } from '../../model/mirror/link.ts';
+import { pluginOfGroup } from '../../model/plugins.ts';
+import { faultOf } from '../broker.ts';
+import type { PluginTools } from '../worker/consumer.ts';
+import { Consumption } from '../worker/consumption.ts';
+import type { Ledger } from '../worker/ledger.ts';
+import type { Cursor } from '../worker/tailer.ts';
+import type { StoreMeter } from '../worker/transaction-ledger.ts';
+import type { Stall } from '../worker-protocol.ts';
+import { ActorCursor, type PartitionServices } from './actor-cursor.ts';
+import { CrashFinder } from './crash-finder.ts';
+import { ActorMemory, MeteredValues } from './memory.ts';
+import { Setup } from './setup.ts';
+import { SourceCursor } from './source-cursor.ts';
+import type { KeyedTools } from './tools.ts';
+import { Watermark } from './watermark.ts';
+
+const SETUP_RETRY_MS = 1_000;
+
+export class KeyedConsumption extends Consumption {
+  protected override readonly meter: StoreMeter;
+  readonly #tools: KeyedTools;
+  readonly #services: PartitionServices;
+  readonly #setup: Setup;
+  /** Partitions that open at the same time share it. */
+  #preparing: Promise<void> | undefined;
+
+  constructor(shared: PluginTools) {
+    super(shared);
+    const name = pluginOfGroup(shared.plan.group);
+    const behavior = shared.plan.actors as KeyedTools['behavior'];
+    const tools = { ...this.tools, name, behavior, version: behavior.version ?? 1, topics: actorTopicsOf(name) };
+    const memory = new ActorMemory(tools.worker.memoryBytes, () => this.stores);
+    this.#tools = tools;
+    this.#setup = new Setup(tools);
+    this.meter = { create: () => new MeteredValues(), check: () => memory.checkLoad() };
+    this.#services = {
+      stalls: this.stalls,
+      finder: new CrashFinder(this.stalls, tools.keeper),
+      memory,
+      watermark: new Watermark(tools, (topic) => topic.name !== tools.topics.repartition && this.reads(topic)),
+      committed: () => this.#measure(),
+    };
+  }
+
+  /** @throws if the code does not fit the stored state. */
+  async check(): Promise<void> {
+    // Opening a partition checks again.
+    await this.#setup.check().catch((error) => faultOf(error).retryable || Promise.reject(error));
+  }
+
+  override async start(stalls: readonly Stall[]): Promise<void> {
+    await super.start(stalls);
+    await this.#createTopics();
+  }
+
+  override reads(topic: LedPartition['topic']): boolean {
+    return super.reads(topic) && !(isReadOnly(topic.mirror) && topic.name.startsWith(`${this.#tools.plan.group}.`));
+  }
+
+  override assigned(partitions: ReadonlySet<PartitionId>): void {
+    super.assigned(partitions);
+    this.#services.watermark.topicsChanged();
+    this.#measure();
+  }
+
+  override async open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor> {
+    this.#preparing ??= this.#setup.prepare().finally(() => {
+      this.#preparing = undefined;
+    });
+    await this.#preparing;
+    return super.open(partition, restartAt);
+  }
+
+  override cursorOn(partition: LedPartition, ledger: Ledger): Cursor {
+    this.#services.watermark.topicsChanged();
+    this.#measure();
+    return partition.topic.name === this.#tools.topics.repartition
+      ? new ActorCursor(this.#tools, this.#services, partition, ledger)
+      : new SourceCursor(this.#tools, partition, ledger);
+  }
+
+  /** A cluster that is starting cannot create topics yet, and without them no partition would be opened to try again. */
+  async #createTopics(): Promise<void> {
+    const { clock, failures } = this.#tools;
+    await this.#setup.createTopics().catch((error) => {
+      failures.report('creating the topics', faultOf(error).message);
+      clock.after(SETUP_RETRY_MS, () => void this.#createTopics());
+    });
+  }
+
+  #measure(): void {
+    const { gauge } = this.#tools.actor.context;
+    const { bytes, bytesMax } = this.#services.memory;
+    gauge(
+      'actors',
+      this.stores.reduce((sum, store) => sum + store.size - Number(store.has(PARTITION_KEY)), 0),
+    );
+    gauge('actors_memory_ratio', bytes / bytesMax);
+  }
+}

@@ -1,0 +1,132 @@
+/** Turns what actors have published, sent, replied and given up on into the records of a transaction. */
+import type { ReceivedMessage } from '../../client/received-message.ts';
+import type { Fault } from '../../model/faults.ts';
+import { headerBytes, PROPERTY, REPLY_ERROR, textHeader } from '../../model/properties.ts';
+import type { DeadLetterReason } from '../../model/queue.ts';
+import { quoteShort } from '../../model/text.ts';
+import type { Topic, TopicSettings } from '../../model/topic.ts';
+import { deadLettersOf } from '../worker/dead-letters.ts';
+import { type Draft, draftOf, type Output } from '../worker/publisher.ts';
+import { seal } from './envelope.ts';
+import type { KeyedTools } from './tools.ts';
+
+export interface Reply {
+  readonly request: ReceivedMessage;
+  /** The actor's. */
+  readonly key: string;
+  readonly value: Buffer | null;
+  readonly error?: string;
+}
+
+export interface Failure {
+  readonly message: ReceivedMessage;
+  readonly key: string;
+  readonly error: string;
+  readonly attempts: number;
+}
+
+/** A request in a topic of `from` may be meant for another responder, so only those in the inbox always get a reply. */
+export const awaitsReply = ({ topics }: KeyedTools, { topic, headers }: ReceivedMessage): boolean =>
+  headers.length > 0 && topic === topics.inbox && headerBytes(headers, PROPERTY.replyTo) !== undefined;
+
+/**
+ * The record key with which the reply topic's mapping delivers to an MQTT name or AMQP routing key. It must lie below the
+ * actor's key, so that the right to ask one actor gives no way to write to the callers of another.
+ */
+function mappedKeyOf(address: string, key: string, { mqttPrefix, amqpExchange }: TopicSettings): string | undefined {
+  const names: string[] = [];
+  if (mqttPrefix && address.startsWith(`${mqttPrefix}/`)) names.push(address.slice(mqttPrefix.length + 1));
+  if (amqpExchange) names.push(mqttPrefix ? address.replace(/[./]/g, (sign) => (sign === '.' ? '/' : '.')) : address);
+  return names.find((name) => name === key || name.startsWith(key + (mqttPrefix ? '/' : '.')));
+}
+
+/** It lives for one transaction. */
+export class Outputs {
+  readonly #tools: KeyedTools;
+  readonly #repartition: Topic;
+  readonly #spread: number;
+  readonly #topics = new Map<string, Topic | null>();
+
+  /** @param spread chooses the partition of the messages without a key. */
+  constructor(tools: KeyedTools, repartition: Topic, spread: number) {
+    this.#tools = tools;
+    this.#repartition = repartition;
+    this.#spread = spread;
+  }
+
+  /** Returns a fault in place of each message that is refused, and null in place of a reply that has no recipient. */
+  async prepare(messages: readonly (Draft | Reply)[]): Promise<(Output | Fault | null)[]> {
+    const { publisher, topics, clock } = this.#tools;
+    const drafts: (Draft | null)[] = [];
+    for (const message of messages) drafts.push('request' in message ? await this.#draftOf(message) : message);
+    const results = (
+      await publisher.prepareEach(
+        drafts.filter((draft) => draft !== null),
+        this.#spread,
+      )
+    ).values();
+    const now = clock.now();
+    return drafts.map((draft) => {
+      if (draft === null) return null;
+      const result = results.next().value as Output | Fault;
+      if ('code' in result || draft.topic !== topics.inbox) return result;
+      // A message between the plugin's own actors skips the inbox, which saves a transaction.
+      return seal(draft.key as Uint8Array, { ...draft, partition: -1, offset: -1 }, this.#repartition, now);
+    });
+  }
+
+  /** Also tells the callers that wait for a reply. */
+  async deadLetters(failures: readonly Failure[], reason: DeadLetterReason): Promise<Output[]> {
+    if (failures.length === 0) return [];
+    const { broker, plan, publisher, clock } = this.#tools;
+    const drafts: Draft[] = [];
+    for (const count of new Set(failures.map(({ attempts }) => attempts))) {
+      const errors = failures
+        .filter(({ attempts }) => attempts === count)
+        .map(({ message, error }) => [message, error] as const);
+      for (const letter of await deadLettersOf(broker, plan, errors, reason, count))
+        drafts.push(draftOf(letter, clock.now()));
+    }
+    const asked = failures.filter(({ message }) => awaitsReply(this.#tools, message));
+    const replies = await this.prepare(
+      asked.map(({ message, key, error }) => ({ request: message, key, value: null, error })),
+    );
+    return (await publisher.prepare(drafts)).concat(
+      replies.filter((reply): reply is Output => reply !== null && !('code' in reply)),
+    );
+  }
+
+  async #draftOf({ request, key, value, error }: Reply): Promise<Draft | null> {
+    const recipient = await this.#recipientOf(request, key);
+    if (recipient === null) return null;
+    const headers = request.headers.filter((header) => header.key === PROPERTY.correlationId);
+    const all = error === undefined ? headers : [...headers, textHeader(REPLY_ERROR, error)];
+    return { ...recipient, value, headers: all, timestamp: this.#tools.clock.now() };
+  }
+
+  /** A record does not say who wrote it, so a reply never leaves the plugin's own reply topics. */
+  async #recipientOf(request: ReceivedMessage, key: string): Promise<Pick<Draft, 'topic' | 'key'> | null> {
+    const { topics, failures, api } = this.#tools;
+    const address = request.header(PROPERTY.replyTo);
+    const settings = (await this.#topic(topics.reply))?.settings;
+    // MQTT 3 cannot name a response topic.
+    if (!address)
+      return settings?.mqttPrefix && request.header('mqtt.qos') ? { topic: topics.reply, key: Buffer.from(key) } : null;
+    if (`${address}.`.startsWith(`${topics.reply}.`) && (await this.#topic(address)))
+      return { topic: address, key: null };
+    const mapped = settings && mappedKeyOf(address, key, settings);
+    if (mapped !== undefined) return { topic: topics.reply, key: Buffer.from(mapped) };
+    api.count('replies_dropped');
+    failures.report(
+      'reply',
+      `reply-to must be ${topics.reply}, an existing topic ${topics.reply}.*, or start with the actor's key under the mqttPrefix or amqpExchange of ${topics.reply}`,
+      `from the key ${quoteShort(key)} to ${quoteShort(address)}`,
+    );
+    return null;
+  }
+
+  async #topic(name: string): Promise<Topic | null> {
+    if (!this.#topics.has(name)) this.#topics.set(name, await this.#tools.broker.findTopic(name));
+    return this.#topics.get(name) ?? null;
+  }
+}

@@ -1,0 +1,104 @@
+/** Creates the topics of keyed actors, and refuses code that does not fit the state that they already hold. */
+import { CallboardError } from '../../client/errors.ts';
+import { BATCH_BYTES_MAX, MIB } from '../../model/limits.ts';
+import { isReadOnly } from '../../model/mirror/link.ts';
+import { STORE_SOURCE } from '../../model/plugins.ts';
+import type { Topic, TopicSettings } from '../../model/topic.ts';
+import { DurableState } from '../worker/state.ts';
+import { STATE_SETTINGS } from '../worker/transaction-ledger.ts';
+import type { KeyedTools } from './tools.ts';
+
+const PARTITIONS_DEFAULT = 6;
+const HOUR_MS = 3_600_000;
+const KEEPS_UNREAD = { cleanup: 'delete', keepUnconsumed: true, unconsumedOverflow: 'refuse' } as const;
+const SHORT_LIVED = { cleanup: 'delete', retentionMs: HOUR_MS, segmentMs: HOUR_MS } as const;
+const REPARTITION_SETTINGS: Partial<TopicSettings> = {
+  ...STATE_SETTINGS,
+  ...KEEPS_UNREAD,
+  ...SHORT_LIVED,
+  retentionBytes: 64 * MIB,
+  // Actors send to each other through this topic, so they could not empty it if it were full.
+  unconsumedBytesMax: -1,
+  batchBytesMax: BATCH_BYTES_MAX,
+};
+/** A record has up to 256 KiB of state and as much of waiting messages, which JSON can make six times as long. */
+const STATE_BATCH_BYTES = 4 * MIB;
+
+const refusal = (message: string): CallboardError => new CallboardError('INVALID_PLUGIN', message);
+
+export const newerVersion = (stored: number, own: number): CallboardError =>
+  refusal(`the actors have state of version ${stored}, which this code of version ${own} cannot read`);
+
+export class Setup {
+  readonly #tools: KeyedTools;
+  readonly #marks: DurableState;
+
+  constructor(tools: KeyedTools) {
+    this.#tools = tools;
+    this.#marks = new DurableState(tools.broker, `plugin-start/${tools.plan.group}`);
+  }
+
+  /**
+   * Returns the number of partitions.
+   * @throws CallboardError INVALID_PLUGIN if the code would lose or misread the stored state.
+   */
+  async check(): Promise<number> {
+    const { broker, topics, behavior, version, plan } = this.#tools;
+    // The state topic is created last, so it is looked up first.
+    const state = await broker.findTopic(topics.state);
+    const repartition = await broker.findTopic(topics.repartition);
+    const partitions = behavior.partitions ?? repartition?.partitions.length ?? PARTITIONS_DEFAULT;
+    const reset = `to start again without state, disable the plugin, and delete ${topics.state}, ${topics.repartition} and the group ${plan.group}`;
+    if (state !== null && repartition === null && !isReadOnly(state.mirror))
+      throw refusal(`${topics.state} exists without ${topics.repartition}, so it may not hold keyed actors; ${reset}`);
+    for (const topic of [state, repartition])
+      if (topic !== null && topic.partitions.length !== partitions)
+        throw refusal(
+          `partitions is ${partitions}, but ${topic.name} has ${topic.partitions.length}, and actors cannot move; ${reset}`,
+        );
+    const [topic, newest = 0] = (await this.#marks.get<[number, number]>('version')) ?? [];
+    if (topic === state?.id && newest > version) throw newerVersion(newest, version);
+    return partitions;
+  }
+
+  /** Returns the state topic, or null on a standby, where the mirror creates the topics. */
+  async createTopics(): Promise<Topic | null> {
+    const { broker, topics } = this.#tools;
+    const partitions = await this.check();
+    const existing = await Promise.all(Object.values(topics).map((name) => broker.findTopic(name)));
+    if (existing.some((topic) => isReadOnly(topic?.mirror))) return null;
+    // Each of the two is marked as a store of the other, so the catalog lets neither gain partitions.
+    await broker.ensureTopic(topics.repartition, partitions, REPARTITION_SETTINGS, { [STORE_SOURCE]: topics.state });
+    const settings = { ...STATE_SETTINGS, batchBytesMax: STATE_BATCH_BYTES };
+    const state = await broker.ensureTopic(topics.state, partitions, settings, { [STORE_SOURCE]: topics.repartition });
+    await broker.ensureTopic(topics.reply, 1, SHORT_LIVED);
+    const inbox =
+      existing.find((topic) => topic?.name === topics.inbox) ??
+      (await broker.ensureTopic(topics.inbox, partitions, KEEPS_UNREAD));
+    // A client's first message may have created the inbox with the defaults.
+    if (!inbox.settings.keepUnconsumed && !inbox.own?.includes('keepUnconsumed'))
+      await broker.alterTopic(inbox, { keepUnconsumed: true });
+    return state;
+  }
+
+  /** Call before a partition is opened. @throws if the actors must not run. */
+  async prepare(): Promise<void> {
+    const { version, plan } = this.#tools;
+    const state = await this.createTopics();
+    if (state === null)
+      throw refusal(`the topics ${plan.group}.* are read-only; promote them with the actors' other topics`);
+    await this.#checkPromotion(state);
+    if (version > 1 && String(await this.#marks.get('version')) !== String([state.id, version]))
+      await this.#marks.set('version', [state.id, version]);
+  }
+
+  /** A mirror copies each partition and the offsets separately, so only a planned promotion keeps transactions whole. */
+  async #checkPromotion({ mirror, origin }: Topic): Promise<void> {
+    if (mirror === undefined || origin?.wasPlanned || (await this.#marks.get('promotion')) === mirror.id) return;
+    if (this.#tools.behavior.acceptForcedPromotion !== mirror.name)
+      throw refusal(
+        `the promotion of the mirror ${mirror.name} was forced, so the actors' last messages and alarms may be lost or repeated; restore a backup, or go on with acceptForcedPromotion: '${mirror.name}'`,
+      );
+    await this.#marks.set('promotion', mirror.id);
+  }
+}

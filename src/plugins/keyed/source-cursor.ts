@@ -1,0 +1,105 @@
+/** Copies one partition of the inbox, of a topic in `from` or of the retry topic to the repartition topic, exactly once. */
+import { isUtf8 } from 'node:buffer';
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { errorText } from '../../client/queue/content.ts';
+import type { ReceivedMessage } from '../../client/received-message.ts';
+import { OMITTED_HEADER } from '../../model/derived-topics.ts';
+import type { Offset } from '../../model/ids.ts';
+import { ACTOR_KEY_HELP, isActorKey } from '../../model/keyed-actors.ts';
+import { KIB, MIB } from '../../model/limits.ts';
+import { contentBytes } from '../../model/message.ts';
+import type { Topic } from '../../model/topic.ts';
+import { expect } from '../worker/definition.ts';
+import type { Ledger } from '../worker/ledger.ts';
+import type { Output } from '../worker/publisher.ts';
+import { asOriginal } from '../worker/redrive.ts';
+import type { Cursor } from '../worker/tailer.ts';
+import { seal } from './envelope.ts';
+import { type Failure, Outputs } from './outputs.ts';
+import type { KeyedTools } from './tools.ts';
+
+/** A transaction takes no more messages beyond this age or size. */
+const TRANSACTION_MS = 100;
+const TRANSACTION_BYTES = 4 * MIB;
+const MESSAGE_OVERHEAD_BYTES = 384;
+
+export class SourceCursor implements Cursor {
+  offset: Offset;
+  readonly #tools: KeyedTools;
+  readonly #partition: LedPartition;
+  readonly #ledger: Ledger;
+
+  constructor(tools: KeyedTools, partition: LedPartition, ledger: Ledger) {
+    this.#tools = tools;
+    this.#partition = partition;
+    this.#ledger = ledger;
+    this.offset = ledger.offset;
+  }
+
+  async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
+    if (next <= this.offset) return 0;
+    const { broker, topics, api } = this.#tools;
+    const target = await broker.topic(topics.repartition, false);
+    const iterator = messages[Symbol.iterator]();
+    await this.#ledger.exclusively(async () => {
+      while (this.offset < next) {
+        const { sealed, failures, end = next } = this.#sealSome(iterator, target);
+        const letters = await new Outputs(this.#tools, target, this.#partition.index).deadLetters(failures, 'rejected');
+        await this.#ledger.commit(end, new Map(), sealed.concat(letters));
+        this.offset = end;
+        api.count('dead_letters', failures.length);
+      }
+    });
+    return 0;
+  }
+
+  /** `end` is absent if no message is left. */
+  #sealSome(
+    messages: Iterator<ReceivedMessage>,
+    target: Topic,
+  ): { sealed: Output[]; failures: Failure[]; end?: Offset } {
+    const { plan, clock, behavior } = this.#tools;
+    const sealed: Output[] = [];
+    const failures: Failure[] = [];
+    const isRedriven = this.#partition.topic.name === plan.retryTopic;
+    const [now, endsAt] = [clock.now(), performance.now() + TRANSACTION_MS];
+    let bytes = 0;
+    for (let read = messages.next(); !read.done; read = messages.next()) {
+      const message = isRedriven ? asOriginal(plan, read.value) : read.value;
+      try {
+        const key = this.#keyOf(message);
+        if (key !== null) sealed.push(seal(key, message, target, now));
+      } catch (error) {
+        this.#tools.failures.report(
+          'choosing an actor',
+          error,
+          `at ${message.topic}/${message.partition} offset ${message.offset}`,
+        );
+        failures.push({ message, key: '', error: errorText(error), attempts: 1 });
+      }
+      bytes += MESSAGE_OVERHEAD_BYTES + contentBytes(message);
+      if (bytes >= TRANSACTION_BYTES || (behavior.from?.key !== undefined && performance.now() >= endsAt))
+        return { sealed, failures, end: (read.value.offset + 1) as Offset };
+    }
+    return { sealed, failures };
+  }
+
+  /** Null skips the message. */
+  #keyOf(message: ReceivedMessage): Buffer | null {
+    const { behavior, topics } = this.#tools;
+    const { topic, key, offset } = message;
+    if (this.#partition.topic.name !== topic && message.header(OMITTED_HEADER))
+      throw new RangeError('its dead letter was truncated');
+    // Of the dead letters that name this topic, only alarms have no offset.
+    if (topic === topics.repartition && offset >= 0) throw new TypeError(`only the plugin may write to ${topic}`);
+    if (behavior.from?.key !== undefined && topic !== topics.inbox && topic !== topics.repartition) {
+      const chosen = behavior.from.key(message);
+      if (chosen === null) return null;
+      if (!isActorKey(chosen)) expect(false, 'the result of from.key', chosen, `${ACTOR_KEY_HELP}, or null`);
+      return Buffer.from(chosen);
+    }
+    const isValid = key !== null && key.length > 0 && isUtf8(key) && (key.length <= KIB || isActorKey(key.toString()));
+    expect(isValid, "the message's key", key, ACTOR_KEY_HELP);
+    return key;
+  }
+}

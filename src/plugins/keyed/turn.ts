@@ -1,0 +1,154 @@
+/** One call of a handler: the `self` that it gets, and what it has done through that. */
+import type { OutgoingMessage } from '../../client/message.ts';
+import { type Duration, duration } from '../../client/options.ts';
+import {
+  ACTOR_KEY_HELP,
+  type ActorRecord,
+  actorTopicsOf,
+  alarmTimeOf,
+  decodeActor,
+  isActorKey,
+} from '../../model/keyed-actors.ts';
+import { KIB } from '../../model/limits.ts';
+import { payloadOf, strictJson } from '../../model/strict-json.ts';
+import { expect, NAME } from '../worker/definition.ts';
+import { type Draft, draftOf } from '../worker/publisher.ts';
+import type { KeyedActor } from './api.ts';
+import type { PartitionClock } from './partition-clock.ts';
+import type { KeyedTools } from './tools.ts';
+
+const STATE_BYTES_MAX = 256 * KIB;
+/** A larger number is probably a time in Unix ms. */
+const DELAY_MS_MAX = 3_653 * 24 * 3_600_000;
+
+type Self = KeyedActor<unknown, unknown>;
+
+export class Turn implements Self {
+  readonly key: string;
+  readonly drafts: Draft[] = [];
+  /** Undefined unless the handler has replied. */
+  replied: Buffer | null | undefined;
+  readonly #tools: KeyedTools;
+  readonly #time: PartitionClock;
+  readonly #isAlarm: boolean;
+  #state: unknown;
+  #alarm: number;
+  #isDeleted = false;
+  #isOpen = true;
+
+  /** @throws if `initial` or `migrate` does. */
+  constructor(tools: KeyedTools, time: PartitionClock, key: string, record: ActorRecord, isAlarm: boolean) {
+    const { behavior, version } = tools;
+    this.key = key;
+    this.#tools = tools;
+    this.#time = time;
+    this.#isAlarm = isAlarm;
+    this.#alarm = record.alarm;
+    // These results are copied, because the code may return one object for all keys.
+    let json = record.state;
+    if (record.version === 0) json = strictJson(behavior.initial(key), 'initial()');
+    else if (record.version < version)
+      json = strictJson(behavior.migrate?.(JSON.parse(json), record.version), 'migrate()');
+    this.#state = JSON.parse(json);
+  }
+
+  get state(): unknown {
+    this.#checkOpen();
+    return this.#state;
+  }
+
+  set state(state: unknown) {
+    this.#checkExists('set its state');
+    this.#state = state;
+  }
+
+  get alarmAt(): number | null {
+    return alarmTimeOf(this.#alarm, this.#time.steppedMs);
+  }
+
+  get options(): unknown {
+    return this.#tools.actor.context.options;
+  }
+
+  get log(): Self['log'] {
+    return this.#tools.api.log;
+  }
+
+  now(): number {
+    return this.#tools.clock.now();
+  }
+
+  setAlarm(when: Duration | Date): void {
+    this.#checkExists('set an alarm');
+    if (this.#tools.behavior.alarm === undefined) throw new TypeError('setAlarm needs an alarm handler');
+    // An alarm that sets itself again must let time pass, or a manual clock could never advance.
+    if (when instanceof Date) {
+      expect(!Number.isNaN(when.getTime()), 'the alarm', when, 'a valid date');
+      this.#alarm = -Math.max(when.getTime(), this.#isAlarm ? this.#time.dateNow() + 1 : 1);
+    } else {
+      const delayMs = duration('the alarm', when);
+      expect(delayMs <= DELAY_MS_MAX, 'the alarm', when, 'a delay of up to ten years, or a Date');
+      this.#alarm = Math.max(1, this.#time.steadyNow() + Math.max(delayMs, this.#isAlarm ? 1 : 0));
+    }
+  }
+
+  clearAlarm(): void {
+    this.#checkOpen();
+    this.#alarm = 0;
+  }
+
+  send(key: string, value?: unknown, options: Parameters<Self['send']>[2] = {}): void {
+    const { actors = this.#tools.name, headers = [], ...unknown } = options;
+    const [misplaced] = Object.keys(unknown);
+    expect(misplaced === undefined, 'an option of send', misplaced, 'actors or headers');
+    expect(isActorKey(key), 'the key', key, ACTOR_KEY_HELP);
+    expect(typeof actors === 'string' && NAME.test(actors), 'actors', actors, "a plugin's name");
+    this.publish({ topic: actorTopicsOf(actors).inbox, key, value: payloadOf(value, 'value'), headers });
+  }
+
+  publish(message: OutgoingMessage): void {
+    this.#checkOpen();
+    const draft = draftOf(message, this.now());
+    const { state, repartition, inbox } = this.#tools.topics;
+    expect(draft.topic !== state && draft.topic !== repartition, 'topic', draft.topic, "none of the actors' own");
+    if (draft.topic === inbox) expect(isActorKey(message.key), 'the key', message.key, ACTOR_KEY_HELP);
+    this.drafts.push(draft);
+  }
+
+  reply(value?: unknown): void {
+    this.#checkOpen();
+    if (this.#isAlarm) throw new TypeError('an alarm has no message to reply to');
+    if (this.replied !== undefined) throw new TypeError('the message already has a reply');
+    const payload = payloadOf(value, 'the reply');
+    this.replied = payload === null ? null : Buffer.from(payload);
+  }
+
+  delete(): void {
+    this.clearAlarm();
+    this.#isDeleted = true;
+  }
+
+  /** Returns the actor's new record. @throws if the state cannot be stored faithfully. */
+  finish(): ActorRecord {
+    this.#isOpen = false;
+    if (this.#isDeleted) return decodeActor(undefined);
+    const state = strictJson(this.#state, 'state');
+    const bytes = 3 * state.length > STATE_BYTES_MAX ? Buffer.byteLength(state) : 0;
+    if (bytes > STATE_BYTES_MAX) throw new RangeError(`the state has ${bytes} bytes; the limit is ${STATE_BYTES_MAX}`);
+    return { alarm: this.#alarm, version: this.#tools.version, state, retry: undefined };
+  }
+
+  abandon(): void {
+    this.#isOpen = false;
+  }
+
+  #checkOpen(): void {
+    if (!this.#isOpen)
+      throw new Error('self was used after its handler had ended; await the work, or use self.setAlarm for later work');
+  }
+
+  #checkExists(action: string): void {
+    this.#checkOpen();
+    if (this.#isDeleted) throw new TypeError(`the actor cannot ${action} after self.delete()`);
+  }
+}

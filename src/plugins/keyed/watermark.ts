@@ -1,0 +1,123 @@
+/**
+ * The time up to which all messages for the actors have reached the repartition topic. Alarms wait for it, or else every
+ * device would be reported silent after an outage.
+ *
+ * It notes the ends of all source partitions, and advances to the time of that note once the group's offsets have passed
+ * them. That needs no timestamps of producers, and no requests while no alarm is due. The partitions of a node share it.
+ */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
+import type { Topic } from '../../model/topic.ts';
+import { type Broker, faultOf } from '../broker.ts';
+import type { KeyedTools } from './tools.ts';
+
+/** A source without a leader must not hold back the messages of the others for longer. */
+const PATIENCE_MS = 100;
+const WARNING_MS = 30_000;
+const SOURCES_PER_STEP = 500;
+
+interface Note {
+  readonly at: number;
+  /** Of the partitions that are not known to be forwarded that far. */
+  readonly ends: Map<PartitionId, number>;
+}
+
+/** Includes open transactions, behind which committed messages may wait. A quorum confirms it, because a new leader's may lag. */
+export const confirmedEnd = async (broker: Broker, partition: PartitionId): Promise<number> =>
+  (await broker.partition<'found'>(partition, { type: 'confirm', barrier: true })).offset;
+
+export class Watermark {
+  /** On the monotonic clock. */
+  at = Number.NEGATIVE_INFINITY;
+  /** How many partitions each note reads. */
+  sourceCount = 0;
+  readonly #tools: KeyedTools;
+  readonly #isSource: (topic: Topic) => boolean;
+  #sources: Promise<LedPartition[]> | undefined;
+  #note: Note | undefined;
+  #polling: Promise<void> | undefined;
+  #warnedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(tools: KeyedTools, isSource: (topic: Topic) => boolean) {
+    this.#tools = tools;
+    this.#isSource = isSource;
+  }
+
+  topicsChanged(): void {
+    this.#sources = undefined;
+  }
+
+  /** Tries to advance. The attempt goes on in the background if it takes long. */
+  poll(): Promise<void> {
+    this.#polling ??= new Promise((resolve) => {
+      const timer = setTimeout(resolve, PATIENCE_MS);
+      void this.#advance()
+        .catch((error) => {
+          this.topicsChanged();
+          this.#warn(faultOf(error).message);
+        })
+        .finally(() => {
+          clearTimeout(timer);
+          this.#polling = undefined;
+          resolve();
+        });
+    });
+    return this.#polling;
+  }
+
+  async #advance(): Promise<void> {
+    const { clock } = this.#tools;
+    const now = clock.monotonic();
+    this.#sources ??= this.#listSources();
+    const sources = await this.#sources;
+    this.sourceCount = sources.length;
+    this.#note ??= { at: now, ends: await this.#endsOf(sources) };
+    const { at, ends } = this.#note;
+    const behind = await this.#firstBehind(
+      sources.filter(({ id }) => ends.has(id)),
+      ends,
+    );
+    if (behind === undefined) [this.at, this.#note] = [at, undefined];
+    else if (now - at >= WARNING_MS)
+      this.#warn(`${behind.topic.name}/${behind.index} is not read up to offset ${ends.get(behind.id)}`);
+  }
+
+  async #listSources(): Promise<LedPartition[]> {
+    return (await this.#tools.broker.topics())
+      .filter(this.#isSource)
+      .flatMap((topic) => topic.partitions.map((id, index) => ({ id, index: index as PartitionIndex, topic })));
+  }
+
+  async #endsOf(sources: readonly LedPartition[]): Promise<Note['ends']> {
+    const ends: Note['ends'] = new Map();
+    for (let from = 0; from < sources.length; from += SOURCES_PER_STEP)
+      await Promise.all(
+        sources.slice(from, from + SOURCES_PER_STEP).map(async ({ id }) => {
+          const end = await confirmedEnd(this.#tools.broker, id);
+          if (end > 0) ends.set(id, end);
+        }),
+      );
+    return ends;
+  }
+
+  async #firstBehind(sources: readonly LedPartition[], ends: Note['ends']): Promise<LedPartition | undefined> {
+    const { broker, plan } = this.#tools;
+    for (let from = 0; from < sources.length; from += SOURCES_PER_STEP) {
+      const some = sources.slice(from, from + SOURCES_PER_STEP);
+      const places = some.map(({ topic, index }) => ({ topic: topic.id, partition: index }));
+      const { parts } = await broker.group({ call: 'committed', group: plan.group, places });
+      for (const [index, source] of some.entries()) {
+        if ((parts[index]?.offset ?? -1) < (ends.get(source.id) as number)) return source;
+        ends.delete(source.id);
+      }
+    }
+    return undefined;
+  }
+
+  #warn(reason: string): void {
+    const { clock, api } = this.#tools;
+    if (clock.monotonic() - this.#warnedAt < WARNING_MS) return;
+    this.#warnedAt = clock.monotonic();
+    api.log.warn(`alarms are waiting for earlier messages: ${reason}`);
+  }
+}

@@ -1,0 +1,125 @@
+/** Keyed actors on a broker in memory. The test moves the clock, chooses which partition runs next, and fails commits. */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { BrokerTime } from '../../../runtime/broker-time.ts';
+import type { OutgoingMessage } from '../../../src/client/message.ts';
+import { id, type NodeId, type Offset, type PartitionId } from '../../../src/model/ids.ts';
+import { type ActorSnapshot, PARTITION_KEY, snapshotOf } from '../../../src/model/keyed-actors.ts';
+import { Broker } from '../../../src/plugins/broker.ts';
+import type { Consumption } from '../../../src/plugins/worker/consumption.ts';
+import { checkDefinition } from '../../../src/plugins/worker/definition.ts';
+import type { Ledger } from '../../../src/plugins/worker/ledger.ts';
+import { draftOf } from '../../../src/plugins/worker/publisher.ts';
+import { RunningPlugin } from '../../../src/plugins/worker/running-plugin.ts';
+import { applyChanges, type StoredValues } from '../../../src/plugins/worker/store.ts';
+import type { Cursor } from '../../../src/plugins/worker/tailer.ts';
+import { MemoryBroker } from '../../../src/testing/plugin-broker.ts';
+
+export const EPOCH = 1_800_000_000_000;
+const NODE = id<NodeId>(1);
+const INJECTED = new Error('injected');
+
+export class ActorWorld {
+  elapsedMs = 0;
+  readonly time = new BrokerTime({ now: () => EPOCH + this.elapsedMs, monotonic: () => this.elapsedMs });
+  readonly broker = new MemoryBroker(3, () => this.time.now());
+  /** Decides whether a commit fails, before or after it has taken effect. */
+  fault: () => 'before' | 'after' | undefined = () => undefined;
+  readonly #plugin: unknown;
+  readonly #stores = new Map<PartitionId, StoredValues>();
+  readonly #cursors = new Map<PartitionId, Cursor>();
+  #consumption!: Consumption;
+
+  constructor(plugin: unknown) {
+    this.#plugin = plugin;
+    this.time.start(null);
+  }
+
+  get partitions(): LedPartition[] {
+    return this.broker.topics
+      .filter((topic) => this.#consumption.reads(topic))
+      .flatMap((topic) => topic.partitions.map((log, index): LedPartition => ({ id: log, index: id(index), topic })));
+  }
+
+  /** Starts a new process on what is committed. */
+  async start(): Promise<this> {
+    const { time } = this;
+    const limits = { deadlineMs: 600_000, memoryBytes: 2 ** 29, transactionMs: 600_000 };
+    const running = new RunningPlugin(
+      { definition: checkDefinition(this.#plugin), options: {} },
+      {
+        broker: new Broker(NODE, this.broker.ask),
+        log: { debug: String, info: String, warn: String, error: String },
+        clock: {
+          now: () => time.now(),
+          monotonic: () => this.elapsedMs,
+          steps: time,
+          after: () => ({ cancel: String }),
+        },
+        keeper: { attempt: async () => undefined, keep: String },
+        options: { file: '', options: {}, node: NODE, onFailure: 'closed', ...limits },
+        crash: (error) => void Promise.reject(error),
+      },
+    );
+    await running.start([]);
+    this.#consumption = running.consumption as Consumption;
+    this.#cursors.clear();
+    return this;
+  }
+
+  append(message: OutgoingMessage): void {
+    this.broker.append({ ...draftOf(message, this.time.now()), topic: this.broker.topic(message.topic).id });
+  }
+
+  texts(topic: string): string[] {
+    return this.broker.published.flatMap((message) => (message.topic === topic ? String(message.text()) : []));
+  }
+
+  actors<State>(): ActorSnapshot<State>[] {
+    return [...this.#stores.values()].flatMap((store) =>
+      [...store].flatMap(([key, text]) =>
+        key === PARTITION_KEY ? [] : snapshotOf<State>(key, text, store.get(PARTITION_KEY)),
+      ),
+    );
+  }
+
+  /** Lets a partition read up to this many messages. */
+  async run(partition: LedPartition, count = 1_000_000): Promise<void> {
+    const cursor = this.#cursors.get(partition.id) ?? this.#consumption.cursorOn(partition, this.#ledgerOf(partition));
+    this.#cursors.set(partition.id, cursor);
+    const messages = this.broker.log(partition.id).slice(cursor.offset, cursor.offset + count);
+    await cursor.advance(messages, id(cursor.offset + messages.length)).catch((error) => {
+      if (error !== INJECTED) throw error;
+      this.#cursors.delete(partition.id);
+    });
+  }
+
+  /** Moves the clock, and runs until nothing is left to do. */
+  async settle(ms = 0): Promise<void> {
+    this.elapsedMs += ms;
+    const hasWork = ({ id }: LedPartition): boolean => {
+      const { offset = -1, dueInMs = 1 } = this.#cursors.get(id) ?? {};
+      return offset < this.broker.log(id).length || dueInMs <= 0;
+    };
+    do for (const partition of this.partitions) await this.run(partition);
+    while (this.partitions.some(hasWork));
+  }
+
+  #ledgerOf({ id: log }: LedPartition): Ledger {
+    const store = this.#stores.get(log) ?? new Map();
+    this.#stores.set(log, store);
+    return {
+      offset: this.broker.offsets.get(log) ?? id<Offset>(0),
+      store,
+      isTransactional: true,
+      exclusively: (work) => work(),
+      commit: async (offset, changes, outputs) => {
+        const fault = this.fault();
+        if (fault === 'before') throw INJECTED;
+        this.broker.offsets.set(log, offset);
+        applyChanges(store, changes);
+        for (const output of outputs) this.broker.publish({ ...output, topic: output.target.id });
+        if (fault === 'after') throw INJECTED;
+      },
+    };
+  }
+}
