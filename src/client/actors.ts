@@ -88,12 +88,17 @@ export class Actors<State = unknown> {
 
   /** Reads an actor's committed state and alarm, also while the plugin is down. Undefined if the actor does not exist. */
   async state(key: string, options: CallOptions = {}): Promise<ActorSnapshot<State> | undefined> {
-    const { connection, topics } = this.#host;
+    const { connection } = this.#host;
     checkOptions(connection.reporter, 'actors.state()', options, CALL_OPTIONS);
     checkKey(key);
-    const { id, partitions } = await topics.refresh(actorTopicsOf(this.name).state, options).catch(this.#explain);
-    const place = { topic: id, partition: partitionOfKey(Buffer.from(key), partitions.length) as PartitionIndex };
-    const end = await this.#committedEnd(place, options);
+    const name = actorTopicsOf(this.name).state;
+    const { topic, partitions } = await connection.call({ call: 'describeTopic', name }, options).catch(this.#explain);
+    const place = {
+      topic: topic.id,
+      partition: partitionOfKey(Buffer.from(key), topic.partitions.length) as PartitionIndex,
+    };
+    const report = partitions[place.partition];
+    const end = await this.#committedEnd(place, report && 'appended' in report ? report.appended : 0, options);
     const text = await this.#latest(place, key, end, options);
     if (text === undefined) return undefined;
     const hasDelay = decodeActor(text).alarm > 0;
@@ -115,13 +120,8 @@ export class Actors<State = unknown> {
   }
 
   /** A reply can become visible just before the state of its transaction, so this briefly waits for an open transaction. */
-  async #committedEnd(place: TopicIdPartition, options: CallOptions): Promise<number> {
+  async #committedEnd(place: TopicIdPartition, written: number, options: CallOptions): Promise<number> {
     const { connection } = this.#host;
-    const { parts } = await connection.call(
-      { call: 'offsets', uncommitted: true, parts: [{ ...place, at: 'end' }] },
-      options,
-    );
-    const written = parts[0] && 'offset' in parts[0] ? parts[0].offset : 0;
     for (let waitMs = COMMIT_WAIT_MS.min; ; waitMs *= 2) {
       const [end = 0] = await findOffsets(connection, [{ place, at: 'end' }], options);
       if (end >= written || waitMs > COMMIT_WAIT_MS.max) return end;
