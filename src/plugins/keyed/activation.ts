@@ -64,7 +64,7 @@ export class Activation {
   record: ActorRecord;
   readonly #scope: BatchScope;
   /** The stored messages and then those of this batch. Those before `#next` are finished. */
-  #queue: Queued[];
+  readonly #queue: Queued[];
   #next = 0;
   #waitingBytes = 0;
   #attempts: number;

@@ -66,11 +66,14 @@ export class Alarms {
   /** Releases the due alarms whose earlier messages lie before the offset. Returns whether an actor can be woken. */
   async release(partition: PartitionId, offset: number): Promise<boolean> {
     const watermark = this.#watermark;
-    const dueSince = this.#goal === undefined ? this.#dueSince() : NEVER;
-    if (dueSince !== NEVER && dueSince > this.#handledTo) {
-      if (watermark.at < dueSince) await watermark.poll();
+    const dueSince = this.#dueSince();
+    const isWaiting = dueSince !== NEVER && dueSince > this.#handledTo;
+    // The watermark also advances while the partition works towards its goal, so that the next goal is recent.
+    const polled = isWaiting && watermark.poll();
+    if (isWaiting && this.#goal === undefined) {
+      if (watermark.at < dueSince) await polled;
       const { at } = watermark;
-      if (at > this.#handledTo) this.#goal = { at, offset: await confirmedEnd(this.#tools.broker, partition) };
+      if (at >= dueSince) this.#goal = { at, offset: await confirmedEnd(this.#tools.broker, partition) };
     }
     if (this.#goal !== undefined && offset >= this.#goal.offset)
       [this.#handledTo, this.#goal] = [this.#goal.at, undefined];

@@ -72,9 +72,10 @@ export class Setup {
     const settings = { ...STATE_SETTINGS, batchBytesMax: STATE_BATCH_BYTES };
     const state = await broker.ensureTopic(topics.state, partitions, settings, { [STORE_SOURCE]: topics.repartition });
     await broker.ensureTopic(topics.reply, 1, SHORT_LIVED);
+    // Each partition of the inbox costs transactions of its own, and an operator can add more at any time.
     const inbox =
       existing.find((topic) => topic?.name === topics.inbox) ??
-      (await broker.ensureTopic(topics.inbox, partitions, KEEPS_UNREAD));
+      (await broker.ensureTopic(topics.inbox, 1, KEEPS_UNREAD));
     // A client's first message may have created the inbox with the defaults.
     if (!inbox.settings.keepUnconsumed && !inbox.own?.includes('keepUnconsumed'))
       await broker.alterTopic(inbox, { keepUnconsumed: true });

@@ -23,6 +23,18 @@ const DELAY_MS_MAX = 3_653 * 24 * 3_600_000;
 
 type Self = KeyedActor<unknown, unknown>;
 
+const PARSED_DELAYS_MAX = 100;
+/** Parsing the text would take a fifth of a simple handler's time. */
+const parsedDelays = new Map<Duration, number>();
+
+function delayMsOf(delay: Duration): number {
+  const known = parsedDelays.get(delay);
+  if (known !== undefined) return known;
+  const ms = duration('the alarm', delay);
+  if (typeof delay === 'string' && parsedDelays.size < PARSED_DELAYS_MAX) parsedDelays.set(delay, ms);
+  return ms;
+}
+
 export class Turn implements Self {
   readonly key: string;
   readonly drafts: Draft[] = [];
@@ -86,7 +98,7 @@ export class Turn implements Self {
       expect(!Number.isNaN(when.getTime()), 'the alarm', when, 'a valid date');
       this.#alarm = -Math.max(when.getTime(), this.#isAlarm ? this.#time.dateNow() + 1 : 1);
     } else {
-      const delayMs = duration('the alarm', when);
+      const delayMs = delayMsOf(when);
       expect(delayMs <= DELAY_MS_MAX, 'the alarm', when, 'a delay of up to ten years, or a Date');
       this.#alarm = Math.max(1, this.#time.steadyNow() + Math.max(delayMs, this.#isAlarm ? 1 : 0));
     }

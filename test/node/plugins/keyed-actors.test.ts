@@ -86,6 +86,7 @@ test('a client sends, asks and reads state, and an alarm fires', async (t) => {
 });
 
 test('a key has one actor whichever partition its messages are in, and each is intercepted once', async (t) => {
+  await client.admin().alterTopic(INBOX, { partitions: 2 });
   const producer = client.producer();
   for (const topic of ['in', INBOX])
     for (const partition of [0, 1]) await producer.send({ topic, partition, key: 'b', value: 'secret' });
