@@ -53,10 +53,8 @@ export class KeyedConsumption extends Consumption {
     };
   }
 
-  /** @throws if the code does not fit the stored state. */
-  async check(): Promise<void> {
-    // Opening a partition checks again.
-    await this.#setup.check().catch((error) => faultOf(error).retryable || Promise.reject(error));
+  protected override async checkActors(): Promise<void> {
+    await this.#setup.check();
   }
 
   override async start(stalls: readonly Stall[]): Promise<void> {

@@ -88,7 +88,8 @@ export function stateTopicOf(
   topic: string,
 ): string | null {
   if (!hasStore) return null;
-  if (actors !== undefined) return topic === actorTopicsOf(pluginOfGroup(group)).repartition ? `${group}.state` : null;
+  if (actors !== undefined)
+    return [actorTopicsOf(pluginOfGroup(group)).repartition, ''].includes(topic) ? `${group}.state` : null;
   if (isSingleton) return `${group}.state`;
   return topic === retryTopic && sink === undefined ? null : `${group}.state.${topic}`;
 }

@@ -1,9 +1,12 @@
 /** Connects a plugin's consumer to the partitions that this node reads for it, and to the ledgers of their progress. */
 
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { CallboardError } from '../../client/errors.ts';
 import { coordinatorOf } from '../../core/group/hash.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
-import { PLUGIN_CONSUMERS } from '../../model/plugins.ts';
+import { actorTopicsOf } from '../../model/keyed-actors.ts';
+import { PLUGIN_CONSUMERS, pluginOfGroup } from '../../model/plugins.ts';
+import { faultOf } from '../broker.ts';
 import type { Stall } from '../worker-protocol.ts';
 import { BatchLimit } from './batch-limit.ts';
 import { ConsumerCursor, type ConsumerTools, KEYED_ACTORS_HINT, type PluginTools, Stalls } from './consumer.ts';
@@ -47,9 +50,27 @@ export class Consumption implements TailedSource {
     return [...this.#tasks.values()].flatMap(({ store }) => store ?? []);
   }
 
+  /** @throws if this code would strand or misread the state of keyed actors. It changes nothing. */
+  async check(): Promise<void> {
+    if (this.tools.worker.isBuiltIn) return;
+    // A node that is starting may not answer yet. Keyed actors check again before they open a partition.
+    await this.checkActors().catch((error) => faultOf(error).retryable || Promise.reject(error));
+  }
+
+  protected async checkActors(): Promise<void> {
+    const { broker, plan } = this.tools;
+    const { repartition, state } = actorTopicsOf(pluginOfGroup(plan.group));
+    if ((await broker.findTopic(repartition)) !== null)
+      throw new CallboardError(
+        'INVALID_PLUGIN',
+        `the plugin had keyed actors; to give up their state, disable it, and delete ${state} and ${repartition}`,
+      );
+  }
+
   /** @param stalls those that the plugin's previous process left. */
   async start(stalls: readonly Stall[]): Promise<void> {
     const { broker, limit, plan, api } = this.tools;
+    await this.check();
     this.stalls.restore(stalls);
     limit.restore(stalls);
     if (limit.messages < plan.batchMax)
