@@ -83,8 +83,9 @@ export class ActorCursor implements Cursor {
       const wakes = await this.#alarms.release(id, this.offset);
       if (wakes) await this.#run((batch) => this.#wake(batch), true);
       if (this.#time.steppedMs !== this.#storedStepsMs) await this.#commit(new Map(), []);
-      const hasPassedAlarms = wakes ? !this.#hasMoreAlarms : this.dueInMs > 0;
-      if (hasPassedAlarms && this.offset >= Math.min(next, stalls.get(id)?.aloneUntil ?? 0)) stalls.end(id);
+      // The search for a crash's cause ends with the batch that crashed. A batch of alarms has no offsets.
+      const until = stalls.get(id)?.aloneUntil ?? 0;
+      if (until === 0 ? wakes || this.dueInMs > 0 : this.offset >= Math.min(next, until)) stalls.end(id);
     });
     return 0;
   }
@@ -114,7 +115,8 @@ export class ActorCursor implements Cursor {
   async #run(fill: (batch: Batch) => Promise<void>, isWaking: boolean): Promise<void> {
     const { finder, stalls } = this.#services;
     const [tools, partition] = [this.#tools, this.#partition];
-    const stall = finder.stallOf(partition, this.offset, this.offset + SEARCHED_OFFSETS_MIN + this.#lastBatchOffsets);
+    const until = isWaking ? 0 : this.offset + SEARCHED_OFFSETS_MIN + this.#lastBatchOffsets;
+    const stall = finder.stallOf(partition, this.offset, until);
     const search = finder.isSearching ? { finder, stall } : undefined;
     const work = async () => {
       const outputs = new Outputs(tools, partition.topic, partition.index);

@@ -26,16 +26,8 @@ export class CrashFinder {
 
   /** The stall that applies if the process ends in a batch that starts at `offset`, and may reach `until`. */
   stallOf({ id, topic, index }: LedPartition, offset: number, until: number): Stall {
-    return (
-      this.#stalls.get(id) ?? {
-        partition: id,
-        place: `${topic.name}/${index}`,
-        offset,
-        aloneUntil: until,
-        attempts: 0,
-        error: '',
-      }
-    );
+    const place = `${topic.name}/${index}`;
+    return { partition: id, place, attempts: 0, error: '', ...this.#stalls.get(id), offset, aloneUntil: until };
   }
 
   /** The reason of the last crash, if this message has caused too many. */

@@ -88,6 +88,7 @@ export function stateTopicOf(
   topic: string,
 ): string | null {
   if (!hasStore) return null;
+  // As for a singleton, the name of the actors' state topic has no source in it.
   if (actors !== undefined)
     return [actorTopicsOf(pluginOfGroup(group)).repartition, ''].includes(topic) ? `${group}.state` : null;
   if (isSingleton) return `${group}.state`;

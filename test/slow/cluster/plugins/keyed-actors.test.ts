@@ -29,7 +29,13 @@ const valuesOf = async (client: Client, topic: string) =>
   (await contentsOf(client, topic)).map(({ value }) => JSON.parse(value));
 
 const drained = (client: Client) =>
-  until(async () => (await client.admin().describeGroup('plugin.bank')).partitions.every(({ lag }) => lag === 0), SLOW);
+  until(
+    async () =>
+      (await client.admin().describeGroup('plugin.bank')).partitions.every(
+        ({ lag }) => typeof lag === 'object' && lag.messages === 0,
+      ),
+    SLOW,
+  );
 
 async function accountsOf(client: Client): Promise<Map<string, Account>> {
   const records = (await contentsOf(client, 'plugin.bank.state')).filter(({ key }) => key !== PARTITION_KEY);
