@@ -78,6 +78,12 @@ export function installMirrorMaker(folder: string, say: (text: string) => void):
   return join(folder, 'mirror-maker', '*');
 }
 
+/** @returns the class path of Kafka Streams. */
+export function installStreams(folder: string, say: (text: string) => void): string {
+  once(folder, 'streams', say, (target) => maven(target, pom(dependency(APACHE, 'kafka-streams', KAFKA_TOOLS), '')));
+  return join(folder, 'streams', '*');
+}
+
 /** Builds a folder atomically, unless it exists. */
 export function once(folder: string, name: string, say: (text: string) => void, make: (target: string) => void): void {
   const target = join(folder, name);

@@ -1,31 +1,39 @@
-/** Measures records of 100 bytes per second through an interceptor. Usage: npm run bench -- plugins [seconds] */
-import { fileURLToPath } from 'node:url';
-import { connect } from '../../../src/client/index.ts';
-import { TestNode } from '../../support/node.ts';
+/** `npm run bench -- plugins`: interceptors and keyed actors. */
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { measureLateness, measureMillion } from './actors.ts';
+import { measureCounting } from './counting.ts';
+import { measureInterceptors } from './interceptors.ts';
 
-const durationMs = 1_000 * Number(process.argv[2] ?? 6);
-const SENDERS = 4;
+const HELP = `Usage: npm run bench -- plugins [SECONDS] [options]
+SECONDS is the length of each run through an interceptor (default 6).
 
-const node = await TestNode.start({
-  shards: 'default',
-  flags: ['--plugins', fileURLToPath(new URL('./pass-through.ts', import.meta.url))],
+  --only NAME     interceptors, counting, million or lateness; may be repeated
+  --runs N        measured rounds of counting, after two for warming up (default 5)
+  --no-peers      leave out Kafka Streams, which needs the programs of "bench kafka"
+  --tools FOLDER  where Kafka is installed (default ~/.cache/callboard-bench)`;
+
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    only: { type: 'string', multiple: true },
+    runs: { type: 'string', default: '5' },
+    'no-peers': { type: 'boolean' },
+    tools: { type: 'string', default: join(homedir(), '.cache', 'callboard-bench') },
+    help: { type: 'boolean' },
+  },
 });
-try {
-  await using client = await connect({ server: node.server });
-  const producer = client.producer();
-  for (const topic of ['no-plugin', 'pass-through', 'rewrite']) {
-    const messages = Array.from({ length: 2_000 }, () => ({ topic, value: Buffer.alloc(100, 'x') }));
-    await producer.sendBatch(messages);
-    const start = performance.now();
-    let acknowledged = 0;
-    const send = async (): Promise<void> => {
-      for (; performance.now() - start < durationMs; acknowledged += messages.length)
-        await producer.sendBatch(messages);
-    };
-    await Promise.all(Array.from({ length: SENDERS }, send));
-    const rate = Math.round((1_000 * acknowledged) / (performance.now() - start));
-    console.log(`${topic.padEnd(14)}${rate.toLocaleString('en')} records/s`);
-  }
-} finally {
-  await node.dispose();
-}
+
+const WORKLOADS: Record<string, () => Promise<void>> = {
+  interceptors: () => measureInterceptors(1_000 * Number(positionals[0] ?? 6)),
+  counting: () => measureCounting(Number(values.runs), values['no-peers'] ? undefined : values.tools),
+  million: measureMillion,
+  lateness: measureLateness,
+};
+
+const names = values.only ?? Object.keys(WORKLOADS);
+if (values.help || !names.every((name) => name in WORKLOADS)) {
+  console.log(HELP);
+  process.exitCode = values.help ? 0 : 2;
+} else for (const name of names) await WORKLOADS[name]?.();
