@@ -11,6 +11,7 @@ import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
+import { newPluginCommand, testPluginCommand } from './plugin-authoring.ts';
 
 /** The summary and an example's arguments. */
 const HELP: Readonly<Record<PluginAction, readonly [string, string]>> = {
@@ -26,7 +27,8 @@ const HELP: Readonly<Record<PluginAction, readonly [string, string]>> = {
 };
 
 export function pluginCommand(context: CommandContext): Command {
-  const parent = command('plugin', 'List, add, remove, reload, disable and enable plugins.', [
+  const parent = command('plugin', 'Write, test, list, add, remove, reload, disable and enable plugins.', [
+    'callboard plugin new visits',
     'callboard plugin list',
     'callboard plugin reload redact',
   ]);
@@ -53,7 +55,7 @@ export function pluginCommand(context: CommandContext): Command {
     });
     parent.addCommand(self);
   }
-  return parent;
+  return parent.addCommand(newPluginCommand(context)).addCommand(testPluginCommand(context));
 }
 
 async function readOptions(given: string): Promise<object> {

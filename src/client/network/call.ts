@@ -15,8 +15,8 @@ import type { ResponseHandler } from './connection.ts';
 
 export interface CallOptions {
   /**
-   * Timeout for the whole call including retries, in ms. The default is 30,000, and starts again while the call's data is
-   * moving over a slow link.
+   * Timeout for the whole call including retries, in ms; default 30,000. Unless you give it, it starts again while the call's
+   * data is moving over a slow link.
    */
   readonly timeoutMs?: number | undefined;
   /** Cancels the call with ABORTED. A request that was already sent may still take effect. */

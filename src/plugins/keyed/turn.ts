@@ -1,4 +1,5 @@
 /** One call of a handler: the `self` that it gets, and what it has done through that. */
+
 import type { OutgoingMessage } from '../../client/message.ts';
 import { type Duration, duration } from '../../client/options.ts';
 import {
@@ -10,8 +11,9 @@ import {
   isActorKey,
 } from '../../model/keyed-actors.ts';
 import { KIB } from '../../model/limits.ts';
+import { PLUGIN_NAME } from '../../model/plugins.ts';
 import { payloadOf, strictJson } from '../../model/strict-json.ts';
-import { expect, NAME } from '../worker/definition.ts';
+import { expect } from '../worker/definition.ts';
 import { type Draft, draftOf } from '../worker/publisher.ts';
 import type { KeyedActor } from './api.ts';
 import type { PartitionClock } from './partition-clock.ts';
@@ -114,7 +116,7 @@ export class Turn implements Self {
     const [misplaced] = Object.keys(unknown);
     expect(misplaced === undefined, 'an option of send', misplaced, 'actors or headers');
     expect(isActorKey(key), 'the key', key, ACTOR_KEY_HELP);
-    expect(typeof actors === 'string' && NAME.test(actors), 'actors', actors, "a plugin's name");
+    expect(typeof actors === 'string' && PLUGIN_NAME.test(actors), 'actors', actors, "a plugin's name");
     this.publish({ topic: actorTopicsOf(actors).inbox, key, value: payloadOf(value, 'value'), headers });
   }
 

@@ -2,8 +2,9 @@
 
 import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
+import { PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/plugins.ts';
 import type { ActorAddress, ActorContext, Behavior, Delivery, Timer } from '../index.ts';
-import { expect, NAME, NAME_HELP } from './definition.ts';
+import { expect } from './definition.ts';
 import type { HandlerFailures } from './handler-failures.ts';
 
 /** The name of all children in the failure log. */
@@ -236,7 +237,12 @@ export class PluginActor {
   }
 
   #spawn(name: string, create: () => Behavior<unknown, unknown>): ActorAddress {
-    expect(NAME.test(name) && !this.#children.has(name), "the child's name", name, `an unused name of ${NAME_HELP}`);
+    expect(
+      PLUGIN_NAME.test(name) && !this.#children.has(name),
+      "the child's name",
+      name,
+      `an unused name of ${PLUGIN_NAME_HELP}`,
+    );
     const { self } = this.#context;
     const address = { ...self, actor: self.actor === undefined ? name : `${self.actor}/${name}` };
     const child = new PluginActor(this.#services, address, create, this);

@@ -19,7 +19,7 @@ import { type BatchLimit, shrunk } from './batch-limit.ts';
 import type { ConsumePlan } from './consume-plan.ts';
 import { deadLettersOf } from './dead-letters.ts';
 import { expect } from './definition.ts';
-import type { FailureLog } from './failure-log.ts';
+import type { HandlerFailures } from './handler-failures.ts';
 import type { Ledger } from './ledger.ts';
 import { type Draft, draftOf, type Output, type Publisher } from './publisher.ts';
 import { type Batch, inBatches, offsetAfter } from './records.ts';
@@ -53,7 +53,7 @@ export interface PluginTools {
 }
 
 export interface ConsumerTools extends PluginTools {
-  readonly failures: FailureLog;
+  readonly failures: HandlerFailures;
   readonly limit: BatchLimit;
 }
 

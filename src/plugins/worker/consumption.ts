@@ -10,8 +10,8 @@ import { faultOf } from '../broker.ts';
 import type { Stall } from '../worker-protocol.ts';
 import { BatchLimit } from './batch-limit.ts';
 import { ConsumerCursor, type ConsumerTools, KEYED_ACTORS_HINT, type PluginTools, Stalls } from './consumer.ts';
-import { FailureLog } from './failure-log.ts';
 import { firstStartOf, startIn } from './first-start.ts';
+import { HandlerFailures } from './handler-failures.ts';
 import { KeyOrder } from './key-order.ts';
 import { type Ledger, openGroupLedger } from './ledger.ts';
 import { hasStorePerPartition, type ReadPartition, RedriveCursor, redrivenFor } from './redrive.ts';
@@ -36,7 +36,7 @@ export class Consumption implements TailedSource {
 
   constructor(tools: PluginTools) {
     const { patterns, isSingleton, group } = tools.plan;
-    const failures = new FailureLog(tools.api.log.warn, () => undefined);
+    const failures = new HandlerFailures(tools.api.log.warn, () => undefined);
     this.tools = { ...tools, failures, limit: new BatchLimit(tools.plan.batchMax, tools.deadlineMs) };
     this.#keyOrder = new KeyOrder(tools.broker, group);
     this.stalls = new Stalls(tools.keeper);

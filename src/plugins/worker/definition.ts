@@ -5,6 +5,7 @@ import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 import { parseBackoff } from '../../model/backoff.ts';
 import { actorTopicsOf } from '../../model/keyed-actors.ts';
+import { PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/plugins.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 import { checkName, isInternal } from '../../model/topic.ts';
 import type { Plugin, Topics } from '../index.ts';
@@ -19,8 +20,6 @@ export interface Configured {
   readonly options: unknown;
 }
 
-export const NAME = /^[A-Za-z][\w-]{0,63}$/;
-export const NAME_HELP = '1 to 64 letters, digits, _ or -, starting with a letter';
 const PATTERNS_MAX = 100;
 
 type Check = (value: unknown, path: string) => void;
@@ -135,7 +134,7 @@ const actors: Check = (value, path) => {
 };
 
 const plugin = object({
-  name: rule(NAME_HELP, (value) => typeof value === 'string' && NAME.test(value)),
+  name: rule(PLUGIN_NAME_HELP, (value) => typeof value === 'string' && PLUGIN_NAME.test(value)),
   // An ArkType schema is a function.
   options: optional(rule('a JSON Schema or a Standard Schema', (value) => Object(value) === value)),
   configure: optional(handler),

@@ -6,7 +6,7 @@ import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import { ok } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import { type BrokerEvent, matchesTopic } from '../../model/plugins.ts';
+import { type BrokerEvent, matchesTopic, PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/plugins.ts';
 import { expiryGraceMs } from '../../model/properties.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { ActorAddress, ActorContext, Delivery } from '../index.ts';
@@ -25,7 +25,7 @@ import { planOf } from './consume-plan.ts';
 import type { StallKeeper } from './consumer.ts';
 import { Consumption } from './consumption.ts';
 import type { Decoders } from './decoders.ts';
-import { type AnyPlugin, type Configured, expect, manifestOf, NAME, NAME_HELP } from './definition.ts';
+import { type AnyPlugin, type Configured, expect, manifestOf } from './definition.ts';
 import { forwardedSource } from './forwarder.ts';
 import { HandlerFailures } from './handler-failures.ts';
 import { Interceptions } from './interceptions.ts';
@@ -152,6 +152,7 @@ export class RunningPlugin {
   async checkStores(): Promise<void> {
     const { broker, options, log } = this.#environment;
     const plan = planOf(this.#definition);
+    await this.consumption?.check();
     if (plan !== undefined && !options.isBuiltIn) await checkStores(broker, plan, log.warn);
   }
 
@@ -258,7 +259,7 @@ export class RunningPlugin {
     );
     let metric = this.metrics.get(name);
     if (metric === undefined) {
-      expect(typeof name === 'string' && NAME.test(name), "the metric's name", name, NAME_HELP);
+      expect(typeof name === 'string' && PLUGIN_NAME.test(name), "the metric's name", name, PLUGIN_NAME_HELP);
       const own = [...this.metrics.keys()].filter((one) => !HOST_METRICS.includes(one));
       if (own.length >= METRICS_MAX && !HOST_METRICS.includes(name))
         throw new RangeError(`cannot add ${name}: a plugin can have ${METRICS_MAX} metrics`);

@@ -11,7 +11,7 @@ import { BACKOFF_DEFAULT, namesOf } from './consume-plan.ts';
 import type { PluginTools } from './consumer.ts';
 import { type DeadLetterPlan, deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, backoffOf } from './definition.ts';
-import { stackOf } from './failure-log.ts';
+import { stackOf } from './handler-failures.ts';
 import { HELD_MS, Holds } from './holds.ts';
 import { draftOf } from './publisher.ts';
 import { toBuffer } from './records.ts';
