@@ -55,11 +55,11 @@ export interface RecordOrigin {
 
 export const BROKER_ORIGIN: RecordOrigin = { protocol: 'broker', user: 'ANONYMOUS', clientId: '', address: '' };
 
-/** One plugin on one node. */
 /** Also for the names of a plugin's children and metrics. */
 export const PLUGIN_NAME = /^[A-Za-z][\w-]{0,63}$/;
 export const PLUGIN_NAME_HELP = '1 to 64 letters, digits, _ or -, starting with a letter';
 
+/** One plugin on one node. */
 export interface PluginStatus {
   readonly name: string;
   readonly node: number;
