@@ -10,7 +10,7 @@ import { faultOf } from '../broker.ts';
 import type { Stall } from '../worker-protocol.ts';
 import { BatchLimit } from './batch-limit.ts';
 import { ConsumerCursor, type ConsumerTools, KEYED_ACTORS_HINT, type PluginTools, Stalls } from './consumer.ts';
-import { firstStartOf, startIn } from './first-start.ts';
+import { firstStartOf, noteStart, startIn } from './first-start.ts';
 import { HandlerFailures } from './handler-failures.ts';
 import { KeyOrder } from './key-order.ts';
 import { type Ledger, openGroupLedger } from './ledger.ts';
@@ -78,7 +78,7 @@ export class Consumption implements TailedSource {
         `a call has ended the process, so batches start again at ${limit.messages} messages; if it missed its deadline, lower batchMax from ${plan.batchMax}`,
       );
     // If this fails, opening a partition tries again.
-    await Promise.allSettled([plan.from === 'end' && firstStartOf(broker, plan), this.register()]);
+    await Promise.allSettled([plan.from === 'end' && noteStart(broker, plan), this.register()]);
   }
 
   async alsoReads(partitions: readonly LedPartition[]): Promise<ReadPartition[]> {
@@ -132,7 +132,7 @@ export class Consumption implements TailedSource {
   async #openLedger(partition: ReadPartition, restartAt: Offset | null): Promise<Ledger> {
     const { broker, plan, publisher, worker } = this.tools;
     const isOwn = partition.topic.name.startsWith(`${plan.group}.`);
-    const from = isOwn || plan.from === 'begin' ? 'begin' : startIn(partition.id, await firstStartOf(broker, plan));
+    const from = isOwn || plan.from === 'begin' ? 'begin' : startIn(partition, await firstStartOf(broker, plan));
     if (!plan.isTransactional) return openGroupLedger(broker, { ...plan, from }, partition, restartAt);
     const { source = partition } = partition;
     const key = plan.isSingleton ? null : source.id;

@@ -1,7 +1,7 @@
 /** Where a consumer's progress in a partition is committed. This file has the plain form: an offset in the plugin's group. */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
-import type { Offset, PartitionId } from '../../model/ids.ts';
+import type { Offset, PartitionId, Timestamp } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { Broker } from '../broker.ts';
 import type { Output } from './publisher.ts';
@@ -29,7 +29,7 @@ export interface Ledger {
 }
 
 /** Where to start in a partition that has no committed offset. */
-export type StartAt = 'begin' | 'end' | Offset;
+export type StartAt = 'begin' | 'end' | Offset | { readonly since: Timestamp };
 type Reading = { readonly group: string; readonly from: StartAt };
 
 /** Returns the offset at which to continue, and whether it is committed. */
@@ -44,7 +44,8 @@ export async function findStart(
   const offset = restartAt ?? ((parts[0]?.offset ?? -1) as Offset);
   if (offset >= 0) return { offset, isCommitted: true };
   if (typeof from === 'number') return { offset: from, isCommitted: false };
-  return { offset: (await broker.partition<'found'>(id, { type: 'find', at: from })).offset, isCommitted: false };
+  const at = typeof from === 'string' ? from : from.since;
+  return { offset: (await broker.partition<'found'>(id, { type: 'find', at })).offset, isCommitted: false };
 }
 
 export async function openGroupLedger(
