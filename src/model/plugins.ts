@@ -17,6 +17,9 @@ export const ADDED_PLUGINS = 'plugin-added';
 /** In the `configText` of a state topic: the name of the topic whose keys decide which of its partitions holds a value. */
 export const STORE_SOURCE = 'callboard.store-source';
 
+/** Holds an interceptor's routing decision. A copy of the record must not have it, or it would be routed again. */
+export const ROUTE_HEADER = 'callboard-route';
+
 export const isOptions = (value: unknown): value is object =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
@@ -52,6 +55,10 @@ export interface RecordOrigin {
 
 export const BROKER_ORIGIN: RecordOrigin = { protocol: 'broker', user: 'ANONYMOUS', clientId: '', address: '' };
 
+/** Also for the names of a plugin's children and metrics. */
+export const PLUGIN_NAME = /^[A-Za-z][\w-]{0,63}$/;
+export const PLUGIN_NAME_HELP = '1 to 64 letters, digits, _ or -, starting with a letter';
+
 /** One plugin on one node. */
 export interface PluginStatus {
   readonly name: string;
@@ -73,6 +80,8 @@ export interface PluginStatus {
   readonly partitions?: number;
   /** Up to ten partitions that make no progress, each with the reason. */
   readonly stalled?: readonly string[];
+  /** A hash of the loaded file and the files that it imports, apart from installed packages. Absent until they have loaded. */
+  readonly digest?: string;
 }
 
 export type BrokerEvent =

@@ -7,8 +7,9 @@ import type { Credentials, Identity, Origin } from '../model/access.ts';
 import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
 import type { Backoff } from '../model/queue.ts';
 import type { Layout } from '../model/values/layout.ts';
+import type { KeyedActor, KeyedBehavior } from './keyed/api.ts';
 
-export type { Backoff, BrokerEvent, OutgoingMessage, ReceivedMessage, RecordOrigin, Sent };
+export type { Backoff, BrokerEvent, KeyedActor, KeyedBehavior, OutgoingMessage, ReceivedMessage, RecordOrigin, Sent };
 
 type Awaitable<T> = T | Promise<T>;
 
@@ -175,7 +176,7 @@ export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   after(ms: number, message: Inbox): Timer;
   /** The next interval starts when the message has been handled. */
   every(ms: number, message: Inbox): Timer;
-  /** Starts a child. If it throws, `create` is called again after a backoff; a sixth crash in a minute crashes its parent. */
+  /** Starts a child. If it throws, `create` is called again after a backoff; a sixth failed start in a minute crashes its parent. */
   spawn<Message>(name: string, create: () => Behavior<Message, Options>): ActorAddress<Message>;
   /** Stops a child once it has handled the messages in its mailbox. */
   stop(child: ActorAddress<never>): Promise<void>;
@@ -315,7 +316,7 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
   /** Processes stored messages. */
   readonly consume?: {
     readonly topics: Topics;
-    /** Where to start in a partition without a committed offset. Default: `begin`. */
+    /** Where to start in the partitions that exist when it first runs. Later ones are read whole. Default: `begin`. */
     readonly from?: 'begin' | 'end';
     /** Messages per call. Default: 500. */
     readonly batchMax?: number;
@@ -357,6 +358,8 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
     /** Called for each partition that this node leads, and again after the backoff if the writer has thrown. */
     open(partition: OpenedPartition, context: ActorContext<Inbox, Options>): Awaitable<SinkWriter<Inbox, Options>>;
   };
+  /** Replaces `consume` with a durable actor for each key. {@link defineActors} fills it in. */
+  readonly actors?: KeyedBehavior<unknown, Options>;
   /** Work that one node of the cluster does, such as reading from another system. */
   readonly singleton?: {
     /** Default: exponential from 100 ms to 30 s. */
@@ -372,6 +375,11 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
   authenticate?(login: Login, context: ActorContext<Inbox, Options>): Awaitable<Identity | undefined>;
   /** Like `authenticate`, for MQTT clients without a password. `login.certificate` is verified, and `login.username` is not. */
   identify?(login: Origin, context: ActorContext<Inbox, Options>): Awaitable<Identity | undefined>;
+  /**
+   * Lets this many calls of `authenticate` and `identify`, from 1 to 500, run at once, beside the plugin's other handlers.
+   * Without it, a login waits for its turn like any other handler.
+   */
+  readonly concurrentLogins?: number;
 }
 
 /**
@@ -387,4 +395,36 @@ export function definePlugin<Inbox = never, Options = UntypedOptions>(
   plugin: Plugin<Inbox, Options>,
 ): Plugin<Inbox, Options> {
   return plugin;
+}
+
+/** The argument of {@link defineActors}. */
+export interface ActorsDefinition<State, Options = UntypedOptions>
+  extends KeyedBehavior<State, Options>,
+    Pick<Plugin<never, Options>, 'name' | 'options' | 'deadlineMs' | 'start' | 'stop'> {
+  /** Returns the members that depend on the options, such as `from`. They replace those given here. */
+  configure?(
+    options: Options,
+  ): Awaitable<Partial<KeyedBehavior<NoInfer<State>, Options> & Pick<Plugin, 'name' | 'deadlineMs'>>>;
+}
+
+/**
+ * Makes a plugin that has a durable actor for each key, with its own state and one alarm.
+ * @example
+ * export default defineActors({
+ *   name: 'counters',
+ *   initial: () => ({ count: 0 }),
+ *   receive: (message, self) => self.reply(++self.state.count),
+ * });
+ */
+export function defineActors<State, Options = UntypedOptions>(
+  definition: ActorsDefinition<State, Options>,
+): Plugin<never, Options> {
+  const { configure, ...declared } = definition;
+  const pluginOf = ({ name, options, deadlineMs, start, stop, ...actors }: typeof declared) =>
+    ({ name, options, deadlineMs, start, stop, actors }) as Plugin<never, Options>;
+  if (configure === undefined) return pluginOf(declared);
+  return {
+    ...pluginOf(declared),
+    configure: async (options) => pluginOf({ ...declared, ...(await configure(options)) }),
+  };
 }

@@ -1,15 +1,15 @@
 /** Imports a plugin module and checks what it declares. */
 
 import { existsSync } from 'node:fs';
-import module from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 import { parseBackoff } from '../../model/backoff.ts';
+import { actorTopicsOf } from '../../model/keyed-actors.ts';
+import { PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/plugins.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 import { checkName, isInternal } from '../../model/topic.ts';
 import type { Plugin, Topics } from '../index.ts';
 import type { Manifest, WorkerOptions } from '../worker-protocol.ts';
-import { load, resolve } from './module-hooks.ts';
 import { checkOptions } from './options.ts';
 
 export type AnyPlugin = Plugin<unknown, unknown>;
@@ -20,8 +20,6 @@ export interface Configured {
   readonly options: unknown;
 }
 
-export const NAME = /^[A-Za-z][\w-]{0,63}$/;
-export const NAME_HELP = '1 to 64 letters, digits, _ or -, starting with a letter';
 const PATTERNS_MAX = 100;
 
 type Check = (value: unknown, path: string) => void;
@@ -114,8 +112,29 @@ const consumer =
     );
   };
 
+const actorMembers = object({
+  from: optional(object({ topics, key: optional(handler), start: reading.from })),
+  partitions: optional(integer(1, 256)),
+  concurrency: optional(integer(1, 1_000)),
+  retry: optional(object({ deliveriesMax: optional(integer(1, 100)), backoff })),
+  deadLetterTopic,
+  version: optional(integer(1, 2 ** 31 - 1)),
+  acceptForcedPromotion: optional(rule("a mirror's name", (value) => typeof value === 'string')),
+  initial: handler,
+  migrate: optional(handler),
+  receive: handler,
+  alarm: optional(handler),
+});
+const actors: Check = (value, path) => {
+  actorMembers(value, path);
+  const { version = 1, migrate, from, deadLetterTopic: dead = '' } = value as NonNullable<AnyPlugin['actors']>;
+  expect(version === 1 || migrate !== undefined, `${path}.migrate`, migrate, 'a function, because version is above 1');
+  const isRead = listOf(from?.topics).includes(dead) || /^plugin\.[\w-]+\.(inbox|repartition|state|retry)$/.test(dead);
+  expect(!isRead, `${path}.deadLetterTopic`, dead, 'a topic that actors do not read');
+};
+
 const plugin = object({
-  name: rule(NAME_HELP, (value) => typeof value === 'string' && NAME.test(value)),
+  name: rule(PLUGIN_NAME_HELP, (value) => typeof value === 'string' && PLUGIN_NAME.test(value)),
   // An ArkType schema is a function.
   options: optional(rule('a JSON Schema or a Standard Schema', (value) => Object(value) === value)),
   configure: optional(handler),
@@ -125,6 +144,7 @@ const plugin = object({
   ),
   consume: optional(consumer(consumeMembers)),
   sink: optional(consumer(sinkMembers)),
+  actors: optional(actors),
   singleton: optional(object({ backoff, deadLetterTopic, run: handler })),
   start: optional(handler),
   receive: optional(handler),
@@ -132,12 +152,14 @@ const plugin = object({
   onEvent: optional(handler),
   authenticate: optional(handler),
   identify: optional(handler),
+  concurrentLogins: optional(integer(1, 500)),
 });
 
 export function checkDefinition(exported: unknown): AnyPlugin {
   expect(exported !== undefined, 'the default export', exported, 'definePlugin({ name, … })');
   plugin(exported, 'plugin');
-  const { consume, sink } = exported as AnyPlugin;
+  const { consume, sink, actors } = exported as AnyPlugin;
+  expect(!actors || !(consume ?? sink), 'plugin.actors', actors, 'none, because the plugin has consume or sink');
   expect(!consume || !sink, 'plugin.sink', sink, 'none, because the plugin has consume');
   return exported as AnyPlugin;
 }
@@ -149,18 +171,8 @@ export async function configure(exported: unknown, given: object): Promise<Confi
   return { definition: checkDefinition({ ...declared, ...(await declared.configure(options)) }), options };
 }
 
-function registerHooks(): void {
-  if (module.registerHooks) module.registerHooks({ load, resolve });
-  else module.register(`./module-hooks${import.meta.url.slice(-3)}`, import.meta.url);
-}
-
-export async function importPlugin({
-  file,
-  options,
-  isBuiltIn,
-}: WorkerOptions & { file: string }): Promise<Configured> {
-  if (!existsSync(file)) throw new Error('the file does not exist');
-  if (!isBuiltIn) registerHooks();
+export async function importPlugin({ file, options, pinned }: WorkerOptions & { file: string }): Promise<Configured> {
+  if (!pinned && !existsSync(file)) throw new Error('the file does not exist');
   return configure((await import(pathToFileURL(file).href)).default, options);
 }
 
@@ -172,7 +184,9 @@ export const manifestOf = (definition: AnyPlugin, defaults: WorkerOptions): Mani
   onFailure: definition.intercept?.onFailure ?? defaults.onFailure,
   intercepts: listOf(definition.intercept?.topics),
   routesTo: listOf(definition.intercept?.routesTo),
-  consumes: listOf((definition.consume ?? definition.sink)?.topics),
+  consumes: listOf((definition.consume ?? definition.sink ?? definition.actors?.from)?.topics).concat(
+    definition.actors ? actorTopicsOf(definition.name).inbox : [],
+  ),
   events: definition.onEvent !== undefined,
   receives: definition.receive !== undefined,
   authenticates: definition.authenticate !== undefined,

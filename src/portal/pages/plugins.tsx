@@ -2,6 +2,7 @@
 import type { PluginStatus } from '../../model/plugins.ts';
 import { path, request } from '../api.ts';
 import { Action } from '../components/action.tsx';
+import { ActorLookup } from '../components/actor-lookup.tsx';
 import { Badge, Empty, Facts, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { bytes } from '../format.ts';
@@ -59,10 +60,12 @@ export const PluginsPage = () => (
         ['Intercepts', ({ intercepts }) => intercepts.join(', ') || '–', 'code'],
         ['Consumes', ({ consumes }) => consumes.join(', ') || '–', 'code'],
         ['Node', ({ node }) => node, 'number', 'node'],
+        ['Digest', ({ digest }) => digest ?? '–', 'code'],
         ['Restarts', ({ restarts }) => restarts, 'number', 'restarts'],
         ['Memory', ({ memoryBytes }) => bytes(memoryBytes), 'number', 'memoryBytes'],
         ['', actions, 'actions'],
       ]}
     />
+    <ActorLookup />
   </Page>
 );
