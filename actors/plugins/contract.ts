@@ -29,6 +29,8 @@ export interface InterceptCall {
   readonly origins?: readonly (readonly [index: number, origin: RecordOrigin])[];
   /** The records that the broker has copied from a topic. The interceptors of that topic skip them. */
   readonly copies?: readonly (readonly [index: number, source: string])[];
+  /** The publisher has the right to disable plugins. Set only for delayed messages, which a group's retries are. */
+  readonly isTrusted?: boolean;
   /** How long the caller waits. */
   readonly timeoutMs?: number;
 }

@@ -8,6 +8,7 @@ import {
   type BrokerEvent,
   matchesTopic,
   type PluginHooks,
+  pluginOfInput,
   type RecordOrigin,
 } from '../../src/model/plugins.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
@@ -49,15 +50,22 @@ export class ShardPlugins {
     return this.hooks().intercepts.length > 0 ? INTERCEPT_MS_MAX : 0;
   }
 
+  /** Until the host knows the added plugins, any topic may have an interceptor. */
+  get isHostBehind(): boolean {
+    return this.#metadata.documents.version(ADDED_PLUGINS) > this.hooks().addedVersion;
+  }
+
+  intercepts(topic: string): boolean {
+    return this.hooks().intercepts.some((one) => matchesTopic(one, topic) || pluginOfInput(topic) !== undefined);
+  }
+
   /** Returns null if publishes to the topic are stored as they are. */
   interceptCall(topic: string, independent: boolean, fromPlugin = false): InterceptCall | null {
     const { documents } = this.#metadata;
     const hasSchema = documents.get(SCHEMAS_NAMESPACE, schemaDocumentKey('topic', topic)) !== undefined;
-    const hooks = this.hooks();
     const addedVersion = documents.version(ADDED_PLUGINS);
-    // Until the host knows the added plugins, any topic may have an interceptor.
-    const isHostBehind = !fromPlugin && addedVersion > hooks.addedVersion;
-    if (!hasSchema && !isHostBehind && (fromPlugin || !matchesTopic(hooks.intercepts, topic))) return null;
+    const isHostBehind = !fromPlugin && this.isHostBehind;
+    if (!hasSchema && !isHostBehind && (fromPlugin || !this.intercepts(topic))) return null;
     const registryVersion = documents.version(SCHEMAS_NAMESPACE);
     const call = { kind: 'intercept', topic, independent, fromPlugin, hasSchema, registryVersion } as const;
     return isHostBehind ? { ...call, addedVersion } : call;

@@ -186,13 +186,14 @@ export function removeMessages(
       client.after(MOVE_RETRY_MS, retry);
       return false;
     }
-    const refusal = mover.move({
+    const copy = {
       topic: target,
       key: message.key,
       value: message.value,
       headers: message.headers,
       valueFrom: message,
-    });
+    };
+    const refusal = engine.guard.deny(removal.principal, message, copy) ?? mover.move(copy);
     if (refusal === null) {
       client.writes.charge(removal.principal?.user, contentBytes(message));
       return true;

@@ -28,13 +28,19 @@ import {
   type StoredMessage,
 } from '../../src/model/message.ts';
 import { writeRefusal } from '../../src/model/mirror/link.ts';
-import { definitionOf, type QueueDefinition } from '../../src/model/named-queue.ts';
+import {
+  deadLetterTopicOf,
+  definitionOf,
+  type QueueDefinition,
+  ROCKETMQ_DEAD_LETTER_PREFIX,
+} from '../../src/model/named-queue.ts';
 import { DEAD_LETTER, PROPERTY, textHeader } from '../../src/model/properties.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { Mover } from '../delivery/mover.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import type { DeadLetter, QueueExtension } from './extension.ts';
+import type { InterceptorGuard } from './interceptor-guard.ts';
 import { isResult, type Letter, RESULTS_SETTINGS, reportRecord, runOf, withOutcome } from './job-records.ts';
 
 /** Room for the history headers. */
@@ -60,10 +66,17 @@ type Source = Pick<StoredMessage, 'topic'>;
 /** The results and reports of a job need not be more durable than the job. */
 const reportKindOf = ({ flushIntervalMs }: Queue): 'new' | 'owed' => (flushIntervalMs > 0 ? 'new' : 'owed');
 
+/** The topics that are named after a queue take its messages whichever topic those come from. */
+const isOutcomeTopic = ({ ref: { name }, settings }: Queue, topic: string): boolean =>
+  (settings.jobs && topic === resultsTopicOf(name)) ||
+  topic === deadLetterTopicOf(name) ||
+  topic === ROCKETMQ_DEAD_LETTER_PREFIX + name;
+
 export class DeadLetterWriter {
   readonly #client: BrokerClient;
   readonly #security: Security;
   readonly #mover: Mover;
+  readonly #guard: InterceptorGuard;
   readonly #extensions: ReadonlyMap<string, QueueExtension>;
   /** The recent attempts to create a topic, by topic and user, each with its refusal if it has one. */
   readonly #creating = new Map<string, Fault | null>();
@@ -71,10 +84,17 @@ export class DeadLetterWriter {
   readonly #definitions = new WeakMap<Queue, QueueDefinition>();
   readonly #refusals = new WeakMap<Queue, Refusal>();
 
-  constructor(client: BrokerClient, security: Security, mover: Mover, extensions: ReadonlyMap<string, QueueExtension>) {
+  constructor(
+    client: BrokerClient,
+    security: Security,
+    mover: Mover,
+    guard: InterceptorGuard,
+    extensions: ReadonlyMap<string, QueueExtension>,
+  ) {
     this.#client = client;
     this.#security = security;
     this.#mover = mover;
+    this.#guard = guard;
     this.#extensions = extensions;
   }
 
@@ -106,6 +126,9 @@ export class DeadLetterWriter {
     // An extension's dead letters share their topic with other messages, so it applies their reserve itself.
     const barred = writeRefusal(target) ?? (extension ? null : storageRefusal(metadata.documents, name));
     if (barred !== null) return this.#refuse(queue, barred);
+    const bypass = this.#denyBypass(queue, letter, message, name);
+    if (bypass !== null) return bypass.retryable ? 'later' : this.#refuse(queue, bypass);
+    if (extension?.deadLetter) message.headers = this.#guard.withOrigin(letter.message, message);
     // A job has one result, but a message can have a dead letter in every queue, and again each time that it returns.
     const app = isResult(letter.reason) ? undefined : appOfTopic(metadata.documents, target.name)?.name;
     if (writes.isWaiting(app)) return 'later';
@@ -206,6 +229,12 @@ export class DeadLetterWriter {
     if (definition?.settings.deadLetterTopic !== queue.settings.deadLetterTopic) return queue.runAs;
     this.#definitions.set(queue, definition);
     return definition.runAs;
+  }
+
+  #denyBypass(queue: Queue, { message }: Letter, copy: NewMessage, target: string): Fault | null {
+    const extension = this.#extensions.get(queue.extension ?? '');
+    if (extension?.deadLetterUser) return this.#guard.deny(extension.deadLetterUser(queue), message, copy, queue);
+    return isOutcomeTopic(queue, target) ? null : this.#guard.deny(this.runAsOf(queue), message, copy, queue);
   }
 
   #deny(queue: Queue, { topic }: Source, target: string): Fault | null {

@@ -143,7 +143,7 @@ export class Dispatcher {
     return next;
   }
 
-  /** Tries the parked dead letters again after a change of the rules, the user, a topic or an app. Returns when to look next. */
+  /** Tries the parked dead letters again after a change of the rules, the user, a topic, an app or a plugin. Returns when to look next. */
   #retryRefused(queue: Queue): number {
     const { now, deadLetters } = this.#engine;
     deadLetters.retryCreation(queue);
@@ -155,13 +155,13 @@ export class Dispatcher {
   }
 
   #conditionsOf(queue: Queue): string {
-    const { security, deadLetters, topicsVersion, client } = this.#engine;
+    const { security, deadLetters, topicsVersion, client, guard } = this.#engine;
     const runAs = deadLetters.runAsOf(queue);
     // A ban can end without a change of the rules.
     const revoked = runAs && declarersOf(runAs).map((user) => security.revoked(user));
     const target = queue.settings.deadLetterTopic;
     const versions = [security.version, topicsVersion, client.metadata.documents.version(APP_DOCUMENTS)];
-    return JSON.stringify([versions, runAs, revoked, target, queue.traits.deadLetterTerms]);
+    return JSON.stringify([versions, runAs, revoked, target, queue.traits.deadLetterTerms, guard.interceptors]);
   }
 
   /** Returns when to try again. */

@@ -43,6 +43,7 @@ import { Checkpoints } from './checkpoints.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import type { DeadLetterTerms, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 import { Arrivals } from './hand-over/arrivals.ts';
+import { InterceptorGuard } from './interceptor-guard.ts';
 import { Selections } from './selections.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
@@ -119,6 +120,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly spiller: Spiller;
   readonly turns: DeadLetterTurns;
   readonly pages: PageLoader = new PageLoader(this);
+  readonly guard: InterceptorGuard;
   readonly deadLetters: DeadLetterWriter;
   readonly arrivals: Arrivals;
   readonly checkpoints: Checkpoints;
@@ -179,7 +181,13 @@ export class Engine implements QueueEnvironment, DispatchSource {
       whenLogged: (then) => this.whenLogged(then),
       whenCommitted: (then) => this.whenCommitted(then),
     });
-    this.deadLetters = new DeadLetterWriter(client, this.security, this.mover, this.extensions);
+    this.guard = new InterceptorGuard({
+      client,
+      reader: this.reader,
+      security: this.security,
+      plugins: init.requests.plugins,
+    });
+    this.deadLetters = new DeadLetterWriter(client, this.security, this.mover, this.guard, this.extensions);
     this.checkpoints = new Checkpoints(client, () => this.checkpoint());
   }
 

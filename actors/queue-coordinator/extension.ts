@@ -245,6 +245,8 @@ export interface ExtensionHost<Entry = unknown> {
   move(message: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null;
   /** Like {@link move}, for a client's new message. Until it is appended, it need not be more durable than its topic. */
   moveNew(message: NewMessage, appended: () => void): Fault | null;
+  /** Refuses a move that would take a record past an interceptor. */
+  denyBypass(user: Principal | undefined, source: StoredMessage, copy: NewMessage): Fault | null;
   /** Like {@link move}, for a message that a recovery would derive again. It waits a few seconds for others. */
   moveLater(message: NewMessage & { readonly valueFrom?: RecordLocation }): Fault | null;
   /** Whether a move to the topic is pending, including one from before a recovery. */
@@ -320,6 +322,8 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
 
   /** Returns null if the queue's recorded user may move the message now, and UNAVAILABLE to be asked again. */
   denyDeadLetter?(queue: QueueHandle, message: StoredMessage): Fault | null;
+  /** The user who has chosen where an own queue's dead letters go. */
+  deadLetterUser?(queue: QueueHandle): Principal | undefined;
   /** Visits the objects that have a recorded user. */
   review?(review: Review): void;
   /** Called for every watched actor that ends, including those that other parts of the coordinator watch. */

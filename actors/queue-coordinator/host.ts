@@ -66,6 +66,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     limit: (partition, offset) => router.limit(partition, offset),
     publish: (messages, then, denials) => publisher.publish(messages, then, denials),
     intercept: (messages, then, origin) => engine.client.intercept(messages, then, origin),
+    denyBypass: (user, source, copy) => engine.guard.deny(user, source, copy),
     isMovingTo: (topic) => engine.mover.isMovingTo(topic),
     whenMoved: (then, topic) => engine.mover.whenMoved(then, topic),
     whenMovedOrRefused: (then, topic) => engine.mover.whenMovedOrRefused(then, topic),

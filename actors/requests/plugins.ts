@@ -1,6 +1,7 @@
 /** Passes delayed messages through interceptors and schema validation, and forwards requests about plugins and connectors. */
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
+import { CLUSTER } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
@@ -27,7 +28,11 @@ export function scheduleIntercepted(context: RequestContext, request: Delayed, d
     const client = context.origin?.() ?? BROKER_ORIGIN;
     // The requests of one RocketMQ connection may come from several users.
     const origin = { ...client, user: request.delegation?.runAs.user ?? client.user };
-    const timed = { ...call, timeoutMs: RESPONSE_MS_MAX };
+    const sender = context.principal?.();
+    const isTrusted =
+      !context.security.enabled ||
+      (sender !== undefined && context.security.authorize(sender, 'alter', CLUSTER) === null);
+    const timed = { ...call, isTrusted, timeoutMs: RESPONSE_MS_MAX };
     plugins?.interceptBatch(tracker, timed, origin, request.batch, undefined, deadline, (result) => {
       const denied = context.security.version === rightsVersion ? null : denySender(context, request);
       if (denied !== null) refuse(done, denied);

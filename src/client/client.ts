@@ -48,6 +48,7 @@ import { CALL_OPTIONS, checkOptions, type OptionRules, pick } from './option-che
 import { positive, requiredName } from './options.ts';
 import type { World } from './ports.ts';
 import { Producer, type ProducerOptions } from './producer/producer.ts';
+import { SharedSender } from './producer/shared-sender.ts';
 import { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
 import { withOwnTimestamp } from './queue/content.ts';
 import { enqueue } from './queue/enqueue.ts';
@@ -157,7 +158,7 @@ export class Client {
   readonly #adding = new Set<Promise<unknown>>();
   readonly #jobsEnded = new AbortController();
   #jobsHost: JobsHost | undefined;
-  #actorProducer: Producer | undefined;
+  #actorSender: SharedSender | undefined;
   #scheduler: ScheduleSender | undefined;
   #requestReply: RequestReply | undefined;
   #closing: Promise<void> | null = null;
@@ -320,8 +321,12 @@ export class Client {
     if (!/^[A-Za-z][\w-]{0,63}$/.test(requiredName('name', name)))
       throw new CallboardError('INVALID_OPTION', `name must be a plugin's name, not ${JSON.stringify(name)}`);
     const send = async (message: OutgoingMessage): Promise<Sent> => {
-      this.#actorProducer ??= this.producer({ createTopics: false });
-      return this.#actorProducer.send(message);
+      this.#checkOpen();
+      this.#actorSender ??= new SharedSender(
+        this.#keep(new Producer(this.#connection, this.#topics, { createTopics: false }, this.#forget)),
+      );
+      const sender = this.#actorSender;
+      return interceptSend(this.#interceptors, message, (final) => sender.send(final));
     };
     return new Actors(
       { connection: this.#connection, topics: this.#topics, send, request: this.request.bind(this) },

@@ -20,6 +20,9 @@ export const STORE_SOURCE = 'callboard.store-source';
 /** Holds an interceptor's routing decision. A copy of the record must not have it, or it would be routed again. */
 export const ROUTE_HEADER = 'callboard-route';
 
+/** Marks a retry that is intercepted like a new record, because the original that it names has been deleted. */
+export const UNVERIFIED_RETRY = 'callboard.unverified-retry';
+
 export const isOptions = (value: unknown): value is object =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
@@ -99,7 +102,8 @@ export type BrokerEvent =
 
 /** What the node's enabled plugins want to be called for. */
 export interface PluginHooks {
-  readonly intercepts: readonly string[];
+  /** The topic patterns of each interceptor. */
+  readonly intercepts: readonly (readonly string[])[];
   readonly events: boolean;
   /** The version of the added plugins that these hooks include. */
   readonly addedVersion: number;
@@ -116,6 +120,10 @@ export const matchesTopic = (patterns: readonly string[], topic: string): boolea
 export const PLUGIN_CONSUMERS = 'plugin-start/consumers';
 
 export const pluginOfGroup = (group: string): string => group.slice('plugin.'.length);
+
+/** The plugin whose handler gets the records of this topic as if they came from another. */
+export const pluginOfInput = (topic: string): string | undefined =>
+  /^plugin\.([\w-]+)\.(?:repartition$|retry(?:$|\.))/.exec(topic)?.[1];
 
 /** The key, in a shovel's state, of its position in a stream. A mirror promotes it with the position's `topic`. */
 export const STREAM_POSITION = 'amqpStream';

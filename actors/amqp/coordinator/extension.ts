@@ -2,6 +2,7 @@
 
 import type { Address } from '../../../runtime/actor.ts';
 import type { Review } from '../../../src/core/access/review.ts';
+import type { Principal } from '../../../src/model/access.ts';
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpQuery } from '../../../src/model/amqp/reports.ts';
 import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
@@ -238,6 +239,10 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
 
   denyDeadLetter(handle: QueueHandle, message: StoredMessage): Fault | null {
     return denyDeadLetter(...this.#sourceOf(handle), message);
+  }
+
+  deadLetterUser(handle: QueueHandle): Principal | undefined {
+    return this.#sourceOf(handle)[1].runAs;
   }
 
   review(review: Review): void {

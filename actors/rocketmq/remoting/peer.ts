@@ -16,7 +16,7 @@ import {
   TRACING,
   wireName,
 } from '../../../src/protocols/rocketmq/names.ts';
-import { fromTopic } from '../../../src/protocols/rocketmq/records.ts';
+import { DELIVERED_FROM, fromTopic } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { ClientAnswers } from '../client-answers.ts';
@@ -111,6 +111,9 @@ export class Peer {
     const origin = message.properties.has('DLQ_ORIGIN_TOPIC') ? this.#originOf(record) : undefined;
     // A forwarded message may have the origin of an earlier retry.
     for (const name in origin) message.properties.delete(name);
+    const place = this.session.connection.services.plugins?.intercepts(topic.name) && {
+      [DELIVERED_FROM]: String(physical),
+    };
     return encodeMessage(message, {
       topic: wireName(topic.name),
       queueId: record.partition,
@@ -120,7 +123,14 @@ export class Peer {
       storeHostHex: this.storeHostHex,
       bodyCrc: this.session.tools.crc32(message.body),
       // Clients need the cluster to reply to a request, and the region to trace a delivery.
-      added: { CLUSTER: this.session.options.clusterName, ...TRACING, ...spentTimerOf(message), ...origin, ...added },
+      added: {
+        CLUSTER: this.session.options.clusterName,
+        ...TRACING,
+        ...spentTimerOf(message),
+        ...origin,
+        ...place,
+        ...added,
+      },
     });
   }
 

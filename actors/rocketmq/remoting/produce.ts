@@ -4,6 +4,7 @@ import { onGroupTopic } from '../../../src/core/access/indirect.ts';
 import type { Right } from '../../../src/model/access.ts';
 import { id } from '../../../src/model/ids.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
+import { UNVERIFIED_RETRY } from '../../../src/model/plugins.ts';
 import { DEAD_LETTER, textHeader } from '../../../src/model/properties.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { RocketmqError, succeeded, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
@@ -23,11 +24,18 @@ import {
   wireName,
 } from '../../../src/protocols/rocketmq/names.ts';
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
-import { checkProperties, fromTopic, type RocketMessage, toRecord } from '../../../src/protocols/rocketmq/records.ts';
+import {
+  checkProperties,
+  DELIVERED_FROM,
+  fromTopic,
+  type RocketMessage,
+  toRecord,
+} from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
 import { FIRST_RETRY_LEVEL, groupConfig, retryDelaysOf } from '../configs.ts';
 import { askRegistry, checkClientId } from '../memberships.ts';
+import { attempt } from '../outcomes.ts';
 import {
   type AddressedMessage,
   address,
@@ -114,13 +122,15 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   const { fields, caller, peer } = exchange;
   const names = namesOf(exchange);
   const group = groupOfRetryTopic(topic.name);
+  const copiedFrom =
+    group === null || fields.flag(names.batch) ? undefined : yield* restoreOriginal(exchange, group, message);
   // An orderly consumer gives up on a message by sending it to the retry topic itself.
   if (
     group !== null &&
     message.reconsumeTimes >= fields.int32(names.retriesMax, groupConfig(caller, group).retryMaxTimes)
   ) {
     checkProperties(message);
-    yield* deadLetter(caller, group, message, 'delivery-limit');
+    yield* deadLetter(caller, group, message, 'delivery-limit', [], copiedFrom);
     return unstored(exchange);
   }
   const messages = fields.flag(names.batch)
@@ -133,6 +143,7 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   }
   const records = address(caller, topic, group === null ? fields.int32(names.queueId) : 0, messages);
   const first = records[0] as AddressedMessage;
+  if (copiedFrom !== undefined) records[0] = { ...first, copiedFrom };
   if (messages[0]?.properties.get('TRAN_MSG') === 'true')
     return yield* sendHalf(exchange, groupName(fields.text(names.group)), messages[0], first);
   const requester = message.properties.get('REPLY_TO_CLIENT');
@@ -154,6 +165,45 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   return {
     fields: { ...TRACING, msgId, queueId: first.partition, queueOffset, ...(recallHandle && { recallHandle }) },
   };
+}
+
+/**
+ * Recognizes a message that a consumer sends to its retry topic itself, so that it is not intercepted again. As in
+ * {@link sendBack}, it gets the stored properties. Returns the topic of the original.
+ */
+function* restoreOriginal({ caller, peer }: Exchange, group: string, message: RocketMessage): Task<string | undefined> {
+  const { plugins } = caller.session.connection.services;
+  const sent = message.properties;
+  const physical = sent.get(DELIVERED_FROM) ?? '';
+  const isIntercepted = [retryTopic(group), deadLetterTopic(group)].some((name) => plugins?.intercepts(name));
+  if (!isIntercepted || !/^\d{1,19}$/.test(physical)) return undefined;
+  const found = yield* attempt(peer.reader.readPhysical(caller, BigInt(physical)));
+  if (found instanceof RocketmqError) {
+    if (found.kind !== 'notFound' && found.kind !== 'forbidden') throw found;
+    sent.set(UNVERIFIED_RETRY, 'true');
+    return undefined;
+  }
+  const { name } = found.topic;
+  const { body, properties, flag } = fromTopic(name, found.record);
+  if (Buffer.compare(body, message.body) !== 0) return undefined;
+  noteOrigin(peer, group, name, BigInt(physical), properties);
+  for (const counter of ['DELAY', 'RECONSUME_TIME', 'MAX_RECONSUME_TIMES'])
+    if (/^\d{1,10}$/.test(sent.get(counter) ?? '')) properties.set(counter, sent.get(counter) as string);
+  Object.assign(message, { properties, flag });
+  return name;
+}
+
+/** A message that is retried again keeps its first origin. */
+function noteOrigin(
+  peer: Exchange['peer'],
+  group: string,
+  topic: string,
+  physical: bigint,
+  properties: Map<string, string>,
+): void {
+  if (topic !== retryTopic(group)) properties.set('RETRY_TOPIC', wireName(topic));
+  if (topic !== retryTopic(group) || !properties.has('ORIGIN_MESSAGE_ID'))
+    properties.set('ORIGIN_MESSAGE_ID', offsetMessageId(peer.storeHostHex, physical));
 }
 
 /**
@@ -261,9 +311,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
   const sourceRights = caller.rightsFor('read', 'topic', topic.name);
   const message = fromTopic(topic.name, record);
   const { properties } = message;
-  if (topic.name !== retryTopic(group)) properties.set('RETRY_TOPIC', wireName(topic.name));
-  if (topic.name !== retryTopic(group) || !properties.has('ORIGIN_MESSAGE_ID'))
-    properties.set('ORIGIN_MESSAGE_ID', offsetMessageId(peer.storeHostHex, physical));
+  noteOrigin(peer, group, topic.name, physical, properties);
   message.reconsumeTimes++;
   caller.session.count(`back ${topic.id} ${group}`, 1, message.body.length);
   if (level < 0 || message.reconsumeTimes > retriesMax)

@@ -13,6 +13,7 @@ import type { JobPlace } from '../../requests/queues.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import { type OutgoingMessage, recordHeaders, type Sent } from '../message.ts';
+import { SharedSender } from '../producer/shared-sender.ts';
 import { contentOf } from '../queue/content.ts';
 import { ownedJobsOf } from '../queue/owned-jobs.ts';
 import type { JobsHost } from './host.ts';
@@ -55,11 +56,7 @@ export class JobSender {
   readonly #name: string;
   readonly #waiting = new Fifo<Waiting>();
   #isSending = false;
-  /** Jobs are numbered as they go to the producer. */
-  #lastSent = 0;
-  #lastStored = 0;
-  /** Set while the jobs of a rejected batch are sent one by one. New jobs wait for that. */
-  #resending: Promise<unknown> | undefined;
+  #sender: SharedSender | undefined;
 
   constructor(host: JobsHost, name: string) {
     this.#host = host;
@@ -98,26 +95,9 @@ export class JobSender {
     return { holder: null, place: isOwned ? this.#placeOf(sent) : undefined };
   }
 
-  /** An interceptor or a schema rejects a whole batch for one job. The others are sent again, unless that would reorder them. */
-  async #store(message: OutgoingMessage, signal?: AbortSignal): Promise<Sent> {
-    while (this.#resending !== undefined) await this.#resending;
-    const producer = this.#host.producer();
-    const number = ++this.#lastSent;
-    try {
-      const sent = await producer.send(message, signal && { signal });
-      this.#lastStored = Math.max(this.#lastStored, number);
-      return sent;
-    } catch (error) {
-      if (toError(error).code !== 'REJECTED_RECORD') throw error;
-      const resent = (this.#resending ?? Promise.allSettled([producer.flush()])).then(() =>
-        this.#lastStored > number ? Promise.reject(error) : producer.send(message, signal && { signal }),
-      );
-      const last: Promise<unknown> = Promise.allSettled([resent]).then(() => {
-        if (this.#resending === last) this.#resending = undefined;
-      });
-      this.#resending = last;
-      return resent;
-    }
+  #store(message: OutgoingMessage, signal?: AbortSignal): Promise<Sent> {
+    this.#sender ??= new SharedSender(this.#host.producer());
+    return this.#sender.send(message, signal && { signal }, this.#name);
   }
 
   #placeOf({ topic, partition, offset }: Sent): JobPlace | undefined {

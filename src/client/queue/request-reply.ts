@@ -9,6 +9,7 @@ import type { CallOptions } from '../network/call.ts';
 import { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { type Duration, duration, positive } from '../options.ts';
 import { Producer } from '../producer/producer.ts';
+import { SharedSender } from '../producer/shared-sender.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { abortable, ignore, onAbort, pause } from '../wait.ts';
@@ -44,6 +45,7 @@ export class RequestReply {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #producer: Producer;
+  readonly #sender: SharedSender;
   readonly #inboxes = new Map<string, { readonly reader: Reader; readonly opened: Promise<void> }>();
   readonly #pending = new Map<string, Pending>();
 
@@ -51,6 +53,7 @@ export class RequestReply {
     this.#connection = connection;
     this.#topics = topics;
     this.#producer = new Producer(connection, topics, { lingerMs: 0 }, ignore);
+    this.#sender = new SharedSender(this.#producer);
   }
 
   async request(
@@ -75,7 +78,7 @@ export class RequestReply {
         reject(new CallboardError('TIMED_OUT', `no reply to a request on ${message.topic} within ${timeoutMs} ms`)),
       );
       this.#listen(replyTo)
-        .then(() => (this.#pending.has(id) ? this.#producer.send({ ...message, headers }) : undefined))
+        .then(() => (this.#pending.has(id) ? this.#sender.send({ ...message, headers }) : undefined))
         .then(() => ended && this.#watchResponders(message.topic, ended.signal))
         .catch(reject);
     });
@@ -111,7 +114,7 @@ export class RequestReply {
       headers[REPLY_ERROR] = errorText(toError(error).message);
       if (error !== request.signal.reason) onError(toError(error));
     }
-    await this.#producer.send({ topic, value, headers });
+    await this.#sender.send({ topic, value, headers });
   }
 
   /** Rejects once the topic's queues have had no lease and made no delivery between two checks. */

@@ -12,7 +12,7 @@ import type { Logger } from '../../../runtime/ports.ts';
 import { AUTHENTICATOR_MS_MAX } from '../../model/access.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { Sample } from '../../model/metrics.ts';
-import { matchesTopic } from '../../model/plugins.ts';
+import { matchesTopic, pluginOfInput } from '../../model/plugins.ts';
 import { Refusal } from '../../model/refusal.ts';
 import type { Settings } from '../../settings/settings.ts';
 import type { Ask } from '../broker.ts';
@@ -164,7 +164,7 @@ export class PluginHost {
   #publishHooks(): void {
     const manifests = this.#enabled.map(({ manifest }) => manifest);
     this.#hooks.write({
-      intercepts: manifests.flatMap(({ intercepts }) => intercepts),
+      intercepts: manifests.map(({ intercepts }) => intercepts).filter(({ length }) => length > 0),
       events: manifests.some(({ events }) => events),
       addedVersion: this.#roster.addedVersion,
     });
@@ -185,6 +185,16 @@ export class PluginHost {
     return this.#loadingValidator;
   }
 
+  /** Whether a plugin's handler could take a record of this topic for one of an intercepted topic. */
+  #bypassesInterceptor(topic: string): boolean {
+    const name = pluginOfInput(topic);
+    if (name === undefined) return false;
+    // A plugin that is not loaded yet may read any topic.
+    const read = this.#running.find(({ manifest }) => manifest.name === name)?.manifest.consumes ?? ['*'];
+    const intercepted = this.#enabled.flatMap(({ manifest }) => manifest.intercepts);
+    return read.some((one) => matchesTopic(intercepted, one)) || intercepted.some((one) => matchesTopic(read, one));
+  }
+
   /** The validator runs last, so that it sees the records as they will be stored. */
   async #intercept(call: InterceptCall, original: Uint8Array): Promise<PluginOutcome> {
     const expiresAt = machineMs() + (call.timeoutMs ?? Number.POSITIVE_INFINITY);
@@ -192,6 +202,13 @@ export class PluginHost {
       await this.#roster.reach(call.addedVersion);
       if (this.#roster.addedVersion < call.addedVersion) return STOPPING;
     }
+    if (!call.fromPlugin && this.#bypassesInterceptor(call.topic))
+      return {
+        result: failed(
+          'REJECTED_RECORD',
+          `a record in ${call.topic} would bypass an interceptor; publish to a topic that the plugin reads`,
+        ),
+      };
     const chain = call.fromPlugin
       ? []
       : this.#enabled.filter(({ manifest }) => matchesTopic(manifest.intercepts, call.topic));

@@ -19,7 +19,7 @@ import { recordBytesMax } from '../../model/batch-builder.ts';
 import { checkBatch, scanRecords } from '../../model/batch-check.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { contentBytes } from '../../model/message.ts';
-import { BROKER_ORIGIN, matchesTopic } from '../../model/plugins.ts';
+import { BROKER_ORIGIN, matchesTopic, UNVERIFIED_RETRY } from '../../model/plugins.ts';
 import { Records } from '../../model/record.ts';
 import { checkName, isCompacted, type Topic } from '../../model/topic.ts';
 import { type Broker, faultOf } from '../broker.ts';
@@ -88,6 +88,7 @@ export class BatchInterception {
   readonly #batch: Uint8Array;
   /** The records that the plugin has seen when they were first published. */
   readonly #copies = new Set<number>();
+  readonly #unverified = new Set<number>();
   #body: Result<Uint8Array> | undefined;
   #records: Records | undefined;
   #index = -1;
@@ -112,8 +113,10 @@ export class BatchInterception {
     if (!body.ok) return;
     const retried = new RetriedRecords(this.#setup.broker, group);
     try {
-      for (let index = 0, records = new Records(this.#batch, body.value); records.next(); index++)
-        if (await retried.has(messageAt(records, this.#call.topic, -1))) this.#copies.add(index);
+      for (let index = 0, records = new Records(this.#batch, body.value); records.next(); index++) {
+        const kind = await retried.classify(messageAt(records, this.#call.topic, -1));
+        if (kind !== 'new') (kind === 'copy' || this.#call.isTrusted ? this.#copies : this.#unverified).add(index);
+      }
     } catch (error) {
       this.#body = failed('UNAVAILABLE', `cannot read the original of a retried record: ${faultOf(error).code}`);
     }
@@ -183,8 +186,10 @@ export class BatchInterception {
       const run = origins[this.#nextOrigin];
       if (run?.[0] === index) [this.#origin, this.#nextOrigin] = [Object.freeze(run[1]), this.#nextOrigin + 1];
       if (this.#rejected.has(index)) continue;
+      const message = messageAt(records, topic, -1);
+      if (this.#unverified.has(index)) this.#markUnverified(message);
       // Frozen, so that an assignment fails instead of being ignored.
-      const record = Object.freeze(Object.assign(messageAt(records, topic, -1), { origin: this.#origin }));
+      const record = Object.freeze(Object.assign(message, { origin: this.#origin }));
       let targets: readonly string[] | undefined;
       this.#isInHandler = true;
       try {
@@ -213,6 +218,13 @@ export class BatchInterception {
     const content = this.#apply(record, verdict ?? {});
     if (content !== record) this.#changed.set(this.#index, content);
     return verdict?.route === undefined ? undefined : listOf(verdict.route);
+  }
+
+  /** Tells the handler and the record's consumers that this may be its second interception. */
+  #markUnverified(message: TimedContent): void {
+    const others = message.headers.filter(({ key }) => key !== UNVERIFIED_RETRY);
+    const headers = [...others, { key: UNVERIFIED_RETRY, value: Buffer.from('true') }];
+    this.#changed.set(this.#index, Object.assign(message, { headers }));
   }
 
   #reject(index: number, reason: string): void {

@@ -50,18 +50,22 @@ export class RetriedRecords {
     this.#group = group;
   }
 
-  /** @throws CallboardError if the original cannot be read now. The client then sends its copy again. */
-  async has(record: ReceivedMessage): Promise<boolean> {
-    if (record.header(DEAD_LETTER.queue) !== this.#group) return false;
+  /**
+   * `unverified`: the record names an original that has been deleted, so a copy and a forgery look the same.
+   * @throws CallboardError if the original cannot be read now. The client then sends its copy again.
+   */
+  async classify(record: ReceivedMessage): Promise<'copy' | 'new' | 'unverified'> {
+    if (record.header(DEAD_LETTER.queue) !== this.#group) return 'new';
     const fingerprint = identityOf(record);
     const original = await this.#originalOf(record);
-    if (original !== undefined && identityOf(original) === fingerprint) return true;
+    if (typeof original === 'object' && identityOf(original) === fingerprint) return 'copy';
     // Retention or compaction may have removed the original since the previous retry.
     this.#pending ??= this.#pendingRetries();
-    return (await this.#pending).has(fingerprint);
+    if ((await this.#pending).has(fingerprint)) return 'copy';
+    return original === 'deleted' ? 'unverified' : 'new';
   }
 
-  async #originalOf(record: ReceivedMessage): Promise<ReceivedMessage | undefined> {
+  async #originalOf(record: ReceivedMessage): Promise<ReceivedMessage | 'deleted' | undefined> {
     const name = record.header(DEAD_LETTER.topic) ?? '';
     if (!this.#sources.has(name)) this.#sources.set(name, await this.#consumedTopic(name));
     const logs = this.#sources.get(name)?.partitions;
@@ -71,7 +75,10 @@ export class RetriedRecords {
     const find = () => this.#lastRead?.messages.find((message) => message.offset === offset);
     if (this.#lastRead?.log !== log || find() === undefined)
       this.#lastRead = { log, messages: (await this.#read(log, offset)).messages };
-    return find();
+    const original = find();
+    if (original !== undefined) return original;
+    const end = await this.#broker.partition<'found'>(log, { type: 'find', at: 'end' });
+    return offset < end.offset ? 'deleted' : undefined;
   }
 
   /** Null unless the group has committed an offset in the topic, or has a member that reads it. */

@@ -11,6 +11,7 @@ import { expiryGraceMs } from '../../model/properties.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { ActorAddress, ActorContext, Delivery } from '../index.ts';
 import { KeyedConsumption } from '../keyed/keyed-consumption.ts';
+import { warnOfStores } from '../unused-stores.ts';
 import type {
   ChainedIntercept,
   Manifest,
@@ -153,7 +154,10 @@ export class RunningPlugin {
     const { broker, options, log } = this.#environment;
     const plan = planOf(this.#definition);
     await this.consumption?.check();
-    if (plan !== undefined && !options.isBuiltIn) await checkStores(broker, plan, log.warn);
+    if (options.isBuiltIn || this.#environment.validator) return;
+    if (plan !== undefined) await checkStores(broker, plan, log.warn);
+    else if (this.singleton === undefined)
+      void Promise.allSettled([warnOfStores(broker, (name) => name === this.manifest.name, log.warn)]);
   }
 
   refreshPartitions(): void {

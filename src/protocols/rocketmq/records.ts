@@ -18,6 +18,8 @@ export interface RocketMessage {
 /** The wire format has a signed 16-bit length. The rest is reserved for properties that the broker adds. */
 export const PROPERTIES_BYTES_MAX = 31_000;
 export const SHARDING_KEY = '__SHARDINGKEY';
+/** The physical offset of a delivered message, which a consumer returns if it sends the message to its retry topic. */
+export const DELIVERED_FROM = 'DELIVERED_FROM';
 const DETAIL = { flag: 'rocketmq.flag', bornHost: 'rocketmq.born-host', reconsumeTimes: 'rocketmq.reconsume-times' };
 
 const SYSTEM_PROPERTIES = [
@@ -55,6 +57,7 @@ const TRANSIENT = new Set([
   'POP_CK',
   '1ST_POP_TIME',
   'TIMER_SPENT',
+  DELIVERED_FROM,
 ]);
 
 const header = (key: string, value: string | number): RecordHeader => ({ key, value: Buffer.from(String(value)) });

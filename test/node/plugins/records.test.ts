@@ -4,6 +4,7 @@ import { id, type Offset } from '../../../src/model/ids.ts';
 import { MISTAKES } from '../../support/plugins/fixtures/seal.ts';
 import { sealingNode } from '../../support/plugins/sealing-node.ts';
 import { readTexts } from '../../support/plugins.ts';
+import { messagesOf } from '../../support/rocketmq-wire.ts';
 import { until } from '../../support/until.ts';
 
 const { node, client, kafka, newDevice, newChannel, channel, enqueue, rocket, stop } = await sealingNode({
@@ -112,6 +113,32 @@ test.serial("a queue's dead letters and redrives are neither intercepted nor rou
     ['(q)', true],
     ['(q)', false],
   ]);
+});
+
+test.serial('a message that an orderly RocketMQ consumer resends is not intercepted again', async (t) => {
+  await rocket.send('shop-orderly', 'o');
+  const properties = Object.fromEntries(messagesOf(await rocket.pull('shop-orderly'))[0]?.properties ?? []);
+  const resend = (body: string, j: number, more = {}) =>
+    rocket.send('%RETRY%orderly', body, { ...properties, ...more }, { j, l: 2 });
+  for (const [topic, times] of [
+    ['.RETRY.orderly', 1],
+    ['.DLQ.orderly', 2],
+  ] as const) {
+    await resend('(o)', times, { added: 'x' });
+    await resend('own', times);
+    await resend('own', times, { DELIVERED_FROM: String(BigInt(properties.DELIVERED_FROM ?? 0) + 9n) });
+    t.deepEqual(await readTexts(client, topic, 3), ['(o)', '(own)', '(own)']);
+  }
+  t.like(
+    messagesOf(await rocket.pull('%RETRY%orderly', 0, { consumerGroup: 'orderly' })).map((one) =>
+      Object.fromEntries(one.properties),
+    ),
+    [
+      { added: undefined, RETRY_TOPIC: 'shop-orderly' },
+      { 'callboard.unverified-retry': undefined },
+      { 'callboard.unverified-retry': 'true' },
+    ],
+  );
 });
 
 test.serial('a message that a RocketMQ consumer sends back is not intercepted again', async (t) => {

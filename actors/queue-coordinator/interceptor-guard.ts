@@ -1,0 +1,141 @@
+/**
+ * Keeps moves, which pass no interceptor, from taking a record past one that has never seen it. Such a move needs the right
+ * that could also disable the plugin.
+ */
+
+import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
+import { CLUSTER, type Principal, type Security } from '../../src/model/access.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import { addressOf, JOB } from '../../src/model/job.ts';
+import type { MessageContent, StoredMessage } from '../../src/model/message.ts';
+import { matchesTopic, pluginOfInput, ROUTE_HEADER } from '../../src/model/plugins.ts';
+import { DEAD_LETTER, headerText, PROPERTY, textHeader } from '../../src/model/properties.ts';
+import type { RecordHeader } from '../../src/model/record.ts';
+import type { BrokerClient } from '../delivery/broker-client.ts';
+import type { RecordReader, Waiter } from '../delivery/record-reader.ts';
+import type { ShardPlugins } from '../plugins/shard-plugins.ts';
+
+interface GuardTools {
+  readonly client: BrokerClient;
+  readonly reader: RecordReader;
+  readonly security: Security;
+  readonly plugins: ShardPlugins | undefined;
+}
+
+type Addressed = MessageContent & { readonly topic: TopicId };
+/** The topics of one interceptor. */
+type Patterns = readonly string[];
+
+/** Where an AMQP dead letter has left an intercepted topic: `TOPIC/PARTITION/OFFSET`. Consumers do not see it. */
+const AMQP_ORIGIN = 'amqp.origin';
+const TOPIC_OF_COPIES = /^\.(RETRY|DLQ)\.|\.(retry|dlq|results)$/;
+const COPY_MARKS: readonly string[] = [DEAD_LETTER.queue, JOB.outcome, JOB.report];
+/** The headers in which a dead letter may differ from its original. */
+const REWRITTEN: readonly string[] = [...COPY_MARKS, ROUTE_HEADER, PROPERTY.expiresAt];
+const HISTORY = /^((dlq\.earlier\.)*dlq\.(?!earlier\.)|amqp\.|x-death$|x-(first|last)-death-)/;
+const POLLING: Waiter = { wake: () => {} };
+const UNDECIDED = fault('UNAVAILABLE', 'the plugins or the original of a dead letter are still being loaded');
+
+/** A queue's own topics take copies from every topic that it reads, so a copy's presence there proves nothing. */
+function hasSeen(patterns: Patterns, topic: string, { headers }: MessageContent): boolean {
+  const isCopy = TOPIC_OF_COPIES.test(topic) && headers.some(({ key }) => COPY_MARKS.includes(key));
+  return isCopy ? patterns.includes('*') : matchesTopic(patterns, topic);
+}
+
+const textOf = ({ value }: RecordHeader): string => Buffer.from(value ?? []).toString();
+
+function isCopyOf(copy: MessageContent, original: StoredMessage, topic: string): boolean {
+  const isAdded = (header: RecordHeader): boolean =>
+    REWRITTEN.includes(header.key) ||
+    HISTORY.test(header.key) ||
+    (header.key === PROPERTY.messageId && textOf(header) === addressOf(topic, original));
+  const partsOf = ({ key, value, headers }: MessageContent) => {
+    const own = headers.filter((one) => !isAdded(one)).sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
+    return [key, value, ...own.flatMap((one) => [Buffer.from(one.key), one.value])];
+  };
+  const [ours, theirs] = [partsOf(copy), partsOf(original)];
+  return (
+    ours.length === theirs.length &&
+    ours.every((part, at) => (part && theirs[at] ? Buffer.compare(part, theirs[at]) === 0 : part === theirs[at]))
+  );
+}
+
+export class InterceptorGuard {
+  readonly #tools: GuardTools;
+
+  constructor(tools: GuardTools) {
+    this.#tools = tools;
+  }
+
+  get interceptors(): readonly Patterns[] {
+    return this.#tools.plugins?.hooks().intercepts ?? [];
+  }
+
+  /** Returns null if the user may move `source`, as `copy`. After a retryable fault, ask again. */
+  deny(user: Principal | undefined, source: Addressed, copy: Addressed, waiter = POLLING): Fault | null {
+    const { security, plugins } = this.#tools;
+    if (!security.enabled || source.topic === copy.topic) return null;
+    const isBehind = plugins?.isHostBehind;
+    const bypassed = this.#bypassedBy(source, copy);
+    if (bypassed.length === 0 && !isBehind) return null;
+    const denied = denyIndirect(security, user, [{ ...CLUSTER, action: 'alter' }]);
+    if (denied === null || denied.retryable) return denied;
+    const isSeen = isBehind ? undefined : this.#haveSeenOriginal(bypassed, user, copy, waiter);
+    if (isSeen !== false) return isSeen ? null : UNDECIDED;
+    return fault(
+      'TOPIC_DENIED',
+      `moving this message from ${this.#nameOf(source)} to ${this.#nameOf(copy)} could bypass an interceptor, and ${denied.message}`,
+    );
+  }
+
+  /** The headers with which an AMQP dead letter can return to its topic, as in a retry loop. */
+  withOrigin(source: Addressed & { partition: number; offset: number }, copy: Addressed): readonly RecordHeader[] {
+    const topic = this.#nameOf(source);
+    if (source.topic === copy.topic || !this.interceptors.some((one) => matchesTopic(one, topic))) return copy.headers;
+    const origin = textHeader(AMQP_ORIGIN, `${topic}/${source.partition}/${source.offset}`);
+    return [...copy.headers.filter(({ key }) => key !== AMQP_ORIGIN), origin];
+  }
+
+  #nameOf({ topic }: Addressed): string {
+    return this.#tools.client.topics.get(topic)?.name ?? '';
+  }
+
+  #bypassedBy(source: Addressed, copy: Addressed): readonly Patterns[] {
+    if (this.interceptors.length === 0) return [];
+    const [from, to] = [this.#nameOf(source), this.#nameOf(copy)];
+    const unseen = this.interceptors.filter((patterns) => !hasSeen(patterns, from, source));
+    if (pluginOfInput(to) === undefined) {
+      const isRedrive = to === from.replace(/\.dlq$/, '.retry');
+      return unseen.filter((patterns) => matchesTopic(patterns, to) && !(isRedrive && matchesTopic(patterns, from)));
+    }
+    // The key of such a record can name any topic, so no original vouches for it.
+    if (to.endsWith('.repartition')) return [[]];
+    // The plugin's handler gets the record as one of the topic that its header names.
+    const topics = [to, ...copy.headers.filter(({ key }) => key === DEAD_LETTER.topic).map(textOf)];
+    return unseen.filter((patterns) => topics.some((topic) => matchesTopic(patterns, topic)));
+  }
+
+  /** Any client can write the headers that name the original, so the two are compared. Undefined while it is being read. */
+  #haveSeenOriginal(
+    interceptors: readonly Patterns[],
+    user: Principal | undefined,
+    copy: MessageContent,
+    waiter: Waiter,
+  ): boolean | undefined {
+    const { client, reader, security } = this.#tools;
+    const text = (name: string): string => headerText(copy.headers, name) ?? '';
+    const native = [DEAD_LETTER.topic, DEAD_LETTER.partition, DEAD_LETTER.offset].map(text).join('/');
+    for (const place of [native, text(AMQP_ORIGIN)]) {
+      const [, topic = '', partition, offset] = /^([^/]+)\/(\d{1,9})\/(\d{1,15})$/.exec(place) ?? [];
+      const log = client.topics.get(topic)?.partitions[Number(partition)];
+      if (log === undefined || !interceptors.every((patterns) => matchesTopic(patterns, topic))) continue;
+      if (denyIndirect(security, user, [onTopic('read', topic)]) !== null) continue;
+      const original = reader.lookup(log, Number(offset), waiter);
+      if (original === 'loading') return undefined;
+      if (original === 'end' || 'next' in original || !isCopyOf(copy, original, topic)) continue;
+      if (interceptors.every((patterns) => hasSeen(patterns, topic, original))) return true;
+    }
+    return false;
+  }
+}

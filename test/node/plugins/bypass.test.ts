@@ -1,0 +1,174 @@
+/** A user who cannot disable an interceptor cannot move a record past it either. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import amqp from 'amqplib';
+import anyTest from 'ava';
+import { connect } from '../../../src/client/index.ts';
+import { id, type Offset } from '../../../src/model/ids.ts';
+import { freePort, TestNode } from '../../support/node.ts';
+import { fixture, readTexts } from '../../support/plugins.ts';
+import { PASSWORD, rule } from '../../support/secure-node.ts';
+import { until } from '../../support/until.ts';
+
+const test = anyTest.serial;
+const BYPASS = { message: /bypass an interceptor/ };
+const folder = mkdtempSync(join(tmpdir(), 'callboard-bypass-'));
+const port = await freePort();
+const topics = ['orders', 'mapped', 'shop.*', 'plugin.picky.inbox'];
+const node = await TestNode.start({
+  shards: 1,
+  flags: [
+    ...['--plugins', JSON.stringify([{ file: fixture('seal'), options: { topics } }]), '--plugin-folder', folder],
+    ...['--topics-partitions', '1', '--amqp-port', String(port)],
+    ...['--auth-enabled', '--admin-password', PASSWORD],
+  ],
+});
+const root = await connect({ server: node.server, user: 'admin', password: PASSWORD });
+await root.access().addUser('ann', { password: PASSWORD });
+await root.access().addRules(['topic', 'group', 'queue', 'exchange'].map((type) => rule('ann', `all ${type} *`)));
+const ann = await connect({ server: node.server, user: 'ann', password: PASSWORD });
+const [producer, { deadLetters }] = [ann.producer(), ann.admin()];
+anyTest.after.always(async () => {
+  await Promise.allSettled([ann.close(), root.close()]);
+  await node.dispose();
+  rmSync(folder, { recursive: true });
+});
+
+async function failOne(queue: string, topic: string, deadLetterTopic = `${queue}.dlq`): Promise<void> {
+  await producer.send({ topic, key: 'k', value: 'a', headers: { empty: null } });
+  await using worker = ann.queue({ queue, topics: topic, settings: { deadLetterTopic } });
+  for await (const message of worker) return await message.reject();
+}
+
+const historyOf = (topic: string, offset = 0) => ({
+  'dlq.topic': topic,
+  'dlq.partition': '0',
+  'dlq.offset': String(offset),
+});
+
+test('a real dead letter returns to its intercepted topic, and a forged one needs the alter right', async (t) => {
+  await failOne('billing', 'orders');
+  await until(() => deadLetters.redrive('billing', { to: 'orders' }));
+  const real = { topic: 'billing.dlq', key: 'k', value: '(a)', headers: { ...historyOf('orders'), empty: null } };
+  const changes = [{ extra: 'x' }, { 'dlq.earlier.extra': 'x' }, historyOf('orders', 1e14), historyOf('absent')];
+  for (const change of [
+    { value: 'own' },
+    { key: 'own' },
+    ...changes.map((one) => ({ headers: { ...real.headers, ...one } })),
+  ]) {
+    const { offset } = await producer.send({ ...real, ...change });
+    await t.throwsAsync(deadLetters.redrive('billing', { to: 'orders', ids: [`0:${offset}`] }), BYPASS);
+  }
+  await root.admin().deadLetters.redrive('billing', { to: 'orders', limit: 1 });
+  t.deepEqual(await readTexts(root, 'orders', 3), ['(a)', '(a)', 'own']);
+});
+
+test("a queue's own topics take its messages, but do not pass them on to other intercepted topics", async (t) => {
+  await failOne('shop.workers', 'plain');
+  await readTexts(root, 'shop.workers.dlq', 1);
+  await t.throwsAsync(deadLetters.redrive('shop.workers', { to: 'orders' }), BYPASS);
+  t.is(await deadLetters.redrive('shop.workers'), 1);
+});
+
+test('a chosen dead-letter topic takes only intercepted records, and the others stay parked', async (t) => {
+  await failOne('smuggler', 'own', 'shop.dead');
+  await until(() => node.output.includes('from own to shop.dead could bypass'));
+  await failOne('packing', 'shop.parcels', 'shop.dead');
+  t.deepEqual(await readTexts(root, 'shop.dead', 1), ['(a)']);
+  await root.admin().changePlugin('seal', 'disable');
+  t.deepEqual(await readTexts(root, 'shop.dead', 2), ['(a)', 'a']);
+  await root.admin().changePlugin('seal', 'enable');
+});
+
+test('an AMQP retry loop returns a message to its intercepted topic, but brings in no other', async (t) => {
+  const connection = await amqp.connect({ hostname: '127.0.0.1', port, username: 'ann', password: PASSWORD });
+  t.teardown(() => connection.close());
+  const channel = await connection.createConfirmChannel();
+  await root.admin().createTopic('mapped', { settings: { amqpExchange: 'mapped' } });
+  await channel.assertExchange('mapped', 'topic');
+  await channel.assertQueue('work', { deadLetterExchange: '', deadLetterRoutingKey: 'wait' });
+  await channel.assertQueue('wait', { messageTtl: 1, deadLetterExchange: 'mapped', deadLetterRoutingKey: 'k' });
+  await channel.bindQueue('work', 'mapped', '#');
+  channel.sendToQueue('wait', Buffer.from('own'));
+  await channel.waitForConfirms();
+  channel.publish('mapped', 'k', Buffer.from('a'), {
+    headers: { count: 1 },
+    contentType: 'text/plain',
+    expiration: 600_000,
+  });
+  for (let round = 0; round < 3; round++) {
+    const message = await until(async () => (await channel.get('work')) || undefined);
+    t.deepEqual([String(message.content), message.properties.headers?.['amqp.origin']], ['(a)', undefined]);
+    channel.reject(message, false);
+  }
+});
+
+test('a retry whose original is gone is marked, unless its sender could disable the plugin', async (t) => {
+  for (const [client, topic, expected] of [
+    [root, 'shop.root', ['(a)', undefined]],
+    [ann, 'shop.ann', ['((a))', 'true']],
+  ] as const) {
+    await producer.send({ topic, value: 'a' });
+    const part = {
+      topic: (await root.admin().describeTopic(topic)).topic.id,
+      partition: id<never>(0),
+      before: id<Offset>(1),
+    };
+    await using consumer = client.consumer({ group: topic, topics: topic, from: 'begin', retry: { backoff: '1ms' } });
+    for await (const message of consumer) {
+      if (message.topic !== topic) {
+        t.deepEqual([message.text(), message.header('callboard.unverified-retry')], [...expected]);
+        break;
+      }
+      await root.call({ call: 'deleteRecords', parts: [part] });
+      await consumer.retry(message);
+    }
+  }
+});
+
+test('a plugin gets real redrives from an intercepted topic, but no forged ones', async (t) => {
+  writeFileSync(
+    join(folder, 'picky.ts'),
+    `import { defineActors } from 'callboard/plugin';
+    export default defineActors({
+      name: 'picky', partitions: 1, from: { topics: 'shop.in' }, retry: { deliveriesMax: 1 }, initial: () => 0,
+      receive(message, self) {
+        if (message.topic !== 'shop.in') return self.reply('ok');
+        if (!message.header('dlq.reason')) throw new Error('not yet');
+        self.publish({ topic: 'handled', value: message.value });
+      },
+    });`,
+  );
+  await producer.send({ topic: 'shop.in', key: 'k', value: 'a' });
+  await root.admin().addPlugin('picky.ts');
+  await readTexts(root, 'plugin.picky.dlq', 1);
+  await deadLetters.redrive('plugin.picky');
+  t.deepEqual(await readTexts(root, 'handled', 1), ['(a)']);
+  const forged = { key: 'k', value: 'own', headers: historyOf('shop.in') };
+  await producer.send({ ...forged, topic: 'plugin.picky.dlq' });
+  for (const to of ['retry', 'retry.shop.in', 'repartition'].map((name) => `plugin.picky.${name}`)) {
+    await t.throwsAsync(producer.send({ ...forged, topic: to }), BYPASS);
+    await t.throwsAsync(deadLetters.redrive('plugin.picky', { to }), BYPASS);
+  }
+});
+
+test("an interceptor's error fails only its own message to a keyed actor", async (t) => {
+  for (const method of ['send', 'ask'] as const) {
+    const sent = await Promise.allSettled(['a', 'sync', 'b'].map((key) => ann.actors('picky')[method](key, key)));
+    t.deepEqual(
+      sent.map(({ status }) => status),
+      ['fulfilled', 'rejected', 'fulfilled'],
+    );
+  }
+});
+
+test('the node warns of a store whose plugin no longer consumes or is gone', async (t) => {
+  const warnings = () => node.output.split('stored values in plugin.picky.state').length - 1;
+  t.is(warnings(), 0);
+  writeFileSync(join(folder, 'picky.ts'), "export default { name: 'picky' };");
+  await root.admin().changePlugin('picky', 'reload');
+  await until(() => warnings() === 1);
+  await root.admin().changePlugin('picky', 'remove');
+  await until(() => warnings() === 2);
+});
