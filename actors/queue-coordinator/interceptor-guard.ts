@@ -6,7 +6,7 @@
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import { CLUSTER, type Principal, type Security } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import type { TopicId } from '../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { addressOf, JOB } from '../../src/model/job.ts';
 import type { MessageContent, StoredMessage } from '../../src/model/message.ts';
 import { matchesTopic, pluginOfInput, ROUTE_HEADER } from '../../src/model/plugins.ts';
@@ -34,6 +34,7 @@ const COPY_MARKS: readonly string[] = [DEAD_LETTER.queue, JOB.outcome, JOB.repor
 /** The headers in which a dead letter may differ from its original. */
 const REWRITTEN: readonly string[] = [...COPY_MARKS, ROUTE_HEADER, PROPERTY.expiresAt];
 const HISTORY = /^((dlq\.earlier\.)*dlq\.(?!earlier\.)|amqp\.|x-death$|x-(first|last)-death-)/;
+const END_KEPT_MS = 1_000;
 const POLLING: Waiter = { wake: () => {} };
 const UNDECIDED = fault('UNAVAILABLE', 'the plugins or the original of a dead letter are still being loaded');
 
@@ -63,6 +64,8 @@ function isCopyOf(copy: MessageContent, original: StoredMessage, topic: string):
 
 export class InterceptorGuard {
   readonly #tools: GuardTools;
+  /** Recent ends, by log and by the place for which each was requested. Undefined until the response. */
+  readonly #ends = new Map<PartitionId | string, number | undefined>();
 
   constructor(tools: GuardTools) {
     this.#tools = tools;
@@ -123,7 +126,7 @@ export class InterceptorGuard {
     copy: MessageContent,
     waiter: Waiter,
   ): boolean | undefined {
-    const { client, reader, security } = this.#tools;
+    const { client, security } = this.#tools;
     const text = (name: string): string => headerText(copy.headers, name) ?? '';
     const native = [DEAD_LETTER.topic, DEAD_LETTER.partition, DEAD_LETTER.offset].map(text).join('/');
     for (const place of [native, text(AMQP_ORIGIN)]) {
@@ -131,11 +134,31 @@ export class InterceptorGuard {
       const log = client.topics.get(topic)?.partitions[Number(partition)];
       if (log === undefined || !interceptors.every((patterns) => matchesTopic(patterns, topic))) continue;
       if (denyIndirect(security, user, [onTopic('read', topic)]) !== null) continue;
-      const original = reader.lookup(log, Number(offset), waiter);
+      const original = this.#lookup(log, Number(offset), waiter);
       if (original === 'loading') return undefined;
       if (original === 'end' || 'next' in original || !isCopyOf(copy, original, topic)) continue;
       if (interceptors.every((patterns) => hasSeen(patterns, topic, original))) return true;
     }
     return false;
+  }
+
+  /** The reader would wait for ever for a forged offset beyond the end of the log. */
+  #lookup(log: PartitionId, offset: number, waiter: Waiter): ReturnType<RecordReader['lookup']> {
+    const { client, reader } = this.#tools;
+    const place = `${log}/${offset}`;
+    const end = this.#ends.get(place);
+    if (offset < (end ?? this.#ends.get(log) ?? 0)) {
+      const found = reader.lookup(log, offset, waiter);
+      return found === 'end' ? 'loading' : found;
+    }
+    if (this.#ends.has(place)) return end === undefined ? 'loading' : 'end';
+    this.#ends.set(place, undefined);
+    client.find(log, 'end', (response) => {
+      for (const key of [log, place]) {
+        if (response.type === 'found') this.#ends.set(key, response.offset);
+        client.after(END_KEPT_MS, () => this.#ends.delete(key));
+      }
+    });
+    return 'loading';
   }
 }

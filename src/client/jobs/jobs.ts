@@ -401,6 +401,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
 
   async #setUp(priority: number): Promise<void> {
     const definition = await this.#setup.ready();
+    this.#sender.isOrdered = definition === undefined || (definition.settings.ordered ?? 'none') !== 'none';
     const priorityMax = definition === undefined ? priority : (definition.settings.priorityMax ?? 0);
     if (priority > priorityMax)
       throw new CallboardError(

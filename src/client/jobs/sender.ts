@@ -52,6 +52,8 @@ const RESENT_ALONE: readonly CallboardError['code'][] = [
 ];
 
 export class JobSender {
+  /** False once the queue is known to promise no order. */
+  isOrdered = true;
   readonly #host: JobsHost;
   readonly #name: string;
   readonly #waiting = new Fifo<Waiting>();
@@ -91,13 +93,13 @@ export class JobSender {
       await host.scheduler().send({ ...message, partition: HOME }, { delayMs });
       return { holder: null };
     }
-    const sent = await this.#store(message, signal);
+    const sent = await this.#store(message, this.isOrdered, signal);
     return { holder: null, place: isOwned ? this.#placeOf(sent) : undefined };
   }
 
-  #store(message: OutgoingMessage, signal?: AbortSignal): Promise<Sent> {
+  #store(message: OutgoingMessage, keepsOrder: boolean, signal?: AbortSignal): Promise<Sent> {
     this.#sender ??= new SharedSender(this.#host.producer());
-    return this.#sender.send(message, signal && { signal }, this.#name);
+    return this.#sender.send(message, signal && { signal }, keepsOrder ? this.#name : undefined);
   }
 
   #placeOf({ topic, partition, offset }: Sent): JobPlace | undefined {
@@ -131,7 +133,7 @@ export class JobSender {
     const stored: (readonly [Waiting, JobPlace])[] = [];
     const send = async (job: Waiting): Promise<void> => {
       try {
-        const place = this.#placeOf(await this.#store(job.message));
+        const place = this.#placeOf(await this.#store(job.message, this.isOrdered || job.replace));
         if (place === undefined) job.resolve({ holder: null });
         else stored.push([job, place]);
       } catch (error) {

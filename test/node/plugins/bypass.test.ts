@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import amqp from 'amqplib';
 import anyTest from 'ava';
 import { connect } from '../../../src/client/index.ts';
-import { id, type Offset } from '../../../src/model/ids.ts';
 import { freePort, TestNode } from '../../support/node.ts';
+import { deleteFirstRecord } from '../../support/plugins/sealing-node.ts';
 import { fixture, readTexts } from '../../support/plugins.ts';
 import { PASSWORD, rule } from '../../support/secure-node.ts';
 import { until } from '../../support/until.ts';
@@ -110,18 +110,13 @@ test('a retry whose original is gone is marked, unless its sender could disable 
     [ann, 'shop.ann', ['((a))', 'true']],
   ] as const) {
     await producer.send({ topic, value: 'a' });
-    const part = {
-      topic: (await root.admin().describeTopic(topic)).topic.id,
-      partition: id<never>(0),
-      before: id<Offset>(1),
-    };
     await using consumer = client.consumer({ group: topic, topics: topic, from: 'begin', retry: { backoff: '1ms' } });
     for await (const message of consumer) {
       if (message.topic !== topic) {
         t.deepEqual([message.text(), message.header('callboard.unverified-retry')], [...expected]);
         break;
       }
-      await root.call({ call: 'deleteRecords', parts: [part] });
+      await deleteFirstRecord(node, topic, { mechanism: 'plain', username: 'admin', password: PASSWORD });
       await consumer.retry(message);
     }
   }

@@ -1,8 +1,7 @@
 /** An interceptor's error affects only its record, and each record is intercepted once. */
 import test from 'ava';
-import { id, type Offset } from '../../../src/model/ids.ts';
 import { MISTAKES } from '../../support/plugins/fixtures/seal.ts';
-import { sealingNode } from '../../support/plugins/sealing-node.ts';
+import { deleteFirstRecord, sealingNode } from '../../support/plugins/sealing-node.ts';
 import { readTexts } from '../../support/plugins.ts';
 import { messagesOf } from '../../support/rocketmq-wire.ts';
 import { until } from '../../support/until.ts';
@@ -54,16 +53,11 @@ test.serial("a group's retries, dead letters and redrives are neither intercepte
   ] as const) {
     const group = `shop.${topic}.billing`;
     await producer.send({ topic, key: 'k', value: 'a', headers: { to: 'routed', empty: null } });
-    const topicId = (await admin.describeTopic(topic)).topic.id;
     const seen: unknown[] = [];
     const retry = { deliveriesMax: 3, backoff: '1ms' };
     await using consumer = client.consumer({ group, topics: topic, from: 'begin', retry, onError: String });
     void consumer.run(async (message) => {
-      if (seen.push(message.text()) === 2)
-        await client.call({
-          call: 'deleteRecords',
-          parts: [{ topic: topicId, partition: id(0), before: id<Offset>(1) }],
-        });
+      if (seen.push(message.text()) === 2) await deleteFirstRecord(node, topic);
       if (seen.length < 5) throw new Error('not yet');
     });
     t.deepEqual(await readTexts(client, `${group}.dlq`, 1), [value]);

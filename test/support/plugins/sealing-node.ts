@@ -1,6 +1,6 @@
 /** A node with the `seal` plugin, and clients of all protocols. */
 import amqp from 'amqplib';
-import kafkajs from 'kafkajs';
+import kafkajs, { type SASLOptions } from 'kafkajs';
 import { connectAsync } from 'mqtt';
 import { connect } from '../../../src/client/index.ts';
 import { freePort, TestNode } from '../node.ts';
@@ -36,4 +36,12 @@ export async function sealingNode(...instances: object[]) {
     await node.dispose();
   };
   return { node, client, kafka, newDevice, newChannel, channel, enqueue, rocket, stop };
+}
+
+export async function deleteFirstRecord(node: TestNode, topic: string, sasl?: SASLOptions): Promise<void> {
+  const admin = new kafkajs.Kafka({ brokers: [node.kafka], logLevel: 0, ...(sasl && { sasl }) }).admin();
+  await admin.connect();
+  await admin
+    .deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '1' }] })
+    .finally(() => admin.disconnect());
 }
