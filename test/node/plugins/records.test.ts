@@ -57,7 +57,7 @@ test.serial("a group's retries, dead letters and redrives are neither intercepte
     const retry = { deliveriesMax: 3, backoff: '1ms' };
     await using consumer = client.consumer({ group, topics: topic, from: 'begin', retry, onError: String });
     void consumer.run(async (message) => {
-      if (seen.push(message.text()) === 2) await deleteFirstRecord(node, topic);
+      if (seen.push(message.text()) === 2) await deleteFirstRecord(node, topic).catch((error) => t.fail(String(error)));
       if (seen.length < 5) throw new Error('not yet');
     });
     t.deepEqual(await readTexts(client, `${group}.dlq`, 1), [value]);

@@ -41,6 +41,8 @@ export async function sealingNode(...instances: object[]) {
 export async function deleteFirstRecord(node: TestNode, topic: string, sasl?: SASLOptions): Promise<void> {
   const admin = new kafkajs.Kafka({ brokers: [node.kafka], logLevel: 0, ...(sasl && { sasl }) }).admin();
   await admin.connect();
+  // KafkaJS does not load the metadata for a deletion.
+  await admin.fetchTopicOffsets(topic);
   await admin
     .deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '1' }] })
     .finally(() => admin.disconnect());
