@@ -476,6 +476,7 @@ const WALL_CLOCK_READERS = {
   'runtime/net/certificates.ts': "TLS judges certificates by the machine's clock",
   'src/services/admin/metrics.ts': "Prometheus compares the process's start with the machine's other metrics",
   'src/services/connectors/kinds/http/endpoint.ts': 'it exchanges dates with another server',
+  'src/services/connectors/kinds/outbox/rows.ts': "a database's date may follow a step that is still pending",
   'src/services/connectors/map/sandbox-process.ts': 'a time slice in a sandbox, which has no other clock',
   'src/services/security/audit-log.ts': 'as for log lines',
 };
