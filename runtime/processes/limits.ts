@@ -26,8 +26,8 @@ export function exitWithReason(error: unknown): void {
 /** Writes the modules that were loaded since the last call to the compile cache, which Node does not do in a killed process. */
 export const saveCompiled = (): void => module.flushCompileCache?.();
 
-export function enforceLimits(): void {
-  process.on('uncaughtException', exitWithReason);
+export function enforceLimits(onUncaught: (error: unknown) => void = exitWithReason): void {
+  process.on('uncaughtException', onUncaught);
   process.on('disconnect', () => process.exit());
   // A terminal or service manager signals the whole process group, but the parent stops its workers in order.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => undefined);

@@ -97,3 +97,5 @@ export function snapshotOf<State>(key: string, text: string, partition: string |
     ...(retry && { retry: { attempts: retry.attempts, error: retry.error, waiting: retry.messages.length } }),
   };
 }
+
+export const isInbox = (topic: string): boolean => /^plugin\.[\w-]+\.inbox$/.test(topic);

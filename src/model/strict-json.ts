@@ -1,6 +1,7 @@
 /** Serializes only values that JSON.parse gives back unchanged, apart from members that are undefined. */
 
 const DEPTH_MAX = 100;
+const PATH_CHARS_MAX = 40;
 
 interface Flaw {
   readonly path: string;
@@ -12,7 +13,7 @@ export function strictJson(value: unknown, name: string): string {
   const flaw = flawOf(value, 0);
   if (flaw === undefined) return JSON.stringify(value);
   throw new TypeError(
-    `${name}${flaw.path.slice(0, 200)} is ${flaw.found}; expected a plain object, an array, text, a finite number, a boolean or null`,
+    `${name}${flaw.path.length > PATH_CHARS_MAX ? `${flaw.path.slice(0, PATH_CHARS_MAX)}…` : flaw.path} is ${flaw.found}; expected a plain object, an array, text, a finite number, a boolean or null`,
   );
 }
 

@@ -1,4 +1,5 @@
 /** The broker of `testPlugin`: answers a plugin's requests from memory, and records what it publishes and sends. */
+
 import { deserialize } from 'node:v8';
 import type { BatcherRequest } from '../../actors/batcher/contract.ts';
 import type { CatalogRequest } from '../../actors/catalog/contract.ts';
@@ -10,6 +11,7 @@ import { ReceivedMessage } from '../client/received-message.ts';
 import { admit } from '../core/delivery/admission.ts';
 import { type Fault, fault, ok } from '../model/faults.ts';
 import { id, type Offset, type PartitionId, type TopicId } from '../model/ids.ts';
+import { isInbox } from '../model/keyed-actors.ts';
 import type { NewMessage, PublishOutcome } from '../model/message.ts';
 import type { MetadataDocument } from '../model/metadata/documents.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../model/topic.ts';
@@ -98,7 +100,10 @@ export class MemoryBroker {
     switch (request.type) {
       case 'resolve': {
         const name = String(request.topic);
-        if (request.create || this.#topics.has(name)) return { type: 'resolved', topic: this.topic(name) };
+        // The actors of other plugins are not part of a test, and count as started.
+        const isOthersInbox = isInbox(name) && [...this.#topics.keys()].some(isInbox);
+        if (request.create || isOthersInbox || this.#topics.has(name))
+          return { type: 'resolved', topic: this.topic(name) };
         return { type: 'refused', fault: fault('UNKNOWN_TOPIC', `topic ${name} does not exist`) };
       }
       case 'list':

@@ -1,6 +1,7 @@
 /** Turns what actors have published, sent, replied and given up on into the records of a transaction. */
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import type { Fault } from '../../model/faults.ts';
+import { type Fault, fault } from '../../model/faults.ts';
+import { isInbox } from '../../model/keyed-actors.ts';
 import { headerBytes, PROPERTY, REPLY_ERROR, textHeader } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
 import { quoteShort } from '../../model/text.ts';
@@ -57,17 +58,22 @@ export class Outputs {
   /** Returns a fault in place of each message that is refused, and null in place of a reply that has no recipient. */
   async prepare(messages: readonly (Draft | Reply)[]): Promise<(Output | Fault | null)[]> {
     const { publisher, topics, clock } = this.#tools;
-    const drafts: (Draft | null)[] = [];
-    for (const message of messages) drafts.push('request' in message ? await this.#draftOf(message) : message);
+    const drafts: (Draft | Fault | null)[] = [];
+    for (const message of messages)
+      if ('request' in message) drafts.push(await this.#draftOf(message));
+      else
+        drafts.push(
+          message.topic !== topics.inbox && isInbox(message.topic) ? await this.#ifStarted(message) : message,
+        );
     const results = (
       await publisher.prepareEach(
-        drafts.filter((draft) => draft !== null),
+        drafts.filter((draft): draft is Draft => draft !== null && !('code' in draft)),
         this.#spread,
       )
     ).values();
     const now = clock.now();
     return drafts.map((draft) => {
-      if (draft === null) return null;
+      if (draft === null || 'code' in draft) return draft;
       const result = results.next().value as Output | Fault;
       if ('code' in result || draft.topic !== topics.inbox) return result;
       // A message between the plugin's own actors skips the inbox, which saves a transaction.
@@ -94,6 +100,14 @@ export class Outputs {
     return (await publisher.prepare(drafts)).concat(
       replies.filter((reply): reply is Output => reply !== null && !('code' in reply)),
     );
+  }
+
+  /** Publishing would create the inbox of a misspelt name, which nothing reads. */
+  async #ifStarted(draft: Draft): Promise<Draft | Fault> {
+    const name = draft.topic.split('.')[1];
+    return (await this.#topic(draft.topic))
+      ? draft
+      : fault('UNKNOWN_TOPIC', `no plugin named ${name} has started keyed actors`);
   }
 
   async #draftOf({ request, key, value, error }: Reply): Promise<Draft | null> {

@@ -48,7 +48,7 @@ export class Setup {
     const state = await broker.findTopic(topics.state);
     const repartition = await broker.findTopic(topics.repartition);
     const partitions = behavior.partitions ?? repartition?.partitions.length ?? PARTITIONS_DEFAULT;
-    const reset = `to start again without state, disable the plugin, and delete ${topics.state}, ${topics.repartition} and the group ${plan.group}`;
+    const reset = `to start again without state, disable the plugin, and delete all topics ${plan.group}.* and the group ${plan.group}; the actors then read from.topics again, and repeat their effects`;
     if (state !== null && repartition === null && !isReadOnly(state.mirror))
       throw refusal(`${topics.state} exists without ${topics.repartition}, so it may not hold keyed actors; ${reset}`);
     for (const topic of [state, repartition])

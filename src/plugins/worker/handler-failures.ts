@@ -7,8 +7,12 @@ const WINDOW_MS = 10_000;
 const LINES_MAX = 5;
 const TEXT_CHARS_MAX = 2_000;
 
-/** Set in the code that a handler has started, to report a rejected promise that the handler did not await. */
+/** Set in the code that a handler has started, to report the error of a callback, or of a promise that it did not await. */
 export const strayErrors = new AsyncLocalStorage<(error: unknown) => void>();
+
+/** Whether Node has thrown it for an `error` event without a listener. Node marks such an error in order to extend its stack. */
+export const isUnheardEvent = (error: unknown): boolean =>
+  Object.getOwnPropertySymbols(Object(error)).some(({ description }) => description === 'kEnhanceStackBeforeInspector');
 
 /** Omits an error's other members, which often hold a request with its credentials. */
 export function stackOf(error: unknown): string {
@@ -49,9 +53,12 @@ export class HandlerFailures {
     this.#write(`${handler} failed${subject ? ` ${subject}` : ''}${omitted}: ${stackOf(error)}`);
   }
 
-  /** Runs code whose unhandled rejections are logged instead of ending the process. */
+  /** Runs code whose uncaught errors are logged instead of ending the process. */
   within<T>(handler: string, run: () => T): T {
-    return strayErrors.run((error) => this.report(handler, error, 'in a promise that it did not await'), run);
+    return strayErrors.run(
+      (error) => this.report(handler, error, 'in a callback, or in a promise that it did not await'),
+      run,
+    );
   }
 
   /** Resolves with undefined if the handler throws. */

@@ -1,4 +1,4 @@
-/** Entry point of the process of one plugin, or of several built-in ones. Any uncaught error ends it, and the host starts a new one. */
+/** Entry point of the process of one plugin, or of several built-in ones. An error outside the handlers ends it, and the host starts a new one. */
 import type { Message } from '../../../runtime/actor.ts';
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
@@ -15,7 +15,7 @@ import { SYSTEM_CLOCK } from './actor.ts';
 import { digestOf, recordCode } from './code.ts';
 import type { StallKeeper } from './consumer.ts';
 import { type Configured, importPlugin } from './definition.ts';
-import { strayErrors } from './handler-failures.ts';
+import { isUnheardEvent, strayErrors } from './handler-failures.ts';
 import { RunningPlugin } from './running-plugin.ts';
 
 const tenants = new Map<number | undefined, Tenant>();
@@ -147,7 +147,8 @@ class Tenant {
   }
 }
 
-enforceLimits();
+// An emitter without a listener for its error is mostly a broken connection, which only a restart opens again.
+enforceLimits((error) => (isUnheardEvent(error) ? exitWithReason : (strayErrors.getStore() ?? exitWithReason))(error));
 process.on('unhandledRejection', (error) => {
   const report = strayErrors.getStore();
   if (report !== undefined) report(error);

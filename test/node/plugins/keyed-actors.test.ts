@@ -38,6 +38,8 @@ const notes = (members = '') =>
       receive(message, self) {
         const text = message.text();
         if (text === 'exit') process.exit(1);
+        if (text === 'timer') setImmediate(() => self.clearAlarm());
+        if (text === 'typo') self.send('a', '', { actors: 'nots' });
         if (text === 'throw') throw new Error('not good');
         if (text === 'delete') return self.delete();
         if (/^\\d+(h|ms)$/.test(text)) return self.setAlarm(text);
@@ -165,6 +167,13 @@ test('AMQP and MQTT clients address a key, and get replies only below it', async
       properties: { responseTopic, correlationData: Buffer.from('id') },
     });
   t.is(await next(), 'replies/f/phone id 12344');
+});
+
+test("a handler's failing timer leaves the process running, and a send to an unknown plugin fails", async (t) => {
+  const before = await status('notes');
+  t.is(await ask('late', 'timer'), 'timer');
+  await t.throwsAsync(ask('late', 'typo'), { message: /no plugin named nots has started keyed actors/ });
+  t.is((await status('notes'))?.restarts, before?.restarts);
 });
 
 test('a message that ends the process becomes a dead letter, and the others of its batch are handled once', async (t) => {

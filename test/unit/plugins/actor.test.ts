@@ -1,4 +1,5 @@
 /** Mailboxes, timers and child supervision of plugin actors, and the ordering of intercepted publishes. */
+import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import test from 'ava';
 import fc from 'fast-check';
@@ -6,7 +7,7 @@ import { TopicOrder } from '../../../actors/plugins/topic-order.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { Behavior } from '../../../src/plugins/index.ts';
 import { type ActorServices, PluginActor, SYSTEM_CLOCK } from '../../../src/plugins/worker/actor.ts';
-import { HandlerFailures, stackOf } from '../../../src/plugins/worker/handler-failures.ts';
+import { HandlerFailures, isUnheardEvent, stackOf } from '../../../src/plugins/worker/handler-failures.ts';
 import { until } from '../../support/until.ts';
 
 const SELF = { plugin: 'test', node: 1 };
@@ -115,4 +116,9 @@ test('publishes resume once and in order per topic, whatever order they become r
     t.true(order.idle);
   });
   fc.assert(property, { seed: 1 });
+});
+
+test('an error event without a listener is told apart from a thrown value', (t) => {
+  t.true(isUnheardEvent(t.throws(() => new EventEmitter().emit('error', new Error('reset')))));
+  t.deepEqual([new Error('thrown'), null].map(isUnheardEvent), [false, false]);
 });
