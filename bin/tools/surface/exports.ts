@@ -98,6 +98,8 @@ class Collector {
   }
 
   #named(symbol: Declared, usedAs: Direction): void {
+    // `defineActors` returns a plugin only for the program to export. Programs write its handlers, and never call them.
+    if (symbol.name === 'Plugin' && usedAs === 'received') return;
     // Programs pass instances of the package's classes back to it, but never implement them.
     const direction = symbol.flags & SymbolFlags.Class ? 'received' : usedAs;
     const key = `${symbol.id} ${direction}`;

@@ -13,7 +13,7 @@ function setUp(...followers: Follower[][]) {
   const engine = {
     state: { routed, followers: new Map(followers.map((some, topic) => [topic, new Set(some)])) },
     client: { topics: { get: topicOf, ownerOf: (log: number) => ({ topic: topicOf(log) }) } },
-    selections: { demand: () => {} },
+    selections: { demand: () => {}, expectDemand: () => {} },
     reader: {
       isAbsent: () => false,
       find: (_log: number, _at: string, then: (found: object) => void) => then({ type: 'found', offset: END }),

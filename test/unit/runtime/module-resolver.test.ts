@@ -13,7 +13,7 @@ test('every relative import resolves to an existing file', (t) => {
     // The portal is bundled for the browser, so Node never resolves its imports.
     if (/^src.portal./.test(file)) continue;
     const from = new URL(file, ROOT).href;
-    for (const [, name = ''] of readFileSync(new URL(from), 'utf8').matchAll(/from '(\.[^']+)'/g)) {
+    for (const [, name = ''] of readFileSync(new URL(from), 'utf8').matchAll(/from '(\.[^'$]+)'/g)) {
       t.is(resolveProjectImport(name, from), new URL(name, from).href, `${name} in ${file}`);
       t.true(existsSync(new URL(name, from)), `${name} in ${file}`);
       found++;
