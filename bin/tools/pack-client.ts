@@ -23,6 +23,15 @@ const GLOBALS = client('portable/browser/globals.ts');
 /** The client uses them if the program has installed them. */
 const OPTIONAL_PACKAGES = ['@bokuweb/zstd-wasm', '@matrixai/quic', '@types/node', 'lz4-napi', 'snappy'];
 
+/** Shortens the code, but keeps its names and lines, so that stacks stay readable. */
+const COMPACT = {
+  minify: {
+    compress: { keepNames: { function: true, class: true } },
+    mangle: false,
+    codegen: { removeWhitespace: false },
+  },
+};
+
 /** Swaps modules, except for the replacement's own import of the original. */
 const replacing = (replacements: Readonly<Record<string, string>>): Plugin => ({
   name: 'replacing',
@@ -86,10 +95,11 @@ try {
     external: [...OPTIONAL_PACKAGES, 'bufferutil', 'utf-8-validate'],
     plugins: [replacing({ ...checksum, [CODECS]: client('portable/compression.ts') })],
     transform: { target: 'node20' },
+    experimental: { attachDebugInfo: 'none' },
   };
   const node = await bundle({
     ...forNode,
-    output: { dir: join(folder, 'node'), format: 'cjs', dynamicImportInCjs: false, comments: false },
+    output: { dir: join(folder, 'node'), format: 'cjs', dynamicImportInCjs: false, comments: false, ...COMPACT },
   });
   // A bundler cannot turn `require` of a built-in module into an import, so it gets a build that has imports.
   await bundle({
@@ -101,6 +111,7 @@ try {
       entryFileNames: '[name].mjs',
       chunkFileNames: '[name].mjs',
       comments: { jsdoc: false },
+      ...COMPACT,
     },
   });
   const browser = await bundle({
