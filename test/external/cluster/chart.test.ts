@@ -32,7 +32,9 @@ const ABSENT = `127.0.0.1:${await freePort()}`;
 const SUPPLIED = {
   callboard: { CALLBOARD_CLUSTER_TOKEN: 'a-token-for-tests', CALLBOARD_ADMIN_PASSWORD: 'a-password-for-tests' },
   'shop-database': { url: `postgres://app:test@${ABSENT}/shop` },
-  'callboard-plugins': { 'require-key.ts': blocksOf('plugins.md')[0]?.code as string },
+  'callboard-plugins': {
+    'require-key.ts': blocksOf('plugins.md').find(({ code }) => code.includes("name: 'require-key'"))?.code as string,
+  },
   'company-ca': { 'ca.crt': rootCertificates[0] as string },
 };
 
