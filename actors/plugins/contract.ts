@@ -29,12 +29,10 @@ export interface InterceptCall {
   readonly addedVersion?: number;
   /** Who published the records, from each index on. */
   readonly origins?: readonly (readonly [index: number, origin: RecordOrigin])[];
-  /** The records that the broker has copied from a topic. The interceptors of that topic skip them. */
+  /** The records that the broker has copied from a topic. The interceptors of that topic skip them. See `UNVERIFIED_SOURCE`. */
   readonly copies?: readonly (readonly [index: number, source: string])[];
   /** The publisher has the right to disable plugins. Set only for delayed messages, which a group's retries are. */
   readonly isTrusted?: boolean;
-  /** Refuse a retry whose original has been deleted, instead of intercepting it again. */
-  readonly needsOriginal?: boolean;
   /** How long the caller waits. */
   readonly timeoutMs?: number;
 }

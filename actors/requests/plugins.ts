@@ -4,7 +4,7 @@ import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import { CLUSTER } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
-import { BROKER_ORIGIN, NEEDS_ORIGINAL, type PluginStatus } from '../../src/model/plugins.ts';
+import { BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
 import { withoutExpiry } from '../../src/model/principal.ts';
 import type { ConnectorsReply, ConnectorsRequest } from '../../src/requests/connectors.ts';
 import type { PluginsRequest } from '../../src/requests/plugins.ts';
@@ -32,8 +32,7 @@ export function scheduleIntercepted(context: RequestContext, request: Delayed, d
     const isTrusted =
       !context.security.enabled ||
       (sender !== undefined && context.security.authorize(sender, 'alter', CLUSTER) === null);
-    const needsOriginal = request.call === 'schedule' && request.token?.startsWith(NEEDS_ORIGINAL) === true;
-    const timed = { ...call, isTrusted, needsOriginal, timeoutMs: RESPONSE_MS_MAX };
+    const timed = { ...call, isTrusted, timeoutMs: RESPONSE_MS_MAX };
     plugins?.interceptBatch(tracker, timed, origin, request.batch, undefined, deadline, (result) => {
       const denied = context.security.version === rightsVersion ? null : denySender(context, request);
       if (denied !== null) refuse(done, denied);

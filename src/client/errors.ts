@@ -73,7 +73,7 @@ export class CallboardError extends Error {
     readonly attempt: number;
     readonly isFinal: boolean;
   };
-  /** The same for a message of a plain queue. */
+  /** The same for a message of a plain queue, or for one that a consumer group has had to give up. */
   declare readonly delivery?: {
     readonly topic: string;
     readonly partition: number;

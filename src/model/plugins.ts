@@ -20,11 +20,11 @@ export const STORE_SOURCE = 'callboard.store-source';
 /** Holds an interceptor's routing decision. A copy of the record must not have it, or it would be routed again. */
 export const ROUTE_HEADER = 'callboard-route';
 
-/** Marks a retry that is intercepted like a new record, because the original that it names has been deleted. */
-export const UNVERIFIED_RETRY = 'callboard.unverified-retry';
-/** Starts the token of a scheduled retry that must be refused instead, with the reason below. Earlier releases ignore it. */
-export const NEEDS_ORIGINAL = 'copy:';
-export const ORIGINAL_DELETED = 'the original of this retry has been deleted, so it would be intercepted again';
+/** Stands for the source topic of a retry whose original cannot be read, so that a copy and a forgery look the same. */
+export const UNVERIFIED_SOURCE = '?';
+/** Why such a retry is refused. The client recognizes this text. */
+export const ORIGINAL_DELETED =
+  'the original of this retry has been deleted, and the interceptor does not pass the copy unchanged';
 
 /** Marks a record in a plugin's retry topic that must not pass for one of the topic that its headers name. */
 export const UNVERIFIED_ORIGIN = 'callboard.unverified-origin';

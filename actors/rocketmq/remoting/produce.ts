@@ -4,7 +4,7 @@ import { onGroupTopic } from '../../../src/core/access/indirect.ts';
 import { CLUSTER, type Right } from '../../../src/model/access.ts';
 import { id } from '../../../src/model/ids.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
-import { UNVERIFIED_RETRY } from '../../../src/model/plugins.ts';
+import { UNVERIFIED_SOURCE } from '../../../src/model/plugins.ts';
 import { DEAD_LETTER, textHeader } from '../../../src/model/properties.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { RocketmqError, succeeded, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
@@ -181,12 +181,11 @@ function* restoreOriginal({ caller, peer }: Exchange, group: string, message: Ro
   if (!isIntercepted || !/^\d{1,19}$/.test(physical)) return undefined;
   const found = yield* attempt(peer.reader.readPhysical(caller, BigInt(physical)));
   if (found instanceof RocketmqError) {
-    if (found.kind !== 'notFound' && found.kind !== 'forbidden') throw found;
+    if (found.kind === 'forbidden') return UNVERIFIED_SOURCE;
+    if (found.kind !== 'notFound') throw found;
+    const source = yield* topicOfDeleted(caller, peer, BigInt(physical));
     // A user who could disable the plugin gains nothing by a forgery.
-    const isTrusted = found.kind === 'notFound' && caller.may('alter', CLUSTER.type, CLUSTER.name);
-    const source = isTrusted ? yield* topicOfDeleted(caller, peer, BigInt(physical)) : undefined;
-    if (source === undefined) sent.set(UNVERIFIED_RETRY, 'true');
-    return source;
+    return source === undefined || caller.may('alter', CLUSTER.type, CLUSTER.name) ? source : UNVERIFIED_SOURCE;
   }
   const { name } = found.topic;
   const { body, properties, flag } = fromTopic(name, found.record);

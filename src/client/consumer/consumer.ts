@@ -128,6 +128,8 @@ export class Consumer<Extra = unknown> {
   readonly #throttle: Throttle;
   readonly #retry: GroupRetry | null;
   readonly #errors: ErrorSink;
+  /** For messages that are given up. It has its own rate limit, so that the handler's errors do not hide them. */
+  readonly #losses: ErrorSink;
   readonly #handlers: RunningHandlers;
   readonly #force = new AbortController();
   #started = false;
@@ -166,6 +168,7 @@ export class Consumer<Extra = unknown> {
     // Heartbeats must not wait behind the upload of a failed message.
     this.#retry = policy && new GroupRetry(this.#fetchConnection, group, policy);
     this.#errors = this.#groupConnection.reporter.sink(`group ${group}`, options.onError);
+    this.#losses = this.#groupConnection.reporter.sink(`group ${group}`, options.onError);
     this.#handlers = new RunningHandlers(this.#fetchConnection.options.world.clock);
     const onTransientError = this.#errors.transient;
     this.#fetchConnection.onRepeatedTimeout = onTransientError;
@@ -465,12 +468,16 @@ export class Consumer<Extra = unknown> {
       if (maySplit(messages, error)) return this.#handleEach(handler, messages, timeoutMs);
       this.#errors.failed(toError(error));
       const kept = await Promise.all(messages.map((message) => this.#retries().retryOrKeep(message, error)));
-      for (const [index, one] of kept.entries())
-        if (one !== undefined)
-          await this.#retryInPlace(handler, one.again, one.delayMs, timeoutMs).catch(() =>
-            // The next owner of the partition could not read the message, so it needs a copy after all.
-            this.retry(messages[index] as Message, { error }),
-          );
+      for (const [index, one] of kept.entries()) {
+        const refusal =
+          one === undefined || one instanceof CallboardError
+            ? one
+            : await this.#retryInPlace(handler, one.again, one.delayMs, timeoutMs).catch(() =>
+                // The next owner of the partition could not read the message, so this is its last chance of a copy.
+                this.#retries().retryOrKeep(messages[index] as Message, error, false),
+              );
+        if (refusal instanceof CallboardError) this.#losses.failed(refusal);
+      }
       if (!this.#commits.automatic) await this.#commitSetAside(messages);
     });
   }

@@ -5,7 +5,7 @@
 
 import { deadLetterRetention, originHeaders, retryRetention } from '../../model/derived-topics.ts';
 import { deadLetterTopicOf, NATIVE_BACKOFF, retryTopicOf } from '../../model/named-queue.ts';
-import { NEEDS_ORIGINAL, ORIGINAL_DELETED } from '../../model/plugins.ts';
+import { ORIGINAL_DELETED } from '../../model/plugins.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
 import type { Backoff, DeadLetterReason, QueueSettings } from '../../model/queue.ts';
 import { mergeQueueSettings, retryDelayMs } from '../../model/queue-settings.ts';
@@ -42,11 +42,18 @@ export function checkRetryPolicy(policy: RetryPolicy | true): QueueSettings {
   throw new CallboardError('INVALID_OPTION', `retry: ${settings.fault.message}`);
 }
 
+function givenUp({ topic, partition, offset }: Message, deliveryCount: number, cause: unknown): CallboardError {
+  const text = `the message at offset ${offset} of ${topic}/${partition} has failed, and cannot be kept: ${ORIGINAL_DELETED}`;
+  const hint = "Leave the group's retry and dead-letter topics out of the interceptor's topics.";
+  return Object.assign(new CallboardError('REJECTED_RECORD', text, { cause, hint }), {
+    delivery: { topic, partition, offset, deliveryCount, isFinal: true },
+  });
+}
+
 export class GroupRetry {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #sender: ScheduleSender;
-  readonly #verifiedSender: ScheduleSender;
   /** The earlier attempts of the messages that are retried in place. */
   readonly #inPlace = new WeakMap<Message, { readonly deliveries: number; readonly waitedMs: number }>();
   readonly #group: string;
@@ -56,7 +63,6 @@ export class GroupRetry {
     this.#connection = connection;
     this.#topics = new Topics(connection);
     this.#sender = new ScheduleSender(connection, this.#topics);
-    this.#verifiedSender = new ScheduleSender(connection, this.#topics, {}, NEEDS_ORIGINAL);
     this.#group = group;
     this.#policy = policy;
   }
@@ -74,25 +80,25 @@ export class GroupRetry {
   }
 
   /**
-   * Like {@link retry}. But if the broker would intercept the copy again, because its original has been deleted, this
-   * returns the message for another attempt in place.
+   * Like {@link retry}. But if the broker refuses the copy because its original has been deleted, this returns the message
+   * for another attempt in place, or an error to report once its attempts are used up.
    */
   async retryOrKeep(
     message: Message,
     error: unknown,
-  ): Promise<{ again: ReceivedMessage; delayMs: number } | undefined> {
+    mayWait = true,
+  ): Promise<{ again: ReceivedMessage; delayMs: number } | CallboardError | undefined> {
     const { deliveriesMax, backoff } = this.#policy;
     const deliveries = this.#deliveries(message);
     const delayMs = retryDelayMs(backoff, deliveries, this.#connection.options.world.random.next());
-    const waitedMs = (this.#inPlace.get(message)?.waitedMs ?? 0) + Math.max(1, delayMs);
-    const mayKeep = (deliveriesMax < 0 || deliveries < deliveriesMax) && waitedMs <= IN_PLACE_MS_MAX;
     try {
-      await (mayKeep
-        ? this.#copy(message, error, null, delayMs, this.#verifiedSender)
-        : this.retry(message, { error, delayMs }));
+      await this.retry(message, { error, delayMs });
       return undefined;
     } catch (refusal) {
-      if (!mayKeep || !toError(refusal).message.endsWith(ORIGINAL_DELETED)) throw refusal;
+      if (!toError(refusal).message.endsWith(ORIGINAL_DELETED)) throw refusal;
+      const waitedMs = (this.#inPlace.get(message)?.waitedMs ?? 0) + Math.max(1, delayMs);
+      const hasAttempts = deliveriesMax < 0 || deliveries < deliveriesMax;
+      if (!mayWait || !hasAttempts || waitedMs > IN_PLACE_MS_MAX) return givenUp(message, deliveries, error);
       // A new object gets a new signal.
       const again = withHelpers({ ...message });
       this.#inPlace.set(again, { deliveries, waitedMs });
@@ -117,13 +123,7 @@ export class GroupRetry {
     return isRetry ? (headerNumber(headers, DEAD_LETTER.deliveries) ?? 0) + 1 : 1;
   }
 
-  async #copy(
-    message: Message,
-    error: unknown,
-    reason: DeadLetterReason | null,
-    delayMs: Duration,
-    sender = this.#sender,
-  ): Promise<void> {
+  async #copy(message: Message, error: unknown, reason: DeadLetterReason | null, delayMs: Duration): Promise<void> {
     const topic = reason === null ? retryTopicOf(this.#group) : deadLetterTopicOf(this.#group);
     const origin = originHeaders(this.#group, message);
     const history = {
@@ -138,7 +138,7 @@ export class GroupRetry {
       const settings = (reason === null ? retryRetention : deadLetterRetention)(source?.settings);
       await ensureTopic(this.#connection, this.#topics, topic, { settings });
     }
-    await sender.send(
+    await this.#sender.send(
       { topic, key: message.key, value: message.value, headers: [...kept, ...origin, ...Object.entries(history)] },
       { delayMs },
     );

@@ -104,13 +104,11 @@ export class ScheduleSender {
   readonly #topics: Topics;
   readonly #options: SenderOptions;
   readonly #sticky: Sticky;
-  readonly #tokenPrefix: string;
   readonly #open = new Map<string, Batch>();
   readonly #idle = new Gate();
   #unfinished = 0;
 
-  constructor(connection: ReconnectingConnection, topics: Topics, options: SenderOptions = {}, tokenPrefix = '') {
-    this.#tokenPrefix = tokenPrefix;
+  constructor(connection: ReconnectingConnection, topics: Topics, options: SenderOptions = {}) {
     this.#options = options;
     this.#connection = connection;
     this.#topics = topics;
@@ -201,7 +199,7 @@ export class ScheduleSender {
         batch: builder.finish(crc32c),
         times,
         relative,
-        token: this.#tokenPrefix + random.uuid(),
+        token: random.uuid(),
       };
       return this.#connection.call(
         { call: 'schedule', ...request, ...(ids.length > 0 && { ids }) },

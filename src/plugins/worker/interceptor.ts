@@ -9,7 +9,7 @@ import { BATCH_HEADER_BYTES, readBaseSequence, readProducerId, readRecordCount }
 import { recordBytesMax } from '../../model/batch-builder.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { contentBytes } from '../../model/message.ts';
-import { BROKER_ORIGIN, matchesTopic, ORIGINAL_DELETED, UNVERIFIED_RETRY } from '../../model/plugins.ts';
+import { BROKER_ORIGIN, matchesTopic, ORIGINAL_DELETED, UNVERIFIED_SOURCE } from '../../model/plugins.ts';
 import { Records } from '../../model/record.ts';
 import { checkName, isCompacted, type Topic } from '../../model/topic.ts';
 import { type Broker, faultOf } from '../broker.ts';
@@ -52,6 +52,27 @@ function checkVerdict(verdict: Verdict): void {
   if (invalid !== null) throw invalid;
 }
 
+/** False for a verdict that only repeats what the record already has. */
+function hasEffect({ key, value, headers = {}, route = [], reject }: Verdict, record: InterceptedRecord): boolean {
+  const differs = (wanted: Verdict['value'], present: Uint8Array | null): boolean => {
+    if (wanted === undefined) return false;
+    const bytes = toBuffer(wanted);
+    return bytes === null || present === null ? bytes !== present : Buffer.compare(bytes, present) !== 0;
+  };
+  const changesHeader = ([name, wanted]: [string, Verdict['value']]): boolean => {
+    const [present, ...more] = record.headers.filter((header) => header.key === name);
+    if (present === undefined) return wanted !== undefined;
+    return wanted === undefined || more.length > 0 || differs(wanted, present.value);
+  };
+  return (
+    reject !== undefined ||
+    listOf(route).length > 0 ||
+    differs(key, record.key) ||
+    differs(value, record.value) ||
+    Object.entries(headers).some(changesHeader)
+  );
+}
+
 const isThenable = (value: unknown): boolean => typeof (value as Partial<PromiseLike<unknown>>)?.then === 'function';
 
 export class BatchInterception {
@@ -66,6 +87,7 @@ export class BatchInterception {
   readonly #batch: Uint8Array;
   /** The records that the plugin has seen when they were first published. */
   readonly #copies = new Set<number>();
+  /** Retries that may be forgeries. The plugin checks them, but must not change them, in case they are real. */
   readonly #unverified = new Set<number>();
   #body: Result<Uint8Array> | undefined;
   #records: Records | undefined;
@@ -81,7 +103,8 @@ export class BatchInterception {
     this.#batch = batch;
     this.#rejected = new Map(call.rejected.map((one) => [one[0], one]));
     for (const [index, source] of call.copies ?? [])
-      if (matchesTopic(setup.manifest.intercepts, source)) this.#copies.add(index);
+      if (source === UNVERIFIED_SOURCE) this.#unverified.add(index);
+      else if (matchesTopic(setup.manifest.intercepts, source)) this.#copies.add(index);
   }
 
   /** Exempts the retries and dead letters of a consumer group. It has no effect once the batch has been begun. */
@@ -95,7 +118,6 @@ export class BatchInterception {
         const kind = await retried.classify(messageAt(records, this.#call.topic, -1));
         if (kind === 'new') continue;
         if (kind === 'copy' || this.#call.isTrusted) this.#copies.add(index);
-        else if (this.#call.needsOriginal) return this.#reject(index, ORIGINAL_DELETED);
         else this.#unverified.add(index);
       }
     } catch (error) {
@@ -162,7 +184,7 @@ export class BatchInterception {
   async #handleSome(records: Records, context: ActorContext<unknown, unknown>, endsAt: number): Promise<boolean> {
     const { manifest, intercept, failures, announce } = this.#setup;
     const { topic, trace, origins = [] } = this.#call;
-    const hasCopies = this.#copies.size + this.#unverified.size > 0;
+    const hasCopies = this.#copies.size > 0;
     while (!this.#isRefused && records.next()) {
       const index = ++this.#index;
       const run = origins[this.#nextOrigin];
@@ -170,7 +192,6 @@ export class BatchInterception {
       if (this.#rejected.has(index)) continue;
       const message: ReceivedMessage & { origin?: RecordOrigin } = messageAt(records, topic, -1);
       message.origin = this.#origin;
-      if (hasCopies && this.#unverified.has(index)) this.#markUnverified(message);
       // Frozen, so that an assignment fails instead of being ignored.
       const record = Object.freeze(message) as InterceptedRecord;
       if (trace !== undefined) await announce?.({ trace, index });
@@ -182,6 +203,7 @@ export class BatchInterception {
       } catch (error) {
         failures.report('intercept', error, `on a record for ${topic}`);
         if (manifest.onFailure === 'open') this.#follow(record, undefined);
+        else if (this.#unverified.has(index)) this.#reject(index, ORIGINAL_DELETED);
         else this.#rejected.set(index, [index, `plugin ${manifest.name} failed on this record`, true]);
       }
       this.#isInHandler = false;
@@ -199,17 +221,12 @@ export class BatchInterception {
   #follow(record: InterceptedRecord, verdict: Verdict | undefined): string[] | undefined {
     if (verdict !== undefined) checkVerdict(verdict);
     else if (this.#setup.manifest.routesTo.length === 0) return undefined;
+    if (verdict !== undefined && this.#unverified.has(this.#index) && hasEffect(verdict, record))
+      return void this.#reject(this.#index, ORIGINAL_DELETED);
     if (verdict?.reject !== undefined) return void this.#reject(this.#index, verdict.reject);
     const content = this.#apply(record, verdict ?? {});
     if (content !== record) this.#changed.set(this.#index, content);
     return verdict?.route === undefined ? undefined : listOf(verdict.route);
-  }
-
-  /** Tells the handler and the record's consumers that this may be its second interception. */
-  #markUnverified(message: TimedContent): void {
-    const others = message.headers.filter(({ key }) => key !== UNVERIFIED_RETRY);
-    const headers = [...others, { key: UNVERIFIED_RETRY, value: Buffer.from('true') }];
-    this.#changed.set(this.#index, Object.assign(message, { headers }));
   }
 
   #reject(index: number, reason: string): void {

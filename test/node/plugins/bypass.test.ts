@@ -4,18 +4,20 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import amqp from 'amqplib';
 import anyTest from 'ava';
-import { connect } from '../../../src/client/index.ts';
+import { type CallboardError, connect } from '../../../src/client/index.ts';
 import { freePort, TestNode } from '../../support/node.ts';
 import { deleteFirstRecord } from '../../support/plugins/sealing-node.ts';
-import { fixture, read, readTexts } from '../../support/plugins.ts';
+import { fixture, readTexts } from '../../support/plugins.ts';
+import { messagesOf, Remoting } from '../../support/rocketmq-wire.ts';
 import { PASSWORD, rule } from '../../support/secure-node.ts';
 import { until } from '../../support/until.ts';
 
 const test = anyTest.serial;
 const BYPASS = { message: /bypass an interceptor/ };
 const folder = mkdtempSync(join(tmpdir(), 'callboard-bypass-'));
-const port = await freePort();
-const topics = ['orders', 'mapped', 'shop.*', 'plugin.picky.inbox'];
+const [port, rocketPort] = [await freePort(), await freePort()];
+const SIGNING_KEY = 'the signing key of ann';
+const topics = ['orders', 'mapped', 'shop.*', 'shop-*', '.*', 'plugin.picky.inbox'];
 const instances = [
   { topics, guardMoves: true },
   { name: 'lax', topics: ['lax'] },
@@ -29,12 +31,12 @@ const node = await TestNode.start({
       '--plugin-folder',
       folder,
     ],
-    ...['--topics-partitions', '1', '--amqp-port', String(port)],
+    ...['--topics-partitions', '1', '--amqp-port', String(port), '--rocketmq-port', String(rocketPort)],
     ...['--auth-enabled', '--admin-password', PASSWORD],
   ],
 });
 const root = await connect({ server: node.server, user: 'admin', password: PASSWORD });
-await root.access().addUser('ann', { password: PASSWORD });
+await root.access().addUser('ann', { password: PASSWORD, signingKey: SIGNING_KEY });
 await root.access().addRules(['topic', 'group', 'queue', 'exchange'].map((type) => rule('ann', `all ${type} *`)));
 const ann = await connect({ server: node.server, user: 'ann', password: PASSWORD });
 const [producer, { deadLetters }] = [ann.producer(), ann.admin()];
@@ -113,39 +115,62 @@ test('an AMQP retry loop returns a message to its intercepted topic, but brings 
   }
 });
 
-test('a retry whose original is gone is marked, unless its sender could disable the plugin', async (t) => {
-  for (const [client, topic, expected] of [
-    [root, 'shop.root', ['(a)', undefined]],
-    [ann, 'shop.ann', ['((a))', 'true']],
-  ] as const) {
-    await producer.send({ topic, value: 'a' });
-    await using consumer = client.consumer({ group: topic, topics: topic, from: 'begin', retry: { backoff: '1ms' } });
-    for await (const message of consumer) {
-      if (message.topic !== topic) {
-        t.deepEqual([message.text(), message.header('callboard.unverified-retry')], [...expected]);
-        break;
-      }
-      await deleteFirstRecord(node, topic, { mechanism: 'plain', username: 'admin', password: PASSWORD });
-      await consumer.retry(message);
-    }
+const ADMIN = { mechanism: 'plain', username: 'admin', password: PASSWORD } as const;
+
+/** Deletes the original of a message while a consumer holds it, and returns the text of its retry or the refusal. */
+async function retryWithoutOriginal(client: typeof ann, topic: string, value: string): Promise<string | undefined> {
+  await producer.send({ topic, value });
+  await using consumer = client.consumer({ group: topic, topics: topic, from: 'begin', retry: { backoff: '1ms' } });
+  for await (const message of consumer) {
+    if (message.topic !== topic) return message.text() ?? undefined;
+    await deleteFirstRecord(node, topic, ADMIN);
+    const refusal = await consumer.retry(message).catch((error: Error) => error.message);
+    if (refusal !== undefined) return refusal;
   }
+  return undefined;
+}
+
+test('a retry whose original is gone is never changed again, and is refused if it would be', async (t) => {
+  t.is(await retryWithoutOriginal(root, 'shop.root', 'a'), '(a)');
+  t.is(await retryWithoutOriginal(ann, 'shop.same', 'sealed'), 'sealed');
+  t.regex((await retryWithoutOriginal(ann, 'shop.ann', 'a')) ?? '', /original of this retry has been deleted/);
 });
 
-test('run() retries in place if the original is gone, and still counts the attempts', async (t) => {
+test('a forged retry that names a deleted original does not pass unchecked', async (t) => {
+  const headers = { ...historyOf('shop.ann'), 'dlq.queue': 'shop.ann' };
+  await using consumer = ann.consumer({ group: 'shop.ann', topics: 'shop.ann' });
+  void consumer.run(() => undefined);
+  await until(async () => (await ann.admin().describeGroup('shop.ann')).members.length > 0);
+  for (const value of ['own', 'sync'])
+    await t.throwsAsync(producer.send({ topic: 'shop.ann.dlq', value, headers }), { message: /has been deleted/ });
+});
+
+test("a RocketMQ consumer's resent message whose original is gone is refused", async (t) => {
+  const rocket = await Remoting.open(rocketPort);
+  t.teardown(() => rocket.socket.destroy());
+  rocket.login = { user: 'ann', secret: SIGNING_KEY };
+  await rocket.send('shop-orderly', 'o');
+  const properties = Object.fromEntries(messagesOf(await rocket.pull('shop-orderly'))[0]?.properties ?? []);
+  await deleteFirstRecord(node, 'shop-orderly', ADMIN);
+  for (const j of [1, 2])
+    t.regex((await rocket.send('%RETRY%orderly', '(o)', properties, { j, l: 2 })).remark ?? '', /has been deleted/);
+});
+
+test('run() retries in place if the original is gone, and reports the message that it cannot keep', async (t) => {
   const topic = 'shop.place';
   await producer.sendBatch(['a', 'b'].map((value) => ({ topic, value })));
   const retry = { backoff: '1ms', deliveriesMax: 3 };
-  await using consumer = ann.consumer({ group: topic, topics: topic, from: 'begin', retry, onError: String });
+  const errors: CallboardError[] = [];
+  const onError = (error: CallboardError) => void errors.push(error);
+  await using consumer = ann.consumer({ group: topic, topics: topic, from: 'begin', retry, onError });
   const seen: unknown[] = [];
   void consumer.run(async (message) => {
-    if (seen.push(message.text()) === 1)
-      await deleteFirstRecord(node, topic, { mechanism: 'plain', username: 'admin', password: PASSWORD });
+    if (seen.push(message.text()) === 1) await deleteFirstRecord(node, topic, ADMIN);
     if (message.text() !== '(b)') throw new Error('not good');
   });
   await until(() => seen.length === 4);
   t.deepEqual(seen, ['(a)', '(a)', '(a)', '(b)']);
-  const [dead] = await read(root, `${topic}.dlq`, 1);
-  t.deepEqual([dead?.header('dlq.deliveries'), dead?.header('callboard.unverified-retry')], ['3', 'true']);
+  t.like(errors.at(-1), { code: 'REJECTED_RECORD', delivery: { topic, offset: 0, deliveryCount: 3, isFinal: true } });
 });
 
 test('without guardMoves, dead letters and redrives enter an intercepted topic unchanged', async (t) => {
