@@ -11,6 +11,8 @@ export interface Connection {
   /** Undefined if the system cannot tell which copy has opened it. */
   process?: number | undefined;
   closedAtMs?: number;
+  /** When the program sent the first bytes that no bytes of the node have followed. */
+  askedAtMs?: number | undefined;
 }
 
 export interface Delivery {
@@ -85,6 +87,7 @@ export class Traffic {
         const tail = tails[direction];
         const text = tail + bytes.toString('latin1');
         tails[direction] = text.slice(-OVERLAP_CHARS[direction]);
+        connection.askedAtMs = direction === 'up' ? (connection.askedAtMs ?? this.#history.elapsedMs) : undefined;
         if (direction === 'up')
           return this.#uploaded({ text, overlap: tail.length, at: performance.now(), hasArrived, response });
         if (hasArrived) {

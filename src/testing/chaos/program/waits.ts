@@ -127,9 +127,10 @@ export async function waitForRecovery(run: Run): Promise<void> {
     if (leaseMs === undefined) leaseMs = (await backlogOf(run, history.produced)).leaseMs;
     else if (run.results?.problem) history.unfinished.add(run.results.problem);
     else {
-      const explanation = explainStall(fault, endedAtMs, history, traffic);
+      const hasOutput = options.outputTopic !== undefined || history.sent.size > 0;
+      const explanation = explainStall(fault, endedAtMs, history, traffic, hasOutput);
       history.explanations.push(explanation);
-      const isFailure = mustRecover && explanation.party === 'application';
+      const isFailure = mustRecover && (explanation.party === 'application' || explanation.cause === 'program-stopped');
       const what = options.isApplication ? 'gave no result' : 'printed no "processed VALUE" or "sent VALUE" line';
       (isFailure ? history.errors : history.unfinished).add(
         `the program ${what} for ${seconds(waitedMs)} after ${fault.kind}`,

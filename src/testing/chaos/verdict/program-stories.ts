@@ -5,6 +5,7 @@ import type { Traffic } from '../program/traffic.ts';
 import { endStep, explanation, faultStep, type Judgement } from './story.ts';
 
 const RESTART_ADVICE = 'If a supervisor restarts it in production, pass --restart.';
+const MAY_WAIT_FOR_BROKER = 'Either it hangs in its own code or its client library, or it waits for the broker.';
 const KEEPING_CONNECTIONS: readonly ChaosFault['kind'][] = [
   'delay',
   'thin-link',
@@ -27,19 +28,23 @@ export function explainExit(end: ProcessEnd, faults: readonly ChaosFault[]): Cha
   return explanation(null, judgement, [fault && faultStep(fault), endStep(end)]);
 }
 
+/** @param hasOutput the program sends messages of its own. */
 export function explainStall(
   fault: ChaosFault,
   endedAtMs: number,
   history: History,
   { open, latest }: Traffic,
+  hasOutput: boolean,
 ): ChaosExplanation {
   const judge = (): Judgement => {
-    if (latest.deliveryMs > endedAtMs + 1_000)
-      return [
-        'application',
-        'program-stopped',
-        'The broker went on delivering messages, but the program finished none of them.',
-      ];
+    if (latest.deliveryMs > endedAtMs + 1_000) {
+      const what = 'The broker went on delivering messages, but the program finished none of them.';
+      const halfwayMs = (endedAtMs + history.elapsedMs) / 2;
+      const isUnanswered = [...open].some(({ askedAtMs = Infinity }) => askedAtMs < halfwayMs);
+      return hasOutput || isUnanswered
+        ? ['unknown', 'program-stopped', `${what} ${MAY_WAIT_FOR_BROKER}`]
+        : ['application', 'program-stopped', what];
+    }
     if (open.size === 0 && latest.responseMs >= 0 && latest.closeMs <= endedAtMs + 1_000 && fault.process === undefined)
       return ['application', 'no-reconnection', 'The program lost its connection, and never tried to connect again.'];
     return [

@@ -9,6 +9,7 @@ import { withDefaults } from '../../../../src/testing/chaos/options.ts';
 import type { Run } from '../../../../src/testing/chaos/parts.ts';
 import { Traffic } from '../../../../src/testing/chaos/program/traffic.ts';
 import { explain } from '../../../../src/testing/chaos/verdict/checks.ts';
+import { explainStall } from '../../../../src/testing/chaos/verdict/program-stories.ts';
 import { root } from '../../../support/source.ts';
 
 /** Three stored messages, of which the second is in question. Time moves only when a process ends. */
@@ -203,4 +204,30 @@ test("Kafka's SASL ends the run at once, with advice", (t) => {
   const one = scene();
   one.upload('\0\0\0\x12\0\x11\0\x01\0\0\0\x02\0\x01c\0\x05PLAIN');
   t.regex([...one.history.unfinished].join(), /switch SASL off/);
+});
+
+test('a program that gets messages but finishes none is blamed only if it cannot be waiting for the broker', (t) => {
+  const partyOf = (hasOutput: boolean, isAnswered: boolean): string => {
+    const options = withDefaults({ program: ['app'], message: '{{id}}' });
+    const history = new History(options);
+    let nowMs = 0;
+    history.timeOf = () => nowMs;
+    const messages = new TemplateMessages(options);
+    const traffic = new Traffic(messages, history);
+    const [fetches, commits] = [traffic.observe(() => 1), traffic.observe(() => 1)];
+    commits.bytes('down', Buffer.from('hello'), true);
+    commits.bytes('up', Buffer.from('commit'), true);
+    if (isAnswered) commits.bytes('down', Buffer.from('committed'), true);
+    nowMs = 90_000;
+    fetches.bytes('down', Buffer.from(` ${messages.next() && messages.idOf(0)} `), true);
+    fetches.bytes('up', Buffer.from('fetch'), true);
+    const fault = { kind: 'reset', node: null, fromMs: 0, toMs: 0 } as const;
+    const { party, cause } = explainStall(fault, 0, history, traffic, hasOutput);
+    t.is(cause, 'program-stopped');
+    return party;
+  };
+  t.deepEqual(
+    [partyOf(false, true), partyOf(true, true), partyOf(false, false)],
+    ['application', 'unknown', 'unknown'],
+  );
 });
