@@ -45,7 +45,8 @@ export interface QueueDescription extends QueueCounts {
   readonly scheduled?: number;
   /** Why the broker cannot move dead letters, while some are parked for that. */
   readonly parkedReason?: string;
-  /** In a list, the workers of the partition that has the most. Absent from a node of an earlier release. */
+  // Optional because a node of an earlier release does not report it.
+  /** In a list, the workers of the partition that has the most. */
   readonly workerCount?: number;
   /** The connections that hold messages or have asked for some in the last 10 s. Only `describe` gives this and the next. */
   readonly workers?: readonly QueueWorker[];
