@@ -1,4 +1,4 @@
-/** The token and the certificates of a cluster are changed by the steps of docs/guides/tls.md and cluster.md. */
+/** The token and the certificates of a cluster are changed by the steps of docs/guides/tls.md and docs/reference/cluster.md. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
