@@ -7,7 +7,7 @@ export const DEPLOY = join(import.meta.dirname, '../../deploy');
 
 const HEADER = `# Generated from chart/ by "npm run generate -- manifest".
 # Three nodes with authentication but WITHOUT TLS, for a trusted pod network. For TLS and for clients outside Kubernetes,
-# use the chart; see docs/guides/deployment.md. Push the image to your registry, name it below, then:
+# use the chart; see docs/guides/kubernetes.md. Push the image to your registry, name it below, then:
 #   kubectl create secret generic callboard --from-literal=CALLBOARD_CLUSTER_TOKEN=... --from-literal=CALLBOARD_ADMIN_PASSWORD=...
 #   kubectl apply -f kubernetes.yaml
 `;

@@ -1,4 +1,4 @@
-# See docs/guides/deployment.md. All objects are named after the release, written NAME below.
+# See docs/guides/kubernetes.md. All objects are named after the release, written NAME below.
 
 # At least 3. Before you lower it, run "callboard node remove" for the nodes with the highest ids.
 replicas: 3

@@ -1,4 +1,4 @@
-/** Renders the chart with Helm, and starts a node from each example of the deployment guide. */
+/** Renders the chart with Helm, and starts a node from each example of the Kubernetes guide. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -104,10 +104,10 @@ async function start(t: ExecutionContext, pod: Pod) {
     });
 }
 
-for (const { line, language, code } of blocksOf('deployment.md')) {
+for (const { line, language, code } of blocksOf('kubernetes.md')) {
   const flags = /^helm .* (--set \S+)$/m.exec(code)?.[1]?.split(' ');
   if (language !== 'yaml' && flags === undefined) continue;
-  test.serial(`a node starts with the example in line ${line} of the deployment guide`, async (t) => {
+  test.serial(`a node starts with the example in line ${line} of the Kubernetes guide`, async (t) => {
     const { settings = {}, racks, volumes, nodeSelector, tolerations, affinity } = flags ? {} : parse(code);
     // The commands run with TLS, and so do the values that add volumes beside those of the certificates.
     const pod = new Pod(await (flags ? render('', ...flags) : render(code, ...(volumes ? [] : WITHOUT_TLS))), SUPPLIED);
