@@ -1,4 +1,4 @@
-/** Names and encrypts the objects of a target. See docs/contributing/storage.md. */
+/** Names and encrypts the objects of a target. See docs/contributing/backups.md. */
 import { createCipheriv, createDecipheriv, createHash, createHmac, scryptSync } from 'node:crypto';
 
 export const KEY_CHARS_MIN = 32;

@@ -1,4 +1,4 @@
-/** The manifest of a backup: a line of JSON that lists its objects, and a line with its SHA-256. See docs/contributing/storage.md. */
+/** The manifest of a backup: a line of JSON that lists its objects, and a line with its SHA-256. See docs/contributing/backups.md. */
 
 import {
   anyString,

@@ -1,4 +1,4 @@
-/** Decides which records are erased from the middle of a log, and when. See docs/contributing/storage.md. */
+/** Decides which records are erased from the middle of a log, and when. See docs/contributing/retention.md. */
 import { type Fault, fault } from './faults.ts';
 import { supports } from './features.ts';
 import { RESULT_PARTITIONS, resultsTopicOf } from './job.ts';

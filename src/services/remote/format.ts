@@ -1,4 +1,4 @@
-/** The formats of data and index objects. See docs/contributing/storage.md. */
+/** The formats of data and index objects. See docs/contributing/remote-objects.md. */
 import { crc32c } from '@node-rs/crc32';
 import { PartitionStream } from '../../client/fetch/partition-stream.ts';
 import type { Message } from '../../client/message.ts';
