@@ -1,4 +1,4 @@
-/** The hazards of selections that random workloads rarely meet. See docs/contributing/coordinators.md. */
+/** The hazards of selections that random workloads rarely meet. See docs/contributing/routing.md. */
 import test from 'ava';
 import type { NodeInit } from '../../actors/node.ts';
 import type { Engine } from '../../actors/queue-coordinator/engine.ts';
