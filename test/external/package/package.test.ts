@@ -81,10 +81,10 @@ test.serial('the package contains the manual and the deployment files, and no li
   );
 });
 
-test.serial('the broker, the CLI, the portal, zstd and the README example work on every Node', async (t) => {
+test.serial('the broker, the CLI, the portal, zstd and the client work on every Node', async (t) => {
   const { folder, nodes } = t.context;
   const bin = join(folder, 'node_modules', 'callboard', 'bin', 'callboard.js');
-  writeFileSync(join(folder, 'example.js'), exampleIn('README.md'));
+  cpSync(join(root, 'test/support/package/hello.mjs'), join(folder, 'example.js'));
   for (const { path, version } of nodes) {
     const broker = await startBroker(folder, path, version);
     t.teardown(() => stop(broker));
