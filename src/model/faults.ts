@@ -187,7 +187,8 @@ export interface Fault {
   readonly failedRecords?: string;
   /** Set on CORRUPT_BATCH if the checksum was valid: the client built the batch wrongly, and resending cannot help. */
   readonly malformed?: true;
-  /** Set if the user has filled its share of a budget. The code is one that nodes and clients of all releases know. */
+  // The fault's code is one that nodes and clients of all releases know.
+  /** Set if the user has filled its share of a budget. */
   readonly overShare?: true;
   /** Set on QUEUE_FULL if the topic's app has reached its limit on stored bytes. */
   readonly overAppLimit?: true;

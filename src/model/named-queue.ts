@@ -29,13 +29,15 @@ export const NATIVE_BACKOFF: Backoff = { type: 'exponential', initialMs: 1_000, 
 export interface ShareSettings {
   /** Where a partition starts when it is first fetched. A number is an age in ms. */
   readonly offsetReset: 'begin' | 'end' | number;
-  /** That age as the Kafka client wrote it. It is out of date if an earlier release has changed the age since. */
+  // Out of date if an earlier release has changed the age since.
+  /** That age as the Kafka client wrote it. */
   readonly offsetResetText?: string;
   readonly sessionMs: number;
   readonly heartbeatMs: number;
   /** Whether the records of open and aborted transactions are delivered. See {@link isolationOf}. */
   readonly isolation?: Isolation;
-  /** Set when a Kafka client creates the group. Native queues and the groups of earlier releases read committed. */
+  // Absent from the groups of earlier releases too.
+  /** Set when a Kafka client creates the group. Without it, the queue reads committed records. */
   readonly defaultIsolation?: Isolation;
 }
 

@@ -83,7 +83,8 @@ export interface PluginStatus {
   readonly onFailure: 'open' | 'closed';
   /** Resident memory of its process. */
   readonly memoryBytes: number;
-  /** It was added at run time, and not by the `plugins` setting. This and the next two are absent from earlier releases. */
+  // This and the next two are absent from earlier releases.
+  /** It was added at run time, and not by the `plugins` setting. */
   readonly added?: boolean;
   /** How many partitions its consumer reads on this node. */
   readonly partitions?: number;

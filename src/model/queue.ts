@@ -242,10 +242,11 @@ export interface QueueReport {
   /** Why the broker cannot move dead letters, while some are parked for that. */
   readonly parkedReason?: string;
   readonly consumers: number;
-  /** Absent from a node of an earlier release, like the next two, which are only reported for a queue that is named. */
+  // This and the next two are absent from a node of an earlier release.
   readonly workerCount?: number;
+  /** Reported only for a queue that the request names. */
   readonly workers?: readonly QueueWorker[];
-  /** The timestamp of the oldest unfinished message. */
+  /** The timestamp of the oldest unfinished message. Reported only for a queue that the request names. */
   readonly oldestTimestamp?: number;
   /** The lowest unfinished position. */
   readonly start: number;

@@ -101,16 +101,16 @@ export interface Topic {
   /** Index in the array is the partition's index in the topic. */
   readonly partitions: readonly PartitionId[];
   readonly settings: TopicSettings;
-  /**
-   * Settings not listed here follow changes to the defaults. Absent on topics from older versions, which follow none.
-   */
+  // Absent on topics from earlier releases.
+  /** Settings not listed here follow changes to the defaults. If this is absent, no setting does. */
   readonly own?: OwnSettings;
   /**
    * Kafka config values that `settings` cannot reproduce, kept for DescribeConfigs. Keyed by the name of the setting that
    * approximates the value, or by the Kafka name if the config has no effect.
    */
   readonly configText?: Readonly<Record<string, string>>;
-  /** Set in native responses, whose `settings` show the remote engine as a tiered local one for older clients. */
+  // Older clients do not know the remote engine.
+  /** Set in native responses, whose `settings` show the remote engine as a tiered local one. */
   readonly remoteEngine?: boolean;
   /** The user whose share the topic counts against. Absent if no logged-in user has created or grown it. */
   readonly createdBy?: string;

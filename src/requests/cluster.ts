@@ -110,7 +110,8 @@ export interface ShardTree {
   /** At most 100 actors of each kind, the most troubled first. */
   readonly actors: readonly ActorStatus[];
   readonly kinds: readonly { readonly kind: string; readonly count: number }[];
-  /** The share of the last 10 to 20 s in which its thread has worked. Absent if it runs an earlier release. */
+  // Absent if the node runs an earlier release.
+  /** The share of the last 10 to 20 s in which its thread has worked. */
   readonly loadPercent?: number;
   /** Set if the shard did not respond. */
   readonly fault?: Fault;
