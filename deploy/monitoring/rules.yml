@@ -107,7 +107,7 @@ groups:
         expr: max by (job, app) (callboard_app_full) > 0
         labels: { severity: critical }
         annotations:
-          summary: "App {{ $labels.app }} has reached its storedBytesMax, and refuses new messages; see docs/guides/troubleshooting.md."
+          summary: "App {{ $labels.app }} has reached its storedBytesMax, and refuses new messages; see docs/reference/symptoms.md."
       - alert: CallboardServerErrors
         expr: sum by (job, code) (rate(callboard_request_errors_total{code=~"INTERNAL|STORAGE_FAILED|DATA_DAMAGED|DISK_FULL|OVERLOADED|TIMED_OUT|NOT_ENOUGH_REPLICAS"}[5m])) * 60 > 10
         for: 1m

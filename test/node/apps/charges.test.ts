@@ -31,7 +31,7 @@ const RATE = 64 * KIB;
 const RATE_MAX = 1.5 * RATE;
 /** The limit on stored bytes, and what each reader reads. */
 const TOTAL = MIB;
-/** The margin that docs/guides/apps.md states is the produce rate times this. */
+/** The margin that docs/reference/apps.md states is the produce rate times this. */
 const MARGIN_SECONDS = 10;
 const TIMEOUT = { timeoutMs: sized(120_000, 240_000) };
 /** Kafka and MQTT clients show only the code. */
