@@ -97,3 +97,31 @@ test('the index of the manual links to every page', (t) => {
     [],
   );
 });
+
+/** The pages that describe today's product alone. The README names the release that its benchmarks measured. */
+const isUserPage = (page: string): boolean =>
+  page.startsWith('docs/') && !/contributing|guides\/upgrading\.md|reference\/data-formats\.md/i.test(page);
+
+test('user pages name no release, except in the file name and image tag of the current one', (t) => {
+  const { version } = JSON.parse(read('package.json'));
+  const releases = [...read('CHANGELOG.md').matchAll(/^#+ \D*(\d+\.\d+\.\d+)/gm)].map(([, release]) => release);
+  const allowed = [`callboard-${version}`, `callboard:${version}`];
+  t.true(releases.length > 1);
+  t.deepEqual(
+    findAll(/(?<![\d.])((?:callboard[-:])?\d+\.\d+\.\d+)(?!\.?\d)/g)
+      .filter(({ page }) => isUserPage(page))
+      .filter(({ found }) => releases.includes(found.replace(/^callboard./, '')) && !allowed.includes(found)),
+    [],
+    'notes on earlier releases belong in docs/guides/upgrading.md',
+  );
+});
+
+test('no guide has more than 2,000 words', (t) => {
+  const guides = pages.filter((page) => page.startsWith('docs/guides/'));
+  t.true(guides.length > 15);
+  t.deepEqual(
+    guides.map((page) => ({ page, words: read(page).trim().split(/\s+/).length })).filter(({ words }) => words > 2_000),
+    [],
+    'split the guide by task, or move its rare cases to docs/reference/',
+  );
+});
