@@ -160,6 +160,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     }
     produces.produced(message);
     produces.respond();
+    if (produces.inFlight > 0) return true;
     return this.#state !== 'open' || this.#waiting !== null || this.#writer.bytes > 0 || this.#reader.isHeldUp;
   }
 
@@ -388,6 +389,11 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
 
   admit(principal: Principal): Fault | null {
     return this.#services.connectionShares?.admit(this.#context.self, principal) ?? null;
+  }
+
+  ask(request: ControlRequest, done: Done): void {
+    if (this.#state === 'open') this.#login.start(request, done);
+    else refuse(done, STOPPING);
   }
 
   execute(request: ControlRequest, done: Done): void {

@@ -7,12 +7,14 @@ import type { Context, Lease } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { UseProtocol } from '../../src/model/activity/use.ts';
 import type { Fault } from '../../src/model/faults.ts';
+import { id, type Offset } from '../../src/model/ids.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { ProduceCall, ProtocolSession } from '../../src/protocols/session.ts';
 import { producedBytes } from '../../src/requests/charges.ts';
+import type { ControlRequest, ProduceReply } from '../../src/requests/request.ts';
 import { type Produce, type Produced, produceAddress } from '../produce/contract.ts';
 import { ProduceSource } from '../produce/source.ts';
-import type { RequestServices } from '../requests/request-context.ts';
+import type { Done, RequestServices } from '../requests/request-context.ts';
 import type { Requests } from '../requests/requests.ts';
 
 export interface ProducesOwner {
@@ -25,6 +27,8 @@ export interface ProducesOwner {
   /** The views must be written or copied at once. */
   respond(views: readonly Uint8Array[]): void;
   disconnect(reason: Fault): void;
+  /** Makes a request with the client's rights. */
+  ask(request: ControlRequest, done: Done): void;
 }
 
 /** A request until its response is sent. It is also the message to the stage. */
@@ -119,10 +123,31 @@ export class ConnectionProduces {
     this.#last = pending;
   }
 
-  /** Under a quota, the response waits until the request is charged, and carries the throttle time. */
   produced({ produce, reply }: Produced): void {
     if (produce.source !== this.#source) return;
-    const pending = produce as Pending;
+    if (produce.ask.jobs !== undefined && reply?.call === 'produce') this.#confirmJobs(produce as Pending, reply);
+    else this.#charge(produce as Pending, reply);
+  }
+
+  /** Saves the client of a job queue its second request. */
+  #confirmJobs(pending: Pending, reply: ProduceReply): void {
+    const { queue: name = '', count = 0 } = pending.ask.jobs ?? {};
+    const part = reply.parts[0];
+    if (part === undefined || 'fault' in part) {
+      this.#charge(pending, reply);
+      return;
+    }
+    const { topic, partition, baseOffset } = part;
+    const offsets = Array.from({ length: count }, (_, index) => id<Offset>(baseOffset + index));
+    this.#owner.ask({ call: 'confirmJobs', queue: { name }, topic, partition, offsets }, (answer) => {
+      if (answer?.call !== 'confirmJobs') return this.#charge(pending, reply);
+      const { added, tokens } = answer;
+      this.#charge(pending, { ...reply, jobs: tokens ? { added, tokens } : { added } });
+    });
+  }
+
+  /** Under a quota, the response waits until the request is charged, and carries the throttle time. */
+  #charge(pending: Pending, reply: Produced['reply']): void {
     const quotas = this.#owner.throttle?.quotas;
     if (quotas === undefined) {
       this.#complete(pending, reply);

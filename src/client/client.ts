@@ -469,6 +469,7 @@ export class Client {
     const topics = this.#topics;
     let producer: Producer | undefined;
     let scheduler: ScheduleSender | undefined;
+    const holders: JobsHost['holders'] = new Map();
     this.#jobsHost ??= {
       connection,
       topics,
@@ -476,8 +477,11 @@ export class Client {
       closed: this.#jobsEnded.signal,
       checkOpen: () => this.#checkOpen(),
       newConnection: this.#newConnection,
+      holders,
       producer: () =>
-        (producer ??= this.#keep(new Producer(connection, topics, { createTopics: false }, this.#forget))),
+        (producer ??= this.#keep(
+          new Producer(connection, topics, { createTopics: false }, this.#forget, undefined, holders),
+        )),
       scheduler: () => (scheduler ??= new ScheduleSender(connection, topics, { createTopics: false })),
       reader: (options) => new Reader(this.#newConnection, topics, options, ignore),
       worker: (options, hooks) => {

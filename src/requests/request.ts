@@ -85,6 +85,8 @@ export interface ProduceRequest<Key extends TopicKey = TopicId> {
   readonly tellRefused?: boolean;
   /** Set for transactional batches. With `joins`, a partition's first batch adds it to the transaction (KIP-890). */
   readonly transaction?: { readonly id: string; readonly joins: boolean } | undefined;
+  /** The only part has this many jobs. Once they are stored, the connection asks their queue as `confirmJobs` does. */
+  readonly jobs?: { readonly queue: string; readonly count: number };
   /** At most one part for each partition. */
   readonly parts: readonly {
     readonly topic: Key;
@@ -97,6 +99,8 @@ export interface ProduceReply {
   readonly call: 'produce';
   /** How long the client must back off; absent if it is within its quota. */
   readonly throttleMs?: number;
+  /** The queue's answer for a request with `jobs`. Absent if there is none, and the client then asks by itself. */
+  readonly jobs?: { readonly added: readonly boolean[]; readonly tokens?: readonly string[] };
   readonly parts: readonly (TopicIdPartition &
     (
       | {

@@ -1,6 +1,7 @@
 /**
- * Adds jobs. Each is a record of the queue's topic. If its id is the caller's, the queue is then asked whether that id was
- * free. While a node runs 0.3.0, such jobs go to the queue's coordinator instead, and delayed ones to a scheduler.
+ * Adds jobs. Each is a record of the queue's topic. If its id is the caller's, the queue must say whether that id was
+ * free, which usually comes with the producer's response.
+ * While a node runs 0.3.0, such jobs go to the queue's coordinator instead, and delayed ones to a scheduler.
  */
 
 import { notSupported } from '../../model/features.ts';
@@ -129,18 +130,22 @@ export class JobSender {
   }
 
   async #produce(jobs: readonly Waiting[]): Promise<void> {
-    const { connection } = this.#host;
+    const { connection, holders } = this.#host;
+    const confirmed = new Map<number, string | null>();
     const stored: (readonly [Waiting, JobPlace])[] = [];
     const send = async (job: Waiting): Promise<void> => {
       try {
         const place = this.#placeOf(await this.#store(job.message, this.isOrdered || job.replace));
-        if (place === undefined) job.resolve({ holder: null });
-        else stored.push([job, place]);
+        const holder = place === undefined ? null : confirmed.get(place.offset);
+        if (holder === undefined) stored.push([job, place as JobPlace]);
+        else job.resolve(holder === null ? { holder, place } : { holder });
       } catch (error) {
         this.#fail([job], toError(error));
       }
     };
+    holders.set(this.#name, confirmed);
     await Promise.all(jobs.map(send));
+    holders.delete(this.#name);
     const topic = stored[0]?.[1].topic;
     if (topic === undefined) return;
     const offsets = stored.map(([, { offset }]) => offset);

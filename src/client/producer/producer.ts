@@ -34,7 +34,7 @@ import { GroupDelivery, interceptedReceipt, type Receipt, SingleDelivery } from 
 import type { Batch, FlushGroup } from './partition-queue.ts';
 import type { Partitioner } from './partitioner.ts';
 import { PartitionSelector, type Selector } from './selector.ts';
-import { Sender, type TransactionBinding } from './sender.ts';
+import { type JobHolders, Sender, type TransactionBinding } from './sender.ts';
 
 /** The options of `client.producer()`. */
 export interface ProducerOptions extends InterceptorOptions {
@@ -137,6 +137,7 @@ export class Producer {
     options: ProducerOptions,
     onClose: (producer: Producer) => void,
     transaction?: TransactionBinding,
+    jobHolders?: JobHolders,
   ) {
     const acks = oneOf('acks', options.acks ?? 'all', ['all', 'leader', 'none']);
     const compression = oneOf('compression', options.compression ?? 'none', CODECS);
@@ -160,7 +161,7 @@ export class Producer {
     const encoding = compression === 'none' ? {} : { compression: compressorOf(compression) };
     this.#sender = new Sender(
       connection,
-      { acks, idempotent, requestTimeoutMs, transaction, encoding, merges: adapts },
+      { acks, idempotent, requestTimeoutMs, transaction, encoding, merges: adapts, jobHolders },
       {
         stored: (batch, baseOffset) => this.#stored(batch, baseOffset),
         failed: (batch, error) => this.#failed(batch, error),

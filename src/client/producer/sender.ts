@@ -3,12 +3,14 @@
  * obtains producer ids and enforces delivery deadlines. Each batch succeeds or fails exactly once.
  */
 
-import { readAttributes, TRANSACTIONAL_FLAG } from '../../model/batch.ts';
+import { readAttributes, readRecordCount, TRANSACTIONAL_FLAG } from '../../model/batch.ts';
 import type { BatchOptions } from '../../model/batch-builder.ts';
 import { writeInt16 } from '../../model/bytes.ts';
 import { type Fault, fault } from '../../model/faults.ts';
+import { JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import { KIB, MIB, WAIT_MS_MAX } from '../../model/limits.ts';
-import type { Acks, ProduceReply, Reply } from '../../requests/request.ts';
+import { CONFIRMED_JOBS } from '../../protocols/native/calls/hello.ts';
+import type { Acks, ProduceReply, ProduceRequest, Reply } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Backoff, pauseMs } from '../network/backoff.ts';
 import type { ResponseHandler } from '../network/connection.ts';
@@ -26,7 +28,14 @@ export interface TransactionBinding {
   identity: ProducerIdentity | null;
 }
 
+/**
+ * The job queues that are adding jobs with ids. For each offset of partition 0 that a response has confirmed, a queue gets
+ * null, or the token of the job that has the id.
+ */
+export type JobHolders = Map<string, Map<number, string | null>>;
+
 export interface SenderOptions {
+  readonly jobHolders?: JobHolders | undefined;
   readonly transaction?: TransactionBinding | undefined;
   readonly acks: Acks;
   readonly idempotent: boolean;
@@ -75,6 +84,8 @@ export class Sender {
   readonly #leaders: LeaderConnections;
   /** The connection that carried each partition's latest batch. */
   readonly #sentOn = new WeakMap<PartitionQueue, ReconnectingConnection>();
+  /** The partitions whose latest batch asks about jobs. Its response can be late, so no other batch may overtake it. */
+  readonly #confirming = new WeakSet<PartitionQueue>();
   #identity: ProducerIdentity | null = null;
   #requesting = false;
   #pumping = false;
@@ -153,7 +164,8 @@ export class Sender {
   #connectionFor(queue: PartitionQueue, now: number): ReconnectingConnection | null {
     const connection = this.#options.acks === 'none' ? this.#connection : this.#leaders.connectionFor(queue);
     if (!connection.isReady || (this.#options.acks !== 'none' && connection.link.isFull(now))) return null;
-    return queue.inFlight === 0 || this.#sentOn.get(queue) === connection ? connection : null;
+    const mayFollow = this.#sentOn.get(queue) === connection && !this.#confirming.has(queue);
+    return queue.inFlight === 0 || mayFollow ? connection : null;
   }
 
   /** Collects the batches for one request, at most one per partition. */
@@ -217,16 +229,35 @@ export class Sender {
     };
     const { acks, transaction } = this.#options;
     const request = { call: 'produce', acks, timeoutMs, parts } as const;
-    connection.submit(
-      transaction ? { ...request, transaction: { id: transaction.id, joins: true } } : request,
-      handler,
-    );
+    const jobs = this.#options.jobHolders && this.#jobsOf(connection, batches);
+    if (transaction) connection.submit({ ...request, transaction: { id: transaction.id, joins: true } }, handler);
+    else connection.submit(jobs ? { ...request, jobs } : request, handler);
+  }
+
+  /** Only a batch that travels alone asks about its jobs, so that it delays no other. */
+  #jobsOf({ greeting }: ReconnectingConnection, batches: readonly Batch[]): ProduceRequest['jobs'] {
+    for (const { queue } of batches) this.#confirming.delete(queue);
+    const { queue, bytes } = batches[0] as Batch;
+    const count = readRecordCount(bytes);
+    const isAlone = batches.length === 1 && queue.inFlight === 1 && count <= JOBS_PER_REQUEST_MAX;
+    const isWanted = queue.partition === 0 && this.#options.jobHolders?.has(queue.topicName);
+    if (!isAlone || !isWanted || !greeting?.features.includes(CONFIRMED_JOBS)) return undefined;
+    this.#confirming.add(queue);
+    return { queue: queue.topicName, count };
+  }
+
+  #noteJobs({ queue }: Batch, { jobs, parts: [part] }: ProduceReply): void {
+    const holders = this.#options.jobHolders?.get(queue.topicName);
+    if (jobs === undefined || part === undefined || 'fault' in part) return;
+    for (const [index, isAdded] of jobs.added.entries())
+      holders?.set(part.baseOffset + index, isAdded ? null : (jobs.tokens?.[index] ?? ''));
   }
 
   #onResponse(batches: readonly Batch[], reply: Reply, storeMs: number): void {
     if (reply.call === 'produce' && this.#options.acks === 'none') {
       for (const batch of batches) this.#stored(batch, -1);
     } else if (reply.call === 'produce') {
+      if (reply.jobs !== undefined) this.#noteJobs(batches[0] as Batch, reply);
       for (const batch of batches) this.#read(batch, partOf(reply, batch), storeMs);
     } else {
       const refusal =

@@ -3,7 +3,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { type CallboardError, type Client, connect, type Jobs } from '../../../src/client/index.ts';
+import { type CallboardError, type Client, connect, type Jobs, type Transport } from '../../../src/client/index.ts';
+import { tcp } from '../../../src/client/network/tcp.ts';
+import { callOfKind } from '../../../src/protocols/native/calls.ts';
+import { KIND_AT } from '../../../src/protocols/native/frame.ts';
 import { recordingLogger } from '../../support/client/embedded.ts';
 import { TestNode } from '../../support/node.ts';
 import { shardsOr } from '../../support/shards.ts';
@@ -26,6 +29,21 @@ const counted = (jobs: Jobs, wanted: Record<string, number>) =>
     ...WAIT,
     accept: (counts) => Object.entries(wanted).every(([state, count]) => Reflect.get(counts, state) === count),
   });
+
+/** Notes the call of each request that the client writes. */
+const recordingTransport = (calls: string[]): Transport => ({
+  open(server, handlers) {
+    const socket = tcp.open(server, handlers);
+    const write = socket.write.bind(socket);
+    socket.write = (views) => {
+      const bytes = Buffer.concat(views);
+      for (let at = 0; at < bytes.length; at += 4 + bytes.readUInt32BE(at))
+        calls.push(callOfKind(bytes.readUInt8(at + KIND_AT)) ?? 'hello');
+      return write(views);
+    };
+    return socket;
+  },
+});
 
 /** Runs a worker whose handler, `begin`, kills the process at a number. Returns the numbers that it has begun. */
 async function crash(start: string, fatal: number): Promise<number[]> {
@@ -53,6 +71,47 @@ test('a killed worker fails only the jobs that it had begun, and those run once'
   t.true(failed.includes(303));
   t.true(failed.every((data) => begun.includes(data)));
   t.deepEqual([...begun, ...rest].sort(), numbers(600).sort());
+});
+
+test('a job that kills its worker among others gets at most one attempt that does not count', async (t) => {
+  const jobs = client.jobs('poison', { settings: { leaseMs: '1s' } });
+  await jobs.addBulk(numbers(8).map((data) => ({ name: 'x', data, attempts: data === 7 ? 2 : 9, backoff: '1ms' })));
+  const start = `client.jobs('poison').work(({ data }) => begin(data), { concurrency: 10 });
+    setInterval(async () => (await client.jobs('poison').counts()).failed > 0 && process.exit(), 100)`;
+  const runs: number[][] = [];
+  while (runs.length < 5 && (await jobs.counts()).failed === 0) runs.push(await crash(start, 7));
+  const { jobs: failed } = await jobs.list({ state: 'failed' });
+  t.like(
+    failed.find(({ data }) => data === 7),
+    { attempts: 2 },
+  );
+  t.true([2, 3].includes(runs.filter((begun) => begun.includes(7)).length), JSON.stringify(runs));
+});
+
+test('the starts of one turn are one request, and so is an add with an id', async (t) => {
+  const calls: string[] = [];
+  await using own = await connect({ server: node.server, transport: recordingTransport(calls) });
+  const jobs = own.jobs('requests');
+  await jobs.add('x', 0, { id: 'first' });
+  calls.length = 0;
+  const added = [await jobs.add('x', 1, { id: 'second' }), await jobs.add('x', 2, { id: 'second' })];
+  t.deepEqual(
+    [added.map(({ duplicate }) => duplicate), calls],
+    [
+      [false, true],
+      ['produce', 'produce'],
+    ],
+  );
+
+  await jobs.addBulk(numbers(48).map((data) => ({ name: 'x', data })));
+  const end = Promise.withResolvers<void>();
+  let begun = 0;
+  void jobs.work(() => ++begun && end.promise, { concurrency: 50 });
+  await until(() => begun === 50);
+  await counted(jobs, { running: 50 });
+  end.resolve();
+  const notices = calls.filter((call) => call === 'settle').length;
+  t.true(notices >= 2 && notices <= 10, `${notices} notices`);
 });
 
 test('a killed worker of a plain queue fails only the messages that it had begun', async (t) => {

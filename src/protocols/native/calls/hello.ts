@@ -74,3 +74,5 @@ export const STOP_NOTICE = 'stopNotice';
 export const DELAYED_JOBS = 'delayedJobs';
 /** A feature: while a request is arriving slowly, the node tells the client so, which cannot see its own upload advance. */
 export const PROGRESS_NOTICES = 'progressNotices';
+/** A feature: the node accepts the field `jobs` in a produce request. */
+export const CONFIRMED_JOBS = 'confirmedJobs';

@@ -1,24 +1,27 @@
 /** produce: record batches to append, at most one for each partition. The batches are the raw bytes, in the order of the parts. */
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset, Timestamp } from '../../../model/ids.ts';
+import { JOBS_PER_REQUEST_MAX } from '../../../model/job.ts';
 import { BATCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
-import type { Acks, ProduceReply } from '../../../requests/request.ts';
+import type { Acks, ProduceReply, ProduceRequest } from '../../../requests/request.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
-import { partitionFault, partitionFields, parts } from '../common-shapes.ts';
-import { byField, integer, natural, oneOf, optional, struct } from '../shape.ts';
+import { clientId, partitionFault, partitionFields, parts } from '../common-shapes.ts';
+import { anyString, byField, flag, integer, list, natural, oneOf, optional, struct } from '../shape.ts';
 import { transactionalId } from './transactions.ts';
 
 interface RequestFields {
   readonly acks: Acks;
   readonly timeoutMs: number;
   readonly transaction?: string;
+  readonly jobs?: Required<ProduceRequest>['jobs'];
   readonly parts: readonly (TopicIdPartition & { readonly length: number })[];
 }
 const requestFields = struct<RequestFields>({
   acks: oneOf('none', 'leader', 'all'),
   timeoutMs: integer(1, WAIT_MS_MAX),
   transaction: optional(transactionalId),
+  jobs: optional(struct({ queue: clientId, count: integer(1, JOBS_PER_REQUEST_MAX) })),
   parts: parts(struct<RequestFields['parts'][number]>({ ...partitionFields, length: integer(1, BATCH_BYTES_MAX) })),
 });
 
@@ -41,19 +44,27 @@ const appended = struct<Appended>({
   beginOffset: natural(),
   appendedAt: optional(natural()),
 });
-const replyFields = struct<{ readonly parts: readonly (Appended | (TopicIdPartition & { readonly fault: Fault }))[] }>({
+type Part = Appended | (TopicIdPartition & { readonly fault: Fault });
+const replyFields = struct<Pick<ProduceReply, 'jobs'> & { readonly parts: readonly Part[] }>({
   parts: parts(byField('fault', partitionFault, appended)),
+  jobs: optional(
+    struct<Required<ProduceReply>['jobs']>({
+      added: list(flag, JOBS_PER_REQUEST_MAX),
+      tokens: optional(list(anyString, JOBS_PER_REQUEST_MAX)),
+    }),
+  ),
 });
 
 export const produce: Call<'produce'> = {
   kind: 1,
   request: {
-    write({ acks, timeoutMs, parts: given, transaction }) {
+    write({ acks, timeoutMs, parts: given, transaction, jobs }) {
       const fields: RequestFields = {
         acks,
         timeoutMs,
         parts: given.map(({ topic, partition, batch }) => ({ topic, partition, length: batch.length })),
         ...(transaction && { transaction: transaction.id }),
+        ...(jobs && { jobs }),
       };
       return { fields, raw: given.map((part) => part.batch) };
     },
@@ -61,6 +72,8 @@ export const produce: Call<'produce'> = {
       const value = requestFields.read(fields, context);
       if (value === undefined) return undefined;
       if (namesTwice(value.parts)) return context.refuse('parts: duplicate partition');
+      if (value.jobs && (value.parts.length !== 1 || value.acks !== 'all' || value.transaction !== undefined))
+        return context.refuse('jobs: needs one part, acks "all" and no transaction');
       const joined = splitRaw(value.parts, raw, context, ({ topic, partition }, batch) => ({
         topic,
         partition,
@@ -72,6 +85,7 @@ export const produce: Call<'produce'> = {
           acks: value.acks,
           timeoutMs: value.timeoutMs,
           parts: joined,
+          ...(value.jobs && { jobs: value.jobs }),
           ...(value.transaction !== undefined && { transaction: { id: value.transaction, joins: true } }),
         }
       );
