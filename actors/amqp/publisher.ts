@@ -40,6 +40,7 @@ export const BATCH_BYTES = MIB;
 const BLOCKED_RETRY_MS = 250;
 
 const messageOf = ({ message }: PendingPublish): Publish => message;
+const withoutBody = (message: Publish): Publish => message.with(4, EMPTY) as unknown as Publish;
 
 export class Publisher {
   readonly #owner: Owner;
@@ -81,7 +82,7 @@ export class Publisher {
   check(entry: PendingPublish): void {
     const { message, bytes } = entry;
     if (this.#coordinators.areUpgraded)
-      this.add({ ...entry, message: message.with(4, EMPTY) as never, bytes: bytes - message[4].length, checks: entry });
+      this.add({ ...entry, message: withoutBody(message), bytes: bytes - message[4].length, checks: entry });
   }
 
   /** Counts the unconfirmed messages. Undefined if that is not possible, or if one of them may be returned. */

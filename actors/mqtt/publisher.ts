@@ -77,31 +77,29 @@ export class Publisher {
 
   /** @throws MqttError */
   publish(packet: Publish, packetBytes: number, now: number): void {
-    const { qos, packetId } = packet;
-    const name = this.#resolveAlias(packet);
-    const destination = this.#policy.destination(name);
-    let message: NewMessage | null = null;
-    let outcome: Entry['outcome'] = REASON.success;
-    let via: Entry['via'];
-    if (hasInvalidPayload(packet)) outcome = REASON.payloadFormatInvalid;
-    else if (!destination.ok) outcome = qos === 2 && this.#unreleased?.has(packetId) ? outcome : destination.fault;
-    else if (qos < 2 || this.#reserve(packetId)) {
-      via = this.#choosePath(packet, destination.value, now);
-      message = this.#record(packet, destination.value, via !== undefined, now);
+    const { qos, packetId, retain, payload } = packet;
+    const given = this.#resolveAlias(packet);
+    const destination = this.#policy.destination(given);
+    const name = destination.ok ? destination.value.name : given;
+    if (hasInvalidPayload(packet)) this.#answer(packet, packetBytes, name, REASON.payloadFormatInvalid);
+    else if (qos === 2 && this.#unreleased?.has(packetId)) this.#answer(packet, packetBytes, name, REASON.success);
+    else if (!destination.ok) this.#answer(packet, packetBytes, name, destination.fault);
+    else {
+      if (qos === 2) this.#reserve(packetId);
+      const via = this.#choosePath(packet, destination.value, now);
+      const message = this.#record(packet, destination.value, via !== undefined, now);
+      const entry = { response: RESPONSES[qos], packetId, name, via, message, outcome: REASON.success };
+      const claim = retain && via === undefined && payload.length > 0 ? name : undefined;
+      this.#pipeline.add(qos === 2 ? this.#qos2Work : 'publish', entry, packetBytes, retain, claim);
     }
-    // A denied message may be the duplicate of one that an earlier connection has stored [MQTT-4.3.3-10].
-    const work = qos === 2 && (message !== null || typeof outcome !== 'number') ? this.#qos2Work : 'publish';
-    const entry = {
-      response: RESPONSES[qos],
-      packetId,
-      name: destination.ok ? destination.value.name : name,
-      via,
-      message,
-      outcome,
-    };
-    const retain = packet.retain && message !== null;
-    const isClaimed = retain && via === undefined && packet.payload.length > 0;
-    this.#pipeline.add(work, entry, packetBytes, retain, isClaimed ? entry.name : undefined);
+  }
+
+  /** Responds without storing: to a refused message, or to a duplicate [MQTT-4.3.3-10]. */
+  #answer({ qos, packetId }: Publish, packetBytes: number, name: string, outcome: Entry['outcome']): void {
+    // A denied message may be the duplicate of one that an earlier connection has stored.
+    const work = qos === 2 && typeof outcome !== 'number' ? this.#qos2Work : 'publish';
+    const entry = { response: RESPONSES[qos], packetId, name, via: undefined, message: null, outcome };
+    this.#pipeline.add(work, entry, packetBytes);
   }
 
   release(packetId: number): void {
@@ -131,7 +129,7 @@ export class Publisher {
     return path === 'log' ? undefined : previous === 'relay' ? 'relay' : 'relayAfterLog';
   }
 
-  /** Also makes the pipeline wait for whatever the record must not overtake. */
+  /** Builds the record for a PUBLISH. If its partition changes, it waits for earlier publishes, to keep their order. */
   #record(
     packet: Publish,
     { topic, key, isMapped, delayMs, delegation }: Destination,
@@ -162,15 +160,12 @@ export class Publisher {
     return partition;
   }
 
-  /** Returns false for a duplicate [MQTT-4.3.3-10]. */
-  #reserve(packetId: number): boolean {
+  #reserve(packetId: number): void {
     this.#unreleased ??= new Set();
-    if (this.#unreleased.has(packetId)) return false;
     const { receiveMax } = this.#options;
     if (this.#version === 5 && this.#unreleased.size >= receiveMax)
       throw new MqttError(REASON.receiveMaximumExceeded, `more than ${receiveMax} QoS 2 messages await PUBREL`);
     this.#unreleased.add(packetId);
-    return true;
   }
 
   #resolveAlias({ topic, properties: { topicAlias } }: Publish): string {

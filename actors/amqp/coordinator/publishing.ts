@@ -55,6 +55,16 @@ interface Target {
   readonly recordOf: ReturnType<typeof addressedTo>;
 }
 
+/** The messages of one command. */
+interface Sorted {
+  records: NewMessage[];
+  /** Null for a message that is in `records`. */
+  readonly statuses: (PublishStatus | null)[];
+  readonly targets: Target[];
+  /** The indexes of the messages that go only to those of their queues that have room. */
+  readonly partlyRefused: number[];
+}
+
 const REJECTED = fault('QUEUE_FULL', 'a queue is at its length limit, and rejects new messages');
 const ROUTED: Result<Answer> = ok({ statuses: [STATUS.routed] });
 /** What a message must leave free in a batch, for the headers that it gains as a dead letter or relocated record. */
@@ -74,78 +84,86 @@ export class Publishing {
     this.#client = client;
   }
 
-  store({ messages, partition = 0 }: PublishCommand, respond: (answer: Result<Answer>) => void): void {
-    const { role, principal, environment } = this.#client;
-    const { congested, rejecting } = role;
-    const records: NewMessage[] = [];
-    /** Null for a message that is in `records`. */
-    const statuses: (PublishStatus | null)[] = [];
-    /** An error closes the channel, so its later messages are not stored either. */
-    let failures: Map<ChannelId, Reason> | undefined;
-    let isBlocked = role.isBlocked(principal);
-    let target: Target | undefined;
-    const targets: Target[] = [];
-    /** The messages that go only to those of their queues that have room. */
-    let partlyRefused: number[] | undefined;
-    for (const message of messages) {
-      const { 0: channel, 1: exchange, 2: routingKey, 4: body } = message;
-      try {
-        isBlocked ||= congested.length > 0 && this.#reachesAny(message, congested);
-        const refusal = failures?.get(channel) ?? (isBlocked ? STATUS.blocked : null);
-        if (refusal !== null) {
-          statuses.push(refusal);
-          continue;
-        }
-        if (target?.exchange !== exchange || target.routingKey !== routingKey)
-          target = this.#resolve(exchange, routingKey);
-        if (targets.at(-1)?.exchange !== exchange) targets.push(target);
-        let record = this.#recordOf(message, body.length, target, partition);
-        const rest = rejecting.length === 0 ? null : this.#queuesBeside(message, target.source, rejecting);
-        if (rest !== null) this.#client.refused(exchange, REJECTED);
-        if (rest?.length === 0) {
-          statuses.push(STATUS.nacked);
-          continue;
-        }
-        if (rest !== null) {
-          record = { ...record, headers: [...record.headers, textHeader(HEADER.queues, JSON.stringify(rest))] };
-          partlyRefused ??= [];
-          partlyRefused.push(statuses.length);
-        }
-        const isPassedOn = records.length === 0 && this.#passOn(message, target.source);
-        statuses.push(isPassedOn ? STATUS.routed : null);
-        if (!isPassedOn) records.push(record);
-      } catch (error) {
-        failures = (failures ?? new Map()).set(channel, reasonOf(error));
-        statuses.push(reasonOf(error));
-        this.#client.refused(exchange, causeOf(reasonOf(error)));
-      }
-    }
-    const stored = failures === undefined ? records : withoutFailedCommits(messages, statuses, records, failures);
-    const publishAt = role.betterPublisher(stored.length);
+  store(command: PublishCommand, respond: (answer: Result<Answer>) => void): void {
+    const { role, environment } = this.#client;
+    const { messages } = command;
+    const sorted = this.#sort(command);
+    const { records, statuses, targets } = sorted;
+    const publishAt = role.betterPublisher(records.length);
     const finish = (outcomes: readonly RoutedOutcome[]): void => {
-      if (stored.length > 0) role.stored();
-      environment.host.init.requests.activity?.published(principal.user, 'amqp', stored, outcomes);
-      for (const outcome of outcomes)
-        if (outcome.rejected && !('fault' in outcome)) this.#client.refused(null, REJECTED);
-      for (let index = 0, next = 0; index < statuses.length; index++)
-        statuses[index] ??= statusOf(outcomes[next++] as RoutedOutcome);
-      for (const index of partlyRefused ?? []) if (statuses[index] === STATUS.routed) statuses[index] = STATUS.nacked;
-      const isLone = statuses.length === 1 && statuses[0] === STATUS.routed && publishAt === undefined;
-      const answer = isLone ? ROUTED : ok({ statuses: statuses as PublishStatus[], ...(publishAt && { publishAt }) });
+      const answer = this.#answerOf(sorted, outcomes, publishAt);
       role.whenRoutingFinal(() => respond(answer));
     };
-    if (stored.length === 0) finish([]);
-    else {
-      role.storing++;
-      if (statuses[0] === null) role.expect?.(messages[0] as Publish);
-      const origin = environment.mayIntercept() && this.#client.origin;
-      environment.host.publish(origin ? stored.map((record) => ({ ...record, origin })) : stored, finish, () =>
-        this.#denials(
-          messages.filter((_, index) => statuses[index] === null),
-          targets,
-        ),
-      );
+    if (records.length === 0) {
+      finish([]);
+      return;
     }
+    role.storing++;
+    if (statuses[0] === null) role.expect?.(messages[0] as Publish);
+    const origin = environment.mayIntercept() && this.#client.origin;
+    const waiting = (): Publish[] => messages.filter((_, index) => statuses[index] === null);
+    environment.host.publish(origin ? records.map((record) => ({ ...record, origin })) : records, finish, () =>
+      this.#denials(waiting(), targets),
+    );
+  }
+
+  /** Decides which messages are stored. An error closes its channel, so that channel's later messages are not. */
+  #sort({ messages, partition = 0 }: PublishCommand): Sorted {
+    const { role, principal } = this.#client;
+    const sorted: Sorted = { records: [], statuses: [], targets: [], partlyRefused: [] };
+    let failures: Map<ChannelId, Reason> | undefined;
+    let isBlocked = role.isBlocked(principal);
+    for (const message of messages)
+      try {
+        isBlocked ||= role.congested.length > 0 && this.#reachesAny(message, role.congested);
+        const refusal = failures?.get(message[0]) ?? (isBlocked ? STATUS.blocked : null);
+        sorted.statuses.push(refusal ?? this.#accept(message, partition, sorted));
+      } catch (error) {
+        failures = (failures ?? new Map()).set(message[0], reasonOf(error));
+        sorted.statuses.push(reasonOf(error));
+        this.#client.refused(message[1], causeOf(reasonOf(error)));
+      }
+    if (failures !== undefined) dropFailedCommits(messages, sorted, failures);
+    return sorted;
+  }
+
+  /** Adds the message's record and returns null, or returns the status of a message that is not stored. */
+  #accept(message: Publish, partition: number, sorted: Sorted): PublishStatus | null {
+    const { 1: exchange, 2: routingKey, 4: body } = message;
+    let target = sorted.targets.at(-1);
+    if (target?.exchange !== exchange || target.routingKey !== routingKey) {
+      target = this.#resolve(exchange, routingKey);
+      sorted.targets.push(target);
+    }
+    const whole = this.#recordOf(message, body.length, target, partition);
+    const record = this.#client.role.rejecting.length === 0 ? whole : this.#avoidFull(message, target, whole, sorted);
+    if (record === null) return STATUS.nacked;
+    if (sorted.records.length === 0 && this.#passOn(message, target.source)) return STATUS.routed;
+    sorted.records.push(record);
+    return null;
+  }
+
+  /** Limits a record to those of its queues that have room. Null if none has. */
+  #avoidFull(message: Publish, { source }: Target, record: NewMessage, sorted: Sorted): NewMessage | null {
+    const rest = this.#queuesBeside(message, source, this.#client.role.rejecting);
+    if (rest === null) return record;
+    this.#client.refused(message[1], REJECTED);
+    if (rest.length === 0) return null;
+    sorted.partlyRefused.push(sorted.statuses.length);
+    return { ...record, headers: [...record.headers, textHeader(HEADER.queues, JSON.stringify(rest))] };
+  }
+
+  #answerOf(sorted: Sorted, outcomes: readonly RoutedOutcome[], publishAt: Answer['publishAt']): Result<Answer> {
+    const { role, principal, environment } = this.#client;
+    const { records, statuses, partlyRefused } = sorted;
+    if (records.length > 0) role.stored();
+    environment.host.init.requests.activity?.published(principal.user, 'amqp', records, outcomes);
+    for (const outcome of outcomes) if (outcome.rejected && !('fault' in outcome)) this.#client.refused(null, REJECTED);
+    for (let index = 0, next = 0; index < statuses.length; index++)
+      statuses[index] ??= statusOf(outcomes[next++] as RoutedOutcome);
+    for (const index of partlyRefused) if (statuses[index] === STATUS.routed) statuses[index] = STATUS.nacked;
+    if (statuses.length === 1 && statuses[0] === STATUS.routed && publishAt === undefined) return ROUTED;
+    return ok({ statuses: statuses as PublishStatus[], ...(publishAt && { publishAt }) });
   }
 
   /** A refusal closes its channel, so it extends to the channel's later messages, and to all of a transaction. */
@@ -279,15 +297,15 @@ export class Publishing {
   }
 }
 
-/** A transaction is stored whole or not at all. Returns the records that remain, and fails the others. */
-function withoutFailedCommits(
+/** A transaction is stored whole or not at all. */
+function dropFailedCommits(
   messages: readonly Publish[],
-  statuses: (PublishStatus | null)[],
-  records: readonly NewMessage[],
+  sorted: Sorted,
   failures: ReadonlyMap<ChannelId, Reason>,
-): NewMessage[] {
+): void {
+  const { records, statuses } = sorted;
   const indexes = [...statuses.keys()].filter((index) => statuses[index] === null);
-  return records.filter((_, at) => {
+  sorted.records = records.filter((_, at) => {
     const index = indexes[at] as number;
     const { 0: channel, 5: route } = messages[index] as Publish;
     statuses[index] = route === undefined ? null : (failures.get(channel) ?? null);
