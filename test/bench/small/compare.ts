@@ -13,6 +13,8 @@ interface Workload {
   readonly load: loads.Load;
   readonly own?: typeof servers.callboard;
   readonly peer?: servers.StartServer;
+  /** A minimal durable server on Node. */
+  readonly floor?: servers.StartServer;
   /** A JVM needs this long to reach its speed. */
   readonly peerWarmSeconds?: number;
 }
@@ -42,15 +44,23 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
     load: loads.mqtt({ publishers: 500, subscribers: 10, qos: 1, window: 1 }),
     peer: servers.mosquitto,
   },
+  lone: {
+    about: 'one device at QoS 1 that waits for each PUBACK and delivery',
+    load: loads.mqtt(loads.pairs(1)),
+    peer: servers.mosquitto,
+    floor: servers.mqttFloor,
+  },
   devices: {
     about: '480 devices at QoS 1, each with a subscriber',
     load: loads.mqtt(loads.pairs(480)),
     peer: servers.mosquitto,
+    floor: servers.mqttFloor,
   },
   trickle: {
     about: '300 messages per second from those devices',
     load: loads.mqtt(loads.pairs(480), 300),
     peer: servers.mosquitto,
+    floor: servers.mqttFloor,
   },
   amqp: {
     about: '200 publishers that wait for each confirm and delivery, 10 queues',
@@ -75,6 +85,7 @@ export interface Comparison {
   /** Roots of other checkouts. */
   readonly against: readonly string[];
   readonly withPeers: boolean;
+  readonly withFloor?: boolean;
   /** Also measures this checkout with these numbers of shards, except in a cluster. */
   readonly shards?: readonly number[];
   readonly runs: number;
@@ -83,6 +94,8 @@ export interface Comparison {
   /** Parent of the data folders. */
   readonly data?: string;
 }
+
+const WARM_PARTS = 3;
 
 type Result = Readonly<Record<'rate' | 'cpuMicros', number>>;
 
@@ -98,25 +111,29 @@ async function measure({ pids }: servers.Server, load: loads.Run, seconds: numbe
 }
 
 async function rowsOf(name: string, site: servers.Site, comparison: Comparison): Promise<string[][]> {
-  const { load, own = servers.callboard, peer, peerWarmSeconds = 0 } = WORKLOADS[name] as Workload;
+  const { load, own = servers.callboard, peer, floor, peerWarmSeconds = 0 } = WORKLOADS[name] as Workload;
   const { against, withPeers, runs, seconds, warmSeconds } = comparison;
   const counts = own === servers.callboard ? (comparison.shards ?? []) : [];
   const others = [
     ...counts.map((shards) => () => servers.callboard(site, undefined, shards)),
     ...against.map((root) => () => own(site, resolve(root))),
+    ...(comparison.withFloor && floor ? [floor] : []),
   ];
   await using cleanup = new AsyncDisposableStack();
   const sides = [];
   for (const start of [own, ...others, ...(withPeers && peer ? [peer] : [])]) {
     const server = cleanup.adopt(await start(site), async ({ stop }) => void (await stop()));
     const side = { server, load: await load(server, site), results: [] as Result[] };
-    // In two parts, because closing connections makes a compiler discard some of its code.
-    const warmUp = Math.max(warmSeconds, start === peer ? peerWarmSeconds : 0);
-    for (const part of [warmUp / 2, warmUp / 2]) await side.load(part, () => {});
+    if (start === peer && peerWarmSeconds > warmSeconds) await side.load(peerWarmSeconds - warmSeconds, () => {});
     sides.push(side);
   }
+  // The sides warm up in turns, because one that has been idle for long is slow in its next run. Closing the connections
+  // between the parts also makes a compiler discard some of its code early.
+  for (let part = 0; part < WARM_PARTS; part++)
+    for (const side of sides) await side.load(warmSeconds / WARM_PARTS, () => {});
   for (let round = 0; round < runs; round++)
-    for (const side of sides) {
+    // The order alternates, so that no side always runs first or follows the same one.
+    for (const side of round % 2 === 0 ? sides : sides.toReversed()) {
       // Kafka leaves its data in the page cache, and writing that back would slow the next run.
       run('sync', ['--file-system', site.below]);
       side.results.push(await measure(side.server, side.load, seconds));

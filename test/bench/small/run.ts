@@ -9,6 +9,7 @@ Needs Linux, Go, Mosquitto, micromamba for RabbitMQ, and the tools of bench:kafk
   --against ROOT  also measure another checkout; may be given several times
   --shards N      also measure a node with N shards, each with 1 GiB; may be given several times
   --no-peers      leave out the other brokers
+  --floor         also measure a minimal durable MQTT server on Node, in lone, devices and trickle
   --runs N        counted runs of each server (default 5)
   --seconds N     length of a run (default 4)
   --warm N        seconds of warm-up (default 16); Kafka gets 45 to 150
@@ -23,6 +24,7 @@ const { values } = parseArgs({
     against: { type: 'string', multiple: true, default: [] },
     shards: { type: 'string', multiple: true, default: [] },
     'no-peers': { type: 'boolean', default: false },
+    floor: { type: 'boolean', default: false },
     runs: { type: 'string', default: '5' },
     seconds: { type: 'string', default: '4' },
     warm: { type: 'string', default: '16' },
@@ -42,6 +44,7 @@ else
     against: values.against,
     shards: values.shards.map((count) => positive('shards', count)),
     withPeers: !values['no-peers'],
+    withFloor: values.floor,
     runs: positive('runs'),
     seconds: positive('seconds'),
     warmSeconds: positive('warm'),

@@ -82,6 +82,13 @@ export const mosquitto: StartServer = async ({ below, env }) => {
   return { name: 'Mosquitto', pids: [pidIn(folder, 'pid')], ports: { mqtt: port }, stop: () => program.stop() };
 };
 
+export const mqttFloor: StartServer = async ({ below }) => {
+  const [folder, port] = [mkdtempSync(join(below, 'floor-')), await freePorts()];
+  const command = [process.execPath, join(import.meta.dirname, 'floor.ts'), String(port), join(folder, 'log')];
+  const program = await new Program(port, command, process.env).start();
+  return { name: 'The floor', pids: [program.pid], ports: { mqtt: port }, stop: () => program.stop() };
+};
+
 export const rabbitmq: StartServer = async ({ below, env }) => {
   const folder = mkdtempSync(join(below, 'rabbitmq-'));
   const { server, stop } = await startRabbitmq(folder, '', env);
