@@ -79,6 +79,8 @@ export interface Actor<In extends Message = Message> {
    * {@link afterTurn} has to follow.
    */
   takeCall?(message: In, from: Address): boolean;
+  /** Limits {@link takeCall} to these types of messages. */
+  readonly callTypes?: readonly string[];
   /** Called after each run of messages, for work that is cheaper in batches. May do anything that `receive` may. */
   afterTurn?(): void;
   /** Called after a stop or a crash, to free resources that the kernel does not track. Must not send requests. */

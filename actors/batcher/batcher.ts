@@ -6,6 +6,7 @@
 
 import type { Actor, Address, Context, Message } from '../../runtime/actor.ts';
 import { admit } from '../../src/core/delivery/admission.ts';
+import type { RecordCache } from '../../src/core/delivery/record-cache.ts';
 import type { Authorizer } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
@@ -15,6 +16,7 @@ import { contentBytes, type NewMessage } from '../../src/model/message.ts';
 import { BROKER_ORIGIN } from '../../src/model/plugins.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
+import { SharedReads } from '../delivery/shared-reads.ts';
 import { gather } from '../messaging/gather.ts';
 import { MessageInterceptor } from '../plugins/message-interceptor.ts';
 import type { WithServices } from '../requests/request-context.ts';
@@ -29,13 +31,18 @@ const MESSAGE_BYTES = 500;
 /** How long a message is retried; enough for a failover. */
 const TIMEOUT_MS = 20_000;
 
-export function makeBatcher(context: Context, _key: string, init: WithServices): Actor {
+interface BatcherInit extends WithServices {
+  readonly recordCache: RecordCache;
+}
+
+export function makeBatcher(context: Context, _key: string, init: BatcherInit): Actor {
   return new Batcher(context, init);
 }
 
 class Batcher implements Actor {
   readonly #client: BrokerClient;
   readonly #crc32c: Crc32c;
+  readonly #readers: SharedReads;
   readonly #producers = new Map<PartitionId, PartitionProducer>();
   readonly #unflushed = new Set<PartitionProducer>();
   /** Requests wait here, in order, until the end of the turn or of a topic lookup. */
@@ -48,7 +55,8 @@ class Batcher implements Actor {
   #pendingBytes = 0;
   #turns = 0;
 
-  constructor(context: Context, init: WithServices) {
+  constructor(context: Context, init: BatcherInit) {
+    this.#readers = SharedReads.of(init.recordCache);
     this.#client = new BrokerClient(context, init);
     this.#crc32c = init.requests.crc32c;
     this.#security = init.requests.security;
@@ -72,8 +80,9 @@ class Batcher implements Actor {
 
   takeCall(message: Message, from: Address): boolean {
     this.receive(message, from);
-    if (this.#waiting.length > 0 || this.#unflushed.size > 0) return true;
-    this.#client.afterTurn();
+    const mayGetMore = this.#waiting.length > ((message as BatcherRequest).isGathered ? 1 : 0);
+    if (mayGetMore || this.#unflushed.size > 0) return true;
+    this.afterTurn();
     return false;
   }
 
@@ -106,7 +115,7 @@ class Batcher implements Actor {
 
   readonly #published = ({ from, request: { request }, outcomes, bytes }: Publication): void => {
     this.#pendingBytes -= bytes;
-    this.#client.context.reply<BatcherResponse>(from, { type: 'published', request, outcomes });
+    this.#client.context.callBack<BatcherResponse>(from, { type: 'published', request, outcomes });
   };
 
   #admitWaiting(): void {
@@ -180,7 +189,8 @@ class Batcher implements Actor {
       const { log, partition, timestamp, size } = admitted;
       let producer = this.#producers.get(log);
       if (producer === undefined) {
-        producer = new PartitionProducer(this.#client, this.#crc32c, (topic as Topic).id, log, partition);
+        const tools = { client: this.#client, crc32c: this.#crc32c, readers: this.#readers };
+        producer = new PartitionProducer(tools, (topic as Topic).id, log, partition);
         this.#producers.set(log, producer);
       }
       if (producer.add({ publication, index, message, timestamp, size })) this.#unflushed.add(producer);

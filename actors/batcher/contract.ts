@@ -21,6 +21,8 @@ export interface BatcherRequest {
   /** The publisher of the messages that name none. */
   readonly origin?: RecordOrigin | undefined;
   readonly guard?: PublishGuard | undefined;
+  /** These are all the messages of the sender's turn, so the batcher need not wait for more. */
+  readonly isGathered?: boolean;
   /** Schemas apply to these messages, but interceptors do not. */
   readonly fromPlugin?: true;
   /** Only applies interceptors and schemas → `intercepted`. For callers that append the messages themselves. */

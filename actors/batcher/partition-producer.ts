@@ -5,6 +5,7 @@
 
 import type { Address } from '../../runtime/actor.ts';
 import { countFitting } from '../../src/core/delivery/admission.ts';
+import { ticketOf } from '../../src/core/delivery/order.ts';
 import { FreeSpace } from '../../src/core/log/free-space.ts';
 import { SEQUENCE_MAX, stampProducer } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
@@ -26,6 +27,7 @@ import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import type { ProduceReply, RefusedReply } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
+import type { SharedReads } from '../delivery/shared-reads.ts';
 import { Tickets } from '../delivery/tickets.ts';
 import { type Produce, type Produced, produceAddress } from '../produce/contract.ts';
 import { ProduceSource } from '../produce/source.ts';
@@ -39,6 +41,12 @@ interface Pending {
   readonly size: number;
 }
 
+interface Tools {
+  readonly client: BrokerClient;
+  readonly crc32c: Crc32c;
+  readonly readers: SharedReads;
+}
+
 const BATCH_BYTES = 512 * KIB;
 const ATTEMPT_MS = 10_000;
 const EPOCH_MAX = 0x7fff;
@@ -48,6 +56,7 @@ const sharedBuilder = new BatchBuilder();
 export class PartitionProducer {
   readonly #client: BrokerClient;
   readonly #crc32c: Crc32c;
+  readonly #readers: SharedReads;
   readonly #stage: Address<Produce>;
   readonly #source = new ProduceSource('broker');
   readonly #topic: TopicId;
@@ -60,7 +69,8 @@ export class PartitionProducer {
   #epoch = 0;
   #sequence = 0;
 
-  constructor(client: BrokerClient, crc32c: Crc32c, topic: TopicId, log: PartitionId, partition: PartitionIndex) {
+  constructor({ client, crc32c, readers }: Tools, topic: TopicId, log: PartitionId, partition: PartitionIndex) {
+    this.#readers = readers;
     this.#client = client;
     this.#crc32c = crc32c;
     this.#stage = produceAddress(client.context.node, client.context.shard);
@@ -103,7 +113,9 @@ export class PartitionProducer {
       const { key, value, headers } = pending.message;
       builder.add(pending.timestamp, key, value, pending === first && ticket !== null ? [...headers, ticket] : headers);
     }
-    this.#send(builder.finish(this.#crc32c));
+    const batch = builder.finish(this.#crc32c);
+    this.#readers.offerEncoded(this.#log, { batch, records: this.#inFlight, ticket: ticket && ticketOf([ticket]) });
+    this.#send(batch);
   }
 
   #send(batch: Uint8Array): void {
@@ -182,8 +194,9 @@ export class PartitionProducer {
       return;
     }
     const overdue = this.#queued.splice(0, this.#queued.findLastIndex((pending) => !hasTime(pending)) + 1);
-    for (const { publication, index } of [...this.#inFlight.splice(0), ...overdue])
-      publication.settle(index, { fault: reason });
+    const failed = [...this.#inFlight, ...overdue];
+    this.#inFlight = [];
+    for (const { publication, index } of failed) publication.settle(index, { fault: reason });
     this.flush();
   }
 }

@@ -197,10 +197,11 @@ export class BrokerClient {
     messages: readonly NewMessage[],
     then: (outcomes: readonly PublishOutcome[]) => void,
     guard?: PublishGuard,
+    isGathered = false,
   ): void {
     this.ask<BatcherRequest, BatcherResponse>(
       batcherAddress(this.context.node, this.context.shard),
-      (request) => ({ type: 'publish', request, messages, guard }),
+      (request) => ({ type: 'publish', request, messages, guard, isGathered }),
       (response) =>
         then(response.type === 'published' ? response.outcomes : messages.map(() => ({ fault: response.fault }))),
       PUBLISH_TIMEOUT_MS + (this.#plugins?.interceptMs ?? 0),

@@ -1,6 +1,6 @@
 /**
- * Reads committed records into the shard's cache, and waits at the end of a log. A wait returns the next records, so a
- * reader that keeps up costs one request per commit, and the shard's readers share it. Failed reads are repeated on demand.
+ * Reads committed records into the shard's cache, and waits at the end of a log. There the partition sends the records of
+ * each commit without being asked again, and the shard's readers share that watch. Failed reads are repeated on demand.
  */
 import type { Message } from '../../runtime/actor.ts';
 import { needsTicket } from '../../src/core/delivery/order.ts';
@@ -10,12 +10,14 @@ import {
   decodeSpan,
   hasCompressedBatch,
   type LogRead,
+  spanOfEncoded,
 } from '../../src/core/delivery/record-decoding.ts';
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { RecordLocation, StoredMessage, Ticket } from '../../src/model/message.ts';
 import { isOrdered } from '../../src/model/ordered-topics.ts';
 import { resume } from '../messaging/continuation.ts';
+import { CREDIT_BYTES } from '../messaging/credit.ts';
 import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';
 import { EndQuery, Load, type Participant, SharedReads, type Waiter } from './shared-reads.ts';
 
@@ -39,6 +41,8 @@ type Reply = { readonly stable: number; readonly ticket?: Ticket | undefined };
 export class RecordReader implements Participant {
   /** Returns false, and wakes the waiter later, while a log must not be read. */
   mayRead: (log: PartitionId, waiter: Waiter) => boolean = () => true;
+  /** True while the actor would rather ask for new records than be woken by each commit. */
+  mayLag: () => boolean = () => false;
   readonly #client: BrokerClient;
   readonly #shardCache: RecordCache;
   readonly #cache: CachedRecords;
@@ -234,8 +238,9 @@ export class RecordReader implements Participant {
 
   // ---- loads
 
-  #open(log: PartitionId, offset: number): Load {
+  #open(log: PartitionId, offset: number, state: Load['state'] = 'loading'): Load {
     const load = new Load(this, log, offset);
+    load.state = state;
     this.#shared.add(load);
     return load;
   }
@@ -319,39 +324,52 @@ export class RecordReader implements Participant {
    */
   #store(load: Load, { stable: end, ticket }: Reply, read: LogRead, bodies?: BatchBodies): void {
     const { log } = load;
-    const decoded = decodeSpan(read, bodies);
+    const known = spanOfEncoded(read, this.#shared.takeEncoded(log));
+    const decoded = known ?? decodeSpan(read, bodies);
     const { next } = decoded;
-    this.#client.context.count('queue_records_decoded', decoded.messages.length);
+    if (known === undefined) this.#client.context.count('queue_records_decoded', decoded.messages.length);
     this.#cache.add(decoded, next >= end, ticket);
-    const isNew = this.#cache.spanAt(log, next) === undefined && this.#shared.loadAt(log, next) === undefined;
-    if (next >= end && isNew && load.isAwaitedByOwner) this.#watch(this.#open(log, next));
+    if (next >= end && load.isAwaitedByOwner && this.#isUnread(log, next)) this.#watch(this.#open(log, next));
     this.#finish(load);
   }
 
-  #watch(load: Load): void {
-    const { log, offset } = load;
+  /** Each notice of a standing watch completes one load, and the watch goes on with the load behind it. */
+  #watch(first: Load): void {
+    const { log } = first;
+    const { tracker } = this.#client;
     const leader = this.#client.leaderOf(log);
+    const watch = { bytesMax: this.#readBytes(log), credit: this.mayLag() ? 0 : CREDIT_BYTES, ...this.#isolation };
+    const stop = (request: number): void => {
+      tracker.forget(request);
+      tracker.tell(leader, { type: 'unwatch', request });
+    };
+    let awaited = first;
     this.#client.ask(
       leader,
-      (request) => ({
-        type: 'watch' as const,
-        request,
-        offset: id<Offset>(offset),
-        bytesMax: this.#readBytes(log),
-        ...this.#isolation,
-      }),
+      (request) => ({ type: 'watch' as const, request, offset: id<Offset>(first.offset), ...watch }),
       (response: PartitionReply<'records' | 'ready'>) => {
+        const load = awaited;
         load.state = 'loading';
-        if (response.type === 'ready') this.#finish(load);
-        else if (response.type === 'records' || response.fault.code !== 'TIMED_OUT') this.#received(load, response);
-        else {
-          this.#client.tracker.tell(leader, { type: 'unwatch', request: response.request });
-          this.#finish(load);
+        if (response.type === 'ready') return this.#finish(load);
+        const hasGap = response.type === 'records' && (response.offset ?? load.offset) !== load.offset;
+        if (hasGap || (response.type === 'refused' && response.fault.code === 'TIMED_OUT')) {
+          if (hasGap) response.lease?.release();
+          stop(response.request);
+          return this.#finish(load);
         }
+        if (response.type === 'records' && response.continues) {
+          if (this.#isUnread(log, response.next)) awaited = this.#open(log, response.next, 'end');
+          else stop(response.request);
+        }
+        this.#received(load, response);
       },
       WATCH_MS,
     );
-    this.#reachedEnd(load);
+    this.#reachedEnd(first);
+  }
+
+  #isUnread(log: PartitionId, offset: number): boolean {
+    return this.#shared.loadAt(log, offset) === undefined && this.#cache.spanAt(log, offset) === undefined;
   }
 
   #reachedEnd(load: Load): void {

@@ -3,6 +3,7 @@
  * sends the request and owns it. Others join it, and the owner wakes them.
  */
 import type { CachedRecords } from '../../src/core/delivery/record-cache.ts';
+import type { Encoded } from '../../src/core/delivery/record-decoding.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 
 export interface Waiter {
@@ -71,6 +72,7 @@ export class SharedReads {
   /** The number of partitions of each ordered topic, as its partition 0 reported it. */
   readonly widths = new Map<PartitionId, number>();
   readonly #loads = new Map<PartitionId, Map<number, Load>>();
+  readonly #encoded = new Map<PartitionId, Encoded>();
 
   static of(cache: CachedRecords): SharedReads {
     const shared = shards.get(cache) ?? new SharedReads();
@@ -91,7 +93,20 @@ export class SharedReads {
   remove({ log, offset }: Load): void {
     const loads = this.#loads.get(log);
     loads?.delete(offset);
-    if (loads?.size === 0) this.#loads.delete(log);
+    if (loads?.size !== 0) return;
+    this.#loads.delete(log);
+    this.#encoded.delete(log);
+  }
+
+  /** From the batcher. A reader that waits for the log will probably get this batch next, and then need not decode it. */
+  offerEncoded(log: PartitionId, encoded: Encoded): void {
+    if (this.#loads.has(log)) this.#encoded.set(log, encoded);
+  }
+
+  takeEncoded(log: PartitionId): Encoded | undefined {
+    const encoded = this.#encoded.get(log);
+    this.#encoded.delete(log);
+    return encoded;
   }
 
   /** Cancels the requests of a stopped owner. Readers that shared them then send their own. */

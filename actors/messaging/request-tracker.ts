@@ -19,7 +19,10 @@ export interface Refused {
   readonly fault: Fault;
 }
 /** Any reply message. */
-export interface Answer extends Message, Numbered {}
+export interface Answer extends Message, Numbered {
+  /** The request stays open for further replies. See credit.ts. */
+  readonly continues?: boolean;
+}
 
 /** Messages that the owning actor must pass to {@link RequestTracker.receive}. */
 export type RequestTrackerMessage = { readonly type: 'writable'; readonly name: string } | Down;
@@ -91,7 +94,7 @@ export class RequestTracker {
 
   /**
    * @param make builds the request from its number.
-   * @param settle called once, asynchronously, with the reply or `refused`.
+   * @param settle called asynchronously with the reply or `refused`; once, unless the reply `continues`.
    * @param deadline in monotonic ms.
    * @returns the request number, for {@link RequestTracker.forget}.
    */
@@ -133,7 +136,7 @@ export class RequestTracker {
 
   /** Delivers a reply. Returns false if the request is no longer pending; the caller must then release any lease. */
   answered(response: Answer): boolean {
-    const open = this.#take(response.request);
+    const open = response.continues ? this.#open.get(response.request) : this.#take(response.request);
     open?.settle(response);
     return open !== undefined;
   }

@@ -295,6 +295,10 @@ export interface SelectRequest {
   readonly offset: number;
   /** Asks for a response as soon as the distributor has reached this offset, even if it has selected no record. */
   readonly until?: number;
+  /** Makes it a standing request (actors/messaging/credit.ts), for as long as each selection follows the previous one. */
+  readonly credit?: number;
+  /** The coordinator is on the distributor's shard. */
+  readonly isLocal?: boolean;
   /** The `mqttPrefix` under which the coordinator names the records. */
   readonly prefix: string;
   /** Of the summary of the coordinator's filters. */
@@ -316,7 +320,8 @@ export interface SelectResponse extends Message, Omit<Selection, 'log' | 'epoch'
   readonly bytes: Uint8Array;
   /** The next selection begins here. The coordinator reads the records from `next` up to this offset itself. */
   readonly resumesAt: number;
-  readonly skipped?: Skipped;
+  readonly skipped?: Skipped | undefined;
+  readonly continues?: boolean;
 }
 
 export const distributorAddress = (node: Address['node'], shard: number): Address<SelectRequest> => ({

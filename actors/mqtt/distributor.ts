@@ -18,6 +18,7 @@ import { isRetained } from '../../src/protocols/mqtt/records.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { RecordReader, type Waiter } from '../delivery/record-reader.ts';
 import { resume } from '../messaging/continuation.ts';
+import { creditAfter } from '../messaging/credit.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import type { WithServices } from '../requests/request-context.ts';
 import { SELECT_MS, type SelectRequest, type SelectResponse, type Skipped } from './contract.ts';
@@ -42,7 +43,11 @@ interface Feed {
   builder: SelectionBuilder | null;
   /** The bytes that were read when the builder began. */
   startBytes: number;
+  readonly isLocal: boolean;
   request: SelectRequest | null;
+  /** Of the request. A standing request advances both with each response. */
+  offset: number;
+  credit: number;
   /** Monotonic ms. */
   askedAt: number;
 }
@@ -75,6 +80,7 @@ export function makeDistributor(context: Context, _key: string, init: Distributo
 const noneSkipped = (): Skipped => ({ records: 0, nameChars: 0, payloadBytes: 0 });
 
 class Distributor implements Actor {
+  readonly callTypes = ['records'];
   readonly #client: BrokerClient;
   readonly #cache: RecordCache;
   readonly #reader: RecordReader;
@@ -107,6 +113,12 @@ class Distributor implements Actor {
     else if (message.type === 'sharedReadEnded') this.#reader.wakeJoined();
     else this.#client.receive(message);
     if (message.type === 'down') this.#down((message as Down).address, true);
+  }
+
+  takeCall(message: Message): boolean {
+    this.#client.receive(message);
+    this.afterTurn();
+    return false;
   }
 
   afterTurn(): void {
@@ -144,6 +156,8 @@ class Distributor implements Actor {
     const known = stream.feeds.get(from.name);
     const feed = known?.prefix === request.prefix ? known : this.#openFeed(stream, subscriber, request);
     feed.request = request;
+    feed.offset = request.offset;
+    feed.credit = request.credit ?? 0;
     feed.askedAt = this.#client.context.monotonic();
     this.#expiry.within(SELECT_MS);
     if (stream.next !== null) this.#answer(stream, feed, false);
@@ -172,9 +186,20 @@ class Distributor implements Actor {
     for (const stream of this.#streams.values()) this.#closeFeed(stream, name, hasEnded ? null : REPLACED);
   }
 
-  #openFeed(stream: Stream, subscriber: Subscriber, { prefix, storesRetained }: SelectRequest): Feed {
+  #openFeed(stream: Stream, subscriber: Subscriber, { prefix, storesRetained, isLocal = false }: SelectRequest): Feed {
     const skipped = storesRetained ? noneSkipped() : null;
-    const feed: Feed = { subscriber, prefix, skipped, builder: null, startBytes: 0, request: null, askedAt: 0 };
+    const feed: Feed = {
+      subscriber,
+      prefix,
+      skipped,
+      builder: null,
+      startBytes: 0,
+      isLocal,
+      request: null,
+      offset: 0,
+      credit: 0,
+      askedAt: 0,
+    };
     this.#closeFeed(stream, subscriber.address.name, REPLACED);
     stream.feeds.set(subscriber.address.name, feed);
     this.#restart(stream, feed);
@@ -192,7 +217,7 @@ class Distributor implements Actor {
   /** Begins the feed's next selection with the next record that is read. */
   #restart({ next, bytes }: Stream, feed: Feed): void {
     this.#bufferedBytes -= feed.builder?.bytes ?? 0;
-    feed.builder = next === null ? null : new SelectionBuilder(next);
+    feed.builder = next === null ? null : new SelectionBuilder(next, feed.isLocal);
     feed.startBytes = bytes;
     feed.skipped &&= noneSkipped();
   }
@@ -202,28 +227,40 @@ class Distributor implements Actor {
   }
 
   #answer(stream: Stream, feed: Feed, isOverdue: boolean): void {
-    const { request, skipped } = feed;
+    const { request, offset } = feed;
     const builder = feed.builder as SelectionBuilder;
     const next = stream.next as number;
-    if (request === null || next < request.offset) return;
-    const hasAdvanced = next > request.offset;
+    if (request === null || next < offset) return;
+    const hasAdvanced = next > offset;
     const isDue =
-      builder.hasNews ||
-      builder.first > request.offset ||
-      isOverdue ||
-      stream.bytes - feed.startBytes >= PROGRESS_BYTES;
-    if (next >= (request.until ?? Number.POSITIVE_INFINITY) || (hasAdvanced && isDue)) {
-      this.#client.context.reply<SelectResponse>(feed.subscriber.address, {
-        type: 'selected',
-        request: request.request,
-        ...builder.upTo(next),
-        resumesAt: next,
-        ...(stream.ticket && { ticket: stream.ticket }),
-        ...(skipped && { skipped }),
-      });
-      feed.request = null;
-      this.#restart(stream, feed);
-    } else if (hasAdvanced) this.#progress.within(PROGRESS_MS);
+      builder.hasNews || builder.first > offset || isOverdue || stream.bytes - feed.startBytes >= PROGRESS_BYTES;
+    if (next >= (request.until ?? Number.POSITIVE_INFINITY) || (hasAdvanced && isDue))
+      this.#send(stream, feed, request);
+    else if (hasAdvanced) this.#progress.within(PROGRESS_MS);
+  }
+
+  /** A coordinator that has to read some records itself asks again when it has caught up. */
+  #send(stream: Stream, feed: Feed, { request }: SelectRequest): void {
+    const builder = feed.builder as SelectionBuilder;
+    const resumesAt = stream.next as number;
+    const { first, next, bytes, runs } = builder.upTo(resumesAt);
+    feed.credit = first > feed.offset || next < resumesAt ? 0 : creditAfter(feed.credit, builder.bytes);
+    feed.offset = resumesAt;
+    const continues = feed.credit > 0;
+    this.#client.context.reply<SelectResponse>(feed.subscriber.address, {
+      type: 'selected',
+      request,
+      first,
+      next,
+      bytes,
+      runs,
+      resumesAt,
+      continues,
+      ticket: stream.ticket ?? undefined,
+      skipped: feed.skipped ?? undefined,
+    });
+    if (!continues) feed.request = null;
+    this.#restart(stream, feed);
   }
 
   #refuse(to: Address, { request }: SelectRequest, reason: Fault): void {

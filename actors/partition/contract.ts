@@ -121,6 +121,8 @@ type PartitionCall =
       readonly request: number;
       readonly offset: Offset;
       readonly bytesMax?: number;
+      /** With `bytesMax`: makes it a standing request (actors/messaging/credit.ts) while the new records are in memory. */
+      readonly credit?: number;
       /** The high watermark that the sender knows. It also gets `ready` soon after that grows behind an open transaction. */
       readonly end?: Offset | undefined;
     } & Isolation)
@@ -180,6 +182,9 @@ export type PartitionResponse =
       readonly lease?: Lease | undefined;
       /** From partition 0 of an ordered topic that has several. */
       readonly ticket?: Ticket;
+      /** The offset that was asked for, which for a standing watch is the previous reply's `next`. Absent in earlier releases. */
+      readonly offset?: Offset;
+      readonly continues?: boolean;
     }
   /** `batchBytes` is the size of the batch at the watched offset, if that batch is in memory. */
   | { readonly type: 'ready'; readonly request: number; readonly batchBytes?: number | undefined }

@@ -390,6 +390,10 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     );
   }
 
+  readable(): void {
+    this.#parts?.reads.committed();
+  }
+
   tailBlockNeeded(): void {
     const { log, reads, appends } = this.#parts as Parts;
     readTailBlock(this.#context, log, reads.reader, () => appends.retryPending());
@@ -599,7 +603,6 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     if (this.#state === 'listing') this.#serveOnceIndexed(parts);
     this.#replica?.advance();
     parts.appends.committed();
-    parts.reads.committed();
     const { logStartOffset } = parts.log;
     this.#remote?.advance();
     parts.maintenance.enforceLimits();

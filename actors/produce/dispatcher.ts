@@ -5,6 +5,7 @@
 
 import type { Address, Context, Down, Lease } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
+import { readRecordCount } from '../../src/model/batch.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId } from '../../src/model/ids.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
@@ -95,6 +96,12 @@ export class Dispatcher {
   flushIfAlone(): boolean {
     if (this.#sent.size === 0) this.flush();
     return this.#queued.size === 0;
+  }
+
+  /** Whether the request is the only batch in flight, and has one record. */
+  isLone(request: number): boolean {
+    const bytes = this.#sent.size === 1 && this.#queued.size === 0 ? this.#sent.get(request)?.bytes : undefined;
+    return bytes !== undefined && readRecordCount(bytes) === 1;
   }
 
   /** Returns the batch that a reply is for, or undefined if it has been given up. */

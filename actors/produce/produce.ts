@@ -143,14 +143,19 @@ class ProduceStage implements Actor<Inbox> {
     }
   }
 
+  /** Most calls share a turn. It would only delay the batcher's gathered batch, or the outcome of the only small batch. */
   takeCall(message: Inbox, from: Address): boolean {
-    if (message.type !== 'produce' || message.source.kind !== 'broker' || this.#arrivals.length > 0) {
-      this.receive(message, from);
-      return true;
+    if (message.type === 'produce' && message.source.kind === 'broker' && this.#arrivals.length === 0) {
+      this.#accept(new Submission(message, from, this.#finished), this.#context.monotonic(), this.#context.now());
+      return !this.#dispatcher.flushIfAlone() || this.#completed.length + this.#parked.size > 0;
     }
-    // The batcher has gathered its turn's messages already, so its only batch need not wait for another turn.
-    this.#accept(new Submission(message, from, this.#finished), this.#context.monotonic(), this.#context.now());
-    return !this.#dispatcher.flushIfAlone() || this.#completed.length + this.#parked.size > 0;
+    const isLone =
+      message.type === 'appended' && this.#arrivals.length === 0 && this.#dispatcher.isLone(message.request);
+    const hasOthers = this.#completed.length > 0;
+    this.receive(message, from);
+    if (!isLone || hasOthers) return true;
+    this.afterTurn();
+    return false;
   }
 
   afterTurn(): void {

@@ -4,7 +4,7 @@
  * the native queues share one. So an MQTT broadcast does not hold up an AMQP declaration or a job's lookup.
  */
 
-import type { Follower } from '../../src/core/delivery/following.ts';
+import { type Follower, isQueueId } from '../../src/core/delivery/following.ts';
 import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
@@ -39,7 +39,7 @@ type EndCheck = (log: PartitionId) => (end: number) => void;
 /** Waits for all topics. No other lane passes meanwhile, because it ends the recovery after a start. */
 export const EVERYONE = '*';
 
-const laneOf = (follower: Follower): string => (typeof follower === 'number' ? '' : follower);
+const laneOf = (follower: Follower): string => (isQueueId(follower) ? '' : follower);
 
 export class Barriers {
   readonly #engine: Engine;

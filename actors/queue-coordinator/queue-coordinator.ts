@@ -61,6 +61,7 @@ function assemble(engine: Engine, extensions: Extensions) {
   const publisher = new RoutedPublisher(engine);
   const guard = new LossGuard(engine, router);
   router.onUndelivered = (message, rejected) => publisher.noteUndelivered(message, rejected);
+  engine.reader.mayLag = () => engine.state.followers.size > 0 && router.mayLag;
   engine.reader.mayRead = (log, waiter) => guard.mayRead(log, waiter);
   for (const [name, create] of Object.entries(extensions))
     engine.extensions.set(name, create(extensionHost(name, engine, router, publisher)));
@@ -101,6 +102,7 @@ export function detachedEngine(
 
 class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   readonly owner = 'queues';
+  readonly callTypes = ['records', 'published'];
   readonly #context: Context;
   readonly #client: BrokerClient;
   readonly #extensions: Extensions;
@@ -149,6 +151,14 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       for (const extension of engine.extensions.values()) extension.down?.(address, reason === 'moved');
     }
     engine.seal();
+  }
+
+  /** A batch's records and its outcome share one turn. A lone confirm that is the only work left needs none. */
+  takeCall(message: Message, from: Address): boolean {
+    this.receive(message, from);
+    if (message.type !== 'published' || !this.#parts.publisher.hasLoneResult) return true;
+    this.afterTurn();
+    return false;
   }
 
   afterTurn(): void {

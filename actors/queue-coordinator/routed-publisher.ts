@@ -47,6 +47,12 @@ export class RoutedPublisher {
     return this.#pending.length > 0;
   }
 
+  /** The only pending message is stored and routed. */
+  get hasLoneResult(): boolean {
+    const publish = this.#pending[0];
+    return this.#pending.length === 1 && publish?.messages.length === 1 && this.#resultOf(publish) !== null;
+  }
+
   publish(messages: readonly NewMessage[], respond: Respond, denials?: () => Denials): void {
     this.#open ??= { messages: [], callers: [], firstNote: this.#noted, outcomes: null };
     for (const message of messages) this.#open.messages.push(message);
@@ -65,6 +71,7 @@ export class RoutedPublisher {
         publish.outcomes = outcomes;
       },
       { denials: () => denialsOf(publish) },
+      true,
     );
   }
 

@@ -1,6 +1,6 @@
 /** Reads the committed records of followed topics and adds them to indexed queues. */
 import type { EnqueueOptions } from '../../src/core/delivery/consumer.ts';
-import type { Follower, NamedBinding, Starts } from '../../src/core/delivery/following.ts';
+import { type Follower, isQueueId, type NamedBinding, type Starts } from '../../src/core/delivery/following.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import type { Span } from '../../src/core/delivery/record-cache.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -335,6 +335,15 @@ export class Router {
     if ((this.#isResting && !isUrgent) || this.#isLogging || this.#engine.isBehind) return;
     if (this.#readable.size > 0 && !this.#lease.check()) return;
     if (!this.paused) this.#blockedBy = null;
+    const isAtEnd = this.#routeReadable();
+    if (this.#records > 0) this.#engine.client.context.count('queue_records_matched', this.#records);
+    if (this.#work > 0) for (const extension of this.#engine.extensions.values()) extension.routed?.();
+    this.#planRest(isAtEnd && !isUrgent);
+    this.#logIfLarge();
+  }
+
+  /** Routes one turn's share of records. Returns true if no read is in flight for the sources that it has visited. */
+  #routeReadable(): boolean {
     this.#work = 0;
     this.#idleWork = 0;
     this.#records = 0;
@@ -346,28 +355,34 @@ export class Router {
       this.#routeSource(source);
       isAtEnd &&= source.isAtEnd;
     }
-    this.#isResting = !isUrgent && isAtEnd && this.#bytes > 0 && this.#bytes <= LIGHT_TURN_BYTES && this.#mayLag();
+    return isAtEnd;
+  }
+
+  #planRest(mayRest: boolean): void {
+    this.#isResting = mayRest && this.#bytes > 0 && this.#bytes <= LIGHT_TURN_BYTES && this.mayLag;
     if (this.#isResting) this.#resumeTimer.within(REST_MS);
-    if (this.#records > 0) this.#engine.client.context.count('queue_records_matched', this.#records);
-    if (this.#work > 0) for (const extension of this.#engine.extensions.values()) extension.routed?.();
     // Other coordinators may free the memory, so check again in a later turn.
     if (this.paused) this.#resumeTimer.within(RETRY_MS);
-    this.#isLogging =
-      2 * this.#idleWork >= WORK_PER_TURN && this.#engine.state.changedQueues.size > UNLOGGED_QUEUES_MAX;
+  }
+
+  /** Routing waits for the commit after a broadcast, and takes a checkpoint before it would outgrow a batch. */
+  #logIfLarge(): void {
+    const engine = this.#engine;
+    this.#isLogging = 2 * this.#idleWork >= WORK_PER_TURN && engine.state.changedQueues.size > UNLOGGED_QUEUES_MAX;
     if (this.#isLogging)
-      this.#engine.whenLogged(() => {
+      engine.whenLogged(() => {
         this.#isLogging = false;
       });
     if (this.#unlogged < UNLOGGED_ENTRIES_MAX) return;
     this.#unlogged = 0;
-    this.#engine.checkpoint();
+    engine.checkpoint();
   }
 
-  #mayLag(): boolean {
+  /** No follower needs the new records at once. */
+  get mayLag(): boolean {
     const { state, extensions } = this.#engine;
     for (const followers of state.followers.values())
-      for (const follower of followers)
-        if (typeof follower === 'number' || !extensions.get(follower)?.mayLag) return false;
+      for (const follower of followers) if (isQueueId(follower) || !extensions.get(follower)?.mayLag) return false;
     return true;
   }
 
@@ -385,7 +400,7 @@ export class Router {
     const { state } = this.#engine;
     let end = Number.POSITIVE_INFINITY;
     for (const follower of this.#followers) {
-      const queue = typeof follower === 'number' ? state.queues.get(follower) : undefined;
+      const queue = isQueueId(follower) ? state.queues.get(follower) : undefined;
       if (!queue?.settings.jobs) continue;
       const from = this.routedTo(follower, span.log) as number;
       if (from < span.next) end = Math.min(end, this.screen?.screenedTo(queue, span, from, source) ?? end);
@@ -395,23 +410,14 @@ export class Router {
 
   /** Returns false if routing must stop for this turn. */
   readonly #routeMessage = (message: StoredMessage): boolean => {
-    const { state, extensions } = this.#engine;
     this.#message = message;
     this.#stamp++;
     this.#matched = false;
     this.#rejected = false;
     for (const follower of this.#followers) {
       if (this.#isBeforeStart(follower, message)) continue;
-      if (typeof follower === 'number') {
-        const queue = state.queues.get(follower);
-        const options = queue?.settings.jobs ? this.screen?.admit(queue, message) : undefined;
-        if (options === null) this.#matched = true;
-        else this.#add(queue, options);
-        continue;
-      }
-      const elsewhere = extensions.get(follower)?.route?.(message, this.#add);
-      this.#matched ||= elsewhere !== undefined;
-      this.#rejected ||= elsewhere === 'rejected';
+      if (isQueueId(follower)) this.#routeToQueue(follower, message);
+      else this.#routeToExtension(follower, message);
     }
     this.#message = null;
     this.#bytes += RECORD_BYTES + (message.value?.length ?? 0);
@@ -419,6 +425,20 @@ export class Router {
     const exempt = ++this.#records < BROADCAST_RECORDS ? Math.min(this.#idleWork, UNLOGGED_ENTRIES_MAX) : 0;
     return ++this.#work - exempt < WORK_PER_TURN && !this.paused;
   };
+
+  /** A job that its queue drops as a duplicate has reached that queue all the same. */
+  #routeToQueue(id: number, message: StoredMessage): void {
+    const queue = this.#engine.state.queues.get(id);
+    const options = queue?.settings.jobs ? this.screen?.admit(queue, message) : undefined;
+    if (options === null) this.#matched = true;
+    else this.#add(queue, options);
+  }
+
+  #routeToExtension(name: string, message: StoredMessage): void {
+    const elsewhere = this.#engine.extensions.get(name)?.route?.(message, this.#add);
+    this.#matched ||= elsewhere !== undefined;
+    this.#rejected ||= elsewhere === 'rejected';
+  }
 
   #isBeforeStart(follower: Follower, { log, logOffset }: StoredMessage): boolean {
     return this.#starts !== undefined && logOffset < (this.#starts.get(follower)?.get(log) ?? 0);

@@ -39,25 +39,37 @@ interface Engine {
   readonly extensions: ReadonlyMap<string, { readonly selector?: Selector }>;
 }
 
-/** The latest selection of a log. */
+/** A selection that routing has yet to pass. */
 interface Held {
   readonly first: number;
   readonly next: number;
-  /** Identifies its span in the cache. Null if it has no records. */
+  /** Identifies its span in the cache. Null if it has no copies of records. */
   readonly readAt: number | null;
+  readonly runs: readonly number[];
+  /** The index of the first run that routing has not passed. */
+  run: number;
 }
 
 /** Where routing finds a log's next record: in a selection, or else in the partition, up to the returned offset. */
 export type Selected = Span | Exclude<Lookup, StoredMessage> | number;
 
 const EVERYTHING = Number.POSITIVE_INFINITY;
+const NO_RUNS: readonly number[] = [];
+
+function findInRuns(held: Held, offset: number): Selected {
+  const { runs } = held;
+  while (held.run < runs.length && (runs[held.run + 1] as number) <= offset) held.run += 2;
+  const start = runs[held.run] ?? held.next;
+  return offset < start ? { next: start, lost: false } : (runs[held.run + 1] as number);
+}
 
 export class Selections {
   /** Makes routing look at the log again. */
   wake: (log: PartitionId) => void = () => {};
   readonly #engine: Engine;
   readonly #cache: CachedRecords;
-  readonly #held = new Map<PartitionId, Held>();
+  /** In the order of their offsets. A selector's credit bounds their number. */
+  readonly #held = new Map<PartitionId, Held[]>();
   /** The offsets that somebody waits for routing to reach. */
   readonly #demanded = new Map<PartitionId, number>();
 
@@ -75,9 +87,11 @@ export class Selections {
     const selector = this.#selectorOf(log);
     if (selector === undefined) return EVERYTHING;
     if (!this.#engine.reader.mayRead(log, waiter)) return 'loading';
-    const held = this.#held.get(log);
-    if (held !== undefined && held.first <= offset && offset < held.next) {
-      if (held.readAt === null) return { next: held.next, lost: false };
+    const all = this.#held.get(log) ?? [];
+    while (all.length > 0 && (all[0] as Held).next <= offset) all.shift();
+    const held = all[0];
+    if (held !== undefined && held.first <= offset) {
+      if (held.readAt === null) return findInRuns(held, offset);
       const span = this.#cache.spanAt(log, offset);
       if (span?.readAt === held.readAt) {
         const found = this.#cache.get(log, offset) as Exclude<Lookup, string>;
@@ -95,14 +109,20 @@ export class Selections {
     return client.topics.ownerOf(log) !== undefined && reader.mayRead(log, waiter) ? found : undefined;
   }
 
-  /** Replaces the log's selection. */
+  /** A selection replaces those of its log, unless it follows them. */
   accept(selection: Selection): void {
-    const { log, epoch, first, next, bytes, ticket } = selection;
+    const { log, epoch, first, next, bytes, runs = NO_RUNS, ticket } = selection;
     const { client, reader } = this.#engine;
     const owner = client.topics.ownerOf(log);
-    this.drop(log);
+    const isCurrent = owner !== undefined && epoch === this.epochOf(log);
+    let all = this.#held.get(log);
+    if (all === undefined || !isCurrent || first < (all.at(-1)?.next ?? 0)) {
+      all = [];
+      this.#held.set(log, all);
+    }
+    this.wake(log);
     reader.noteWidth(log, ticket);
-    if (owner === undefined || epoch !== this.epochOf(log) || next <= first) return;
+    if (!isCurrent || next <= first) return;
     if (bytes.length > 0) {
       // A selection that was dropped may overlap this one.
       this.#cache.discardFrom(log, first);
@@ -110,7 +130,7 @@ export class Selections {
       this.#cache.add(decoded, true, ticket);
       client.context.count('queue_records_decoded', decoded.messages.length);
     }
-    this.#held.set(log, { first, next, readAt: bytes.length > 0 ? this.#cache.reads : null });
+    all.push({ first, next, readAt: bytes.length > 0 ? this.#cache.reads : null, runs, run: 0 });
   }
 
   drop(log: PartitionId): void {

@@ -56,6 +56,7 @@ export class Cell implements KernelCell {
   #actor: Actor<never> | null = null;
   /** The actor's method, which would be slow to look up among the many kinds of actors. */
   #takeCall: Actor['takeCall'] = undefined;
+  #callTypes: Actor['callTypes'] = undefined;
   #stopReason: Down['reason'] | null = null;
   /** See `Context.inSteps`. */
   #work: Iterator<void> | null = null;
@@ -136,6 +137,7 @@ export class Cell implements KernelCell {
   call(message: Message, from: Address): boolean {
     const takeCall = this.#takeCall;
     if (takeCall === undefined || this.#isRunning || this.#work !== null || this.#host.dead) return false;
+    if (this.#callTypes?.includes(message.type) === false) return false;
     // An actor that has messages is in the run queue.
     if (this.queued && (this.kind.gathers ? this.mailbox.hasRequests : this.mailbox.length > 0)) return false;
     const { lease } = message;
@@ -243,6 +245,7 @@ export class Cell implements KernelCell {
     try {
       this.#actor = this.kind.make(context as never, this.#key, this.#init);
       this.#takeCall = (this.#actor as Actor).takeCall;
+      this.#callTypes = (this.#actor as Actor).callTypes;
     } catch (error) {
       this.crashed(asError(error), 'start');
     }

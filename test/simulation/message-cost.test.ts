@@ -38,8 +38,8 @@ for (const { name, workload, connect } of LOADS)
       t.log({ matched, decoded, actorMessages });
       t.deepEqual(cluster.violations, []);
       t.true(matched >= 1 && matched <= 3, `matched ${matched} times`);
-      t.true(decoded >= 1 && decoded <= 3, `decoded ${decoded} times`);
-      t.true(actorMessages <= 18, `${actorMessages} actor messages`);
+      t.true(decoded <= (shards === 1 ? 0 : 2), `decoded ${decoded} times`);
+      t.true(actorMessages <= (shards === 1 ? 10 : 14), `${actorMessages} actor messages`);
     });
 
 testCrossings(3, 4);

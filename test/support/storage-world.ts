@@ -297,6 +297,10 @@ export class StorageWorld {
     return number;
   }
 
+  unwatch(to: number, request: number): void {
+    this.#client?.send(partitionAddress(NODE, id<PartitionId>(to)), { type: 'unwatch', request });
+  }
+
   /** Sends new topic settings to a partition. */
   configure(to: number, settings: TopicSettings): void {
     const change = { type: 'configure', topic: id(1), topicName: 't', partition: id(0), settings };

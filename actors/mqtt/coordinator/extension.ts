@@ -97,6 +97,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     });
     this.selector = new Interest(environment, sources, store, {
       pendingFilters: () => this.#subscriptions.pendingFilters(),
+      mayLag: () => this.mayLag,
       skipped: (counts) => this.#routing.countSkipped(counts),
     });
     this.#environment = environment;

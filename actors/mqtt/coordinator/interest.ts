@@ -9,6 +9,7 @@ import type { Address } from '../../../runtime/actor.ts';
 import { FilterSummary } from '../../../src/core/routing/filter-summary.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import { CREDIT_BYTES } from '../../messaging/credit.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import type { Refused } from '../../messaging/request-tracker.ts';
 import type { Selector } from '../../queue-coordinator/selections.ts';
@@ -21,11 +22,13 @@ export interface InterestOwner {
   /** The filters of the subscriptions in progress, which note retained messages before they apply. */
   pendingFilters(): Iterable<string>;
   skipped(counts: Skipped): void;
+  /** Routing may rest between commits, so they should not wake the coordinator. */
+  mayLag(): boolean;
 }
 
 /** The state of the requests for one log. */
 interface Line {
-  request: { readonly number: number; readonly offset: number; readonly until: number | undefined } | null;
+  request: { readonly number: number; offset: number; readonly until: number | undefined } | null;
   /** From the latest response. Below `resumesAt`, all records that its selection does not cover must be read. */
   first: number;
   resumesAt: number;
@@ -146,14 +149,16 @@ export class Interest implements Selector {
         offset,
         prefix,
         version,
+        credit: until === undefined && !this.#owner.mayLag() ? CREDIT_BYTES : 0,
+        isLocal: to.node === metadata.node && log % host.context.shards === host.context.shard,
         ...(update && { update }),
         ...(until !== undefined && { until }),
         ...(host.log === RETAINED_COORDINATOR && { storesRetained: true }),
       }),
       (response) => {
+        if (response.type === 'selected') return this.#received(log, line, epoch, response);
         line.request = null;
-        if (response.type === 'refused') this.#failed(log, line, to, until === undefined, response);
-        else this.#received(log, line, epoch, response);
+        this.#failed(log, line, to, until === undefined, response);
       },
       host.context.monotonic() + (until === undefined ? SELECT_MS : URGENT_MS),
     );
@@ -161,13 +166,16 @@ export class Interest implements Selector {
   }
 
   #received(log: PartitionId, line: Line, epoch: number, response: SelectResponse): void {
-    const { first, next, bytes, ticket, resumesAt, skipped } = response;
+    const { first, next, bytes, runs, ticket, resumesAt, skipped } = response;
     const { host } = this.#environment;
-    line.isAtEnd = first <= (host.routedTo(log) ?? 0) && next === resumesAt;
+    const request = line.request as NonNullable<Line['request']>;
+    line.isAtEnd = first <= Math.max(request.offset, host.routedTo(log) ?? 0) && next === resumesAt;
+    request.offset = resumesAt;
+    if (!response.continues) line.request = null;
     line.first = first;
     line.resumesAt = resumesAt;
     line.pausedUntil = 0;
-    host.selections.accept({ log, epoch, first, next, bytes, ticket });
+    host.selections.accept({ log, epoch, first, next, bytes, runs, ticket });
     if (skipped !== undefined) this.#owner.skipped(skipped);
   }
 

@@ -29,12 +29,14 @@ import { type Fault, failed, fault, ok, type Result } from '../../../src/model/f
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
+import { creditAfter, NOTICE_BYTES } from '../../messaging/credit.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse, ReplicaProgress } from '../contract.ts';
 import type { PackedRecords } from './packed-records.ts';
 import { PartitionReader } from './reader.ts';
 import { Sequencer } from './sequencer.ts';
 
 type Request<Type extends PartitionRequest['type']> = PartitionRequest & { readonly type: Type };
+type Read = { readonly bytes: Uint8Array; readonly next: Offset; readonly lease?: Lease };
 type Records = Extract<PartitionResponse, { readonly type: 'records' }>;
 
 /** A location whose batches need no packs. */
@@ -43,6 +45,9 @@ export type Readable = Exclude<Located, { readonly kind: 'packed' }>;
 interface Watcher {
   readonly from: Address;
   readonly message: Request<'watch'>;
+  /** A standing watch advances both with each notice. */
+  offset: Offset;
+  credit: number;
 }
 /** Callbacks of a timestamp lookup. */
 interface Search {
@@ -167,38 +172,28 @@ export class ReadHandler {
     const location = located.value;
     if (location.kind === 'end') this.readNothing(message, from);
     else if (location.kind === 'segment') this.#readSegment(location.segment, message, from);
-    else {
-      const { chunk, from: first, to } = location;
-      const at = chunk.positionAt(first) - chunk.start;
-      const bytes = chunk.memory.bytes.subarray(at, chunk.endAt(to - 1) - chunk.start);
-      const lease = chunk.memory.retain();
-      this.replyRecords(message, from, { bytes, lease, next: chunk.nextAt(to - 1) });
-    }
+    else this.replyRecords(message, from, readOf(location));
   }
 
   readNothing(message: Request<'read'>, from: Address): void {
     this.replyRecords(message, from, { bytes: NO_BYTES, next: message.offset });
   }
 
-  replyRecords(
-    message: Request<'read'>,
-    from: Address,
-    read: { readonly bytes: Uint8Array; readonly next: Offset; readonly lease?: Lease },
-    remoteAborted?: readonly Aborted[],
-  ): void {
-    if (this.#fence(message, from)) {
-      read.lease?.release();
-      return;
-    }
+  replyRecords(message: Request<'read'>, from: Address, read: Read, remoteAborted?: readonly Aborted[]): void {
+    if (this.#fence(message, from)) read.lease?.release();
+    else this.#reply(from, this.#records(message, read, false, remoteAborted));
+  }
+
+  #records(message: Request<'read'>, read: Read, continues: boolean, remoteAborted?: readonly Aborted[]): Records {
     const { request, offset, uncommitted = false } = message;
     const { firstOffset: begin, highWatermark: end } = this.#log;
     const aborted = uncommitted ? NONE_ABORTED : (remoteAborted ?? this.#transactions.aborted(offset, read.next));
     const ticket = this.#sequencer?.issueIfWide();
     const { bytes, next, lease } = read;
-    let response: Records = { type: 'records', request, begin, end, stable: this.#stable, next, bytes, lease };
+    const stable = this.#stable;
+    let response: Records = { type: 'records', request, offset, begin, end, stable, next, bytes, lease, continues };
     if (aborted.length > 0) response = { ...response, aborted };
-    if (ticket !== undefined) response = { ...response, ticket };
-    this.#reply(from, response);
+    return ticket === undefined ? response : { ...response, ticket };
   }
 
   #readSegment(segment: Segment, message: Request<'read'>, from: Address): void {
@@ -226,11 +221,9 @@ export class ReadHandler {
   // ---- watch
 
   watch(message: Request<'watch'>, from: Address): void {
-    const { request, offset } = message;
-    if (offset < this.#readLimit(message)) {
-      this.#fire(message, from);
-      return;
-    }
+    const { request, offset, credit = 0 } = message;
+    const watcher = { from, message, offset, credit };
+    if (offset < this.#readLimit(message) && !this.#fire(watcher)) return;
     if (this.#watchers.length >= WATCHERS_MAX) {
       this.#refuse(from, request, failed('OVERLOADED', 'too many readers are waiting for this partition').fault);
       return;
@@ -239,7 +232,7 @@ export class ReadHandler {
       this.#readers.set(from.name, from.incarnation);
       this.#context.watch(from);
     }
-    this.#watchers.push({ from, message });
+    this.#watchers.push(watcher);
     if (this.#hasOldEnd(message)) this.#announceEndSoon();
   }
 
@@ -254,19 +247,34 @@ export class ReadHandler {
       NEW_END_DELAY_MS,
       resume(() => {
         this.#isNewEndDue = false;
-        for (const watcher of this.#watchers.splice(0)) {
-          if (this.#hasOldEnd(watcher.message)) this.#fire(watcher.message, watcher.from);
-          else this.#watchers.push(watcher);
-        }
+        this.#watchers = this.#watchers.filter((watcher) => !this.#hasOldEnd(watcher.message) || this.#fire(watcher));
       }),
     );
   }
 
-  /** A partition with a remote store checks each read against it first, so its watchers must send their own. */
-  #fire({ request, offset, bytesMax, uncommitted = false, leaderEpoch }: Request<'watch'>, from: Address): void {
-    if (bytesMax === undefined || this.readRemote !== null)
+  /** Returns true if the watch continues. A partition with a remote store checks each read, so its watchers send their own. */
+  #fire(watcher: Watcher): boolean {
+    const { from, offset } = watcher;
+    const { request, bytesMax, uncommitted = false, leaderEpoch } = watcher.message;
+    if (bytesMax === undefined || this.readRemote !== null) {
       this.#reply(from, { type: 'ready', request, batchBytes: this.#recentBatchBytes(offset) });
-    else this.read({ type: 'read', request, offset, bytesMax, uncommitted, leaderEpoch }, from);
+      return false;
+    }
+    const message = { type: 'read', request, offset, bytesMax, uncommitted, leaderEpoch } as const;
+    const limit = this.#readLimit(message);
+    const located = this.#endOfRead(message) === limit ? locate(this.#log, offset, bytesMax, limit) : null;
+    if (!located?.ok || located.value.kind !== 'chunk' || leaderEpoch !== undefined) {
+      this.read(message, from);
+      return false;
+    }
+    const read = readOf(located.value);
+    watcher.offset = read.next;
+    watcher.credit = read.next < limit ? 0 : creditAfter(watcher.credit, read.bytes.length);
+    const notice = this.#records(message, read, watcher.credit > 0);
+    // Decoding a large notice at once would delay the journal's next write.
+    if (read.bytes.length <= NOTICE_BYTES) this.#context.callBack(from, notice);
+    else this.#reply(from, notice);
+    return watcher.credit > 0;
   }
 
   #recentBatchBytes(offset: Offset): number | undefined {
@@ -304,11 +312,9 @@ export class ReadHandler {
     const { highWatermark: committed } = this.#log;
     const stable = this.#stable;
     let kept = 0;
-    for (const watcher of this.#watchers) {
-      const { from, message } = watcher;
-      if (message.offset < (message.uncommitted ? committed : stable)) this.#fire(message, from);
-      else this.#watchers[kept++] = watcher;
-    }
+    for (const watcher of this.#watchers)
+      if (watcher.offset >= (watcher.message.uncommitted ? committed : stable) || this.#fire(watcher))
+        this.#watchers[kept++] = watcher;
     // Unlike a new length, this keeps the array's storage for the next watch.
     while (this.#watchers.length > kept) this.#watchers.pop();
     if (stable < committed && !this.#isNewEndDue && this.#watchers.some(({ message }) => this.#hasOldEnd(message)))
@@ -520,6 +526,11 @@ export class ReadHandler {
       damaged: damaged.map(([first, behind]) => [id<Offset>(first), id<Offset>(behind - 1)] as const),
     });
   }
+}
+
+function readOf({ chunk, from, to }: Located & { readonly kind: 'chunk' }): Read {
+  const bytes = chunk.memory.bytes.subarray(chunk.positionAt(from) - chunk.start, chunk.endAt(to - 1) - chunk.start);
+  return { bytes, lease: chunk.memory.retain(), next: chunk.nextAt(to - 1) };
 }
 
 const isSame = (a: Address, b: Address): boolean =>

@@ -8,6 +8,8 @@ import type { PartitionId, TopicId } from '../../model/ids.ts';
 /** The subscriber of a topic: a native queue's id, or an extension's name. */
 export type Follower = number | string;
 
+export const isQueueId = (follower: Follower): follower is number => typeof follower === 'number';
+
 /** A native queue's binding outlives its topic, and applies to the next topic of that name. */
 export interface NamedBinding {
   readonly name: string;

@@ -1,5 +1,6 @@
 /** Turns a read_committed read into messages, and defines the records of the relocation log. */
 import {
+  BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
   batchEnd,
   batchesIn,
@@ -10,9 +11,9 @@ import {
   readProducerId,
 } from '../../model/batch.ts';
 import { isControl, isTransactional } from '../../model/control.ts';
-import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../model/ids.ts';
+import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { DECOMPRESSED_BYTES_MAX, MIB } from '../../model/limits.ts';
-import type { StoredMessage, Ticket } from '../../model/message.ts';
+import type { MessageContent, StoredMessage, Ticket } from '../../model/message.ts';
 import { headerText, textHeader } from '../../model/properties.ts';
 import { RELOCATION_LOG } from '../../model/queue.ts';
 import { type Decompress, type RecordHeader, Records } from '../../model/record.ts';
@@ -30,6 +31,13 @@ export interface LogRead {
   readonly ticketed?: boolean;
 }
 
+/** A batch that the shard's batcher has sent, with the messages that it was built from. */
+export interface Encoded {
+  readonly batch: Uint8Array;
+  readonly records: readonly { readonly message: MessageContent; readonly timestamp: number }[];
+  readonly ticket: Ticket | null;
+}
+
 /** The records section of each of a read's leading batches. */
 export type BatchBodies = readonly (Uint8Array | 'uncompressed' | 'unreadable')[];
 
@@ -44,7 +52,7 @@ export const SPAN_BYTES = 2_048;
 export const MESSAGE_BYTES = 320;
 export const HEADER_BYTES = 180;
 const TICKET_BYTES = 200;
-const NUMBER_BYTES = 8;
+export const NUMBER_BYTES = 8;
 export const DECODED_BYTES_MAX = 2 * MIB;
 export const NO_BATCH = new Uint8Array(0);
 const ORIGIN = 'callboard.origin';
@@ -94,6 +102,28 @@ export function decodeSpan(read: LogRead, bodies?: BatchBodies, decodedBytesMax 
     span.next = Math.max(span.next, readNextOffset(batch));
   }
   return span;
+}
+
+/** Like {@link decodeSpan}, but undefined unless the read is exactly this batch. The messages keep the publishers' arrays. */
+export function spanOfEncoded(read: LogRead, encoded: Encoded | undefined): Decoded | undefined {
+  const { log, topic, partition, first, bytes: batch } = read;
+  if (encoded?.batch.length !== batch.length || readBaseOffset(batch) !== first) return undefined;
+  // These bytes have the checksum and the producer's sequence.
+  for (let at = BATCH_CHECKED_FROM - 4; at < BATCH_HEADER_BYTES; at++)
+    if (batch[at] !== encoded.batch[at]) return undefined;
+  const { records, ticket } = encoded;
+  if (read.ticketed ? ticket === null : ticket !== null) return undefined;
+  let memoryBytes = SPAN_BYTES + batch.length + (ticket === null ? 0 : TICKET_BYTES);
+  let pinned: ArrayBufferLike | undefined;
+  const messages = records.map(({ message: { key, value, headers }, timestamp }, index): StoredMessage => {
+    const offset = id<Offset>(first + index);
+    // A publisher's arrays are views of a socket read, which they keep in memory.
+    const buffer = value?.buffer ?? pinned;
+    memoryBytes += MESSAGE_BYTES + headers.length * HEADER_BYTES + (buffer === pinned ? 0 : (buffer?.byteLength ?? 0));
+    pinned = buffer;
+    return { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch, ticket };
+  });
+  return { log, first, next: first + messages.length, lost: false, messages, memoryBytes };
 }
 
 /** The message at the read's first offset, without its batch. Undefined if it is missing or compressed. */

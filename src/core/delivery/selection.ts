@@ -2,6 +2,8 @@
  * A selection has those records of a range of offsets that one queue coordinator may want. The actor that reads every
  * record builds it, so that the coordinator can skip the others without decoding or matching them.
  *
+ * A coordinator on the same shard shares that actor's decoded records, so it is only told their offsets.
+ *
  * Selections are never stored, but they travel between nodes of different releases. Each record is a byte of flags, the
  * distance from the previous offset, the timestamp, and the fields that differ from those of the previous record.
  */
@@ -13,7 +15,14 @@ import type { RecordHeader } from '../../model/record.ts';
 import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
 import { VarintReader, writeVarint } from '../../model/varint.ts';
 import type { Decoded } from './record-cache.ts';
-import { DECODED_BYTES_MAX, HEADER_BYTES, MESSAGE_BYTES, NO_BATCH, SPAN_BYTES } from './record-decoding.ts';
+import {
+  DECODED_BYTES_MAX,
+  HEADER_BYTES,
+  MESSAGE_BYTES,
+  NO_BATCH,
+  NUMBER_BYTES,
+  SPAN_BYTES,
+} from './record-decoding.ts';
 
 export interface Selection {
   readonly log: PartitionId;
@@ -22,6 +31,8 @@ export interface Selection {
   readonly first: number;
   readonly next: number;
   readonly bytes: Uint8Array;
+  /** Instead of `bytes`: the first offset and the end of each run of selected records, in turn. */
+  readonly runs?: readonly number[] | undefined;
   /** From partition 0 of a topic with several: a ticket that was issued after the records were published. */
   readonly ticket?: Ticket | undefined;
 }
@@ -44,14 +55,17 @@ export class SelectionBuilder {
   #length = 0;
   #decodedBytes = 0;
   #previous: StoredMessage | null = null;
+  readonly #runs: number[] | undefined;
 
-  constructor(first: number) {
+  /** @param isLocal the coordinator is on this shard. */
+  constructor(first: number, isLocal = false) {
     this.first = first;
+    this.#runs = isLocal ? [] : undefined;
   }
 
   /** The memory that it holds. */
   get bytes(): number {
-    return this.#buffer.length;
+    return this.#runs === undefined ? this.#buffer.length : NUMBER_BYTES * this.#runs.length;
   }
 
   get isClosed(): boolean {
@@ -60,7 +74,7 @@ export class SelectionBuilder {
 
   /** Whether the coordinator has to act on it. */
   get hasNews(): boolean {
-    return this.#length > 0 || this.isClosed;
+    return this.bytes > 0 || this.isClosed;
   }
 
   /**
@@ -69,6 +83,11 @@ export class SelectionBuilder {
    */
   add(message: StoredMessage, hasRoom: boolean): void {
     if (this.isClosed || message.logOffset === this.#previous?.logOffset) return;
+    if (this.#runs === undefined) this.#addCopy(message, hasRoom);
+    else this.#addOffset(this.#runs, message.logOffset, hasRoom);
+  }
+
+  #addCopy(message: StoredMessage, hasRoom: boolean): void {
     const size = contentBytes(message);
     this.#decodedBytes += MESSAGE_BYTES + HEADER_BYTES * message.headers.length;
     const fits = size <= RECORD_BYTES_MAX && this.#length < BYTES_MAX && this.#decodedBytes < DECODED_BYTES_MAX;
@@ -77,8 +96,15 @@ export class SelectionBuilder {
   }
 
   /** @param next all records below this offset have been considered. */
-  upTo(next: number): Pick<Selection, 'first' | 'next' | 'bytes'> {
-    return { first: this.first, next: Math.min(next, this.closedAt), bytes: this.#buffer.subarray(0, this.#length) };
+  upTo(next: number): Pick<Selection, 'first' | 'next' | 'bytes' | 'runs'> {
+    const bytes = this.#length === 0 ? NO_BYTES : this.#buffer.subarray(0, this.#length);
+    return { first: this.first, next: Math.min(next, this.closedAt), bytes, runs: this.#runs };
+  }
+
+  #addOffset(runs: number[], offset: number, hasRoom: boolean): void {
+    if (offset <= (runs[runs.length - 1] ?? -1)) runs[runs.length - 1] = offset + 1;
+    else if (hasRoom && this.bytes < BYTES_MAX) runs.push(offset, offset + 1);
+    else this.closedAt = offset;
   }
 
   #write(message: StoredMessage, size: number): void {

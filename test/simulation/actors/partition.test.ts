@@ -1,6 +1,7 @@
 /** Partitions with their journal: appends, reads, lookups, retention and restarts. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
+import { CREDIT_BYTES, NOTICE_BYTES } from '../../../actors/messaging/credit.ts';
 import { compress } from '../../../src/compression/compression.ts';
 import { CODECS } from '../../../src/model/batch.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
@@ -370,4 +371,17 @@ test('a clean stop empties the journal and marks the manifest clean', (t) => {
   t.deepEqual(world.readAll(P), kept);
   fill(world, P, 1, 100_000);
   t.regex(new TextDecoder().decode(world.disk.peek('partitions/64/manifest')), /"clean":false/);
+});
+
+test('a standing watch gets each commit until its credit ends or it is cancelled', (t) => {
+  const world = new StorageWorld();
+  const watch = (credit: number) => world.send(P, { type: 'watch', offset: id<Offset>(0), bytesMax: KIB, credit });
+  const [short, cancelled, plain] = [watch(3 * NOTICE_BYTES), watch(CREDIT_BYTES), watch(0)];
+  for (const value of 'abcd') {
+    if (value === 'c') world.unwatch(P, cancelled);
+    world.appended(P, batch([value]));
+  }
+  t.like(world.answer(short), { offset: 2, next: 3, continues: false });
+  t.like(world.answer(cancelled), { offset: 1, next: 2, continues: true });
+  t.like(world.answer(plain), { offset: 0, next: 1, continues: false });
 });

@@ -75,6 +75,25 @@ const scripted: readonly PlantedBug[] = [
   },
 ];
 
+const notices: readonly PlantedBug[] = [
+  {
+    name: 'lost notice not noticed',
+    file: 'actors/delivery/record-reader.ts',
+    old: '(response.offset ?? load.offset) !== load.offset',
+    planted: 'false',
+    why: 'the records of the lost notice are taken for a gap in the log',
+    test: 'test/unit/actors/record-reader.test.ts',
+  },
+  {
+    name: 'notice of a deposed leader accepted',
+    file: 'actors/queue-coordinator/selections.ts',
+    old: 'owner !== undefined && epoch === this.epochOf(log)',
+    planted: 'owner !== undefined',
+    why: "the successor's records at the same offsets are skipped",
+    test: 'test/unit/delivery/selection.test.ts',
+  },
+];
+
 const amqp: readonly PlantedBug[] = [
   {
     name: 'record of a secondary left out of its selection',
@@ -127,6 +146,7 @@ const moves: readonly PlantedBug[] = [
 
 export const selectionBugs: readonly PlantedBug[] = [
   ...scripted.map((bug) => ({ test: 'test/simulation/selections.test.ts', ...bug })),
+  ...notices,
   ...amqp.map((bug) => ({ ...bug, workload: 'amqp' })),
   ...moves.map((bug) => ({ ...bug, workload: 'rolling-restart' })),
 ].map((bug) => ({ ...bug, name: `selections: ${bug.name}` }));
