@@ -107,8 +107,8 @@ export class PluginSupervisor {
   /** The batches that the process has not answered. */
   readonly #intercepting = new Set<ChainedIntercept>();
   #lastTrace = 0;
-  /** A process whose `start` has been called, while the nodes decide whether to keep it. */
-  #onTrial: PluginInstance | undefined;
+  /** A process whose `start` has been called, until that has ended and, in a trial, the nodes have decided on it. */
+  #starting: PluginInstance | undefined;
   /** A process that ends because of one record, which is rejected or searched for. */
   #excused: PluginInstance | undefined;
   /** Of the code that this node has loaded. The manifest may have come from another node. */
@@ -307,7 +307,7 @@ export class PluginSupervisor {
   }
 
   stop(): Promise<void> {
-    if (this.state !== 'running') (this.#onTrial ?? this.#instance)?.kill('the node is stopping');
+    if (this.state !== 'running') (this.#starting ?? this.#instance)?.kill('the node is stopping');
     return this.#serialize(() => this.#retire('stopped'));
   }
 
@@ -322,12 +322,9 @@ export class PluginSupervisor {
     const wasDisabled = this.state === 'disabled';
     this.#noteFiles(instance.code);
     await this.#retire(wasDisabled ? 'disabled' : 'starting');
-    const starting = this.#start(instance, true);
-    this.#onTrial = instance;
-    this.#dispatch();
-    const hasStarted = await starting;
+    const hasStarted = await this.#start(instance, true);
     const isKept = hasStarted && (await decide());
-    this.#onTrial = undefined;
+    this.#starting = undefined;
     if (isKept) {
       this.#pinned = instance.code;
       return this.#run(this.#adopt(candidate), instance.activate());
@@ -380,7 +377,10 @@ export class PluginSupervisor {
       this.#stalls = stalls;
       this.#lastError = stalls.at(-1)?.error ?? this.#lastError;
     };
-    return instance.start(this.#stalls, onStalls, isTrial);
+    const started = instance.start(this.#stalls, onStalls, isTrial);
+    this.#starting = instance;
+    this.#dispatch();
+    return started;
   }
 
   async #run(instance: PluginInstance, starting = this.#start(instance, false)): Promise<void> {
@@ -392,7 +392,9 @@ export class PluginSupervisor {
       if (this.#mayBlameRecord(instance)) this.#excused = instance;
       this.#failed(reason, instance.attempt);
     });
-    if (!(await starting) || this.#instance !== instance) return;
+    const hasStarted = await starting;
+    if (this.#starting === instance) this.#starting = undefined;
+    if (!hasStarted || this.#instance !== instance) return;
     this.#pinned = instance.code;
     this.#hasTriedFiles = false;
     this.#enter('running');
@@ -472,9 +474,9 @@ export class PluginSupervisor {
   }
 
   #dispatchLane(lane: Lane): void {
-    // A `start` handler may wait for the delivery of a message to another node that is on trial too.
-    const onTrial = lane === this.#lanes.get('deliver') ? this.#onTrial : undefined;
-    const instance = this.state === 'running' ? this.#instance : onTrial;
+    // A `start` handler may wait for the delivery of a message to a plugin that is starting too.
+    const starting = lane === this.#lanes.get('deliver') ? this.#starting : undefined;
+    const instance = this.state === 'running' ? this.#instance : starting;
     while (
       (this.state !== 'starting' || instance) &&
       lane.inFlightBytes < IN_FLIGHT_BYTES_MAX &&

@@ -74,7 +74,7 @@ class Tenant {
       case 'ping':
         return this.#sendPong();
       case 'call':
-        // In a trial, a message from another node must queue behind the `start` handler.
+        // A message from another plugin or node must queue behind the `start` handler.
         if (message.call.kind === 'deliver') await this.#checking;
         return this.#plugin.handle(message.call, message.bytes, (outcome) =>
           this.#send({ type: 'outcome', id: message.id, outcome }),

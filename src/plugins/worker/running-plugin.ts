@@ -78,6 +78,7 @@ export class RunningPlugin {
   /** The batches and logins that are not answered yet. */
   readonly #unanswered = new Set<Promise<unknown>>();
   #nextLogAt = 0;
+  #startingConsumers: Promise<void> | undefined;
 
   constructor({ definition, options: own }: Configured, environment: WorkerEnvironment) {
     const { broker, options, log, crash, clock, keeper, announce } = environment;
@@ -146,7 +147,8 @@ export class RunningPlugin {
 
   /** @param stalls those that the plugin's previous process left. */
   async start(stalls: readonly Stall[]): Promise<void> {
-    await this.consumption?.start(stalls);
+    this.#startingConsumers = this.consumption?.start(stalls);
+    await this.#startingConsumers;
     if (await this.actor.start()) await this.singleton?.follow();
   }
 
@@ -181,7 +183,10 @@ export class RunningPlugin {
       case 'authenticate':
         return this.#track(this.#logins.decide(call).then((result) => respond({ result })));
       case 'deliver':
-        return respond({ result: ok(this.#deliver(call.actor, bytes)) });
+        // The message must queue behind the `start` handler, which follows the start of the consumers.
+        return Promise.resolve(this.#startingConsumers).then(() =>
+          respond({ result: ok(this.#deliver(call.actor, bytes)) }),
+        );
       case 'events':
         for (const event of call.events) this.#notify(event);
         return respond({ result: ok(null) });

@@ -127,3 +127,22 @@ test('an invalid definition is refused with the name of the member', (t) => {
   ];
   for (const [definition, message] of cases) t.throws(() => checkDefinition(definition), { message });
 });
+
+test.serial('plugins that start together can send to each other, and receive only after their start', async (t) => {
+  const files = ['ping', 'pong'].map((name, index, names) => {
+    const path = join(folder, `${name}.ts`);
+    writeFileSync(
+      path,
+      `let delivery = 'not started';
+      export default { name: '${name}', deadlineMs: 60000,
+        async start({ send }) { delivery = await send({ plugin: '${names[1 - index]}' }, 'hello'); },
+        receive: (_, { publish }) => publish({ topic: 'greetings', value: '${name} ' + delivery }),
+        consume: { topics: '${name}', handle() {} } };`,
+    );
+    return path;
+  });
+  const pair = await startNode({ engine: 'memory', plugins: files, 'topics.partitions': 1 });
+  const reader = await connect({ server: pair.native });
+  t.teardown(() => reader.close().then(() => pair.stop()));
+  t.deepEqual((await readTexts(reader, 'greetings', 2)).toSorted(), ['ping sent', 'pong sent']);
+});
