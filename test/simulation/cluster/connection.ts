@@ -10,6 +10,7 @@ type ReadFrame = (input: Buffer) => number;
 
 export class Connection {
   open = true;
+  readonly host: string;
   readonly #run: Run;
   readonly #waiting = new Set<() => void>();
   readonly #unsent: Uint8Array[] = [];
@@ -18,6 +19,7 @@ export class Connection {
   /** @param host default: a random node. */
   constructor(run: Run, port: number, readFrame: ReadFrame, host = run.pickNode().name) {
     this.#run = run;
+    this.host = host;
     let input: Buffer = Buffer.alloc(0);
     const data = (chunk: Uint8Array): void => {
       input = Buffer.concat([input, chunk]);

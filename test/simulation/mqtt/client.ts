@@ -167,9 +167,11 @@ export class Session {
     }
   }
 
-  /** Only then may the broker refuse a message because of a full disk. */
-  get #hasNoUsableDisk(): boolean {
-    return this.#run.cluster.state.members.every(({ alive, impaired }) => !alive || impaired);
+  /** Only then may the broker refuse a message because of a full disk. A node with a slow disk learns of new room late. */
+  #knowsNoUsableDisk({ host }: Connection): boolean {
+    const { state, nodes } = this.#run.cluster;
+    const views = [state, nodes.find(({ name }) => name === host)?.metadata?.cluster];
+    return views.some((view) => view?.members.every(({ alive, impaired }) => !alive || impaired));
   }
 
   #send(packet: Packet): void {
@@ -198,7 +200,7 @@ export class Session {
         break;
       case 'puback':
       case 'pubrec':
-        if (packet.reasonCode === REASON.quotaExceeded && this.#hasNoUsableDisk) {
+        if (packet.reasonCode === REASON.quotaExceeded && this.#knowsNoUsableDisk(link.connection)) {
           // The next connection sends the message again, and those whose responses it does not wait for.
           for (const sent of this.#outbound.values()) if (sent.cmd === 'publish') this.onRefused(String(sent.payload));
           link.connection.close();
