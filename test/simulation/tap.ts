@@ -61,6 +61,7 @@ export class Tap {
         (actor as Actor).receive(message, from);
       },
       ...(actor.takeCall && { takeCall }),
+      ...(actor.callTypes && { callTypes: actor.callTypes }),
       afterTurn: () => actor.afterTurn?.(),
       inspect: () => actor.inspect?.(),
       stopped: () => actor.stopped?.(),

@@ -96,11 +96,15 @@ export function addRule(effect: AclRule['effect'], type: AclRule['type'], name: 
   writeAccess(documentKeys.rule(rule), rule);
 }
 
-const { enqueueReply } = Cell.prototype;
+const { enqueueReply, call: callAtOnce } = Cell.prototype;
 
 /** Delays the responses of one type to the actors whose names start like this. Returns a function that ends the delay. */
 export function delay(actor: string, type: string, exceptFrom = ''): () => void {
   const held: (() => void)[] = [];
+  // A response that would be handled at once has to take the mailbox, where it is held.
+  Cell.prototype.call = function (this: Cell, message, from) {
+    return !(message.type === type && this.name.startsWith(actor)) && callAtOnce.call(this, message, from);
+  };
   Cell.prototype.enqueueReply = function (this: Cell, message, from) {
     const { context } = this;
     if (message.type !== type || !this.name.startsWith(actor) || from.name === exceptFrom)
@@ -108,7 +112,7 @@ export function delay(actor: string, type: string, exceptFrom = ''): () => void 
     else held.push(() => this.context === context && enqueueReply.call(this, message, from));
   };
   return () => {
-    Cell.prototype.enqueueReply = enqueueReply;
+    Object.assign(Cell.prototype, { enqueueReply, call: callAtOnce });
     assert(held.length > 0, `${actor} did not wait for ${type}`);
     for (const deliver of held) deliver();
   };
