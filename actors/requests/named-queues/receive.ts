@@ -207,8 +207,7 @@ class Reception {
     if (fits && !this.#hasResponded) {
       this.#batchBytes = batchBytes;
       this.#leased += leases.reduce((sum, { first, last }) => sum + last - first + 1, 0);
-      const isNew = this.#request.reportsStarts && messages.length > 0 && !messages.some((one) => one.redelivered);
-      this.#parts.push({ queue, messages, batches, leases, ...(isNew && { isNew }) });
+      this.#parts.push({ queue, messages, batches, leases });
     } else release(this.#context, { queue, leases });
   }
 }

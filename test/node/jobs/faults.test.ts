@@ -73,7 +73,7 @@ test('a killed worker fails only the jobs that it had begun, and those run once'
   t.deepEqual([...begun, ...rest].sort(), numbers(600).sort());
 });
 
-test('a job that kills its worker among others gets at most one attempt that does not count', async (t) => {
+test('a job that kills its worker among others runs no more often than its attempts', async (t) => {
   const jobs = client.jobs('poison', { settings: { leaseMs: '1s' } });
   await jobs.addBulk(numbers(8).map((data) => ({ name: 'x', data, attempts: data === 7 ? 2 : 9, backoff: '1ms' })));
   const start = `client.jobs('poison').work(({ data }) => begin(data), { concurrency: 10 });
@@ -85,10 +85,10 @@ test('a job that kills its worker among others gets at most one attempt that doe
     failed.find(({ data }) => data === 7),
     { attempts: 2 },
   );
-  t.true([2, 3].includes(runs.filter((begun) => begun.includes(7)).length), JSON.stringify(runs));
+  t.is(runs.filter((begun) => begun.includes(7)).length, 2, JSON.stringify(runs));
 });
 
-test('the starts of one turn are one request, and so is an add with an id', async (t) => {
+test('an add with an id is one request', async (t) => {
   const calls: string[] = [];
   await using own = await connect({ server: node.server, transport: recordingTransport(calls) });
   const jobs = own.jobs('requests');
@@ -102,16 +102,6 @@ test('the starts of one turn are one request, and so is an add with an id', asyn
       ['produce', 'produce'],
     ],
   );
-
-  await jobs.addBulk(numbers(48).map((data) => ({ name: 'x', data })));
-  const end = Promise.withResolvers<void>();
-  let begun = 0;
-  void jobs.work(() => ++begun && end.promise, { concurrency: 50 });
-  await until(() => begun === 50);
-  await counted(jobs, { running: 50 });
-  end.resolve();
-  const notices = calls.filter((call) => call === 'settle').length;
-  t.true(notices >= 2 && notices <= 10, `${notices} notices`);
 });
 
 test('a killed worker of a plain queue fails only the messages that it had begun', async (t) => {
