@@ -4,6 +4,7 @@
  */
 import type { CachedRecords } from '../../src/core/delivery/record-cache.ts';
 import type { Encoded } from '../../src/core/delivery/record-decoding.ts';
+import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 
 export interface Waiter {
@@ -99,8 +100,8 @@ export class SharedReads {
   }
 
   /** From the batcher. A reader that waits for the log will probably get this batch next, and then need not decode it. */
-  offerEncoded(log: PartitionId, encoded: Encoded): void {
-    if (this.#loads.has(log)) this.#encoded.set(log, encoded);
+  offerEncoded(log: PartitionId, batch: Uint8Array, records: Encoded['records'], ticket: Encoded['ticket']): void {
+    if (this.#loads.has(log)) this.#encoded.set(log, { header: batch.slice(0, BATCH_HEADER_BYTES), records, ticket });
   }
 
   takeEncoded(log: PartitionId): Encoded | undefined {
