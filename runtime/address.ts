@@ -21,6 +21,9 @@ function shardInKey(key: string): number {
   return dot > 0 ? Number(key.slice(0, dot)) : -1;
 }
 
+/** For an actor that lives on the shard in its key, such as a connection. */
+export const shardInName = (name: string): number => shardInKey(name.slice(name.indexOf('/') + 1));
+
 export class Placements {
   readonly kinds = new Map<string, Kind>();
   readonly #shards: number;

@@ -28,6 +28,8 @@ export class Client {
   readonly #name: string;
   readonly window = new OutputWindow();
   principal: Principal;
+  /** A client usually consumes its first queue and its exclusive ones. Further queues may be for other clients. */
+  mayConsumeNextQueue = true;
 
   constructor(role: Role, address: Address, command: Identity) {
     this.environment = role.environment;
@@ -97,12 +99,9 @@ export class Client {
   }
 
   createQueue(definition: QueueDefinition): AmqpQueue {
-    return this.vhost.createQueue(
-      definition,
-      this.targetOf(null).topicName,
-      this.runAs,
-      this.primary.place(definition),
-    );
+    const at = this.primary.place(definition, this.mayConsumeNextQueue || definition.owner ? this.address : null);
+    this.mayConsumeNextQueue = false;
+    return this.vhost.createQueue(definition, this.targetOf(null).topicName, this.runAs, at);
   }
 
   targetOf(exchange: string | null): Source {

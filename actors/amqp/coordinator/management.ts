@@ -47,6 +47,7 @@ export function manage(role: Role, command: ManageCommand, from: Address, respon
     resume: [],
   } as const;
   const session = new Session(new Client(role, from, attach));
+  session.client.mayConsumeNextQueue = false;
   const finish: Respond = (result) => {
     session.close(false);
     respond(result);

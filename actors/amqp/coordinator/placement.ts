@@ -6,6 +6,9 @@ import { REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import type { QueueDefinition } from './virtual-host.ts';
 
+/** A coordinator beside the declaring connection is preferred while it has less than this many times the fewest queues. */
+const IMBALANCE_MAX = 1.25;
+
 /** Returns the coordinators to add so that there are `count`, each where the fewest share its shard and node. */
 export function furtherCoordinators(
   { host, metadata }: Environment,
@@ -30,15 +33,19 @@ export function furtherCoordinators(
  * Returns the secondary with the fewest queues, or undefined for the primary. A queue that refuses messages stays with
  * the primary, whose routing decides the confirm. So does one for direct reply-to, which a consumer creates in passing.
  * @param sizes the number of queues of each coordinator.
+ * @param isNear whether a coordinator is on the shard of the likely consumer, whose deliveries and acks then cross no ring.
  */
 export function placeQueue(
   { name, args }: QueueDefinition,
   primary: PartitionId,
   secondaries: readonly PartitionId[],
   sizes: ReadonlyMap<PartitionId, number>,
+  isNear: (log: PartitionId) => boolean,
 ): PartitionId | undefined {
   if (rejectsPublishes(args) || name.startsWith(REPLY_TO)) return undefined;
   const sizeOf = (log: PartitionId): number => sizes.get(log) ?? 0;
-  const least = secondaries.reduce((best, log) => (sizeOf(log) < sizeOf(best) ? log : best), primary);
-  return least === primary ? undefined : least;
+  const all = [primary, ...secondaries].sort((a, b) => sizeOf(a) - sizeOf(b));
+  const least = all[0] as PartitionId;
+  const chosen = all.find((log) => sizeOf(log) < IMBALANCE_MAX * sizeOf(least) && isNear(log)) ?? least;
+  return chosen === primary ? undefined : chosen;
 }

@@ -1,5 +1,6 @@
 /** The coordinator that owns the topology of a virtual host, and keeps the secondaries in step with its routing. */
 import type { Address } from '../../../runtime/actor.ts';
+import { shardInName } from '../../../runtime/address.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
@@ -117,13 +118,15 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   }
 
   /** A new secondary gets queues once it reads the virtual host's topic. */
-  place(definition: QueueDefinition): PartitionId | undefined {
+  place(definition: QueueDefinition, consumer: Address | null): PartitionId | undefined {
+    const { host, metadata } = this.environment;
     const following = this.#peers.filter(({ state }) => state.follows.length > 0).map(({ log }) => log);
     return placeQueue(
       { ...definition, args: this.vhost.argumentsOf(definition) },
-      this.environment.host.log,
+      host.log,
       following,
       this.vhost.sizes,
+      (log) => metadata.leaderOf(log) === consumer?.node && log % host.context.shards === shardInName(consumer.name),
     );
   }
 
