@@ -77,6 +77,10 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
     about: '28 RocketMQ connections with 16 waiting senders each, 28 partitions',
     load: (part) => rocketmqConnections(part(28), 16, part(28)),
   },
+  'rocketmq-busy': {
+    about: 'the same, with 256 senders on each connection',
+    load: (part) => rocketmqConnections(part(28), 256, part(28)),
+  },
   jobs: {
     about: '16 job queues, each with 8 jobs on their way to its worker',
     load: (part) => jobQueues(part(16)),

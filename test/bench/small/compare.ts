@@ -72,6 +72,17 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
     load: loads.amqpPublishers({ rate: 1_000 }),
     peer: servers.rabbitmq,
   },
+  calls: {
+    about: 'one AMQP call at a time, answered through direct reply-to',
+    load: loads.amqpPublishers({ calls: 'reply-to' }),
+    peer: servers.rabbitmq,
+  },
+  'calls-interval': {
+    about: 'the same, with the durability interval',
+    load: loads.amqpPublishers({ calls: 'reply-to' }),
+    own: (site, checkout) => servers.callboard(site, checkout, undefined, ['--topics-durability=interval']),
+    peer: servers.rabbitmq,
+  },
   rocketmq: { about: '64 waiting senders of 1 KiB on one connection', load: loads.rocketmqSenders },
   native: { about: '64 waiting callers of one producer, 1 KiB', load: loads.nativeSenders },
   batches: {

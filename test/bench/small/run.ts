@@ -15,7 +15,7 @@ Needs Linux, Go, Mosquitto, micromamba for RabbitMQ, and the tools of bench:kafk
   --warm N        seconds of warm-up (default 16); Kafka gets 45 to 150
 
 ${Object.entries(WORKLOADS)
-  .map(([name, { about }]) => `  ${name.padEnd(10)} ${about}`)
+  .map(([name, { about }]) => `  ${name.padEnd(15)} ${about}`)
   .join('\n')}`;
 
 const { values } = parseArgs({
