@@ -52,6 +52,8 @@ export interface ReceivedPart
     Partial<Pick<AcquireReply, 'batches' | 'leases'>> {
   readonly queue: QueueRef;
   readonly fault?: Fault;
+  /** With `reportsStarts`: none of `messages` has had a lease before, not even one that did not count. */
+  readonly isNew?: boolean;
 }
 
 export interface ReceiveReply {

@@ -11,7 +11,7 @@ export interface Contestant {
   /** Adds a job, and waits for its result. */
   run(): Promise<unknown>;
   /** Returns a function that stops the worker, once its results are stored. */
-  work(handler: () => string, concurrency: number): () => Promise<unknown>;
+  work(handler: () => string, concurrency: number, batchStarts?: boolean): () => Promise<unknown>;
   close(): Promise<unknown>;
 }
 
@@ -25,8 +25,8 @@ export async function callboard(server: string, name: string): Promise<Contestan
   return {
     add: (id, attempts) => jobs.add('mail', DATA, { id, attempts }),
     run: async () => (await jobs.add('mail', DATA)).result(),
-    work(handler, concurrency) {
-      void jobs.work(handler, { concurrency });
+    work(handler, concurrency, batchStarts) {
+      void jobs.work(handler, { concurrency, batchStarts });
       return () => jobs.close();
     },
     close: () => client.close(),

@@ -44,7 +44,7 @@ async function adding(
   return rateOf(count, await timed(() => Promise.all(Array.from({ length: callers }, caller))));
 }
 
-async function working(queue: Contestant, count: number, concurrency: number): Promise<number> {
+async function working(queue: Contestant, count: number, concurrency: number, batchStarts = false): Promise<number> {
   const all = Promise.withResolvers<void>();
   let left = count;
   const handler = (): string => {
@@ -52,7 +52,7 @@ async function working(queue: Contestant, count: number, concurrency: number): P
     return 'sent';
   };
   const start = performance.now();
-  const stop = queue.work(handler, concurrency);
+  const stop = queue.work(handler, concurrency, batchStarts);
   await all.promise;
   const rate = rateOf(count, performance.now() - start);
   await stop();
@@ -94,6 +94,7 @@ const round = async (queue: Contestant): Promise<Record<string, number>> => ({
   'Work with a concurrency of 1, per s': await working(queue, 500, 1),
   'Add from 100 callers, per s': await adding(queue, 10_000, 100),
   'Work with a concurrency of 100, per s': await working(queue, 10_000, 100),
+  'The same with batchStarts, per s': await adding(queue, 10_000, 100).then(() => working(queue, 10_000, 100, true)),
   'Work on single attempts with a concurrency of 1, per s': await workingOnce(queue, 500, 1),
   'Work on single attempts with a concurrency of 100, per s': await workingOnce(queue, 10_000, 100),
   'From adding to starting, ms': await startDelayMs(queue),

@@ -207,7 +207,8 @@ class Reception {
     if (fits && !this.#hasResponded) {
       this.#batchBytes = batchBytes;
       this.#leased += leases.reduce((sum, { first, last }) => sum + last - first + 1, 0);
-      this.#parts.push({ queue, messages, batches, leases });
+      const isNew = this.#request.reportsStarts && messages.length > 0 && !messages.some((one) => one.redelivered);
+      this.#parts.push({ queue, messages, batches, leases, ...(isNew && { isNew }) });
     } else release(this.#context, { queue, leases });
   }
 }

@@ -60,6 +60,11 @@ export type JobScheduleOptions = RepeatOptions &
 export interface WorkOptions extends QueueRunOptions, WorkerListeners {
   /** Jobs leased per request, up to 5,000. By default a worker leases only what it will start soon. */
   readonly prefetch?: number;
+  /**
+   * Tells the broker about the jobs that begin in one turn of the event loop together, which is faster for short jobs.
+   * A job that kills its worker during that turn can then run once more than its `attempts`. Default false.
+   */
+  readonly batchStarts?: boolean | undefined;
 }
 
 /** A job that is valid and ready to be sent. */
@@ -91,7 +96,7 @@ export const JOBS_OPTIONS = rulesOf<JobsOptions>(
 const BULK_MEMBERS = rulesOf<NewJob<UntypedJobs>>({ ...JOB_OPTION_NAMES, name: 1, data: 1 }, JOB_RULES);
 const LISTENERS = { onCompleted: 1, onFailed: 1, onStalled: 1, onProgress: 1 } as const;
 const WORK_OPTIONS = rulesOf<WorkOptions>(
-  { concurrency: 1, timeoutMs: 1, signal: 1, prefetch: 1, stallsMax: 1, ...LISTENERS },
+  { concurrency: 1, timeoutMs: 1, signal: 1, prefetch: 1, batchStarts: 1, stallsMax: 1, ...LISTENERS },
   {
     strict: true,
     advised: {
@@ -251,6 +256,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
       return listener === undefined ? [] : [[key, this.#guarded(key, listener)]];
     });
     const runner = new JobRunner(host.connection, name, handlers, Object.fromEntries(listeners), declare);
+    runner.batchesStarts = flagOf('batchStarts', options.batchStarts);
     const { prefetch } = options;
     const worker = host.worker(
       {

@@ -6,7 +6,7 @@ import { CallboardError } from '../errors.ts';
 import { abortMessage, abortReasonOf } from '../handlers.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { WorkerHooks } from '../queue/queue-consumer.ts';
-import { placeOf, type QueueMessage } from '../queue/queue-message.ts';
+import { announce, isAnnounced, isNew, placeOf, type QueueMessage } from '../queue/queue-message.ts';
 import { Attempt, cancellationOf, factsOf, isUnrecoverable, wasRetryRefused, whyLost } from './attempt.ts';
 import { RUN_MS_MAX } from './record.ts';
 import type { RunningJob, WorkerListeners } from './types.ts';
@@ -38,6 +38,7 @@ export class JobRunner implements WorkerHooks {
   readonly names: string[] | undefined;
   readonly declare: WorkerHooks['declare'];
   readonly whyLost = whyLost;
+  batchesStarts = false;
   readonly #name: string;
   readonly #handler: AnyHandler;
   readonly #listeners: WorkerListeners;
@@ -47,6 +48,8 @@ export class JobRunner implements WorkerHooks {
   /** Ends the watch for the cancellation of each job. */
   readonly #watched = new Map<QueueMessage, () => void>();
   #cancelDelay: (() => void) | null = null;
+  /** The jobs that have begun in this turn after its first, by their `stallsMax`. Null between such turns. */
+  #begun: Map<number, QueueMessage[]> | null = null;
 
   constructor(
     connection: ReconnectingConnection,
@@ -77,9 +80,28 @@ export class JobRunner implements WorkerHooks {
     return Math.min(RUN_MS_MAX, headerDuration(message, JOB.runMs) ?? 0) || undefined;
   }
 
-  stallsMaxOf({ headers }: QueueMessage): number | undefined {
-    const stallsMax = headerNumber(headers, JOB.stalls);
-    return stallsMax && Math.min(JOB_ATTEMPTS_MAX, stallsMax);
+  /**
+   * Batched starts are reported at the end of their turn, so a handler that kills the process gets an attempt that does not
+   * count. That can happen only once, and never to a job that must not run again.
+   */
+  begin(message: QueueMessage, stallsMaxOfRun: number, isFollowed: boolean): void {
+    if (isAnnounced(message)) return;
+    const stallsMax = Math.min(JOB_ATTEMPTS_MAX, headerNumber(message.headers, JOB.stalls) ?? stallsMaxOfRun);
+    if (this.#begun === null || !isNew(message) || factsOf(message).isLastAttempt) announce([message], stallsMax);
+    else if (this.#begun.has(stallsMax)) this.#begun.get(stallsMax)?.push(message);
+    else this.#begun.set(stallsMax, [message]);
+    if (this.#begun !== null || !isFollowed || !this.batchesStarts) return;
+    this.#begun = new Map();
+    this.#main.options.world.clock.soon(() => this.#announceBegun());
+  }
+
+  /** A settlement counts its attempt by itself. */
+  #announceBegun(): void {
+    for (const [stallsMax, messages] of this.#begun ?? []) {
+      const running = messages.filter(({ settled }) => !settled);
+      announce(running, stallsMax);
+    }
+    this.#begun = null;
   }
 
   explain(error: CallboardError, message: QueueMessage): void {

@@ -64,9 +64,10 @@ export interface QueueRunOptions extends HandlerOptions {
 export interface WorkerHooks {
   readonly declare: () => Promise<QueueDefinition>;
   readonly names: readonly string[] | undefined;
-  /** These two override the options of `run`. */
+  /** Overrides the option of `run`. */
   timeoutOf(message: QueueMessage): number | undefined;
-  stallsMaxOf(message: QueueMessage): number | undefined;
+  /** Tells the queue that a job's handler begins. With `isFollowed`, further jobs may begin in this turn. */
+  begin(message: QueueMessage, stallsMax: number, isFollowed: boolean): void;
   /** Adds to a handler's error which job it is about. */
   explain(error: CallboardError, message: QueueMessage): void;
   whyLost(error: CallboardError, message: QueueMessage): CallboardError;
@@ -409,9 +410,9 @@ export class QueueConsumer<Extra = unknown> {
     const hooks = this.#hooks;
     const first = messages[0] as QueueMessage;
     try {
-      const ahead = hooks === undefined ? run.leaseSize.startedWithin(ANNOUNCED_AHEAD_MS, run.concurrency) : 0;
       await this.#handlers.run(messages, hooks?.timeoutOf(first) ?? run.timeoutMs, () => {
-        this.#announce(messages, hooks?.stallsMaxOf(first) ?? run.stallsMax, ahead);
+        if (hooks !== undefined) hooks.begin(first, run.stallsMax, this.#buffer.size > 0);
+        else this.#announce(messages, run.stallsMax, run.leaseSize.startedWithin(ANNOUNCED_AHEAD_MS, run.concurrency));
         return runCallback(this, run.handler, messages);
       });
       for (const message of messages) if (!message.settled) void message.ack();

@@ -43,6 +43,7 @@ let internals: {
   placeOf(message: QueueMessage): JobPlace;
   announce(messages: readonly QueueMessage[], stallsMax: number): void;
   isAnnounced(message: QueueMessage): boolean;
+  isNew(message: QueueMessage): boolean;
   reportsStarts(message: QueueMessage): boolean;
 };
 
@@ -54,6 +55,8 @@ export const placeOf = (message: QueueMessage): JobPlace => internals.placeOf(me
 export const announce = (messages: readonly QueueMessage[], stallsMax: number): void =>
   internals.announce(messages, stallsMax);
 export const isAnnounced = (message: QueueMessage): boolean => internals.isAnnounced(message);
+/** True if the broker has said that this is the message's very first lease. */
+export const isNew = (message: QueueMessage): boolean => internals.isNew(message);
 /** False while a node runs 0.3.0. */
 export const reportsStarts = (message: QueueMessage): boolean => internals.reportsStarts(message);
 
@@ -66,6 +69,7 @@ export class QueueMessage extends ReceivedMessage {
   readonly #delivery: Delivery;
   readonly #queue: QueueRef;
   readonly #settler: Settler;
+  readonly #isNew: boolean;
   #outcome: { readonly action: Decision['action']; readonly committed: Promise<void> } | null = null;
   #extended = false;
   #amendment: Amendment | undefined;
@@ -82,6 +86,7 @@ export class QueueMessage extends ReceivedMessage {
         return { topic, partition, offset };
       },
       isAnnounced: (message) => message.#stallsMax !== undefined || !message.#settler.reportsStarts,
+      isNew: (message) => message.#isNew,
       reportsStarts: (message) => message.#settler.reportsStarts,
       announce(messages, stallsMax) {
         let ranges: (Omit<Settlement, 'last'> & { last: number })[] = [];
@@ -100,8 +105,9 @@ export class QueueMessage extends ReceivedMessage {
     };
   }
 
-  constructor(topic: string, delivery: Delivery, queue: QueueRef, settler: Settler) {
+  constructor(topic: string, delivery: Delivery, queue: QueueRef, settler: Settler, isNew = false) {
     super(messageOf(topic, delivery));
+    this.#isNew = isNew;
     this.deliveryCount = delivery.deliveryCount;
     this.leaseId = delivery.leaseId;
     this.#delivery = delivery;

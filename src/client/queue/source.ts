@@ -173,7 +173,7 @@ export class QueueSource {
     for (const part of parts)
       for (const message of deliveriesOf(part)) {
         const topic = this.#topics.byId(message.topic)?.name ?? (await this.#nameOf(message.topic));
-        received.push(new QueueMessage(topic, message, part.queue, this.settler));
+        received.push(new QueueMessage(topic, message, part.queue, this.settler, part.isNew));
       }
     for (const { fault } of parts) {
       if (fault === undefined) continue;

@@ -73,19 +73,46 @@ test('a killed worker fails only the jobs that it had begun, and those run once'
   t.deepEqual([...begun, ...rest].sort(), numbers(600).sort());
 });
 
-test('a job that kills its worker among others runs no more often than its attempts', async (t) => {
-  const jobs = client.jobs('poison', { settings: { leaseMs: '1s' } });
-  await jobs.addBulk(numbers(8).map((data) => ({ name: 'x', data, attempts: data === 7 ? 2 : 9, backoff: '1ms' })));
-  const start = `client.jobs('poison').work(({ data }) => begin(data), { concurrency: 10 });
-    setInterval(async () => (await client.jobs('poison').counts()).failed > 0 && process.exit(), 100)`;
-  const runs: number[][] = [];
-  while (runs.length < 5 && (await jobs.counts()).failed === 0) runs.push(await crash(start, 7));
-  const { jobs: failed } = await jobs.list({ state: 'failed' });
-  t.like(
-    failed.find(({ data }) => data === 7),
-    { attempts: 2 },
+for (const { batchStarts, attempts, expected } of [
+  { batchStarts: undefined, attempts: 2, expected: [2] },
+  { batchStarts: true, attempts: 1, expected: [1] },
+  { batchStarts: true, attempts: 2, expected: [2, 3] },
+])
+  test(`with batchStarts ${batchStarts}, a job of ${attempts} attempts kills ${expected.join(' or ')} workers`, async (t) => {
+    const name = `poison-${batchStarts}-${attempts}`;
+    const jobs = client.jobs(name, { settings: { leaseMs: '1s' } });
+    await jobs.addBulk(
+      numbers(8).map((data) => ({ name: 'x', data, attempts: data === 7 ? attempts : 9, backoff: '1ms' })),
+    );
+    const start = `client.jobs('${name}').work(({ data }) => begin(data), { concurrency: 10, batchStarts: ${batchStarts} });
+      setInterval(async () => (await client.jobs('${name}').counts()).failed > 0 && process.exit(), 100)`;
+    const runs: number[][] = [];
+    while (runs.length < 5 && (await jobs.counts()).failed === 0) runs.push(await crash(start, 7));
+    const { jobs: failed } = await jobs.list({ state: 'failed' });
+    t.like(
+      failed.find(({ data }) => data === 7),
+      { attempts },
+    );
+    t.true(expected.includes(runs.filter((begun) => begun.includes(7)).length), JSON.stringify(runs));
+  });
+
+test('with batchStarts, the starts of one turn share a request', async (t) => {
+  const calls: string[] = [];
+  await using own = await connect({ server: node.server, transport: recordingTransport(calls) });
+  const jobs = own.jobs('batched');
+  await t.throwsAsync(
+    jobs.work(() => {}, { batchStarts: 'yes' as never }),
+    { message: /batchStarts/ },
   );
-  t.is(runs.filter((begun) => begun.includes(7)).length, 2, JSON.stringify(runs));
+  await jobs.addBulk(numbers(50).map((data) => ({ name: 'x', data })));
+  const end = Promise.withResolvers<void>();
+  let begun = 0;
+  void jobs.work(() => ++begun && end.promise, { concurrency: 50, batchStarts: true });
+  await until(() => begun === 50);
+  await counted(jobs, { running: 50 });
+  end.resolve();
+  const notices = calls.filter((call) => call === 'settle').length;
+  t.true(notices >= 2 && notices <= 10, `${notices} notices`);
 });
 
 test('an add with an id is one request', async (t) => {
@@ -295,6 +322,8 @@ test('an error of a handler names its job or its message, and says whether it is
   const jobs = client.jobs('named-errors', { onError });
   void jobs.work(() => Promise.reject(new Error('no such customer')));
   await t.throwsAsync((await jobs.add('render', 0, { id: 'order-17', attempts: 2, backoff: 0 })).result());
+  // The worker reports an error once its nack is answered, which the result can overtake.
+  await until(() => errors.filter(({ job }) => job).length >= 2);
   t.deepEqual(
     errors.flatMap(({ job }) => job ?? []),
     [1, 2].map((attempt) => ({ id: 'order-17', name: 'render', attempt, isFinal: attempt === 2 })),

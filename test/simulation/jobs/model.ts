@@ -277,7 +277,11 @@ class Model {
       const isLast = !this.#isBusy;
       const handle = (job: RunningJob) => this.#handle(program, job);
       const handlers = number === 0 && !isLast ? { old: handle } : { old: handle, new: handle, tick: () => -1 };
-      const work = (): Promise<void> => jobs.work(handlers, { concurrency: this.#pick([1, 3, 8]) });
+      const work = (): Promise<void> =>
+        jobs.work(
+          handlers,
+          this.#pick([{ concurrency: 1 }, { concurrency: 3 }, { concurrency: 8, batchStarts: true }]),
+        );
       let isClosing = false;
       this.#insist(async () => isClosing || work()).catch((error) => isClosing || this.#tolerate(error));
       if (isLast) return;

@@ -193,7 +193,7 @@ const settle: Call<'settle'> = {
   }),
 };
 
-type PartFields = { queue: QueueRef; fault?: Fault; messages: Rows; leases?: readonly MessageLease[]; length: number };
+type PartFields = Omit<ReceivedPart, 'messages' | 'batches'> & { messages: Rows; length: number };
 
 const leases = batchOf(
   struct<MessageLease>({ first: natural(), last: natural(), deliveryCount: count, leaseId: natural() }),
@@ -208,6 +208,7 @@ const received = struct<{ leaseMs: number; deliveriesMax?: number; parts: readon
       fault: optional(faultShape),
       messages: deliveryRows,
       leases: optional(leases),
+      isNew: optional(flag),
       length: natural(),
     }),
   ),
@@ -234,6 +235,7 @@ const receive: Call<'receive'> = {
         ...(part.fault && { fault: part.fault }),
         messages: part.messages.map(rowOf),
         ...(part.batches?.length ? { leases: part.leases } : {}),
+        ...(part.isNew && { isNew: true }),
         length: raw[index]?.reduce((sum, bytes) => sum + bytes.length, 0),
       }));
       const { leaseMs, deliveriesMax } = reply;
