@@ -13,7 +13,7 @@ import { fault } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
 import type { StorageInit } from './journal/contract.ts';
-import { type Continuation, IGNORE_RESULT, resume } from './messaging/continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from './messaging/continuation.ts';
 import { type PartitionResponse, partitionAddress, type Reclaim } from './partition/contract.ts';
 import { shardStatusAddress } from './shard-status.ts';
 
@@ -211,11 +211,7 @@ class Janitor implements Actor<Inbox> {
     }
     const address = partitionAddress(this.#context.node, partition);
     this.#context.watch(address);
-    if (this.#context.send(address, { type: 'scrub', request: partition }) === 'full')
-      this.#context.whenWritable(
-        address,
-        resume(() => this.#visit()),
-      );
+    sendOrRetry(this.#context, address, { type: 'scrub', request: partition }, () => this.#visit());
   }
 
   /** Called on a partition's reply or termination. Both may arrive, so the second is ignored. */

@@ -61,6 +61,12 @@ const onShardOfKey = (key: string): number => Number(key);
 const onShardOfPrefix = (key: string): number => Number.parseInt(key, 10);
 const byNumber = (key: string, shards: number): number => Number(key) % shards;
 
+// Most actors have one of these placements.
+const perNode = { supervision: fromLog, place: () => 0, begins: 'start' } as const;
+export const perShard = { supervision: fromLog, place: onShardOfKey, begins: 'start', keys: everyShard } as const;
+const perShardOnDemand = { supervision: fromLog, place: onShardOfKey, begins: 'demand' } as const;
+const perLog = { supervision: fromLog, place: byNumber, begins: 'demand' } as const;
+
 const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) =>
   String(FIRST_TRANSACTION_PARTITION + index),
 );
@@ -82,48 +88,14 @@ export type LazyKinds<Init = NodeInit> = Readonly<
 >;
 
 const queueKinds = (lazy: LazyKinds): Tree<NodeInit> => ({
-  batcher: {
-    ...lazy.batcher,
-    supervision: fromLog,
-    place: onShardOfKey,
-    begins: 'demand',
-    gathers: true,
-    mailboxMax: 16_384,
-  },
-  'mqtt-relay': {
-    ...lazy.mqttRelay,
-    supervision: fromLog,
-    place: onShardOfKey,
-    begins: 'demand',
-    gathers: true,
-    mailboxMax: 16_384,
-  },
-  distributor: { ...lazy.distributor, supervision: fromLog, place: byNumber, begins: 'demand', mailboxMax: 16_384 },
-  scheduler: {
-    ...lazy.scheduler,
-    supervision: fromLog,
-    place: byNumber,
-    begins: 'demand',
-    mailboxMax: 16_384,
-    stops: 3,
-  },
-  'queue-coordinator': {
-    ...lazy.queueCoordinator,
-    supervision: fromLog,
-    place: byNumber,
-    begins: 'demand',
-    mailboxMax: 16_384,
-    stops: 3,
-  },
-  lookup: { make: makeLookup, supervision: fromLog, place: byNumber, begins: 'demand', mailboxMax: 16_384, stops: 3 },
-  'share-sessions': {
-    make: makeShareSessions,
-    supervision: fromLog,
-    place: byNumber,
-    begins: 'demand',
-    mailboxMax: 16_384,
-  },
-  starter: { make: makeStarter, supervision: fromLog, place: () => 0, begins: 'start', mailboxMax: 16, stops: 0 },
+  batcher: { ...lazy.batcher, ...perShardOnDemand, gathers: true, mailboxMax: 16_384 },
+  'mqtt-relay': { ...lazy.mqttRelay, ...perShardOnDemand, gathers: true, mailboxMax: 16_384 },
+  distributor: { ...lazy.distributor, ...perLog, mailboxMax: 16_384 },
+  scheduler: { ...lazy.scheduler, ...perLog, mailboxMax: 16_384, stops: 3 },
+  'queue-coordinator': { ...lazy.queueCoordinator, ...perLog, mailboxMax: 16_384, stops: 3 },
+  lookup: { make: makeLookup, ...perLog, mailboxMax: 16_384, stops: 3 },
+  'share-sessions': { make: makeShareSessions, ...perLog, mailboxMax: 16_384 },
+  starter: { make: makeStarter, ...perNode, mailboxMax: 16, stops: 0 },
 });
 
 /** Their mailboxes take the responses of their sockets, of which they have asked for a bounded number. */
@@ -138,10 +110,8 @@ function mirrorKinds(lazy: LazyKinds): Tree<NodeInit> {
 /** Its mailbox needs no limit of its own, because every sender limits the requests that it has in flight. */
 export const produceStage: Kind<ProduceInit> = {
   make: makeProduceStage,
+  ...perShardOnDemand,
   alias: 'connection',
-  supervision: fromLog,
-  place: onShardOfKey,
-  begins: 'demand',
   mailboxMax: Number.POSITIVE_INFINITY,
 };
 
@@ -174,48 +144,11 @@ export function nodeTree<Init extends NodeInit>(
       stops: 9,
     },
     produce: produceStage,
-    janitor: {
-      make: makeJanitor,
-      supervision: fromLog,
-      place: onShardOfKey,
-      begins: 'start',
-      keys: everyShard,
-      mailboxMax: 1_024,
-      stops: 4,
-    },
-    partition: {
-      make: makePartition,
-      supervision: fromLog,
-      place: byNumber,
-      begins: 'demand',
-      mailboxMax: 4_096,
-      stops: 5,
-      drainRestarts: PARTITION_DRAIN_RESTARTS,
-    },
-    catalog: {
-      make: makeCatalog,
-      supervision: fromLog,
-      place: () => 0,
-      begins: 'start',
-      mailboxMax: 4_096,
-      stops: 3,
-    },
-    'metadata-cache': {
-      make: makeMetadataCache,
-      supervision: fromLog,
-      place: onShardOfKey,
-      begins: 'start',
-      keys: everyShard,
-      mailboxMax: 16_384,
-    },
-    coordinator: {
-      ...lazy.coordinator,
-      supervision: fromLog,
-      place: byNumber,
-      begins: 'demand',
-      mailboxMax: 16_384,
-      stops: 3,
-    },
+    janitor: { make: makeJanitor, ...perShard, mailboxMax: 1_024, stops: 4 },
+    partition: { make: makePartition, ...perLog, mailboxMax: 4_096, stops: 5, drainRestarts: PARTITION_DRAIN_RESTARTS },
+    catalog: { make: makeCatalog, ...perNode, mailboxMax: 4_096, stops: 3 },
+    'metadata-cache': { make: makeMetadataCache, ...perShard, mailboxMax: 16_384 },
+    coordinator: { ...lazy.coordinator, ...perLog, mailboxMax: 16_384, stops: 3 },
     transactions: {
       make: makeTransactions,
       supervision: fromLog,
@@ -227,30 +160,9 @@ export function nodeTree<Init extends NodeInit>(
     },
     ...queueKinds(lazy),
     ...mirrorKinds(lazy),
-    'heap-keeper': {
-      make: makeHeapKeeper,
-      supervision: fromLog,
-      place: onShardOfKey,
-      begins: 'start',
-      keys: everyShard,
-      mailboxMax: 1_024,
-    },
-    'clock-keeper': {
-      make: makeClockKeeper,
-      control: true,
-      supervision: fromLog,
-      place: () => 0,
-      begins: 'start',
-      mailboxMax: 1_024,
-    },
-    'shard-status': {
-      make: makeShardStatus,
-      supervision: fromLog,
-      place: onShardOfKey,
-      begins: 'start',
-      keys: everyShard,
-      mailboxMax: 1_024,
-    },
+    'heap-keeper': { make: makeHeapKeeper, ...perShard, mailboxMax: 1_024 },
+    'clock-keeper': { make: makeClockKeeper, ...perNode, control: true, mailboxMax: 1_024 },
+    'shard-status': { make: makeShardStatus, ...perShard, mailboxMax: 1_024 },
     monitor: { ...lazy.monitor, supervision: fromLog, place: onShardOfPrefix, begins: 'demand', mailboxMax: 1_024 },
     listener: {
       make: makeListener,

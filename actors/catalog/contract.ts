@@ -1,56 +1,36 @@
 /** The catalog actor's requests and responses, and the updates that it pushes to metadata caches. */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { CatalogChange } from '../../src/core/catalog/decide.ts';
 import type { MirrorStep } from '../../src/core/catalog/mirrors.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
 import type { PortableRecord } from '../../src/core/catalog/restore-checks.ts';
-import type { Allowance, Principal } from '../../src/model/access.ts';
+import type { Allowance } from '../../src/model/access.ts';
 import type { RestoredTopic } from '../../src/model/backup.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
-import type { TopicEnds } from '../../src/model/mapping-starts.ts';
 import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { Quota, QuotaChange, QuotaKind } from '../../src/model/quota.ts';
 import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
-import type { ConfigTextChange, OwnSettings, Topic, TopicSettings } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topic.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../src/model/topic-defaults.ts';
+
+type TopicRequest<Type> = Extract<CatalogChange, { readonly type: Type }> & {
+  readonly request: number;
+  /** The replicas of each new partition. By default the controller chooses them. */
+  readonly assignments?: readonly (readonly NodeId[])[];
+  /** Validate the request without applying it. */
+  readonly validateOnly?: boolean;
+};
 
 /** A change is acknowledged after it is committed and applied by every metadata cache, so it is usable on any shard. */
 export type CatalogRequest =
   /** → `changed`. With `onDemand` (auto-creation), an existing topic is returned instead of TOPIC_EXISTS. */
-  | {
-      readonly type: 'create';
-      readonly request: number;
-      readonly name: string;
-      readonly partitions?: number;
-      readonly settings: Partial<TopicSettings>;
-      readonly configText?: ConfigTextChange;
-      readonly allowance?: Allowance | undefined;
-      readonly mappedBy?: Principal | undefined;
-      readonly onDemand: boolean;
-      /** The replicas of each partition. By default the controller chooses them. */
-      readonly assignments?: readonly (readonly NodeId[])[];
-      /** Validate the request without applying it. */
-      readonly validateOnly?: boolean;
-    }
-  | {
-      readonly type: 'alter';
-      readonly request: number;
-      readonly name: string;
-      readonly partitions?: number;
-      readonly settings: Partial<TopicSettings>;
-      readonly configText?: ConfigTextChange;
-      readonly allowance?: Allowance | undefined;
-      readonly mappedBy?: Principal | undefined;
-      /** Where a mapping starts, if the change adds one. */
-      readonly ends?: TopicEnds;
-      readonly byDefault?: OwnSettings;
-      /** The replicas of each added partition. */
-      readonly assignments?: readonly (readonly NodeId[])[];
-      readonly validateOnly?: boolean;
-    }
+  | Omit<TopicRequest<'create'>, 'replaces' | 'isOwn'>
+  /** → `changed`. `ends` is where a mapping starts, if the change adds one. */
+  | TopicRequest<'alter'>
   | { readonly type: 'remove'; readonly request: number; readonly name: string }
   /** → `documentsWritten`. The writes are atomic. */
   | {

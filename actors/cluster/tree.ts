@@ -1,7 +1,7 @@
 /** The actors that a cluster node adds to, or replaces in, the tree of actors/node.ts. A standalone node loads none of them. */
 
 import type { Kind, Tree } from '../../runtime/actor.ts';
-import { fromLog, type NodeInit } from '../node.ts';
+import { fromLog, type NodeInit, perShard } from '../node.ts';
 import { makeReplicatedPartition } from '../partition/replication/replication.ts';
 import { preloaded } from '../preloaded.ts';
 import { makeClusterCatalog } from './catalog.ts';
@@ -13,12 +13,6 @@ import { makeReplicationReceiver } from './replication-receiver.ts';
 import { makeReplicator } from './replicator.ts';
 
 const control = { control: true, place: () => 0, mailboxMax: 4_096, supervision: fromLog } as const;
-const onEachShard = {
-  supervision: fromLog,
-  place: Number,
-  begins: 'start',
-  keys: (shards: number) => Array.from({ length: shards }, (_, shard) => String(shard)),
-} as const;
 
 export function clusterTree(standalone: Tree<NodeInit>): Tree<NodeInit & ClusterInit> {
   return {
@@ -29,8 +23,8 @@ export function clusterTree(standalone: Tree<NodeInit>): Tree<NodeInit & Cluster
       supervision: { ...fromLog, directive: 'elect', crashesMax: 4, elector: 'replica-manager' },
     },
     replicator: { make: makeReplicator, supervision: fromLog, begins: 'demand', gathers: true, mailboxMax: 65_536 },
-    'replication-receiver': { ...onEachShard, make: makeReplicationReceiver, mailboxMax: 1_024 },
-    'replica-manager': { ...onEachShard, make: makeReplicaManager, mailboxMax: 16_384, stops: 4 },
+    'replication-receiver': { ...perShard, make: makeReplicationReceiver, mailboxMax: 1_024 },
+    'replica-manager': { ...perShard, make: makeReplicaManager, mailboxMax: 16_384, stops: 4 },
     catalog: {
       ...control,
       make: makeClusterCatalog,

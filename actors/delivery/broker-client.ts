@@ -3,7 +3,7 @@
 import type { Address, Context, Message, Timer } from '../../runtime/actor.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
-import type { Epoch, PartitionId } from '../../src/model/ids.ts';
+import { type Epoch, id, type PartitionId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
@@ -109,6 +109,11 @@ export class BrokerClient {
     then: (response: PartitionReply<Type>) => void,
   ): void {
     this.ask(this.leaderOf(log), make, then);
+  }
+
+  /** Reads the batch that contains the offset. The caller releases the lease. */
+  readBatch(log: PartitionId, offset: number, then: (response: PartitionReply<'records'>) => void): void {
+    this.partition<'records'>(log, (request) => ({ type: 'read', request, offset: id(offset), bytesMax: 1 }), then);
   }
 
   /** Looks up a read_committed offset, and keeps trying during a failover. */

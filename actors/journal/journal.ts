@@ -15,7 +15,7 @@ import { unreachable } from '../../src/model/assert.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { type FormatRequired, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import {
@@ -461,11 +461,7 @@ class JournalActor implements Actor<Inbox> {
     const first = journalAddress(node, 0);
     if (this.#notified.size === 0) this.#context.watch(first);
     this.#notified.add(name);
-    if (this.#context.send(first, { type: 'released', name, shard }) === 'full')
-      this.#context.whenWritable(
-        first,
-        resume(() => this.#notifyReleased(name)),
-      );
+    sendOrRetry(this.#context, first, { type: 'released', name, shard }, () => this.#notifyReleased(name));
   }
 
   #notifyAgain(): void {

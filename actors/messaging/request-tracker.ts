@@ -13,6 +13,8 @@ import { IDLE_WATCH_BYTES } from '../connection-costs.ts';
 export interface Numbered {
   readonly request: number;
 }
+/** A request before the tracker has given it a number. */
+export type Unnumbered<Request> = Request extends Numbered ? Omit<Request, 'request'> : never;
 export interface Refused {
   readonly type: 'refused';
   readonly request: number;
@@ -283,6 +285,12 @@ export class RequestTracker {
       if (peer.open === 0) this.#drop(peer);
     }
   }
+}
+
+/** The `make` argument of {@link RequestTracker.ask}. It copies the message, so hot paths write their own. */
+export function numbered<To extends Message>(message: Unnumbered<To>): (request: number) => To & Numbered {
+  const { type, ...fields } = message as unknown as Message;
+  return (request) => ({ type, request, ...fields }) as To & Numbered;
 }
 
 function refused(request: number, why: Fault): Refused {

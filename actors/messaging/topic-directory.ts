@@ -4,8 +4,8 @@ import type { Allowance } from '../../src/model/access.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
+import { askCatalog, type CatalogCall } from './ask-catalog.ts';
 import type { RequestTracker } from './request-tracker.ts';
 
 interface Owner {
@@ -89,39 +89,24 @@ export class TopicDirectory {
     allowance?: Allowance,
   ): void {
     const known = this.get(name);
-    if (known !== undefined) {
-      then(ok(known));
-      return;
-    }
-    this.#tracker.ask<CatalogRequest, CatalogResponse & { type: 'changed' }>(
-      catalogAddress(this.#context.node),
-      (request) => ({
-        type: 'create',
-        request,
-        name,
-        partitions,
-        settings,
-        onDemand: true,
-        ...(allowance && { allowance }),
-      }),
-      (response) => {
-        if (response.type === 'refused') then({ ok: false, fault: response.fault });
-        else this.refresh(response.topic.id, () => then(ok(response.topic)));
-      },
-      this.#context.monotonic() + TIMEOUT_MS,
-    );
+    if (known !== undefined) then(ok(known));
+    else
+      this.#change(
+        { type: 'create', name, partitions, settings, onDemand: true, ...(allowance && { allowance }) },
+        then,
+      );
   }
 
   alter(name: string, settings: Partial<TopicSettings>, then: (topic: Result<Topic>) => void): void {
-    this.#tracker.ask<CatalogRequest, CatalogResponse & { type: 'changed' }>(
-      catalogAddress(this.#context.node),
-      (request) => ({ type: 'alter', request, name, settings }),
-      (response) => {
-        if (response.type === 'refused') then({ ok: false, fault: response.fault });
-        else this.refresh(response.topic.id, () => then(ok(response.topic)));
-      },
-      this.#context.monotonic() + TIMEOUT_MS,
-    );
+    this.#change({ type: 'alter', name, settings }, then);
+  }
+
+  #change(call: CatalogCall, then: (topic: Result<Topic>) => void): void {
+    const sender = { tracker: this.#tracker, node: this.#context.node };
+    askCatalog<'changed'>(sender, call, this.#context.monotonic() + TIMEOUT_MS, (changed) => {
+      if (changed.ok) this.refresh(changed.value.topic.id, () => then(ok(changed.value.topic)));
+      else then(changed);
+    });
   }
 
   receive(received: Message): void {

@@ -15,10 +15,11 @@ import type { Mirror, MirrorSecrets } from '../../src/model/mirror/documents.ts'
 import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
 import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
+import type { CatalogCall } from '../messaging/ask-catalog.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
-import type { Answer, Numbered, Refused } from '../messaging/request-tracker.ts';
+import { type Answer, numbered, type Refused, type Unnumbered } from '../messaging/request-tracker.ts';
 import { catching, runTask, type Task, wait } from '../messaging/task.ts';
 import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
@@ -214,28 +215,21 @@ export class MirrorHost {
 
   // ---- requests
 
-  *ask<To extends Message, Reply extends Answer>(
-    to: Address<To>,
-    make: (request: number) => To & Numbered,
-  ): Task<Reply> {
-    const response = yield* wait<Reply | Refused>((done) => this.client.ask<To, Reply>(to, make, done));
+  *ask<To extends Message, Reply extends Answer>(to: Address<To>, call: Unnumbered<To>): Task<Reply> {
+    const response = yield* wait<Reply | Refused>((done) => this.client.ask<To, Reply>(to, numbered<To>(call), done));
     if (response.type === 'refused') throw new MirrorError((response as Refused).fault);
     return response as Reply;
   }
 
   partition<Type extends PartitionResponse['type']>(
     log: PartitionId,
-    make: (request: number) => PartitionRequest,
+    call: Unnumbered<PartitionRequest>,
   ): Task<PartitionResponse & { type: Type }> {
-    return this.ask(this.client.leaderOf(log), make);
+    return this.ask(this.client.leaderOf(log), call);
   }
 
   *changeTopic(step: MirrorStep): Task<Topic> {
-    const changed = yield* this.ask<CatalogRequest, CatalogResponse & { type: 'changed' }>(
-      catalogAddress(this.context.node),
-      (request) => ({ type: 'mirror', request, step }),
-    );
-    return changed.topic;
+    return (yield* this.#askCatalog<'changed'>({ type: 'mirror', step })).topic;
   }
 
   /** Atomic, unless the writes are too large for one change. */
@@ -250,12 +244,11 @@ export class MirrorHost {
   }
 
   *writeAtomically(writes: readonly DocumentWrite[], namespace: DocumentNamespace): Task {
-    yield* this.ask<CatalogRequest, CatalogResponse>(catalogAddress(this.context.node), (request) => ({
-      type: 'writeDocuments',
-      request,
-      namespace,
-      writes,
-    }));
+    yield* this.#askCatalog({ type: 'writeDocuments', namespace, writes });
+  }
+
+  #askCatalog<Type extends CatalogResponse['type']>(call: CatalogCall): Task<CatalogResponse & { type: Type }> {
+    return this.ask(catalogAddress(this.context.node), call);
   }
 
   *job<T>(name: string, argument: unknown): Task<T> {

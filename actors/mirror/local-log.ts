@@ -22,7 +22,7 @@ const STALLS_MAX = 500;
 
 /** `end` is the last stable offset, and `timestamp` that of the batch at `offset`, or -1. */
 export const measure = (host: MirrorHost, log: PartitionId, offset = Number.MAX_SAFE_INTEGER) =>
-  host.partition<'measured'>(log, (request) => ({ type: 'measure', request, offset: offset as Offset }));
+  host.partition<'measured'>(log, { type: 'measure', offset: offset as Offset });
 
 /** @param omit selects the offsets of uncompressed records to leave out, from the committed batches as they are stored. */
 export function* readLocal(
@@ -33,9 +33,7 @@ export function* readLocal(
   omit?: (stored: readonly Uint8Array[]) => Task<ReadonlySet<number>>,
 ): Task<LogRead> {
   const offset = from as Offset;
-  const read = yield* attempt(
-    host.partition<'records'>(log, (request) => ({ type: 'read', request, offset, bytesMax })),
-  );
+  const read = yield* attempt(host.partition<'records'>(log, { type: 'read', offset, bytesMax }));
   if (read instanceof MirrorError) {
     if (read.fault.code !== 'OFFSET_OUT_OF_RANGE') throw read;
     const { begin, end } = yield* measure(host, log);
@@ -54,13 +52,12 @@ export function* readLocal(
 /** A partition may take part of a range at a time. What it already has is skipped. */
 export function* appendRange(host: MirrorHost, log: PartitionId, mirror: string, range: BatchRange): Task {
   for (let reached = -1, stalls = 0; reached < range.end; ) {
-    const { baseOffset: end } = yield* host.partition<'appended'>(log, (request) => ({
+    const { baseOffset: end } = yield* host.partition<'appended'>(log, {
       type: 'appendAt',
-      request,
       ...range,
       isLast: false,
       mirror,
-    }));
+    });
     if (end < range.start) throw new MirrorError(fault('UNAVAILABLE', `the copy has gone back to offset ${end}`));
     if (end === reached) {
       if (++stalls > STALLS_MAX) throw new MirrorError(fault('OVERLOADED', 'the partition takes no more batches'));
@@ -71,4 +68,4 @@ export function* appendRange(host: MirrorHost, log: PartitionId, mirror: string,
 }
 
 export const trimTo = (host: MirrorHost, log: PartitionId, mirror: string, offset: number) =>
-  host.partition<'trimmed'>(log, (request) => ({ type: 'trim', request, offset: offset as Offset, mirror }));
+  host.partition<'trimmed'>(log, { type: 'trim', offset: offset as Offset, mirror });

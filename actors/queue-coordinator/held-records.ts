@@ -8,7 +8,7 @@ import { type IndexEntry, overlapOf } from '../../src/core/delivery/index/entry.
 import { Page, type Piece, type StoredPiece } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { type HeldOffsets, hold, noneHeld } from '../../src/core/log/compaction/held-offsets.ts';
-import { id, type PartitionId } from '../../src/model/ids.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
 import { firstIdOf } from '../../src/model/mirror/state.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import type { PartitionReply } from '../delivery/broker-client.ts';
@@ -111,13 +111,7 @@ export class HeldRecords {
   *#read(queue: number, page: Page): Task<readonly StoredPiece[] | null> {
     const { client, init } = this.#engine;
     for (const offset of new Set([page.offset, page.copyOffset])) {
-      const response = yield* wait<PartitionReply<'records'>>((then) =>
-        client.partition(
-          RELOCATION_LOG,
-          (request) => ({ type: 'read', request, offset: id(offset), bytesMax: 1 }),
-          then,
-        ),
-      );
+      const response = yield* wait<PartitionReply<'records'>>((then) => client.readBatch(RELOCATION_LOG, offset, then));
       if (response.type === 'refused') continue;
       const pieces = piecesIn(response.bytes, offset, queue, page, init.codec);
       response.lease?.release();

@@ -1,21 +1,18 @@
 /** Measures what apps store, at the leaders of their partitions and at the schedulers and queue coordinators. */
 import { type AppRecord, appOfTopic, isOutcomeTopic, mqttTopicOf } from '../../src/model/app.ts';
 import { type AppUsage, reachesLimit, type TopicSizes } from '../../src/model/app-storage.ts';
+import type { Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { CountScheduledReply } from '../../src/requests/scheduling.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gather } from '../messaging/gather.ts';
-import { leaderAddress } from '../messaging/leaders.ts';
 import type { PartitionRequest, PartitionResponse, Reclaim } from '../partition/contract.ts';
-import {
-  COPIES_COMMAND,
-  type QueueCoordinatorRequest,
-  type QueueCoordinatorResponse,
-  queueCoordinatorAddress,
-} from '../queue-coordinator/contract.ts';
-import { SCHEDULERS, type SchedulerRequest, type SchedulerResponse, schedulerAddress } from '../scheduler/contract.ts';
+import { COPIES_COMMAND } from '../queue-coordinator/contract.ts';
+import { SCHEDULERS } from '../scheduler/contract.ts';
+import { askBriefly } from './queues.ts';
 import type { RequestContext } from './request-context.ts';
+import { askScheduler } from './scheduling.ts';
 
 const REQUESTS_IN_FLIGHT = 64;
 /** A measurement goes on without a response after this time. */
@@ -164,34 +161,25 @@ function refresh(context: RequestContext, sources: readonly Source[], timeoutMs:
 }
 
 function askSizes(
-  { tracker, metadata, topics }: RequestContext,
+  context: RequestContext,
   { log, owner }: Source,
   deadline: number,
   then: (sizes: TopicSizes | null) => void,
 ): void {
-  if (owner === undefined && SCHEDULERS.includes(log))
-    tracker.ask<SchedulerRequest, SchedulerResponse>(
-      leaderAddress(metadata, log, schedulerAddress),
-      (request) => ({ type: 'scheduling', request, ask: { call: 'countScheduled', sizes: true } }),
-      (response) => then(response.type === 'refused' ? null : ((response.reply as CountScheduledReply).sizes ?? [])),
-      deadline,
-    );
-  else if (owner === undefined)
-    tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
-      leaderAddress(metadata, log, queueCoordinatorAddress),
-      (request) => ({
-        type: 'queueRequest',
-        request,
-        ask: { call: 'queueCommand', extension: COPIES_COMMAND, scope: '', command: null },
-      }),
-      (response) => {
-        if (response.type === 'queueReply') then((response.reply as { result: TopicSizes }).result);
-        // An earlier release does not know the command.
-        else then(response.fault.code === 'UNKNOWN_CALL' ? [] : null);
-      },
-      deadline,
-    );
-  else
+  const { tracker, metadata, topics } = context;
+  if (owner === undefined && SCHEDULERS.includes(log)) {
+    const counted = (reply: Result<unknown>): void =>
+      then(reply.ok ? ((reply.value as CountScheduledReply).sizes ?? []) : null);
+    askScheduler(context, log, { call: 'countScheduled', sizes: true }, counted, deadline);
+  } else if (owner === undefined) {
+    const counted = (reply: Result<unknown>): void => {
+      if (reply.ok) then((reply.value as { result: TopicSizes }).result);
+      // An earlier release does not know the command.
+      else then(reply.fault.code === 'UNKNOWN_CALL' ? [] : null);
+    };
+    const ask = { call: 'queueCommand', extension: COPIES_COMMAND, scope: '', command: null } as const;
+    askBriefly(context, log, ask, counted, deadline);
+  } else
     tracker.ask<PartitionRequest, PartitionResponse & { type: 'described' }>(
       topics.addressOf(log),
       (request) => ({ type: 'describe', request }),

@@ -10,7 +10,7 @@ import { id, type PartitionId } from '../../src/model/ids.ts';
 import { SCHEMAS_NAMESPACE } from '../../src/model/metadata/schemas.ts';
 import { adoptionOf } from '../../src/model/mirror/state.ts';
 import type { Cut, LogId } from '../../src/requests/backups.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { askCatalog, type CatalogReply } from '../messaging/ask-catalog.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { RequestContext } from './request-context.ts';
@@ -23,7 +23,7 @@ const HOLD_MS: readonly [least: number, most: number] = [3_000, 10_000];
 const RELEASE_MS_MAX = 3_000;
 
 type Offsets = Map<PartitionId, number>;
-type Snapshot = Extract<CatalogResponse, { readonly type: 'snapshot' }>;
+type Snapshot = CatalogReply<'snapshot'>;
 
 const INTERNAL = INTERNAL_LOGS.map((log): LogId => ({ topic: id(0), log }));
 const HELD = INTERNAL.filter(({ log }) => isStateLog(log));
@@ -99,16 +99,9 @@ export function* takeCut(
 }
 
 function* readCatalog(context: RequestContext, deadline: number, versionMin = 0): Task<Result<Snapshot>> {
-  const response = yield* wait<Snapshot | (CatalogResponse & { type: 'refused' })>((resume) =>
-    context.tracker.ask<CatalogRequest, Snapshot>(
-      catalogAddress(context.node),
-      (request) => ({ type: 'snapshot', request, namespace: BACKUP_DOCUMENTS }),
-      resume,
-      deadline,
-    ),
-  );
-  if (response.type === 'refused') return { ok: false, fault: response.fault };
-  return response.version < versionMin ? failed('UNAVAILABLE', "this node's metadata is behind") : ok(response);
+  const call = { type: 'snapshot', namespace: BACKUP_DOCUMENTS } as const;
+  const read = yield* wait<Result<Snapshot>>((resume) => askCatalog<'snapshot'>(context, call, deadline, resume));
+  return read.ok && read.value.version < versionMin ? failed('UNAVAILABLE', "this node's metadata is behind") : read;
 }
 
 /** Stores the offset that each log reports. Returns the first failure, as a retriable one, after which it asks no more. */

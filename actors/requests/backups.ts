@@ -27,8 +27,9 @@ import type {
   RestoreNeeds,
   RestoreRequest,
 } from '../../src/requests/backups.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
-import type { Refused } from '../messaging/request-tracker.ts';
+import type { CatalogResponse } from '../catalog/contract.ts';
+import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
+import { numbered, type Unnumbered } from '../messaging/request-tracker.ts';
 import { runTask, type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { nameOf, takeCut } from './backup-cut.ts';
@@ -55,24 +56,22 @@ function handle(context: RequestContext, request: BackupsRequest): Handler {
   return request.call === 'restore' ? restore(context, request) : appendAt(context, request);
 }
 
-function* askCatalog<Type extends CatalogResponse['type']>(
+function changeCatalog<Type extends CatalogResponse['type']>(
   context: RequestContext,
-  make: (request: number) => CatalogRequest & { readonly request: number },
+  call: CatalogCall,
   deadline = context.monotonic() + WAIT_MS,
-): Task<Result<CatalogResponse & { type: Type }>> {
-  const response = yield* wait<CatalogResponse | Refused>((resume) =>
-    context.tracker.ask<CatalogRequest, CatalogResponse>(catalogAddress(context.node), make, resume, deadline),
-  );
-  return response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as never);
+): Task<Result<CatalogReply<Type>>> {
+  return wait((resume) => askCatalog<Type>(context, call, deadline, resume));
 }
 
 export function* askLog<Type extends PartitionResponse['type']>(
   context: RequestContext,
   one: LogId,
-  make: (request: number) => PartitionRequest,
+  call: Unnumbered<PartitionRequest>,
 ): Task<Result<PartitionResponse & { type: Type }>> {
+  const leader = context.topics.addressOf(one.log);
   const response = yield* wait<PartitionResponse>((resume) =>
-    context.tracker.ask(context.topics.addressOf(one.log), make, resume, context.monotonic() + WAIT_MS),
+    context.tracker.ask(leader, numbered<PartitionRequest>(call), resume, context.monotonic() + WAIT_MS),
   );
   if (response.type !== 'refused') return ok(response as never);
   const { code, message } = response.fault;
@@ -97,11 +96,8 @@ function checkPin(context: RequestContext, backup: string): Fault | null {
 }
 
 export function* writePins(context: RequestContext, writes: DocumentWrite[], deadline?: number): Task<Result<number>> {
-  const written = yield* askCatalog<'documentsWritten'>(
-    context,
-    (request) => ({ type: 'writeDocuments', request, namespace: BACKUP_DOCUMENTS, writes }),
-    deadline,
-  );
+  const call = { type: 'writeDocuments', namespace: BACKUP_DOCUMENTS, writes } as const;
+  const written = yield* changeCatalog<'documentsWritten'>(context, call, deadline);
   return written.ok ? ok(written.value.version) : written;
 }
 
@@ -135,13 +131,7 @@ function* readLog(context: RequestContext, asked: ReadLogRequest): Handler {
   const { offset, bytesMax } = asked;
   const refusal = checkPin(context, asked.id) ?? checkLog(context, asked);
   if (refusal !== null) return { ok: false, fault: refusal };
-  const read = yield* askLog<'records'>(context, asked, (request) => ({
-    type: 'read',
-    request,
-    offset,
-    bytesMax,
-    uncommitted: true,
-  }));
+  const read = yield* askLog<'records'>(context, asked, { type: 'read', offset, bytesMax, uncommitted: true });
   if (read.ok) {
     const { begin, bytes, lease } = read.value;
     // Retention may have passed the offset during the read, which leaves the batches valid.
@@ -150,7 +140,7 @@ function* readLog(context: RequestContext, asked: ReadLogRequest): Handler {
     return ok(reply);
   }
   if (read.fault.code !== 'OFFSET_OUT_OF_RANGE') return read;
-  const found = yield* askLog<'found'>(context, asked, (request) => ({ type: 'find', request, at: 'begin' }));
+  const found = yield* askLog<'found'>(context, asked, { type: 'find', at: 'begin' });
   if (!found.ok) return found;
   return found.value.offset > offset ? ok({ call: 'readLog', begin: found.value.offset, bytes: NO_BYTES }) : read;
 }
@@ -188,12 +178,8 @@ function* restore(context: RequestContext, asked: RestoreRequest): Handler {
     return { ok: false, fault: notSupported('topicRestores', 'INVALID_REQUEST') };
   const step = stepOf(asked);
   if (!step.ok) return step;
-  const result = yield* askCatalog<'restored'>(context, (request) => ({
-    type: 'restore',
-    request,
-    step: step.value,
-    validateOnly: asked.action === 'check' || asked.action === 'checkTopic',
-  }));
+  const validateOnly = asked.action === 'check' || asked.action === 'checkTopic';
+  const result = yield* changeCatalog<'restored'>(context, { type: 'restore', step: step.value, validateOnly });
   if (!result.ok) return result;
   const { startedAt, notes, into } = result.value;
   return ok({
@@ -218,22 +204,21 @@ function* appendAt(context: RequestContext, asked: AppendAtRequest): Handler {
   const refusal = checkRange(asked, context.crc32c);
   if (refusal !== null) return { ok: false, fault: refusal };
   const isLast = begin !== undefined;
-  const appended = yield* askLog<'appended'>(context, asked, (request) => ({
+  const appended = yield* askLog<'appended'>(context, asked, {
     type: 'appendAt',
-    request,
     start,
     end,
     bytes,
     isLast,
     ...writer,
-  }));
+  });
   if (!appended.ok) return appended;
   const reply = ok({ call: 'appendAt', next: appended.value.baseOffset } as const);
   if (!isLast || appended.value.baseOffset < end) return reply;
-  const committed = yield* askLog<'found'>(context, asked, (request) => ({ type: 'confirm', request, ...writer }));
+  const committed = yield* askLog<'found'>(context, asked, { type: 'confirm', ...writer });
   if (!committed.ok) return committed;
   if (committed.value.offset < end) return failed('UNAVAILABLE', `${nameOf(context, asked)} is not committed yet`);
   if (begin === 0) return reply;
-  const trimmed = yield* askLog(context, asked, (request) => ({ type: 'trim', request, offset: begin, ...writer }));
+  const trimmed = yield* askLog(context, asked, { type: 'trim', offset: begin, ...writer });
   return trimmed.ok ? reply : trimmed;
 }

@@ -21,25 +21,23 @@ import type {
   TopicChange,
 } from '../../src/requests/request.ts';
 import { RIGHTS } from '../../src/requests/rights.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import type { CatalogCall } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
-import type { Numbered } from '../messaging/request-tracker.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { offsetsTopic } from './readable.ts';
 import {
   allowanceOf,
+  askCatalogOrRefuse,
   chargeInFlight,
   type Done,
   gatherWhole,
   NO_HOLDS,
-  RESPONSE_MS_MAX,
   type RequestContext,
   refuse,
 } from './request-context.ts';
 import { denyAfterWait } from './request-guard.ts';
 
-type Changed = Extract<CatalogResponse, { readonly type: 'changed' }>;
-type Producer = Extract<CatalogResponse, { readonly type: 'producer' }>;
+type ChangeRequest = CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest;
 
 /** How long a new mapping waits for partitions that have no leader. */
 const ENDS_MS_MAX = 15_000;
@@ -66,11 +64,7 @@ export function topics(context: RequestContext, done: Done): void {
   });
 }
 
-export function changeTopic(
-  context: RequestContext,
-  request: CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest,
-  done: Done,
-): void {
+export function changeTopic(context: RequestContext, request: ChangeRequest, done: Done): void {
   const replicas = request.call === 'deleteTopic' ? 0 : (request.settings.replicas ?? 0);
   if (replicas > 1 && !context.metadata.clustered) {
     refuse(done, fault('INVALID_REPLICATION_FACTOR', `replicas is ${replicas}, but this is a standalone node`));
@@ -133,28 +127,16 @@ function addMapping(context: RequestContext, request: AlterTopicRequest, topic: 
   topic.partitions.forEach(find);
 }
 
-function submit(
-  context: RequestContext,
-  request: CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest,
-  done: Done,
-  ends?: TopicEnds,
-): void {
+function submit(context: RequestContext, request: ChangeRequest, done: Done, ends?: TopicEnds): void {
   const call: TopicChange = request.call;
   const users = request.call === 'deleteTopic' ? ok({}) : usersOf(context, request);
   if (!users.ok) {
     refuse(done, users.fault);
     return;
   }
-  context.tracker.ask<CatalogRequest, Changed>(
-    catalogAddress(context.node),
-    (number) => ({ ...changeOf(request, number), ...users.value, ...(ends && { ends }) }),
-    (response) => {
-      // The cast is needed because each reply type has its own literal `call`.
-      if (response.type === 'changed') done({ call, topic: response.topic } as Reply, NO_HOLDS);
-      else refuse(done, response.fault);
-    },
-    context.monotonic() + RESPONSE_MS_MAX,
-  );
+  const change = { ...changeOf(request), ...users.value, ...(ends && { ends }) };
+  // The cast is needed because each reply type has its own literal `call`.
+  askCatalogOrRefuse<'changed'>(context, change, done, ({ topic }) => done({ call, topic } as Reply, NO_HOLDS));
 }
 
 /** Checks a new mapping, and returns the users that the topic records. */
@@ -172,54 +154,32 @@ function usersOf(context: RequestContext, request: CreateTopicRequest | AlterTop
   return denied === null ? ok({ allowance, mappedBy }) : { ok: false, fault: denied };
 }
 
-function changeOf(
-  request: CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest,
-  number: number,
-): CatalogRequest & Numbered {
+function changeOf(request: ChangeRequest): CatalogCall {
   const { call, principal: _, ...fields } = { principal: undefined, ...request };
   switch (request.call) {
     case 'createTopic':
-      return { ...(fields as Omit<CreateTopicRequest, 'call'>), type: 'create', request: number, onDemand: false };
+      return { ...(fields as Omit<CreateTopicRequest, 'call'>), type: 'create', onDemand: false };
     case 'alterTopic':
-      return { ...(fields as Omit<AlterTopicRequest, 'call'>), type: 'alter', request: number };
+      return { ...(fields as Omit<AlterTopicRequest, 'call'>), type: 'alter' };
     case 'deleteTopic':
-      return { type: 'remove', request: number, name: request.name };
+      return { type: 'remove', name: request.name };
   }
 }
 
 export function producer(context: RequestContext, done: Done): void {
-  context.tracker.ask<CatalogRequest, Producer>(
-    catalogAddress(context.node),
-    (request) => ({ type: 'producer', request }),
-    (response) => {
-      if (response.type === 'refused') refuse(done, response.fault);
-      else done({ call: 'producer', producerId: response.producerId, epoch: response.epoch }, NO_HOLDS);
-    },
-    context.monotonic() + RESPONSE_MS_MAX,
+  askCatalogOrRefuse<'producer'>(context, { type: 'producer' }, done, ({ producerId, epoch }) =>
+    done({ call: 'producer', producerId, epoch }, NO_HOLDS),
   );
 }
-
-type Defaults = Extract<CatalogResponse, { readonly type: 'defaults' }>;
 
 /** Reads or alters topic defaults. They are not cached, so every call goes to the catalog. */
 export function defaultsCall(context: RequestContext, asked: DefaultsRequest | AlterDefaultsRequest, done: Done): void {
-  context.tracker.ask<CatalogRequest, Defaults>(
-    catalogAddress(context.node),
-    (request) => defaultsMessage(asked, request),
-    (response) => {
-      if (response.type === 'refused') refuse(done, response.fault);
-      else if (asked.call === 'defaults')
-        done(
-          { call: 'defaults', altered: response.altered, throttles: listThrottles(context.metadata.documents, RATES) },
-          NO_HOLDS,
-        );
-      else done({ call: 'alterDefaults' }, NO_HOLDS);
-    },
-    context.monotonic() + RESPONSE_MS_MAX,
-  );
-}
-
-function defaultsMessage(asked: DefaultsRequest | AlterDefaultsRequest, request: number): CatalogRequest & Numbered {
-  if (asked.call === 'defaults') return { type: 'defaults', request };
-  return { type: 'alterDefaults', request, change: asked.change, validateOnly: asked.validateOnly };
+  if (asked.call === 'defaults')
+    askCatalogOrRefuse<'defaults'>(context, { type: 'defaults' }, done, ({ altered }) =>
+      done({ call: 'defaults', altered, throttles: listThrottles(context.metadata.documents, RATES) }, NO_HOLDS),
+    );
+  else {
+    const alter = { type: 'alterDefaults', change: asked.change, validateOnly: asked.validateOnly } as const;
+    askCatalogOrRefuse(context, alter, done, () => done({ call: 'alterDefaults' }, NO_HOLDS));
+  }
 }

@@ -34,13 +34,20 @@ import type {
   RoutesReply,
   ShardTree,
 } from '../../src/requests/cluster.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type DescribeStaleness, membershipAddress, type Staleness } from '../cluster/contract.ts';
+import { askCatalog } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../plugins/contract.ts';
 import { type ShardStatusRequest, type ShardTreeReport, shardStatusAddress } from '../shard-status.ts';
-import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import {
+  askCatalogOrRefuse,
+  type Done,
+  NO_HOLDS,
+  RESPONSE_MS_MAX,
+  type RequestContext,
+  refuse,
+} from './request-context.ts';
 
 type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
 type ControllerChange = Exclude<ClusterChange, { readonly kind: 'throttle' }>;
@@ -64,16 +71,11 @@ export function clusterCall(context: RequestContext, request: ClusterRequest, do
 }
 
 function describeCluster(context: RequestContext, done: Done): void {
-  context.tracker.ask<CatalogRequest, Extract<CatalogResponse, { type: 'quorum' }>>(
-    catalogAddress(context.node),
-    (request) => ({ type: 'describeQuorum', request }),
-    (response) => {
-      if (response.type === 'quorum') describe(context, { quorum: { ...response.quorum, at: context.now() } }, done);
-      else if (context.metadata.clustered) describeWithoutController(context, done);
-      else describe(context, {}, done);
-    },
-    context.monotonic() + STATUS_WAIT_MS,
-  );
+  askCatalog<'quorum'>(context, { type: 'describeQuorum' }, context.monotonic() + STATUS_WAIT_MS, (reply) => {
+    if (reply.ok) describe(context, { quorum: { ...reply.value.quorum, at: context.now() } }, done);
+    else if (context.metadata.clustered) describeWithoutController(context, done);
+    else describe(context, {}, done);
+  });
 }
 
 function describeWithoutController(context: RequestContext, done: Done): void {
@@ -220,23 +222,19 @@ function commandOf(change: ControllerChange): OperatorCommand {
  * that is drained or removed steps down as soon as it has committed the command.
  */
 function changeCluster(context: RequestContext, change: ControllerChange, done: Done, attempt = 1): void {
-  context.tracker.ask<CatalogRequest, Extract<CatalogResponse, { type: 'clusterChanged' }>>(
-    catalogAddress(context.node),
-    (request) => ({ type: 'cluster', request, command: commandOf(change) }),
-    (response) => {
-      if (response.type !== 'refused') {
-        const plan = response.moves.map(
-          ({ partition, replicas }): Move => ({ partition, to: replicas ?? [], phase: 'planned' }),
-        );
-        describeMoves(context, plan, done, (moves) => done({ call: 'changeCluster', moves }, NO_HOLDS));
-      } else if (attempt > 1 && change.kind === 'removeNode' && hasLeft(context.metadata.cluster, change.node))
-        done({ call: 'changeCluster', moves: [] }, NO_HOLDS);
-      else if (response.fault.code === 'UNAVAILABLE' && change.kind !== 'recover' && attempt < ATTEMPTS_MAX)
-        context.tracker.alarm(context.monotonic() + RETRY_MS, () => changeCluster(context, change, done, attempt + 1));
-      else refuse(done, response.fault);
-    },
-    context.monotonic() + RESPONSE_MS_MAX,
-  );
+  const deadline = context.monotonic() + RESPONSE_MS_MAX;
+  askCatalog<'clusterChanged'>(context, { type: 'cluster', command: commandOf(change) }, deadline, (response) => {
+    if (response.ok) {
+      const plan = response.value.moves.map(
+        ({ partition, replicas }): Move => ({ partition, to: replicas ?? [], phase: 'planned' }),
+      );
+      describeMoves(context, plan, done, (moves) => done({ call: 'changeCluster', moves }, NO_HOLDS));
+    } else if (attempt > 1 && change.kind === 'removeNode' && hasLeft(context.metadata.cluster, change.node))
+      done({ call: 'changeCluster', moves: [] }, NO_HOLDS);
+    else if (response.fault.code === 'UNAVAILABLE' && change.kind !== 'recover' && attempt < ATTEMPTS_MAX)
+      context.tracker.alarm(context.monotonic() + RETRY_MS, () => changeCluster(context, change, done, attempt + 1));
+    else refuse(done, response.fault);
+  });
 }
 
 function throttleMoves(context: RequestContext, change: MoveThrottle, done: Done): void {
@@ -244,14 +242,8 @@ function throttleMoves(context: RequestContext, change: MoveThrottle, done: Done
   const invalid = writes.some(({ json }) => json !== null) ? checkThrottle(context, change) : null;
   if (invalid !== null) refuse(done, invalid);
   else
-    context.tracker.ask<CatalogRequest, CatalogResponse>(
-      catalogAddress(context.node),
-      (request) => ({ type: 'writeDocuments', request, namespace: THROTTLES_NAMESPACE, writes }),
-      (response) =>
-        response.type === 'refused'
-          ? refuse(done, response.fault)
-          : done({ call: 'changeCluster', moves: [] }, NO_HOLDS),
-      context.monotonic() + RESPONSE_MS_MAX,
+    askCatalogOrRefuse(context, { type: 'writeDocuments', namespace: THROTTLES_NAMESPACE, writes }, done, () =>
+      done({ call: 'changeCluster', moves: [] }, NO_HOLDS),
     );
 }
 

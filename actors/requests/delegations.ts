@@ -13,8 +13,8 @@ import type { QueueReport } from '../../src/model/queue.ts';
 import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { DelegationsRequest } from '../../src/requests/delegations.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
+import { askCatalog } from '../messaging/ask-catalog.ts';
 import { REVIEW_COMMAND } from '../queue-coordinator/contract.ts';
 import { SCHEDULERS } from '../scheduler/contract.ts';
 import { askQueues, sourcesOf, updateDocument } from './named-queues/parts.ts';
@@ -96,16 +96,12 @@ function* mappingSteps(context: RequestContext, review: Review, topics: readonly
     const rights = mappingRights(settings);
     const mappedBy = rights.length === 0 ? undefined : review.visit('mapping', name, current, rights);
     if (mappedBy === undefined) continue;
+    const alter = { type: 'alter', name, settings: {}, mappedBy } as const;
     yield (next) =>
-      context.tracker.ask<CatalogRequest, CatalogResponse & { type: 'changed' }>(
-        catalogAddress(context.node),
-        (request) => ({ type: 'alter', request, name, settings: {}, mappedBy }),
-        (response) => {
-          if (response.type === 'refused') next({ ok: false, fault: response.fault });
-          else next(response.topic.mappedBy?.user === mappedBy.user ? ok(null) : NOT_UPGRADED);
-        },
-        context.monotonic() + RESPONSE_MS_MAX,
-      );
+      askCatalog<'changed'>(context, alter, context.monotonic() + RESPONSE_MS_MAX, (changed) => {
+        if (changed.ok) next(changed.value.topic.mappedBy?.user === mappedBy.user ? ok(null) : NOT_UPGRADED);
+        else next(changed);
+      });
   }
 }
 

@@ -73,12 +73,11 @@ function* defer(context: RequestContext, names: readonly string[]): Handler {
 function* read(context: RequestContext, log: PartitionId, offset: number): Handler {
   if (!COPIED_LOGS.includes(log) || !Number.isSafeInteger(offset) || offset < 0)
     return failed('INVALID_REQUEST', `log must be ${COPIED_LOGS[0]} to ${RELOCATION_LOG}, and offset at least 0`);
-  const found = yield* askLog<'records'>(context, { topic: id(0), log }, (request) => ({
-    type: 'read',
-    request,
-    offset: id(offset),
-    bytesMax: MIB,
-  }));
+  const found = yield* askLog<'records'>(
+    context,
+    { topic: id(0), log },
+    { type: 'read', offset: id(offset), bytesMax: MIB },
+  );
   if (!found.ok) return found;
   const bytes = new Uint8Array(found.value.bytes);
   found.value.lease?.release();

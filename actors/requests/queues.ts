@@ -111,12 +111,13 @@ export function askBriefly(
   log: PartitionId,
   ask: QueueRequest,
   then: (reply: Result<QueueReply>) => void,
+  deadline = context.monotonic() + BRIEF_MS_MAX,
 ): void {
   context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(context.metadata, log, queueCoordinatorAddress),
     (request) => ({ type: 'queueRequest', request, ask }),
     (response) => then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault }),
-    context.monotonic() + BRIEF_MS_MAX,
+    deadline,
   );
 }
 

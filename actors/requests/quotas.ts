@@ -5,17 +5,14 @@
  */
 import { HTTP_CLIENT_ID } from '../../src/model/activity/use.ts';
 import { findApp } from '../../src/model/app.ts';
-import { failed, fault } from '../../src/model/faults.ts';
+import { fault } from '../../src/model/faults.ts';
 import type { Quotas } from '../../src/model/metadata/quotas.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
 import { THROTTLE_MS_MAX, USER_MARK } from '../../src/model/quota.ts';
 import { readBytes, readsMessages, writtenBytes } from '../../src/requests/charges.ts';
 import type { AlterQuotaRequest, ControlRequest, FetchRequest, QuotasRequest } from '../../src/requests/request.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { reportUsage } from '../messaging/pacer.ts';
-import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
-
-type Listed = Extract<CatalogResponse, { readonly type: 'quotas' }>;
+import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
 const NONE: QuotaLimits = { produce: null, fetch: null, request: null };
 /** A worker over its quota gets an empty response after this time at the latest, so that it can close without delay. */
@@ -253,30 +250,12 @@ export class ClientQuotas {
 }
 
 export function quotaCall(context: RequestContext, request: QuotasRequest | AlterQuotaRequest, done: Done): void {
-  if (request.call === 'quotas') quotas(context, done);
-  else alterQuota(context, request, done);
-}
-
-function quotas(context: RequestContext, done: Done): void {
-  context.tracker.ask<CatalogRequest, Listed>(
-    catalogAddress(context.node),
-    (request) => ({ type: 'quotas', request }),
-    (response) => {
-      if (response.type === 'quotas') done({ call: 'quotas', quotas: response.quotas }, NO_HOLDS);
-      else refuse(done, response.fault);
-    },
-    context.monotonic() + RESPONSE_MS_MAX,
-  );
-}
-
-function alterQuota(context: RequestContext, { change, validateOnly }: AlterQuotaRequest, done: Done): void {
-  context.tracker.ask<CatalogRequest, Listed>(
-    catalogAddress(context.node),
-    (request) => ({ type: 'alterQuota', request, change, validateOnly }),
-    (response) => {
-      if (response.type === 'quotas') done({ call: 'alterQuota' }, NO_HOLDS);
-      else refuse(done, response.type === 'refused' ? response.fault : failed('INTERNAL', 'unexpected reply').fault);
-    },
-    context.monotonic() + RESPONSE_MS_MAX,
-  );
+  if (request.call === 'quotas')
+    askCatalogOrRefuse<'quotas'>(context, { type: 'quotas' }, done, ({ quotas }) =>
+      done({ call: 'quotas', quotas }, NO_HOLDS),
+    );
+  else {
+    const alter = { type: 'alterQuota', change: request.change, validateOnly: request.validateOnly } as const;
+    askCatalogOrRefuse(context, alter, done, () => done({ call: 'alterQuota' }, NO_HOLDS));
+  }
 }

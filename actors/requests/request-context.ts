@@ -16,7 +16,9 @@ import type { RequestMemory } from '../../src/model/request-memory.ts';
 import type { RoutesReply } from '../../src/requests/cluster.ts';
 import type { NodeResources } from '../../src/requests/monitoring.ts';
 import type { NodeReply, Reply, Request } from '../../src/requests/request.ts';
+import type { CatalogResponse } from '../catalog/contract.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
+import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
@@ -111,8 +113,6 @@ export interface RequestContext extends RequestServices, RequestSource {
   /** The long polls have been cancelled, and the client may not see further responses. */
   isClosing?(): boolean;
   readonly jobs: Jobs;
-  /** Allocates arena memory; returns null if none is free. */
-  lease(length: number): Lease | null;
   /** Monotonic clock, ms. */
   monotonic(): number;
   /** The broker's time, in Unix ms. */
@@ -143,6 +143,18 @@ export const allowanceOf = (context: RequestContext, principal = context.princip
 
 export function refuse(done: Done, fault: Fault): void {
   done({ call: 'refused', fault }, NO_HOLDS);
+}
+
+/** Calls `then` with the catalog's reply. If the catalog refuses, the client's request is refused too. */
+export function askCatalogOrRefuse<Type extends CatalogResponse['type']>(
+  context: RequestContext,
+  call: CatalogCall,
+  done: Done,
+  then: (reply: CatalogReply<Type>) => void,
+): void {
+  askCatalog<Type>(context, call, context.monotonic() + RESPONSE_MS_MAX, (reply) =>
+    reply.ok ? then(reply.value) : refuse(done, reply.fault),
+  );
 }
 
 /** Like {@link gather}, but any failure rejects the whole request, because a partial list would look complete. */

@@ -206,7 +206,6 @@ export class Requests {
       leasingPolls: new Set(),
       isClosing: () => this.#closing,
       jobs: new Jobs(context),
-      lease: (length) => context.lease(length),
       memory: new RequestMemory(services.heapBudget),
       monotonic,
       now: () => context.now(),

@@ -142,11 +142,12 @@ export function askScheduler(
   log: PartitionId,
   ask: SchedulingRequest,
   then: (reply: Result<SchedulingReply>) => void,
+  deadline = context.monotonic() + RESPONSE_MS_MAX,
 ): void {
   context.tracker.ask<SchedulerRequest, SchedulerResponse>(
     leaderAddress(context.metadata, log, schedulerAddress),
     (request) => ({ type: 'scheduling', request, ask }),
     (response) => then(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response.reply)),
-    context.monotonic() + RESPONSE_MS_MAX,
+    deadline,
   );
 }

@@ -4,21 +4,17 @@ import { notSupported, supports } from '../../src/model/features.ts';
 import { SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/live-settings.ts';
 import { namesOf } from '../../src/model/topic-defaults.ts';
 import type { AlterSettingsRequest, SettingsRequest } from '../../src/requests/settings.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
-import type { Numbered } from '../messaging/request-tracker.ts';
-import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import type { CatalogReply } from '../messaging/ask-catalog.ts';
+import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
-type Defaults = Extract<CatalogResponse, { readonly type: 'defaults' }>;
+type Defaults = CatalogReply<'defaults'>;
 
 export function settingsCall(context: RequestContext, asked: SettingsRequest | AlterSettingsRequest, done: Done): void {
   const { settings, metadata } = context;
   if (settings === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no settings'));
   else if (asked.call === 'settings')
-    askCatalog<Defaults>(
-      context,
-      (request) => ({ type: 'defaults', request }),
-      done,
-      ({ altered }) => done({ call: 'settings', settings: settings.report(altered) }, NO_HOLDS),
+    askCatalogOrRefuse<'defaults'>(context, { type: 'defaults' }, done, ({ altered }) =>
+      done({ call: 'settings', settings: settings.report(altered) }, NO_HOLDS),
     );
   else {
     const plan = settings.plan(asked.changes);
@@ -41,9 +37,9 @@ function alterDefaults(
   then: () => void,
 ): void {
   const alter = (scope: 'all' | 'node', changed: typeof settings, next: (response: Defaults) => void): void =>
-    askCatalog(
+    askCatalogOrRefuse<'defaults'>(
       context,
-      (request) => ({ type: 'alterDefaults', request, change: { scope, settings: changed }, validateOnly }),
+      { type: 'alterDefaults', change: { scope, settings: changed }, validateOnly },
       done,
       next,
     );
@@ -61,19 +57,5 @@ function store(context: RequestContext, writes: SettingsPlan['writes'], done: Do
   const respond = (): void => done({ call: 'alterSettings' }, NO_HOLDS);
   const namespace = SETTINGS_DOCUMENTS;
   if (writes.length === 0) respond();
-  else askCatalog(context, (request) => ({ type: 'writeDocuments', request, namespace, writes }), done, respond);
-}
-
-function askCatalog<Response extends CatalogResponse & Numbered>(
-  context: RequestContext,
-  message: (request: number) => CatalogRequest & Numbered,
-  done: Done,
-  then: (response: Response) => void,
-): void {
-  context.tracker.ask<CatalogRequest, Response>(
-    catalogAddress(context.node),
-    message,
-    (response) => (response.type === 'refused' ? refuse(done, response.fault) : then(response as Response)),
-    context.monotonic() + RESPONSE_MS_MAX,
-  );
+  else askCatalogOrRefuse(context, { type: 'writeDocuments', namespace, writes }, done, respond);
 }

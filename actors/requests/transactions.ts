@@ -15,7 +15,7 @@ import type {
   TransactionRequest,
   TransactionSummary,
 } from '../../src/requests/transactions.ts';
-import { gather } from '../messaging/gather.ts';
+import { gatherEach } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
   type TransactionsCall,
@@ -124,7 +124,8 @@ function transactions(context: RequestContext, text: string, done: Done): void {
 function joinTransaction(context: RequestContext, request: JoinTransactionRequest, done: Done): void {
   const { call: _, places, ...asked } = request;
   const { openedAt } = context;
-  locate(context, places, (found) => {
+  const locate = context.topics.locate.bind(context.topics);
+  gatherEach(places, locate, (found) => {
     const lost = found.some((where) => !where.ok);
     const packed = places.flatMap(({ topic, partition }, index): PackedPlace[] => {
       const where = found[index];
@@ -164,15 +165,4 @@ function respondToJoin(
     return wrong === null ? { topic, partition } : { topic, partition, fault: wrong };
   });
   done({ call: 'joinTransaction', parts }, NO_HOLDS);
-}
-
-function locate(
-  context: RequestContext,
-  places: readonly TopicIdPartition[],
-  then: (found: readonly Result<PartitionId>[]) => void,
-): void {
-  const settle = gather<Result<PartitionId>>(places.length, then);
-  places.forEach((place, index) => {
-    context.topics.locate(place, (where) => settle(index, where));
-  });
 }

@@ -145,9 +145,7 @@ function* askCoordinator(
   coordinator: number,
   ask: CoordinatorRequest['ask'],
 ): Task<Answered['reply']> {
-  const { reply } = yield* host.ask<CoordinatorRequest, Answered>(
-    leaderAddress(host.metadata, coordinator, coordinatorAddress),
-    (request) => ({ type: 'ask', request, client: 'mirror', host: '', openedAt: host.context.now(), ask }),
-  );
-  return reply;
+  const leader = leaderAddress(host.metadata, coordinator, coordinatorAddress);
+  const call = { type: 'ask', client: 'mirror', host: '', openedAt: host.context.now(), ask } as const;
+  return (yield* host.ask<CoordinatorRequest, Answered>(leader, call)).reply;
 }

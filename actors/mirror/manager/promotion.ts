@@ -263,9 +263,7 @@ function* report(
   asking?: Task<SourceEnds | undefined>,
 ): Task<{ topics: PromotedTopic[]; complete: boolean }> {
   const ends = yield* host.map(topics, ({ partitions }) =>
-    host.map(partitions, (log) =>
-      attempt(host.partition<'found'>(log, (request) => ({ type: 'find', request, at: 'end' }))),
-    ),
+    host.map(partitions, (log) => attempt(host.partition<'found'>(log, { type: 'find', at: 'end' }))),
   );
   const latest = asking && (yield* asking);
   let complete = true;

@@ -84,11 +84,8 @@ function* tailOf(inspection: Inspection, topic: Topic, promoted: SourceTopic, pa
   const { host } = inspection;
   const log = topic.partitions[partition] as PartitionId;
   // The confirmation shows that the leader takes no more writes, and that no other node has taken over.
-  yield* host.partition(log, (request) => ({ type: 'confirm', request, mirror: topic.mirror?.id ?? '' }));
-  const { begin, end, appended } = yield* host.partition<'described'>(log, (request) => ({
-    type: 'describe',
-    request,
-  }));
+  yield* host.partition(log, { type: 'confirm', mirror: topic.mirror?.id ?? '' });
+  const { begin, end, appended } = yield* host.partition<'described'>(log, { type: 'describe' });
   if (end < appended)
     throw new MirrorError(
       fault('UNAVAILABLE', `partition ${partition} has an open transaction or write, which must end`),

@@ -30,7 +30,7 @@ import { Side } from '../state/side.ts';
 function* askQueues(host: MirrorHost, log: PartitionId, ask: QueueRequest): Task<QueueReply> {
   const { reply } = yield* host.ask<QueueCoordinatorRequest, QueueCoordinatorResponse & { type: 'queueReply' }>(
     leaderAddress(host.metadata, log, queueCoordinatorAddress),
-    (request) => ({ type: 'queueRequest', request, ask }),
+    { type: 'queueRequest', ask },
   );
   return reply;
 }

@@ -154,13 +154,13 @@ export class Adopter {
     const ends = yield* host.map(adoption.logs, function* (log) {
       for (let attempts = 1; ; attempts++) {
         const confirmed = yield* attempt(
-          host.partition(log, (request) => ({ type: 'confirm', request, barrier: true, mirror: adoption.token })),
+          host.partition(log, { type: 'confirm', barrier: true, mirror: adoption.token }),
         );
         if (!(confirmed instanceof MirrorError)) break;
         if (attempts === CONFIRM_ATTEMPTS || confirmed.fault.code !== 'UNAVAILABLE') throw confirmed;
         yield* host.sleep(CONFIRM_RETRY_MS);
       }
-      const { end } = yield* host.partition<'described'>(log, (request) => ({ type: 'describe', request }));
+      const { end } = yield* host.partition<'described'>(log, { type: 'describe' });
       return [log, known.get(log) ?? end] as const;
     });
     yield* this.#store(adoption, { ...adoption, ends });
@@ -190,7 +190,7 @@ export class Adopter {
     const ends = yield* host.map(
       topics.flatMap(({ id, partitions }) => (used.has(id) ? partitions : [])),
       function* (log) {
-        const { offset } = yield* host.partition<'found'>(log, (request) => ({ type: 'confirm', request }));
+        const { offset } = yield* host.partition<'found'>(log, { type: 'confirm' });
         return [log, offset] as const;
       },
     );

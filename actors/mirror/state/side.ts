@@ -41,10 +41,12 @@ export const damage = (message: string): MirrorError =>
 
 /** Returns the batch's base offset. */
 export function* append(host: MirrorHost, log: PartitionId, bytes: Uint8Array, token?: string): Task<number> {
-  const appended = yield* host.partition<'appended'>(log, (request) => ({
-    ...{ type: 'append', request, acks: 'all', bytes },
+  const appended = yield* host.partition<'appended'>(log, {
+    type: 'append',
+    acks: 'all',
+    bytes,
     ...(token && { mirror: token }),
-  }));
+  });
   return appended.baseOffset;
 }
 
@@ -65,7 +67,7 @@ export class Side {
   static *own(host: MirrorHost, ends: ReadonlyMap<PartitionId, number> = new Map()): Task<Side> {
     const logs = new Set([...actorsInUse(host.metadata).map(({ log }) => log), ...ends.keys()]);
     const spans = yield* host.map([...logs], function* (log): Task<LogSpan> {
-      const { begin, end } = yield* host.partition<'described'>(log, (request) => ({ type: 'describe', request }));
+      const { begin, end } = yield* host.partition<'described'>(log, { type: 'describe' });
       return [log, begin, ends.get(log) ?? end];
     });
     const side = new Side(host, spans, undefined);

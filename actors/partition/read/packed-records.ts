@@ -10,7 +10,7 @@ import type { TailBatch } from '../../../src/core/log/partition/replay.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { type JournalRequest, type JournalResponse, journalAddress } from '../../journal/contract.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from '../../messaging/continuation.ts';
 
 export interface Fetched {
   /** Verified, in offset order, and valid until `lease` is released. */
@@ -62,11 +62,7 @@ export class PackedRecords {
 
   #send(message: JournalRequest): void {
     const journal = journalAddress(this.#context.node, this.#context.shard);
-    if (this.#context.send(journal, message) === 'full')
-      this.#context.whenWritable(
-        journal,
-        resume(() => this.#send(message)),
-      );
+    sendOrRetry(this.#context, journal, message, () => this.#send(message));
   }
 
   /**

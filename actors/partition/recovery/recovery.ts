@@ -31,7 +31,7 @@ import { BATCH_HEADER_BYTES, readBaseOffset, readBatchBytes, readNextOffset } fr
 import { lastEpoch } from '../../../src/model/epoch-history.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { type JournalResponse, journalAddress } from '../../journal/contract.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from '../../messaging/continuation.ts';
 import { rewrite } from '../../rewrite.ts';
 import type { Fetched, PackedRecords } from '../read/packed-records.ts';
 import { rebuildManifest } from './manifest-rebuild.ts';
@@ -299,20 +299,14 @@ export class PartitionRecovery {
     if (batches.length > 0)
       this.#tails.push({ type: 'tail', file: CHECKPOINT, batches, durable: 0 as Offset, lease: NO_MEMORY });
     if (log.packState === 'packed') log.releaseIdleMemory();
-    this.#requestReplay();
+    this.#tellJournal('recover');
   }
 
   // ---- journal replay
 
-  #requestReplay(): void {
-    const { node, shard } = this.#context;
-    const { partition } = this.#log;
-    const journal = journalAddress(node, shard);
-    if (this.#context.send(journal, { type: 'recover', partition }) === 'full')
-      this.#context.whenWritable(
-        journal,
-        resume(() => this.#requestReplay()),
-      );
+  #tellJournal(type: 'recover' | 'tailTaken'): void {
+    const journal = journalAddress(this.#context.node, this.#context.shard);
+    sendOrRetry(this.#context, journal, { type, partition: this.#log.partition }, () => this.#tellJournal(type));
   }
 
   /** Queues a window of replayed batches. Its lease is released once they have been applied. */
@@ -345,7 +339,7 @@ export class PartitionRecovery {
       this.#tails.shift();
       tail.lease.release();
       if (tail.taken !== undefined) tail.taken();
-      else if (tail.file !== CHECKPOINT) this.#acknowledgeTail();
+      else if (tail.file !== CHECKPOINT) this.#tellJournal('tailTaken');
     }
     if (this.#ended) this.#resolveLostEntries();
   }
@@ -355,16 +349,6 @@ export class PartitionRecovery {
     const isClosed = this.producers.closeGap(to, () => this.#resume());
     if (isClosed) this.#busy = false;
     return isClosed;
-  }
-
-  #acknowledgeTail(): void {
-    const { node, shard } = this.#context;
-    const journal = journalAddress(node, shard);
-    if (this.#context.send(journal, { type: 'tailTaken', partition: this.#log.partition }) === 'full')
-      this.#context.whenWritable(
-        journal,
-        resume(() => this.#acknowledgeTail()),
-      );
   }
 
   /** @returns false if replay must wait for I/O or memory; {@link #advance} is called again afterwards. */

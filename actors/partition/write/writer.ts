@@ -22,6 +22,7 @@ import { FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../sr
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
+import { gather } from '../../messaging/gather.ts';
 import { ProducersFile } from './producers-file.ts';
 import { SpareSegment } from './spare-segment.ts';
 
@@ -413,19 +414,13 @@ export class PartitionWriter {
     const { partition } = this.#log;
     const { base, generation } = segment;
     const files = FILE_KINDS.flatMap((kind) => this.#take(keyOf(kind, segment)) ?? []);
-    let open = files.length;
     // Do not recycle an oversized file, or lowering the segment size would never free the space.
     const suits = segment.bytes <= this.#log.settings.segmentBytes;
-    const remove = (): void => {
+    const closed = gather<void>(files.length, () => {
       disk.remove(segmentIndexPath(partition, base, generation), IGNORE_RESULT);
       this.#spare.keep(segmentPath(partition, base, generation), suits && !this.#backingOff);
-    };
-    const closed = (): void => {
-      open--;
-      if (open === 0) remove();
-    };
-    for (const file of files) disk.close(file, () => resume(closed));
-    if (files.length === 0) remove();
+    });
+    for (const [index, file] of files.entries()) disk.close(file, () => resume(() => closed(index)));
   }
 
   /** Without this, a log that is never idle would keep all its segment files open. */

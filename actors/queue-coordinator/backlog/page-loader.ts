@@ -6,7 +6,6 @@ import { Page, type PageRecord, type StoredPiece } from '../../../src/core/deliv
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { BATCH_HEADER_BYTES, batchesIn } from '../../../src/model/batch.ts';
-import { id } from '../../../src/model/ids.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import { Records } from '../../../src/model/record.ts';
 import { type PartitionReply, RETRY_MS } from '../../delivery/broker-client.ts';
@@ -109,13 +108,7 @@ export class PageLoader {
     const source = { queue, page, offset: page.offset };
     for (let offset = -1; offset !== source.offset; ) {
       offset = source.offset;
-      const response = yield* wait<PartitionReply<'records'>>((then) =>
-        client.partition<'records'>(
-          RELOCATION_LOG,
-          (request) => ({ type: 'read', request, offset: id(offset), bytesMax: 1 }),
-          then,
-        ),
-      );
+      const response = yield* wait<PartitionReply<'records'>>((then) => client.readBatch(RELOCATION_LOG, offset, then));
       const isGone = response.type === 'refused' && this.#indexOf({ queue, page: top }) === undefined;
       const pieces = isGone ? null : this.#piecesIn(response, source);
       if (response.type === 'records') response.lease?.release();
@@ -172,19 +165,15 @@ export class PageLoader {
 
   #read(load: Load): void {
     this.#reading++;
-    this.#owner.client.partition<'records'>(
-      RELOCATION_LOG,
-      (request) => ({ type: 'read', request, offset: id(load.offset), bytesMax: 1 }),
-      (response) => {
-        this.#reading--;
-        const index = this.#indexOf(load);
-        const pieces = index && this.#piecesIn(response, load);
-        if (response.type === 'records') response.lease?.release();
-        if (pieces === null) return this.#retry(load);
-        if (index && pieces) this.#insert(load, index, pieces);
-        this.#finish(load);
-      },
-    );
+    this.#owner.client.readBatch(RELOCATION_LOG, load.offset, (response) => {
+      this.#reading--;
+      const index = this.#indexOf(load);
+      const pieces = index && this.#piecesIn(response, load);
+      if (response.type === 'records') response.lease?.release();
+      if (pieces === null) return this.#retry(load);
+      if (index && pieces) this.#insert(load, index, pieces);
+      this.#finish(load);
+    });
   }
 
   /** Null if another attempt may succeed. A damaged replica is repaired from the others, so it is never given up. */

@@ -71,27 +71,23 @@ export class SparseReads {
 
   #read({ log, logOffset: first }: IndexEntry, then: (message: StoredMessage | undefined) => void): void {
     const { client } = this.#owner;
-    client.partition<'records'>(
-      log,
-      (request) => ({ type: 'read', request, offset: id(first), bytesMax: 1 }),
-      (response) => {
-        if (response.type === 'refused') return then(undefined);
-        const { topic, index: partition = id<PartitionIndex>(0) } = client.topics.ownerOf(log) ?? {};
-        const { bytes, aborted = [] } = response;
-        const message =
-          topic &&
-          copyMessage({
-            log,
-            first,
-            bytes,
-            aborted,
-            topic: topic.id,
-            partition,
-            ticketed: needsTicket(topic, partition),
-          });
-        response.lease?.release();
-        then(message);
-      },
-    );
+    client.readBatch(log, first, (response) => {
+      if (response.type === 'refused') return then(undefined);
+      const { topic, index: partition = id<PartitionIndex>(0) } = client.topics.ownerOf(log) ?? {};
+      const { bytes, aborted = [] } = response;
+      const message =
+        topic &&
+        copyMessage({
+          log,
+          first,
+          bytes,
+          aborted,
+          topic: topic.id,
+          partition,
+          ticketed: needsTicket(topic, partition),
+        });
+      response.lease?.release();
+      then(message);
+    });
   }
 }

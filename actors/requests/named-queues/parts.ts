@@ -7,7 +7,7 @@ import type { QueueReport } from '../../../src/model/queue.ts';
 import type { DocumentNamespace } from '../../../src/model/state-kinds.ts';
 import type { QueueRequest } from '../../../src/requests/queues.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
-import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../../catalog/contract.ts';
+import { askCatalog } from '../../messaging/ask-catalog.ts';
 import { queueCall } from '../queues.ts';
 import {
   allowanceOf,
@@ -75,25 +75,17 @@ export function updateDocument<T>(
     const json = decided.ok && decided.value !== null ? JSON.stringify(decided.value) : null;
     if (!decided.ok) refuse(done, decided.fault);
     else if (json === (current?.json ?? null)) then(decided.value);
-    else
-      context.tracker.ask<CatalogRequest, CatalogResponse>(
-        catalogAddress(context.node),
-        (request) => ({
-          type: 'writeDocuments',
-          request,
-          namespace,
-          writes: [{ key, json, ifVersion: current?.version ?? 0 }],
-          allowance: allowanceOf(context, principal),
-        }),
-        (response) => {
-          const retryAt = context.monotonic() + CONFLICT_RETRY_MS;
-          if (response.type !== 'refused') then(decided.value);
-          else if (response.fault.code === 'VERSION_CONFLICT' && retryAt < deadline)
-            context.tracker.alarm(retryAt, attempt);
-          else refuse(done, response.fault);
-        },
-        deadline,
-      );
+    else {
+      const writes = [{ key, json, ifVersion: current?.version ?? 0 }];
+      const allowance = allowanceOf(context, principal);
+      askCatalog(context, { type: 'writeDocuments', namespace, writes, allowance }, deadline, (written) => {
+        const retryAt = context.monotonic() + CONFLICT_RETRY_MS;
+        if (written.ok) then(decided.value);
+        else if (written.fault.code === 'VERSION_CONFLICT' && retryAt < deadline)
+          context.tracker.alarm(retryAt, attempt);
+        else refuse(done, written.fault);
+      });
+    }
   };
   attempt();
 }
