@@ -1,4 +1,6 @@
 /** Tells the backups of different clusters in one target apart, so that neither is taken for the other's newest. */
+
+import { groupBy } from '../model/collections.ts';
 import type { Manifest } from './manifest.ts';
 
 export type Origin = Pick<Manifest, 'id' | 'cluster' | 'restoredFrom' | 'topics'>;
@@ -18,10 +20,6 @@ export function seriesOf<T extends Origin>(backups: readonly T[]): T[][] {
     const heir = heirs.get(backup.id);
     return heir !== undefined && heir.id > backup.id ? lastOf(heir) : backup;
   };
-  const series = new Map<T, T[]>();
-  for (const backup of backups) {
-    const last = lastOf(newest.get(backup.cluster) as T);
-    series.set(last, [...(series.get(last) ?? []), backup]);
-  }
+  const series = groupBy(backups, (backup) => lastOf(newest.get(backup.cluster) as T));
   return [...series.values()];
 }

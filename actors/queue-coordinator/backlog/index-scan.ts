@@ -7,6 +7,7 @@ import type { Extent, IndexEntry } from '../../../src/core/delivery/index/entry.
 import { Page } from '../../../src/core/delivery/index/page.ts';
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
+import { partitionPoint } from '../../../src/model/collections.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
 import { type Task, wait } from '../../messaging/task.ts';
@@ -35,13 +36,8 @@ export class OffsetRanges {
 
   overlaps(first: number, last = first): boolean {
     if (!this.#isSorted) this.#merge();
-    let low = 0;
-    for (let high = this.#ranges.length; low < high; ) {
-      const middle = (low + high) >> 1;
-      if ((this.#ranges[middle] as [number, number])[1] < first) low = middle + 1;
-      else high = middle;
-    }
-    return (this.#ranges[low]?.[0] ?? Number.POSITIVE_INFINITY) <= last;
+    const at = partitionPoint(this.#ranges.length, (index) => (this.#ranges[index] as [number, number])[1] < first);
+    return (this.#ranges[at]?.[0] ?? Number.POSITIVE_INFINITY) <= last;
   }
 
   #merge(): void {

@@ -6,6 +6,7 @@ import { decodeManifest } from '../../core/log/format/manifest.ts';
 import * as paths from '../../core/log/format/paths.ts';
 import { SegmentIndex } from '../../core/log/format/segment-index.ts';
 import { regionsOf } from '../../core/log/inspect/inspect-journal.ts';
+import { appendTo } from '../../model/collections.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { FolderReader, type LogFolder } from './files.ts';
 import { packsIn } from './packs.ts';
@@ -78,8 +79,7 @@ export class StoredBatches {
   async #readPacks(): Promise<void> {
     for await (const { file: path, batches } of packsIn(this.#reader, this.#paths, crc32c))
       for (const { entry, extent, at } of batches) {
-        if (!this.#packed.has(entry.partition)) this.#packed.set(entry.partition, []);
-        this.#packed.get(entry.partition)?.push({ entry, source: { path, at }, checkpoint: extent.checkpoint });
+        appendTo(this.#packed, entry.partition, { entry, source: { path, at }, checkpoint: extent.checkpoint });
       }
   }
 
@@ -101,9 +101,7 @@ export class StoredBatches {
   #addJournaled(entry: Entry, path: string, bodyAt: number): void {
     const { partition, segment, position } = entry;
     const source = bodyAt >= 0 ? { path, at: bodyAt } : { path: paths.segmentPath(partition, segment), at: position };
-    const batches = this.#journaled.get(partition) ?? [];
-    this.#journaled.set(partition, batches);
-    batches.push({ entry, source });
+    appendTo(this.#journaled, partition, { entry, source });
   }
 
   async #whole(path: string): Promise<Uint8Array> {

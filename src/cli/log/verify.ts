@@ -14,6 +14,7 @@ import { crc32 } from '@node-rs/crc32';
 import { PARTITIONS_FOLDER, parseOrphanName, parsePartitionName } from '../../core/log/format/paths.ts';
 import type { Finding } from '../../core/log/inspect/inspect.ts';
 import { readChecked } from '../../model/checked-text.ts';
+import { appendTo } from '../../model/collections.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { FolderReader, type FoundFile, type LogFolder } from './files.ts';
@@ -107,8 +108,7 @@ function partitionsOf(files: readonly FoundFile[], journaled: readonly Partition
     const [folder, name] = file.path.split('/');
     const partition = folder === PARTITIONS_FOLDER ? parsePartitionName(name ?? '') : null;
     if (partition === null) continue;
-    if (!partitions.has(partition)) partitions.set(partition, []);
-    partitions.get(partition)?.push(file);
+    appendTo(partitions, partition, file);
   }
   return [...partitions].sort(([one], [other]) => one - other);
 }

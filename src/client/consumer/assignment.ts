@@ -3,6 +3,8 @@
  * Revoked ones are released after their in-flight messages are processed and committed. Changes run one at a time, and
  * a newer target replaces a pending one.
  */
+
+import { appendTo } from '../../model/collections.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { CommittedReply, GroupPartitions } from '../../requests/request.ts';
@@ -280,11 +282,7 @@ export class Assignment {
 
   #report(settled: boolean): void {
     const places = new Map<TopicId, PartitionIndex[]>();
-    for (const { stream } of this.all) {
-      const partitions = places.get(stream.topic) ?? [];
-      partitions.push(stream.partition);
-      places.set(stream.topic, partitions);
-    }
+    for (const { stream } of this.all) appendTo(places, stream.topic, stream.partition);
     this.#events.holds(
       [...places].map(([topic, partitions]) => ({ topic, partitions })),
       settled,

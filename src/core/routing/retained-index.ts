@@ -3,6 +3,8 @@
  * packed into blocks, in which each is written as its difference from the previous one. An entry then takes about 20
  * bytes plus the end of its name. Only the blocks that were used last are kept as objects.
  */
+
+import { partitionPoint } from '../../model/collections.ts';
 import type { PartitionId, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { VarintReader, writeVarint } from '../../model/varint.ts';
@@ -302,15 +304,9 @@ export class RetainedIndex {
 
   #blockOf(name: string): number {
     const blocks = this.#blocks;
-    const startsAbove = (index: number): boolean => index >= blocks.length || (blocks[index] as Block).first > name;
-    if (!startsAbove(this.#lastBlock) && startsAbove(this.#lastBlock + 1)) return this.#lastBlock;
-    let low = 1;
-    for (let high = blocks.length; low < high; ) {
-      const middle = (low + high) >> 1;
-      if (startsAbove(middle)) high = middle;
-      else low = middle + 1;
-    }
-    this.#lastBlock = low - 1;
+    const startsAtOrBelow = (index: number): boolean => index < blocks.length && (blocks[index] as Block).first <= name;
+    if (startsAtOrBelow(this.#lastBlock) && !startsAtOrBelow(this.#lastBlock + 1)) return this.#lastBlock;
+    this.#lastBlock = Math.max(0, partitionPoint(blocks.length, startsAtOrBelow) - 1);
     return this.#lastBlock;
   }
 

@@ -2,6 +2,8 @@
  * Keeps the last uses of each topic in a metadata document, so that they outlast the node that saw them. A use is saved
  * when it is new, once an hour while it lasts, and when it has ended.
  */
+
+import { appendTo } from '../collections.ts';
 import { supports } from '../features.ts';
 import { id, type TopicId } from '../ids.ts';
 import { KIB } from '../limits.ts';
@@ -82,8 +84,7 @@ export function unsavedUses(
   for (const use of activity.uses) {
     if (topic(use.topic) === undefined) activity.forget(use);
     else if (now - use.lastAt >= ENDED_MS || use.lastAt - (savedTimes.get(use) ?? 0) >= RESAVE_MS) {
-      if (!byTopic.has(use.topic)) byTopic.set(use.topic, []);
-      byTopic.get(use.topic)?.push(use);
+      appendTo(byTopic, use.topic, use);
     }
   }
   if (!supports(cluster, 'lastUses')) return null;

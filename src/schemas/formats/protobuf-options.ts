@@ -1,5 +1,6 @@
 /** Converts options between their text and their wire format, so that both forms of a schema can be compared. */
 import protobuf from 'protobufjs';
+import { appendTo } from '../../model/collections.ts';
 import { DEPTH_MAX } from './format.ts';
 import { camelCase, type Option, type OptionValue } from './protobuf-descriptor.ts';
 import { parseInteger } from './protobuf-parser.ts';
@@ -58,7 +59,7 @@ export class OptionCodec {
   constructor(extensions: readonly protobuf.Field[]) {
     for (const field of extensions) {
       const extended = field.extensionField?.parent?.fullName ?? '';
-      this.#extensions.set(extended, [...(this.#extensions.get(extended) ?? []), field]);
+      appendTo(this.#extensions, extended, field);
     }
   }
 
@@ -134,8 +135,7 @@ function splitFields(bytes: Uint8Array): Map<number, Buffer[]> {
     const start = reader.pos;
     const content =
       (tag & 7) === LENGTH_DELIMITED ? reader.bytes() : bytes.subarray(start, reader.skipType(tag & 7).pos);
-    if (!fields.has(tag >>> 3)) fields.set(tag >>> 3, []);
-    fields.get(tag >>> 3)?.push(Buffer.from(content));
+    appendTo(fields, tag >>> 3, Buffer.from(content));
   }
   return fields;
 }

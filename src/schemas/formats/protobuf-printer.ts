@@ -1,5 +1,6 @@
 /** Writes a linked Protobuf schema as `.proto` text. Schemas with the same meaning get the same text. */
 import { isUtf8 } from 'node:buffer';
+import { appendTo } from '../../model/collections.ts';
 import {
   camelCase,
   type Element,
@@ -182,8 +183,7 @@ class Printer {
     const declarations = new Map<Element, FieldDescriptor[]>();
     for (const field of byNumber(message.field)) {
       const owner = (!field.proto3Optional && message.oneofDecl[field.oneofIndex ?? -1]) || field;
-      if (!declarations.has(owner)) declarations.set(owner, []);
-      declarations.get(owner)?.push(field);
+      appendTo(declarations, owner, field);
     }
     const fields = siblings
       .inOrder([...declarations])

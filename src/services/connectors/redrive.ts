@@ -6,6 +6,7 @@
  * Within a partition, the offset says which message is later, and between partitions the timestamp.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { appendTo } from '../../model/collections.ts';
 import type { ReceivedMessage, SinkContext, TopicReader } from '../../plugins/index.ts';
 import type { ConnectorRecord, Sink, WriteContext } from './kind.ts';
 
@@ -32,10 +33,6 @@ interface Candidate extends Pick<ReceivedMessage, 'partition' | 'offset' | 'time
 }
 
 const idOf = ({ message, index }: ConnectorRecord): string => `${message.offset}/${index}`;
-
-function addTo<Key>(map: Map<Key, Candidate[]>, key: Key, candidate: Candidate): void {
-  if (map.get(key)?.push(candidate) === undefined) map.set(key, [candidate]);
-}
 
 /** The search for one batch of the retry topic. */
 class Search {
@@ -68,8 +65,8 @@ class Search {
         isTaken: own.length > 1 ? false : undefined,
       };
       this.candidates.set(idOf(record), candidate);
-      for (const key of own) addTo(this.#byKey, key, candidate);
-      addTo(this.#byOffset, offset, candidate);
+      for (const key of own) appendTo(this.#byKey, key, candidate);
+      appendTo(this.#byOffset, offset, candidate);
     }
   }
 

@@ -6,6 +6,8 @@
  * 0 due time u48 | 6 id u48 | 12 payload offset u48 | 18 payload size u32    (big-endian; part of the storage format)
  * ```
  */
+
+import { partitionPoint } from '../../../model/collections.ts';
 import { type DueKey, HELD } from '../../../model/schedule.ts';
 
 export interface DueEntry extends DueKey {
@@ -64,17 +66,6 @@ export function unpackEntries(bytes: Uint8Array): DueEntry[] {
   const entries: DueEntry[] = [];
   for (let index = 0; index * ENTRY_BYTES < bytes.length; index++) entries.push(readEntry(view, index));
   return entries;
-}
-
-/** The first index below `count` for which `isBefore` is false, or `count`. */
-export function partitionPoint(count: number, isBefore: (index: number) => boolean): number {
-  let low = 0;
-  for (let high = count; low < high; ) {
-    const middle = (low + high) >>> 1;
-    if (isBefore(middle)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 class Block {
@@ -308,3 +299,5 @@ export class DueIndex {
     return Math.max(0, partitionPoint(blocks.length, (at) => (blocks[at] as Block).compare(0, key) <= 0) - 1);
   }
 }
+
+export { partitionPoint };

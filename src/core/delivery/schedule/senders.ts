@@ -3,8 +3,8 @@
  * messages of one sender share a run of ids, and equal delegations are stored once.
  */
 import type { Delegation } from '../../../model/access.ts';
+import { partitionPoint } from '../../../model/collections.ts';
 import { Usage } from '../../../model/usage.ts';
-import { partitionPoint } from './due-index.ts';
 
 /** Part of the storage format. */
 export interface SenderRun {

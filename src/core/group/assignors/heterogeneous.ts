@@ -3,6 +3,8 @@
  * interchangeable and form a pool. Balancing adjusts only how many partitions each member gets from each pool, in bulk;
  * the actual partitions are chosen in one pass at the end.
  */
+
+import { appendTo } from '../../../model/collections.ts';
 import type { TopicId } from '../../../model/ids.ts';
 import { type PartitionKey, partitionKey, topicOf } from '../partition-sets.ts';
 import { type Assignment, type Candidate, subscribersOf, type TopicShape } from './candidates.ts';
@@ -69,9 +71,7 @@ function keepPrevious(member: Member, { before, topics }: Candidate, poolOf: Rea
   for (const key of before) {
     const pool = poolOf.get(topicOf(key));
     if (pool === undefined || !topics.has(topicOf(key)) || !pool.unassigned.delete(key)) continue;
-    const keys = member.previous.get(pool);
-    if (keys === undefined) member.previous.set(pool, [key]);
-    else keys.push(key);
+    appendTo(member.previous, pool, key);
     member.load++;
   }
 }

@@ -5,6 +5,8 @@
  * Its first offset is its creation time in microseconds, and so above every offset of an earlier feed. A reader that
  * continues after a restart or failover therefore gets the whole state again, and misses no group's latest commit.
  */
+
+import { partitionPoint } from '../../../model/collections.ts';
 import type { TopicId } from '../../../model/ids.ts';
 import { KIB } from '../../../model/limits.ts';
 import { type Committed, committedOf, type Group } from '../group.ts';
@@ -76,13 +78,8 @@ export class OffsetsFeed {
   /** The entries from an offset on. */
   *from(offset: number): Generator<FeedEntry> {
     const entries = this.#entries;
-    let low = 0;
-    for (let high = entries.length; low < high; ) {
-      const middle = (low + high) >> 1;
-      if ((entries[middle] as FeedEntry).offset < offset) low = middle + 1;
-      else high = middle;
-    }
-    for (; low < entries.length; low++) yield entries[low] as FeedEntry;
+    const first = partitionPoint(entries.length, (at) => (entries[at] as FeedEntry).offset < offset);
+    for (let at = first; at < entries.length; at++) yield entries[at] as FeedEntry;
   }
 
   #changesOf(record: GroupRecord, state: Group | undefined, topics: Topics, at: number): Change[] {

@@ -15,6 +15,7 @@
  * the other.
  */
 import { readInt32, readInt64, readUint32, writeInt16, writeInt32, writeInt64 } from '../../../model/bytes.ts';
+import { partitionPoint } from '../../../model/collections.ts';
 import type { Crc32c } from '../../../model/crc.ts';
 import type { Epoch, Offset, PartitionId } from '../../../model/ids.ts';
 import { ceilBlock } from '../partition/chunk.ts';
@@ -121,15 +122,9 @@ export class PackDirectory {
   }
 
   rowsOf(partition: PartitionId): Row[] {
-    let low = 0;
-    let high = this.size;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.partitionAt(middle) < partition) low = middle + 1;
-      else high = middle;
-    }
+    const first = partitionPoint(this.size, (at) => this.partitionAt(at) < partition);
     const rows: Row[] = [];
-    for (; low < this.size && this.partitionAt(low) === partition; low++) rows.push(this.row(low));
+    for (let at = first; at < this.size && this.partitionAt(at) === partition; at++) rows.push(this.row(at));
     return rows;
   }
 }

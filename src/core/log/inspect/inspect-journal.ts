@@ -3,6 +3,7 @@
  * and verifies headers, entries, batches and padding.
  */
 
+import { appendTo } from '../../../model/collections.ts';
 import type { Crc32c } from '../../../model/crc.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
 import { DIRECT_FLAG, type Entry, mismatch, readEntry } from '../format/entry.ts';
@@ -105,9 +106,7 @@ export class Journaled {
     else ranges.push([base, next]);
     this.#durable.set(partition, Math.max(durable, this.durable(partition)) as Offset);
     if ((flags & DIRECT_FLAG) === 0) return;
-    const direct = this.#direct.get(partition) ?? [];
-    this.#direct.set(partition, direct);
-    direct.push(entry);
+    appendTo(this.#direct, partition, entry);
   }
 
   get partitions(): readonly PartitionId[] {

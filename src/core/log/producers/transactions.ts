@@ -2,6 +2,8 @@
  * Tracks one partition's open and aborted transactions and its last stable offset. It is updated and rolled back
  * together with the producer state.
  */
+
+import { partitionPoint } from '../../../model/collections.ts';
 import type { Offset } from '../../../model/ids.ts';
 
 /** An aborted transaction, as listed in a fetch response. It extends to the producer's next marker. */
@@ -158,14 +160,7 @@ export class PartitionTransactions {
 
   /** Index of the first aborted transaction whose marker is at or after `offset`. */
   #markedFrom(offset: number): number {
-    let low = 0;
-    let high = this.#aborted.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#aborted[middle]?.[2] ?? 0) < offset) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return partitionPoint(this.#aborted.length, (at) => (this.#aborted[at]?.[2] ?? 0) < offset);
   }
 
   /** Rolls back to `offset`, which is at or above the high watermark. */

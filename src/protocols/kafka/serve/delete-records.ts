@@ -1,6 +1,8 @@
 /**
  * DeleteRecords: advances log start offsets. If a partition is repeated, its last entry wins and it gets one response.
  */
+
+import { appendTo } from '../../../model/collections.ts';
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
 import type { DeleteRecordsRequest } from '../../../requests/request.ts';
@@ -47,9 +49,7 @@ export const serveDeleteRecords = service(deleteRecords, function* (request, pee
   });
   const topics = new Map<string, ResponseEntry[]>();
   for (const { name, index, errorCode, lowWatermark } of all) {
-    const partitions = topics.get(name) ?? [];
-    topics.set(name, partitions);
-    partitions.push({ partitionIndex: index, errorCode, lowWatermark });
+    appendTo(topics, name, { partitionIndex: index, errorCode, lowWatermark });
   }
   return { topics: [...topics].map(([name, partitions]) => ({ name, partitions })) };
 });

@@ -2,6 +2,7 @@
 import { CallboardError } from '../../../client/errors.ts';
 import { vhostPrefix } from '../../../model/amqp/mapping.ts';
 import { APP_DOCUMENTS, appKey } from '../../../model/app.ts';
+import { groupBy } from '../../../model/collections.ts';
 import type { MetricName } from '../../../model/metrics.ts';
 import {
   deadLetterTopicOf,
@@ -12,7 +13,7 @@ import {
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
 import { sum, totalLag, totalsBy } from './collect.ts';
 import type { Snapshot } from './sampler.ts';
-import { groupBy, type NamedUse } from './uses.ts';
+import type { NamedUse } from './uses.ts';
 
 /** The figures are those of the whole group or queue, which other users may share. Null stands for an unknown one. */
 export interface Backlog {

@@ -2,6 +2,7 @@
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { savedUses } from '../../../model/activity/saved-uses.ts';
 import { SINCE, USE_DOCUMENTS, type Use, type UseRates } from '../../../model/activity/use.ts';
+import { groupBy } from '../../../model/collections.ts';
 import type { ConnectionCount } from '../../../requests/monitoring.ts';
 import type { Broker } from '../broker.ts';
 import { gatherReports, type MissingNode } from './reports.ts';
@@ -54,16 +55,6 @@ export async function collectUses(broker: Broker): Promise<ClusterUses> {
     connections: reports.flatMap(({ node, report }) => report.connections.map((count) => ({ ...count, node }))),
     implied: new Set(topics.flatMap(([, name, isVhost]) => (isVhost ? name : []))).add(broker.settings['mqtt.topic']),
   };
-}
-
-/** Like `Map.groupBy`, which Node 20 lacks. */
-export function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): Map<string, [T, ...T[]]> {
-  const groups = new Map<string, [T, ...T[]]>();
-  for (const item of items) {
-    const key = keyOf(item);
-    if (groups.get(key)?.push(item) === undefined) groups.set(key, [item]);
-  }
-  return groups;
 }
 
 export const ratesOf = (uses: readonly UseRates[]): UseRates => ({

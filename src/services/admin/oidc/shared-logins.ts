@@ -3,6 +3,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../../client/errors.ts';
+import { appendTo } from '../../../model/collections.ts';
 import { FORMATS_DOCUMENTS, markerOf, notSupported } from '../../../model/features.ts';
 import { MIB } from '../../../model/limits.ts';
 import type { MetadataDocument } from '../../../model/metadata/documents.ts';
@@ -37,8 +38,7 @@ export function surplusOf(documents: readonly MetadataDocument[], now: number): 
     const { user, expiresAt }: SharedLogin = JSON.parse(document.json);
     if (expiresAt <= now) surplus.push(document.key);
     else {
-      if (!byUser.has(user)) byUser.set(user, []);
-      byUser.get(user)?.push(document);
+      appendTo(byUser, user, document);
       chars += document.json.length;
     }
   }

@@ -3,13 +3,13 @@ import { Type } from '@sinclair/typebox';
 import { CLUSTER } from '../../../model/access.ts';
 import type { Refusal, ShardRefusal } from '../../../model/activity/refusals.ts';
 import { appNameOf } from '../../../model/app.ts';
+import { groupBy } from '../../../model/collections.ts';
 import type { Api } from '../api.ts';
 import { PAGE, type Page, page } from '../lists.ts';
 import { readFullApps } from '../monitoring/apps.ts';
 import { sum } from '../monitoring/collect.ts';
 import { gatherReports, type MissingNode } from '../monitoring/reports.ts';
 import { reused } from '../monitoring/reused.ts';
-import { groupBy } from '../monitoring/uses.ts';
 import type { Session } from '../session.ts';
 
 export interface Refusals extends Page<Refusal> {

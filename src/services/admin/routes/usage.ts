@@ -2,6 +2,7 @@
 
 import { CLUSTER } from '../../../model/access.ts';
 import type { UseRates } from '../../../model/activity/use.ts';
+import { groupBy } from '../../../model/collections.ts';
 import { hasOutcomeName } from '../../../model/kept-jobs.ts';
 import { OTHER } from '../../../model/metrics.ts';
 import type { QueueRef } from '../../../model/queue.ts';
@@ -17,7 +18,6 @@ import {
   type ClusterUses,
   type Coverage,
   collectUses,
-  groupBy,
   type NamedUse,
   ratesOf,
   rowsOf,

@@ -1,5 +1,6 @@
 /** A record's key, headers and bytes as text, for files and HTTP. */
 import { isUtf8 } from 'node:buffer';
+import { appendTo } from '../../../../model/collections.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';
 
 /** Returns the text, or else the bytes in base64. */
@@ -30,9 +31,7 @@ export function headersJson({ headers }: ConnectorRecord['message']): string {
   const byName = new Map<string, unknown[]>();
   for (const { key, value } of headers) {
     const [text, base64] = textOrBase64(value);
-    const values = byName.get(key) ?? [];
-    byName.set(key, values);
-    values.push(base64 === null ? text : { base64 });
+    appendTo(byName, key, base64 === null ? text : { base64 });
   }
   return `{${Array.from(byName, ([name, all]) => `${JSON.stringify(name)}:${JSON.stringify(all.length > 1 ? all : all[0])}`)}}`;
 }

@@ -19,6 +19,7 @@ import {
 } from '../../../../model/batch.ts';
 import { checkBatch } from '../../../../model/batch-check.ts';
 import { stampTime } from '../../../../model/batch-policy.ts';
+import { groupBy } from '../../../../model/collections.ts';
 import type { Offset, PartitionId, ProducerEpoch, Timestamp } from '../../../../model/ids.ts';
 import { JOBS_PER_REQUEST_MAX } from '../../../../model/job.ts';
 import { MIB } from '../../../../model/limits.ts';
@@ -87,11 +88,7 @@ export class Targets {
 
   /** Each batch must be staged, or else {@link forgetProducers} be called. */
   async batchesOf(outputs: readonly Planned[]): Promise<Batch[]> {
-    const groups = new Map<PartitionId | string, Planned[]>();
-    for (const output of outputs) {
-      const key = output.partition === DELAYED ? output.target.name : output.log;
-      if (groups.get(key)?.push(output) === undefined) groups.set(key, [output]);
-    }
+    const groups = groupBy(outputs, (output) => (output.partition === DELAYED ? output.target.name : output.log));
     if (this.#producers.size >= REMEMBERED_MAX) this.forgetProducers();
     const batches: Batch[] = [];
     for (const group of groups.values()) {

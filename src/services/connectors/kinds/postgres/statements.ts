@@ -2,6 +2,8 @@
  * Groups rows into statements. Rows of different keys may change places. If a constraint objects to that, the writer
  * halves the batch, which restores the order, so only a message that fails in its own place becomes a dead letter.
  */
+
+import { groupBy } from '../../../../model/collections.ts';
 import { jsonOf, membersOf } from './json-text.ts';
 import { type Row, type Shape, shapeOf } from './rows.ts';
 import type { Column, Table } from './table.ts';
@@ -57,21 +59,12 @@ function roundsOf(lists: Iterable<readonly (Row | undefined)[]>, by: 'group' | '
       rounds[index] ??= [];
       if (row !== undefined) rounds[index].push(row);
     }
-  return rounds.flatMap((round) => groupBy(round, ({ shape }) => shape[by]));
-}
-
-function groupBy(rows: readonly Row[], labelOf: (row: Row) => unknown): Row[][] {
-  const groups = new Map<unknown, Row[]>();
-  for (const row of rows) if (!groups.get(labelOf(row))?.push(row)) groups.set(labelOf(row), [row]);
-  return [...groups.values()];
+  return rounds.flatMap((round) => [...groupBy(round, ({ shape }) => shape[by]).values()]);
 }
 
 /** Keeps every version of each key. */
 export const allChangesOf = (rows: readonly Row[], keys: Keys): Row[][] =>
-  roundsOf(
-    groupBy(rows, (row) => keys.get(row)),
-    'group',
-  );
+  roundsOf([...groupBy(rows, (row) => keys.get(row)).values()], 'group');
 
 function merge(table: Table, earlier: Row, later: Row): Row {
   const { action, columns, group } = earlier.shape;
@@ -89,7 +82,7 @@ function merge(table: Table, earlier: Row, later: Row): Row {
 export function netChangesOf(table: Table, rows: readonly Row[], keys: Keys): { groups: Row[][]; replaced: Row[][] } {
   const { isObserved, hasColumnTriggers } = table.traits;
   const replaced: Row[] = [];
-  const lists = groupBy(rows, (row) => keys.get(row)).map((versions) => {
+  const lists = [...groupBy(rows, (row) => keys.get(row)).values()].map((versions) => {
     // Deletions have the even indexes. They come first, because they free unique values.
     let list: (Row | undefined)[] = [undefined];
     for (const row of versions) {
@@ -104,6 +97,6 @@ export function netChangesOf(table: Table, rows: readonly Row[], keys: Keys): { 
   });
   return {
     groups: roundsOf(lists, hasColumnTriggers ? 'group' : 'family'),
-    replaced: groupBy(replaced, ({ shape }) => shape.family),
+    replaced: [...groupBy(replaced, ({ shape }) => shape.family).values()],
   };
 }
