@@ -10,6 +10,7 @@ import * as fs from 'node:fs';
 import { constants, hostname } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { tryParseJson } from '../../src/model/json.ts';
 import { bootId } from './boot-id.ts';
 import { fromErrno } from './disk-error.ts';
 import { deadlineAfter, type WriteFence } from './write-fence.ts';
@@ -176,13 +177,10 @@ function readLease(folder: string, name: string): LeaseFile | null {
 }
 
 function parseRecord(text: string): LeaseRecord | null {
-  try {
-    const record = JSON.parse(text) as LeaseRecord;
-    const hasStrings = [record.startedAt, record.host, record.mount].every((value) => typeof value === 'string');
-    return hasStrings && Number.isInteger(record.pid) && record.pid > 0 ? record : null;
-  } catch {
-    return null;
-  }
+  const record = tryParseJson(text) as LeaseRecord | null | undefined;
+  if (!record) return null;
+  const hasStrings = [record.startedAt, record.host, record.mount].every((value) => typeof value === 'string');
+  return hasStrings && Number.isInteger(record.pid) && record.pid > 0 ? record : null;
 }
 
 /** NFS reports a file that another host deleted as ESTALE, for which libuv has no name. */

@@ -1,6 +1,7 @@
 /** Converts one line of `pub` input to a message: a plain value, a key and value, or the JSON that `sub --json` prints. */
 import { isUtf8 } from 'node:buffer';
 import { toError } from '../client/errors.ts';
+import { isRecord } from '../model/json.ts';
 import { usage } from './exit.ts';
 import { expandEscapes, parseCount, parsePair } from './parse.ts';
 
@@ -83,7 +84,7 @@ function parseEnvelope(text: string): Record<string, unknown> {
   } catch (error) {
     throw usage(`expected one JSON object per line: ${toError(error).message}`);
   }
-  if (!isObject(fields) || !('value' in fields))
+  if (!isRecord(fields) || !('value' in fields))
     throw usage('expected an object with a "value" field; omit --input json to send each line as a value');
   const unknown = Object.keys(fields).find((name) => !JSON_FIELDS.includes(name));
   if (unknown === undefined) return fields;
@@ -99,7 +100,7 @@ function integerField(name: string, value: unknown): number | undefined {
 function bytesField(name: string, value: unknown): Buffer | null {
   if (value === undefined || value === null) return null;
   if (typeof value === 'string') return Buffer.from(value);
-  if (isObject(value) && typeof value.base64 === 'string' && Object.keys(value).length === 1) {
+  if (isRecord(value) && typeof value.base64 === 'string' && Object.keys(value).length === 1) {
     // Buffer.from skips invalid characters, so check that the bytes encode back to the input.
     const bytes = Buffer.from(value.base64, 'base64');
     if (bytes.toString('base64') === value.base64) return bytes;
@@ -108,16 +109,13 @@ function bytesField(name: string, value: unknown): Buffer | null {
 }
 
 function headersField(headers: unknown): Header[] {
-  const list = isObject(headers) ? Object.entries(headers).map(([key, value]) => ({ key, value })) : headers;
+  const list = isRecord(headers) ? Object.entries(headers).map(([key, value]) => ({ key, value })) : headers;
   if (!Array.isArray(list)) throw usage(`headers must be an array or an object, not ${excerpt(headers)}`);
   return list.map((header: unknown) => {
-    if (isObject(header) && typeof header.key === 'string')
+    if (isRecord(header) && typeof header.key === 'string')
       return [header.key, bytesField('header value', header.value)];
     throw usage(`a header must be an object with a string "key", not ${excerpt(header)}`);
   });
 }
 
 const excerpt = (value: unknown): string => JSON.stringify(value).slice(0, 40);
-
-const isObject = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);

@@ -1,4 +1,4 @@
-/** JSON from clients: a limit on its nesting, and numbers that a double cannot hold. */
+/** Untrusted JSON: parsing, a limit on its nesting, and numbers that a double cannot hold. */
 import { lineAt } from './text-file.ts';
 
 /** Code that walks a value recursively, `JSON.stringify` included, is far from the end of the stack at this depth. */
@@ -39,13 +39,20 @@ const TOKEN = /[ \t\r\n]*(?:(true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+
 /** The tokens that start a value; `v` is a number or literal. */
 const VALUE = '[{"v';
 
-function isString(token: string): boolean {
+/** Returns undefined if the text is not JSON. */
+export function tryParseJson(text: string): unknown {
   try {
-    return typeof JSON.parse(token) === 'string';
+    return JSON.parse(text);
   } catch {
-    return false;
+    return undefined;
   }
 }
+
+export const isJson = (text: string): boolean => tryParseJson(text) !== undefined;
+
+/** Whether a value is an object other than null or an array. */
+export const isRecord = (value: unknown): value is Readonly<Record<string, unknown>> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
 
 /** The line of the first syntax error, if there is one. The messages of `JSON.parse` often lack it, and quote secrets. */
 export function jsonErrorLine(text: string): number | undefined {
@@ -57,7 +64,7 @@ export function jsonErrorLine(text: string): number | undefined {
     if (start === text.length) return allowed === '' ? undefined : lineAt(text, at);
     const token = symbol ?? (scalar ? 'v' : '?');
     at = token === '"' ? endOfString(text, start) : at + all.length;
-    if (!allowed.includes(token) || (token === '"' && !isString(text.slice(start, at)))) return lineAt(text, start);
+    if (!allowed.includes(token) || (token === '"' && !isJson(text.slice(start, at)))) return lineAt(text, start);
     if (token === '{' || token === '[') closers.push(token === '{' ? '}' : ']');
     else if (token === '}' || token === ']') closers.pop();
     const closer = closers.at(-1);

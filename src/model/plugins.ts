@@ -1,5 +1,6 @@
 /** Plugin types and rules that the shards, the plugin host and the clients share. */
 import { failed, ok, type Result } from './faults.ts';
+import { tryParseJson } from './json.ts';
 import { KIB } from './limits.ts';
 import type { MqttEvent } from './mqtt/events.ts';
 import { isInternal } from './topic.ts';
@@ -35,12 +36,8 @@ export const isOptions = (value: unknown): value is object =>
 /** The fault does not quote the text, which may hold secrets. */
 export function parseOptions(json: string): Result<object> {
   const refusal = failed('INVALID_PLUGIN', `options must be a JSON object of up to ${OPTIONS_CHARS_MAX} characters`);
-  try {
-    const options: unknown = JSON.parse(json);
-    return isOptions(options) && json.length <= OPTIONS_CHARS_MAX ? ok(options) : refusal;
-  } catch {
-    return refusal;
-  }
+  const options = tryParseJson(json);
+  return isOptions(options) && json.length <= OPTIONS_CHARS_MAX ? ok(options) : refusal;
 }
 
 /** The options in the document of an added plugin. Part of the data format. */

@@ -1,19 +1,13 @@
 /** The `connectors` setting. It holds the definitions as JSON; src/services/connectors checks them. */
+
+import { tryParseJson } from '../model/json.ts';
 import { isOptions } from '../model/plugins.ts';
 import { type Parser, setting } from './parsers.ts';
-
-function fromJson(text: string): unknown {
-  try {
-    return JSON.parse(text || '{}');
-  } catch {
-    return undefined;
-  }
-}
 
 const definitions: Parser<string> = {
   allowed: 'a YAML or JSON map of names and definitions',
   parse: (given) => {
-    const map = typeof given === 'string' ? fromJson(given) : (given ?? {});
+    const map = typeof given === 'string' ? tryParseJson(given || '{}') : (given ?? {});
     if (!isOptions(map)) return undefined;
     return Object.keys(map).length === 0 ? '' : JSON.stringify(map);
   },

@@ -1,4 +1,6 @@
 /** The settings that load plugins and limit them. */
+
+import { tryParseJson } from '../model/json.ts';
 import { GIB, MIB } from '../model/limits.ts';
 import { isOptions } from '../model/plugins.ts';
 import { HIDDEN } from '../model/printable.ts';
@@ -22,11 +24,7 @@ export const configuredPlugins = (value: string): ConfiguredPlugin[] =>
 
 function itemsOf(given: unknown): unknown {
   if (typeof given !== 'string') return given;
-  try {
-    return /^\s*\[/.test(given) ? JSON.parse(given) : [given];
-  } catch {
-    return undefined;
-  }
+  return /^\s*\[/.test(given) ? tryParseJson(given) : [given];
 }
 
 const pluginList: Parser<string> = {

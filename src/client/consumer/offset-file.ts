@@ -4,6 +4,7 @@
  */
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { isRecord, tryParseJson } from '../../model/json.ts';
 import { CallboardError } from '../errors.ts';
 import { syncFile } from '../sync-file.ts';
 
@@ -59,14 +60,8 @@ export async function writeOffsets(path: string, { offsets, ...topic }: StoredOf
 }
 
 function parse(text: string): StoredOffsets | null {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    // Invalid JSON: the caller reports it.
-    return null;
-  }
-  if (!isMap(value) || value.format !== FORMAT || !isMap(value.offsets)) return null;
+  const value = tryParseJson(text);
+  if (!isRecord(value) || value.format !== FORMAT || !isRecord(value.offsets)) return null;
   if (typeof value.topic !== 'string' || typeof value.topicId !== 'number') return null;
   const offsets = new Map<number, number>();
   for (const [partition, offset] of Object.entries(value.offsets)) {
@@ -80,8 +75,4 @@ function parse(text: string): StoredOffsets | null {
     ...(typeof value.createdAt === 'number' && { createdAt: value.createdAt }),
     offsets,
   };
-}
-
-function isMap(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

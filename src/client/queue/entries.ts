@@ -2,6 +2,7 @@
 
 import { attemptsIn } from '../../model/attempt-history.ts';
 import { addressOf, JOB, type JobOutcome, ownIdOf } from '../../model/job.ts';
+import { tryParseJson } from '../../model/json.ts';
 import type { PublishedMessage } from '../../model/message.ts';
 import type { RecordOrigin } from '../../model/plugins.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
@@ -98,11 +99,7 @@ export const jobIdOf = (
 
 /** Any client may write to these topics, so a header can be anything. */
 export function parsedHeader<T>({ headers }: Pick<PublishedMessage, 'headers'>, name: string): Partial<T> {
-  try {
-    return Object(JSON.parse(headerText(headers, name) ?? '{}'));
-  } catch {
-    return {};
-  }
+  return Object(tryParseJson(headerText(headers, name) ?? '{}'));
 }
 
 /** @param copy a record of a dead-letter topic or a results topic. */

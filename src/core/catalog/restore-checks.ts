@@ -2,6 +2,7 @@
 
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FIRST_USER_PARTITION } from '../../model/ids.ts';
+import { isJson, isRecord } from '../../model/json.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import { DOCUMENT_CHARS_MAX, type MetadataDocument } from '../../model/metadata/documents.ts';
 import { isBackedUpDocument, type LocalRecordType } from '../../model/state-kinds.ts';
@@ -13,23 +14,13 @@ import type { CatalogRecord } from './record.ts';
 /** The records that mean the same in another cluster. */
 export type PortableRecord = Exclude<CatalogRecord, { readonly type: LocalRecordType | 'topicGone' }>;
 
-const isObject = (value: unknown): boolean => typeof value === 'object' && value !== null && !Array.isArray(value);
 /** Leaves room for the ids and versions that follow. */
 const isCount = (value: unknown): boolean =>
   Number.isSafeInteger(value) && (value as number) >= 0 && (value as number) < 2 ** 52;
-const areSettings = (value: unknown): boolean => isObject(value) && checkTopicSettings(value as never).ok;
-
-function isJson(text: string): boolean {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
-}
+const areSettings = (value: unknown): boolean => isRecord(value) && checkTopicSettings(value as never).ok;
 
 const isDocument = (document: MetadataDocument): boolean =>
-  isObject(document) &&
+  isRecord(document) &&
   typeof document.key === 'string' &&
   typeof document.json === 'string' &&
   document.json.length <= DOCUMENT_CHARS_MAX &&
@@ -37,7 +28,7 @@ const isDocument = (document: MetadataDocument): boolean =>
   isCount(document.version);
 
 export const isTopic = (topic: Topic): boolean =>
-  isObject(topic) &&
+  isRecord(topic) &&
   isCount(topic.id) &&
   topic.id > 0 &&
   checkName('topic', topic.name).ok &&
@@ -84,7 +75,7 @@ function isSound(record: PortableRecord): boolean {
 
 export function checkRestored(catalog: Catalog, values: readonly unknown[]): Result<PortableRecord[]> {
   const records = values as PortableRecord[];
-  const wrong = records.findIndex((record) => !isObject(record) || !isSound(record));
+  const wrong = records.findIndex((record) => !isRecord(record) || !isSound(record));
   if (wrong >= 0) return failed('INVALID_REQUEST', `metadata record ${wrong} of this request is malformed`);
   const topics = records.flatMap((record) => (record.type === 'topic' ? record.topic : []));
   if (topics.length === 0) return ok(records);

@@ -1,6 +1,7 @@
 /** What a user says about a mirror, its validation, and the patterns that select topics and groups. */
 import { type Fault, failed, fault, ok, type Result } from '../faults.ts';
 import { parseHostPort } from '../host-port.ts';
+import { isRecord, tryParseJson } from '../json.ts';
 import { KIB, NAME_CHARS_MAX } from '../limits.ts';
 import { HIDDEN } from '../printable.ts';
 import { quoteShort } from '../text.ts';
@@ -73,8 +74,7 @@ const listOf =
 const fields =
   (rules: Readonly<Record<string, Rule>>, required: readonly string[] = []): Rule =>
   (value, field) => {
-    if (typeof value !== 'object' || value === null || Array.isArray(value))
-      return `${field || 'the options'} must be an object`;
+    if (!isRecord(value)) return `${field || 'the options'} must be an object`;
     const prefix = field && `${field}.`;
     const missing = required.find((name) => !(name in value));
     if (missing !== undefined) return `${prefix}${missing} is missing`;
@@ -186,12 +186,8 @@ export const MIRROR_ACTIONS = Object.keys(OPTION_RULES) as MirrorAction[];
 
 /** No message repeats a secret. */
 export function parseMirrorOptions<A extends MirrorAction>(action: A, json: string): Result<MirrorOptions[A]> {
-  let options: unknown;
-  try {
-    options = JSON.parse(json);
-  } catch {
-    return failed('INVALID_REQUEST', 'the options must be JSON');
-  }
+  const options = tryParseJson(json);
+  if (options === undefined) return failed('INVALID_REQUEST', 'the options must be JSON');
   const problem = OPTION_RULES[action](options, '') ?? checkPairs(options as Partial<MirrorSpec>);
   return problem === null ? ok(options as MirrorOptions[A]) : failed('INVALID_REQUEST', problem);
 }

@@ -1,6 +1,7 @@
 /** Shows and exports message content. It is untrusted, so it only ever becomes text. */
 
 import { useEffect, useState } from 'preact/hooks';
+import { isJson } from '../../model/json.ts';
 import type { MessageJson } from '../../services/admin/messages/json.ts';
 import { request } from '../api.ts';
 import { Select } from '../components/action.tsx';
@@ -8,7 +9,7 @@ import { Json } from '../components/json.tsx';
 import { Badge, Facts } from '../components/layout.tsx';
 import type { Column } from '../components/table.tsx';
 import { bytes } from '../format.ts';
-import { base64, bytesOf, DECODERS, isJson } from './decode.ts';
+import { base64, bytesOf, DECODERS } from './decode.ts';
 import { traceLink } from './trace.tsx';
 
 export type MessageContent = Pick<MessageJson, 'key' | 'keyEncoding' | 'value' | 'valueEncoding' | 'headers'>;

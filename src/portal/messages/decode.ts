@@ -1,4 +1,6 @@
 /** Text views of a message's bytes. */
+import { isJson } from '../../model/json.ts';
+
 const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 const latin1 = (bytes: Uint8Array): string => Array.from(bytes, (byte) => String.fromCharCode(byte)).join('');
 
@@ -6,14 +8,6 @@ export const bytesOf = (value: string, encoding?: string): Uint8Array =>
   encoding === 'base64' ? Uint8Array.from(atob(value), (char) => char.charCodeAt(0)) : new TextEncoder().encode(value);
 
 export const base64 = (bytes: Uint8Array): string => btoa(latin1(bytes));
-
-export function isJson(value: string): boolean {
-  try {
-    return JSON.parse(value) !== undefined;
-  } catch {
-    return false;
-  }
-}
 
 const INDENT_MAX = 32;
 

@@ -3,6 +3,7 @@ import { useRef, useState } from 'preact/hooks';
 import type { QueueDescription } from '../../client/queue/queue-admin.ts';
 import type { MessageCounts } from '../../client/queue/queue-messages.ts';
 import { JOB } from '../../model/job.ts';
+import { isJson } from '../../model/json.ts';
 import { MESSAGE_STATES, type MessageState } from '../../model/queue.ts';
 import type { QueueEntryJson } from '../../services/admin/routes/queue-messages.ts';
 import { path, type RequestError, request, useApi, withQuery } from '../api.ts';
@@ -13,7 +14,6 @@ import { type Column, Rows } from '../components/table.tsx';
 import { count, duration, plural, time } from '../format.ts';
 import { splitHash, useUrlState } from '../url-state.ts';
 import { MessageDetail, VALUE_COLUMN } from './content.tsx';
-import { isJson } from './decode.ts';
 
 type Entry = QueueEntryJson;
 type Props = { queue: QueueDescription };

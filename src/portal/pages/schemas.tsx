@@ -1,12 +1,13 @@
 /** The schema registry, and the binding of subjects to a topic. */
 import { diffLines } from 'diff';
 import { useMemo } from 'preact/hooks';
+import { isJson } from '../../model/json.ts';
 import { path, request, useApi } from '../api.ts';
 import { Action, type Field, Select, type Values } from '../components/action.tsx';
 import { Json } from '../components/json.tsx';
 import { Badge, Card, Empty, EmptyList, Facts, Links, Page, Pending } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
-import { indentJson, isJson } from '../messages/decode.ts';
+import { indentJson } from '../messages/decode.ts';
 import { useUrlState } from '../url-state.ts';
 
 interface Subject {

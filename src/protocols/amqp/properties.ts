@@ -1,4 +1,6 @@
 /** Converts between the properties of a content header and record headers. */
+
+import { tryParseJson } from '../../model/json.ts';
 import { KIB } from '../../model/limits.ts';
 import {
   headerNumber,
@@ -125,11 +127,7 @@ export function withTable(headers: Headers, table: Table): RecordHeader[] {
 }
 
 function typesOf(headers: Headers): Record<string, unknown> {
-  try {
-    return Object(JSON.parse(headerText(headers, HEADER.types) ?? '{}'));
-  } catch {
-    return {};
-  }
+  return Object(tryParseJson(headerText(headers, HEADER.types) ?? '{}'));
 }
 
 /**

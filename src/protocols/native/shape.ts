@@ -6,6 +6,7 @@
 
 import type { Fault, FaultCode } from '../../model/faults.ts';
 import { fault, isFaultCode } from '../../model/faults.ts';
+import { isRecord } from '../../model/json.ts';
 import { quoteShort } from '../../model/text.ts';
 import { checkName, checkTopicSettings, type TopicSettings } from '../../model/topic.ts';
 
@@ -63,9 +64,6 @@ export const nullable = <T>(shape: Shape<T>): Shape<T | null> => ({
 
 const shown = (value: unknown): string => (typeof value === 'string' ? quoteShort(value) : typeof value);
 
-const isMap = (value: unknown): value is Readonly<Record<string, unknown>> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
-
 export function struct<T>(shapes: ShapesOf<T>): Shape<T> {
   const fields = Object.entries<Shape<unknown> | OptionalShape<unknown>>(shapes).map(([name, shape]) =>
     'optional' in shape ? { name, shape: shape.optional, required: false } : { name, shape, required: true },
@@ -73,7 +71,7 @@ export function struct<T>(shapes: ShapesOf<T>): Shape<T> {
   const names = new Set(fields.map((field) => field.name));
 
   const read = (value: unknown, context: ValidationContext): T | undefined => {
-    if (!isMap(value)) return context.refuse('not a map');
+    if (!isRecord(value)) return context.refuse('not a map');
     const out: Record<string, unknown> = {};
     for (const { name, shape, required } of fields) {
       if (!Object.hasOwn(value, name)) {
@@ -175,7 +173,7 @@ export function name(what: 'topic' | 'group'): Shape<string> {
 
 export const topicSettings: Shape<Partial<TopicSettings>> = {
   read(value, context) {
-    if (!isMap(value)) return context.refuse('not a map');
+    if (!isRecord(value)) return context.refuse('not a map');
     const checked = checkTopicSettings(value);
     return checked.ok ? checked.value : context.refuse(checked.fault.message, checked.fault.code);
   },
@@ -184,7 +182,7 @@ export const topicSettings: Shape<Partial<TopicSettings>> = {
 /** A union whose variant is selected by the presence of `field`. */
 export function byField<A, B>(field: string, withField: Shape<A>, without: Shape<B>): Shape<A | B> {
   const read = (value: unknown, context: ValidationContext): A | B | undefined =>
-    isMap(value) && Object.hasOwn(value, field) ? withField.read(value, context) : without.read(value, context);
+    isRecord(value) && Object.hasOwn(value, field) ? withField.read(value, context) : without.read(value, context);
   return { read };
 }
 

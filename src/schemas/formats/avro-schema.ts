@@ -1,5 +1,5 @@
 /** Parses an Avro schema (specification 1.12) into linked types, and into a form that is the same for all its spellings. */
-import { decimalOf, ExactNumber, parseExact } from '../../model/json.ts';
+import { decimalOf, ExactNumber, isRecord, parseExact } from '../../model/json.ts';
 import type { LogicalType } from '../../model/values/layout.ts';
 import type { SchemaSource } from './format.ts';
 
@@ -33,8 +33,7 @@ type Parsed = readonly [type: AvroType, canonical: unknown];
 
 export const nameOf = (type: AvroType): string => ('name' in type ? type.name : type.kind);
 
-const isObject = (value: unknown): value is Attributes =>
-  typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof ExactNumber);
+const isObject = (value: unknown): value is Attributes => isRecord(value) && !(value instanceof ExactNumber);
 const quote = (value: unknown): string => String(JSON.stringify(value)).slice(0, 100);
 const qualify = (name: string, namespace: string): string =>
   name.includes('.') || namespace === '' ? name.replace(/^\./, '') : `${namespace}.${name}`;

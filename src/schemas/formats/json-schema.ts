@@ -5,7 +5,7 @@
  */
 import { createRequire } from 'node:module';
 import { unescape as decodePercents } from 'node:querystring';
-import { ExactNumber, parseExact } from '../../model/json.ts';
+import { ExactNumber, isRecord, parseExact } from '../../model/json.ts';
 import type { SchemaSource } from './format.ts';
 import { compareNumbers, isMultiple, isNumber, type JsonNumber, textOf } from './json-numbers.ts';
 import { compilePattern } from './json-pattern.ts';
@@ -86,8 +86,7 @@ interface Scope {
   readonly draft: number;
 }
 
-const isObject = (value: unknown): value is Json =>
-  typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof ExactNumber);
+const isObject = (value: unknown): value is Json => isRecord(value) && !(value instanceof ExactNumber);
 const isText = (value: unknown): value is string => typeof value === 'string';
 const isTexts = (value: unknown): value is string[] => Array.isArray(value) && value.every(isText);
 const isList = (value: unknown): value is unknown[] => Array.isArray(value) && value.length > 0;

@@ -3,6 +3,7 @@ import { appendFileSync, closeSync, existsSync, fstatSync, openSync, readSync, r
 import { join } from 'node:path';
 import type { Logger } from '../../../runtime/ports.ts';
 import type { AuditEvent, Principal } from '../../model/access.ts';
+import { tryParseJson } from '../../model/json.ts';
 import type { AuditEntry } from '../../requests/access.ts';
 
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
@@ -68,14 +69,8 @@ export class AuditLog {
     const newer = readTail(this.#path(0), READ_BYTES_MAX);
     const older = readTail(this.#path(1), READ_BYTES_MAX - newer.length);
     const entries = `${older}${newer}`.match(/^\{"time".*$/gm) ?? [];
-    return entries.slice(-limit).flatMap((line) => {
-      try {
-        return [JSON.parse(line)];
-      } catch {
-        // A crash or a full disk can leave a partial line.
-        return [];
-      }
-    });
+    // A crash or a full disk can leave a partial line.
+    return entries.slice(-limit).flatMap((line) => (tryParseJson(line) as AuditEntry | undefined) ?? []);
   }
 
   #admitFailure(user: string): boolean {

@@ -11,6 +11,7 @@ import {
   REPORT_ROWS_MAX,
   type VhostRecord,
 } from '../../../model/amqp/management.ts';
+import { isRecord } from '../../../model/json.ts';
 import { AMQP_ACTIONS } from '../../../requests/amqp.ts';
 import { define } from '../call.ts';
 import { anyString, flag, integer, list, natural, nullable, oneOf, type Shape, struct, text } from '../shape.ts';
@@ -25,10 +26,7 @@ export const amqp = define(
 );
 
 const table: Shape<Arguments> = {
-  read: (value, context) =>
-    typeof value === 'object' && value !== null && !Array.isArray(value)
-      ? (value as Arguments)
-      : context.refuse('not an object'),
+  read: (value, context) => (isRecord(value) ? (value as Arguments) : context.refuse('not an object')),
 };
 
 /** Chooses the fields by the value of one of them. */

@@ -4,6 +4,7 @@ import { batchesIn } from '../../../model/batch.ts';
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { JOB_ID_CHARS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../../model/job.ts';
+import { isRecord } from '../../../model/json.ts';
 import { FETCH_BYTES_MAX, NAMES_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import { QUEUE_BATCH_MAX, type QueueDefinition } from '../../../model/named-queue.ts';
 import type { RecordOrigin } from '../../../model/plugins.ts';
@@ -60,8 +61,7 @@ const orFault = <T>(shape: Shape<T>): Shape<T | { fault: Fault }> =>
 
 /** Settings in a response are passed through, so that a newer broker can add some. */
 const anyMap = <T>(): Shape<T> => ({
-  read: (value, context) =>
-    typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as T) : context.refuse('not a map'),
+  read: (value, context) => (isRecord(value) ? (value as T) : context.refuse('not a map')),
 });
 
 const settings: Shape<Partial<QueueSettings>> = {

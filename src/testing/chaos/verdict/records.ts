@@ -1,5 +1,6 @@
 /** Reads what the broker holds at the end of a chaos run, and finds the messages that the program has reported as sent. */
 import type { Client, Message } from '../../../client/index.ts';
+import { tryParseJson } from '../../../model/json.ts';
 import { isInternal } from '../../../model/topic.ts';
 import type { Options } from '../options.ts';
 
@@ -43,15 +44,11 @@ function* fieldsOf({ key, value, headers }: Content): Generator<[field: string, 
   yield* partsOf('key', key?.toString() ?? '');
   for (const header of headers) yield* partsOf(`header ${header.key}`, header.value?.toString() ?? '');
   const text = value?.toString() ?? '';
-  let json: unknown;
-  try {
-    // Quoted, a long number keeps its digits.
-    json = JSON.parse(
-      text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|(-?\d[\d.eE+-]*)/g, (all, number) => (number ? `"${all}"` : all)),
-    );
-  } catch {
-    return yield* partsOf('text', text);
-  }
+  // Quoted, a long number keeps its digits.
+  const json = tryParseJson(
+    text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|(-?\d[\d.eE+-]*)/g, (all, number) => (number ? `"${all}"` : all)),
+  );
+  if (json === undefined) return yield* partsOf('text', text);
   yield ['text', text.trim()];
   yield* leavesOf(json, '', 0);
 }

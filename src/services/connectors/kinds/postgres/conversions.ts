@@ -2,9 +2,11 @@
  * Rewrites a field's JSON into what PostgreSQL reads as the same value, and refuses a value that its column would
  * silently change. A value that is simply invalid is left for PostgreSQL to refuse.
  */
+
+import { isJson } from '../../../../model/json.ts';
 import { quoteShort } from '../../../../model/text.ts';
 import { Refusal } from '../../kind.ts';
-import { isJson, jsonOf, membersOf, partsOf, textOf } from './json-text.ts';
+import { jsonOf, membersOf, partsOf, textOf } from './json-text.ts';
 import { decimalOf, exceedsFloat, exceedsScale, withoutExponent } from './numbers.ts';
 import { fieldTypeOf, type SourceType, UNTYPED } from './source-types.ts';
 import type { BaseType, Column, Session } from './table.ts';

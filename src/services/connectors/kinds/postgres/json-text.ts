@@ -51,12 +51,3 @@ export function membersOf(json = 'null', expected: readonly string[] = []): Memb
 
 export const jsonOf = (members: Iterable<readonly [string, string]>): string =>
   `{${Array.from(members, ([name, json]) => `${JSON.stringify(name)}:${json}`).join()}}`;
-
-export function isJson(text: string): boolean {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
-}

@@ -1,10 +1,12 @@
 /** Checks records against a table, and turns them into rows. */
+
+import { isJson } from '../../../../model/json.ts';
 import { quoteShort } from '../../../../model/text.ts';
 import type { Layout } from '../../../../model/values/layout.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';
 import { type ConversionOptions, Converter } from './conversions.ts';
 import { changeEventOf, mayBeFiller, removeUnchanged } from './debezium.ts';
-import { isJson, jsonOf, type Members, membersOf, textOf } from './json-text.ts';
+import { jsonOf, type Members, membersOf, textOf } from './json-text.ts';
 import {
   type Fields,
   fieldTypeOf,
