@@ -3,6 +3,7 @@
  * can drop unsynced data and directory changes, or tear writes at sector boundaries.
  */
 import { assert } from '../../src/model/assert.ts';
+import { join } from '../../src/model/copy.ts';
 import { BLOCK_BYTES, GIB } from '../../src/model/limits.ts';
 import { Replacements } from '../disk/atomic-replace.ts';
 import { diskError } from '../disk/disk-error.ts';
@@ -149,7 +150,7 @@ export class SimulatedDisk implements Disk {
     const node = this.#own(file);
     assertPosition(position);
     if (node.direct) assertAligned(views, position);
-    const bytes = (): Uint8Array => joined(views);
+    const bytes = (): Uint8Array => join(views);
     this.#onFile(
       'write',
       node,
@@ -426,13 +427,3 @@ function result(error: DiskError | null): Outcome<undefined> {
 }
 
 const lengthOf = (views: readonly Uint8Array[]): number => views.reduce((sum, view) => sum + view.length, 0);
-
-function joined(views: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(lengthOf(views));
-  let at = 0;
-  for (const view of views) {
-    whole.set(view, at);
-    at += view.length;
-  }
-  return whole;
-}

@@ -12,6 +12,8 @@
  *
  * All numbers are big-endian.
  */
+
+import { readUint32, writeInt32 } from '../../model/bytes.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { FIELDS_BYTES_MAX } from '../../model/limits.ts';
 
@@ -50,7 +52,7 @@ export interface FieldsCodec {
  */
 export function measure(head: Uint8Array, frameBytesMax: number): Result<number> {
   if (head.length < 4) return ok(0);
-  const counted = u32(head, 0);
+  const counted = readUint32(head, 0);
   if (counted < COUNTED_HEADER_BYTES)
     return failed('BAD_FRAME', `frame length ${counted} is below ${COUNTED_HEADER_BYTES}`);
   if (counted + 4 > frameBytesMax)
@@ -67,7 +69,7 @@ function checkHeader(head: Uint8Array, counted: number): Fault | null {
     );
   if (head.length >= 8 && (head[6] !== 0 || head[7] !== 0)) return fault('BAD_FRAME', 'flags must be 0');
   if (head.length < HEADER_BYTES) return null;
-  const fields = u32(head, 12);
+  const fields = readUint32(head, 12);
   if (fields > counted - COUNTED_HEADER_BYTES)
     return fault('BAD_FRAME', `fields of ${fields} bytes do not fit in the frame`);
   if (fields > FIELDS_BYTES_MAX && ((head[KIND_AT] ?? 0) & RESPONSE_BIT) === 0)
@@ -81,10 +83,10 @@ export function openFrame(bytes: Uint8Array): Result<Frame> {
   if (!length.ok) return length;
   if (bytes.length < HEADER_BYTES || length.value !== bytes.length)
     return failed('BAD_FRAME', `frame has ${bytes.length} bytes but declares ${length.value}`);
-  const fieldsEnd = HEADER_BYTES + u32(bytes, 12);
+  const fieldsEnd = HEADER_BYTES + readUint32(bytes, 12);
   return ok({
     kind: bytes[KIND_AT] ?? 0,
-    correlation: u32(bytes, 8),
+    correlation: readUint32(bytes, 8),
     fields: bytes.subarray(HEADER_BYTES, fieldsEnd),
     raw: bytes.subarray(fieldsEnd),
   });
@@ -92,7 +94,7 @@ export function openFrame(bytes: Uint8Array): Result<Frame> {
 
 /** The fields of a frame of which only the start has arrived, if they are complete. */
 export function fieldsOfPartial(start: Uint8Array): Uint8Array | undefined {
-  const end = start.length < HEADER_BYTES ? Infinity : HEADER_BYTES + u32(start, 12);
+  const end = start.length < HEADER_BYTES ? Infinity : HEADER_BYTES + readUint32(start, 12);
   return end <= start.length ? start.subarray(HEADER_BYTES, end) : undefined;
 }
 
@@ -107,31 +109,18 @@ export function buildFrame(
   for (const part of raw) rawBytes += part.length;
   // Use Node's buffer pool: the GC bookkeeping for a separate ArrayBuffer would dominate the cost of a frame.
   const head = Buffer.allocUnsafe(HEADER_BYTES + fields.length);
-  putU32(head, 0, COUNTED_HEADER_BYTES + fields.length + rawBytes);
+  writeInt32(head, 0, COUNTED_HEADER_BYTES + fields.length + rawBytes);
   head[4] = FRAME_VERSION;
   head[KIND_AT] = kind;
   head[6] = 0;
   head[7] = 0;
-  putU32(head, 8, correlation);
-  putU32(head, 12, fields.length);
+  writeInt32(head, 8, correlation);
+  writeInt32(head, 12, fields.length);
   head.set(fields, HEADER_BYTES);
   return [head, ...raw];
 }
 
 /** The correlation id for the error response to a bad header; 0 if it has not been received. */
 export function correlationOf(head: Uint8Array): number {
-  return head.length >= 12 ? u32(head, 8) : 0;
-}
-
-function u32(bytes: Uint8Array, at: number): number {
-  return (
-    (((bytes[at] ?? 0) << 24) | ((bytes[at + 1] ?? 0) << 16) | ((bytes[at + 2] ?? 0) << 8) | (bytes[at + 3] ?? 0)) >>> 0
-  );
-}
-
-function putU32(bytes: Uint8Array, at: number, value: number): void {
-  bytes[at] = value >>> 24;
-  bytes[at + 1] = value >>> 16;
-  bytes[at + 2] = value >>> 8;
-  bytes[at + 3] = value;
+  return head.length >= 12 ? readUint32(head, 8) : 0;
 }

@@ -6,6 +6,7 @@ import { BATCH_HEADER_BYTES, stampBatch } from '../../../model/batch.ts';
 import { BatchBuilder } from '../../../model/batch-builder.ts';
 import { writeBigInt64, writeInt16, writeInt32 } from '../../../model/bytes.ts';
 import { epochMarkerBatch } from '../../../model/control.ts';
+import { join } from '../../../model/copy.ts';
 import type { Crc32c } from '../../../model/crc.ts';
 import type { Epoch, Offset } from '../../../model/ids.ts';
 import { KIB, MIB } from '../../../model/limits.ts';
@@ -131,13 +132,3 @@ function string(text: string | null): Uint8Array {
 }
 
 const lengthOf = (parts: readonly Uint8Array[]): number => parts.reduce((sum, { length }) => sum + length, 0);
-
-function join(parts: readonly Uint8Array[]): Uint8Array {
-  const joined = new Uint8Array(lengthOf(parts));
-  let at = 0;
-  for (const part of parts) {
-    joined.set(part, at);
-    at += part.length;
-  }
-  return joined;
-}

@@ -3,6 +3,7 @@
 import { readBaseOffset, readNextOffset, readRecordCount } from '../../../model/batch.ts';
 import type { Codecs } from '../../../model/batch-policy.ts';
 import { isControl } from '../../../model/control.ts';
+import { join } from '../../../model/copy.ts';
 import type { Crc32c } from '../../../model/crc.ts';
 import { ok, type Result } from '../../../model/faults.ts';
 import { compileFilter } from '../../../model/filter/filter.ts';
@@ -10,7 +11,7 @@ import type { Offset } from '../../../model/ids.ts';
 import { Records } from '../../../model/record.ts';
 import { type Layout, type LayoutOf, schemaIdOf } from '../../../model/values/layout.ts';
 import { OpenBatch, rewriteBatch } from '../compaction/batch-filter.ts';
-import { concatenate, type Opened, openBatches } from './open-batches.ts';
+import { type Opened, openBatches } from './open-batches.ts';
 
 export interface FilterJob {
   /** At least one batch. */
@@ -55,7 +56,7 @@ export function filterBatches(job: FilterJob, codecs: Codecs, crc32c: Crc32c): R
   if (missing.size > 0) return ok([...missing]);
   const last = batches.at(-1) as Uint8Array;
   return ok({
-    bytes: concatenate(batches.filter((batch) => batch === last || readRecordCount(batch) > 0)),
+    bytes: join(batches.filter((batch) => batch === last || readRecordCount(batch) > 0)),
     next: readNextOffset(last),
   });
 }

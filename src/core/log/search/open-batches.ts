@@ -23,13 +23,3 @@ export function* openBatches(bytes: Uint8Array, decompress: Decompress): Generat
     if (total >= JOB_BYTES_MAX) return;
   }
 }
-
-export function concatenate(parts: readonly Uint8Array[]): Uint8Array {
-  const joined = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
-  let at = 0;
-  for (const part of parts) {
-    joined.set(part, at);
-    at += part.length;
-  }
-  return joined;
-}
