@@ -1,11 +1,6 @@
 /** The settings of the admin API, labelled metrics and alerts. */
 import { checkName, isInternal } from '../model/topic.ts';
-import { boolean, integer, list, type Parser, setting, time } from './parsers.ts';
-
-const optional = (allowed: string, check: (text: string) => boolean): Parser<string> => ({
-  allowed: `${allowed}, or empty`,
-  parse: (given) => (typeof given === 'string' && (given === '' || check(given)) ? given : undefined),
-});
+import { boolean, integer, list, matchingOrEmpty, setting, time } from './parsers.ts';
 
 export const adminRules = {
   'admin.api': setting(
@@ -28,14 +23,14 @@ export const adminRules = {
   'alerts.webhook': {
     ...setting(
       'URL that receives a JSON POST when an alert fires or clears.',
-      optional('an http or https URL', (url) => /^https?:\/\//.test(url) && URL.canParse(url)),
+      matchingOrEmpty('an http or https URL', (url) => /^https?:\/\//.test(url) && URL.canParse(url)),
       '',
     ),
     secret: true,
   },
   'alerts.topic': setting(
     'Topic that receives a JSON message when an alert fires or clears.',
-    optional('a topic name', (name) => checkName('topic', name).ok && !isInternal(name)),
+    matchingOrEmpty('a topic name', (name) => checkName('topic', name).ok && !isInternal(name)),
     '',
   ),
 } as const;

@@ -3,19 +3,19 @@ import { VHOST_TOPIC_MARK } from '../model/amqp/mapping.ts';
 import type { AmqpOptions } from '../model/amqp/options.ts';
 import { GIB, KIB, MIB } from '../model/limits.ts';
 import { utf8Bytes } from '../model/text.ts';
-import { checkName, isInternal, type TopicSettings } from '../model/topic.ts';
+import type { TopicSettings } from '../model/topic.ts';
 import { optionalProtocol } from './listeners.ts';
 import {
   boolean,
   bytes,
   integer,
   list,
-  type Parser,
   type SettingsOf,
   setting,
   splitList,
   text,
   time,
+  topicNameUpTo,
 } from './parsers.ts';
 
 const HOUR_MS = 3_600_000;
@@ -24,13 +24,7 @@ const RECORD_OVERHEAD_BYTES = 256 * KIB;
 const BODY_BYTES_DEFAULT = 16 * MIB;
 
 /** Leaves room for the escaped name of a virtual host. */
-const topicName: Parser<string> = {
-  allowed: 'a topic name of up to 56 characters',
-  parse: (given) =>
-    typeof given === 'string' && given.length <= 56 && checkName('topic', given).ok && !isInternal(given)
-      ? given
-      : undefined,
-};
+const topicName = topicNameUpTo(56);
 
 export const amqpRules = {
   'amqp.enabled': optionalProtocol('AMQP'),

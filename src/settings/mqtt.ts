@@ -3,7 +3,6 @@ import { GIB, KIB, MIB } from '../model/limits.ts';
 import { DEFAULT_TOPIC_MARK, RETAINED_TOPIC_MARK } from '../model/mqtt/mapping.ts';
 import type { MqttOptions } from '../model/mqtt/options.ts';
 import { parseAutoSubscription, parseRewriteRule } from '../model/mqtt/rules.ts';
-import { checkName, isInternal } from '../model/topic.ts';
 import { optionalProtocol } from './listeners.ts';
 import {
   boolean,
@@ -11,12 +10,12 @@ import {
   integer,
   list,
   oneOf,
-  type Parser,
   type SettingsOf,
   setting,
   splitList,
   text,
   time,
+  topicNameUpTo,
 } from './parsers.ts';
 import { transportRules } from './transports.ts';
 
@@ -24,13 +23,7 @@ const HOUR_MS = 3_600_000;
 /** Room in a batch for its header, and for record headers that are longer than the properties they store. */
 const RECORD_OVERHEAD_BYTES = 128 * KIB;
 
-const topicName: Parser<string> = {
-  allowed: 'a topic name of up to 240 characters',
-  parse: (given) =>
-    typeof given === 'string' && given.length <= 240 && checkName('topic', given).ok && !isInternal(given)
-      ? given
-      : undefined,
-};
+const topicName = topicNameUpTo(240);
 
 export const mqttRules = {
   'mqtt.enabled': optionalProtocol('MQTT'),

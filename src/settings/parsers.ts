@@ -1,5 +1,6 @@
 /** The building blocks of the settings tables. */
 import { parseHostPort } from '../model/host-port.ts';
+import { checkName, isInternal } from '../model/topic.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity, showBytes, TIME_UNITS, type Units, unitsHelp } from '../model/units.ts';
 
 /** Host properties that determine default settings. */
@@ -71,17 +72,25 @@ export const boolean: Parser<boolean> = {
   },
 };
 
-export const text: Parser<string> = {
-  allowed: 'a non-empty string',
-  parse: (given) => (typeof given === 'string' && given !== '' && !given.includes('\0') ? given : undefined),
-};
+/** A string that passes a check. */
+export const matching = (allowed: string, accepts: (given: string) => boolean): Parser<string> => ({
+  allowed,
+  parse: (given) => (typeof given === 'string' && accepts(given) ? given : undefined),
+});
+
+export const matchingOrEmpty = (allowed: string, accepts: (given: string) => boolean): Parser<string> =>
+  matching(`${allowed}, or empty`, (given) => given === '' || accepts(given));
+
+export const topicNameUpTo = (charsMax: number): Parser<string> =>
+  matching(
+    `a topic name of up to ${charsMax} characters`,
+    (name) => name.length <= charsMax && checkName('topic', name).ok && !isInternal(name),
+  );
+
+export const text = matching('a non-empty string', (given) => given !== '' && !given.includes('\0'));
 
 /** An optional address; the empty string means unset. */
-export const address: Parser<string> = {
-  allowed: 'a host, host:port, or empty',
-  parse: (given) =>
-    given === '' || (typeof given === 'string' && parseHostPort(given) !== undefined) ? (given as string) : undefined,
-};
+export const address = matchingOrEmpty('a host, host:port', (given) => parseHostPort(given) !== undefined);
 
 export function oneOf<const T extends string>(...choices: readonly T[]): Parser<T> {
   return {

@@ -1,6 +1,16 @@
 /** The `remote.*` settings. */
 import { GIB, MIB } from '../model/limits.ts';
-import { bytes, oneOf, optionalText, type Parser, type SettingsOf, setting, text, time } from './parsers.ts';
+import {
+  bytes,
+  matchingOrEmpty,
+  oneOf,
+  optionalText,
+  type Parser,
+  type SettingsOf,
+  setting,
+  text,
+  time,
+} from './parsers.ts';
 
 export interface HdfsUrl {
   readonly scheme: string;
@@ -28,11 +38,8 @@ export function parseHdfsUrl(text: string): HdfsUrl | undefined {
 }
 
 /** Credentials and queries are rejected, because URLs appear in logs. */
-const url = (allowed: string, isValid: (given: string) => boolean): Parser<string> => ({
-  allowed: `${allowed}, or empty`,
-  parse: (given) =>
-    given === '' || (typeof given === 'string' && !/[@?#]/.test(given) && isValid(given)) ? given : undefined,
-});
+const url = (allowed: string, isValid: (given: string) => boolean): Parser<string> =>
+  matchingOrEmpty(allowed, (given) => !/[@?#]/.test(given) && isValid(given));
 
 export const STORE_URLS =
   's3://bucket/prefix, file:///path, or webhdfs://host:port[,host:port]/path (swebhdfs for TLS)';

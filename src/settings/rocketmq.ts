@@ -3,7 +3,7 @@ import { parseHostPort } from '../model/host-port.ts';
 import { KIB, MIB } from '../model/limits.ts';
 import { ENVELOPE_BYTES, type RocketmqOptions } from '../model/rocketmq.ts';
 import { optionalProtocol } from './listeners.ts';
-import { bytes, integer, type Parser, type SettingsOf, setting, text, time } from './parsers.ts';
+import { bytes, integer, matching, type SettingsOf, setting, text, time } from './parsers.ts';
 
 const delay = time(1, 7 * 24 * 3_600_000);
 const parseLevels = (levels: string) =>
@@ -11,11 +11,6 @@ const parseLevels = (levels: string) =>
     .trim()
     .split(/[ ,]+/)
     .map((level) => delay.parse(level));
-
-const matching = (allowed: string, accepts: (given: string) => boolean): Parser<string> => ({
-  allowed,
-  parse: (given) => (typeof given === 'string' && accepts(given) ? given : undefined),
-});
 
 export const rocketmqRules = {
   'rocketmq.enabled': optionalProtocol('RocketMQ'),

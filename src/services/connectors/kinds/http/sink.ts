@@ -1,7 +1,17 @@
 /** Sends records to a web server, at least once. */
 import { KIB, MIB } from '../../../../model/limits.ts';
 import { isOptions } from '../../../../model/plugins.ts';
-import { boolean, bytes, integer, oneOf, type Parser, splitList, text, time } from '../../../../settings/parsers.ts';
+import {
+  boolean,
+  bytes,
+  integer,
+  matching,
+  oneOf,
+  type Parser,
+  splitList,
+  text,
+  time,
+} from '../../../../settings/parsers.ts';
 import { defineSink, optional, required, secret } from '../../kind.ts';
 import { Endpoint } from './endpoint.ts';
 import { envelopeOf, HttpWriter, type Responses } from './writer.ts';
@@ -9,11 +19,7 @@ import { envelopeOf, HttpWriter, type Responses } from './writer.ts';
 const BATCH_DEFAULT = 100;
 const OWN_HEADER = /^(content-length|transfer-encoding|connection|idempotency-key|webhook-(id|timestamp|signature))$/;
 
-const url: Parser<string> = {
-  allowed: 'an http or https URL',
-  parse: (given) =>
-    typeof given === 'string' && /^https?:\/\//i.test(given) && URL.canParse(given) ? given : undefined,
-};
+const url = matching('an http or https URL', (given) => /^https?:\/\//i.test(given) && URL.canParse(given));
 const headers: Parser<Readonly<Record<string, string>>> = {
   allowed: 'a map of header names and one-line ASCII values',
   parse: (given) => {

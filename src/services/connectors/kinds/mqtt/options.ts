@@ -1,15 +1,15 @@
 /** The options of an MQTT bridge, and the mapping of names between its two sides. */
 import { filterMatches, isTopicName, parseFilter } from '../../../../model/mqtt/topics.ts';
-import { oneOf, type Parser, text } from '../../../../settings/parsers.ts';
+import { matching, oneOf, type Parser, text } from '../../../../settings/parsers.ts';
 import { type OptionsOf, optional } from '../../kind.ts';
 import { checkQuery, connectionOptions } from '../brokers/options.ts';
 
 const FILTERS_MAX = 100;
 
-export const topicName: Parser<string> = {
-  allowed: 'an MQTT topic name without wildcards',
-  parse: (given) => (typeof given === 'string' && isTopicName(given) && given.length < 10_000 ? given : undefined),
-};
+export const topicName = matching(
+  'an MQTT topic name without wildcards',
+  (given) => isTopicName(given) && given.length < 10_000,
+);
 
 const filters: Parser<readonly string[]> = {
   allowed: `an MQTT topic filter such as sensors/#, without $share, or a list of up to ${FILTERS_MAX}`,

@@ -1,5 +1,5 @@
 /** Inserts or upserts records as the rows of a PostgreSQL table. */
-import { integer, oneOf, type Parser, time } from '../../../../settings/parsers.ts';
+import { integer, matching, oneOf, type Parser, time } from '../../../../settings/parsers.ts';
 import { defineSink, optional, required } from '../../kind.ts';
 import { Connections } from './connections.ts';
 import { objectTextOf, type RowOptions } from './rows.ts';
@@ -11,10 +11,7 @@ const CONNECTIONS_MAX = 8;
 const IDENTIFIER = String.raw`(?:[\p{L}_][\p{L}\p{N}_$]*|"(?:[^"\0]|"")+")`;
 const TABLE = new RegExp(String.raw`^${IDENTIFIER}(?:\.${IDENTIFIER})?$`, 'u');
 
-const table: Parser<string> = {
-  allowed: `a name as in SQL, such as alarms, plant.alarms or '"Alarm Log"'`,
-  parse: (given) => (typeof given === 'string' && TABLE.test(given) ? given : undefined),
-};
+const table = matching(`a name as in SQL, such as alarms, plant.alarms or '"Alarm Log"'`, (given) => TABLE.test(given));
 const columns: Parser<readonly string[]> = {
   allowed: 'a column name, or a list of different ones',
   parse: (given) => {
