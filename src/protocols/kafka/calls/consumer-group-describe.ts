@@ -16,6 +16,11 @@ import {
   uuid,
 } from '../codec/schema.ts';
 
+/** ShareGroupDescribe has the same structure. */
+export const describedAssignment = struct({
+  topicPartitions: array({ topicId: uuid, topicName: string, partitions: arrayOf(int32) }),
+});
+
 export const consumerGroupDescribe = call({
   key: 69,
   name: 'ConsumerGroupDescribe',
@@ -44,12 +49,8 @@ export const consumerGroupDescribe = call({
         clientHost: string,
         subscribedTopicNames: arrayOf(string),
         subscribedTopicRegex: nullable(string),
-        assignment: struct({
-          topicPartitions: array({ topicId: uuid, topicName: string, partitions: arrayOf(int32) }),
-        }),
-        targetAssignment: struct({
-          topicPartitions: array({ topicId: uuid, topicName: string, partitions: arrayOf(int32) }),
-        }),
+        assignment: describedAssignment,
+        targetAssignment: describedAssignment,
         memberType: since(1, int8, -1),
       }),
       authorizedOperations: or(int32, NO_OPERATIONS),

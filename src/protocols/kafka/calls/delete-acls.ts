@@ -1,6 +1,7 @@
 /** DeleteAcls: deletes the ACL bindings that match the filters. */
 import { call } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
+import { aclFilter } from './describe-acls.ts';
 
 export const deleteAcls = call({
   key: 31,
@@ -8,15 +9,7 @@ export const deleteAcls = call({
   versions: [1, 3],
   flexible: 2,
   request: {
-    filters: array({
-      resourceTypeFilter: int8,
-      resourceNameFilter: nullable(string),
-      patternTypeFilter: int8,
-      principalFilter: nullable(string),
-      hostFilter: nullable(string),
-      operation: int8,
-      permissionType: int8,
-    }),
+    filters: array(aclFilter),
   },
   response: {
     throttleTimeMs: or(int32, 0),

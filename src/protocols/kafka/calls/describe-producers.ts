@@ -1,5 +1,5 @@
 /** DescribeProducers: lists the active producers of partitions. */
-import { call, type RequestOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, int64, message, nullable, or, string } from '../codec/schema.ts';
 
 export const describeProducers = call({
@@ -30,4 +30,3 @@ export const describeProducers = call({
     }),
   },
 });
-export type DescribeProducersRequest = RequestOf<typeof describeProducers>;

@@ -1,5 +1,5 @@
 /** Heartbeat: keeps a classic group member's session alive. */
-import { call, type RequestOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { int16, int32, nullable, since, string } from '../codec/schema.ts';
 
 export const heartbeat = call({
@@ -18,4 +18,3 @@ export const heartbeat = call({
     errorCode: int16,
   },
 });
-export type HeartbeatRequest = RequestOf<typeof heartbeat>;

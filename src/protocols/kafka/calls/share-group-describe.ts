@@ -1,6 +1,7 @@
 /** ShareGroupDescribe: share groups with their members (KIP-932). */
 import { call } from '../codec/call.ts';
-import { array, arrayOf, boolean, int16, int32, message, nullable, or, string, struct, uuid } from '../codec/schema.ts';
+import { array, arrayOf, boolean, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
+import { describedAssignment } from './consumer-group-describe.ts';
 
 export const shareGroupDescribe = call({
   key: 77,
@@ -25,9 +26,7 @@ export const shareGroupDescribe = call({
         clientId: string,
         clientHost: string,
         subscribedTopicNames: arrayOf(string),
-        assignment: struct({
-          topicPartitions: array({ topicId: uuid, topicName: string, partitions: arrayOf(int32) }),
-        }),
+        assignment: describedAssignment,
       }),
       authorizedOperations: int32,
     }),

@@ -1,5 +1,5 @@
 /** SyncGroup: distributes the leader's assignment to the members of a classic group. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type ResponseOf } from '../codec/call.ts';
 import { array, bytes, int16, int32, nullable, since, string } from '../codec/schema.ts';
 
 export const syncGroup = call({
@@ -24,5 +24,4 @@ export const syncGroup = call({
     assignment: bytes,
   },
 });
-export type SyncGroupRequest = RequestOf<typeof syncGroup>;
 export type SyncGroupResponse = ResponseOf<typeof syncGroup>;

@@ -69,18 +69,16 @@ function memberOf(member: ConsumerReport['members'][number], peer: Peer): Member
     clientHost: `/${member.host}`,
     subscribedTopicNames: member.topics,
     subscribedTopicRegex: member.pattern ?? null,
-    assignment: { topicPartitions: toPartitions(member.owned, peer) },
-    targetAssignment: { topicPartitions: toPartitions(member.target, peer) },
+    assignment: toAssignment(member.owned, peer),
+    targetAssignment: toAssignment(member.target, peer),
     memberType: member.classic ? CLASSIC_MEMBER : CONSUMER_MEMBER,
   };
 }
 
-function toPartitions(
-  places: readonly InspectedPartitions[],
-  { topics }: Peer,
-): MemberResponse['assignment']['topicPartitions'] {
-  return places.map(({ topic, name, partitions }) => ({
-    ...{ topicId: topics.ids.uuidOf(topic), topicName: name },
+export const toAssignment = (assigned: readonly InspectedPartitions[], { topics }: Peer) => ({
+  topicPartitions: assigned.map(({ topic, name, partitions }) => ({
+    topicId: topics.ids.uuidOf(topic),
+    topicName: name,
     partitions,
-  }));
-}
+  })),
+});

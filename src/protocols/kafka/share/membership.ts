@@ -1,6 +1,5 @@
 /** ShareGroupHeartbeat and ShareGroupDescribe, and the share groups in ListGroups and DeleteGroups. */
 import { type Fault, fault, ok, type Result } from '../../../model/faults.ts';
-import type { InspectedPartitions } from '../../../model/group.ts';
 import type { PartitionId } from '../../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, NAME_CHARS_MAX } from '../../../model/limits.ts';
 import type { ShareGroupReport, ShareHeartbeat } from '../../../model/share-group.ts';
@@ -11,7 +10,8 @@ import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
-import { type Broker, type Peer, service } from '../service.ts';
+import { toAssignment } from '../serve/consumer-group-describe.ts';
+import { type Broker, service } from '../service.ts';
 import { invalid } from '../topic-names.ts';
 
 export const groupError = ({ code, message }: Fault) => ({
@@ -63,14 +63,6 @@ function checkHeartbeat({ epoch, rack, topics }: ShareHeartbeat): Fault | null {
     ? invalid(`topic names must be 1 to ${NAME_CHARS_MAX} characters long`)
     : null;
 }
-
-const toAssignment = (assigned: readonly InspectedPartitions[], { topics }: Peer) => ({
-  topicPartitions: assigned.map(({ topic, name, partitions }) => ({
-    topicId: topics.ids.uuidOf(topic),
-    topicName: name,
-    partitions,
-  })),
-});
 
 const stateOf = ({ members }: ShareGroupReport): string => (members.length === 0 ? 'Empty' : 'Stable');
 
