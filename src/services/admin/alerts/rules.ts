@@ -1,6 +1,7 @@
 /** Alert rules, and the values that they can watch. */
 import { expiresSoon } from '../../../model/certificates.ts';
 import type { MetricName } from '../../../model/metrics.ts';
+import type { NodeReply } from '../../../requests/request.ts';
 import { diskUsed, gaugesOf, replicationOf, sum, totalLag, totalsBy } from '../monitoring/collect.ts';
 import { APP_SERIES, appGauge, type Snapshot } from '../monitoring/sampler.ts';
 
@@ -22,6 +23,24 @@ const SERVER_ERRORS = [
 ];
 
 const ofCluster = (value: number | null): Measurement => ({ values: new Map([['cluster', value]]), complete: true });
+
+const perNode =
+  (measure: (status: NodeReply) => number) =>
+  ({ nodes }: Snapshot): Measurement => ({
+    values: new Map([...nodes].map(([node, reading]) => [`node-${node}`, reading && measure(reading.status)])),
+    complete: true,
+  });
+
+/** The subjects name a node and the metric's first label, as in `node-1/shard-0`. */
+const perNodeAndLabel =
+  (metric: MetricName, measure: (total: number) => number, labelPrefix = '') =>
+  ({ nodes }: Snapshot): Measurement => {
+    const values = new Map<string, number>();
+    for (const [node, reading] of nodes)
+      for (const [label, total] of totalsBy(reading?.samples ?? [], metric))
+        values.set(`node-${node}/${labelPrefix}${label}`, measure(total));
+    return { values, complete: ![...nodes.values()].includes(null) };
+  };
 
 const groupLag =
   (unit: 'messages' | 'seconds') =>
@@ -106,77 +125,28 @@ export const MEASURES = {
   },
   diskUsedPercent: {
     unit: 'percent of its disk in use',
-    read: ({ nodes }) => ({
-      values: new Map([...nodes].map(([node, reading]) => [`node-${node}`, reading && 100 * diskUsed(reading.status)])),
-      complete: true,
-    }),
+    read: perNode((status) => 100 * diskUsed(status)),
   },
   shardsOutOfMemory: {
     unit: 'shards that refuse new things for lack of memory',
-    read: ({ nodes }) => ({
-      // The subject names the limit, so that the notification does.
-      values: new Map(
-        [...nodes].flatMap(([node, reading]) =>
-          [...totalsBy(reading?.samples ?? [], 'heap_refusing_shards')].map(([kind, shards]) => [
-            `node-${node}/${kind}`,
-            shards,
-          ]),
-        ),
-      ),
-      complete: ![...nodes.values()].includes(null),
-    }),
+    // The subject names the limit, so that the notification does.
+    read: perNodeAndLabel('heap_refusing_shards', (shards) => shards),
   },
   shardLoadPercent: {
     unit: 'percent load',
-    read: ({ nodes }) => ({
-      values: new Map(
-        [...nodes].flatMap(([node, reading]) =>
-          [...totalsBy(reading?.samples ?? [], 'shard_load_ratio')].map(([shard, ratio]) => [
-            `node-${node}/shard-${shard}`,
-            100 * ratio,
-          ]),
-        ),
-      ),
-      complete: ![...nodes.values()].includes(null),
-    }),
+    read: perNodeAndLabel('shard_load_ratio', (ratio) => 100 * ratio, 'shard-'),
   },
   certificatesExpiring: {
     unit: 'certificate that expires within 14 days',
-    read: ({ nodes }) => ({
-      values: new Map(
-        [...nodes].flatMap(([node, reading]) =>
-          [...totalsBy(reading?.samples ?? [], 'certificate_expiry_seconds')].map(([setting, seconds]) => [
-            `node-${node}/${setting}`,
-            Number(expiresSoon(1_000 * seconds)),
-          ]),
-        ),
-      ),
-      complete: ![...nodes.values()].includes(null),
-    }),
+    read: perNodeAndLabel('certificate_expiry_seconds', (seconds) => Number(expiresSoon(1_000 * seconds))),
   },
   clockSkewSeconds: {
     unit: "seconds between its clock and the broker's time",
-    read: ({ nodes }) => ({
-      values: new Map(
-        [...nodes].map(([node, reading]) => [
-          `node-${node}`,
-          reading && Math.round(Math.abs(reading.status.clockSkewMs ?? 0) / 1_000),
-        ]),
-      ),
-      complete: true,
-    }),
+    read: perNode(({ clockSkewMs }) => Math.round(Math.abs(clockSkewMs ?? 0) / 1_000)),
   },
   diskWriteMs: {
     unit: 'ms for a durable write',
-    read: ({ nodes }) => ({
-      values: new Map(
-        [...nodes].map(([node, reading]) => [
-          `node-${node}`,
-          reading && (reading.status.storage.stallMs ?? reading.status.storage.writeMs ?? 0),
-        ]),
-      ),
-      complete: true,
-    }),
+    read: perNode(({ storage }) => storage.stallMs ?? storage.writeMs ?? 0),
   },
   errorsPerMinute: {
     unit: 'server errors per minute',
