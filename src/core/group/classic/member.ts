@@ -4,7 +4,7 @@
  */
 import type { Fault } from '../../../model/faults.ts';
 import type { Joined, NamedPartitions, Protocol, Synced } from '../../../model/group.ts';
-import type { GroupRecord } from '../record.ts';
+import type { ClassicProtocol, GroupRecord } from '../record.ts';
 
 /** A member with an unknown subscription is assumed to read every topic. */
 export const mayRead = (protocol: Protocol | undefined, topic: string): boolean =>
@@ -103,11 +103,11 @@ export const overheadOf = ({ id, instance, client, host, protocols, places }: Cl
   );
 
 /** Compares names, metadata and order. */
-export function sameProtocols(a: readonly Protocol[], b: readonly Protocol[]): boolean {
+export function sameProtocols(a: readonly ClassicProtocol[], b: readonly ClassicProtocol[]): boolean {
   return a.length === b.length && a.every((one, index) => one.name === b[index]?.name && same(one, b[index]));
 }
 
-function same(a: Protocol, b: Protocol): boolean {
+function same(a: ClassicProtocol, b: ClassicProtocol): boolean {
   if (a.metadata.length !== b.metadata.length) return false;
   for (let at = 0; at < a.metadata.length; at++) if (a.metadata[at] !== b.metadata[at]) return false;
   return true;

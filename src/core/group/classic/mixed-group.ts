@@ -12,7 +12,7 @@ import { type Group, isClassicMember, type Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import type { PartitionKey } from '../partition-sets.ts';
 import { resolvePartitions, subscriptionOf, toNamedPartitions } from './conversion.ts';
-import { CONSUMER, type MemberIdentity, NO_BYTES } from './member.ts';
+import { CONSUMER, type MemberIdentity, NO_BYTES, sameProtocols } from './member.ts';
 import { checkJoin } from './requests.ts';
 
 /** Pending member ids are not tracked here, so only their length is checked: a client id, a hyphen and a UUID. */
@@ -115,17 +115,8 @@ function checkMembership(
 
 function sameJoinParameters({ subscription }: Member, { protocols, sessionMs, rebalanceMs }: Join): boolean {
   const { classic } = subscription;
-  if (classic === null || classic.length !== protocols.length) return false;
   if (sessionMs !== subscription.sessionMs || rebalanceMs !== subscription.rebalanceMs) return false;
-  return classic.every(
-    ({ name, metadata }, index) => name === protocols[index]?.name && same(metadata, protocols[index].metadata),
-  );
-}
-
-function same(a: Uint8Array, b: Uint8Array): boolean {
-  if (a.length !== b.length) return false;
-  for (let at = 0; at < a.length; at++) if (a[at] !== b[at]) return false;
-  return true;
+  return classic !== null && sameProtocols(classic, protocols);
 }
 
 /** The JoinGroup response. It names no leader, so no client computes an assignment. */
