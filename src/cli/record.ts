@@ -36,6 +36,14 @@ export function messageLine({ partition, offset, timestamp, key, value }: Messag
   return `${partition}\t${offset}\t${time(timestamp)}\t${shownKey}\t${plain(value)}`;
 }
 
+/** Replaces the bytes of a message's key, value and headers with their JSON form. */
+export const showContent = ({ key, value, headers, ...rest }: Pick<Message, 'key' | 'value' | 'headers'>): object => ({
+  ...rest,
+  key: show(key),
+  value: show(value),
+  headers: headers.map((header) => ({ key: header.key, value: show(header.value) })),
+});
+
 export function messageJson({ topic, partition, offset, timestamp, key, value, headers }: Message): string {
   const shown = headers.map((header) => ({ key: header.key, value: show(header.value) }));
   const json = { topic, partition, offset, timestamp, key: show(key), value: show(value), headers: shown };

@@ -20,6 +20,7 @@ import { readSecret } from '../credentials.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { bar, Progress, table } from '../output.ts';
 import { parseCount, parseDuration } from '../parse.ts';
+import { counted } from '../queues/admin-action.ts';
 
 const CONNECT_MS = 5_000;
 /** Interval between progress lines if standard error is not a terminal. */
@@ -65,8 +66,6 @@ const summaryOf = (manifest: Manifest) => ({
   bytes: sizeOf(objectsOf(manifest)),
   ...(manifest.excluded && { excluded: manifest.excluded }),
 });
-
-const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;
 
 function contentsOf(manifest: Manifest): string {
   const { topics, bytes, excluded } = summaryOf(manifest);

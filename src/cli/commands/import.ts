@@ -7,6 +7,7 @@ import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { planMosquitto } from '../import/mosquitto.ts';
 import type { ImportedUser, ImportPlan, Note } from '../import/plan.ts';
+import { counted } from '../queues/admin-action.ts';
 import { rabbitmqImport } from './import-rabbitmq.ts';
 
 const RULES_PER_REQUEST = 200;
@@ -68,8 +69,6 @@ function mosquitto(context: CommandContext): Command {
     );
   });
 }
-
-const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;
 
 const keptNote = ({ at, name }: ImportedUser): Note => ({
   at,

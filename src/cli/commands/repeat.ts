@@ -9,7 +9,7 @@ import { table } from '../output.ts';
 import { parseCount, parsePair } from '../parse.ts';
 import { type AdminWork, adminAction, cell } from '../queues/admin-action.ts';
 import { parseDelay } from '../queues/options.ts';
-import { isoTime, show } from '../record.ts';
+import { isoTime, showContent } from '../record.ts';
 
 interface SetOptions {
   readonly cron?: string;
@@ -75,13 +75,6 @@ function timingOf({ cron, timeZone, every, catchUp }: SetOptions): RepeatOptions
   throw usage('give either --cron, with an optional --time-zone, or --every');
 }
 
-const toJson = ({ key, value, headers, ...repeating }: RepeatingMessage): object => ({
-  ...repeating,
-  key: show(key),
-  value: show(value),
-  headers: headers.map((header) => ({ key: header.key, value: show(header.value) })),
-});
-
 const toRow = ({ topic, name, cron, timeZone = 'UTC', everyMs = 0, nextAt, ticks, value }: RepeatingMessage) => ({
   topic,
   name,
@@ -98,7 +91,7 @@ const list =
     const refusals = listed.map((one) =>
       one.refusal ? `\n${one.name} on ${one.topic} is not sent: ${one.refusal}` : '',
     );
-    return [listed.map(toJson), table(listed.map(toRow)) + refusals.join('') || 'No messages repeat.'];
+    return [listed.map(showContent), table(listed.map(toRow)) + refusals.join('') || 'No messages repeat.'];
   };
 
 const remove =

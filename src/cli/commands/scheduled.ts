@@ -8,7 +8,7 @@ import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { type AdminWork, adminAction, cell } from '../queues/admin-action.ts';
 import { type DueOptions, parseDue, withDueOptions } from '../queues/options.ts';
-import { isoTime, show } from '../record.ts';
+import { isoTime, showContent } from '../record.ts';
 
 export function scheduledCommand(context: CommandContext): Command {
   const listCommand = command('list', 'List the messages that are due next.', ['callboard scheduled list orders'])
@@ -27,13 +27,6 @@ export function scheduledCommand(context: CommandContext): Command {
     .addCommand(adminAction(context, withDueOptions(rescheduleCommand.argument('<handle>')), reschedule));
 }
 
-const toJson = ({ key, value, headers, ...scheduled }: ScheduledMessage): object => ({
-  ...scheduled,
-  key: show(key),
-  value: show(value),
-  headers: headers.map((header) => ({ key: header.key, value: show(header.value) })),
-});
-
 const toRow = ({ handle, deliverAt, topic, partition, key, value }: ScheduledMessage) => ({
   handle,
   due: deliverAt === HELD ? 'held' : isoTime(deliverAt),
@@ -49,7 +42,7 @@ function list(topic: string | undefined, options: { limit: string }): AdminWork 
     const listed = await scheduled.list({ topic, limit, ...limits });
     const total = (await scheduled.count({ topic, ...limits })).reduce((sum, { messages }) => sum + messages, 0);
     const more = total > limit ? `\nShowing ${listed.length} of ${total}; raise --limit for more.` : '';
-    return [listed.map(toJson), table(listed.map(toRow)) + more || 'No messages are scheduled.'];
+    return [listed.map(showContent), table(listed.map(toRow)) + more || 'No messages are scheduled.'];
   };
 }
 
