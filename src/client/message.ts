@@ -159,3 +159,8 @@ const wrong = (message: string): CallboardError => new CallboardError('INVALID_O
 function isPayload(payload: unknown): boolean {
   return payload === null || payload === undefined || typeof payload === 'string' || payload instanceof Uint8Array;
 }
+
+/** Wraps bytes in a Buffer without copying. */
+export function bufferOf(bytes: Uint8Array | null): Buffer | null {
+  return bytes === null || Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}

@@ -1,6 +1,6 @@
 /** Plugin types and rules that the shards, the plugin host and the clients share. */
 import { failed, ok, type Result } from './faults.ts';
-import { tryParseJson } from './json.ts';
+import { isRecord, tryParseJson } from './json.ts';
 import { KIB } from './limits.ts';
 import type { MqttEvent } from './mqtt/events.ts';
 import { isInternal } from './topic.ts';
@@ -30,14 +30,11 @@ export const ORIGINAL_DELETED =
 /** Marks a record in a plugin's retry topic that must not pass for one of the topic that its headers name. */
 export const UNVERIFIED_ORIGIN = 'callboard.unverified-origin';
 
-export const isOptions = (value: unknown): value is object =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
-
 /** The fault does not quote the text, which may hold secrets. */
 export function parseOptions(json: string): Result<object> {
   const refusal = failed('INVALID_PLUGIN', `options must be a JSON object of up to ${OPTIONS_CHARS_MAX} characters`);
   const options = tryParseJson(json);
-  return isOptions(options) && json.length <= OPTIONS_CHARS_MAX ? ok(options) : refusal;
+  return isRecord(options) && json.length <= OPTIONS_CHARS_MAX ? ok(options) : refusal;
 }
 
 /** The options in the document of an added plugin. Part of the data format. */

@@ -1,14 +1,13 @@
 /** The `connectors` setting. It holds the definitions as JSON; src/services/connectors checks them. */
 
-import { tryParseJson } from '../model/json.ts';
-import { isOptions } from '../model/plugins.ts';
+import { isRecord, tryParseJson } from '../model/json.ts';
 import { type Parser, setting } from './parsers.ts';
 
 const definitions: Parser<string> = {
   allowed: 'a YAML or JSON map of names and definitions',
   parse: (given) => {
     const map = typeof given === 'string' ? tryParseJson(given || '{}') : (given ?? {});
-    if (!isOptions(map)) return undefined;
+    if (!isRecord(map)) return undefined;
     return Object.keys(map).length === 0 ? '' : JSON.stringify(map);
   },
 };

@@ -1,8 +1,7 @@
 /** The settings that load plugins and limit them. */
 
-import { tryParseJson } from '../model/json.ts';
+import { isRecord, tryParseJson } from '../model/json.ts';
 import { GIB, MIB } from '../model/limits.ts';
-import { isOptions } from '../model/plugins.ts';
 import { HIDDEN } from '../model/printable.ts';
 import { boolean, bytes, oneOf, optionalText, type Parser, setting, splitList, time } from './parsers.ts';
 
@@ -14,8 +13,8 @@ export interface ConfiguredPlugin {
 export const isLocalModule = (path: string): boolean => /\.(m?ts|[cm]?js)$/.test(path) && !/^[a-z]{2,}:/i.test(path);
 
 function isEntry(entry: unknown): entry is ConfiguredPlugin {
-  const { file, options = {}, ...rest } = (isOptions(entry) ? entry : {}) as Record<string, unknown>;
-  return typeof file === 'string' && isLocalModule(file) && isOptions(options) && Object.keys(rest).length === 0;
+  const { file, options = {}, ...rest } = isRecord(entry) ? entry : {};
+  return typeof file === 'string' && isLocalModule(file) && isRecord(options) && Object.keys(rest).length === 0;
 }
 
 /** The setting holds paths separated by commas, or a JSON array if a plugin has options. */

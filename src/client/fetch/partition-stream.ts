@@ -12,6 +12,7 @@ import { openRecords, type Records } from '../../model/record.ts';
 import type { AbortedRecords } from '../../requests/request.ts';
 import { CallboardError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
+import { bufferOf } from '../message.ts';
 import { type ReceivedMessage, withHelpers } from '../received-message.ts';
 
 /** Limit on a batch's decompressed size, as a guard against decompression bombs. */
@@ -186,9 +187,4 @@ function headersOf(records: Records): ReceivedMessage['headers'] {
   const { headers } = records;
   if (headers.length === 0) return NO_HEADERS;
   return headers.map(({ key, value }) => ({ key, value: bufferOf(value) }));
-}
-
-/** Wraps bytes in a Buffer without copying. */
-function bufferOf(bytes: Uint8Array | null): Buffer | null {
-  return bytes === null || Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }

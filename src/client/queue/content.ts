@@ -4,6 +4,7 @@ import type { MessageContent } from '../../model/message.ts';
 import type { Delivery } from '../../model/queue.ts';
 import { TIMESTAMP_HEADER } from '../../model/schedule.ts';
 import {
+  bufferOf,
   checkMembers,
   checkMessage,
   type Message,
@@ -18,8 +19,6 @@ const ERROR_CHARS_MAX = 1_000;
 
 const bytesOf = (payload: Payload): Uint8Array | null =>
   typeof payload === 'string' ? Buffer.from(payload) : (payload ?? null);
-const bufferOf = (bytes: Uint8Array | null): Buffer | null =>
-  bytes === null || Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 
 /** @throws CallboardError INVALID_OPTION if the message is invalid. */
 export function contentOf(message: OutgoingMessage, reporter?: Reporter): MessageContent {

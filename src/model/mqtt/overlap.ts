@@ -1,6 +1,6 @@
 /** Compares MQTT topic filters by the names that they match. */
 
-const isWildcard = (level: string | undefined): boolean => level === '+' || level === '#';
+export const isWildcard = (level: string | undefined): boolean => level === '+' || level === '#';
 
 /** Returns the filter for the names that both match, or null if there are none. */
 export function intersection(first: string, second: string): string | null {

@@ -2,8 +2,8 @@
 import { parseBackoff } from '../../model/backoff.ts';
 import { CONNECTOR_NAME, CONNECTOR_NAME_HELP, CONNECTORS_MAX, namesOfConnector } from '../../model/connectors.ts';
 import { compileFilter } from '../../model/filter/filter.ts';
+import { isRecord } from '../../model/json.ts';
 import { didYouMean } from '../../model/nearest.ts';
-import { isOptions } from '../../model/plugins.ts';
 import { HIDDEN } from '../../model/printable.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 import { quoteShort } from '../../model/text.ts';
@@ -51,7 +51,7 @@ const VARIABLE_WITH_DEFAULT = /(?<!\$)\$\{([A-Z_][A-Z\d_]*):?[-=?]/;
 const PATTERNS_MAX = 99;
 const COMMA_HELP = 'if a value has a comma in it, put it in quotes';
 
-const anything: Parser<unknown> = { allowed: 'a map', parse: (given) => (isOptions(given) ? given : undefined) };
+const anything: Parser<unknown> = { allowed: 'a map', parse: (given) => (isRecord(given) ? given : undefined) };
 const patterns: Parser<string[]> = {
   allowed: `a topic name, a prefix followed by *, or a list of up to ${PATTERNS_MAX} of those`,
   parse: (given) => {
@@ -113,7 +113,7 @@ class Reader {
   members(table: OptionTable, given: unknown, path: Path): { values: Members; shown: Members } {
     const [values, shown]: [Members, Members] = [{}, {}];
     const names = Object.keys(table);
-    if (!isOptions(given)) {
+    if (!isRecord(given)) {
       this.refuse(path, `must be a map with ${names.join(', ')}`);
       return { values, shown };
     }
@@ -161,7 +161,7 @@ class Reader {
     }
     const kind = await (kinds[name] as () => Promise<Kind>)();
     const written = (given as Members)[name];
-    const isShort = kind.shorthand !== undefined && !isOptions(written);
+    const isShort = kind.shorthand !== undefined && !isRecord(written);
     const before = this.problems.length;
     const at = [...path, name];
     const { values, shown } = this.members(kind.options, isShort ? { [kind.shorthand]: written } : written, at);
@@ -176,7 +176,7 @@ class Reader {
 
   #substitute(value: unknown, path: Path, isSecret: boolean): unknown {
     if (Array.isArray(value)) return value.map((item) => this.#substitute(item, path, isSecret));
-    if (isOptions(value))
+    if (isRecord(value))
       return Object.fromEntries(
         Object.entries(value).map(([name, member]) => [name, this.#substitute(member, [...path, name], isSecret)]),
       );
@@ -207,7 +207,7 @@ const isBare = (value: unknown): boolean => value === null || value === '';
 /** In YAML, `{ password: one,two }` has a member `two`, and `{ password: one,two: three }` gives it a value. */
 function mayBeSecret(table: OptionTable, given: Members, name: string, isMisspelt: boolean): boolean {
   const names = Object.keys(given);
-  const isSecretText = (one = ''): boolean => table[one]?.isSecret === true && !isOptions(given[one]);
+  const isSecretText = (one = ''): boolean => table[one]?.isSecret === true && !isRecord(given[one]);
   if (isBare(given[name])) return names.some((one) => table[one]?.isSecret || String(given[one]).includes('://'));
   return !isMisspelt && isSecretText(names.slice(0, names.indexOf(name)).findLast((one) => Object.hasOwn(table, one)));
 }
@@ -216,7 +216,7 @@ function mayBeSecret(table: OptionTable, given: Members, name: string, isMisspel
 function hintOf({ parse }: Parser<unknown>, value: unknown): string {
   if (typeof value === 'number' || typeof value === 'boolean')
     return parse(String(value)) === undefined ? '' : '; put it in quotes';
-  if (!isOptions(value) || parse({}) === undefined) return '';
+  if (!isRecord(value) || parse({}) === undefined) return '';
   if (Object.values(value).includes(null)) return `; a name has no value: ${COMMA_HELP}`;
   const [name, member] =
     Object.entries(value).find((member) => parse(Object.fromEntries([member])) === undefined) ?? [];
@@ -227,7 +227,7 @@ function hintOf({ parse }: Parser<unknown>, value: unknown): string {
 
 function shownOf(value: unknown, isSecret: boolean): unknown {
   if (Array.isArray(value)) return value.map((item) => shownOf(item, isSecret));
-  if (isOptions(value))
+  if (isRecord(value))
     return Object.fromEntries(
       Object.entries(value).map(([name, member]) => [
         isSecret && member === null ? HIDDEN : name,
@@ -281,7 +281,7 @@ export async function readDefinition(
     return [{ path: [name], message: `the name is ${quoteShort(name)}; expected ${CONNECTOR_NAME_HELP}` }];
   const reader = new Reader(environment, settings);
   const { values, shown } = reader.members(COMMON, given, [name]);
-  const sides = isOptions(given) ? await readSides(reader, name, values, settings) : undefined;
+  const sides = isRecord(given) ? await readSides(reader, name, values, settings) : undefined;
   const {
     where,
     map,

@@ -13,7 +13,8 @@ const SECRET_PARAMETER = /pass|secret|token|key|sig|auth|code/i;
 const isLikelyKey = (segment: string): boolean =>
   segment.length > WORD_CHARS_MAX || (segment.length >= PART_CHARS_MIN && /[^a-z-]/.test(segment));
 
-function decoded(text: string): string {
+/** Text with an invalid escape is returned as it is. */
+export function percentDecoded(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
@@ -38,7 +39,7 @@ export class Secrets {
   add(secret: string, shown = HIDDEN): void {
     const spellings = [
       secret,
-      decoded(secret),
+      percentDecoded(secret),
       encodeURIComponent(secret.toWellFormed()),
       JSON.stringify(secret).slice(1, -1),
     ];
@@ -51,7 +52,8 @@ export class Secrets {
     const [, scheme, login = '', , path = '', query = ''] = URL_PARTS.exec(url) ?? [];
     if (scheme === undefined) return;
     this.add(login.slice(login.indexOf(':') + 1));
-    if (login !== '') this.add(Buffer.from(decoded(login.includes(':') ? login : `${login}:`)).toString('base64'));
+    if (login !== '')
+      this.add(Buffer.from(percentDecoded(login.includes(':') ? login : `${login}:`)).toString('base64'));
     const isWeb = /^http/i.test(scheme);
     if (isWeb) for (const part of [path, ...path.split('/').filter(isLikelyKey)]) this.add(part);
     this.add(query);

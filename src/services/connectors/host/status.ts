@@ -5,7 +5,7 @@ import {
   type ConnectorStatus,
   namesOfConnector,
 } from '../../../model/connectors.ts';
-import { isOptions } from '../../../model/plugins.ts';
+import { isRecord } from '../../../model/json.ts';
 
 export interface ConnectorReport extends Pick<ConnectorStatus, 'name' | 'from' | 'to' | 'deadLetterTopic'> {
   readonly status: ConnectorNodeStatus;
@@ -19,7 +19,7 @@ export interface NodeReport {
 }
 
 const sorted = (_: string, value: unknown): unknown =>
-  isOptions(value) ? Object.fromEntries(Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1))) : value;
+  isRecord(value) ? Object.fromEntries(Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1))) : value;
 
 function mismatchesOf(nodes: readonly ConnectorNodeStatus[], live: readonly number[]): string[] {
   const lacking = live.filter((id) => !nodes.some(({ node }) => node === id));

@@ -3,6 +3,7 @@
 import { access, constants } from 'node:fs/promises';
 import { type Parser, text } from '../../../../settings/parsers.ts';
 import { type OptionsOf, optional, required, secret } from '../../kind.ts';
+import { percentDecoded } from '../../secrets.ts';
 import { readPem, unknownParameter } from '../connection-options.ts';
 
 /** The parameters with which other clients set up TLS. */
@@ -74,16 +75,8 @@ export async function tlsOptions({ caFile, certFile, keyFile }: ConnectionOption
   };
 }
 
-function unescaped(part: string): string {
-  try {
-    return decodeURIComponent(part);
-  } catch {
-    return part;
-  }
-}
-
 /** The options take precedence over the URL. */
 export function loginOf({ url, username, password }: ConnectionOptions) {
   const given = new URL(url);
-  return { username: username ?? unescaped(given.username), password: password ?? unescaped(given.password) };
+  return { username: username ?? percentDecoded(given.username), password: password ?? percentDecoded(given.password) };
 }

@@ -1,6 +1,7 @@
 /** Sends records to a web server, at least once. */
+
+import { isRecord } from '../../../../model/json.ts';
 import { KIB, MIB } from '../../../../model/limits.ts';
-import { isOptions } from '../../../../model/plugins.ts';
 import {
   boolean,
   bytes,
@@ -23,7 +24,7 @@ const url = matching('an http or https URL', (given) => /^https?:\/\//i.test(giv
 const headers: Parser<Readonly<Record<string, string>>> = {
   allowed: 'a map of header names and one-line ASCII values',
   parse: (given) => {
-    const entries = Object.entries(isOptions(given) ? given : { '': '' });
+    const entries = Object.entries(isRecord(given) ? given : { '': '' });
     const isValid = ([name, value]: [string, unknown]): boolean =>
       /^[\w!#$%&'*+.^`|~-]+$/.test(name) &&
       typeof value !== 'object' &&

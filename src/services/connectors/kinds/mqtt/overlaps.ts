@@ -1,6 +1,5 @@
 /** A broker may send a message once for each subscription that matches it (MQTT 5, section 3.3.4). */
-
-const isWildcard = (level: string | undefined): boolean => level === '+' || level === '#';
+import { isWildcard } from '../../../../model/mqtt/overlap.ts';
 
 /** The narrowest filter that covers both, or undefined if no name matches both. */
 function merge(one: string, other: string): string | undefined {
