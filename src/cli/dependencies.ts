@@ -6,21 +6,8 @@
 import type { Readable, Writable } from 'node:stream';
 import type { ChaosOptions, ChaosReport } from '../model/chaos.ts';
 import type { ListenerStatus } from '../model/listeners.ts';
+import type { SettingText } from '../model/setting-descriptions.ts';
 import type { Topic } from '../model/topic.ts';
-
-/** A setting's description for `--help`. */
-export interface SettingText {
-  readonly key: string;
-  readonly flag: string;
-  readonly environment: string;
-  readonly description: string;
-  readonly allowed: string;
-  readonly defaultText: string;
-  /** True if the flag takes no value. */
-  readonly isSwitch: boolean;
-  /** `--help` shows only the settings of high importance. */
-  readonly importance: 'high' | 'medium' | 'low';
-}
 
 /** A setting's effective value and its source. */
 export interface EffectiveSetting {

@@ -20,7 +20,6 @@ export type {
   Dependencies,
   EffectiveSetting as SettingInForce,
   RunningNode,
-  SettingText,
   StartFlags,
 } from './dependencies.ts';
 

@@ -1,4 +1,4 @@
-/** What each setting of a queue does, for the manual and the portal. */
+/** Descriptions of settings, for the help text, the manual and the portal. */
 import type { QueueSettings } from './queue.ts';
 
 export const QUEUE_SETTING_ABOUT: Readonly<Record<keyof QueueSettings, string>> = {
@@ -33,3 +33,20 @@ export const QUEUE_SETTING_ABOUT: Readonly<Record<keyof QueueSettings, string>> 
   keepFailedMax: 'How many failed jobs are kept; -1 means no limit.',
   keepFailedMs: 'How long failed jobs are kept; -1 means no limit.',
 };
+
+/** A node setting's description for `--help`. */
+export interface SettingText {
+  readonly key: string;
+  readonly flag: string;
+  readonly environment: string;
+  readonly description: string;
+  readonly allowed: string;
+  readonly defaultText: string;
+  /** True if the flag takes no value. */
+  readonly isSwitch: boolean;
+  /** `--help` shows only the settings of high importance. */
+  readonly importance: Importance;
+}
+
+/** Every installation decides the `high` settings, and many tune the `medium` ones. */
+export type Importance = 'high' | 'medium' | 'low';

@@ -1,8 +1,5 @@
 /** Ranks the node settings. `start --help` shows those of high importance, and the manual lists all in this order. */
 
-/** Every installation decides the `high` settings, and many tune the `medium` ones. */
-export type Importance = 'high' | 'medium' | 'low';
-
 export const HIGH_IMPORTANCE = [
   'data',
   'shards',

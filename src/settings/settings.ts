@@ -7,6 +7,7 @@ import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from 
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from '../model/limits.ts';
 import { type Liveness, livenessOf } from '../model/live-settings.ts';
 import { HIDDEN, hideUrlSecrets } from '../model/printable.ts';
+import type { Importance, SettingText } from '../model/setting-descriptions.ts';
 import {
   DEFAULTED_SETTINGS,
   type DefaultedSetting,
@@ -20,7 +21,7 @@ import { amqpRules } from './amqp.ts';
 import { authRules } from './auth.ts';
 import { clusterRules } from './cluster.ts';
 import { connectorRules } from './connectors.ts';
-import { HIGH_IMPORTANCE, type Importance, MEDIUM_IMPORTANCE } from './importance.ts';
+import { HIGH_IMPORTANCE, MEDIUM_IMPORTANCE } from './importance.ts';
 import { listenerRules } from './listeners.ts';
 import { CONNECTIONS_MAX, defaultConnections, defaultMemory, defaultShards, minimumMemory } from './memory.ts';
 import { mqttRules } from './mqtt.ts';
@@ -249,18 +250,10 @@ function importanceOf(key: SettingKey): Importance {
 }
 
 /** A setting as shown in help text and documentation. */
-export interface SettingDescription {
+export interface SettingDescription extends SettingText {
   readonly key: SettingKey;
-  readonly environment: string;
-  readonly flag: string;
-  readonly description: string;
-  readonly allowed: string;
-  readonly defaultText: string;
-  /** Whether the flag takes no value. */
-  readonly isSwitch: boolean;
   /** When `callboard config set` takes effect; `restart` if it cannot change the setting. */
   readonly applies: Liveness;
-  readonly importance: Importance;
 }
 export const settingDescriptions: readonly SettingDescription[] = settingKeys.map((key) => {
   const rule: Rule<unknown> = rules[key];

@@ -9,6 +9,7 @@
 
 import type { Offset } from '../../../model/ids.ts';
 import { isCompacted } from '../../../model/topic.ts';
+import type { SegmentRecord } from '../format/manifest.ts';
 import { type PartitionLog, SEGMENT_ENTRIES_MAX } from '../partition/partition-log.ts';
 import { fromRecord, isSealed, type Segment } from '../partition/segment.ts';
 import { ageOf } from '../partition/segment-age.ts';
@@ -90,13 +91,7 @@ export function groupsOf(
 }
 
 /** Describes the segment that replaces a group. */
-export interface Compacted {
-  readonly generation: number;
-  readonly bytes: number;
-  readonly entries: number;
-  readonly maxTimestamp: number;
-  readonly tombstonesUntil: number;
-}
+export type Compacted = Pick<SegmentRecord, 'generation' | 'bytes' | 'entries' | 'maxTimestamp' | 'tombstonesUntil'>;
 
 /** Generation for the group's replacement, chosen so that its file names are unused. */
 export function generationOf(group: readonly Segment[]): number {
