@@ -92,10 +92,6 @@ export class Link {
     this.#writer = new EnvelopeWriter(arenas, to);
   }
 
-  get away(): boolean {
-    return this.#away;
-  }
-
   /** True if a blocked sender may retry. */
   get writable(): boolean {
     return !this.#away && this.#replies.length === 0 && !this.#ends.requestsOut.waits;

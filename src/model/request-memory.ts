@@ -14,10 +14,6 @@ export class RequestMemory {
     this.#budget = budget;
   }
 
-  get bytes(): number {
-    return this.#bytes;
-  }
-
   /** Charges the bytes if they fit. Bytes that were taken before a login then count against the user too. */
   take(bytes: number, allowance: Allowance | undefined): boolean {
     this.#overShare = this.#budget.checkRequests(allowance, bytes);

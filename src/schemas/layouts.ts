@@ -1,8 +1,7 @@
 /** The layouts of registered schemas, for code that is not an actor: message searches and connectors. */
 import { MIB } from '../model/limits.ts';
-import { Decimal, type Decoded, EVERYTHING, Unreadable } from '../model/values/cursor.ts';
+import { Decimal, type Decoded } from '../model/values/cursor.ts';
 import { type Layout, type LayoutOf, schemaIdOf } from '../model/values/layout.ts';
-import { readValue } from '../model/values/read-value.ts';
 import { formatOf, type Registry, sourceChars, type TypedSource } from './registry.ts';
 
 const CACHED_CHARS_MAX = 8 * MIB;
@@ -52,12 +51,5 @@ export class Layouts {
       this.#cached.set(id, { layout: await this.#build(source), chars });
       this.#chars += chars;
     }
-  }
-
-  /** Returns JSON data. @throws if the value is neither JSON nor valid for a loaded schema. */
-  decode(value: Uint8Array): unknown {
-    const decoded = readValue(value, EVERYTHING, this.of);
-    if (decoded instanceof Unreadable) throw new Error(`the value cannot be decoded: ${decoded.message}`);
-    return toJsonData(decoded);
   }
 }

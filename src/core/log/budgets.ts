@@ -17,10 +17,6 @@ export class SharedUsage {
   get total(): number {
     return this.#total;
   }
-
-  get holders(): number {
-    return this.#usage.size;
-  }
 }
 
 /** Unindexed bytes that a partition may always have. */

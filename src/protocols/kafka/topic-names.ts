@@ -57,11 +57,6 @@ export class TopicNames {
       : this.#metadata?.cluster.placementOf(partitions[index] as PartitionId)?.epoch;
   }
 
-  /** Returns the cached id without a lookup. */
-  known(name: string): TopicId | undefined {
-    return this.#known.get(name);
-  }
-
   remember(topic: Pick<Topic, 'name' | 'id' | 'settings'>): void {
     if (this.#known.size >= NAMES_MAX) this.#known.clear();
     if (this.#epochs.size >= NAMES_MAX) this.#epochs.clear();
