@@ -1,5 +1,4 @@
 /** Tells the backups of different clusters in one target apart, so that neither is taken for the other's newest. */
-
 import { groupBy } from '../model/collections.ts';
 import type { Manifest } from './manifest.ts';
 

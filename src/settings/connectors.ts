@@ -1,5 +1,4 @@
 /** The `connectors` setting. It holds the definitions as JSON; src/services/connectors checks them. */
-
 import { isRecord, tryParseJson } from '../model/json.ts';
 import { type Parser, setting } from './parsers.ts';
 

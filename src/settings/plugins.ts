@@ -1,5 +1,4 @@
 /** The settings that load plugins and limit them. */
-
 import { isRecord, tryParseJson } from '../model/json.ts';
 import { GIB, MIB } from '../model/limits.ts';
 import { HIDDEN } from '../model/printable.ts';

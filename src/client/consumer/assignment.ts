@@ -3,7 +3,6 @@
  * Revoked ones are released after their in-flight messages are processed and committed. Changes run one at a time, and
  * a newer target replaces a pending one.
  */
-
 import { appendTo } from '../../model/collections.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';

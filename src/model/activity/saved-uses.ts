@@ -2,7 +2,6 @@
  * Keeps the last uses of each topic in a metadata document, so that they outlast the node that saw them. A use is saved
  * when it is new, once an hour while it lasts, and when it has ended.
  */
-
 import { appendTo } from '../collections.ts';
 import { supports } from '../features.ts';
 import { id, type TopicId } from '../ids.ts';

@@ -1,5 +1,4 @@
 /** Converts between the properties of a content header and record headers. */
-
 import { tryParseJson } from '../../model/json.ts';
 import { KIB } from '../../model/limits.ts';
 import {

@@ -2,7 +2,6 @@
  * Tracks one partition's open and aborted transactions and its last stable offset. It is updated and rolled back
  * together with the producer state.
  */
-
 import { partitionPoint } from '../../../model/collections.ts';
 import type { Offset } from '../../../model/ids.ts';
 

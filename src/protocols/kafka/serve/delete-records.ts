@@ -1,7 +1,6 @@
 /**
  * DeleteRecords: advances log start offsets. If a partition is repeated, its last entry wins and it gets one response.
  */
-
 import { appendTo } from '../../../model/collections.ts';
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';

@@ -1,5 +1,4 @@
 /** Sends records to a web server, at least once. */
-
 import { isRecord } from '../../../../model/json.ts';
 import { KIB, MIB } from '../../../../model/limits.ts';
 import {

@@ -2,7 +2,6 @@
  * Rewrites a field's JSON into what PostgreSQL reads as the same value, and refuses a value that its column would
  * silently change. A value that is simply invalid is left for PostgreSQL to refuse.
  */
-
 import { isJson } from '../../../../model/json.ts';
 import { quoteShort } from '../../../../model/text.ts';
 import { Refusal } from '../../kind.ts';

@@ -1,5 +1,4 @@
 /** Checks records against a table, and turns them into rows. */
-
 import { isJson } from '../../../../model/json.ts';
 import { quoteShort } from '../../../../model/text.ts';
 import type { Layout } from '../../../../model/values/layout.ts';
