@@ -199,12 +199,18 @@ export class JobAdder {
       );
       if (failure !== undefined) failures.set(addition, failure);
     }
-    yield* catchUp(engine, this.#router, queue);
+    yield* this.#awaitIntake(queue);
     const holderOf = (job: NewJob): string | undefined => {
       const holder = refusals.get(job) ?? refused.get(job.token ?? '');
       return holder === job.token ? undefined : holder;
     };
     return round.map((addition) => failures.get(addition) ?? replyOf(addition.jobs.map(holderOf)));
+  }
+
+  /** The queue has not checked the ids of jobs that are still in the mover, so their outcome is unknown, and the client asks again. */
+  *#awaitIntake(queue: Queue): Task {
+    const hasAll = yield* catchUp(this.#engine, this.#router, queue);
+    refuseIf(hasAll ? null : fault('UNAVAILABLE', `new jobs of queue ${queue.ref.name} are waiting for disk space`));
   }
 
   /** The tokens of the jobs that were added before, and for each id in use, the token of its job. */
@@ -221,7 +227,7 @@ export class JobAdder {
         if (!isForeign(held) && held.until > engine.now) holders.set(id, tokenOf(held) ?? '');
       }
     }
-    yield* catchUp(engine, this.#router, queue);
+    yield* this.#awaitIntake(queue);
     for (const [id, all] of yield* findHolders(engine, queue, table, ids)) {
       for (const { token } of all) known.add(token);
       if (all.some(isUnfinished)) holders.set(id, all.findLast(isUnfinished)?.token ?? '');

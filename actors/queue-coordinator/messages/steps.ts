@@ -153,11 +153,12 @@ export function* latestRecords(engine: Engine, queue: Queue, ids: readonly strin
   return latest;
 }
 
-/** Waits until an indexed queue has every message that is committed. */
-export function* catchUp(engine: Engine, router: Router, queue: Queue): Task {
-  if (!queue.window.backlog.indexed) return;
-  yield* awaitMoves(engine, queue.settings.jobs ? engine.state.bindingsOf(queue) : []);
+/** Waits until an indexed queue has every message that is committed. Returns false if new jobs still wait for disk space. */
+export function* catchUp(engine: Engine, router: Router, queue: Queue): Task<boolean> {
+  if (!queue.window.backlog.indexed) return true;
+  const hasAll = yield* awaitMoves(engine, queue.settings.jobs ? engine.state.bindingsOf(queue) : []);
   refuseIf(yield* wait((then) => router.barrier(queue.extension ?? queue.id, then)));
+  return hasAll;
 }
 
 export function* askScheduler<R extends SchedulingRequest>(

@@ -356,3 +356,32 @@ for (const mode of ['standalone', 'cluster'])
     for (const [index, bytes] of used().entries()) t.true((before[index] as number) - bytes > 4 * MIB);
     t.is(scene.do(scene.do(Channel.open(scene.run, 'reader')).get('old')).length, 1);
   });
+
+test('a job that is added as the disk fills is confirmed only once a lookup finds it', (t) => {
+  const scene = new Scene();
+  const { broker, cluster, run } = scene;
+  const { topic } = scene.do(createJobQueue(broker));
+  const addition = (id: string) =>
+    ({
+      call: 'addJobs',
+      queue: jobQueue,
+      topic: topic.id,
+      messages: [contentOf({ id, token: id })],
+      delaysMs: [0],
+    }) as const;
+  const found = (ids: string[]) => scene.do(broker.call({ call: 'findJobs', queue: jobQueue, ids })).messages.length;
+  const confirmed: string[] = [];
+  const refused: string[] = [];
+  function* addUntilRefused(caller: string): Task {
+    let number = 0;
+    while (yield* broker.attempt(addition(caller + number))) confirmed.push(caller + number++);
+    refused.push(caller + number);
+  }
+  const makeRoom = fillDisks(cluster, 4 * MIB);
+  scene.do(run.all(['a', 'b', 'c'].map(addUntilRefused)), 30_000);
+  t.is(found(confirmed.slice(-10)), 10);
+  makeRoom();
+  scene.sleep(15_000);
+  for (const id of refused) t.like(scene.do(broker.call(addition(id))), { added: [true] });
+  t.is(found(refused), 3);
+});
