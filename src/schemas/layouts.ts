@@ -1,22 +1,11 @@
 /** The layouts of registered schemas, for code that is not an actor: message searches and connectors. */
 import { MIB } from '../model/limits.ts';
-import { Decimal, type Decoded } from '../model/values/cursor.ts';
 import { type Layout, type LayoutOf, schemaIdOf } from '../model/values/layout.ts';
 import { formatOf, type Registry, sourceChars, type TypedSource } from './registry.ts';
 
 const CACHED_CHARS_MAX = 8 * MIB;
 
 export const layoutOfSource = async (source: TypedSource): Promise<Layout> => (await formatOf(source)).layout(source);
-
-/** Bytes become base64, and integers that a double cannot hold become text. */
-export function toJsonData(value: Decoded): unknown {
-  if (typeof value === 'bigint') return String(value);
-  if (typeof value !== 'object' || value === null) return value;
-  if (value instanceof Decimal) return value.toNumber();
-  if (value instanceof Uint8Array) return Buffer.from(value).toString('base64');
-  if (Array.isArray(value)) return value.map(toJsonData);
-  return Object.fromEntries(Array.from(value, ([name, member]) => [name, toJsonData(member)]));
-}
 
 export class Layouts {
   readonly #readRegistry: () => Promise<Registry>;

@@ -1,4 +1,6 @@
 /** A client of the source cluster: its brokers, topics, offsets and records. */
+
+import { groupBy } from '../../../src/model/collections.ts';
 import { parseHostPort } from '../../../src/model/host-port.ts';
 import type { Mirror, MirrorSecrets } from '../../../src/model/mirror/documents.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
@@ -58,16 +60,6 @@ const NO_BYTES = new Uint8Array(0);
 export const isOutOfRange = ({ error }: Fetched): boolean => error === errorName(errors.OFFSET_OUT_OF_RANGE);
 
 export const isSameTopic = (id: string, other: string): boolean => id === other || id === NO_UUID || other === NO_UUID;
-
-export function groupBy<T, K>(items: Iterable<T>, keyOf: (item: T) => K): Map<K, T[]> {
-  const groups = new Map<K, T[]>();
-  for (const item of items) {
-    const group = groups.get(keyOf(item));
-    if (group === undefined) groups.set(keyOf(item), [item]);
-    else group.push(item);
-  }
-  return groups;
-}
 
 export class Source {
   /** As of the last {@link topics}. */

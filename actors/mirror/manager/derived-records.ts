@@ -4,9 +4,9 @@
  * a record with the same timestamp and content. Each twin stands for one record. A record in doubt is not recognized.
  */
 
-import { partitionPoint } from '../../../src/core/delivery/schedule/due-index.ts';
 import { BATCH_HEADER_BYTES, batchesIn, isCompressed, readProducerId } from '../../../src/model/batch.ts';
 import { isBrokerProducer } from '../../../src/model/broker-producer.ts';
+import { partitionPoint } from '../../../src/model/collections.ts';
 import { isTransactional } from '../../../src/model/control.ts';
 import { murmur2 } from '../../../src/model/key-hash.ts';
 import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';

@@ -1,12 +1,12 @@
 /** Finds the messages that end with a topic when a reversal replaces it, and that the promoted side never got. */
 import type { Schedule } from '../../../src/core/delivery/schedule/schedule.ts';
+import { groupBy } from '../../../src/model/collections.ts';
 import { id, type PartitionId, SCHEDULER_PARTITIONS } from '../../../src/model/ids.ts';
 import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
 import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
-import { groupBy } from '../kafka/source.ts';
 import { Side } from './side.ts';
 import { counted, Survey, titleOf } from './survey.ts';
 

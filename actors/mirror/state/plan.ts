@@ -1,12 +1,12 @@
 /** Decides which of the source's units a promotion adopts, and which of this cluster's they replace. */
 
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
+import { groupBy } from '../../../src/model/collections.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { MirrorHost } from '../host.ts';
-import { groupBy } from '../kafka/source.ts';
 import { counted, MQTT_UNIT, type Survey, scheduleUnit, titleOf, type Unit } from './survey.ts';
 
 /** Bounds each list of writers, which is part of a topic's record. */

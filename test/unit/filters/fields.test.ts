@@ -6,10 +6,10 @@ import protobuf from 'protobufjs';
 import { compileFilter, markFilter, needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { textHeader } from '../../../src/model/properties.ts';
-import { type Decoded, EVERYTHING, Unreadable } from '../../../src/model/values/cursor.ts';
+import { Decimal, type Decoded, EVERYTHING, Unreadable } from '../../../src/model/values/cursor.ts';
 import type { Layout } from '../../../src/model/values/layout.ts';
 import { readValue } from '../../../src/model/values/read-value.ts';
-import { layoutOfSource, toJsonData } from '../../../src/schemas/layouts.ts';
+import { layoutOfSource } from '../../../src/schemas/layouts.ts';
 import { framed } from '../../support/filters/framed.ts';
 
 const AVRO = {
@@ -134,6 +134,16 @@ test('only a filter with fields is marked for earlier releases, and needs an upg
   t.is(markFilter("price = '$.5'"), "price = '$.5'");
   t.false(needsUpgrade("price = '$.5'", 4));
 });
+
+/** Bytes become base64, and integers that a double cannot hold become text. */
+function toJsonData(value: Decoded): unknown {
+  if (typeof value === 'bigint') return String(value);
+  if (typeof value !== 'object' || value === null) return value;
+  if (value instanceof Decimal) return value.toNumber();
+  if (value instanceof Uint8Array) return Buffer.from(value).toString('base64');
+  if (Array.isArray(value)) return value.map(toJsonData);
+  return Object.fromEntries(Array.from(value, ([name, member]) => [name, toJsonData(member)]));
+}
 
 const decode = (value: Uint8Array): unknown => {
   const decoded = readValue(value, EVERYTHING, layoutOf);

@@ -298,5 +298,3 @@ export class DueIndex {
     return Math.max(0, partitionPoint(blocks.length, (at) => (blocks[at] as Block).compare(0, key) <= 0) - 1);
   }
 }
-
-export { partitionPoint };
