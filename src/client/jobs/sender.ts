@@ -84,7 +84,8 @@ export class JobSender {
     const host = this.#host;
     const { hasOwnId, delayMs, signal } = terms;
     const message = isOwned && (hasOwnId || delayMs > 0) ? withTerms(given, terms) : given;
-    if (hasOwnId)
+    // A job without an id needs no round, but must not overtake the jobs that are waiting for one.
+    if (hasOwnId || (isOwned && this.#waiting.size > 0))
       return new Promise((resolve, reject) => {
         const content = contentOf(message, host.connection.reporter);
         this.#waiting.push({ ...terms, message, content, isOwned, resolve, reject });
@@ -136,7 +137,7 @@ export class JobSender {
     const send = async (job: Waiting): Promise<void> => {
       try {
         const place = this.#placeOf(await this.#store(job.message, this.isOrdered || job.replace));
-        const holder = place === undefined ? null : confirmed.get(place.offset);
+        const holder = place === undefined || !job.hasOwnId ? null : confirmed.get(place.offset);
         if (holder === undefined) stored.push([job, place as JobPlace]);
         else job.resolve(holder === null ? { holder, place } : { holder });
       } catch (error) {

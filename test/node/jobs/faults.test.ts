@@ -115,6 +115,18 @@ test('with batchStarts, the starts of one turn share a request', async (t) => {
   t.true(notices >= 2 && notices <= 10, `${notices} notices`);
 });
 
+test('jobs with and without ids keep the order of their calls', async (t) => {
+  const jobs = client.jobs('mixed-order', { settings: { ordered: 'key' } });
+  const optionsOf = (data: number) => ({ key: 'k', ...(data % 3 === 1 && { id: `id-${data}` }) });
+  await jobs.addBulk(numbers(10).map((data) => ({ name: 'x', data, ...optionsOf(data) })));
+  const added = await Promise.all(numbers(10).map((index) => jobs.add('x', 10 + index, optionsOf(10 + index))));
+  const ran: unknown[] = [];
+  void jobs.work(({ data }) => void ran.push(data), { concurrency: 5 });
+  await Promise.all(added.map((job) => job.result()));
+  t.deepEqual(ran, numbers(20));
+  t.false(added.some(({ duplicate }) => duplicate));
+});
+
 test('an add with an id is one request', async (t) => {
   const calls: string[] = [];
   await using own = await connect({ server: node.server, transport: recordingTransport(calls) });
