@@ -136,7 +136,7 @@ export class Setup {
     if (topic !== undefined && isNew) await this.#checkUnused(topic);
     if (topic === undefined || isNew)
       await this.#prepareTopic(admin).catch((error) => {
-        const hint = `Job queue ${name} does not exist yet. Create it as a user who may, or grant this right.`;
+        const hint = `Job queue ${name} does not exist yet, or the user has no right on it. Create it as a user who may, or grant the missing right.`;
         throw isDenied(error) ? new CallboardError(error.code, error.message, { hint }) : error;
       });
     const definition = await admin.queues.declare(name, { topics: name, settings }).catch((error) => {
