@@ -167,11 +167,19 @@ export class Session {
     }
   }
 
-  /** Only then may the broker refuse a message because of a full disk. A node with a slow disk learns of new room late. */
+  /**
+   * The broker may refuse a message for a full disk only if no replica of a partition is usable. A partition may have been moved
+   * to fewer replicas than there are nodes, and a node with a slow disk learns of new room late.
+   */
   #knowsNoUsableDisk({ host }: Connection): boolean {
     const { state, nodes } = this.#run.cluster;
-    const views = [state, nodes.find(({ name }) => name === host)?.metadata?.cluster];
-    return views.some((view) => view?.members.every(({ alive, impaired }) => !alive || impaired));
+    const logs = nodes.flatMap(({ metadata }) => metadata?.topic('mqtt')?.partitions ?? []);
+    return [state, nodes.find(({ name }) => name === host)?.metadata?.cluster ?? state].some((view) => {
+      const usable = view.members.filter(({ alive, impaired }) => alive && !impaired).map(({ id }) => id);
+      return (
+        usable.length === 0 || logs.some((log) => view.groupOf(log)?.members.every((node) => !usable.includes(node)))
+      );
+    });
   }
 
   #send(packet: Packet): void {
