@@ -117,7 +117,7 @@ async function main(): Promise<void> {
     print(`${workload.about} (\`${name}\`):\n\n${ratesTable(rows, plan.delaysMs)}`);
     verdicts.push(...verdictsOf(name, rows, plan.delaysMs));
   }
-  print(verdictTable(verdicts));
+  console.log(verdictTable(verdicts));
   if (values.markdown !== undefined) pasteInto(values.markdown, { disks: paragraphs.join('\n\n') });
 }
 
