@@ -134,6 +134,8 @@ const FAULTS = {
   },
   'partition move': (cluster, node) => {
     const partitions = [...cluster.state.assignments.keys()].filter((partition) => partition >= FIRST_USER_PARTITION);
+    // Just after a power cut on all hosts, no node has loaded its metadata.
+    if (partitions.length === 0) return null;
     const replicas = [node, ...others(cluster, node)].slice(0, 2 + cluster.world.random.below(2)).map(({ id }) => id);
     const command = { kind: 'move', moves: [{ partition: cluster.pick(partitions), replicas }] } as const;
     if (cluster.world.random.chance(0.3)) {
