@@ -7,7 +7,7 @@ import type { Address } from '../../runtime/actor.ts';
 import { countFitting } from '../../src/core/delivery/admission.ts';
 import { ticketOf } from '../../src/core/delivery/order.ts';
 import { FreeSpace } from '../../src/core/log/free-space.ts';
-import { type BatchProducer, SEQUENCE_MAX } from '../../src/model/batch.ts';
+import { SEQUENCE_MAX, stampProducer } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
@@ -65,8 +65,6 @@ export class PartitionProducer {
   readonly #tickets: Tickets;
   readonly #queued: Pending[] = [];
   #inFlight: Pending[] = [];
-  /** That of the batch in flight. */
-  #ticket: RecordHeader | null = null;
   #producerId: ProducerId | null = null;
   #epoch = 0;
   #sequence = 0;
@@ -91,7 +89,7 @@ export class PartitionProducer {
     if (this.#queued.length === 0 || this.#inFlight.length > 0) return;
     const settings = this.#client.topics.ownerOf(this.#log)?.topic.settings ?? TOPIC_DEFAULTS;
     this.#inFlight = this.#queued.splice(0, countFitting(this.#queued, Math.min(BATCH_BYTES, settings.batchBytesMax)));
-    this.#tickets.take(this.#start);
+    this.#tickets.take((ticket) => this.#build(ticket));
   }
 
   /** Once a batch is sent it may be in the log, so this is the last moment to refuse a message for its rights. */
@@ -102,39 +100,38 @@ export class PartitionProducer {
     if (kept < batch.length) batch.length = kept;
   }
 
-  readonly #start = (ticket: RecordHeader | null): void => {
-    this.#ticket = ticket;
+  #build(ticket: RecordHeader | null): void {
     this.#dropDenied();
-    if (this.#inFlight.length > 0) this.#send();
-    else this.#client.after(0, () => this.flush());
-  };
-
-  /** The result is valid until the shard's next batch. A retry encodes the messages again, so that no copy is kept. */
-  #encode(producerId: ProducerId): Uint8Array {
-    const records = this.#inFlight;
-    const ticket = this.#ticket;
-    const first = records[0] as Pending;
+    const first = this.#inFlight[0];
+    if (first === undefined) {
+      this.#client.after(0, () => this.flush());
+      return;
+    }
     const builder = first.size > BATCH_BYTES ? new BatchBuilder() : sharedBuilder;
     builder.clear();
-    for (const pending of records) {
+    for (const pending of this.#inFlight) {
       const { key, value, headers } = pending.message;
       builder.add(pending.timestamp, key, value, pending === first && ticket !== null ? [...headers, ticket] : headers);
     }
-    const producer: BatchProducer = { producerId, producerEpoch: id(this.#epoch), baseSequence: this.#sequence };
-    const batch = builder.finishInPlace(this.#crc32c, producer);
-    this.#readers.offerEncoded(this.#log, batch, records, ticket && ticketOf([ticket]));
-    return batch;
+    const batch = builder.finish(this.#crc32c);
+    this.#readers.offerEncoded(this.#log, { batch, records: this.#inFlight, ticket: ticket && ticketOf([ticket]) });
+    this.#send(batch);
   }
 
-  #send(): void {
+  #send(batch: Uint8Array): void {
     if (this.#producerId === null) {
-      this.#register();
+      this.#register(batch);
       return;
     }
-    const batch = this.#encode(this.#producerId);
-    const lease = this.#client.context.lease(batch.length);
+    stampProducer(
+      batch,
+      { producerId: this.#producerId, producerEpoch: id(this.#epoch), baseSequence: this.#sequence },
+      this.#crc32c,
+    );
+    const { context } = this.#client;
+    const lease = context.lease(batch.length);
     if (lease === null) {
-      this.#refused(fault('OVERLOADED', 'no memory is free for a batch'));
+      this.#refused(batch, fault('OVERLOADED', 'no memory is free for a batch'));
       return;
     }
     copyBytes(lease.bytes, 0, batch);
@@ -146,7 +143,7 @@ export class PartitionProducer {
       (response) => {
         const reply = response.type === 'refused' ? response : (response.reply as ProduceReply | RefusedReply);
         const outcome = 'parts' in reply ? (reply.parts[0] as ProduceReply['parts'][number]) : reply;
-        if ('fault' in outcome) this.#refused(outcome.fault);
+        if ('fault' in outcome) this.#refused(batch, outcome.fault);
         else this.#committed(outcome.baseOffset);
       },
       2 * ATTEMPT_MS,
@@ -166,20 +163,20 @@ export class PartitionProducer {
     this.flush();
   }
 
-  #register(): void {
+  #register(batch: Uint8Array): void {
     this.#client.ask<CatalogRequest, CatalogResponse & { type: 'producer' }>(
       catalogAddress(this.#client.context.node),
       (request) => ({ type: 'producer', request }),
       (response) => {
-        if (response.type === 'refused') return this.#refused(response.fault);
+        if (response.type === 'refused') return this.#refused(batch, response.fault);
         this.#producerId = response.producerId;
         this.#epoch = 0;
-        this.#send();
+        this.#send(batch);
       },
     );
   }
 
-  #refused(reason: Fault): void {
+  #refused(batch: Uint8Array, reason: Fault): void {
     const now = this.#client.context.monotonic();
     const hasTime = ({ publication }: Pending): boolean => now < publication.deadline;
     // A topic without fsync has lost earlier batches, and so does not have this one either.
@@ -193,7 +190,7 @@ export class PartitionProducer {
       if (++this.#epoch > EPOCH_MAX || reason.code === 'PRODUCER_FENCED') this.#producerId = null;
     }
     if (retry) {
-      this.#client.after(RETRY_MS, () => this.#send());
+      this.#client.after(RETRY_MS, () => this.#send(batch));
       return;
     }
     const overdue = this.#queued.splice(0, this.#queued.findLastIndex((pending) => !hasTime(pending)) + 1);

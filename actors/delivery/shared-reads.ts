@@ -4,7 +4,6 @@
  */
 import type { CachedRecords } from '../../src/core/delivery/record-cache.ts';
 import type { Encoded } from '../../src/core/delivery/record-decoding.ts';
-import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 
 export interface Waiter {
@@ -100,8 +99,8 @@ export class SharedReads {
   }
 
   /** From the batcher. A reader that waits for the log will probably get this batch next, and then need not decode it. */
-  offerEncoded(log: PartitionId, batch: Uint8Array, records: Encoded['records'], ticket: Encoded['ticket']): void {
-    if (this.#loads.has(log)) this.#encoded.set(log, { header: batch.slice(0, BATCH_HEADER_BYTES), records, ticket });
+  offerEncoded(log: PartitionId, encoded: Encoded): void {
+    if (this.#loads.has(log)) this.#encoded.set(log, encoded);
   }
 
   takeEncoded(log: PartitionId): Encoded | undefined {

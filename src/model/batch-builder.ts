@@ -95,16 +95,8 @@ export class BatchBuilder {
 
   /** Returns the batch, with base offset 0 and leader epoch 0, and resets the builder. */
   finish(crc32c: Crc32c, options: BatchOptions = {}): Uint8Array {
-    return this.#seal(this.#assemble(options.compression), crc32c, options);
-  }
-
-  /** Like {@link finish}, but returns a view of the builder's buffer, which the next record overwrites. */
-  finishInPlace(crc32c: Crc32c, producer: BatchProducer): Uint8Array {
-    return this.#seal(this.#buffer.subarray(0, this.#bytes), crc32c, { producer });
-  }
-
-  #seal(batch: Uint8Array, crc32c: Crc32c, options: BatchOptions): Uint8Array {
     assert(this.#count > 0, 'a batch has at least one record');
+    const batch = this.#assemble(options.compression);
     writeInt32(batch, 8, batch.length - 12);
     batch[16] = BATCH_MAGIC;
     writeInt16(batch, 21, CODECS.indexOf(options.compression?.codec ?? 'none'));

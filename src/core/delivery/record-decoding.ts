@@ -33,7 +33,7 @@ export interface LogRead {
 
 /** A batch that the shard's batcher has sent, with the messages that it was built from. */
 export interface Encoded {
-  readonly header: Uint8Array;
+  readonly batch: Uint8Array;
   readonly records: readonly { readonly message: MessageContent; readonly timestamp: number }[];
   readonly ticket: Ticket | null;
 }
@@ -107,10 +107,10 @@ export function decodeSpan(read: LogRead, bodies?: BatchBodies, decodedBytesMax 
 /** Like {@link decodeSpan}, but undefined unless the read is exactly this batch. The messages keep the publishers' arrays. */
 export function spanOfEncoded(read: LogRead, encoded: Encoded | undefined): Decoded | undefined {
   const { log, topic, partition, first, bytes: batch } = read;
-  if (encoded === undefined || batchEnd(batch, 0) !== batch.length || readBaseOffset(batch) !== first) return undefined;
+  if (encoded?.batch.length !== batch.length || readBaseOffset(batch) !== first) return undefined;
   // These bytes have the checksum and the producer's sequence.
   for (let at = BATCH_CHECKED_FROM - 4; at < BATCH_HEADER_BYTES; at++)
-    if (batch[at] !== encoded.header[at]) return undefined;
+    if (batch[at] !== encoded.batch[at]) return undefined;
   const { records, ticket } = encoded;
   if (read.ticketed ? ticket === null : ticket !== null) return undefined;
   let memoryBytes = SPAN_BYTES + batch.length + (ticket === null ? 0 : TICKET_BYTES);

@@ -131,8 +131,8 @@ test('the records that a batcher has offered equal those that decoding gives', (
     fc.property(fc.array(record, { minLength: 1 }), (records) => {
       const builder = new BatchBuilder();
       for (const { timestamp, message } of records) builder.add(timestamp, message.key, message.value, message.headers);
-      const bytes = builder.finish(crc32c);
-      const encoded = { header: bytes.slice(0, 61), records, ticket: null };
+      const encoded = { batch: builder.finish(crc32c), records, ticket: null };
+      const bytes = encoded.batch.slice();
       writeInt64(bytes, 0, FIRST);
       const read = { log: id(70), topic: id(7), partition: id(0), first: FIRST, bytes, aborted: [] } as LogRead;
       const { memoryBytes, ...expected } = decodeSpan(read);
@@ -140,7 +140,6 @@ test('the records that a batcher has offered equal those that decoding gives', (
       t.deepEqual({ ...span, memoryBytes }, { ...expected, memoryBytes });
       t.true((span?.memoryBytes ?? 0) >= memoryBytes);
       t.is(spanOfEncoded({ ...read, first: FIRST + 1 }, encoded), undefined);
-      t.is(spanOfEncoded({ ...read, bytes: Buffer.concat([bytes, bytes]) }, encoded), undefined);
       stampTime(bytes, id(5), crc32c);
       t.is(spanOfEncoded(read, encoded), undefined);
     }),

@@ -190,19 +190,3 @@ test('decompressed records are bounded', (t) => {
   const batch = batchOf([{ timestamp: 1, key: null, value: new Uint8Array(100_000), headers: [] }], optionsFor('zstd'));
   t.is(recordsOf(batch, 10_000), 'BATCH_TOO_LARGE');
 });
-
-test('a batch that is finished in place equals a copied one, also in a reused builder', (t) => {
-  const [reused, fresh] = [new BatchBuilder(), new BatchBuilder()];
-  fc.assert(
-    fc.property(
-      fc.array(fc.uint8Array({ maxLength: 3_000, size: 'max' }), { minLength: 1 }),
-      fc.nat(),
-      (values, baseSequence) => {
-        const producer = { producerId: id<ProducerId>(7), producerEpoch: id<ProducerEpoch>(1), baseSequence };
-        for (const builder of [reused, fresh]) for (const value of values) builder.add(value.length, null, value);
-        t.is(Buffer.compare(reused.finishInPlace(crc32c, producer), fresh.finish(crc32c, { producer })), 0);
-      },
-    ),
-    { seed: 1, numRuns: 30 },
-  );
-});
