@@ -15,7 +15,8 @@ export const calls: readonly AnyCall[] = await Promise.all(
   readdirSync(folder)
     .filter((file) => file !== 'index.ts' && file !== 'mirror-source.ts')
     .map(async (file) => {
-      const [call] = Object.values((await import(new URL(file, folder).href)) as Record<string, AnyCall>);
+      const exported = Object.values((await import(new URL(file, folder).href)) as Record<string, AnyCall>);
+      const call = exported.find((value) => 'versions' in value);
       if (call === undefined) throw new Error(`${file} has no call`);
       return call;
     }),

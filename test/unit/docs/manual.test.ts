@@ -98,7 +98,7 @@ test('the index of the manual links to every page', (t) => {
   );
 });
 
-/** The pages that describe today's product alone. The README names the release that its benchmarks measured. */
+/** The pages that describe today's product alone. */
 const isUserPage = (page: string): boolean =>
   page.startsWith('docs/') && !/contributing|guides\/upgrading\.md|reference\/data-formats\.md/i.test(page);
 
