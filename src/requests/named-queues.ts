@@ -41,6 +41,8 @@ export interface ReceiveRequest extends Pick<AcquireRequest, 'names' | 'reportsS
   readonly waitMs: number;
   /** For share consumers: returns stored batches, and applies the share settings. */
   readonly share?: boolean;
+  /** With `share`: the reply waits for this many bytes, and may then have several parts for one partition. */
+  readonly bytesMin?: number;
   /** The id of the owner's share session. If that ends during the wait, the request fails with UNKNOWN_MEMBER. */
   readonly session?: number | undefined;
   /** Partition queues return stored batches and leases instead of messages, which is cheaper for large requests. */

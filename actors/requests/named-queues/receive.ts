@@ -17,6 +17,7 @@ import type { QueueRef } from '../../../src/model/queue.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
 import type { AcquireReply, AcquireRequest, QueueDeclaration } from '../../../src/requests/queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import { accumulate } from './accumulate.ts';
 import { askQueue } from './parts.ts';
 import { recheck, release } from './recheck.ts';
 
@@ -61,7 +62,10 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
     ...(names && { names }),
     ...(reportsStarts && { reportsStarts }),
   };
-  new Reception(context, request, terms, respond).start(request.bytesMax === 0 ? [] : queues);
+  const receiveOnce = (round: ReceiveRequest, then: typeof respond): void =>
+    new Reception(context, round, terms, then).start(round.bytesMax === 0 ? [] : queues);
+  if ((request.bytesMin ?? 0) > 1) accumulate(context, request, settings.leaseMs, receiveOnce, respond);
+  else receiveOnce(request, respond);
 }
 
 /** A long poll then ends early, so that its worker can ask for the other partitions, or with the new settings. */

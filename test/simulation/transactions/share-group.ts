@@ -3,7 +3,7 @@
  * their share sessions. Checks that a wrong session epoch is refused, that an offset keeps its record, and that a record
  * is not delivered again once it is accepted. A fetch whose session has been replaced must get no later record.
  */
-import { batchesIn, readMaxTimestamp } from '../../../src/model/batch.ts';
+import { batchesIn, readBaseOffset, readMaxTimestamp } from '../../../src/model/batch.ts';
 import { isControl } from '../../../src/model/control.ts';
 import { failed } from '../../../src/model/faults.ts';
 import { KIB } from '../../../src/model/limits.ts';
@@ -158,10 +158,11 @@ export class ShareGroup {
   *#fetch({ client, topicId, ...who }: Member, shareSessionEpoch: number, acks: Ack[]): Task<number[] | null> {
     const askedAt = this.#run.now;
     const topics = [{ topicId, partitions: [{ partitionIndex: this.#place.partition, acknowledgementBatches: acks }] }];
+    const limits = { ...LIMITS, minBytes: who.memberId === 'member-2' ? KIB : 1 };
     const { error, response } = yield* client.request(
       this.#place,
       [shareFetch, 2],
-      { ...who, ...LIMITS, shareSessionEpoch, shareAcquireMode: 0, isRenewAck: false, topics, forgottenTopicsData: [] },
+      { ...who, ...limits, shareSessionEpoch, shareAcquireMode: 0, isRenewAck: false, topics, forgottenTopicsData: [] },
       ({ errorCode, responses }) => errorCode || (responses[0]?.partitions[0]?.errorCode ?? errors.NONE),
     );
     this.#expectSessionError(error);
@@ -170,6 +171,11 @@ export class ShareGroup {
     if (part?.acknowledgeErrorCode === errors.NONE) this.#confirmed(acks);
     const offsets = (part?.acquiredRecords ?? []).flatMap(({ firstOffset, lastOffset }) =>
       Array.from({ length: lastOffset - firstOffset + 1 }, (_, index) => firstOffset + index),
+    );
+    const batchOffsets = [...batchesIn(part?.records ?? new Uint8Array(0))].map((batch) => readBaseOffset(batch));
+    this.#run.check(
+      ascends(offsets) && ascends(batchOffsets),
+      `a share fetch has ${offsets} in batches ${batchOffsets}`,
     );
     const records = recordsIn(part?.records ?? new Uint8Array(0));
     for (const offset of offsets) {
@@ -211,6 +217,9 @@ export class ShareGroup {
     }
   }
 }
+
+const ascends = (offsets: readonly number[]): boolean =>
+  offsets.every((offset, at) => offset > (offsets[at - 1] ?? -1));
 
 /** The keys by offset. */
 export function recordsIn(bytes: Uint8Array): Map<number, string> {

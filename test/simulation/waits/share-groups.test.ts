@@ -12,9 +12,15 @@ import { addRule, complete, delay, later, POLL_MS, pass, run, Subject } from '..
 import { Connection, lengthPrefixed } from '../cluster/connection.ts';
 import { decodeResponse } from '../kafka-client.ts';
 import { Client, KAFKA_PORT } from '../transactions/client.ts';
+import { batchOf } from '../workload.ts';
 
 const ACCEPT_FIRST = [{ firstOffset: 0, lastOffset: 0, acknowledgeTypes: [1] }];
 const EMPTY = { error: errors.NONE, partitionError: errors.NONE, ackError: errors.NONE, acquired: 0 };
+const BATCH_BYTES = batchOf(['job ~0'], run.now).length;
+
+type FetchOptions = Partial<
+  Record<'forgets' | 'acks', boolean> & Record<'maxRecords' | 'maxWaitMs' | 'minBytes' | 'maxBytes', number>
+>;
 
 /** Sends each request on a new connection to one node. */
 class Member {
@@ -31,10 +37,11 @@ class Member {
       .response;
   }
 
-  fetch(shareSessionEpoch: number, { maxRecords = 10, forgets = false, acks = false } = {}) {
+  fetch(shareSessionEpoch: number, { forgets = false, acks = false, ...limits }: FetchOptions = {}) {
     const response = this.#send(shareFetch, {
       ...this.#who,
-      ...{ maxWaitMs: POLL_MS, minBytes: 1, maxBytes: 10_000, maxRecords, batchSize: 10, shareAcquireMode: 0 },
+      ...{ maxWaitMs: POLL_MS, minBytes: 1, maxBytes: 10_000, maxRecords: 10, batchSize: 10, shareAcquireMode: 0 },
+      ...limits,
       shareSessionEpoch,
       topics: forgets ? [] : this.#topics(acks),
       forgottenTopicsData: forgets ? [{ topicId: this.#topicId, partitions: [0] }] : [],
@@ -93,6 +100,34 @@ for (const [what, expected, apply] of CHANGES)
       resume();
       t.deepEqual([outcome(), subject.available()], [{ ...EMPTY, ...expected }, [1]]);
     });
+
+for (const [what, expected, apply] of CHANGES)
+  test.serial(`a ShareFetch that waits for its minimum of bytes leaves its record to others if ${what}`, (t) => {
+    const member = new Member();
+    member.subject.publish();
+    const outcome = member.fetch(OPEN_SESSION, { minBytes: 5_000 });
+    apply(member);
+    // Closing ends all locks of the member alike, whether their records are in its buffer or still in the broker.
+    const deliveries = what === 'its session is closed' ? 2 : 1;
+    t.deepEqual([outcome(), member.subject.available()], [{ ...EMPTY, ...expected }, [deliveries]]);
+  });
+
+for (const [limit, options, acquired] of [
+  ['its minimum of bytes', { minBytes: 3 * BATCH_BYTES }, 3],
+  ['its maximum of records', { maxRecords: 2 }, 2],
+  ['its maximum of bytes', { maxBytes: 2 * BATCH_BYTES + 1 }, 2],
+  ['the end of its wait', { maxWaitMs: 1_300 }, 2],
+  ["a tenth of its first lock's 30 s", {}, 4],
+] as const)
+  test.serial(`a ShareFetch with a minimum of bytes collects records until it reaches ${limit}`, (t) => {
+    const member = new Member();
+    const outcome = member.fetch(OPEN_SESSION, { minBytes: 5_000, ...options });
+    for (let count = 0; count < 5; count++) {
+      member.subject.publish();
+      pass(800);
+    }
+    t.deepEqual([outcome(), member.subject.available()], [{ ...EMPTY, acquired }, Array(5 - acquired).fill(1)]);
+  });
 
 test.serial('a waiting ShareFetch ends if its topic is recreated', (t) => {
   const member = new Member();

@@ -2,12 +2,14 @@
  * ShareFetch and ShareAcknowledge. A share session belongs to a member on one node, whichever connection it uses. Leases
  * belong to the member alone, so they outlive the session and can be settled through any node.
  */
+import { readBaseOffset } from '../../../model/batch.ts';
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import { QUEUE_BATCH_MAX } from '../../../model/named-queue.ts';
 import type { PartitionQueueRef, Settlement } from '../../../model/queue.ts';
 import { CLOSE_SESSION, OPEN_SESSION, type SessionStep } from '../../../model/share-group.ts';
+import type { ReceivedPart } from '../../../requests/named-queues.ts';
 import type { SettleRequest } from '../../../requests/queues.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { shareAcknowledge } from '../calls/share-acknowledge.ts';
@@ -211,6 +213,7 @@ function* acquire(
     share: true,
     session: session.id,
     messagesMax: Math.min(request.maxRecords, QUEUE_BATCH_MAX),
+    bytesMin: request.minBytes,
     bytesMax: clamp(request.maxBytes, 1, FETCH_BYTES_MAX),
     waitMs: clamp(request.maxWaitMs, 0, WAIT_MS_MAX),
   });
@@ -221,21 +224,30 @@ function* acquire(
     for (const { topic, partition } of places) failFetch(results.of(ids.uuidOf(topic), partition), received.fault);
     return null;
   }
-  for (const { queue, fault, batches = [], leases = [] } of received.value.parts) {
-    const { topic, partition } = queue as PartitionQueueRef;
-    const topicId = ids.uuidOf(topic);
-    const result = results.of(topicId, partition);
-    if (fault !== undefined) failFetch(result, fault);
-    result.records = batches;
-    result.acquiredRecords = leases
-      .map(({ first, last, deliveryCount }) => ({
-        firstOffset: first,
-        lastOffset: last,
-        deliveryCount: Math.min(deliveryCount, DELIVERY_COUNT_MAX),
-      }))
-      .sort((one, other) => one.firstOffset - other.firstOffset);
+  const byPartition = new Map<PartitionResult, ReceivedPart[]>();
+  for (const part of received.value.parts) {
+    const { topic, partition } = part.queue as PartitionQueueRef;
+    const result = results.of(ids.uuidOf(topic), partition);
+    if (part.fault !== undefined) failFetch(result, part.fault);
+    else if (byPartition.has(result)) byPartition.get(result)?.push(part);
+    else byPartition.set(result, [part]);
   }
+  for (const [result, parts] of byPartition) addRecords(result, parts);
   return null;
+}
+
+/** Clients need each batch once, and the batches and acquired ranges in the order of their offsets. */
+function addRecords(result: PartitionResult, parts: readonly ReceivedPart[]): void {
+  const batches = new Map(parts.flatMap((part) => part.batches ?? []).map((batch) => [readBaseOffset(batch), batch]));
+  result.records = [...batches].sort(([one], [other]) => one - other).map(([, batch]) => batch);
+  result.acquiredRecords = parts
+    .flatMap(({ leases = [] }) => leases)
+    .map(({ first, last, deliveryCount }) => ({
+      firstOffset: first,
+      lastOffset: last,
+      deliveryCount: Math.min(deliveryCount, DELIVERY_COUNT_MAX),
+    }))
+    .sort((one, other) => one.firstOffset - other.firstOffset);
 }
 
 /** The Java client throws on most codes, so all transient faults map to one that it retries. */
