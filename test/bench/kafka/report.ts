@@ -19,7 +19,7 @@ const values = ({ runs }: SideRuns, measure: Measure): number[] =>
   runs.map((run) => run[measure] ?? Number.NaN).filter(Number.isFinite);
 
 const diskText = (disk: Report['disk']): string =>
-  `In the same run, before each workload, the disk alone took ${showSpread(spread(disk))} MiB/s of direct writes to a new file, including a final flush.`;
+  `In the same run, before each workload, the disk alone sustained ${showSpread(spread(disk))} MiB/s of direct writes to a new file, including a final flush.`;
 
 export function figuresText({ machine, began, disk, outcomes, failures, repeated }: Report): string {
   return [
