@@ -16,7 +16,10 @@ type Awaitable<T> = T | Promise<T>;
 /** A topic name, a prefix followed by `*`, or a list of up to 100 of those. */
 export type Topics = string | readonly string[];
 
-/** A record that is not stored yet. Do not modify it; return a {@link Verdict} instead. */
+/**
+ * A record that is not stored yet. Read it like a {@link ReceivedMessage}, for example with `header(name)` or `json()`. Do not
+ * modify it; return a {@link Verdict} instead.
+ */
 export type InterceptedRecord = Omit<ReceivedMessage, 'partition' | 'offset'> & { readonly origin: RecordOrigin };
 
 /** Omitted members stay as they are. */
