@@ -35,6 +35,7 @@ export function patternOf({ name, prefix }: Pick<AclRule, 'name' | 'prefix'>): s
   return name !== '*' && name.endsWith('*') ? `${name} (literal)` : name;
 }
 
+/** Shuts out an address range or a user. */
 export interface Ban {
   readonly type: 'address' | 'user';
   /** An IP address, a CIDR range or a user name. */
@@ -44,6 +45,7 @@ export interface Ban {
 }
 
 export const TOPIC_MODES = ['read-write', 'read-only', 'write-only'] as const;
+/** Whether clients may read a topic, write to it, or both. */
 export type TopicMode = (typeof TOPIC_MODES)[number];
 
 export { ACTIONS, RESOURCE_TYPES } from './principal.ts';

@@ -24,6 +24,7 @@ export const LINK_SCENARIOS = ['reset', 'lost-response', 'silence', 'delay', 'th
 export const PROGRAM_SCENARIOS = ['kill-program', 'sigterm', 'pause-program'] as const;
 export type LinkScenario = (typeof LINK_SCENARIOS)[number];
 export type ProgramScenario = (typeof PROGRAM_SCENARIOS)[number];
+/** A fault that a chaos run can inject. */
 export type ChaosScenario =
   | (typeof CHAOS_SCENARIOS)[number]
   | (typeof LINK_SCENARIOS)[number]
@@ -80,11 +81,12 @@ export interface ChaosApplicationOptions {
   readonly defaultPorts?: boolean;
 }
 
+/** What a chaos run tests, and with which faults. */
 export interface ChaosOptions extends ChaosApplicationOptions {
   /**
-   * Injected in turn, each on the leader of a random partition. Default: all but `rolling-restart`, which runs alone,
-   * leaves the program running, and implies `exactlyOnce`. That default covers the faults of nodes; an application run
-   * has all faults of the program and its connections instead, with `kill-leader` and `partition`.
+   * Injected in turn, each on the leader of a random partition. The default is all faults of nodes. For an application
+   * run, it is all faults of the program and its connections, with `kill-leader` and `partition`. `rolling-restart` must be
+   * named and runs alone. It leaves the program running, and implies `exactlyOnce`.
    */
   readonly scenarios?: readonly ChaosScenario[];
   /** A node that `rolling-restart` leaves running, for a program whose connection must stay open. */
@@ -138,6 +140,7 @@ export interface ChaosFault {
   readonly toMs: number;
 }
 
+/** The verdict of a chaos run, and what the run observed. */
 export interface ChaosReport {
   readonly passed: boolean;
   /** `none` if the run found no failure but could not finish its checks. */
@@ -194,6 +197,7 @@ export type ChaosCause =
   | 'broker-failed'
   | 'unexplained';
 
+/** Why a message or the program failed a check of a chaos run. */
 export interface ChaosExplanation {
   /** The message's id, or null if the explanation is about the program. */
   readonly id: string | null;

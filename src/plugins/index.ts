@@ -197,7 +197,7 @@ export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   gauge(name: string, value: number): void;
 }
 
-/** The `context` of `consume.handle`. */
+/** The `context` of `consume.handle`. It also has the methods of {@link ActorContext}. */
 export interface ConsumeContext<Inbox = never, Options = UntypedOptions> extends ActorContext<Inbox, Options> {
   /** The store of the messages' partition, or the one store of a singleton. It needs `consume.store`. */
   readonly store: KeyedStore;
@@ -230,7 +230,7 @@ export interface OpenedPartition {
   readonly store: KeyedStore;
 }
 
-/** The `context` of a sink's writer. */
+/** The `context` of a sink's writer. It also has the methods of {@link ActorContext}. */
 export interface SinkContext<Inbox = never, Options = UntypedOptions> extends ActorContext<Inbox, Options> {
   /** The offset after the messages that the writer has been given. */
   readonly next: number;
@@ -267,7 +267,7 @@ export interface SinkWriter<Inbox = never, Options = UntypedOptions> {
   close?(): unknown;
 }
 
-/** The `context` of `singleton.run`. */
+/** The `context` of `singleton.run`. It also has the methods of {@link ActorContext}. */
 export interface SingletonContext<Inbox = never, Options = UntypedOptions> extends ActorContext<Inbox, Options> {
   /** Aborted when the plugin stops, or another node takes over. */
   readonly signal: AbortSignal;

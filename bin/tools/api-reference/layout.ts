@@ -12,6 +12,7 @@ export const SUPPORTING_TYPES = 'Supporting Types';
 
 const LINK = /\[`?[\w.]+`?\]\([\w.]*#[^)]+\)/g;
 const ANCHOR = /<a id="([^"]+)"><\/a>\s*/g;
+const EXTENDED_CONTEXT = /^### .*>(Consume|Singleton|Sink)Context\n/;
 
 /** Replaces the sections that only repeat the signature by one line with their links. */
 function shorten(text: string): string {
@@ -42,6 +43,15 @@ function shorten(text: string): string {
   return kept.join('');
 }
 
+/** Lists the methods that every context of a plugin inherits only once, under `ActorContext`. */
+function withoutInheritedMethods(page: string): string {
+  const types = page.split(/^(?=### )/m);
+  const partsOf = (type: string): string[] => type.split(/^(?=#### )/m);
+  const inherited = new Set(partsOf(types.find((type) => /^### .*>ActorContext\n/.test(type)) ?? '').slice(1));
+  const ownPartsOf = (type: string): string[] => partsOf(type).filter((part) => !inherited.has(part));
+  return types.flatMap((type) => (EXTENDED_CONTEXT.test(type) ? ownPartsOf(type) : type)).join('');
+}
+
 function contents(text: string): string {
   const groups = text.split(/^## /m).slice(1);
   return groups
@@ -70,7 +80,7 @@ ${text.slice(text.search(/^## /m))}`;
   return pages.map((page, index) => {
     const isLinked = (id: string): boolean =>
       page.includes(`(#${id})`) || pages.some((other) => other.includes(`(${PAGES[index]?.name}.md#${id})`));
-    return `${page
+    const text = page
       .replace(ANCHOR, (anchor, id) => (isLinked(id) ? anchor : ''))
       // The members of an object have rows of their own.
       .replace(/^(\| `([\w.]+)\??` \| )\\\{.*\\\}( \|.*\n(?=\| `\2\.))/gm, '$1`object`$3')
@@ -78,7 +88,7 @@ ${text.slice(text.search(/^## /m))}`;
       .replaceAll('__namedParameters', 'options')
       .replace(/\| - \|$/gm, '| |')
       .replace(/ +$/gm, '')
-      .replace(/\n{3,}/g, '\n\n')
-      .trimEnd()}\n`;
+      .replace(/\n{3,}/g, '\n\n');
+    return `${withoutInheritedMethods(text).trimEnd()}\n`;
   });
 }
