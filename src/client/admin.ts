@@ -70,7 +70,7 @@ export interface GroupMember extends Omit<DescribeGroupReply['members'][number],
 
 /** The result of resetting a group's offset in one partition. */
 export interface ResetPartition extends TopicPartition {
-  /** The previous committed offset, or -1 if there was none. */
+  /** The previous committed offset, or -1 if there was none or the reset has an `error`. */
   readonly from: number;
   /** The new committed offset. */
   readonly to: number;

@@ -118,7 +118,8 @@ function resetText(parts: readonly ResetPartition[], dryRun: boolean): string {
   const rows = parts.map(({ topic, partition, from, to, error }) => ({
     topic,
     partition,
-    from: from < 0 ? 'none' : String(from),
+    // A refusal does not say what the committed offset is.
+    from: error !== undefined ? '' : from < 0 ? 'none' : String(from),
     to: error === undefined ? String(to) : `${error.code}: ${error.message}`,
   }));
   return `${table(rows)}${dryRun ? '\nNothing was changed: this was a dry run.' : ''}`;
