@@ -80,8 +80,8 @@ class Workload {
     const { cluster } = this;
     const arrivals = new Map<string, number[]>();
     yield* cluster.sleep(15_000);
-    for (let offset = id<Offset>(0), previous = -1; offset > previous; ) {
-      previous = offset;
+    for (let offset = id<Offset>(0), isAtEnd = false; !isAtEnd; ) {
+      const previous = offset;
       const add = [{ ...this.place, offset, bytesMax: MIB }];
       const { parts } = yield* cluster.call(this.client, {
         call: 'fetch',
@@ -100,6 +100,10 @@ class Workload {
         }
         offset = readNextOffset(batch);
       }
+      // A read that finds damaged records fails until another replica has repaired them.
+      const mustRetry = parts.some(({ fault }) => fault?.retryable);
+      if (mustRetry) yield* cluster.sleep(100);
+      isAtEnd = offset === previous && !mustRetry;
     }
     for (const [key, { notBefore, deliveries }] of this.expected) {
       const times = arrivals.get(key) ?? [];
