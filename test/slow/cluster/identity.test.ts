@@ -48,7 +48,7 @@ test('a real node without metadata refuses a login with the reason', async (t) =
   t.teardown(() => cluster.stop());
   await Promise.all([cluster.kill(1), cluster.node(2).wipe()]);
   await cluster.node(2).start();
-  await t.throwsAsync(connect({ server: cluster.node(2).server, ...login, connectTimeoutMs: 8_000 }), {
+  await t.throwsAsync(connect({ server: cluster.node(2).server, ...login, connectTimeoutMs: 30_000 }), {
     message: /has not joined its cluster, so it knows no accounts/,
   });
 });

@@ -16,7 +16,8 @@ export async function site(options: NodeOptions = {}) {
   const quiet = { 'log.level': 'error', 'groups.initialRebalanceMs': 0, 'topics.partitions': 1 } as const;
   const node = await startNode({ data, ...ports, ...quiet, ...options });
   const server = `127.0.0.1:${node.native.port}`;
-  const client = await connect({ server });
+  // A file may start a dozen nodes at once, which all share this thread.
+  const client = await connect({ server, connectTimeoutMs: 60_000 });
   const producer = client.producer({ lingerMs: 0 });
   return {
     node,
