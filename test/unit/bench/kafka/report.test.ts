@@ -44,7 +44,7 @@ test('merged reports keep the latest result of each series and count misses', (t
   );
   t.regex(summaryText(all), /1 reached, 1 missed/);
   t.notRegex(summaryText(all, false), /Goal|reached|missed/);
-  t.regex(summaryText(all, false), /the disk alone took \d/);
+  t.regex(summaryText(all, false), /the disk alone sustained \d/);
 });
 
 test('the ceiling column appears only if it was measured', (t) => {
