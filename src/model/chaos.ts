@@ -84,9 +84,9 @@ export interface ChaosApplicationOptions {
 /** What a chaos run tests, and with which faults. */
 export interface ChaosOptions extends ChaosApplicationOptions {
   /**
-   * Injected in turn, each on the leader of a random partition. The default is all faults of nodes. For an application
-   * run, it is all faults of the program and its connections, with `kill-leader` and `partition`. `rolling-restart` must be
-   * named and runs alone. It leaves the program running, and implies `exactlyOnce`.
+   * Injected in turn, each on the leader of a random partition. Default: all but `rolling-restart`, which runs alone,
+   * leaves the program running, and implies `exactlyOnce`. That default covers the faults of nodes; an application run
+   * has all faults of the program and its connections instead, with `kill-leader` and `partition`.
    */
   readonly scenarios?: readonly ChaosScenario[];
   /** A node that `rolling-restart` leaves running, for a program whose connection must stay open. */
