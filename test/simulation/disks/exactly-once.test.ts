@@ -45,6 +45,8 @@ class Pair {
   }
 }
 
+const isSafe = (payload: string) => payload.startsWith('safe');
+
 /** Messages are labelled `exposed` if they are sent shortly before a failure, and otherwise `safe`. */
 async function runFailures(site: Site, kind: CrashKind): Promise<Pair[]> {
   const pairs = Array.from({ length: PAIRS }, () => new Pair(site));
@@ -77,9 +79,28 @@ for (const [durability, kind] of [
 
 test.serial('with interval durability, a power failure affects no earlier or later message', async (t) => {
   const site = new Site({ 'topics.durability': 'interval' }, { shards: 3 });
-  const isSafe = (payload: string) => payload.startsWith('safe');
   for (const { sent, received } of await runFailures(site, 'power'))
     t.deepEqual(received.filter(isSafe), sent.filter(isSafe));
+});
+
+test.serial('with interval durability, later messages arrive if a power failure keeps only the topic', async (t) => {
+  const site = new Site({ 'topics.durability': 'interval' }, { shards: 3 });
+  const pair = new Pair(site);
+  await site.finish(pair.subscriber.subscribe(pair.subscriber.name, 2));
+  // Each journal lags in turn. When it is that of the publisher's session, the topic keeps sequences that the session loses.
+  for (let shard = 0; shard < 3; shard++) {
+    await site.sleep(2_000);
+    const delay = site.delayJournal(shard, 5_000);
+    pair.label = 'exposed';
+    await site.finish(pair.publish(3));
+    await site.sleep(1_500);
+    delay.remove();
+    site.restart('power');
+    pair.label = 'safe';
+    await site.finish(pair.publish(6));
+    await site.finish(pair.settle());
+  }
+  t.deepEqual(pair.received.filter(isSafe), pair.sent.filter(isSafe));
 });
 
 test.serial('with fsync durability, a message whose PUBREC is lost in a power failure is stored once', async (t) => {
