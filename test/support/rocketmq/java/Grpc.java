@@ -2,6 +2,7 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
+import java.util.stream.Stream;
 import org.apache.rocketmq.client.apis.*;
 import org.apache.rocketmq.client.apis.consumer.*;
 import org.apache.rocketmq.client.apis.message.*;
@@ -16,7 +17,10 @@ public class Grpc {
   static Producer producer;
 
   public static void main(String[] args) throws Exception {
-    producer = CLIENTS.newProducerBuilder().setClientConfiguration(CONFIG).build();
+    // Without these topics, the first sends would write to the client's telemetry stream from several threads, which corrupts it.
+    String[] topics = Stream.of("normal", "ordered", "delayed", "renewal", "retry")
+        .map(title -> System.getProperty("prefix") + "-" + title).toArray(String[]::new);
+    producer = CLIENTS.newProducerBuilder().setClientConfiguration(CONFIG).setTopics(topics).build();
     Checks.add("normal", Grpc::normal);
     Checks.add("ordered", Grpc::ordered);
     Checks.add("delayed", Grpc::delayed);
