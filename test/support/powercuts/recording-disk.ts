@@ -4,6 +4,7 @@
  */
 
 import { Replacements } from '../../../runtime/disk/atomic-replace.ts';
+import { diskError } from '../../../runtime/disk/disk-error.ts';
 import { folderOf } from '../../../runtime/disk/disk-rules.ts';
 import type { Disk, DiskEntry, DiskFile, DiskSpace, Done, DoneWith, OpenOptions } from '../../../runtime/ports.ts';
 import type { Change, Trace } from './trace.ts';
@@ -95,6 +96,11 @@ export class RecordingDisk implements Disk {
 
   rename(from: string, to: string, done: Done): void {
     const number = this.#entries.get(from);
+    // A deleted partition's folder can be removed while one of its files is being replaced.
+    if (number === undefined && !this.#entries.has(folderOf(from))) {
+      setImmediate(done, diskError('ENOENT', `${from} has been removed with its folder`));
+      return;
+    }
     if (typeof number !== 'number' || folderOf(from) !== folderOf(to))
       throw new Error(`only files can be renamed, and only within a folder: ${from} to ${to}`);
     this.#entries.delete(from);
