@@ -4,12 +4,11 @@ import { copyFileSync, mkdtempSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
+import { collector, limitYoungGeneration } from '../../../runtime/threads/collector.ts';
 import { startOn } from '../in-process-node.ts';
-import { Resident } from '../resident.ts';
+import { MEMORY_BYTES, Resident } from '../resident.ts';
 import { checkRecovery, type Verdict } from './checker.ts';
 import { DiskModel, type DiskModelOptions } from './disk-model.ts';
 import { History } from './history.ts';
@@ -25,8 +24,9 @@ export const SEED = Number(process.env.TEST_SEED ?? Math.floor(Math.random() * 2
 /** Limit on retries of a check after the machine stalled. */
 const STALLS_MAX = 5;
 
-setFlagsFromString('--expose-gc');
-const collectGarbage: () => void = runInNewContext('gc');
+const collectGarbage = collector();
+// A node in a process of its own sets this limit itself. Without it, the checker's garbage would count as the node's memory.
+limitYoungGeneration(MEMORY_BYTES / 15);
 
 interface Recording {
   readonly trace: Trace;
