@@ -47,6 +47,10 @@ export class ExpectedLog {
     this.#requestedDeletion = Math.max(this.#requestedDeletion, to);
   }
 
+  mayBeDeleted(offset: number): boolean {
+    return offset < this.#requestedDeletion;
+  }
+
   deletionAcknowledged(to: number): void {
     this.#deleted = Math.max(this.#deleted, to);
   }

@@ -77,6 +77,7 @@ export class Producer {
   /** Processes responses. With `ended`, pending requests count as lost. */
   collect(ended: boolean): void {
     for (const sent of this.#open) this.#readResponse(sent, ended);
+    this.#repeatOvertaken();
     while (this.#open[0] !== undefined && this.#open[0].offset !== null) this.#complete(this.#open.shift() as Sent);
   }
 
@@ -99,6 +100,24 @@ export class Producer {
     if (typeof outcome === 'number') sent.offset = outcome;
     else if (outcome !== 'nothing yet' || ended) {
       sent.refusal = outcome;
+      sent.request = null;
+    }
+  }
+
+  /**
+   * A restarted partition can forget a producer whose batches were all deleted. It then stores a retry as a new batch, and
+   * expects the sequence after that one. A real client would start a new epoch; this one sends the later batches again.
+   */
+  #repeatOvertaken(): void {
+    const { expected, producerId } = this.#options;
+    let highest = -1;
+    for (const sent of this.#open) {
+      if (sent.offset === null) continue;
+      highest = Math.max(highest, sent.offset);
+      if (sent.offset === highest) continue;
+      if (!expected.mayBeDeleted(sent.offset))
+        throw new Error(`producer ${producerId} has an earlier batch at ${highest}, after the one at ${sent.offset}`);
+      sent.offset = null;
       sent.request = null;
     }
   }
