@@ -155,6 +155,7 @@ const rocketmq = caughtBy('rocketmq', [
   },
   {
     name: 'failed offset commit acknowledged',
+    test: 'test/simulation/rocketmq/failed-writes.test.ts',
     file: 'actors/rocketmq/remoting/offsets.ts',
     old: 'yield* moveTo(caller, group, position);',
     planted: 'yield* attempt(moveTo(caller, group, position));',
@@ -162,6 +163,7 @@ const rocketmq = caughtBy('rocketmq', [
   },
   {
     name: 'failed send-back acknowledged',
+    test: 'test/simulation/rocketmq/failed-writes.test.ts',
     file: 'actors/rocketmq/remoting/connection.ts',
     old: 'const failed = outcome instanceof RocketmqError;',
     planted: 'if (code === 36) outcome = {};\nconst failed = outcome instanceof RocketmqError;',
