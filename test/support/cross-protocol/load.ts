@@ -92,27 +92,29 @@ export class Load {
 
   /** @param rate messages per second of all senders together, while none of them is held up. */
   async start(rate: number): Promise<void> {
-    const connected = await Promise.all(
-      this.peers.map(async (peer) => {
-        const client = await this.#options.clients[peer.protocol]({
-          node: peer.node,
-          timeoutMs: this.#options.timeoutMs,
-          onMessage: (message) => this.#receive(peer, message),
-          onError: (error) => this.#recordError(peer, error),
-          rocketmq: {
-            onAckFailed: ({ headers: { id = '' } }) => {
-              this.errors.push(`${new Date().toISOString()} ${peer.name}: could not acknowledge ${id}`);
-              if (peer.isExcused) peer.unacknowledged.add(id);
-            },
-          },
-        });
-        this.#clients.push(client);
-        return { peer, client };
-      }),
-    );
+    const connected: { peer: Peer; client: ProtocolClient }[] = [];
+    // One at a time, because a new node loads each protocol on first use. On a slow machine, simultaneous logins time out.
+    for (const peer of this.peers) connected.push({ peer, client: await this.#connect(peer) });
     const intervalMs = (1_000 * this.peers.length * KEYS.length) / rate;
     for (const { peer, client } of connected)
       for (const key of KEYS) this.#senders.push(this.#send(peer, client, key, this.#senders.length, intervalMs));
+  }
+
+  async #connect(peer: Peer): Promise<ProtocolClient> {
+    const client = await this.#options.clients[peer.protocol]({
+      node: peer.node,
+      timeoutMs: this.#options.timeoutMs,
+      onMessage: (message) => this.#receive(peer, message),
+      onError: (error) => this.#recordError(peer, error),
+      rocketmq: {
+        onAckFailed: ({ headers: { id = '' } }) => {
+          this.errors.push(`${new Date().toISOString()} ${peer.name}: could not acknowledge ${id}`);
+          if (peer.isExcused) peer.unacknowledged.add(id);
+        },
+      },
+    });
+    this.#clients.push(client);
+    return client;
   }
 
   /** Waits until every sender has a new message acknowledged and every client has caught up. Returns the failures. */
