@@ -36,8 +36,9 @@ test.serial('a message that a consumer sends back is refused until its retry can
   createTopic('returned');
   client.send('returned', 'order')();
   const [message] = messagesOf(client.pull('returned', {})());
+  if (message === undefined) return t.fail('the pull returned no message');
   const sendBack = () =>
-    client.request(REQUEST.sendBack, { group: 'returned', offset: message?.physical, delayLevel: 1 });
+    client.request(REQUEST.sendBack, { group: 'returned', offset: message.physical, delayLevel: 1 });
   t.not(whileDisksAreFull(sendBack), STATUS.ok);
   t.is(sendBack()().code, STATUS.ok);
 });
