@@ -11,7 +11,7 @@ import { JOBS_TOPIC, TOPIC } from './cluster.ts';
 export type { Message } from '../stock-clients/client.ts';
 export type ProtocolClient = Pick<StockClient, 'send' | 'close'>;
 
-export interface PeerOptions extends Pick<ClientOptions, 'timeoutMs' | 'isWorker' | 'onError' | 'rocketmq'> {
+export interface PeerOptions extends Pick<ClientOptions, 'timeoutMs' | 'isWorker' | 'onError' | 'kafka' | 'rocketmq'> {
   readonly node: TestNode;
   readonly onMessage: Handler;
 }

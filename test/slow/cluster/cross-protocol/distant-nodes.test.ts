@@ -6,6 +6,7 @@ import type { Settings } from '../../../../src/settings/settings.ts';
 import { restartInTurn } from '../../../../src/testing/chaos/rolling-restart.ts';
 import type { TestCluster } from '../../../../src/testing/cluster.ts';
 import { DistantNode } from '../../../support/cluster/distant-node.ts';
+import { CLIENTS, type PeerOptions } from '../../../support/cross-protocol/clients.ts';
 import { startSecureCluster } from '../../../support/cross-protocol/cluster.ts';
 import { Load } from '../../../support/cross-protocol/load.ts';
 import { NOTICES_FAILURES } from '../../../support/start.ts';
@@ -14,6 +15,11 @@ import { until } from '../../../support/until.ts';
 const ROUND_TRIP_MS = 30;
 /** With the long timeout of other tests, overload would cause no elections. */
 const DEFAULT_TIMING = { 'cluster.failureTimeoutMs': 1_000 };
+/**
+ * A consumer that kafkajs restarts waits until its old member's session ends, and each move of the coordinator starts
+ * that session again. Two sessions must therefore fit into the minute that the cluster has to recover.
+ */
+const KAFKA_SESSION_MS = 15_000;
 const RATE = 10;
 const BACKLOG = { messages: 200, bytes: 100_000 };
 
@@ -26,7 +32,8 @@ async function start(t: ExecutionContext, timing: Partial<Settings>) {
   }
   const { cluster, admin, stop } = await startSecureCluster((id) => ({ ...links[id - 1]?.settings, ...timing }));
   t.teardown(stop);
-  const load = new Load(cluster.nodes, { timeoutMs: 20_000 });
+  const kafka = (options: PeerOptions) => CLIENTS.kafka({ ...options, kafka: { sessionMs: KAFKA_SESSION_MS } });
+  const load = new Load(cluster.nodes, { clients: { ...CLIENTS, kafka }, timeoutMs: 20_000 });
   t.teardown(() => load.close());
   await load.start(RATE);
   t.deepEqual(await load.progress(), []);
