@@ -1,0 +1,31 @@
+/** `--dry-run`, and the output of the commands that delete, purge, reset, restore or promote. */
+import type { Command } from 'commander';
+import type { Impact } from '../model/impact.ts';
+import { impactLines } from '../model/impact-text.ts';
+import { type CommandContext, globalsOf, print } from './command.ts';
+
+export interface DryRunOption {
+  readonly dryRun?: boolean;
+}
+
+export const withDryRun = (self: Command): Command =>
+  self.option('--dry-run', 'show how many messages would be dropped or repeated, and for whom, and change nothing');
+
+export interface Outcome {
+  /** The fields that `--json` prints beside `impact`. */
+  readonly result: object;
+  /** What a real run says first, such as `Deleted orders.` */
+  readonly done: string;
+  /** What a dry run says first, such as `Would delete orders.` */
+  readonly planned: string;
+  readonly impact: Impact;
+}
+
+export function printOutcome(context: CommandContext, invoked: Command, outcome: Outcome): void {
+  const { result, done, planned, impact } = outcome;
+  const { dryRun = false } = invoked.opts<DryRunOption>();
+  const lines = impactLines(impact).map((line) => `  ${line}`);
+  print(context, globalsOf(invoked, context).json, { ...result, impact, ...(dryRun && { dryRun }) }, () =>
+    (dryRun ? [planned, ...lines, 'Nothing was changed: this was a dry run.'] : [done, ...lines]).join('\n'),
+  );
+}

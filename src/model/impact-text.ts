@@ -1,0 +1,42 @@
+/** The sentences in which the command line and the portal show an {@link Impact}. They suit a dry run and the real run. */
+import type { ConsumerKind, Effect, Impact } from './impact.ts';
+import { printable } from './printable.ts';
+
+const NOUNS: Readonly<Record<ConsumerKind, readonly [one: string, many: string]>> = {
+  group: ['group', 'groups'],
+  queue: ['queue', 'queues'],
+  'amqp queue': ['AMQP queue', 'AMQP queues'],
+  'mqtt session': ['MQTT session', 'MQTT sessions'],
+  delayed: ['delayed messages for', 'delayed messages'],
+  repeat: ['repeating message', 'repeating messages'],
+  'dead letters': ['dead letters of', 'dead letters'],
+  mapping: ['mapping', 'mappings'],
+  mirror: ['mirror', 'mirrors'],
+  plugin: ['plugin', 'plugins'],
+  connector: ['connector', 'connectors'],
+  actors: ['keyed actors', 'kinds of keyed actors'],
+};
+
+const numberText = (count: number): string => count.toLocaleString('en-US');
+export const messagesText = (count: number): string => `${numberText(count)} message${count === 1 ? '' : 's'}`;
+
+/** Such as `group billing` or `1,200 MQTT sessions`. */
+export function consumerText({ kind, name, consumers }: Pick<Effect, 'kind' | 'name' | 'consumers'>): string {
+  const [one, many] = NOUNS[kind];
+  if (name !== '') return `${one} ${printable(name)}`;
+  return consumers === undefined ? many : `${numberText(consumers)} ${consumers === 1 ? one : many}`;
+}
+
+function effectLine(effect: Effect): string {
+  const { dropped, repeated } = effect;
+  const counts = [
+    ...(dropped > 0 ? [`${messagesText(dropped)} dropped`] : []),
+    ...(repeated > 0 ? [`${messagesText(repeated)} repeated`] : []),
+  ];
+  return `For ${consumerText(effect)}: ${counts.join(', ') || 'no messages dropped or repeated'}.`;
+}
+
+export function impactLines({ deleted, effects, notes }: Impact): string[] {
+  const lines = [...(deleted > 0 ? [`Deletes ${messagesText(deleted)}.`] : []), ...effects.map(effectLine), ...notes];
+  return lines.length > 0 ? lines : ['No messages are dropped or repeated.'];
+}
