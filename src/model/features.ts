@@ -75,6 +75,9 @@ export const FEATURES = {
   /** Needs no marker, like packs. */
   denseJournal: { title: 'dense write groups', level: 9, format: 9 },
   sharedWrites: { title: "the writes that a connection's packets share", level: 9 },
+  dependents: { title: 'the list of dependents', level: 10 },
+  /** An earlier release would carry out the command. */
+  previews: { title: 'a dry run of this command', level: 10 },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;
