@@ -1,6 +1,7 @@
 /** A button that opens a dialog to collect input, preview the effect and confirm a change. */
 import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { refresh } from '../api.ts';
+import { ImpactPreview, type Previewed } from './impact.tsx';
 import { type Content, Problem } from './layout.tsx';
 
 export type Values = Readonly<Record<string, string>>;
@@ -26,6 +27,8 @@ interface ActionProps {
   confirm?: string;
   /** Must succeed with the current input before the action is allowed. */
   preview?: (values: Values) => Promise<Content>;
+  /** Sends the action's request as a dry run. The dialog shows the impact without a further click. */
+  dryRun?: (values: Values, opened: Values) => Promise<Previewed>;
   /** A string result is shown as the notice of success. `opened` has the values with which the dialog opened. */
   run: (values: Values, opened: Values) => Promise<unknown>;
   /** Shows the result in the dialog, which stays open until the user closes it. */
@@ -96,6 +99,7 @@ function Dialog({
   fields = [],
   confirm,
   preview,
+  dryRun,
   run,
   outcome,
   children,
@@ -161,6 +165,7 @@ function Dialog({
               onChange={(value) => setValues((before) => ({ ...before, [field.name]: value }))}
             />
           ))}
+        {dryRun && !error && <ImpactPreview values={values} load={(current) => dryRun(current, opened)} />}
         {confirm && (
           <Input field={{ name: 'confirm', label: `Type ${confirm} to confirm` }} value={typed} onChange={setTyped} />
         )}
