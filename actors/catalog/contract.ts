@@ -14,7 +14,7 @@ import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { Quota, QuotaChange, QuotaKind } from '../../src/model/quota.ts';
 import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../src/model/topic-defaults.ts';
 
 type TopicRequest<Type> = Extract<CatalogChange, { readonly type: Type }> & {
@@ -31,7 +31,7 @@ export type CatalogRequest =
   | Omit<TopicRequest<'create'>, 'replaces' | 'isOwn'>
   /** → `changed`. `ends` is where a mapping starts, if the change adds one. */
   | TopicRequest<'alter'>
-  | { readonly type: 'remove'; readonly request: number; readonly name: string }
+  | { readonly type: 'remove'; readonly request: number; readonly name: string; readonly validateOnly?: boolean }
   /** → `documentsWritten`. The writes are atomic. */
   | {
       readonly type: 'writeDocuments';
@@ -119,7 +119,13 @@ export type CatalogResponse =
   /** The client must be throttled for `throttleMs`. */
   | { readonly type: 'charged'; readonly request: number; readonly debtMs: number }
   | { readonly type: 'quotas'; readonly request: number; readonly quotas: readonly Quota[] }
-  | { readonly type: 'defaults'; readonly request: number; readonly altered: AlteredDefaults }
+  /** `changed` has the effective defaults that an `alterDefaults` changes. */
+  | {
+      readonly type: 'defaults';
+      readonly request: number;
+      readonly altered: AlteredDefaults;
+      readonly changed?: Partial<TopicSettings>;
+    }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
 /**

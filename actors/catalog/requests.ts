@@ -87,12 +87,11 @@ export function decideMutation(
     }
     case 'alterQuota':
       return single(decideQuota(catalog, message.change), () => ({ type: 'quotas', request, quotas: [] }));
-    case 'alterDefaults':
-      return single(decideDefaults(catalog, message.change, defaults), () => ({
-        type: 'defaults',
-        request,
-        altered: catalog.defaults,
-      }));
+    case 'alterDefaults': {
+      const record = decideDefaults(catalog, message.change, defaults);
+      const changed = (record.ok && record.value.type === 'defaults' && record.value.changed) || {};
+      return single(record, () => ({ type: 'defaults', request, altered: catalog.defaults, changed }));
+    }
     case 'writeDocuments': {
       const { documents } = catalog.shared;
       const { namespace, writes, allowance } = message;

@@ -9,6 +9,7 @@ import { offsetBytes } from '../../src/core/group/offsets/pending.ts';
 import { partitionKey, topicOf } from '../../src/core/group/partition-sets.ts';
 import { alterSettings } from '../../src/core/group/settings.ts';
 import { unreachable } from '../../src/model/assert.ts';
+import { componentsOf } from '../../src/model/components.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
 import type { GroupTime } from '../../src/model/group-settings.ts';
 import type { InspectGroupRequest } from '../../src/requests/classic.ts';
@@ -22,6 +23,7 @@ import type {
   GroupsRequest,
   ResetGroupRequest,
 } from '../../src/requests/groups.ts';
+import { groupBacklogs } from './backlogs.ts';
 import type { GroupLog } from './log.ts';
 import { PartitionQueries } from './partition-queries.ts';
 import type { CoordinatorState, Incoming } from './parts.ts';
@@ -95,8 +97,14 @@ export class GroupAdministration {
     }
   }
 
-  #list({ reading }: GroupsRequest): GroupsReply {
-    const { groups } = this.#state;
+  #list({ reading, backlogs: query }: GroupsRequest): GroupsReply {
+    const { groups, topics, metadata } = this.#state;
+    if (query !== undefined)
+      return {
+        call: 'groups',
+        groups: [],
+        backlogs: groupBacklogs(groups, topics, componentsOf(metadata.documents), query),
+      };
     const reads = (name: string): boolean =>
       [...(groups.get(name)?.offsets.keys() ?? [])].some((key) => topicOf(key) === reading);
     return {

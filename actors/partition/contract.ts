@@ -4,6 +4,7 @@
  */
 
 import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Expiry } from '../../src/core/log/partition/retention.ts';
 import type { Aborted } from '../../src/core/log/producers/transactions.ts';
 import type { BatchRange } from '../../src/model/batch-range.ts';
 import type { Fault } from '../../src/model/faults.ts';
@@ -154,8 +155,8 @@ type PartitionCall =
   | { readonly type: 'producers'; readonly request: number; readonly follower?: boolean }
   /** Measures consumer lag in bytes and time from `offset`, which is clamped to the log's range → `measured`. */
   | { readonly type: 'measure'; readonly request: number; readonly offset: Offset }
-  /** → `described` */
-  | { readonly type: 'describe'; readonly request: number }
+  /** → `described`, whose `expiry` tells what retention would delete with `settings`. */
+  | { readonly type: 'describe'; readonly request: number; readonly settings?: TopicSettings }
   /** Verifies all sealed segments at a throttled rate; sent by the janitor → `scrubbed`. */
   | { readonly type: 'scrub'; readonly request: number }
   /**
@@ -218,6 +219,7 @@ export type PartitionResponse =
       readonly opened: Offset;
       readonly sizeBytes: number;
       readonly segments: number;
+      readonly expiry?: Expiry;
       /** Reported by the leader in a cluster. */
       readonly replicas?: readonly ReplicaProgress[] | undefined;
       readonly damaged: readonly (readonly [Offset, Offset])[];

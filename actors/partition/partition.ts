@@ -569,7 +569,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
         reads.measure(message, from);
         break;
       case 'describe':
-        reads.describe(message.request, from);
+        reads.describe(message, from);
         break;
       case 'scrub':
         maintenance.scrub(message.request, from);

@@ -5,6 +5,7 @@ import type { Queue } from '../../src/core/delivery/queue.ts';
 import { keyOf } from '../../src/core/delivery/queue-state.ts';
 import { WORKER_CLOSED } from '../../src/model/attempt-history.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
+import type { BacklogQuery } from '../../src/model/dependents.ts';
 import { type Fault, failed, fault, MOVED, ok, type Result } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { readsValue } from '../../src/model/filter/filter.ts';
@@ -26,9 +27,10 @@ import { TRACE_COMMAND, type TracedMessage } from '../../src/model/trace.ts';
 import type { QueueDeclaration, QueueReply, QueueRequest, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { gather } from '../messaging/gather.ts';
 import { partitionAt } from '../requests/topics.ts';
+import { queueBacklogs } from './backlogs.ts';
 import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
 import { boundOwner, type Caller, Consumers } from './consumers.ts';
-import { COPIES_COMMAND, PROBE_COMMAND, PURGE_RETRY_MS, REVIEW_COMMAND } from './contract.ts';
+import { BACKLOGS_COMMAND, COPIES_COMMAND, PROBE_COMMAND, PURGE_RETRY_MS, REVIEW_COMMAND } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { checkResultsTopic } from './job-records.ts';
 import { MessageCalls } from './messages/calls.ts';
@@ -98,6 +100,10 @@ export class QueueCalls {
     else if (name === COPIES_COMMAND) respond({ call: 'queueCommand', result: this.#copies.measure() });
     else if (name === REVIEW_COMMAND)
       commit({ call: 'queueCommand', result: reviewUsers(this.#engine, command as ReviewQuery) });
+    else if (name === BACKLOGS_COMMAND)
+      queueBacklogs(this.#engine, this.#router, command as BacklogQuery, (result) =>
+        'code' in result ? respond(result) : commit({ call: 'queueCommand', result }),
+      );
     else if (name === TRACE_COMMAND)
       traceMessage(this.#engine, command as TracedMessage, (result) => commit({ call: 'queueCommand', result }));
     else if (extension === undefined)

@@ -50,7 +50,7 @@ export function groupCall(context: RequestContext, request: GroupRequest, done: 
     refuse(done, elsewhere);
     return;
   }
-  ask(context, coordinatorOf(request.group), request, waitOf(request), (response) => {
+  askGroupCoordinator(context, coordinatorOf(request.group), request, waitOf(request), (response) => {
     if (response.ok) done(response.value, NO_HOLDS);
     else refuse(done, response.fault);
   });
@@ -78,15 +78,17 @@ function list(context: RequestContext, request: ListRequest, done: Done): void {
       done({ call: 'alteredGroups', groups: groups.sort() }, NO_HOLDS);
     }
   });
-  for (const [index, key] of keys.entries()) ask(context, key, request, 0, (response) => settle(index, response));
+  for (const [index, key] of keys.entries())
+    askGroupCoordinator(context, key, request, 0, (response) => settle(index, response));
 }
 
-function ask(
+export function askGroupCoordinator(
   context: RequestContext,
   coordinator: number,
   request: GroupRequest,
   waitMs: number,
   then: (response: Result<GroupReply>) => void,
+  deadline = context.monotonic() + waitMs + RESPONSE_MS_MAX,
 ): void {
   const principal = request.call === 'heartbeat' ? context.principal?.() : undefined;
   const allowance = CREATING_CALLS.has(request.call) ? creatorOf(context) : undefined;
@@ -106,7 +108,7 @@ function ask(
       context.longPolls.delete(number);
       then(response.type === 'answered' ? { ok: true, value: response.reply } : { ok: false, fault: response.fault });
     },
-    context.monotonic() + waitMs + RESPONSE_MS_MAX,
+    deadline,
   );
   if (waitMs > 0) context.longPolls.add(number);
 }

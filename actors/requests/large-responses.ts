@@ -17,6 +17,10 @@ export function hasLargeResponse(request: Request): boolean {
     case 'clusterTree':
     case 'routes':
     case 'describeTopic':
+    case 'dependents':
+    case 'previewDeleteTopics':
+    case 'previewAlterTopic':
+    case 'previewAlterSettings':
     case 'groups':
     case 'alteredGroups':
     case 'describeGroup':

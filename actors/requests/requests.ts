@@ -21,6 +21,8 @@ import { backupCall } from './backups.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { clusterCall } from './cluster.ts';
 import { delegations } from './delegations.ts';
+import { dependentsCall } from './dependents/dependents.ts';
+import { previewCall } from './dependents/previews.ts';
 import { Fetches } from './fetches.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
@@ -71,6 +73,10 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   markTransaction: partitionCall,
   describeProducers: partitionCall,
   findMessages,
+  dependents: dependentsCall,
+  previewDeleteTopics: previewCall,
+  previewAlterTopic: previewCall,
+  previewAlterSettings: previewCall,
   resolve,
   createTopic: changeTopic,
   alterTopic: changeTopic,

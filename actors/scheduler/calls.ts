@@ -343,9 +343,11 @@ export class SchedulerCalls {
       .targets()
       .filter(({ waiting }) => waiting.count > 0)
       .map(({ id, waiting }) => ({ ...id, messages: waiting.count, deliverAt: waiting.nextDue }));
-    const repeating = [...new Set(this.#term.schedule.repeats.all().map(({ topic }) => topic))];
+    const counts = new Map<TopicId, number>();
+    for (const { topic } of this.#term.schedule.repeats.all()) counts.set(topic, (counts.get(topic) ?? 0) + 1);
+    const repeats = counts.size > 0 && { repeating: [...counts.keys()], repeatCounts: [...counts] };
     const appending = this.#term.schedule.targets().flatMap(({ id, moving }) => (moving.length > 0 ? id.topic : []));
-    return ok({ call: 'countScheduled', parts, appending, ...(repeating.length > 0 && { repeating }) });
+    return ok({ call: 'countScheduled', parts, appending, ...repeats });
   }
 
   #sizes(): Outcome {

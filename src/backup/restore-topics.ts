@@ -10,8 +10,10 @@ import type { TransactionRecord } from '../core/transaction/record.ts';
 import { Transactions } from '../core/transaction/transactions.ts';
 import { batchesIn, readBaseOffset, readProducerId } from '../model/batch.ts';
 import { isControl, isTransactional, readMarker } from '../model/control.ts';
+import { impactUnknown } from '../model/dependents.ts';
 import { notSupported } from '../model/features.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../model/ids.ts';
+import type { Impact } from '../model/impact.ts';
 import { MIB } from '../model/limits.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
 import { quoteShort } from '../model/text.ts';
@@ -19,6 +21,7 @@ import { isInternal, type Topic } from '../model/topic.ts';
 import type { RestoreRequest } from '../requests/backups.ts';
 import { call, inParallel, type Job } from './job.ts';
 import { type BackedUpLog, BackupDamaged, type Manifest, type Piece, sizeOf } from './manifest.ts';
+import { repeatsOf } from './repeats.ts';
 import { appendPieces, expiryNotes, isVolatile, withoutRetention } from './restore.ts';
 import type { Target } from './target.ts';
 import { readMetadata, readState, topicsOf } from './verify.ts';
@@ -29,6 +32,20 @@ export interface TopicChoice {
   /** The new name, in which `*` stands for the old one. */
   readonly as?: string | undefined;
   readonly retention?: boolean | undefined;
+  /** Restores although consumers would handle messages again. */
+  readonly allowRepeats?: boolean | undefined;
+  /** Stops after the checks, and reads no records. */
+  readonly dryRun?: boolean | undefined;
+}
+
+/** The restore would make consumers repeat their work, and has changed nothing. */
+export class WouldRepeat extends Error {
+  readonly impact: Impact;
+
+  constructor(impact: Impact) {
+    super('the restore would make consumers repeat their work, because it cannot bring back their positions');
+    this.impact = impact;
+  }
 }
 
 interface Aborted {
@@ -38,24 +55,31 @@ interface Aborted {
 }
 
 export async function restoreTopics(target: Target, manifest: Manifest, job: Job, choice: TopicChoice) {
-  const topics = choose(topicsOf(await readMetadata(target, manifest)), manifest, choice);
+  const metadata = await readMetadata(target, manifest);
+  const topics = choose(topicsOf(metadata), manifest, choice);
   const step = (action: RestoreRequest['action'], topic: Topic, batchBytes = 0) => {
     const bytes = Buffer.from(JSON.stringify([{ type: 'topic', topic }]));
     const needs = { featureLevel: manifest.featureLevel, batchBytes, keyIds: [] };
     return call(job, { call: 'restore', action, id: manifest.id, bytes, needs });
   };
-  for (const topic of topics) await step('checkTopic', topic).catch(explainUnknownAction);
+  const adaptations: string[] = [];
+  for (const topic of topics) adaptations.push(...(await step('checkTopic', topic).catch(explainUnknownAction)).notes);
+  const check = repeatsOf(target, manifest, metadata, job, topics);
+  const impact = await (choice.allowRepeats ? check.catch(impactUnknown) : check);
+  if (impact.effects.length > 0 && !choice.allowRepeats) throw new WouldRepeat(impact);
 
   const ids = new Set(topics.map(({ id }) => id));
   const logs = manifest.logs.filter(({ topic }) => ids.has(topic));
   const bytes = sizeOf(logs.flatMap(({ pieces }) => pieces));
+  const notes = expiryNotes(topics, Date.now() - manifest.createdAt);
+  const restored = topics.map(({ name }) => name);
+  if (choice.dryRun) return { restored, bytes, notes: [...notes, ...adaptations], impact };
   job.progress.begin(`verifying ${manifest.id}`, bytes);
   const committing = await committingProducers(target, manifest);
   const scans = await inParallel(logs, job.signal, (log) => scan(target, log, committing, job));
   const batchBytes = scans.reduce((most, { largest }) => Math.max(most, largest), 0);
 
   job.progress.begin('restoring', bytes);
-  const notes = expiryNotes(topics, Date.now() - manifest.createdAt);
   for (const topic of topics) {
     const { batchBytesMax, notes: adapted, into: created } = await step('beginTopic', topic, batchBytes);
     notes.push(...adapted);
@@ -70,7 +94,7 @@ export async function restoreTopics(target: Target, manifest: Manifest, job: Job
       });
     await step('finishTopic', topic);
   }
-  return { restored: topics.map(({ name }) => name), bytes, notes };
+  return { restored, bytes, notes, impact };
 }
 
 /** A node of an earlier release takes the request for a malformed one. */

@@ -9,6 +9,7 @@ import { INTERNAL_LOGS, isStateLog } from '../model/backup.ts';
 import { batchesIn, readBaseOffset, readNextOffset } from '../model/batch.ts';
 import { type BatchRange, RANGE_OFFSETS_MAX } from '../model/batch-range.ts';
 import { id, type Offset, type PartitionIndex } from '../model/ids.ts';
+import { type Impact, NO_IMPACT } from '../model/impact.ts';
 import { KIB, MIB } from '../model/limits.ts';
 import { ADDED_PLUGINS, type StoredOptions } from '../model/plugins.ts';
 import { mayExpire, type Topic } from '../model/topic.ts';
@@ -39,6 +40,8 @@ export interface RestoreOptions {
   readonly retention?: boolean | undefined;
   /** Accepts a cluster that cannot decrypt the credentials of the backup's mirrors. */
   readonly ignoreMirrorKeys?: boolean | undefined;
+  /** Stops after the cluster's first check, and reads no records. */
+  readonly dryRun?: boolean | undefined;
 }
 
 /** @returns what was adapted to the cluster, or needs attention. */
@@ -46,7 +49,7 @@ export async function restoreBackup(
   target: Target,
   manifest: Manifest,
   job: Job,
-  { retention = true, ignoreMirrorKeys = false }: RestoreOptions = {},
+  { retention = true, ignoreMirrorKeys = false, dryRun = false }: RestoreOptions = {},
 ): Promise<string[]> {
   const step = (action: RestoreRequest['action'], more: Partial<RestoreRequest>) =>
     call(job, { call: 'restore', action, id: manifest.id, bytes: NO_BYTES, ...more } as RestoreRequest);
@@ -62,10 +65,11 @@ export async function restoreBackup(
       'INVALID_REQUEST',
       `${notes[0]}; add it to auth.encryptionKeys, or pass --ignore-mirror-keys`,
     );
+  if (retention) notes.push(...expiryNotes(topicsOf(metadata), Date.now() - manifest.createdAt));
+  if (dryRun) return notes;
   const needs = await verifyBackup(target, manifest, job);
   const { startedAt, batchBytesMax } = await step('begin', { needs });
 
-  if (retention) notes.push(...expiryNotes(topicsOf(metadata), Date.now() - manifest.createdAt));
   const load = async (pages: readonly Uint8Array[]): Promise<void> => {
     for (const bytes of pages) notes.push(...(await step('load', { bytes })).notes);
   };
@@ -104,6 +108,14 @@ export async function restoreBackup(
   job.progress.begin('ending open transactions');
   return [...notes, ...(await awaitTransactions(job, topics, logs))];
 }
+
+/** The cluster is empty, so it cannot tell what has happened since the backup. */
+export const wholeRestoreImpact = ({ createdAt }: Manifest): Impact => ({
+  ...NO_IMPACT,
+  notes: [
+    `Messages and consumers return to ${new Date(createdAt).toJSON()}. Later messages are missing, and consumers repeat what they finished later.`,
+  ],
+});
 
 /** A promoted mirror no longer connects to its source. */
 const missingMirrorKeys = (metadata: readonly PortableRecord[], keyIds: readonly string[]): string[] =>

@@ -40,11 +40,13 @@ export async function readState(target: Target, log: BackedUpLog): Promise<unkno
   return state.finish();
 }
 
-export function mirrorsIn(metadata: readonly PortableRecord[]): Mirror[] {
+export function documentsIn(metadata: readonly PortableRecord[]): Documents {
   const documents = new Documents();
   for (const record of metadata) if (record.type === 'documents') documents.apply(record);
-  return mirrorsOf(documents);
+  return documents;
 }
+
+export const mirrorsIn = (metadata: readonly PortableRecord[]): Mirror[] => mirrorsOf(documentsIn(metadata));
 
 /** The keys that encrypt the signing keys of accounts. */
 export function keyIdsOf(metadata: readonly PortableRecord[]): string[] {

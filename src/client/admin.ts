@@ -4,9 +4,11 @@
  */
 
 import type { ConnectorStatus, ConnectorTest, SampleResult } from '../model/connectors.ts';
+import type { Dependents } from '../model/dependents.ts';
 import type { GroupLimits } from '../model/group-limits.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
+import type { Impact } from '../model/impact.ts';
 import { NO_THROTTLE } from '../model/metadata/throttles.ts';
 import type { PluginAction, PluginStatus } from '../model/plugins.ts';
 import { TOPIC_SETTING_NAMES, type Topic, type TopicSettings } from '../model/topic.ts';
@@ -99,7 +101,11 @@ const TOPIC_RULES = {
   guarded: ['settings'],
 };
 const CREATE_TOPIC_OPTIONS = callOptions('partitions settings ifNotExists', TOPIC_RULES);
-const ALTER_TOPIC_OPTIONS = callOptions('partitions settings', TOPIC_RULES);
+const ALTER_TOPIC_OPTIONS = callOptions('partitions settings dryRun', {
+  ...TOPIC_RULES,
+  guarded: ['settings', 'dryRun'],
+});
+const DELETE_TOPIC_OPTIONS = callOptions('dryRun', { guarded: ['dryRun'] });
 
 /** Manages topics, groups, queues and the cluster. `client.admin()` returns it. */
 export class Admin {
@@ -139,21 +145,43 @@ export class Admin {
   }
 
   /** Changes settings or adds partitions. The partition count cannot be reduced. */
-  async alterTopic(name: string, options: TopicChange): Promise<Topic> {
+  alterTopic(name: string, options: TopicChange & { readonly dryRun?: false }): Promise<Topic>;
+  /** Changes nothing, and returns how many messages the new settings would delete at once, and for whom. */
+  alterTopic(name: string, options: TopicChange & { readonly dryRun: true }): Promise<Impact>;
+  async alterTopic(name: string, options: TopicChange & { readonly dryRun?: boolean }): Promise<Topic | Impact> {
     checkOptions(this.#connection.reporter, 'admin.alterTopic()', options, ALTER_TOPIC_OPTIONS);
-    const { partitions, settings: given, ...call } = options;
+    const { partitions, settings: given, dryRun, ...call } = options;
     const settings = withoutUnits(given);
     const count = partitions === undefined ? {} : { partitions };
+    if (dryRun)
+      return (await this.#connection.call({ call: 'previewAlterTopic', name, settings, ...count }, call)).impact;
     const { topic } = await this.#connection.call({ call: 'alterTopic', name, settings, ...count }, call);
     this.#topics.forget(name);
     return topic;
   }
 
   /** Deletes the topic with all its messages. */
-  async deleteTopic(name: string, options: CallOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'admin.deleteTopic()', options, CALL_OPTIONS);
-    await this.#connection.call({ call: 'deleteTopic', name }, options);
+  deleteTopic(name: string, options?: CallOptions & { readonly dryRun?: false }): Promise<void>;
+  /** Changes nothing, and returns how many messages the deletion would drop, and for whom. */
+  deleteTopic(name: string, options: CallOptions & { readonly dryRun: true }): Promise<Impact>;
+  async deleteTopic(name: string, options: CallOptions & { readonly dryRun?: boolean } = {}): Promise<unknown> {
+    checkOptions(this.#connection.reporter, 'admin.deleteTopic()', options, DELETE_TOPIC_OPTIONS);
+    const { dryRun, ...call } = options;
+    if (dryRun) return (await this.#connection.call({ call: 'previewDeleteTopics', names: [name] }, call)).impact;
+    await this.#connection.call({ call: 'deleteTopic', name }, call);
     this.#topics.forget(name);
+    return undefined;
+  }
+
+  /**
+   * Returns what depends on a topic, a queue or a group, each with the messages that it has not consumed. Large sets are
+   * counted, and so are the consumers that the user may not describe.
+   * @example await admin.dependents('topic', 'orders')
+   */
+  async dependents(of: 'topic' | 'queue' | 'group', name: string, options: CallOptions = {}): Promise<Dependents> {
+    checkOptions(this.#connection.reporter, 'admin.dependents()', options, CALL_OPTIONS);
+    const { dependents, notes } = await this.#connection.call({ call: 'dependents', of, name }, options);
+    return { dependents, notes };
   }
 
   /** Lists the topics with their settings. */

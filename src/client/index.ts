@@ -4,7 +4,9 @@
 export type { AclRule, Ban, TopicMode } from '../model/access.ts';
 export type { ConnectorSample, ConnectorStatus, ConnectorTest, SampleResult } from '../model/connectors.ts';
 export type { DelegationReport } from '../model/delegations.ts';
+export type { Dependent, Dependents } from '../model/dependents.ts';
 export type { GroupLimits } from '../model/group-limits.ts';
+export type { ConsumerKind, Effect, Impact } from '../model/impact.ts';
 export type { ActorSnapshot } from '../model/keyed-actors.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
 export type { MoveThrottle } from '../model/metadata/throttles.ts';

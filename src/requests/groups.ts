@@ -2,6 +2,7 @@
  * Internal request API for groups with server-side assignment (modelled on KIP-848), committed offsets and group
  * administration.
  */
+import type { BacklogQuery, Backlogs } from '../model/dependents.ts';
 import type { Fault } from '../model/faults.ts';
 import type {
   TopicPartitions as GroupPartitions,
@@ -135,12 +136,15 @@ export interface GroupsRequest {
   readonly mirror?: string;
   /** Set by the broker, to list only the groups that have offsets in this topic. */
   readonly reading?: TopicIdPartition['topic'];
+  /** Set by the broker. The reply then has `backlogs` instead of `groups`. */
+  readonly backlogs?: BacklogQuery;
 }
 export interface GroupsReply {
   readonly call: 'groups';
   readonly groups: readonly GroupSummary[];
   /** The groups that only follow the mirror's source, with the number of their copied offsets. */
   readonly mirrored?: readonly (readonly [group: string, offsets: number])[];
+  readonly backlogs?: Backlogs;
 }
 export interface DescribeGroupRequest {
   readonly call: 'describeGroup';

@@ -27,6 +27,7 @@ import type { ClassicReply, ClassicRequest } from './classic.ts';
 import type { ClusterReply, ClusterRequest } from './cluster.ts';
 import type { ConnectorsReply, ConnectorsRequest } from './connectors.ts';
 import type { DelegationsReply, DelegationsRequest } from './delegations.ts';
+import type { DependentsReply, DependentsRequest, PreviewReply, PreviewRequest } from './dependents.ts';
 import type {
   AlteredGroupsReply,
   AlteredGroupsRequest,
@@ -420,6 +421,8 @@ export type Request =
   | AlterTopicRequest
   | DeleteTopicRequest
   | DescribeTopicRequest
+  | DependentsRequest
+  | PreviewRequest
   | ProducerRequest
   | AdministrationRequest
   | FreshIdRequest
@@ -455,6 +458,8 @@ export type Reply =
   | TopicReply<'alterTopic'>
   | TopicReply<'deleteTopic'>
   | DescribeTopicReply
+  | DependentsReply
+  | PreviewReply
   | ProducerReply
   | AdministrationReply
   | FreshIdReply

@@ -7,7 +7,7 @@ import { optionsWithoutSecrets } from '../model/mirror/spec.ts';
 import { HIDDEN } from '../model/printable.ts';
 import type { QueueRef } from '../model/queue.ts';
 import type { DefineQueueRequest } from './named-queues.ts';
-import type { CallName, ProduceRequest, Reply, Request } from './request.ts';
+import type { AlterTopicRequest, CallName, ProduceRequest, Reply, Request } from './request.ts';
 
 export interface Need {
   readonly action: Action;
@@ -60,6 +60,12 @@ const configuresQueue = (r: DefineQueueRequest): boolean =>
   r.share !== undefined || Object.keys(r.settings ?? {}).length > 0;
 const onTarget = (topic: string | undefined): Need[] => (topic ? [need('write', 'topic', topic)] : []);
 
+function toAlterTopic(r: Omit<AlterTopicRequest, 'call'>): Need[] {
+  const grows = r.partitions !== undefined;
+  const configures = !grows || Object.keys({ ...r.settings, ...r.configText, ...r.byDefault }).length > 0;
+  return [...(grows ? onTopic('alter')(r) : []), ...(configures ? onTopic('alterConfigs')(r) : [])];
+}
+
 /** Unlike `Extract`, this also selects a member that serves several calls. */
 export type OfCall<T, C> = T extends { readonly call: infer Calls } ? (C extends Calls ? T : never) : never;
 
@@ -86,16 +92,14 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
     visible: (r, may) => ({ ...r, topics: r.topics.filter(({ name }) => may('topic', name)) }),
   },
   createTopic: { needs: onTopic('create'), audit: true },
-  alterTopic: {
-    needs: (r) => {
-      const grows = r.partitions !== undefined;
-      const configures = !grows || Object.keys({ ...r.settings, ...r.configText, ...r.byDefault }).length > 0;
-      return [...(grows ? onTopic('alter')(r) : []), ...(configures ? onTopic('alterConfigs')(r) : [])];
-    },
-    audit: true,
-  },
+  alterTopic: { needs: toAlterTopic, audit: true },
   deleteTopic: { needs: onTopic('delete'), audit: true },
   describeTopic: { needs: onTopic('describe') },
+  // dependents and previews; the handlers count the consumers that the user may not describe, and do not name them
+  dependents: { needs: (r) => [need('describe', r.of === 'topic' ? 'topic' : 'group', r.name)] },
+  previewDeleteTopics: { needs: (r) => r.names.map((name) => need('delete', 'topic', name)) },
+  previewAlterTopic: { needs: toAlterTopic },
+  previewAlterSettings: { needs: onCluster('alterConfigs') },
   // groups
   heartbeat: {
     needs: (r) => [need('read', 'group', r.group), ...(r.topics ?? []).map((name) => need('describe', 'topic', name))],

@@ -106,6 +106,8 @@ export interface CountScheduledReply {
   readonly unreadable?: readonly TopicId[];
   /** The topics that have repeating messages. */
   readonly repeating?: readonly TopicId[];
+  /** Internal: how many repeating messages each of those topics has. */
+  readonly repeatCounts?: readonly (readonly [topic: TopicId, count: number])[];
   /** The topics with due messages that have left `parts`, and may not be in their partitions yet. */
   readonly appending?: readonly TopicId[];
   readonly findings?: Findings;

@@ -4,7 +4,7 @@
  */
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
-import { expiredBefore, rollToReclaim } from '../../../src/core/log/partition/retention.ts';
+import { boundaryKeeping, expiredBefore, rollToReclaim } from '../../../src/core/log/partition/retention.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -137,14 +137,14 @@ export class UnconsumedRetention {
   #begin(expired: number, nearLimit: boolean, isEarly: boolean): void {
     const { log, identity, metadata } = this.#owner;
     const queueLogs = queueLogsInUse(metadata);
-    const usual = Math.max(expired, nearLimit ? this.#boundaryKeeping(this.#bytesMax / 4) : 0);
+    const usual = Math.max(expired, nearLimit ? boundaryKeeping(log, this.#bytesMax / 4) : 0);
     // Relocation needs space before it frees any. So an early round offers only two segments, of which all coordinators
     // together may copy half.
     const early = isEarly && identity !== null ? ((log.segments[EARLY_SEGMENTS] ?? log.active)?.base ?? 0) : 0;
     const before = Math.max(usual, early);
     const shares = early > usual ? Math.max(1, queueLogs.length) : 1;
     const mayDrop = log.settings.unconsumedOverflow === 'drop-oldest';
-    const guestsDropBefore = mayDrop && isEarly ? this.#boundaryKeeping(this.#guestBytesMax) : 0;
+    const guestsDropBefore = mayDrop && isEarly ? boundaryKeeping(log, this.#guestBytesMax) : 0;
     const query: RetentionQuery = {
       type: 'retentionQuery',
       request: ++this.#rounds,
@@ -154,7 +154,7 @@ export class UnconsumedRetention {
       end: log.highWatermark,
       before,
       expiredBytes: (this.#bytesFrom(this.#lowest) - this.#bytesFrom(before)) / shares,
-      dropBefore: mayDrop && this.#overLimit ? this.#boundaryKeeping(this.#bytesMax) : 0,
+      dropBefore: mayDrop && this.#overLimit ? boundaryKeeping(log, this.#bytesMax) : 0,
       popGroups: this.#popGroups.beginRound(),
       ...(guestsDropBefore > 0 && { guestsDropBefore }),
     };
@@ -187,15 +187,5 @@ export class UnconsumedRetention {
     for (const { base, end, bytes } of this.#owner.log.segments)
       if (end > offset) total += offset <= base ? bytes : (bytes * (end - offset)) / (end - base);
     return total;
-  }
-
-  /** The last segment boundary that has at least this many bytes after it. */
-  #boundaryKeeping(bytes: number): number {
-    let kept = 0;
-    for (const segment of this.#owner.log.segments.toReversed()) {
-      kept += segment.bytes;
-      if (kept >= bytes) return segment.base;
-    }
-    return 0;
   }
 }

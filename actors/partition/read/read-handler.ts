@@ -14,6 +14,7 @@ import {
   segmentOfTime,
   timeInChunks,
 } from '../../../src/core/log/partition/reading.ts';
+import { expiryWith } from '../../../src/core/log/partition/retention.ts';
 import type { Segment } from '../../../src/core/log/partition/segment.ts';
 import {
   firstOfTime,
@@ -508,7 +509,12 @@ export class ReadHandler {
     }
   }
 
-  describe(request: number, from: Address, replicas?: readonly ReplicaProgress[]): void {
+  describe(
+    asked: PartitionRequest & { readonly type: 'describe' },
+    from: Address,
+    replicas?: readonly ReplicaProgress[],
+  ): void {
+    const { request, settings } = asked;
     const { firstOffset: begin, durable, logEndOffset: appended, sizeBytes, segments } = this.#log;
     const damaged = [...this.#log.damaged, ...this.#transactions.unresolved].sort((a, b) => a[0] - b[0]);
     const end = this.#stable;
@@ -523,6 +529,7 @@ export class ReadHandler {
       sizeBytes,
       segments: segments.length,
       ...(replicas && { replicas }),
+      ...(settings && { expiry: expiryWith(this.#log, settings, (ms) => this.#context.time.retentionTime(ms)) }),
       damaged: damaged.map(([first, behind]) => [id<Offset>(first), id<Offset>(behind - 1)] as const),
     });
   }

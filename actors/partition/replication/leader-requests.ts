@@ -162,7 +162,7 @@ export class LeaderRequests implements AppendQuorum {
       const round = ++leader.round;
       const end = message.type === 'confirm' && message.barrier ? leader.barrier() : 0;
       this.#defer({ message, from }, () => leader.confirmedRound >= round && log.highWatermark >= end);
-    } else if (message.type === 'describe') this.#describe(message.request, from);
+    } else if (message.type === 'describe') this.#describe(message, from);
     else this.#handler.serve(message, from);
   }
 
@@ -180,7 +180,7 @@ export class LeaderRequests implements AppendQuorum {
     return reachedByQuorum(placement, (node) => (node === from.node || node === this.#context.node ? 0 : -1)) === 0;
   }
 
-  #describe(request: number, from: Address): void {
+  #describe(request: PartitionRequest & { readonly type: 'describe' }, from: Address): void {
     const { placement, followers, storedBy } = this.leader;
     const replicas = placement.assigned.map((node) => ({
       node,
@@ -201,7 +201,7 @@ export class LeaderRequests implements AppendQuorum {
   #giveUp({ message, from, refusal }: Confirmable, reason: string): void {
     const isWrite =
       refusal !== undefined || message.type === 'append' || message.type === 'mark' || message.type === 'trim';
-    if (message.type === 'describe') this.#describe(message.request, from);
+    if (message.type === 'describe') this.#describe(message, from);
     else if (message.type === 'unwatch') this.#handler.serve(message, from);
     else this.#handler.refuse(message, from, fault(isWrite ? 'NOT_ENOUGH_REPLICAS' : 'OFFSET_NOT_AVAILABLE', reason));
   }

@@ -1,4 +1,5 @@
 /** `callboard app`: creates and manages apps through the admin API. */
+
 import type { Command } from 'commander';
 import {
   APP_DEFAULTS,
@@ -11,6 +12,9 @@ import {
   GRANTS,
   showLimit,
 } from '../../model/app.ts';
+import { impactUnknown } from '../../model/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../model/impact.ts';
+import { impactLines } from '../../model/impact-text.ts';
 import { QUOTAS_MAX } from '../../model/quota.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
@@ -222,6 +226,13 @@ function alter(context: CommandContext): Command {
     });
 }
 
+/** The deletion itself does not depend on its preview. */
+const deletionImpact = (self: Command, context: CommandContext, name: string): Promise<Impact> =>
+  callAdmin<{ impact: Impact }>(self, context, 'DELETE', pathOf(name), { data: true, dryRun: true }).then(
+    ({ impact }) => impact,
+    (error) => (self.opts().dryRun ? Promise.reject(error) : impactUnknown(error)),
+  );
+
 function remove(context: CommandContext): Command {
   const self = command('delete', 'Delete an app with its user, rules and quota.', [
     'callboard app delete shop --with-data',
@@ -232,12 +243,13 @@ function remove(context: CommandContext): Command {
       '--with-data',
       'also delete its topics, queues, groups, schemas, MQTT sessions, retained messages and virtual host',
     )
-    .option('--dry-run', 'only list the other users of its names')
+    .option('--dry-run', 'only list the other users of its names, and the messages that would be dropped')
     .option('-y, --yes', 'do not ask for confirmation')
     .action(async (name: string) => {
       const { withData: data = false, yes, dryRun } = self.opts();
       const others = await affected(self, context, name);
-      const list = listText('Others use its names:', others);
+      const impact = data ? await deletionImpact(self, context, name) : NO_IMPACT;
+      const list = listText('Others use its names:', others) + listText('Its data:', data ? impactLines(impact) : []);
       const isAsked = !yes && !dryRun && canConfirm(context);
       if (isAsked) await confirm(context, `${list}Delete the app ${name}${data ? ' and all its messages' : ''}?`);
       if (!dryRun) await callAdmin(self, context, 'DELETE', pathOf(name), { data });
@@ -245,7 +257,7 @@ function remove(context: CommandContext): Command {
       print(
         context,
         globalsOf(self, context).json,
-        { name, ...(dryRun && { affected: others }) },
+        { name, impact, ...(dryRun && { dryRun, affected: others }) },
         () => (isAsked ? '' : list) + (dryRun ? 'Nothing was changed.' : outcome),
       );
     });

@@ -1,8 +1,11 @@
 /** `callboard export` and `callboard apply`: the cluster's configuration as a YAML file. */
+
 import { readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
+import type { Impact } from '../../model/impact.ts';
+import { impactLines } from '../../model/impact-text.ts';
 import { printable } from '../../model/printable.ts';
 import { decodeTextFile } from '../../model/text-file.ts';
 import { parseYaml, stringifyYaml, suspiciousCharacter, type YamlFile } from '../../settings/yaml-file.ts';
@@ -18,6 +21,7 @@ interface Change {
   readonly details: readonly string[];
   readonly destroys?: string;
   readonly byOmission?: true;
+  readonly impact?: Impact;
 }
 type Path = readonly (string | number)[];
 
@@ -155,10 +159,11 @@ function locate({ document, where }: YamlFile, path: Path): string {
 
 const describe = (changes: readonly Change[]): string =>
   changes
-    .flatMap(({ action, kind, name, details, destroys }) => [
+    .flatMap(({ action, kind, name, details, destroys, impact }) => [
       `${SIGNS[action]} ${kind} ${name}`,
       ...details.map((detail) => `    ${detail}`),
       ...(destroys === undefined ? [] : [`    ! destroys ${destroys}`]),
+      ...(impact === undefined ? [] : impactLines(impact).map((line) => `      ${line}`)),
     ])
     .map(printable)
     .join('\n');

@@ -1,9 +1,13 @@
 /** `callboard archive`: finds, downloads and restores archived messages. */
+
 import type { Command } from 'commander';
+import { impactUnknown, sumOfImpacts } from '../../model/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { printable } from '../../model/printable.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
+import { printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { parsePosition } from '../position.ts';
@@ -129,31 +133,33 @@ function restore(context: CommandContext): Command {
       'callboard archive restore orders --from 30d --to 29d --into orders-replay',
     ]),
   );
-  return self
+  return withDryRun(self)
     .requiredOption('--into <topic>', 'the destination, which may be the same topic')
     .action(async (topic: string) => {
-      const { into } = self.opts();
+      const { into, dryRun } = self.opts();
       const filter = filterOf(self.opts());
       // The copies are archived too, and must not be restored in turn.
       if (into === topic) filter.to = Math.min(Number(filter.to ?? Date.now()), Date.now());
-      let restored = 0;
+      let [restored, impact] = [0, NO_IMPACT];
       for (let cursor: string | null | undefined; cursor !== null; ) {
-        const page: { restored: number; cursor: string | null } = await callAdmin(
+        const page: { restored: number; cursor: string | null; impact?: Impact } = await callAdmin(
           self,
           context,
           'POST',
           pathOf(self, 'restore'),
-          { ...filter, into, cursor, limit: PAGE_MESSAGES },
+          { ...filter, into, dryRun, cursor, limit: PAGE_MESSAGES },
         );
         restored += page.restored;
+        impact = sumOfImpacts([impact, page.impact ?? impactUnknown(new Error('the node runs an earlier release'))]);
         cursor = page.cursor;
       }
-      print(
-        context,
-        globalsOf(self, context).json,
-        { restored },
-        () => `Restored ${restored} message${restored === 1 ? '' : 's'} into ${into}.`,
-      );
+      const what = `${restored} message${restored === 1 ? '' : 's'} into ${into}.`;
+      printOutcome(context, self, {
+        result: { restored },
+        done: `Restored ${what}`,
+        planned: `Would restore ${what}`,
+        impact,
+      });
     });
 }
 

@@ -6,18 +6,21 @@ import { createBackup } from '../../backup/create.ts';
 import { type Job, JobProgress } from '../../backup/job.ts';
 import { BackupDamaged, type Manifest, objectsOf, sizeOf, WrongKey } from '../../backup/manifest.ts';
 import { pruneBackups } from '../../backup/prune.ts';
-import { restoreBackup } from '../../backup/restore.ts';
-import { restoreTopics } from '../../backup/restore-topics.ts';
+import { restoreBackup, wholeRestoreImpact } from '../../backup/restore.ts';
+import { restoreTopics, WouldRepeat } from '../../backup/restore-topics.ts';
 import { type Origin, originOf, seriesOf } from '../../backup/series.ts';
 import { type Listed, openTarget, type Target } from '../../backup/target.ts';
 import { verifyBackup } from '../../backup/verify.ts';
 import { CallboardError } from '../../client/index.ts';
+import { impactLines } from '../../model/impact-text.ts';
 import { printable } from '../../model/printable.ts';
 import { quoteShort } from '../../model/text.ts';
 import { hasGivenTimeout, withClient } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { readSecret } from '../credentials.ts';
+import { indented } from '../dependents.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
+import { printOutcome, withDryRun } from '../impact.ts';
 import { bar, Progress, table } from '../output.ts';
 import { parseCount, parseDuration } from '../parse.ts';
 import { counted } from '../queues/admin-action.ts';
@@ -288,43 +291,58 @@ async function manifestToRestore(self: Command, target: Target): Promise<Manifes
 }
 
 async function restoreChosen(self: Command, target: Target, manifest: Manifest, job: Job) {
-  const { topics, as, retention, ignoreMirrorKeys } = self.opts();
+  const { topics, as, retention, ignoreMirrorKeys, allowRepeats, dryRun } = self.opts();
   if (topics === undefined) {
-    const notes = await restoreBackup(target, manifest, job, { retention, ignoreMirrorKeys });
-    return { ...summaryOf(manifest), notes, text: `Restored backup ${manifest.id}: ${contentsOf(manifest)}.` };
+    const notes = await restoreBackup(target, manifest, job, { retention, ignoreMirrorKeys, dryRun });
+    const what = `backup ${manifest.id}: ${contentsOf(manifest)}.`;
+    return { ...summaryOf(manifest), notes, impact: wholeRestoreImpact(manifest), what };
   }
-  const result = await restoreTopics(target, manifest, job, { topics, as, retention });
-  const text = `Restored ${result.restored.join(', ')} from backup ${manifest.id}: ${showSize(result.bytes)}.`;
-  return { ...summaryOf(manifest), ...result, topics: result.restored.length, text };
+  const result = await restoreTopics(target, manifest, job, { topics, as, retention, allowRepeats, dryRun });
+  const what = `${result.restored.join(', ')} from backup ${manifest.id}: ${showSize(result.bytes)}.`;
+  return { ...summaryOf(manifest), ...result, topics: result.restored.length, what };
 }
+
+const refusedRepeats = ({ message, impact }: WouldRepeat): CommandError =>
+  new CommandError(
+    EXIT.refused,
+    `${message}:${indented(impactLines(impact))}`,
+    "Nothing was changed. Restore under a name that they do not read, as with --as 'restored.*', or accept this with --allow-repeats.",
+  );
 
 function restore(context: CommandContext): Command {
   const self = command('restore', 'Restore a backup into an empty cluster, or some topics into a running one.', [
     'callboard backup restore --from /mnt/backups/callboard',
     'callboard backup restore --from /mnt/backups/callboard --topics orders --as orders.restored',
   ]);
-  return withTarget(self, 'from')
+  return withDryRun(withTarget(self, 'from'))
     .option('--id <backup>', 'the backup to restore (default: the newest that was finished)')
     .option('--topics <patterns>', 'only these topics: names with * and ?, separated by commas', patterns)
     .option('--as <name>', 'the new name of each of --topics, in which * stands for the old one')
+    .option('--allow-repeats', 'restore --topics although their consumers will handle the messages again')
     .option('--no-retention', 'set retentionMs to -1 in the restored topics, so that old records do not expire')
     .option(
       '--ignore-mirror-keys',
       "restore although the nodes cannot decrypt the mirrors' credentials or the plugins' options",
     )
-    .action(async ({ topics, as }) => {
+    .action(async ({ topics, as, allowRepeats }) => {
       if (as !== undefined && topics === undefined) throw usage('--as needs --topics');
-      const { text, ...result } = await usingTarget(self, context, async (target, local) => {
+      if (allowRepeats && topics === undefined) throw usage('--allow-repeats needs --topics');
+      const { what, impact, ...result } = await usingTarget(self, context, async (target, local) => {
         const chosen = await manifestToRestore(self, target);
         try {
           return await usingCluster(self, context, local, (job) => restoreChosen(self, target, chosen, job));
         } catch (error) {
           if (error instanceof BackupDamaged) throw damaged(chosen.id, error.message);
+          if (error instanceof WouldRepeat) throw refusedRepeats(error);
           if (!context.interrupted.aborted) throw error;
           throw new CommandError(EXIT.interrupted, 'interrupted', 'Repeat the command to finish the restore.');
         }
       });
-      print(context, globalsOf(self, context).json, result, () => withNotes(text, result.notes));
+      const [done, planned] = [
+        withNotes(`Restored ${what}`, result.notes),
+        withNotes(`Would restore ${what}`, result.notes),
+      ];
+      printOutcome(context, self, { result, done, planned, impact });
     });
 }
 

@@ -1,10 +1,17 @@
 /** `callboard business`: moves a business id between clusters. `--server` names the directory cluster. */
+
 import type { Command } from 'commander';
 import { BusinessId } from '../../client/business/business-id.ts';
+import { keyOf } from '../../client/business/directory.ts';
 import { abortable } from '../../client/wait.ts';
+import type { Impact } from '../../model/impact.ts';
+import { impactLines } from '../../model/impact-text.ts';
+import { printable } from '../../model/printable.ts';
 import { withClient } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { credentialsOf } from '../credentials.ts';
+import { indented } from '../dependents.ts';
+import { printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
 import { parseServers } from '../parse.ts';
 
@@ -22,17 +29,28 @@ export function businessCommand(context: CommandContext): Command {
   return command('business', 'Move a stream between clusters while its clients keep running.', [MOVE_EXAMPLE])
     .addCommand(
       withAction(context, move, (id) =>
-        id.move({ server: parseServers(move.opts().to).join(), topic: move.opts().topic }),
+        id.move({ server: parseServers(move.opts().to).join(), topic: move.opts().topic }).then(() => undefined),
       ),
     )
-    .addCommand(withAction(context, retire, (id) => id.retire(retire.opts())))
+    .addCommand(withAction(context, withDryRun(retire), (id) => retireFormer(id, retire.opts())))
     .addCommand(withAction(context, describe, async () => undefined));
 }
 
+/** Without `force`, a retirement drops nothing, because it is refused if messages are left. */
+async function retireFormer(id: BusinessId, { force = false, dryRun = false }): Promise<Impact | undefined> {
+  const impact = force || dryRun ? await id.retire({ force, dryRun: true }) : undefined;
+  if (!dryRun) await id.retire({ force });
+  return impact;
+}
+
 /** Applies the change, then prints the locations. */
-function withAction(context: CommandContext, self: Command, change: (id: BusinessId) => Promise<void>): Command {
+function withAction(
+  context: CommandContext,
+  self: Command,
+  change: (id: BusinessId) => Promise<Impact | undefined>,
+): Command {
   return self.argument('<id>', 'the business id').action(async (name: string) => {
-    const locations = await withClient(self, context, CONNECT_MS, (client) => {
+    const [impact, locations] = await withClient(self, context, CONNECT_MS, (client) => {
       const id = new BusinessId(client, name, {
         connectOptions: () => ({
           ...credentialsOf(self, context.console),
@@ -41,11 +59,19 @@ function withAction(context: CommandContext, self: Command, change: (id: Busines
         }),
       });
       return abortable(
-        change(id).then(() => id.locations()),
+        change(id).then(async (impact) => [impact, await id.locations()] as const),
         context.signal,
       );
     });
     const rows = locations.map((location, index) => ({ ...location, state: index === 0 ? 'current' : 'former' }));
-    print(context, globalsOf(self, context).json, rows, () => table(rows));
+    if (impact !== undefined && self.opts().dryRun) {
+      const former = rows.slice(1);
+      const planned = `Would retire ${former.map(keyOf).map(printable).join(', ') || 'no location'}.`;
+      printOutcome(context, self, { result: { locations: former }, done: '', planned, impact });
+      return;
+    }
+    const json = rows.map((row) => ({ ...row, ...(impact && { impact }) }));
+    const report = impact === undefined ? '' : `\n\nRetired the former locations.${indented(impactLines(impact))}`;
+    print(context, globalsOf(self, context).json, json, () => table(rows) + report);
   });
 }

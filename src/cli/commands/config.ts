@@ -1,10 +1,16 @@
 /** `callboard config`: prints the settings of a running node or those that `start` would use, and changes the live ones. */
+
 import type { Command } from 'commander';
+import { type Impact, NO_IMPACT } from '../../model/impact.ts';
+import { impactLines } from '../../model/impact-text.ts';
 import { type SettingChange, type SettingValue, topicDefaultOf } from '../../model/live-settings.ts';
 import { didYouMean } from '../../model/nearest.ts';
-import { withTimedClient, withTimeout } from '../client.ts';
+import { printable } from '../../model/printable.ts';
+import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { impactFor, indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
+import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
 import { parsePair } from '../parse.ts';
 import { flagsOf, withSettings } from './start.ts';
@@ -52,7 +58,7 @@ function set(context: CommandContext): Command {
   ])
     .argument('<changes...>')
     .usage('[options] KEY VALUE | KEY=VALUE...');
-  return withTimeout(self).action((words: string[]) => {
+  return withTimeout(withDryRun(self)).action((words: string[]) => {
     const isPair = words.length === 2 && !words[0]?.includes('=');
     const changes = (isPair ? [words.join('=')] : words).map((word) => parsePair(word, 'setting'));
     return alter(
@@ -67,7 +73,7 @@ function unset(context: CommandContext): Command {
   const self = command('unset', 'Return live settings to the values that each node started with.', [
     'callboard config unset log.level',
   ]).argument('<keys...>');
-  return withTimeout(self).action((keys: string[]) =>
+  return withTimeout(withDryRun(self)).action((keys: string[]) =>
     alter(
       self,
       context,
@@ -95,12 +101,31 @@ async function show(self: Command, context: CommandContext, wanted: readonly str
 }
 
 async function alter(self: Command, context: CommandContext, changes: readonly SettingChange[]): Promise<void> {
-  const { settings } = await withTimedClient(self, context, async (client, limits) => {
-    await client.call({ call: 'alterSettings', changes, validateOnly: false }, limits);
-    return client.call({ call: 'settings' }, limits);
+  const { dryRun } = self.opts<DryRunOption>();
+  const isOfTopics = (key: string): boolean => topicDefaultOf(key) !== null;
+  await withTimedClient(self, context, async (client, limits) => {
+    const preview = async (brief: RequestLimits): Promise<Impact> =>
+      (await client.call({ call: 'previewAlterSettings', changes }, brief)).impact;
+    const impact = changes.some(({ key }) => isOfTopics(key)) ? await impactFor(dryRun, limits, preview) : undefined;
+    await client.call({ call: 'alterSettings', changes, validateOnly: dryRun === true }, limits);
+    if (dryRun) {
+      const planned = changes.map(({ key, value }) =>
+        value === null ? `Would unset ${key}.` : `Would set ${key} to ${value}.`,
+      );
+      printOutcome(context, self, {
+        result: { changes },
+        done: '',
+        planned: planned.map(printable).join('\n'),
+        impact: impact ?? NO_IMPACT,
+      });
+      return;
+    }
+    const { settings } = await client.call({ call: 'settings' }, limits);
+    const changed = settings.filter(({ key }) => changes.some((change) => change.key === key));
+    const json = changed.map((one) => ({ ...jsonOf(one), ...(isOfTopics(one.key) && { impact }) }));
+    const report = impact === undefined ? '' : indented(impactLines(impact));
+    print(context, globalsOf(self, context).json, json, () => changed.map(describeChange).join('\n') + report);
   });
-  const changed = settings.filter(({ key }) => changes.some((change) => change.key === key));
-  print(context, globalsOf(self, context).json, changed.map(jsonOf), () => changed.map(describeChange).join('\n'));
 }
 
 function describeChange({ key, text, from, applies }: SettingValue): string {

@@ -5,6 +5,7 @@ import type { GroupDescription, GroupPartition, ResetPartition } from '../../cli
 import { printable } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
+import { dependentsOf, dependentsText } from '../dependents.ts';
 import { EXIT } from '../exit.ts';
 import { type Row, table } from '../output.ts';
 import { parseCount } from '../parse.ts';
@@ -40,10 +41,11 @@ function describe(context: CommandContext): Command {
     'callboard group describe billing',
   ]).argument('<group>');
   return withTimeout(self).action(async (group: string, _options: unknown, invoked: Command) => {
-    const response = await withTimedClient(invoked, context, (client, bounds) =>
-      client.admin().describeGroup(group, bounds),
-    );
-    print(context, globalsOf(invoked, context).json, response, () => describeText(response));
+    const response = await withTimedClient(invoked, context, async (client, bounds) => ({
+      ...(await client.admin().describeGroup(group, bounds)),
+      ...(await dependentsOf(client.admin(), 'group', group, bounds)),
+    }));
+    print(context, globalsOf(invoked, context).json, response, () => describeText(response) + dependentsText(response));
   });
 }
 

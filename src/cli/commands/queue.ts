@@ -1,10 +1,12 @@
 /** `callboard queue`: creates, inspects and changes queues, including those of Kafka share groups. */
+
 import { Command, Option } from 'commander';
 import type { QueueDescription, QueueSettingsChange } from '../../client/index.ts';
 import { showBackoff } from '../../model/backoff.ts';
 import { MESSAGE_STATES, QUEUE_DEFAULTS, REMOVABLE_STATES } from '../../model/queue.ts';
 import { showQuantity, TIME_UNITS } from '../../model/units.ts';
 import { type CommandContext, collect, command } from '../command.ts';
+import { dependentsOf, dependentsText } from '../dependents.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { POSITION_HELP, parsePosition } from '../position.ts';
@@ -140,7 +142,8 @@ const describe =
   (name: string): AdminWork =>
   async (admin, limits) => {
     const queue = await admin.queues.describe(name, limits);
-    return [queue, describeText(queue)];
+    const dependents = await dependentsOf(admin, 'queue', name, limits);
+    return [{ ...queue, ...dependents }, describeText(queue) + dependentsText(dependents)];
   };
 
 function showAge(ms: number): string {

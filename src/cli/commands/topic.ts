@@ -4,6 +4,7 @@
 
 import { Command } from 'commander';
 import type { Admin } from '../../client/admin.ts';
+import { impactLines } from '../../model/impact-text.ts';
 import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
 import { isReadOnly, writeRefusal } from '../../model/mirror/link.ts';
 import { mayExpire, type Topic } from '../../model/topic.ts';
@@ -11,8 +12,10 @@ import { showQuantity, showTime } from '../../model/units.ts';
 import type { DescribeTopicReply } from '../../requests/request.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
-import { confirm } from '../confirm.ts';
+import { canConfirm, confirm } from '../confirm.ts';
+import { dependentsOf, dependentsText, impactFor, indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
+import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
 import { type Row, table } from '../output.ts';
 import { type TopicOptions, topicChangeOf, withTopicOptions } from '../topic-options.ts';
 
@@ -74,15 +77,19 @@ function list(context: CommandContext): Command {
 }
 
 function describe(context: CommandContext): Command {
-  const self = command('describe', 'Show the settings and partitions of topics.', [
+  const self = command('describe', 'Show the settings, partitions and dependents of topics.', [
     'callboard topic describe orders',
   ]).argument('<names...>');
   return withTimeout(self).action((names: readonly string[]) =>
     forEach(
       self,
       context,
-      (admin, name, bounds) => admin.describeTopic(name, bounds),
-      (response) => describeText(response) + (response.topic.name === names.at(-1) ? '' : '\n'),
+      async (admin, name, bounds) => ({
+        ...(await admin.describeTopic(name, bounds)),
+        ...(await dependentsOf(admin, 'topic', name, bounds)),
+      }),
+      (response) =>
+        describeText(response) + dependentsText(response) + (response.topic.name === names.at(-1) ? '' : '\n'),
     ),
   );
 }
@@ -92,35 +99,55 @@ function alter(context: CommandContext): Command {
     'callboard topic alter orders --partitions 16',
     'callboard topic alter orders clicks --set retentionMs=30d',
   ]).argument('<names...>');
-  return withTimeout(withTopicOptions(self)).action((_names: unknown, options: TopicOptions) => {
-    const change = topicChangeOf(options);
-    if (change.partitions === undefined && Object.keys(change.settings).length === 0)
-      throw usage('nothing to change', 'Give --partitions or --set.');
-    return forEach(
-      self,
-      context,
-      (admin, name, bounds) => admin.alterTopic(name, { ...change, ...bounds }),
-      (topic) => `Changed ${topic.name}: ${partitionsOf(topic)}.`,
-    );
-  });
+  return withTimeout(withDryRun(withTopicOptions(self))).action(
+    (names: string[], options: TopicOptions & DryRunOption) => {
+      const change = topicChangeOf(options);
+      if (change.partitions === undefined && Object.keys(change.settings).length === 0)
+        throw usage('nothing to change', 'Give --partitions or --set.');
+      return withTimedClient(self, context, async (client, bounds) => {
+        const admin = client.admin();
+        for (const name of names) {
+          const impact = await impactFor(options.dryRun, bounds, (limits) =>
+            admin.alterTopic(name, { ...change, ...limits, dryRun: true }),
+          );
+          const topic = options.dryRun ? null : await admin.alterTopic(name, { ...change, ...bounds });
+          const done = topic === null ? '' : `Changed ${name}: ${partitionsOf(topic)}.`;
+          printOutcome(context, self, { result: topic ?? { name }, done, planned: `Would change ${name}.`, impact });
+        }
+      });
+    },
+  );
+}
+
+interface DeleteOptions extends DryRunOption {
+  readonly yes?: boolean;
 }
 
 function remove(context: CommandContext): Command {
   const self = command('delete', 'Delete topics and all their messages.', [
-    'callboard topic delete orders',
+    'callboard topic delete orders --dry-run',
     'callboard topic delete orders clicks --yes',
   ])
     .argument('<names...>')
     .option('--yes', 'skip the confirmation prompt');
-  return withTimeout(self).action(async (names: readonly string[], options: { yes?: boolean }) => {
-    if (!options.yes) await confirm(context, `Delete ${names.join(', ')} and all stored messages?`);
-    await forEach(
-      self,
-      context,
-      (admin, name, bounds) => admin.deleteTopic(name, bounds).then(() => ({ deleted: name })),
-      ({ deleted }) => `Deleted ${deleted}.`,
-    );
-  });
+  return withTimeout(withDryRun(self)).action((names: readonly string[], { yes, dryRun }: DeleteOptions) =>
+    withTimedClient(self, context, async (client, bounds) => {
+      const admin = client.admin();
+      const preview = (name: string) =>
+        impactFor(dryRun, bounds, (limits) => admin.deleteTopic(name, { ...limits, dryRun: true }));
+      if (!yes && !dryRun && canConfirm(context)) {
+        let impacts = '';
+        for (const name of names) impacts += `${name}:${indented(impactLines(await preview(name)))}\n`;
+        await confirm(context, `${impacts}Delete ${names.join(', ')} and all stored messages?`);
+      }
+      for (const name of names) {
+        const impact = await preview(name);
+        if (!dryRun) await admin.deleteTopic(name, bounds);
+        const result = dryRun ? { name } : { deleted: name };
+        printOutcome(context, self, { result, done: `Deleted ${name}.`, planned: `Would delete ${name}.`, impact });
+      }
+    }),
+  );
 }
 
 const partitionsOf = ({ partitions }: Topic): string =>

@@ -3,6 +3,8 @@
  * reading former locations until those are retired, so neither a backlog nor a sender that switches late leaves a gap.
  */
 
+import { droppedFor, impactUnknown, OPTIONAL_PREVIEW_MS, sumOfImpacts } from '../../model/dependents.ts';
+import type { Impact } from '../../model/impact.ts';
 import { checkName } from '../../model/topic.ts';
 import { type Client, connect } from '../client.ts';
 import type { ConnectOptions } from '../connect-options.ts';
@@ -32,7 +34,7 @@ const RECONNECT_MS = 1_000;
 const OPTIONS = rulesOf<BusinessIdOptions>({ connectOptions: 1, producer: 1 });
 /** An ignored topic would move the stream to the wrong one. */
 const MOVE_OPTIONS = rulesOf<BusinessLocation>({ server: 1, topic: 1 }, { guarded: ['topic'] });
-const RETIRE_OPTIONS = rulesOf<{ force: boolean }>({ force: 1 });
+const RETIRE_OPTIONS = rulesOf<{ force: boolean; dryRun: boolean }>({ force: 1, dryRun: 1 }, { guarded: ['dryRun'] });
 
 /** A stream that is addressed by a name, and can move between topics and clusters while its clients run. */
 export class BusinessId {
@@ -85,16 +87,31 @@ export class BusinessId {
    * Makes consumers stop reading the former locations. Senders must have switched by then.
    * @throws CallboardError INVALID_REQUEST if one has messages left, including retries, delayed messages and dead letters. `force` gives those up.
    */
-  async retire(options: { readonly force?: boolean } = {}): Promise<void> {
+  retire(options?: { readonly force?: boolean; readonly dryRun?: false }): Promise<void>;
+  /** Changes nothing, and returns the messages that consumers would no longer get. */
+  retire(options: { readonly force?: boolean; readonly dryRun: true }): Promise<Impact>;
+  async retire(options: { readonly force?: boolean; readonly dryRun?: boolean } = {}): Promise<unknown> {
     checkOptions(this.#reporter, 'retire()', options, RETIRE_OPTIONS);
     const [current, ...former] = await this.locations();
+    const impacts: Impact[] = [];
     for (const location of former) {
       if (!options.force) {
         const client = await this.#connect(location.server);
         await checkDrained(client, location, location.server === current?.server).finally(() => client.close());
-      }
-      await this.#directory.append({ action: 'retire', ...location });
+      } else if (options.dryRun) impacts.push(await this.#leftAt(location).catch(impactUnknown));
+      if (!options.dryRun) await this.#directory.append({ action: 'retire', ...location });
     }
+    return options.dryRun ? sumOfImpacts(impacts) : undefined;
+  }
+
+  async #leftAt({ server, topic }: BusinessLocation): Promise<Impact> {
+    const client = await this.#connect(server);
+    const { dependents, notes } = await client
+      .admin()
+      .dependents('topic', topic, { timeoutMs: OPTIONAL_PREVIEW_MS })
+      .finally(() => client.close());
+    const effects = dependents.filter(({ unconsumed }) => unconsumed > 0).map(droppedFor);
+    return { deleted: 0, effects, notes: [...notes, 'Retries and dead letters at a former location are not counted.'] };
   }
 
   /** Sends to the current location. Fails if that cluster is retired before it has acknowledged the message. */

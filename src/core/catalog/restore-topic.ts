@@ -1,6 +1,7 @@
 /** Fits a backup's topic to this cluster, and decides how a running cluster takes a single one. */
 
 import type { RestoredTopic } from '../../model/backup.ts';
+import { componentsOf, stopCommandOf, titleOf } from '../../model/components.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf } from '../../model/features.ts';
 import { nextVersion } from '../../model/mapping-starts.ts';
@@ -88,6 +89,12 @@ export function decideTopicRestore(
     return failed('INVALID_REQUEST', `topic ${name} exists; delete it first, or give another name with --as`);
   if (defaults.presets?.has(name))
     return failed('INVALID_REQUEST', `topic ${name} belongs to MQTT or AMQP; give another name with --as`);
+  const owner = componentsOf(catalog.shared.documents).ownerOfState(name);
+  if (owner?.isEnabled)
+    return failed(
+      'INVALID_REQUEST',
+      `topic ${name} is the state of ${titleOf(owner)}, which is running; stop it with "${stopCommandOf(owner)}", or give another name, as with --as 'restored.*'`,
+    );
 
   const inherited = effectiveDefaults(defaults.settings, catalog.defaults);
   const settings = picked(

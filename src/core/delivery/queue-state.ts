@@ -165,6 +165,11 @@ export class QueueState {
     return this.#byName.get(name) ?? [];
   }
 
+  /** The queues that belong to no extension. */
+  *natives(): Generator<Queue> {
+    for (const parts of this.#byName.values()) yield* parts;
+  }
+
   has(queue: Queue): boolean {
     return this.queues.get(queue.id) === queue;
   }

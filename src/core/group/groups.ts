@@ -297,8 +297,14 @@ export class Topics {
   matches(text: string, topic: KnownTopic): boolean {
     const known = this.#matches.get(text);
     if (known !== undefined) return known.topics.has(topic.id);
-    const pattern = Pattern.compile(text);
-    return pattern.ok && pattern.value.matches(topic.name);
+    return this.matchesName(text, topic.name);
+  }
+
+  /** Like {@link matches}, for a topic that need not exist. */
+  matchesName(text: string, name: string): boolean {
+    const cached = this.#matches.get(text)?.pattern;
+    const pattern = cached === undefined ? Pattern.compile(text) : ok(cached);
+    return pattern.ok && pattern.value.matches(name);
   }
 
   #lookup(text: string): Result<Matches> {

@@ -5,8 +5,11 @@ import type { Backoff } from '../../model/queue.ts';
 import { parseQuantity, showQuantity, unitsOf } from '../../model/units.ts';
 import { request } from '../api.ts';
 import { Action, type Values } from './action.tsx';
+import type { Previewed } from './impact.tsx';
 import { Badge, Card } from './layout.tsx';
 import { Table } from './table.tsx';
+
+const MAY_DELETE = /retention|cleanup|unconsumed|erase|compactionLag|archive/i;
 
 const show = (name: string, value: unknown): string =>
   name === 'backoff' ? showBackoff(value as Backoff) : showQuantity(name, value);
@@ -24,13 +27,21 @@ export function SettingsTable({
   overridden,
   about,
   allowed,
+  hasDryRun,
 }: {
   url: string;
   settings: object;
   overridden: readonly string[];
   about: Values;
   allowed?: Values;
+  /** Whether the route can tell what a change would delete. */
+  hasDryRun?: boolean;
 }) {
+  const preview = (name: string, current: unknown) =>
+    hasDryRun && MAY_DELETE.test(name)
+      ? async ({ value = '' }: Values) =>
+          request<Previewed>('PATCH', url, { settings: { [name]: parse(name, value, current) }, dryRun: true })
+      : undefined;
   const edit = (name: string, current: unknown) => (
     <Action
       label="Edit"
@@ -45,6 +56,7 @@ export function SettingsTable({
           options: typeof current === 'boolean' ? ['true', 'false'] : undefined,
         },
       ]}
+      dryRun={preview(name, current)}
       run={({ value = '' }) => request('PATCH', url, { settings: { [name]: parse(name, value, current) } })}
     >
       The change applies at once.{/^retention|^cleanup|Ttl|^length/.test(name) && ' It can delete messages.'}

@@ -6,6 +6,7 @@ import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import { path, request, useApi } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';
+import { Dependents } from '../components/dependents.tsx';
 import { Badge, Bar, Card, Empty, EmptyList, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
 import { ResetOffsets } from '../components/reset-offsets.tsx';
 import { PagedTable, Table } from '../components/table.tsx';
@@ -121,6 +122,7 @@ export function GroupPage({ name, tab }: { name: string; tab: string }) {
         <Stat label="Members" value={count(group.members.length)} />
         <Stat label="State" value={<State group={name} state={group.state} />} />
       </Stats>
+      <Dependents url={url} />
       <Chart title="Lag" format={compact} lines={{ Messages: group.lagHistory }} />
       <Tabs
         base={`#${url}`}

@@ -7,6 +7,7 @@ import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import { path, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';
+import { Dependents } from '../components/dependents.tsx';
 import { Badge, Card, Empty, EmptyList, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
 import { ResetOffsets } from '../components/reset-offsets.tsx';
 import { SettingsTable } from '../components/settings-table.tsx';
@@ -185,7 +186,12 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
         current={tab}
         panels={{
           [settings.jobs ? 'Jobs' : 'Messages']: <QueueMessages queue={queue} />,
-          Backlog: <Chart title="Pending" format={compact} lines={{ Messages: queue.pendingHistory }} />,
+          Backlog: (
+            <>
+              <Chart title="Pending" format={compact} lines={{ Messages: queue.pendingHistory }} />
+              <Dependents url={url} />
+            </>
+          ),
           Workers: <Workers workers={queue.workers ?? []} />,
           Partitions: <Card>{partitions}</Card>,
           'Dead letters': <DeadLetters name={name} />,

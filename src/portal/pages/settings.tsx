@@ -5,20 +5,27 @@ import { Action } from '../components/action.tsx';
 import { Badge, Facts, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 
+const isTopicDefault = (key: string): boolean => key.startsWith('topics.') && !/autoCreate|partitions/.test(key);
+
 function effectOf({ key, applies }: SettingReport): string {
   if (applies === 'new connections') return 'It applies to new connections on every node.';
-  const isDefault = key.startsWith('topics.') && !/autoCreate|partitions/.test(key);
-  return `It applies to every node at once.${isDefault ? ' Topics without a value of their own follow it, which can delete messages.' : ''}`;
+  return `It applies to every node at once.${isTopicDefault(key) ? ' Topics without a value of their own follow it, which can delete messages.' : ''}`;
 }
 
 const actions = (setting: SettingReport) => {
   const { key, value, allowed, applies, from } = setting;
   const url = path`/settings/${key}`;
+  const isDefault = isTopicDefault(key);
   if (applies === 'restart') return <span class="muted">needs a restart</span>;
   return (
     <>
       {from === 'cluster' && (
-        <Action label="Unset" title={`Unset ${key}`} run={() => request('DELETE', url)}>
+        <Action
+          label="Unset"
+          title={`Unset ${key}`}
+          dryRun={isDefault ? () => request('DELETE', `${url}?dryRun=true`) : undefined}
+          run={() => request('DELETE', url)}
+        >
           Each node returns to the value that it started with.
         </Action>
       )}
@@ -26,6 +33,7 @@ const actions = (setting: SettingReport) => {
         label="Edit"
         title={`Edit ${key}`}
         fields={[{ name: 'value', label: 'Value', initial: value, help: allowed }]}
+        dryRun={isDefault ? (values) => request('PUT', url, { ...values, dryRun: true }) : undefined}
         run={(values) => request('PUT', url, values)}
       >
         {effectOf(setting)}

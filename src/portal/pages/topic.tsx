@@ -10,6 +10,7 @@ import type { TopicSummary } from '../../services/admin/routes/topics.ts';
 import { path, request, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Values } from '../components/action.tsx';
+import { Dependents } from '../components/dependents.tsx';
 import { Badge, Card, Facts, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
 import { FullApps, RefusalTable, RefusingNotice, useRefusals } from '../components/refusals.tsx';
 import { SettingsTable } from '../components/settings-table.tsx';
@@ -85,6 +86,7 @@ function Settings({ url, topic }: { url: string; topic: TopicSummary }) {
   return (
     <SettingsTable
       url={url}
+      hasDryRun
       {...topic}
       about={Object.fromEntries(Object.entries(TOPIC_SETTINGS).map(([name, { about }]) => [name, about]))}
       allowed={useApi<Values>('/topic-settings', 600_000).data}
@@ -136,6 +138,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         label="Delete topic"
         kind="danger"
         confirm={name}
+        dryRun={() => request('DELETE', `${url}?dryRun=true`)}
         run={() => request('DELETE', url).then(() => location.assign('#/topics'))}
       >
         All its messages are deleted permanently.
@@ -174,6 +177,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
           Partitions: <Partitions url={url} total={topic.partitions} />,
           Consumers: (
             <>
+              <Dependents url={url} />
               <TopicQueues url={`${url}/queues`} />
               <GroupTable url={`${url}/groups`} />
             </>

@@ -13,6 +13,7 @@ import { connectors } from './calls/connectors.ts';
 import { createTopic } from './calls/create-topic.ts';
 import { deleteGroup } from './calls/delete-group.ts';
 import { deleteTopic } from './calls/delete-topic.ts';
+import { dependentsCalls } from './calls/dependents.ts';
 import { describeGroup } from './calls/describe-group.ts';
 import { describeTopic } from './calls/describe-topic.ts';
 import { fetch } from './calls/fetch.ts';
@@ -51,6 +52,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   alterTopic,
   deleteTopic,
   describeTopic,
+  ...dependentsCalls,
   producer,
   heartbeat,
   commit,

@@ -90,6 +90,7 @@ const API: Record<string, HttpRow> = {
   'PATCH /topics/:name': ['alterConfigs topic t', { body: { settings: { retentionMs: 3_600_000 } } }],
   'GET /topics/:name/partitions': ['describe topic t'],
   'GET /topics/:name/usage': ['describe topic t'],
+  'GET /topics/:name/dependents': ['describe topic t'],
   'GET /topics/:name/groups': ['describe topic t'],
   'GET /topics/:name/queues': ['describe topic t'],
   'POST /topics/:topic/messages': ['write topic t', { body: { messages: [{ value: 'x' }] } }],

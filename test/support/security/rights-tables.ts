@@ -188,6 +188,13 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     ],
     deleteTopic: [['delete topic made', { name: 'made' }]],
     describeTopic: [[DESCRIBE, { name: 't' }]],
+    dependents: [
+      [DESCRIBE, { of: 'topic', name: 't' }],
+      ['describe group g', { of: 'group', name: 'g' }],
+    ],
+    previewDeleteTopics: [['delete topic t', { names: ['t'] }]],
+    previewAlterTopic: [['alterConfigs topic t', { name: 't', settings: { retentionMs: 60_000 } }]],
+    previewAlterSettings: [['alterConfigs cluster cluster', { changes: [{ key: 'topics.retentionMs', value: '1d' }] }]],
     heartbeat: [
       [`${MEMBER}, ${DESCRIBE}`, { group: 'g', member: crypto.randomUUID(), epoch: 5, topics: ['t'], waitMs: 0 }],
     ],

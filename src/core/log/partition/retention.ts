@@ -39,6 +39,49 @@ export function expiredBefore(log: PartitionLog, clock: AgeClock): Offset {
   return expired(log, clock, true).at(-1)?.end ?? log.logStartOffset;
 }
 
+/** What retention would delete now, if a log had other settings. */
+export interface Expiry {
+  /** The end offsets of the expired segments, in ascending order. */
+  readonly segmentEnds: readonly number[];
+  /** `drop-oldest` deletes up to this offset, if a consumer is behind it. */
+  readonly overflowBefore: number;
+  /** No local segment has expired, but older records in the remote store may have. */
+  readonly isRemoteUnknown: boolean;
+}
+
+/** Includes the active segment if it is too old, because retention rolls it first. */
+export function expiryWith(log: PartitionLog, settings: TopicSettings, clock: AgeClock): Expiry {
+  const { retentionMs, retentionBytes } = mayExpire(settings) ? settings : KEPT;
+  const segmentEnds: number[] = [];
+  let bytes = log.sizeBytes;
+  for (const segment of log.segments) {
+    const tooOld = retentionMs >= 0 && ageOf(segment, clock(retentionMs)) > retentionMs;
+    const tooMuch = retentionBytes >= 0 && bytes - segment.bytes >= retentionBytes && segment !== log.active;
+    if (!tooOld && !tooMuch && segment.end > log.logStartOffset) break;
+    bytes -= segment.bytes;
+    segmentEnds.push(segment.end);
+  }
+  const { keepUnconsumed, unconsumedOverflow, unconsumedBytesMax = -1 } = settings;
+  const drops =
+    mayExpire(settings) && keepUnconsumed && unconsumedOverflow === 'drop-oldest' && unconsumedBytesMax >= 0;
+  const hasLimit = Math.max(retentionMs, retentionBytes) >= 0;
+  return {
+    segmentEnds,
+    overflowBefore: drops ? boundaryKeeping(log, unconsumedBytesMax) : 0,
+    isRemoteUnknown: hasLimit && segmentEnds.length === 0 && log.firstOffset < log.logStartOffset,
+  };
+}
+
+/** The last segment boundary that has at least this many bytes after it. */
+export function boundaryKeeping(log: PartitionLog, bytes: number): number {
+  let kept = 0;
+  for (const segment of log.segments.toReversed()) {
+    kept += segment.bytes;
+    if (kept >= bytes) return segment.base;
+  }
+  return 0;
+}
+
 /** Whether the log keeps consumed records only by the broker's own choice, so that a full disk may take them. */
 export function yieldsConsumed({ settings, partition, inMemory }: PartitionLog, isMqttOfApp = false): boolean {
   const { amqpExchange, mqttPrefix, retentionMs } = settings;

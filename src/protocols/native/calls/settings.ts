@@ -13,7 +13,9 @@ const value = struct<SettingValue>({
 });
 const change = struct<SettingChange>({ key: text(1, 200), value: nullable(text(0, 1_000)) });
 
+export const settingChanges = list(change, SETTING_CHANGES_MAX);
+
 export const settingsCalls = {
   settings: define('settings', 118, {}, { settings: list(value, 10_000) }),
-  alterSettings: define('alterSettings', 119, { changes: list(change, SETTING_CHANGES_MAX), validateOnly: flag }, {}),
+  alterSettings: define('alterSettings', 119, { changes: settingChanges, validateOnly: flag }, {}),
 };

@@ -243,7 +243,7 @@ export class Apps {
   /** Its clients lose their access first, so that they create nothing behind the deletion. */
   async delete(name: string, what: { readonly account: boolean; readonly data: boolean }): Promise<void> {
     const [broker, session] = [this.#broker, this.#session];
-    if (name === session.principal.user) throw invalid('name', 'is the app that asks for its deletion');
+    this.#refuseOwnDeletion(name);
     await this.#update(name, (latest) => ({ ...latest, state: 'deleting' }));
     await this.setTeam(name, null);
     await removeRules(session, this.#rulesOf(name).filter(isAppRule));
@@ -255,6 +255,16 @@ export class Apps {
       [appKey(name), fullKey(name)].map((key) => ({ key, json: null })),
     );
     session.audit('deleteApp', 'app', name, what);
+  }
+
+  /** Throws what {@link delete} would. */
+  checkDeletion(name: string): void {
+    this.#refuseOwnDeletion(name);
+    this.#stored(name);
+  }
+
+  #refuseOwnDeletion(name: string): void {
+    if (name === this.#session.principal.user) throw invalid('name', 'is the app that asks for its deletion');
   }
 
   isAdministrator(name: string): boolean {

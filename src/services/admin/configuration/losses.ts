@@ -1,50 +1,16 @@
 /** Says which stored messages a change of settings destroys. */
+
 import type { Arguments } from '../../../model/amqp/management.ts';
+import { impactUnknown } from '../../../model/dependents.ts';
+import type { Impact } from '../../../model/impact.ts';
 import type { QueueSettings } from '../../../model/queue.ts';
-import { isCompacted, mayExpire, type TopicSettings } from '../../../model/topic.ts';
-import { showBytes, showTime } from '../../../model/units.ts';
+import { beyondBytes, type Limit, lowered, olderThan } from '../../../model/topic-losses.ts';
+import { showTime } from '../../../model/units.ts';
+import type { PreviewRequest } from '../../../requests/dependents.ts';
 import { nullIfRefused } from '../broker.ts';
 import type { Cluster, Loss } from './plan.ts';
 
-/** Reads a limit, which is negative or absent if there is none, and describes the messages that exceed it. */
-type Limit<Settings> = readonly [read: (settings: Settings) => unknown, describe: (limit: number) => string];
-
-function lowered<Settings>(limits: readonly Limit<Settings>[], before: Settings, after: Settings): string[] {
-  return limits.flatMap(([read, describe]) => {
-    const limitOf = (settings: Settings): number => {
-      const value = read(settings);
-      return typeof value === 'number' && value >= 0 ? value : Number.POSITIVE_INFINITY;
-    };
-    return limitOf(after) < limitOf(before) ? describe(limitOf(after)) : [];
-  });
-}
-
-const olderThan = (ms: number): string => `messages older than ${showTime(ms)}`;
-const beyondBytes = (bytes: number): string => `messages beyond ${showBytes(bytes)}`;
 const beyondCount = (count: number): string => `messages beyond the newest ${count}`;
-
-const TOPIC_LIMITS: readonly Limit<TopicSettings>[] = [
-  [(one) => mayExpire(one) && one.retentionMs, olderThan],
-  [(one) => mayExpire(one) && one.retentionBytes, (bytes) => `${beyondBytes(bytes)} in a partition`],
-  [
-    (one) => one.keepUnconsumed && one.unconsumedOverflow === 'drop-oldest' && one.unconsumedBytesMax,
-    (bytes) => `unconsumed ${beyondBytes(bytes)} in a partition`,
-  ],
-  [(one) => isCompacted(one) && one.compactionLagMsMin, () => 'all but the latest message of each key'],
-  [(one) => one.eraseWithinMs, (ms) => `finished messages within ${showTime(ms)}`],
-];
-const ARCHIVE_LIMITS: readonly Limit<TopicSettings>[] = [
-  [(one) => one.archiveRetentionMs, (ms) => `archived ${olderThan(ms)}`],
-  [(one) => one.archiveRetentionBytes, (bytes) => `archived ${beyondBytes(bytes)} in a partition`],
-];
-
-export function topicLosses(before: TopicSettings, after: TopicSettings): string[] {
-  const losses = lowered([...TOPIC_LIMITS, ...(before.archive === undefined ? [] : ARCHIVE_LIMITS)], before, after);
-  if (!mayExpire(after) || Math.max(after.retentionMs, after.retentionBytes) < 0) return losses;
-  if (before.keepUnconsumed && !after.keepUnconsumed) losses.push('unconsumed messages beyond the retention');
-  if (before.archive && !after.archive) losses.push('messages beyond the retention, which are no longer archived');
-  return losses;
-}
 
 const drops = ({ overflow }: QueueSettings): boolean => overflow.startsWith('drop');
 const QUEUE_LIMITS: readonly Limit<QueueSettings>[] = [
@@ -90,3 +56,7 @@ export async function storedIn({ session }: Cluster, topic: string): Promise<num
   if (described === null || described.partitions.some((partition) => 'fault' in partition)) return null;
   return described.partitions.reduce((sum, one) => sum + ('end' in one ? one.appended - one.begin : 0), 0);
 }
+
+/** A plan does not fail for want of counts. */
+export const impactOf = ({ session }: Cluster, request: PreviewRequest): Promise<Impact> =>
+  session.call(request).then(({ impact }) => impact, impactUnknown);

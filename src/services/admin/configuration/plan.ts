@@ -1,6 +1,7 @@
 /** What the sections of a configuration share: the cluster, and the plan that they add their steps and problems to. */
 
 import { isDeepStrictEqual } from 'node:util';
+import type { Impact } from '../../../model/impact.ts';
 import type { QueueSettings } from '../../../model/queue.ts';
 import type { Topic } from '../../../model/topic.ts';
 import type { Registry } from '../../../schemas/registry.ts';
@@ -18,9 +19,11 @@ export interface Change {
   readonly destroys?: string;
   /** Stored messages are at stake only because the file omits a setting, which returns to its default. */
   readonly byOmission?: true;
+  /** For a change of topics that destroys messages: how many go at once, and for whom. */
+  readonly impact?: Impact;
 }
 
-export type Loss = Pick<Change, 'destroys' | 'byOmission'>;
+export type Loss = Pick<Change, 'destroys' | 'byOmission' | 'impact'>;
 
 export interface Step {
   readonly changes: readonly Change[];

@@ -2,9 +2,10 @@
 
 import { type SettingChange, topicDefaultOf } from '../../../model/live-settings.ts';
 import type { Topic } from '../../../model/topic.ts';
+import { topicLosses } from '../../../model/topic-losses.ts';
 import { type Rule, rules, type SettingKey } from '../../../settings/settings.ts';
 import type { Entry } from './entry.ts';
-import { lossOf, topicLosses } from './losses.ts';
+import { impactOf, lossOf } from './losses.ts';
 import { type Change, type Cluster, type Loss, type Section, sortedBy } from './plan.ts';
 
 async function changed({ session }: Cluster) {
@@ -70,14 +71,24 @@ export const settings: Section = {
       return (wanted.find(([key]) => key === named)?.[1] ?? entry).check(() => Promise.reject(error));
     });
     const { topics } = await plan.api.broker.call({ call: 'topics' });
-    plan.steps.push({
-      changes: changes.map(({ key, value, action, details }) => ({
+    const planned = changes.map(
+      ({ key, value, action, details }): Change => ({
         action,
         kind: 'setting',
         name: key,
         details,
         ...lossOfDefault(plan, { key, value }, topics),
-      })),
+      }),
+    );
+    // The settings take effect together, so the last one that destroys messages has the impact of all.
+    const last = planned.findLast(({ destroys }) => destroys !== undefined);
+    const preview = {
+      call: 'previewAlterSettings',
+      changes: changes.map(({ key, value }) => ({ key, value })),
+    } as const;
+    const impact = last && (await impactOf(plan, preview));
+    plan.steps.push({
+      changes: planned.map((one) => (impact && one === last ? { ...one, impact } : one)),
       run: () => alter(false),
     });
   },

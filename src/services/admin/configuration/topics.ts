@@ -10,6 +10,7 @@ import type { SchemaBinding } from '../../../model/metadata/schemas.ts';
 import { prefixesOverlap } from '../../../model/mqtt/mapping.ts';
 import { isInternal, type OwnSettings, TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../model/topic.ts';
 import { namesOf, picked } from '../../../model/topic-defaults.ts';
+import { topicLosses } from '../../../model/topic-losses.ts';
 import { readTopicSetting } from '../../../model/topic-setting-text.ts';
 import { showQuantity } from '../../../model/units.ts';
 import { bind } from '../../../schemas/changes.ts';
@@ -17,7 +18,7 @@ import { documentWrite } from '../../../schemas/registry.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
 import type { Entry } from './entry.ts';
 import { holdsDeadLetters, implicitTopics, isBrokers } from './implicit-topics.ts';
-import { lossOf, storedIn, topicLosses } from './losses.ts';
+import { impactOf, lossOf, storedIn } from './losses.ts';
 import { type Cluster, compact, differences, type Plan, type Section, sortedBy, sortedFields } from './plan.ts';
 import { record } from './schemas.ts';
 
@@ -133,7 +134,11 @@ async function planChange(
   plan.add('change', 'topic', name, details, () => plan.session.call(request));
   const losses = topicLosses(topic.settings, altered.topic.settings);
   const asked = topicLosses(topic.settings, { ...topic.settings, ...wanted });
-  if (losses.length > 0) plan.destroys(lossOf(losses, await storedIn(plan, name), asked));
+  if (losses.length > 0) {
+    // The partition count may exceed a limit of the app that the plan has yet to raise.
+    const impact = await impactOf(plan, { call: 'previewAlterTopic', name, settings: wanted, byDefault });
+    plan.destroys({ ...lossOf(losses, await storedIn(plan, name), asked), impact });
+  }
   return altered.topic;
 }
 
@@ -180,16 +185,17 @@ async function planDeletions(plan: Plan, names: readonly string[]): Promise<void
   const scheduled = await (await plan.session.admin()).scheduled.count().catch(nullIfRefused);
   const pruned = await mapConcurrently(names, async (name) => {
     const stored = await storedIn(plan, name);
-    return stored !== 0 && (await holdsDeadLetters(plan, name)) ? [] : [{ name, stored }];
+    if (stored !== 0 && (await holdsDeadLetters(plan, name))) return [];
+    return [{ name, stored, impact: await impactOf(plan, { call: 'previewDeleteTopics', names: [name] }) }];
   });
-  for (const { name, stored } of pruned.flat()) {
+  for (const { name, stored, impact } of pruned.flat()) {
     planUnbinding(plan, name);
     plan.add('delete', 'topic', name, ['with all its messages'], () =>
       plan.session.call({ call: 'deleteTopic', name }),
     );
     const delayed = scheduled?.reduce((sum, { topic, messages }) => sum + (topic === name ? messages : 0), 0);
     const held = stored === null || delayed === undefined ? null : stored + delayed;
-    plan.destroys(lossOf(['its messages, also the delayed ones'], held));
+    plan.destroys({ ...lossOf(['its messages, also the delayed ones'], held), impact });
   }
 }
 

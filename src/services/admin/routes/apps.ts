@@ -5,12 +5,14 @@ import type { FastifyRequest } from 'fastify';
 import { CLUSTER } from '../../../model/access.ts';
 import { type App, type AppDetails, type AppSecrets, appNameOf, GRANTS, mqttTopicOf } from '../../../model/app.ts';
 import type { AppUsage } from '../../../model/app-storage.ts';
+import { NO_IMPACT } from '../../../model/impact.ts';
 import type { AccessReply, AccessRequest } from '../../../requests/access.ts';
 import { vhostTopicOf } from '../../../settings/amqp.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { affectedByDeletion, affectedByGrant } from '../apps/affected.ts';
 import { Apps, newSecrets, someOf } from '../apps/apps.ts';
 import { connectionsOf } from '../apps/connections.ts';
+import { deletionImpact } from '../apps/deletion-impact.ts';
 import { grantRule } from '../apps/rules.ts';
 import { measure } from '../apps/storage.ts';
 import { ApiError, notFound } from '../errors.ts';
@@ -52,6 +54,9 @@ export function appRoutes(api: Api): void {
     const client = await broker.host.connect({ user, address, internal: true });
     return client.call(request).finally(() => client.close());
   }
+
+  const topicsOf = (app: string, all: readonly string[]): string[] =>
+    all.filter((topic) => appNameOf(topic) === app || topic === vhostTopicOf(broker.settings, app));
 
   function requireTeamOrAdmin(session: Session, owner: string | undefined): void {
     if (!session.teams.some((app) => app === owner)) session.require('alter', CLUSTER);
@@ -132,10 +137,9 @@ export function appRoutes(api: Api): void {
       const apps = await Apps.load(api, session);
       apps.definitionOf(name);
       const topics = await broker.monitor({ kind: 'topicNames' });
-      const own = topics.filter((topic) => appNameOf(topic) === name || topic === vhostTopicOf(broker.settings, name));
       const found =
         grant === undefined
-          ? await affectedByDeletion(api, apps.rules, name, own)
+          ? await affectedByDeletion(api, apps.rules, name, topicsOf(name, topics))
           : affectedByGrant(grant, topics, apps.names);
       return page(
         found.map((description) => ({ description })),
@@ -178,10 +182,19 @@ export function appRoutes(api: Api): void {
     '/apps/:name',
     {
       summary: 'Delete an app with its user, rules and quota',
-      query: { data: flag('Also delete its topics, queues, groups, schemas, MQTT state and virtual host.') },
+      query: {
+        data: flag('Also delete its topics, queues, groups, schemas, MQTT state and virtual host.'),
+        dryRun: flag('Only return the impact.'),
+      },
     },
-    async ({ session, params: { name }, query: { data } }) => {
-      await (await Apps.load(api, session)).delete(name, { account: true, data });
+    async ({ session, params: { name }, query: { data, dryRun } }) => {
+      const apps = await Apps.load(api, session);
+      if (dryRun) {
+        apps.checkDeletion(name);
+        const topics = await broker.monitor({ kind: 'topicNames' });
+        return { impact: data ? await deletionImpact(broker, name, topicsOf(name, topics)) : NO_IMPACT };
+      }
+      return apps.delete(name, { account: true, data });
     },
   );
 

@@ -1,7 +1,10 @@
 /** Finds, downloads and restores archived messages. */
+
 import { setTimeout } from 'node:timers/promises';
 import { type Static, type TObject, Type } from '@sinclair/typebox';
 import { HTTP_CLIENT_ID } from '../../../model/activity/use.ts';
+import { handlesMessages, impactUnknown } from '../../../model/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../../model/impact.ts';
 import { contentBytes } from '../../../model/message.ts';
 import { USER_MARK } from '../../../model/quota.ts';
 import { parseHead, REMOTE_NAMESPACES, type RemoteHead } from '../../../model/remote.ts';
@@ -78,6 +81,18 @@ async function committedOffsets(session: Session) {
   }));
 }
 
+/** A consumer of both topics gets the copies in addition to the originals. */
+async function repeatsOf(session: Session, from: string, into: string, repeated: number): Promise<Impact> {
+  if (repeated === 0) return NO_IMPACT;
+  const readersOf = (name: string) => session.call({ call: 'dependents', of: 'topic', name, mayBeAbsent: true });
+  const { dependents, notes } = await readersOf(into);
+  const former = from === into ? dependents : (await readersOf(from)).dependents;
+  const effects = dependents
+    .filter((one) => handlesMessages(one) && former.some(({ kind, name }) => kind === one.kind && name === one.name))
+    .map(({ unconsumed: _, ...one }) => ({ ...one, dropped: 0, repeated: repeated * (one.consumers ?? 1) }));
+  return { deleted: 0, effects, notes };
+}
+
 export function archiveRoutes(api: Api): void {
   const access = 'delegated';
 
@@ -130,10 +145,19 @@ export function archiveRoutes(api: Api): void {
     {
       summary: 'Publish archived messages again; repeat until the cursor is null',
       access,
-      body: { ...FILTER, into: Type.String({ description: 'The destination topic.' }) },
+      body: {
+        ...FILTER,
+        into: Type.String({ description: 'The destination topic.' }),
+        dryRun: Type.Boolean({ default: false, description: 'Only count the messages, and return the impact.' }),
+      },
     },
-    async ({ session, params, body }) => {
+    async ({ session, params, body: { dryRun, ...body } }) => {
       const { items, cursor } = await search(api, session, params.topic, body);
+      const impact = await repeatsOf(session, params.topic, body.into, items.length).catch(impactUnknown);
+      if (dryRun) {
+        session.require('write', { type: 'topic', name: body.into });
+        return { restored: items.length, cursor, impact };
+      }
       const producer = await session.producer();
       // The copies get new timestamps, or retention would delete them at once.
       await producer.sendBatch(
@@ -148,7 +172,7 @@ export function archiveRoutes(api: Api): void {
         })),
       );
       session.audit('restoreArchive', 'topic', params.topic, { into: body.into, messages: items.length });
-      return { restored: items.length, cursor };
+      return { restored: items.length, cursor, impact };
     },
   );
 }

@@ -15,6 +15,7 @@ import { clusterRoutes } from './cluster.ts';
 import { configurationRoutes } from './configuration.ts';
 import { connectorRoutes } from './connectors.ts';
 import { deadLetterRoutes } from './dead-letters.ts';
+import { dependentRoutes } from './dependents.ts';
 import { groupRoutes } from './groups.ts';
 import { loginRoutes } from './logins.ts';
 import { lookupRoutes } from './lookup.ts';
@@ -39,6 +40,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   settingRoutes,
   configurationRoutes,
   topicRoutes,
+  dependentRoutes,
   messageRoutes,
   lookupRoutes,
   traceRoutes,

@@ -15,8 +15,12 @@ async function describeSettings(session: Session) {
   });
 }
 
-async function change(session: Session, key: string, value: string | null) {
-  await session.call({ call: 'alterSettings', changes: [{ key, value }], validateOnly: false });
+const DRY_RUN = { dryRun: Type.Boolean({ default: false, description: 'Only return the impact.' }) };
+
+async function change(session: Session, key: string, value: string | null, dryRun: boolean) {
+  const changes = [{ key, value }];
+  await session.call({ call: 'alterSettings', changes, validateOnly: dryRun });
+  return dryRun ? { impact: (await session.call({ call: 'previewAlterSettings', changes })).impact } : undefined;
 }
 
 export function settingRoutes(api: Api): void {
@@ -34,14 +38,14 @@ export function settingRoutes(api: Api): void {
     {
       summary: 'Change a live setting on every node',
       access,
-      body: { value: Type.Unsafe<string | number | boolean>({ type: ['string', 'number', 'boolean'] }) },
+      body: { value: Type.Unsafe<string | number | boolean>({ type: ['string', 'number', 'boolean'] }), ...DRY_RUN },
     },
-    ({ session, params, body }) => change(session, params.key, String(body.value)),
+    ({ session, params, body }) => change(session, params.key, String(body.value), body.dryRun),
   );
 
   api.delete(
     '/settings/:key',
-    { summary: 'Return a live setting to the value that each node started with', access },
-    ({ session, params }) => change(session, params.key, null),
+    { summary: 'Return a live setting to the value that each node started with', access, query: DRY_RUN },
+    ({ session, params, query }) => change(session, params.key, null, query.dryRun),
   );
 }

@@ -1,6 +1,8 @@
 /** Lists, creates, changes and deletes topics. */
+
 import { Type } from '@sinclair/typebox';
 import { mqttTopicOf } from '../../../model/app.ts';
+import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../../model/dependents.ts';
 import { NO_NODE } from '../../../model/metadata/replicas.ts';
 import { isReadOnly } from '../../../model/mirror/link.ts';
 import { fieldsOfSort } from '../../../model/sort.ts';
@@ -19,6 +21,8 @@ const CHANGE = {
   partitions: Type.Optional(Type.Integer({ minimum: 1, maximum: 10_000 })),
   settings: Type.Record(Type.String(), Type.Unknown(), { default: {}, description: 'See GET /topic-settings.' }),
 };
+
+const DRY_RUN = { dryRun: Type.Boolean({ default: false, description: 'Only return the impact.' }) };
 
 /** The time for which a request may read topics to count their messages. */
 const COUNTING_MS = 500;
@@ -146,15 +150,25 @@ export function topicRoutes(api: Api): void {
 
   api.patch(
     '/topics/:name',
-    { summary: 'Change settings or add partitions', access, body: CHANGE },
-    async ({ session, params: { name }, body }) => {
-      const topic = await (await session.admin()).alterTopic(name, { ...body, settings: settingsOf(body.settings) });
-      return { name, partitions: topic.partitions.length, settings: topic.settings };
+    { summary: 'Change settings or add partitions', access, body: { ...CHANGE, ...DRY_RUN } },
+    async ({ session, params: { name }, body: { dryRun, ...body } }) => {
+      const [admin, change] = [await session.admin(), { ...body, settings: settingsOf(body.settings) }];
+      if (dryRun) return { name, impact: await admin.alterTopic(name, { ...change, dryRun }) };
+      const impact = await admin
+        .alterTopic(name, { ...change, dryRun: true, timeoutMs: OPTIONAL_PREVIEW_MS })
+        .catch(impactUnknown);
+      const topic = await admin.alterTopic(name, change);
+      return { name, partitions: topic.partitions.length, settings: topic.settings, impact };
     },
   );
 
-  api.delete('/topics/:name', { summary: 'Delete a topic and its messages', access }, async ({ session, params }) =>
-    (await session.admin()).deleteTopic(params.name),
+  api.delete(
+    '/topics/:name',
+    { summary: 'Delete a topic and its messages', access, query: DRY_RUN },
+    async ({ session, params: { name }, query: { dryRun } }) => {
+      const admin = await session.admin();
+      return dryRun ? { impact: await admin.deleteTopic(name, { dryRun }) } : admin.deleteTopic(name);
+    },
   );
 
   api.get(

@@ -1,0 +1,201 @@
+/**
+ * Tells which queues and MQTT sessions read some topics, and how many messages of them they have not finished. Only a
+ * topic that MQTT or AMQP reads makes it visit their queues, and it does so in short steps. It reads no spilled page.
+ */
+import type { Block } from '../../src/core/delivery/index/block.ts';
+import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
+import { Page } from '../../src/core/delivery/index/page.ts';
+import type { Queue } from '../../src/core/delivery/queue.ts';
+import {
+  type BacklogQuery,
+  type Backlogs,
+  type Dependent,
+  foldDependents,
+  mergeDependents,
+  type OffsetSpan,
+} from '../../src/model/dependents.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import { hasOutcomeName, listsResults } from '../../src/model/kept-jobs.ts';
+import { deadLetterTopicOf, isPopQueue } from '../../src/model/named-queue.ts';
+import { RELOCATION_LOG } from '../../src/model/queue.ts';
+import { gatherEach } from '../messaging/gather.ts';
+import type { Engine } from './engine.ts';
+import type { Router } from './router.ts';
+
+/** Queues and index entries that are visited before the coordinator serves other messages. */
+const VISITS_PER_STEP = 10_000;
+/** Once a query has decoded this many entries, it judges each further block by its first and last entry. */
+const DECODED_MAX = 200_000;
+
+/** Waits until the records that were committed before the query are routed to their queues. */
+export function queueBacklogs(
+  engine: Engine,
+  router: Router,
+  query: BacklogQuery,
+  then: (result: Backlogs | Fault) => void,
+): void {
+  const followers = new Set(query.topics.flatMap(({ id }) => [...(engine.state.followers.get(id) ?? [])]));
+  gatherEach<number | string, Fault | null>(
+    [...followers],
+    (follower, done) => router.barrier(follower, done),
+    (failures) => {
+      const failure = failures.find((one) => one !== null);
+      if (failure) return then(failure);
+      const steps = new BacklogCount(engine, query, followers).run();
+      const advance = (): void => {
+        const step = steps.next();
+        if (step.done) then(step.value);
+        else engine.client.after(0, advance);
+      };
+      advance();
+    },
+  );
+}
+
+class BacklogCount {
+  readonly #engine: Engine;
+  readonly #query: BacklogQuery;
+  readonly #followers: ReadonlySet<number | string>;
+  readonly #spans: ReadonlyMap<PartitionId, OffsetSpan>;
+  readonly #names: ReadonlyMap<TopicId, string>;
+  readonly #lowest = new Map<PartitionId, number>();
+  /** The extensions that follow other topics too. All messages of the others are in the spans of a whole query. */
+  readonly #mixed = new Set<number | string>();
+  #visits = 0;
+  #decoded = 0;
+  #isEstimate = false;
+
+  constructor(engine: Engine, query: BacklogQuery, followers: ReadonlySet<number | string>) {
+    this.#engine = engine;
+    this.#query = query;
+    this.#followers = followers;
+    this.#spans = new Map(query.spans.map((span) => [span.log, span]));
+    this.#names = new Map(query.topics.map(({ id, name }) => [id, name]));
+    for (const [topic, ofTopic] of engine.state.followers)
+      for (const follower of this.#names.has(topic) ? [] : ofTopic) this.#mixed.add(follower);
+  }
+
+  *run(): Generator<void, Backlogs> {
+    const { state, extensions } = this.#engine;
+    const natives: Dependent[] = [];
+    const amqp: Dependent[] = [];
+    const popGroups: string[] = [];
+    const sessions = { kind: 'mqtt session' as const, name: '', consumers: 0, unconsumed: 0 };
+    const topicNames = new Set(this.#names.values());
+    for (const queue of this.#hasExtensionReaders ? state.queues.values() : state.natives()) {
+      if (++this.#visits >= VISITS_PER_STEP) {
+        this.#visits = 0;
+        yield;
+      }
+      const { ref, extension, settings } = queue;
+      if (queue.remains !== undefined) continue;
+      if (extension === undefined) {
+        const dependent = this.#native(queue);
+        if (dependent !== null) natives.push(dependent);
+        if (dependent !== null && isPopQueue(ref, settings)) popGroups.push(ref.name);
+        continue;
+      }
+      const unconsumed = queue.window.length === 0 ? 0 : this.#count(queue);
+      if (extension !== 'mqtt') {
+        const isReader = unconsumed > 0 || topicNames.has(extensions.get(extension)?.topicOf?.(queue) ?? '');
+        if (isReader) amqp.push({ kind: 'amqp queue', name: ref.name, unconsumed });
+      } else if (unconsumed > 0 && ref.name !== 'retained') {
+        sessions.consumers++;
+        sessions.unconsumed += unconsumed;
+      }
+    }
+    // The parts of a native queue have several coordinators, so only the requester can count such queues.
+    const dependents = [
+      ...mergeDependents(natives),
+      ...foldDependents(amqp),
+      ...(sessions.consumers ? [sessions] : []),
+    ];
+    return { dependents, lowest: [...this.#lowest], popGroups, isEstimate: this.#isEstimate };
+  }
+
+  /** A topic whose mapping was removed still has `keepUnconsumed`, and may still have messages in queues. */
+  get #hasExtensionReaders(): boolean {
+    const { metadata } = this.#engine.client;
+    const wasMapped = (id: TopicId): boolean => {
+      const topic = metadata.topic(id);
+      return topic?.settings.keepUnconsumed === true && topic.version > 1;
+    };
+    return [...this.#followers].some((one) => typeof one === 'string') || [...this.#names.keys()].some(wasMapped);
+  }
+
+  #native(queue: Queue): Dependent | null {
+    const { ref, id } = queue;
+    if (!('topic' in ref)) {
+      const unconsumed = this.#count(queue);
+      return unconsumed > 0 || this.#followers.has(id) ? { kind: 'queue', name: ref.name, unconsumed } : null;
+    }
+    const topic = this.#names.get(ref.topic);
+    if (topic === undefined || listsResults(this.#engine.client.metadata.documents, ref, topic)) return null;
+    const suffix = deadLetterTopicOf('');
+    const unconsumed = this.#count(queue);
+    return hasOutcomeName(ref, topic) && topic.endsWith(suffix)
+      ? { kind: 'dead letters', name: topic.slice(0, -suffix.length), unconsumed }
+      : { kind: 'queue', name: ref.name, unconsumed };
+  }
+
+  #count({ window, extension, id }: Queue): number {
+    const { backlog } = window;
+    const isAllInSpans =
+      this.#query.isWhole && this.#followers.has(extension ?? id) && !this.#mixed.has(extension ?? id);
+    let count = 0;
+    this.#visits += window.size;
+    for (const { entry, reason } of window.slots)
+      if (reason !== 'completed' && reason !== 'cancelled') count += this.#ofEntry(entry);
+    for (const index of window.indexes)
+      for (const piece of index.pieces) {
+        this.#visits++;
+        count += piece instanceof Page ? this.#ofPage(piece) : this.#ofBlock(piece, isAllInSpans);
+      }
+    const span = backlog.indexed ? undefined : this.#spans.get(backlog.log);
+    if (backlog.indexed || span === undefined) return count;
+    const from = Math.max(span.begin, backlog.next);
+    this.#need(span.log, from);
+    for (const hole of backlog.holes ?? []) if (hole >= from && hole < span.before) count--;
+    return count + Math.max(0, span.before - from);
+  }
+
+  #need(log: PartitionId, offset: number): void {
+    if (offset < (this.#lowest.get(log) ?? Number.POSITIVE_INFINITY)) this.#lowest.set(log, offset);
+  }
+
+  #ofEntry({ log, logOffset }: IndexEntry): number {
+    const span = this.#spans.get(log);
+    if (span === undefined || logOffset < span.begin || logOffset >= span.before) return 0;
+    this.#need(log, logOffset);
+    return 1;
+  }
+
+  #ofBlock(block: Block, isAllInSpans: boolean): number {
+    const { head, tail, length } = block;
+    const ends = this.#ofEntry(head) + this.#ofEntry(tail);
+    if (length <= 2 || (isAllInSpans && ends === 2)) return (length * ends) / 2;
+    if (this.#decoded >= DECODED_MAX) {
+      this.#isEstimate = true;
+      return Math.ceil((length * ends) / 2);
+    }
+    this.#decoded += length;
+    this.#visits += length;
+    return block.entries().reduce((count, entry) => count + this.#ofEntry(entry), 0);
+  }
+
+  /** A page knows only the range of offsets and the bytes that it has in each log. */
+  #ofPage({ extents, length }: Page): number {
+    let [inSpans, all] = [0, 0];
+    for (const { log, lowest, highest, bytes } of extents) {
+      if (log === RELOCATION_LOG) continue;
+      const { begin = 0, before = 0 } = this.#spans.get(log) ?? {};
+      const offsets = Math.max(0, Math.min(before, highest + 1) - Math.max(begin, lowest));
+      if (offsets > 0) this.#need(log, Math.max(begin, lowest));
+      inSpans += bytes * (offsets / (highest + 1 - lowest));
+      all += bytes;
+    }
+    this.#isEstimate ||= inSpans > 0 && inSpans < all;
+    return inSpans === 0 ? 0 : Math.round((length * inSpans) / all);
+  }
+}

@@ -1,0 +1,65 @@
+/** Answers what depends on a topic, a queue or a group. */
+import { componentsOf, readsTopic } from '../../../src/model/components.ts';
+import type { Dependents } from '../../../src/model/dependents.ts';
+import { ok, type Result } from '../../../src/model/faults.ts';
+import { notSupported, supports } from '../../../src/model/features.ts';
+import { id, type TopicId } from '../../../src/model/ids.ts';
+import { definitionOf } from '../../../src/model/named-queue.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { DependentsRequest } from '../../../src/requests/dependents.ts';
+import { runTask, type Task, wait } from '../../messaging/task.ts';
+import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import { Survey } from './survey.ts';
+
+/** No topic has this id, so only subscriptions by name match it. */
+const ABSENT = id<TopicId>(0);
+
+export function dependentsCall(context: RequestContext, request: DependentsRequest, done: Done): void {
+  if (!supports(context.metadata.cluster, 'dependents')) refuse(done, notSupported('dependents'));
+  else
+    runTask(request.of === 'topic' ? ofTopic(context, request) : ofConsumer(context, request), (result) =>
+      result.ok ? done({ call: 'dependents', ...result.value }, NO_HOLDS) : refuse(done, result.fault),
+    );
+}
+
+export const allTopics = ({ topics }: RequestContext): Task<Result<readonly Topic[]>> =>
+  wait((resume) => topics.list(resume));
+
+function* ofTopic(context: RequestContext, { name, mayBeAbsent }: DependentsRequest): Task<Result<Dependents>> {
+  const survey = new Survey(context);
+  const topic = yield* wait<Result<Topic>>((resume) => context.topics.byName(name, false, resume));
+  if (topic.ok) yield* survey.addTopics([topic.value]);
+  else if (!mayBeAbsent || topic.fault.code !== 'UNKNOWN_TOPIC') return topic;
+  else survey.add(...(yield* survey.backlogs([{ id: ABSENT, name }], [], true)).dependents);
+  return ok(survey.result());
+}
+
+/** A component depends on its group. Dead letters depend on their queue, and so do the schedules of a job queue. */
+function* ofConsumer(context: RequestContext, { of, name }: DependentsRequest): Task<Result<Dependents>> {
+  const { metadata } = context;
+  const survey = new Survey(context);
+  const owner = componentsOf(metadata.documents).ownerOfGroup(name);
+  if (owner !== undefined) {
+    const all = yield* allTopics(context);
+    if (!all.ok) return all;
+    const read = all.value.filter((topic) => readsTopic(owner, topic.name) && survey.mayDescribe('topic', topic.name));
+    const { dependents } = yield* survey.backlogs(read, yield* survey.measure(read), true);
+    const self = dependents.find((one) => one.kind === owner.kind && one.name === owner.name);
+    survey.add(self ?? { kind: owner.kind, name: owner.name, unconsumed: 0 });
+  }
+  if (of === 'group') return ok(survey.result());
+
+  const { jobs, deadLetterTopic = '' } = definitionOf(metadata.documents, name).settings;
+  const visible = (topic: string): Topic[] =>
+    survey.mayDescribe('topic', topic) ? [metadata.topic(topic) ?? []].flat() : [];
+  if (jobs) yield* survey.addSchedules(visible(name));
+  const letters = visible(deadLetterTopic);
+  if (letters.length > 0) {
+    const ofLetters = new Survey(context);
+    yield* ofLetters.addTopics(letters);
+    const { dependents, notes } = ofLetters.result();
+    survey.add(...dependents.filter((one) => one.kind === 'dead letters' && one.name === name && one.unconsumed > 0));
+    for (const note of notes) survey.note(note);
+  }
+  return ok(survey.result());
+}

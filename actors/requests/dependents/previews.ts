@@ -1,0 +1,157 @@
+/** Tells what the deletion of topics, or a change of their settings, would do to their records and dependents. */
+import { componentsOf } from '../../../src/model/components.ts';
+import { droppedFor, NAMED_MAX, type OffsetSpan } from '../../../src/model/dependents.ts';
+import { failed, ok, type Result } from '../../../src/model/faults.ts';
+import { notSupported, supports } from '../../../src/model/features.ts';
+import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
+import { consumerText } from '../../../src/model/impact-text.ts';
+import type { SettingChange } from '../../../src/model/live-settings.ts';
+import { isReadOnly } from '../../../src/model/mirror/link.ts';
+import { isCompacted, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
+import { applyDefaults } from '../../../src/model/topic-defaults.ts';
+import { topicLosses } from '../../../src/model/topic-losses.ts';
+import type { PreviewReply, PreviewRequest } from '../../../src/requests/dependents.ts';
+import type { AlterTopicRequest, Reply } from '../../../src/requests/request.ts';
+import { askCatalog, type CatalogCall, type CatalogReply } from '../../messaging/ask-catalog.ts';
+import { runTask, type Task, wait } from '../../messaging/task.ts';
+import { changeTopic } from '../catalog.ts';
+import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from '../request-context.ts';
+import { allTopics } from './dependents.ts';
+import { lengthOf, type Measured, Survey } from './survey.ts';
+
+/** A topic as it is, and the settings that it would have. */
+type TopicChange = readonly [topic: Topic, after: TopicSettings];
+
+export function previewCall(context: RequestContext, request: PreviewRequest, done: Done): void {
+  if (!supports(context.metadata.cluster, 'previews')) refuse(done, notSupported('previews'));
+  else
+    runTask(preview(context, request), (impact) =>
+      impact.ok
+        ? done({ call: request.call, impact: impact.value } as PreviewReply, NO_HOLDS)
+        : refuse(done, impact.fault),
+    );
+}
+
+function preview(context: RequestContext, request: PreviewRequest): Task<Result<Impact>> {
+  if (request.call === 'previewDeleteTopics') return ofDeletion(context, request.names);
+  if (request.call === 'previewAlterSettings') return ofDefaults(context, request.changes);
+  return ofAlteration(context, { ...request, call: 'alterTopic', validateOnly: true });
+}
+
+const validate = <Type extends 'changed' | 'defaults'>(context: RequestContext, call: CatalogCall) =>
+  wait<Result<CatalogReply<Type>>>((resume) =>
+    askCatalog<Type>(context, call, context.monotonic() + RESPONSE_MS_MAX, resume),
+  );
+
+function impactOf(survey: Survey, deleted: number): Impact {
+  const { dependents, notes } = survey.result();
+  return { deleted, effects: dependents.map(droppedFor), notes };
+}
+
+function* ofDeletion(context: RequestContext, names: readonly string[]): Task<Result<Impact>> {
+  const topics: Topic[] = [];
+  for (const name of new Set(names)) {
+    const removed = yield* validate<'changed'>(context, { type: 'remove', name, validateOnly: true });
+    if (!removed.ok) return removed;
+    topics.push(removed.value.topic);
+  }
+  const survey = new Survey(context);
+  const deleted = yield* survey.addTopics(topics);
+  const components = componentsOf(context.metadata.documents);
+  for (const { name, settings } of topics) {
+    const owner = components.ownerOfState(name);
+    if (owner !== undefined && survey.mayDescribe('group', owner.group))
+      survey.note(`The state of ${consumerText(owner)} is lost.`);
+    if (deleted > 0 && isCompacted(settings)) survey.note('The counts include messages that compaction has removed.');
+  }
+  const { effects, notes } = impactOf(survey, deleted);
+  // These drop no message, but they end with their topic.
+  const ending = effects.filter(({ kind }) => kind === 'mapping' || kind === 'repeat');
+  return ok({
+    deleted,
+    effects: effects.filter((effect) => !ending.includes(effect)),
+    notes: [...ending.map((effect) => `Ends ${effect.name === '' ? '' : 'the '}${consumerText(effect)}.`), ...notes],
+  });
+}
+
+function* ofAlteration(context: RequestContext, request: AlterTopicRequest): Task<Result<Impact>> {
+  const reply = yield* wait<Reply | null>((resume) => changeTopic(context, request, resume));
+  if (reply?.call === 'refused') return { ok: false, fault: reply.fault };
+  const before = yield* wait<Result<Topic>>((resume) => context.topics.byName(request.name, false, resume));
+  if (!before.ok) return before;
+  const survey = new Survey(context);
+  if (!survey.mayDescribe('topic', request.name))
+    return ok({ ...NO_IMPACT, notes: [`Counting messages needs the describe right on topic ${request.name}.`] });
+  const { settings } = (reply as Reply & { call: 'alterTopic' }).topic;
+  return ok(yield* ofRetention(survey, [[before.value, settings]]));
+}
+
+function* ofDefaults(context: RequestContext, changes: readonly SettingChange[]): Task<Result<Impact>> {
+  const plan = context.settings?.plan(changes) ?? failed('UNAVAILABLE', 'this node has no settings');
+  if (!plan.ok) return plan;
+  const { defaults: settings } = plan.value;
+  if (Object.keys(settings).length === 0) return ok(NO_IMPACT);
+  const change = { scope: 'all', settings } as const;
+  const validated = yield* validate<'defaults'>(context, { type: 'alterDefaults', change, validateOnly: true });
+  if (!validated.ok) return validated;
+  const topics = yield* allTopics(context);
+  if (!topics.ok) return topics;
+  // A value that is set also replaces the one that a Kafka client has set for a single broker.
+  const given = Object.entries(settings).filter(([, value]) => value !== null);
+  const changed = { ...validated.value.changed, ...Object.fromEntries(given) };
+  const altered = topics.value.map((topic): TopicChange => [topic, applyDefaults(topic, changed).settings]);
+  return ok(yield* ofRetention(new Survey(context), altered));
+}
+
+/** Counts the records that would go at once. The notes say what would go later, or cannot be counted. */
+function* ofRetention(survey: Survey, changes: readonly TopicChange[]): Task<Impact> {
+  // A mirrored log starts where its source does.
+  const lowered = new Map(
+    changes.filter(([topic, after]) => !isReadOnly(topic.mirror) && topicLosses(topic.settings, after).length > 0),
+  );
+  if (lowered.size === 0) return NO_IMPACT;
+  noteLosses(survey, lowered);
+  const topics = [...lowered.keys()];
+  const partitions = yield* survey.measure(topics, (topic) => lowered.get(topic) as TopicSettings);
+  const topicsWith = (spans: readonly OffsetSpan[]): Topic[] => {
+    const ids = new Set(spans.map(({ topic }) => topic));
+    return topics.filter(({ id }) => ids.has(id));
+  };
+
+  const keeping = new Set(topics.flatMap((topic) => (lowered.get(topic)?.keepUnconsumed ? topic.id : [])));
+  const guarded = partitions.filter((part) => keeping.has(part.topic) && spanToDelete(part).before > part.begin);
+  const { lowest = [] } = guarded.length === 0 ? {} : yield* survey.backlogs(topicsWith(guarded), guarded, false);
+  const needed = new Map<number, number>();
+  for (const [log, offset] of lowest) needed.set(log, Math.min(offset, needed.get(log) ?? offset));
+
+  const spans = partitions.map((part) => spanToDelete(part, needed.get(part.log))).filter((s) => s.before > s.begin);
+  const { dependents = [] } = spans.length === 0 ? {} : yield* survey.backlogs(topicsWith(spans), spans, false);
+  for (const dependent of dependents) if (dependent.unconsumed > 0) survey.add(dependent);
+  if (partitions.some(({ expiry }) => expiry?.isRemoteUnknown))
+    survey.note('Messages that only the remote store has may be deleted too, and are not counted.');
+  const compacts = ([{ settings }, after]: TopicChange): boolean => isCompacted(after) && !isCompacted(settings);
+  if (lengthOf(partitions) > 0 && [...lowered].some(compacts))
+    survey.note('The messages that compaction will remove are not counted.');
+  return impactOf(survey, lengthOf(spans));
+}
+
+/** Retention deletes whole segments. `needed` is the lowest offset that `keepUnconsumed` protects. */
+function spanToDelete({ expiry, ...span }: Measured, needed = Number.POSITIVE_INFINITY): OffsetSpan {
+  const { segmentEnds = [], overflowBefore = 0 } = expiry ?? {};
+  const expired = segmentEnds.findLast((end) => end <= needed) ?? 0;
+  return { ...span, before: Math.max(span.begin, expired, needed < overflowBefore ? overflowBefore : 0) };
+}
+
+function noteLosses(survey: Survey, lowered: ReadonlyMap<Topic, TopicSettings>): void {
+  const namesByLoss = new Map<string, string[]>();
+  for (const [{ name, settings }, after] of lowered)
+    for (const loss of topicLosses(settings, after)) {
+      if (!namesByLoss.has(loss)) namesByLoss.set(loss, []);
+      namesByLoss.get(loss)?.push(name);
+    }
+  for (const [loss, names] of namesByLoss) {
+    const isListed = names.length <= NAMED_MAX && names.every((name) => survey.mayDescribe('topic', name));
+    const where = isListed ? names.sort().join(', ') : `${names.length} topic${names.length === 1 ? '' : 's'}`;
+    survey.note(`With this change, the broker deletes ${loss} from ${where}.`);
+  }
+}

@@ -1,0 +1,245 @@
+/**
+ * Collects what depends on topics from the partitions, the coordinators, the schedulers and the metadata. An actor that
+ * does not answer in time becomes a note, so a survey always ends with a result.
+ */
+import { CLUSTER, type ResourceType } from '../../../src/model/access.ts';
+import { mapsExchange, qualifiedName, vhostOf } from '../../../src/model/amqp/mapping.ts';
+import { componentsOf, readsTopic } from '../../../src/model/components.ts';
+import {
+  type BacklogQuery,
+  type Backlogs,
+  type Dependent,
+  type Dependents,
+  foldDependents,
+  mergeDependents,
+  type OffsetSpan,
+} from '../../../src/model/dependents.ts';
+import { ok, type Result } from '../../../src/model/faults.ts';
+import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
+import { isReadOnly, isRestoreLink } from '../../../src/model/mirror/link.ts';
+import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
+import { deadLetterTopicOf, definitionOf } from '../../../src/model/named-queue.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import type { GroupsReply } from '../../../src/requests/groups.ts';
+import type { CountScheduledReply } from '../../../src/requests/scheduling.ts';
+import { actorsInUse, queueLogsInUse } from '../../delivery/in-use.ts';
+import { gatherEach } from '../../messaging/gather.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
+import { BACKLOGS_COMMAND } from '../../queue-coordinator/contract.ts';
+import { SCHEDULERS } from '../../scheduler/contract.ts';
+import { askGroupCoordinator } from '../groups.ts';
+import { askBriefly } from '../queues.ts';
+import type { RequestContext } from '../request-context.ts';
+import { askScheduler } from '../scheduling.ts';
+
+/** A coordinator that is loading or moving does not answer. */
+const ANSWER_MS_MAX = 2_000;
+/** Partitions that are asked at once. */
+const PARTITIONS_PER_ROUND = 256;
+/** Keeps a query small enough to pass between threads. */
+const SPANS_PER_QUERY = 500;
+
+type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
+/** A partition with all of its offsets. */
+export type Measured = OffsetSpan & Pick<Described, 'expiry'>;
+
+export class Survey {
+  readonly #context: RequestContext;
+  readonly #found: Dependent[] = [];
+  readonly #notes = new Set<string>();
+
+  constructor(context: RequestContext) {
+    this.#context = context;
+  }
+
+  add(...dependents: readonly Dependent[]): void {
+    this.#found.push(...dependents);
+  }
+
+  note(sentence: string): void {
+    this.#notes.add(sentence);
+  }
+
+  mayDescribe(type: ResourceType, name: string): boolean {
+    const { security, principal } = this.#context;
+    const user = principal?.();
+    return user === undefined || security.authorize(user, 'describe', { type, name }) === null;
+  }
+
+  /** Names a dependent only if the user's list of groups, queues or plugins would. */
+  result(): Dependents {
+    const { all } = componentsOf(this.#context.metadata.documents);
+    const seesAll = this.mayDescribe('cluster', CLUSTER.name);
+    const mayName = ({ kind, name }: Dependent): boolean => {
+      if (seesAll || kind === 'mapping' || kind === 'mirror') return true;
+      if (kind === 'amqp queue') return this.mayDescribe('queue', name);
+      return this.mayDescribe('group', all.find((one) => one.kind === kind && one.name === name)?.group ?? name);
+    };
+    return { dependents: foldDependents(this.#found, mayName), notes: [...this.#notes] };
+  }
+
+  /** Asks several actors at once, and returns the answers that arrive. */
+  *#askAll<Key, Answer>(
+    keys: readonly Key[],
+    ask: (key: Key, then: (answer: Result<Answer>) => void, deadline: number) => void,
+    ifMissing: string,
+  ): Task<Answer[]> {
+    const deadline = this.#context.monotonic() + ANSWER_MS_MAX;
+    const results = yield* wait<Result<Answer>[]>((resume) =>
+      gatherEach(keys, (key, then) => ask(key, then, deadline), resume),
+    );
+    if (results.some((result) => !result.ok)) this.note(ifMissing);
+    return results.flatMap((result) => (result.ok ? [result.value] : []));
+  }
+
+  /** @param settingsOf asks each partition also what it would delete with these settings. */
+  *measure(topics: readonly Topic[], settingsOf?: (topic: Topic) => TopicSettings): Task<Measured[]> {
+    const { tracker, topics: cache } = this.#context;
+    const all = topics.flatMap((topic) => topic.partitions.map((log, index) => ({ topic, log, index })));
+    const measured: Measured[] = [];
+    for (let at = 0; at < all.length; at += PARTITIONS_PER_ROUND) {
+      const answers = yield* this.#askAll<(typeof all)[number], Measured>(
+        all.slice(at, at + PARTITIONS_PER_ROUND),
+        ({ topic, log, index }, then, deadline) =>
+          tracker.ask<PartitionRequest, Described>(
+            cache.addressOf(log),
+            (request) => ({ type: 'describe', request, ...(settingsOf && { settings: settingsOf(topic) }) }),
+            (response) => {
+              if (response.type === 'refused') return then({ ok: false, fault: response.fault });
+              const { begin, appended: before, expiry } = response;
+              then(ok({ topic: topic.id, partition: id(index), log, begin, before, ...(expiry && { expiry }) }));
+            },
+            deadline,
+          ),
+        'Some partitions did not answer, so their messages are not counted.',
+      );
+      measured.push(...answers);
+    }
+    return measured;
+  }
+
+  /** What the groups, queues, sessions and components that read the topics still need of the spans. */
+  *backlogs(topics: BacklogQuery['topics'], spans: readonly OffsetSpan[], isWhole: boolean): Task<Backlogs> {
+    if (spans.length <= SPANS_PER_QUERY) return yield* this.#queryBacklogs(topics, spans, isWhole);
+    const rounds: Backlogs[] = [];
+    for (let at = 0; at < spans.length; at += SPANS_PER_QUERY) {
+      const part = spans.slice(at, at + SPANS_PER_QUERY);
+      const ids = new Set(part.map(({ topic }) => topic));
+      rounds.push(
+        yield* this.#queryBacklogs(
+          topics.filter((topic) => ids.has(topic.id)),
+          part,
+          false,
+        ),
+      );
+    }
+    // A set of consumers is taken for the same set in each round.
+    const all = rounds.flatMap(({ dependents }) => mergeDependents(dependents));
+    const sizeOf = (kind: string): number => Math.max(...all.map((one) => (one.kind === kind && one.consumers) || 0));
+    return {
+      dependents: mergeDependents(all).map((one) => (one.consumers ? { ...one, consumers: sizeOf(one.kind) } : one)),
+      lowest: rounds.flatMap(({ lowest }) => lowest),
+    };
+  }
+
+  *#queryBacklogs(topics: BacklogQuery['topics'], spans: readonly OffsetSpan[], isWhole: boolean): Task<Backlogs> {
+    const context = this.#context;
+    const query = {
+      topics: topics.map(({ id, name }) => ({ id, name })),
+      spans: spans.flatMap(({ topic, partition, log, begin, before }) =>
+        before > begin ? { topic, partition, log, begin, before } : [],
+      ),
+      isWhole,
+    };
+    const command = { call: 'queueCommand', extension: BACKLOGS_COMMAND, scope: '', command: query } as const;
+    const ofQueues = (yield* this.#askAll<PartitionId, unknown>(
+      queueLogsInUse(context.metadata),
+      (log, then, deadline) => askBriefly(context, log, command, then, deadline),
+      'A queue coordinator did not answer, so some queues and MQTT sessions may be missing or counted too low.',
+    )).map((reply) => (reply as { result: Backlogs }).result);
+    const popGroups = ofQueues.flatMap((answer) => answer.popGroups ?? []);
+    const ofGroups = (yield* this.#askAll<number, unknown>(
+      Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1),
+      (key, then, deadline) =>
+        askGroupCoordinator(context, key, { call: 'groups', backlogs: { ...query, popGroups } }, 0, then, deadline),
+      'A group coordinator did not answer, so some groups may be missing, and plugins and connectors counted too high.',
+    )).flatMap((reply) => (reply as GroupsReply).backlogs ?? []);
+    const answers = [...ofQueues, ...ofGroups];
+    if (answers.some(({ isEstimate }) => isEstimate)) this.note('The counts of large backlogs are estimates.');
+    const dependents = answers.flatMap((answer) => answer.dependents);
+    return {
+      dependents: [...dependents, ...this.#componentsWithoutOffsets(query, dependents)],
+      lowest: answers.flatMap(({ lowest }) => lowest),
+    };
+  }
+
+  #componentsWithoutOffsets({ topics, spans }: BacklogQuery, known: readonly Dependent[]): Dependent[] {
+    const components = componentsOf(this.#context.metadata.documents);
+    const owners = new Set(topics.map(({ name }) => components.ownerOfTopic(name)));
+    return components.all.flatMap((component) => {
+      const { kind, name } = component;
+      if (known.some((one) => one.kind === kind && one.name === name)) return [];
+      const read = new Set(topics.flatMap((topic) => (readsTopic(component, topic.name) ? topic.id : [])));
+      if (read.size === 0 && !owners.has(component)) return [];
+      return { kind, name, unconsumed: lengthOf(spans.filter(({ topic }) => read.has(topic))) };
+    });
+  }
+
+  /** Adds the delayed and repeating messages that wait for the topics. */
+  *addSchedules(topics: readonly Topic[]): Task {
+    const context = this.#context;
+    const ids = new Set(topics.map((topic) => topic.id));
+    const counts = (yield* this.#askAll<PartitionId, unknown>(
+      actorsInUse(context.metadata).flatMap(({ log }) => (SCHEDULERS.includes(log) ? log : [])),
+      (log, then, deadline) => askScheduler(context, log, { call: 'countScheduled' }, then, deadline),
+      'A scheduler did not answer, so some delayed and repeating messages may be missing.',
+    )) as CountScheduledReply[];
+    for (const { parts, repeatCounts = [] } of counts) {
+      for (const { topic, messages } of parts)
+        if (ids.has(topic)) this.add({ kind: 'delayed', name: '', unconsumed: messages });
+      for (const [topic, consumers] of repeatCounts)
+        if (ids.has(topic)) this.add({ kind: 'repeat', name: '', consumers, unconsumed: 0 });
+    }
+  }
+
+  /** Adds everything that depends on the topics, and returns the number of their offsets. */
+  *addTopics(topics: readonly Topic[]): Task<number> {
+    const spans = yield* this.measure(topics);
+    const { dependents } = yield* this.backlogs(topics, spans, true);
+    for (const dependent of dependents) this.add(dependent);
+    for (const topic of topics) {
+      this.add(...linksOf(topic));
+      const name = this.#deadLetterOwner(topic);
+      if (name !== undefined && !dependents.some((one) => one.kind === 'dead letters' && one.name === name))
+        this.add({ kind: 'dead letters', name, unconsumed: lengthOf(spans.filter((one) => one.topic === topic.id)) });
+    }
+    yield* this.addSchedules(topics);
+    return lengthOf(spans);
+  }
+
+  /** The queue or component whose dead letters the topic holds. */
+  #deadLetterOwner({ name }: Topic): string | undefined {
+    const { documents } = this.#context.metadata;
+    const queue = name.slice(0, -deadLetterTopicOf('').length);
+    if (definitionOf(documents, queue).settings.deadLetterTopic === name) return queue;
+    return componentsOf(documents).all.find(({ deadLetterTopic }) => deadLetterTopic === name)?.group;
+  }
+}
+
+export const lengthOf = (spans: readonly OffsetSpan[]): number =>
+  spans.reduce((sum, { begin, before }) => sum + before - begin, 0);
+
+/** The topic's mappings, and the mirror that writes it. */
+function linksOf({ settings, mirror }: Topic): Dependent[] {
+  const { mqttPrefix = '', amqpExchange = '' } = settings;
+  const mappings = [
+    ...(isPrefix(mqttPrefix) ? [`MQTT prefix ${mqttPrefix}`] : []),
+    ...(mapsExchange(settings) ? [`AMQP exchange ${qualifiedName(vhostOf(settings), amqpExchange)}`] : []),
+  ];
+  const mirrors = isReadOnly(mirror) && !isRestoreLink(mirror) ? [mirror.name] : [];
+  return [
+    ...mappings.map((name): Dependent => ({ kind: 'mapping', name, unconsumed: 0 })),
+    ...mirrors.map((name): Dependent => ({ kind: 'mirror', name, unconsumed: 0 })),
+  ];
+}
