@@ -11,6 +11,7 @@ import {
   type TopicDefaults,
 } from '../../src/core/catalog/decide.ts';
 import { checkClientChange, decideMirrorStep } from '../../src/core/catalog/mirrors.ts';
+import { checkOwnedChange } from '../../src/core/catalog/owned-topics.ts';
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import { decideRestore, portableRecords } from '../../src/core/catalog/restore.ts';
 import { unreachable } from '../../src/model/assert.ts';
@@ -120,7 +121,9 @@ export function decideMutation(
       const refusal =
         message.type === 'mirror'
           ? null
-          : (checkClientChange(catalog, message, topic) ?? checkAppChange(catalog, message, topic));
+          : (checkClientChange(catalog, message, topic) ??
+            checkOwnedChange(catalog, message.type, topic) ??
+            checkAppChange(catalog, message, topic));
       if (refusal !== null) return { ok: false, fault: refusal };
       return ok({
         records: change.value.records,

@@ -6,8 +6,6 @@
  */
 
 import type { Actor, Address, Context, Drain } from '../../runtime/actor.ts';
-import { foreignConsumers } from '../../src/core/access/foreign-consumers.ts';
-import { partitionKey } from '../../src/core/group/partition-sets.ts';
 import { decodeGroupRecord, type GroupRecord } from '../../src/core/group/record.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -23,6 +21,7 @@ import type { TransactionsResponse } from '../transactions/contract.ts';
 import type { CoordinatorRequest, CoordinatorResponse, OffsetsTopicRequest } from './contract.ts';
 import { GroupCalls, type GroupRules } from './group-calls.ts';
 import { OffsetsTopic } from './offsets-topic.ts';
+import { lowestNeeded } from './retention.ts';
 import { GroupTopics } from './topics.ts';
 
 /** Messages to self. `tick`: check deadlines. `expire`: expire offsets. `follow`: resubscribe to the metadata cache. */
@@ -60,6 +59,7 @@ export function makeCoordinator(context: Context<Inbox>, key: string, init: Coor
 class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   readonly owner = 'groups';
   readonly #context: Context<Inbox>;
+  readonly #partition: PartitionId;
   readonly #log: StateLog<GroupRecord>;
   readonly #calls: GroupCalls;
   readonly #offsetsTopic: OffsetsTopic;
@@ -78,6 +78,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
 
   constructor(context: Context<Inbox>, partition: PartitionId, init: CoordinatorInit) {
     this.#context = context;
+    this.#partition = partition;
     const nextRequest = (): number => ++this.#requests;
     this.#log = new StateLog(context, partition, this, init.codec, nextRequest, init.metadata);
     this.#metadata = init.metadata;
@@ -242,29 +243,17 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     return null;
   }
 
-  /** Reports the lowest offset that a group has committed for the partition. */
+  /** Reports the lowest offset of the partition that a group needs. */
   #answerRetention(query: RetentionQuery, from: Address): void {
-    const { request, identity, guestsDropBefore = 0 } = query;
+    const { request, identity } = query;
     if (identity === null || this.#log.failure !== null) return;
     if (!this.#servable) {
       this.#retentionQueries.set(from.name, [query, from]);
       return;
     }
-    const key = partitionKey(identity.topic, identity.index);
-    let lowest = query.end;
-    const topic = this.#metadata.topic(identity.topic);
-    const foreign = foreignConsumers(this.#metadata.documents, this.#calls.security.policy, topic);
-    const { groups } = this.#calls;
-    const popGroups = new Set(query.popGroups);
-    for (const { name, offsets } of groups.all()) {
-      const offset = offsets.get(key)?.offset ?? -1;
-      if (offset < 0 || popGroups.has(name)) continue;
-      const creator = groups.creators.of(name);
-      const creators = creator ? [creator.user] : [];
-      if (foreign?.revoked.hasGroup(name, creators)) continue;
-      const isDropped = offset < guestsDropBefore && foreign?.guests.hasGroup(name, creators);
-      lowest = Math.min(lowest, Math.max(isDropped ? guestsDropBefore : offset, query.dropBefore));
-    }
+    const { offsetRetentionMs: keptMs } = this.#init;
+    const expiredAt = this.#context.time.expiryTime(keptMs) - keptMs;
+    const lowest = lowestNeeded(this.#calls, this.#partition, { ...query, identity }, expiredAt);
     this.#log.whenConfirmed((failure) => {
       if (failure === null)
         this.#context.reply(from, { type: 'retentionAnswer', request, lowest } satisfies RetentionAnswer);

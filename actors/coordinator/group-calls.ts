@@ -29,6 +29,7 @@ import {
 import type { GroupRecord } from '../../src/core/group/record.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import { unreachable } from '../../src/model/assert.ts';
+import { componentsOf } from '../../src/model/components.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { GroupBounds } from '../../src/model/group-settings.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
@@ -373,14 +374,18 @@ export class GroupCalls {
 
   /** Expires unused offsets and empty groups. Returns true if the scan needs another step. */
   expire(): boolean {
-    if (this.#log.refusal !== null) return false;
+    // A metadata cache that is restarting has no declarations.
+    if (this.#log.refusal !== null || !this.metadata.loaded) return false;
     this.#shares.expire(this.#context.monotonic());
     this.#unscanned ??= this.#groups.all();
     const step = takeNext(this.#unscanned, GROUPS_PER_EXPIRY_STEP);
     const { time } = this.#context;
     const { offsetRetentionMs: keptMs } = this.#rules;
-    for (const group of step)
-      this.#log.propose(expire(this.#groups, this.topics, group, time.now(), keptMs, time.expiryTime(keptMs)));
+    const components = componentsOf(this.metadata.documents);
+    for (const group of step) {
+      const owner = components.declaredFor(group.name);
+      this.#log.propose(expire(this.#groups, this.topics, group, time.now(), keptMs, time.expiryTime(keptMs), owner));
+    }
     if (step.length < GROUPS_PER_EXPIRY_STEP) this.#unscanned = null;
     return this.#unscanned !== null;
   }

@@ -2,8 +2,9 @@
 
 import { coordinatorOf } from '../../src/core/group/hash.ts';
 import type { Allowance } from '../../src/model/access.ts';
-import type { Result } from '../../src/model/faults.ts';
+import type { Fault, FaultCode, Result } from '../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
+import { groupRefusal } from '../../src/model/ownership.ts';
 import { accountOf } from '../../src/model/usage.ts';
 import {
   type CoordinatorRequest,
@@ -46,14 +47,35 @@ export function groupCall(context: RequestContext, request: GroupRequest, done: 
   // Kafka clients send group config requests to any broker.
   const isConfig = request.call === 'groupSettings' || request.call === 'alterGroup';
   const elsewhere = isConfig ? null : redirection(context, coordinatorOf(request.group));
-  if (elsewhere !== null) {
-    refuse(done, elsewhere);
+  const refusal = elsewhere ?? ownerRefusal(context, request);
+  if (refusal !== null) {
+    refuse(done, refusal);
     return;
   }
   ask(context, coordinatorOf(request.group), request, waitOf(request), (response) => {
     if (response.ok) done(response.value, NO_HOLDS);
     else refuse(done, response.fault);
   });
+}
+
+/** The calls that a running component's group refuses. A consumer would retry GROUP_NOT_EMPTY for ever. */
+const OWNED_CALLS: Partial<Record<GroupRequest['call'], FaultCode>> = {
+  resetGroup: 'GROUP_NOT_EMPTY',
+  deleteGroup: 'GROUP_NOT_EMPTY',
+  dropOffsets: 'GROUP_NOT_EMPTY',
+  heartbeat: 'GROUP_DENIED',
+  joinGroup: 'GROUP_DENIED',
+  keepAlive: 'GROUP_DENIED',
+  commit: 'GROUP_DENIED',
+  commitOffsets: 'GROUP_DENIED',
+  commitInTransaction: 'GROUP_DENIED',
+};
+
+/** A component's own commits go straight to the coordinator. A member that joined while it was paused may leave. */
+function ownerRefusal({ metadata }: RequestContext, request: Exclude<GroupRequest, ListRequest>): Fault | null {
+  const code = OWNED_CALLS[request.call];
+  if (code === undefined || (request.call === 'heartbeat' && request.epoch < 0)) return null;
+  return groupRefusal(metadata.documents, request.group, code);
 }
 
 /** JoinGroup and SyncGroup have no effective timeout here; the coordinator enforces the rebalance timeout. */

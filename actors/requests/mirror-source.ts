@@ -1,6 +1,7 @@
 /** Shows the mirror of another cluster what Kafka's protocol does not: whole topics, and the state of queues and schedulers. */
 
 import { isStateLog, restoreRefusal } from '../../src/model/backup.ts';
+import { componentsOf } from '../../src/model/components.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, notSupported, supports } from '../../src/model/features.ts';
 import { FIRST_SCHEDULER_PARTITION, id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
@@ -18,7 +19,7 @@ import {
   POSITION,
   type TopicFacts,
 } from '../../src/model/mirror/state.ts';
-import { matchesTopic, PLUGIN_CONSUMERS, pluginOfGroup, STREAM_POSITION } from '../../src/model/plugins.ts';
+import { pluginOfGroup, STREAM_POSITION } from '../../src/model/plugins.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import type { LogId } from '../../src/requests/backups.ts';
 import type { MirrorSourceReply, MirrorSourceRequest } from '../../src/requests/mirrors.ts';
@@ -57,9 +58,9 @@ function* handle(context: RequestContext, request: MirrorSourceRequest): Handler
 function factsOf({ metadata }: RequestContext, name: string): TopicFacts | undefined {
   const topic = metadata.topic(name);
   const attachments = ATTACHMENTS.map((kind) => [kind, attachmentOf(metadata.documents, kind, name)]);
-  const consumers = metadata.documents
-    .list(PLUGIN_CONSUMERS)
-    .flatMap(({ key, json }) => (matchesTopic(JSON.parse(json), name) ? key : []));
+  const consumers = componentsOf(metadata.documents)
+    .readersOf(name)
+    .map(({ group }) => group);
   return topic && { ...topic, consumers: consumers.sort(), attachments: Object.fromEntries(attachments) };
 }
 
@@ -90,9 +91,9 @@ function* cut(context: RequestContext, known: string): Handler {
   const logs = yield* spansOf(context);
   if (!logs.ok) return logs;
   const kinds = Object.entries(DEFINITIONS);
-  const positions = documents.list(PLUGIN_CONSUMERS).flatMap(({ key }) => {
-    const position = documents.get(`plugin-state/${pluginOfGroup(key)}`, STREAM_POSITION);
-    return position ? { ...position, key: POSITION + pluginOfGroup(key) } : [];
+  const positions = componentsOf(documents).all.flatMap(({ group }) => {
+    const position = documents.get(`plugin-state/${pluginOfGroup(group)}`, STREAM_POSITION);
+    return position ? { ...position, key: POSITION + pluginOfGroup(group) } : [];
   });
   const version = [
     ...kinds.map(([, [namespace]]) => documents.version(namespace)),

@@ -1,8 +1,10 @@
 /** What an app stores, and when its limit on stored bytes refuses more. */
+
 import { type AppContent, type AppRecord, appOfTopic, isOutcomeTopic, readAppDocument } from './app.ts';
 import { type Fault, fault } from './faults.ts';
 import type { TopicId } from './ids.ts';
 import type { Documents } from './metadata/documents.ts';
+import { stateRefusal } from './ownership.ts';
 import { showBytes } from './units.ts';
 
 /** The document exists while the app is at its limit, and holds {@link StoredBytes}. */
@@ -33,10 +35,15 @@ export const reachesLimit = ({ storedBytesMax }: AppRecord, bytes = 0): boolean 
 export const reachesTwiceLimit = (app: AppRecord, bytes = 0): boolean => reachesLimit(app, bytes / 2);
 
 /**
- * Null unless the topic belongs to an app that may store no more in it.
- * @param mayDouble the message is accepted up to twice the limit.
+ * For a client's message that the broker will write itself. It is refused now if its app is full, or if its topic is
+ * the state of a running component, because the client would not hear of a later refusal.
+ * @param mayDouble the message is accepted up to twice the app's limit.
  */
-export function storageRefusal(documents: Documents, topic: string | undefined, mayDouble = false): Fault | null {
+export const storageRefusal = (documents: Documents, topic: string | undefined, mayDouble = false): Fault | null =>
+  stateRefusal(documents, topic ?? '') ?? fullAppRefusal(documents, topic, mayDouble);
+
+/** Null unless the topic belongs to an app that may store no more in it. */
+export function fullAppRefusal(documents: Documents, topic: string | undefined, mayDouble = false): Fault | null {
   const app = topic === undefined ? undefined : appOfTopic(documents, topic);
   if (app === undefined) return null;
   const stored = readAppDocument<StoredBytes>(documents, fullKey(app.name));

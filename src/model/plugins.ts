@@ -119,7 +119,7 @@ export const matchesTopic = (patterns: readonly string[], topic: string): boolea
   patterns.some((one) => (one.endsWith('*') ? topic.startsWith(one.slice(0, -1)) : one === topic)) &&
   !isInternal(topic);
 
-/** Documents with the topic patterns of each plugin that consumes in this cluster, by its group. */
+/** Where earlier releases record the topic patterns of each plugin that consumes, by its group. */
 export const PLUGIN_CONSUMERS = 'plugin-start/consumers';
 
 export const pluginOfGroup = (group: string): string => group.slice('plugin.'.length);

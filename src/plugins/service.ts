@@ -12,6 +12,7 @@ import type { Logger } from '../../runtime/ports.ts';
 import type { System } from '../../runtime/threads/system.ts';
 import type { Client } from '../client/client.ts';
 import type { Authenticator } from '../model/access.ts';
+import { DECLARATIONS } from '../model/components.ts';
 import { failed } from '../model/faults.ts';
 import type { NodeId } from '../model/ids.ts';
 import { ADDED_PLUGINS, PLUGIN_CONSUMERS } from '../model/plugins.ts';
@@ -73,7 +74,8 @@ export class PluginService {
     this.#host?.start();
     void this.#poll();
     void this.#loadHostOnUse(ADDED_PLUGINS);
-    // The last plugin may have been removed from the settings, and left its registration.
+    // The last plugin may have been removed from the settings, and left its declaration.
+    void this.#loadHostOnUse(DECLARATIONS);
     void this.#loadHostOnUse(PLUGIN_CONSUMERS);
     if (this.#connectorFile !== undefined)
       this.#unfollowFile = followFile(this.#connectorFile, FILE_POLL_MS, (content) => this.#reloadConnectors(content));

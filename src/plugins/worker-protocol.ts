@@ -4,6 +4,7 @@ import type { InterceptCall, PluginCall, PluginOutcome, Rejection } from '../../
 import type { Address, Message } from '../../runtime/actor.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import type { Credentials, Origin } from '../model/access.ts';
+import type { Declaration } from '../model/components.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 
 /** A monotonic time that all processes of the machine share. */
@@ -50,6 +51,8 @@ export interface Manifest extends Pick<WorkerOptions, 'deadlineMs' | 'onFailure'
   readonly identifies: boolean;
   /** Absent for built-in plugins. */
   readonly digest?: string;
+  /** Absent from a manifest that an earlier release has stored. */
+  readonly declaration?: Declaration;
 }
 
 export interface PluginMetric {

@@ -135,7 +135,10 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   declareQueue: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.settings?.deadLetterTopic)] },
   acquire: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.declare?.settings?.deadLetterTopic)] },
   settle: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.moveTo)] },
-  removeMessages: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.moveTo)], audit: true },
+  removeMessages: {
+    needs: (r) => [...onQueue('read')(r), ...onTarget(r.moveTo)],
+    audit: (r) => r.positions.length > 0,
+  },
   bind: { needs: (r) => [...onQueue('read')(r), need('read', 'topic', r.topic)] },
   unbind: { needs: onQueue('read') },
   consume: { needs: onQueue('read') },

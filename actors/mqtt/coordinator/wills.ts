@@ -124,7 +124,8 @@ export class Wills {
   appRefusal({ topic }: ApplicationMessage): Fault | null {
     const mapping = mappingOf(this.#sources.mappings, topic);
     const full = storageRefusal(this.#environment.metadata.documents, mapping?.topicName, true);
-    return full && { ...full, message: `${full.message} and used up its reserve for wills; connect without a will` };
+    if (!full?.overAppLimit) return full;
+    return { ...full, message: `${full.message} and used up its reserve for wills; connect without a will` };
   }
 
   /** Settles the will of the client's previous connection [MQTT-3.1.3-9], and stores the new one. */

@@ -1,6 +1,6 @@
 /** What the limit on an app's stored bytes means for one of its partitions. */
 import { APP_DOCUMENTS, appOfTopic, mqttTopicOf } from '../../../src/model/app.ts';
-import { storageRefusal } from '../../../src/model/app-storage.ts';
+import { fullAppRefusal } from '../../../src/model/app-storage.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -60,7 +60,7 @@ export class AppLimit {
     if (topic === undefined) return;
     const app = appOfTopic(documents, topic.name);
     this.#version = version;
-    this.#refusal = storageRefusal(documents, topic.name);
+    this.#refusal = fullAppRefusal(documents, topic.name);
     this.#isMqtt = app !== undefined && topic.name === mqttTopicOf(app.name);
     this.#bytesMax = (app?.storedBytesMax ?? Number.POSITIVE_INFINITY) / topic.partitions.length;
   }

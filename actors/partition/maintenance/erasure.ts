@@ -38,12 +38,12 @@ import { journalAddress, type StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import type { PartitionIdentity } from '../contract.ts';
-import type { MirrorGuard } from '../write/mirror-guard.ts';
+import type { OwnerGuard } from '../write/owner-guard.ts';
 import type { CompactionParts, PartitionCompaction } from './compaction.ts';
 import { HolderQueries } from './holder-queries.ts';
 
 export interface ErasureParts extends Pick<CompactionParts, 'log' | 'flushing' | 'producers'> {
-  readonly mirror: MirrorGuard;
+  readonly mirror: OwnerGuard;
   readonly init: StorageInit;
   readonly identity: PartitionIdentity | null;
   readonly compaction: PartitionCompaction;

@@ -27,7 +27,7 @@ import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse, Reclaim } from '../contract.ts';
 import type { ReadHandler } from '../read/read-handler.ts';
-import type { MirrorGuard } from '../write/mirror-guard.ts';
+import type { OwnerGuard } from '../write/owner-guard.ts';
 import type { PartitionWriter } from '../write/writer.ts';
 import { AppLimit } from './app-limit.ts';
 import { PartitionCompaction } from './compaction.ts';
@@ -42,7 +42,7 @@ export interface MaintenanceParts {
   readonly writer: PartitionWriter;
   readonly reads: ReadHandler;
   readonly producers: Producers;
-  readonly mirror: MirrorGuard;
+  readonly mirror: OwnerGuard;
   readonly init: StorageInit;
   readonly identity: PartitionIdentity | null;
 }

@@ -28,6 +28,7 @@ import {
   startsAtEnd,
   WHOLE_BACKLOG,
 } from '../../../src/model/named-queue.ts';
+import { groupLimitRefusal } from '../../../src/model/ownership.ts';
 import { type QueueRef, wholeQueueSettingIn } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
@@ -246,6 +247,8 @@ function limitGroup(context: RequestContext, { call, group, ...change }: LimitGr
     if (limits.messagesPerSecondMax === 0 || limits.bytesPerSecondMax === 0)
       return failed('INVALID_SETTING', 'a rate limit is 0; expected at least 1, or -1 for none');
     if (!limits.paused && limits.messagesPerSecondMax < 0 && limits.bytesPerSecondMax < 0) return ok(null);
+    const owned = groupLimitRefusal(context.metadata.documents, group);
+    if (owned !== null) return { ok: false, fault: owned };
     return checkRoom(context, GROUP_LIMIT_DOCUMENTS, group, LIMITED_GROUPS_MAX) ?? ok(limits);
   };
   updateDocument(context, { namespace: GROUP_LIMIT_DOCUMENTS, key: group }, decide, done, (limits) =>

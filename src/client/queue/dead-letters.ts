@@ -3,7 +3,9 @@
  * named like the topic, records which of them are resolved.
  */
 
+import { mayBeOwned } from '../../model/components.ts';
 import { redriveRetention } from '../../model/derived-topics.ts';
+import { fault } from '../../model/faults.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { ownIdOf } from '../../model/job.ts';
 import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
@@ -111,7 +113,7 @@ export class DeadLetters {
       const { queue } = page;
       const letters = checksIds ? await this.#withFreeIds(name, page, options) : page.letters;
       if (letters.length === 0) continue;
-      moveTo ??= await this.#prepareRetryTopic(name, queue.name, options);
+      moveTo ??= await this.#prepareRetryTopic(name, queue, options);
       count += (
         await this.#connection.call({ call: 'removeMessages', queue, positions: positionsOf(letters), moveTo }, options)
       ).count;
@@ -138,9 +140,24 @@ export class DeadLetters {
     return letters.filter(({ id, message }) => taken.size < taken.add(ownIdOf(message.headers) ?? id).size);
   }
 
-  async #prepareRetryTopic(name: string, source: string, options: CallOptions): Promise<string> {
+  /** @throws if nothing would read the retry topic. The broker knows that of a removed plugin or connector. */
+  async #checkReader(name: string, queue: PartitionQueueRef, options: CallOptions): Promise<void> {
+    await this.#connection.call({ call: 'removeMessages', queue, positions: [], moveTo: retryTopicOf(name) }, options);
+    // A connector that reads another system has no group before its first redrive.
+    if (mayBeOwned(retryTopicOf(name))) return;
+    await this.#connection.call({ call: 'describeGroup', group: name }, options).catch((error) => {
+      if (toError(error).code !== 'UNKNOWN_GROUP') throw error;
+      throw CallboardError.from({
+        ...fault('UNKNOWN_GROUP', `nothing reads ${retryTopicOf(name)}, because no queue or group is named ${name}`),
+        hint: 'Create the queue or start the group first, or redrive to another topic with "--to TOPIC".',
+      });
+    });
+  }
+
+  async #prepareRetryTopic(name: string, source: PartitionQueueRef, options: CallOptions): Promise<string> {
     const isQueue = (await this.#definition(name, options)).kind !== 'unused';
-    const settings = redriveRetention(this.#topics.known(source)?.settings, isQueue);
+    if (!isQueue) await this.#checkReader(name, source, options);
+    const settings = redriveRetention(this.#topics.known(source.name)?.settings, isQueue);
     const topic = await ensureTopic(this.#connection, this.#topics, retryTopicOf(name), { ...options, settings });
     if (isQueue) await this.#connection.call({ call: 'defineQueue', name, topics: [topic.id] }, options);
     return topic.name;

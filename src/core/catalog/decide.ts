@@ -13,7 +13,6 @@ import { REMOTE_LOGS_MAX } from '../../model/metadata/documents.ts';
 import { prefixesOverlap } from '../../model/mqtt/mapping.ts';
 import { deadLetterTopicOf, definitionOf } from '../../model/named-queue.ts';
 import { isOrdered, needsMerging } from '../../model/ordered-topics.ts';
-import { STORE_SOURCE } from '../../model/plugins.ts';
 import { QUOTAS_MAX, type Quota, type QuotaChange } from '../../model/quota.ts';
 import { quoteShort } from '../../model/text.ts';
 import {
@@ -38,6 +37,7 @@ import {
   picked,
 } from '../../model/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
+import { checkGrowth } from './owned-topics.ts';
 import type { CatalogRecord } from './record.ts';
 
 /** Defaults for new topics, from the node's configuration. */
@@ -267,17 +267,6 @@ const withImplied = (settings: Partial<TopicSettings>): Partial<TopicSettings> =
     ? { keepUnconsumed: true, ...settings }
     : settings;
 
-/** More partitions move keys away from their values in a plugin's store. Growing the state topic first accepts that. */
-function checkStores(catalog: Catalog, { name, partitions }: Topic, count: number): Fault | null {
-  for (const store of count > partitions.length ? catalog.topics() : [])
-    if (store.configText?.[STORE_SOURCE] === name && store.partitions.length < count)
-      return fault(
-        'INVALID_SETTING',
-        `a plugin keeps a store for each partition of ${name}, and keys that move would lose their values; to accept that, first give ${store.name} ${count} partitions, or delete it`,
-      );
-  return null;
-}
-
 function checkPrefix(catalog: Catalog, { name, settings: { mqttPrefix = '' } }: Create | Alter): Fault | null {
   for (const other of mqttPrefix === '' ? [] : catalog.topics())
     if (other.name !== name && prefixesOverlap(mqttPrefix, other.settings.mqttPrefix ?? ''))
@@ -313,7 +302,7 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults, now: nu
   const error =
     checkCount(count) ??
     checkCapacity(catalog, 0, count - had) ??
-    checkStores(catalog, before, count) ??
+    checkGrowth(catalog, before, count) ??
     checkRemote(defaults, all, before.settings) ??
     checkConflicts(all) ??
     checkPrefix(catalog, change) ??

@@ -4,34 +4,23 @@ import { basename } from 'node:path';
 import type { ManageCall } from '../../../actors/plugins/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
+import { DISABLED_PLUGINS } from '../../model/components.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { supports } from '../../model/features.ts';
 import type { NodeId } from '../../model/ids.ts';
-import {
-  ADDED_PLUGINS,
-  PLUGIN_CONSUMERS,
-  PLUGINS_MAX,
-  type PluginStatus,
-  parseOptions,
-  pluginOfGroup,
-} from '../../model/plugins.ts';
+import { ADDED_PLUGINS, PLUGINS_MAX, type PluginStatus, parseOptions } from '../../model/plugins.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { Manifest } from '../worker-protocol.ts';
 import type { AddedPlugin } from './added-plugins.ts';
 import { askNodes, type ChangePlan, changeEverywhere, invalid, type Step, takeStep } from './changes.ts';
 import type { HostServices } from './instance.ts';
-import { DISABLED_PLUGINS, RELOADS, type Roster } from './roster.ts';
+import { RELOADS, type Roster } from './roster.ts';
 import { loadInstance } from './supervisor.ts';
-
-const CHECK_RETRY_MS = 10_000;
 
 export class PluginAdministration {
   readonly #roster: Roster;
   readonly #services: HostServices;
   readonly #broker: Broker;
-  /** This node's plugins when the registrations were last checked. */
-  #checkedNames: string | undefined;
-  #checkAt = 0;
   /** Serializes the changes that this node coordinates. */
   #changing: Promise<unknown> = Promise.resolve();
 
@@ -47,29 +36,6 @@ export class PluginAdministration {
         failed('INVALID_PLUGIN', `node ${this.#broker.node}: ${error.message}`),
       );
     return this.#coordinate(call).then(ok, (error) => ({ ok: false, fault: faultOf(error) }));
-  }
-
-  /**
-   * Deletes the registrations of consumers that no node has any more. Called every second, and acts when this node's
-   * plugins have changed. A node that is down may have the plugin, so all must answer.
-   */
-  async unregisterRemoved(): Promise<void> {
-    const { names } = this.#roster;
-    if (names.join() === this.#checkedNames || performance.now() < this.#checkAt) return;
-    this.#checkAt = Number.POSITIVE_INFINITY;
-    try {
-      const { documents } = await this.#broker.readDocuments(PLUGIN_CONSUMERS);
-      const absent = documents.filter(({ key }) => !names.includes(pluginOfGroup(key)));
-      const all = absent.length === 0 ? [] : await this.#broadcast<string>({ action: 'names', name: '' }, 'allNodes');
-      for (const { key, version: ifVersion } of absent)
-        if (!all.includes(pluginOfGroup(key)))
-          await this.#broker.writeDocuments(PLUGIN_CONSUMERS, [{ key, json: null, ifVersion }]);
-      this.#checkedNames = names.join();
-      this.#checkAt = 0;
-    } catch (error) {
-      this.#services.logger.debug({ error: String(error) }, 'cannot unregister the removed plugins');
-      this.#checkAt = performance.now() + CHECK_RETRY_MS;
-    }
   }
 
   /** The live node with the lowest id makes all changes, one at a time. */
@@ -196,8 +162,8 @@ export class PluginAdministration {
   }
 
   /** @throws with the errors of all nodes that fail. */
-  async #broadcast<T = PluginStatus>(step: Step, to: 'liveNodes' | 'allNodes' = 'liveNodes'): Promise<T[]> {
-    return askNodes(this.#broker, await this.#broker.gateway<NodeId[]>({ type: to }), step);
+  async #broadcast<T = PluginStatus>(step: Step): Promise<T[]> {
+    return askNodes(this.#broker, await this.#broker.gateway<NodeId[]>({ type: 'liveNodes' }), step);
   }
 
   async #applyHere(step: Step): Promise<unknown[]> {

@@ -3,6 +3,7 @@
 import type {
   ConnectorCall,
   InterceptCall,
+  ManageCall,
   PluginCall,
   PluginOutcome,
   PluginReport,
@@ -23,6 +24,7 @@ import type { Identity, Login } from '../index.ts';
 import { BATCH_MEMORY_SHARE, contentsOf, rebuildBatch } from '../worker/records.ts';
 import { type InterceptOutcome, machineMs } from '../worker-protocol.ts';
 import { PluginAdministration } from './administration.ts';
+import { Declarations } from './declarations.ts';
 import type { HostServices } from './instance.ts';
 import { Remainders, remainderOf } from './remainders.ts';
 import { Roster } from './roster.ts';
@@ -30,6 +32,7 @@ import { PluginSupervisor } from './supervisor.ts';
 import { watchPlugins } from './watcher.ts';
 
 const STOPPING = { result: failed('SHUTTING_DOWN', 'the node is stopping') };
+const DECLARING_ACTIONS = ['add', 'remove', 'reload', 'enable', 'resume'];
 
 /** Runs the node's connectors, as plugins that it attaches to the roster. */
 export interface Connectors {
@@ -50,6 +53,7 @@ export class PluginHost {
   readonly #roster: Roster;
   readonly #hooks: HookTable;
   readonly #administration: PluginAdministration;
+  readonly #declarations: Declarations;
   #validator: PluginSupervisor | undefined;
   #loadingValidator: Promise<PluginSupervisor> | undefined;
   #stopping = false;
@@ -64,6 +68,7 @@ export class PluginHost {
     this.#hooks = hooks;
     this.#roster = new Roster(settings, this.#services, () => this.#publishHooks());
     this.#administration = new PluginAdministration(this.#roster, this.#services);
+    this.#declarations = new Declarations(this.#roster, logger);
     this.#createConnectors = createConnectors;
     if (settings['plugin.watch']) void watchPlugins(this.#roster, this.#administration, logger);
   }
@@ -110,9 +115,8 @@ export class PluginHost {
       case 'intercept':
         return this.#intercept(call, bytes);
       case 'manage':
-        return { result: await this.#administration.manage(call) };
       case 'connectors':
-        return { result: await (await this.connectors()).manage(call) };
+        return { result: await this.#manage(call) };
       case 'deliver': {
         const plugins = this.#running.filter(
           ({ manifest: { name, receives } }) => name === call.plugin || (receives && matchesTopic([call.plugin], name)),
@@ -147,7 +151,7 @@ export class PluginHost {
 
   /** Called every second. */
   report(): PluginReport {
-    void this.#administration.unregisterRemoved();
+    this.#declarations.check();
     const plugins = this.#roster.all.concat(this.#validator ?? []);
     const samples = plugins.flatMap(({ status, isFailing, metrics, bypassed }): Sample[] => [
       ['plugin_up', [status.name], Number(status.state === 'running')],
@@ -159,6 +163,15 @@ export class PluginHost {
     ]);
     const actors = [...plugins, ...this.#roster.attached].map(({ actor }) => actor);
     return { samples: [...samples, ...(this.#connectors?.samples() ?? [])], actors };
+  }
+
+  /** After a change has returned, the next command finds the declarations in line with it. */
+  async #manage(call: ManageCall | ConnectorCall): Promise<Result<unknown>> {
+    const result = await (call.kind === 'manage'
+      ? this.#administration.manage(call)
+      : (await this.connectors()).manage(call));
+    if (!call.local && DECLARING_ACTIONS.includes(call.action)) await this.#declarations.settle();
+    return result;
   }
 
   get #running(): PluginSupervisor[] {

@@ -4,6 +4,7 @@ import { EventEmitter, once } from 'node:events';
 import { resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { PluginChange } from '../../../actors/plugins/contract.ts';
+import { type Declaration, DISABLED_PLUGINS } from '../../model/components.ts';
 import { namesOfConnector } from '../../model/connectors.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
@@ -22,8 +23,6 @@ import type { HostServices } from './instance.ts';
 import { loadInstance, type PluginSource, PluginSupervisor } from './supervisor.ts';
 import { Trial } from './trial.ts';
 
-/** A disabled plugin has a document under its name. */
-export const DISABLED_PLUGINS = 'disabled-plugins';
 /** The last reload of each plugin, as `{ id, digest }` under its name. */
 export const RELOADS = 'plugin-start/reloads';
 const RETRY_MS = 100;
@@ -35,6 +34,8 @@ export class Roster {
   readonly configured: PluginSupervisor[] = [];
   /** The plugins of connectors. They have no hooks, and are not listed as plugins. */
   readonly attached = new Set<PluginSupervisor>();
+  /** The plugin's name for each connector in the settings, also for one that is invalid and so has no plugin. */
+  connectorPlugins: readonly string[] = [];
   readonly #settings: Settings;
   readonly #services: HostServices;
   readonly #changed: () => void;
@@ -69,7 +70,14 @@ export class Roster {
 
   /** Includes the plugins of connectors. */
   get names(): string[] {
-    return [...this.all, ...this.attached].map(({ manifest }) => manifest.name);
+    const names = [...this.all, ...this.attached].map(({ manifest }) => manifest.name);
+    return [...new Set([...names, ...this.connectorPlugins])];
+  }
+
+  /** By the name of the plugin. */
+  get declarations(): Map<string, Declaration> {
+    const manifests = [...this.all, ...this.attached].map(({ manifest }) => manifest);
+    return new Map(manifests.flatMap(({ name, declaration }) => (declaration ? [[name, declaration]] : [])));
   }
 
   get isStopped(): boolean {

@@ -1,8 +1,9 @@
 /** A plugin's `consume` declaration with its defaults, and the names of the group and the topics that belong to it. */
 
+import { type Declaration, declare, groupOfPlugin, readsTopic } from '../../model/components.ts';
 import { actorTopicsOf } from '../../model/keyed-actors.ts';
 import { deadLetterTopicOf, retryTopicOf } from '../../model/named-queue.ts';
-import { matchesTopic, pluginOfGroup } from '../../model/plugins.ts';
+import { pluginOfGroup } from '../../model/plugins.ts';
 import type { Backoff } from '../../model/queue.ts';
 import type { AnyPlugin } from './definition.ts';
 import { backoffOf, listOf } from './definition.ts';
@@ -12,7 +13,6 @@ type Consume = NonNullable<AnyPlugin['consume']>;
 const BATCH_MESSAGES_DEFAULT = 500;
 const DELIVERIES_DEFAULT = 5;
 export const BACKOFF_DEFAULT: Backoff = { type: 'exponential', initialMs: 100, maxMs: 30_000 };
-const PLUGIN_TOPIC = /^plugin\.[\w-]+\.(dlq|repartition|(retry|state|inbox)(\..+)?)$/;
 
 export interface ConsumePlan extends Required<Pick<Consume, 'handle' | 'from' | 'batchMax' | 'deadLetterTopic'>> {
   readonly group: string;
@@ -37,7 +37,7 @@ export interface ConsumePlan extends Required<Pick<Consume, 'handle' | 'from' | 
 }
 
 export function namesOf(name: string, deadLetterTopic?: string) {
-  const group = `plugin.${name}`;
+  const group = groupOfPlugin(name);
   return { group, retryTopic: retryTopicOf(group), deadLetterTopic: deadLetterTopic ?? deadLetterTopicOf(group) };
 }
 
@@ -52,6 +52,12 @@ export function planOf({ name, consume, sink, singleton, actors }: AnyPlugin): C
     sink,
     hasSingleton: singleton !== undefined,
   };
+}
+
+/** @param isConnector the plugin is the built-in one that runs a connector. */
+export function declarationOf(plugin: AnyPlugin, isConnector: boolean): Declaration {
+  const kind = plugin.actors === undefined ? 'plugin' : 'actors';
+  return declare(isConnector ? 'connector' : kind, plugin.name, planOf(plugin));
 }
 
 function actorPlanOf(name: string, actors: NonNullable<AnyPlugin['actors']>): ConsumePlan {
@@ -76,9 +82,7 @@ function consumePlanOf(name: string, consume: Consume): ConsumePlan {
     isTransactional: consume.store === true || consume.exactlyOnce === true,
     restartsOnFailure: retry === false,
     deliveriesMax: retry === false || deliveriesMax < 0 ? Number.POSITIVE_INFINITY : deliveriesMax,
-    reads: (topic) =>
-      topic !== deadLetterTopic &&
-      (PLUGIN_TOPIC.test(topic) ? patterns.includes(topic) : matchesTopic(patterns, topic)),
+    reads: (topic) => readsTopic({ reads: patterns, deadLetterTopic }, topic),
   };
 }
 

@@ -5,7 +5,7 @@ import { CallboardError } from '../../client/errors.ts';
 import { coordinatorOf } from '../../core/group/hash.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { actorTopicsOf } from '../../model/keyed-actors.ts';
-import { PLUGIN_CONSUMERS, pluginOfGroup } from '../../model/plugins.ts';
+import { pluginOfGroup } from '../../model/plugins.ts';
 import { faultOf } from '../broker.ts';
 import type { Stall } from '../worker-protocol.ts';
 import { BatchLimit } from './batch-limit.ts';
@@ -16,7 +16,6 @@ import { KeyOrder } from './key-order.ts';
 import { type Ledger, openGroupLedger } from './ledger.ts';
 import { hasStorePerPartition, type ReadPartition, RedriveCursor, redrivenFor } from './redrive.ts';
 import { SinkCursor } from './sink.ts';
-import { DurableState } from './state.ts';
 import type { StoredValues } from './store.ts';
 import type { Cursor, TailedSource } from './tailer.ts';
 import { type StoreMeter, Task } from './transaction-ledger.ts';
@@ -78,7 +77,7 @@ export class Consumption implements TailedSource {
         `a call has ended the process, so batches start again at ${limit.messages} messages; if it missed its deadline, lower batchMax from ${plan.batchMax}`,
       );
     // If this fails, opening a partition tries again.
-    await Promise.allSettled([plan.from === 'end' && noteStart(broker, plan), this.register()]);
+    if (plan.from === 'end') await Promise.allSettled([noteStart(broker, plan)]);
   }
 
   async alsoReads(partitions: readonly LedPartition[]): Promise<ReadPartition[]> {
@@ -91,14 +90,6 @@ export class Consumption implements TailedSource {
   reads({ name, mirror, origin }: LedPartition['topic']): boolean {
     const { plan } = this.tools;
     return plan.reads(name) && !(mirror?.state === 'copying' && origin?.consumers?.includes(plan.group));
-  }
-
-  /** Tells the mirrors of this cluster which topics the plugin reads. A failure is retried when a partition is opened. */
-  async register(): Promise<void> {
-    const { broker, plan } = this.tools;
-    const consumers = new DurableState(broker, PLUGIN_CONSUMERS);
-    if (String(await consumers.get(plan.group)) !== String(plan.patterns))
-      await consumers.set(plan.group, plan.patterns);
   }
 
   /** Frees the stores of the partitions that have moved to another node. */
@@ -116,7 +107,6 @@ export class Consumption implements TailedSource {
   }
 
   async open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor> {
-    await Promise.allSettled([this.register()]);
     return this.cursorOn(partition, await this.#openLedger(partition, restartAt));
   }
 

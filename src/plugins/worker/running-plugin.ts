@@ -22,7 +22,7 @@ import type {
   WorkerReport,
 } from '../worker-protocol.ts';
 import { type ActorServices, CHILD, PluginActor } from './actor.ts';
-import { planOf } from './consume-plan.ts';
+import { declarationOf, planOf } from './consume-plan.ts';
 import type { StallKeeper } from './consumer.ts';
 import { Consumption } from './consumption.ts';
 import type { Decoders } from './decoders.ts';
@@ -84,7 +84,8 @@ export class RunningPlugin {
     const { broker, options, log, crash, clock, keeper, announce } = environment;
     this.#definition = definition;
     this.#environment = environment;
-    this.manifest = manifestOf(definition, options);
+    const declaration = declarationOf(definition, options.isBuiltIn === true);
+    this.manifest = { ...manifestOf(definition, options), declaration };
     const { name, deadlineMs, routesTo } = this.manifest;
     const now = (): number => clock.now();
     const publisher = new Publisher(broker, now);

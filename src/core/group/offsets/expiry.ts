@@ -4,16 +4,21 @@
  * unsubscribed topics expire.
  */
 
+import type { Component } from '../../../model/components.ts';
 import { CONSUMER } from '../classic/member.ts';
 import type { Steps } from '../consumer/heartbeat.ts';
 import type { Group } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import { type PartitionKey, packPartitions, topicOf } from '../partition-sets.ts';
+import { hasResults, isWanted } from './component-offsets.ts';
 
 /** Maximum number of partitions in one `dropped` record. */
 const PLACES_MAX = 5_000;
 
-/** @param at Unix time in ms. */
+/**
+ * @param at Unix time in ms.
+ * @param owner the component that was declared for the group, whose offsets last as long as it needs them.
+ */
 export function* expire(
   groups: Groups,
   topics: Topics,
@@ -21,6 +26,7 @@ export function* expire(
   at: number,
   retentionMs: number,
   expiryTime = at,
+  owner?: Component,
 ): Steps {
   const vacant = groups.vacant(group.name);
   // An empty group survives the scan that first finds it, so that clients have time to describe or delete it.
@@ -33,7 +39,7 @@ export function* expire(
       if (
         expiryTime - committed.at >= retentionMs &&
         !group.pending.has(key) &&
-        !hasStore(topics, group, key) &&
+        !(owner && isKeptFor(owner, topics, key, expiryTime - retentionMs)) &&
         (vacant || isUnread(groups, topics, group, key))
       )
         old.push(key);
@@ -43,13 +49,9 @@ export function* expire(
   return null;
 }
 
-/** A plugin's store holds the result of the records before its offset, and would count them again without it. */
-function hasStore(topics: Topics, { name }: Group, key: PartitionKey): boolean {
-  if (!name.startsWith('plugin.')) return false;
+function isKeptFor(owner: Component, topics: Topics, key: PartitionKey, expiredAt: number): boolean {
   const topic = topics.byId(topicOf(key))?.name;
-  const stores = [`${name}.state`, `${name}.state.${topic}`];
-  // Redriven messages reach a store too.
-  return topic?.startsWith(`${name}.retry`) || stores.some((store) => topics.byName(store) !== undefined);
+  return topic !== undefined && (isWanted(owner, topic, expiredAt) || hasResults(owner, topic, topics));
 }
 
 /** True if no member subscribes to the topic. False during a classic rebalance, when subscriptions are unknown. */

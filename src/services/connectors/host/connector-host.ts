@@ -1,8 +1,10 @@
 /** Keeps the node's connectors in line with its settings, and answers requests about them for the whole cluster. */
+
 import { deserialize } from 'node:v8';
 import type { ConnectorCall } from '../../../../actors/plugins/contract.ts';
 import type { Message } from '../../../../runtime/actor.ts';
 import { CallboardError } from '../../../client/errors.ts';
+import { DISABLED_PLUGINS } from '../../../model/components.ts';
 import { type ConnectorTest, namesOfConnector, type SampleResult } from '../../../model/connectors.ts';
 import { ok, type Result } from '../../../model/faults.ts';
 import { supports } from '../../../model/features.ts';
@@ -12,7 +14,7 @@ import { didYouMean } from '../../../model/nearest.ts';
 import { type Ask, faultOf } from '../../../plugins/broker.ts';
 import type { Connectors } from '../../../plugins/host/host.ts';
 import type { HostServices } from '../../../plugins/host/instance.ts';
-import { DISABLED_PLUGINS, type Roster } from '../../../plugins/host/roster.ts';
+import type { Roster } from '../../../plugins/host/roster.ts';
 import { SharedProcesses } from '../../../plugins/host/shared-processes.ts';
 import { loadInstance } from '../../../plugins/host/supervisor.ts';
 import type { ConnectorsReply } from '../../../requests/connectors.ts';
@@ -99,6 +101,7 @@ export class ConnectorHost implements Connectors {
     }
     for (const warning of warningsOf([...entries.values()].flatMap(({ definition }) => definition ?? [])))
       this.#services.logger.warn({ warning }, 'two connectors may form a loop');
+    this.#roster.connectorPlugins = [...entries.keys()].map((name) => namesOfConnector(name).plugin);
     const changes: Promise<unknown>[] = [];
     for (const [name, connector] of this.#connectors)
       if (!entries.has(name) && this.#connectors.delete(name)) changes.push(connector.remove());

@@ -4,6 +4,7 @@ import { fileURLToPath } from 'node:url';
 import type { LedPartition } from '../../../../actors/plugins/contract.ts';
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../../runtime/ports.ts';
+import { declare } from '../../../model/components.ts';
 import { type ConnectorState, namesOfConnector } from '../../../model/connectors.ts';
 import type { Sample } from '../../../model/metrics.ts';
 import type { HostServices, Launch } from '../../../plugins/host/instance.ts';
@@ -95,8 +96,11 @@ export class Connector {
       launch: definition.process === 'shared' ? this.#launchShared : undefined,
     };
     const { deadlineMs, onFailure } = source.worker;
+    const { plugin, retryTopic } = namesOfConnector(name);
+    const { reads, deadLetterTopic } = definition;
+    const declaration = declare('connector', plugin, { patterns: [...reads, retryTopic], deadLetterTopic });
     const manifest: Manifest = {
-      ...{ name: namesOfConnector(name).plugin, deadlineMs, onFailure, consumes: definition.reads },
+      ...{ name: plugin, deadlineMs, onFailure, consumes: reads, declaration },
       ...{ intercepts: [], routesTo: [], events: false, authenticates: false, identifies: false },
     };
     if (this.#plugin !== undefined) {

@@ -1,10 +1,12 @@
 /** Offset expiry for empty groups and for unsubscribed topics. */
+
 import test from 'ava';
 import type { Group } from '../../../../src/core/group/group.ts';
 import { expire } from '../../../../src/core/group/offsets/expiry.ts';
 import { commit as decide } from '../../../../src/core/group/offsets/offsets.ts';
 import { topicOf } from '../../../../src/core/group/partition-sets.ts';
 import type { CommittedEntry } from '../../../../src/core/group/record.ts';
+import { COMPONENT_KINDS, type Component, declare } from '../../../../src/model/components.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { ClassicWorld, INITIAL_MS } from '../../../support/group/classic-world.ts';
 import { FakeConsumer, GROUP, MachineWorld } from '../../../support/group/machine-world.ts';
@@ -36,23 +38,38 @@ test('offsets of an empty group expire by commit time, and the group is deleted 
   t.is(left(world, 1_800), null);
 });
 
-test("a plugin's offsets do not expire while their store exists", (t) => {
+/** The topics in which the component's group still has offsets after two scans, of which the last is at `at`. */
+function keptFor(component: Component, at: number, store = 'elsewhere') {
   const world = made();
-  const name = 'plugin.tally';
-  world.topic(3, `${name}.state.orders`, 2);
-  world.carryOut([
-    {
-      group: name,
-      type: 'offsets',
-      offsets: [
-        [1, 0, 5, '', -1, 100],
-        [2, 0, 5, '', -1, 100],
-      ],
-    },
-  ]);
+  const { group: name } = component;
+  world.topic(3, `${name}.${store}`, 2);
+  world.carryOut([{ group: name, type: 'offsets', offsets: [1, 2].map((topic) => [topic, 0, 5, '', -1, 100]) }]);
   const group = world.groups.get(name) as Group;
-  for (const at of [100, 9_000]) world.carryOut(expire(world.groups, world.topics, group, at, RETENTION_MS));
-  t.deepEqual([...group.offsets.keys()].map(topicOf), [1]);
+  for (const now of [100, at])
+    world.carryOut(expire(world.groups, world.topics, group, now, RETENTION_MS, now, component));
+  return [...group.offsets.keys()].map(topicOf);
+}
+
+const declared = (kind: Component['kind'], patterns: string[], more = {}) => ({
+  ...declare(kind, kind === 'connector' ? 'connector-crm' : 'tally', { patterns, hasStore: true }),
+  ...{ changedAt: 5_000, isEnabled: false, ...more },
+});
+
+test("a component's offsets last for as long as it reads their topic, and one retention longer", (t) => {
+  for (const kind of COMPONENT_KINDS) {
+    t.deepEqual(keptFor(declared(kind, ['ord*']), 5_999), [1, 2], kind);
+    t.deepEqual(keptFor(declared(kind, ['ord*']), 6_000), [1], kind);
+    t.deepEqual(keptFor(declared(kind, ['ord*']), 1e12), [1], kind);
+    t.deepEqual(keptFor(declared(kind, ['ord*'], { isRemoved: true }), 5_999), [1, 2], kind);
+    t.deepEqual(keptFor(declared(kind, ['ord*'], { isRemoved: true }), 6_000), [], kind);
+  }
+});
+
+test("a removed plugin's offsets do not expire while their store exists, unlike a connector's", (t) => {
+  const removed = { isRemoved: true };
+  t.deepEqual(keptFor(declared('plugin', [], removed), 9_000, 'state.orders'), [1]);
+  t.deepEqual(keptFor(declared('actors', [], removed), 9_000, 'state'), [1, 2]);
+  t.deepEqual(keptFor(declared('connector', [], removed), 9_000, 'state.orders'), []);
 });
 
 test('retention counts from when the group was found empty, across a restart', (t) => {

@@ -1,14 +1,19 @@
-/** Keeps everything but its mirror from changing a mirrored partition, or a state log during a promotion. */
+/**
+ * Keeps everything but its owner from changing a partition. That is the mirror for a mirrored partition, and for a state
+ * log during a promotion. For the state of a running plugin or connector, it is that component.
+ */
+
 import { isRestoring } from '../../../src/model/backup.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { isCopy, isReadOnly, writeRefusal } from '../../../src/model/mirror/link.ts';
 import { adoptionOf, adoptionTokenOf } from '../../../src/model/mirror/state.ts';
+import { stateRefusal } from '../../../src/model/ownership.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 
-export class MirrorGuard {
+export class OwnerGuard {
   readonly #metadata: ShardMetadata;
   readonly #identity: PartitionIdentity | null;
   readonly #log: PartitionId;
@@ -41,18 +46,26 @@ export class MirrorGuard {
     return topic?.mirror === undefined ? null : writeRefusal(topic);
   }
 
-  #stateRefusal(message: PartitionRequest): Fault | null {
+  #stateLogRefusal(message: PartitionRequest): Fault | null {
     const isFenced =
       message.type === 'append' || message.type === 'trim' || (message.type === 'confirm' && message.mirror);
     if (!isFenced || message.mirror === adoptionTokenOf(this.#metadata.documents, this.#log)) return null;
     return fault('UNAVAILABLE', `state log ${this.#log} has another writer during the promotion of a mirror`);
   }
 
+  #componentRefusal(transaction?: string): Fault | null {
+    const name = this.#lastSeen?.name ?? this.#topic?.name;
+    return name === undefined ? null : stateRefusal(this.#metadata.documents, name, transaction);
+  }
+
   refusal(message: PartitionRequest): Fault | null {
-    if (this.#identity === null) return this.#stateRefusal(message);
+    if (this.#identity === null) return this.#stateLogRefusal(message);
+    if (message.type === 'append') return this.#componentRefusal(message.transaction?.id);
     if (message.type !== 'appendAt' && message.type !== 'trim' && message.type !== 'confirm') return null;
     if (message.mirror === undefined)
-      return message.type === 'trim' && !isRestoring(this.#metadata.documents) ? this.writeRefusal : null;
+      return message.type === 'trim' && !isRestoring(this.#metadata.documents)
+        ? (this.writeRefusal ?? this.#componentRefusal())
+        : null;
     // Later records would repeat the delayed messages and dead letters that the adopted state still has to deliver.
     const adoption = adoptionOf(this.#metadata.documents);
     if (adoption?.mirror === message.mirror && (adoption.topics?.includes(this.#identity.topic) ?? true))

@@ -1,0 +1,47 @@
+/** Finds the lowest offset of a partition that the coordinator's groups need, for a topic with `keepUnconsumed`. */
+import { foreignConsumers } from '../../src/core/access/foreign-consumers.ts';
+import { coordinatorOf } from '../../src/core/group/hash.ts';
+import { isWanted } from '../../src/core/group/offsets/component-offsets.ts';
+import { partitionKey } from '../../src/core/group/partition-sets.ts';
+import { componentsOf } from '../../src/model/components.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import { isReadOnly } from '../../src/model/mirror/link.ts';
+import type { PartitionIdentity } from '../partition/contract.ts';
+import type { RetentionQuery } from '../queue-coordinator/contract.ts';
+import type { GroupCalls } from './group-calls.ts';
+
+/** @param expiredAt the latest time that is older than the retention of offsets, in Unix ms. */
+export function lowestNeeded(
+  { groups, metadata, security }: Pick<GroupCalls, 'groups' | 'metadata' | 'security'>,
+  coordinator: PartitionId,
+  query: RetentionQuery & { readonly identity: PartitionIdentity },
+  expiredAt: number,
+): number {
+  const { identity, guestsDropBefore = 0 } = query;
+  const key = partitionKey(identity.topic, identity.index);
+  const topic = metadata.topic(identity.topic);
+  const foreign = foreignConsumers(metadata.documents, security.policy, topic);
+  const components = componentsOf(metadata.documents);
+  const popGroups = new Set(query.popGroups);
+  let lowest = query.end;
+  const hold = (name: string, offset: number): void => {
+    const creator = groups.creators.of(name);
+    const creators = creator ? [creator.user] : [];
+    if (foreign?.revoked.hasGroup(name, creators)) return;
+    const isDropped = offset < guestsDropBefore && foreign?.guests.hasGroup(name, creators);
+    lowest = Math.min(lowest, Math.max(isDropped ? guestsDropBefore : offset, query.dropBefore));
+  };
+  for (const { name, offsets } of groups.all()) {
+    const committed = offsets.get(key);
+    if (committed === undefined || committed.offset < 0 || popGroups.has(name)) continue;
+    // A plugin's store can keep such an offset for ever.
+    const owner = committed.at <= expiredAt ? components.declaredFor(name) : undefined;
+    const isFormer = owner && topic && groups.vacant(name) && !isWanted(owner, topic.name, expiredAt);
+    if (!isFormer) hold(name, committed.offset);
+  }
+  // A component has no offset in a partition that was added while it was paused.
+  if (topic !== undefined && !isReadOnly(topic.mirror))
+    for (const { group } of components.readersOf(topic.name))
+      if (coordinatorOf(group) === coordinator && !groups.get(group)?.offsets.has(key)) hold(group, query.begin);
+  return lowest;
+}
