@@ -2,7 +2,7 @@
 import type { Group } from '../../src/core/group/group.ts';
 import type { Groups, Topics } from '../../src/core/group/groups.ts';
 import { partitionKey, topicOf } from '../../src/core/group/partition-sets.ts';
-import type { Components } from '../../src/model/components.ts';
+import { type Components, consumesTopic } from '../../src/model/components.ts';
 import { type BacklogQuery, type Backlogs, type Dependent, foldDependents } from '../../src/model/dependents.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 
@@ -36,10 +36,12 @@ export function groupBacklogs(groups: Groups, known: Topics, components: Compone
     if (popGroups.has(name)) continue;
     const group = groups.get(name);
     const owner = components.ownerOfGroup(name);
-    const read = subscribedBy(name, group);
+    const read = owner
+      ? new Set(query.topics.flatMap((topic) => (consumesTopic(owner, topic.name) ? topic.id : [])))
+      : subscribedBy(name, group);
     let consumed = 0;
     for (const [key, { offset }] of group?.offsets ?? []) {
-      if (offset < 0 || !totals.has(topicOf(key))) continue;
+      if (offset < 0 || !(owner ? read : totals).has(topicOf(key))) continue;
       read.add(topicOf(key));
       const span = spans.get(key);
       if (span === undefined) continue;
@@ -50,6 +52,9 @@ export function groupBacklogs(groups: Groups, known: Topics, components: Compone
     const unconsumed = [...read].reduce((sum, topic) => sum + (totals.get(topic) ?? 0), 0) - consumed;
     if (owner === undefined) found.push({ kind: 'group', name, unconsumed });
     else owned.push({ kind: owner.kind, name: owner.name, unconsumed });
+    // Unlike a group, a component holds the partitions in which it has no offset yet.
+    for (const [key, span] of owner ? spans : [])
+      if (read.has(span.topic) && !group?.offsets.has(key)) lowest.set(span.log, span.begin);
   }
   return { dependents: [...owned, ...foldDependents(found)], lowest: [...lowest] };
 }

@@ -8,24 +8,38 @@ import { CallboardError } from '../client/index.ts';
 import type { PortableRecord } from '../core/catalog/restore-checks.ts';
 import type { QueueRecord } from '../core/delivery/queue-state.ts';
 import type { GroupRecord } from '../core/group/record.ts';
-import { componentsOf } from '../model/components.ts';
-import { type Dependent, foldDependents, handlesMessages } from '../model/dependents.ts';
+import { componentsOf, consumesTopic } from '../model/components.ts';
+import { type Dependent, foldDependents, handlesMessages, NO_ANSWER } from '../model/dependents.ts';
 import { GROUP_PARTITIONS } from '../model/ids.ts';
 import type { Impact } from '../model/impact.ts';
 import { consumerText } from '../model/impact-text.ts';
 import { hasOutcomeName } from '../model/kept-jobs.ts';
+import type { Documents } from '../model/metadata/documents.ts';
 import { definitionOf } from '../model/named-queue.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, type QueueRef } from '../model/queue.ts';
 import type { Topic } from '../model/topic.ts';
-import { call, inParallel, type Job } from './job.ts';
+import { call, inParallel, type Job, pause } from './job.ts';
 import type { Manifest } from './manifest.ts';
 import type { Target } from './target.ts';
 import { documentsIn, readState, topicsOf } from './verify.ts';
 
-/** A topic of the backup, and the name that it gets. */
-interface Renamed {
-  readonly source: Topic;
-  readonly name: string;
+interface BackedUp {
+  readonly isOfThisCluster: boolean;
+  readonly documents: Documents;
+  readonly groups: Readers;
+  readonly queues: Readers;
+}
+
+interface Cluster {
+  readonly id: string;
+  readonly topics: ReadonlySet<string>;
+  readonly groups: ReadonlySet<string>;
+  /** The groups without members, and those of them that have no offsets, once they are known. */
+  readonly idleGroups: readonly string[];
+  emptiedGroups?: readonly string[];
+  readonly queues: ReadonlySet<string>;
+  readonly jobQueues: ReadonlySet<string>;
+  readonly queuesWithoutTopics: readonly string[];
 }
 
 /** The ids of the topics that each group or queue read. */
@@ -33,7 +47,13 @@ type Readers = Map<string, Set<number>>;
 
 const keyOf = ({ kind, name }: Pick<Dependent, 'kind' | 'name'>): string => `${kind}/${name}`;
 
-/** Counts all restored offsets for each consumer, because it may have consumed them all since the backup. */
+type Consumer = Pick<Dependent, 'kind' | 'name' | 'consumers'>;
+
+/**
+ * Counts all restored offsets for each consumer, because it may have consumed them all since the backup.
+ * @param restored the topics under their new names.
+ * @returns an impact without effects and notes if the restore is harmless.
+ */
 export async function repeatsOf(
   target: Target,
   manifest: Manifest,
@@ -42,105 +62,137 @@ export async function repeatsOf(
   restored: readonly Topic[],
 ): Promise<Impact> {
   const sources = new Map(topicsOf(metadata).map((topic) => [topic.id, topic]));
-  const existing = new Set((await call(job, { call: 'topics' })).topics.map(({ name }) => name));
-  // A topic that exists and has passed the cluster's check was begun by an earlier run of this restore.
-  const topics = restored.flatMap(({ id, name }) =>
-    existing.has(name) ? [] : { source: sources.get(id) as Topic, name },
-  );
   const documents = documentsIn(metadata);
-  const components = componentsOf(documents);
-  const isPopGroup = (queue: string): boolean => definitionOf(documents, queue).kind === 'unused';
-  const isComponent = (group: string): boolean => components.ownerOfGroup(group) !== undefined;
-  const groupOf = ({ kind, name }: Dependent): string =>
-    components.all.find((one) => one.kind === kind && one.name === name)?.group ?? name;
-  const [groups, queues] = [await groupsIn(target, manifest), await queuesIn(target, manifest, topics)];
   const cluster = await consumersIn(job);
-  // Another cluster has none of the backup's consumers, unless it shows them.
-  const isSameCluster = cluster.id === manifest.cluster;
+  const backup: BackedUp = {
+    isOfThisCluster: cluster.id === manifest.cluster,
+    documents,
+    groups: await groupsIn(target, manifest),
+    queues: await queuesIn(target, manifest, sources),
+  };
   const repeats: Dependent[] = [];
-  const notes: string[] = [];
-
-  for (const { source, name } of topics) {
-    const logs = manifest.logs.filter(({ topic }) => topic === source.id);
-    const unconsumed = logs.reduce((sum, { begin, end }) => sum + end - begin, 0);
-    if (unconsumed === 0) continue;
-    const waiting = await waitingFor(job, name);
-    const former = new Map<string, Pick<Dependent, 'kind' | 'name' | 'consumers'>>();
-    const add = (one: Pick<Dependent, 'kind' | 'name' | 'consumers'>): unknown => former.set(keyOf(one), one);
-    for (const [group, read] of groups) {
-      const owner = components.ownerOfGroup(group);
-      if (!read.has(source.id) || !(isSameCluster || cluster.groups.has(group))) continue;
-      // The cluster itself names the components that still read the topic.
-      if (owner === undefined || waiting === null) add(owner ?? { kind: 'group', name: group });
-    }
-    for (const [queue, read] of queues)
-      if (read.has(source.id) && (cluster.queues.has(queue) || (isSameCluster && isPopGroup(queue))))
-        add({ kind: 'queue', name: queue });
-    const readers = name === source.name ? waiting : await waitingFor(job, source.name);
-    for (const one of readers ?? []) if (isSameCluster || cluster.groups.has(groupOf(one))) add(one);
-
-    if (name === source.name) {
-      if (cluster.jobQueues.has(name)) add({ kind: 'queue', name });
-      // These began after the backup, and have lost all their positions with some topic.
-      for (const group of isSameCluster ? await cluster.groupsWithoutOffsets() : [])
-        if (!groups.get(group)?.size && !cluster.queues.has(group) && !isComponent(group))
-          add({ kind: 'group', name: group });
-      for (const queue of isSameCluster ? cluster.queuesWithoutTopics : [])
-        if (!queues.get(queue)?.size && !cluster.jobQueues.has(queue)) add({ kind: 'queue', name: queue });
-    }
-    const repeating =
-      name === source.name ? [...former.values()] : (waiting ?? []).filter((one) => former.has(keyOf(one)));
-    const owner = components.ownerOfState(source.name);
-    for (const { kind, name: consumer, consumers } of repeating) {
-      const ownsState = kind === owner?.kind && consumer === owner.name;
-      if (ownsState) notes.push(`The state of ${consumerText(owner)} returns to the backup, but its positions do not.`);
-      repeats.push({ kind, name: consumer, ...(consumers && { consumers }), unconsumed: ownsState ? 0 : unconsumed });
+  const notes = new Set<string>();
+  for (const { id, name } of restored) {
+    const source = sources.get(id) as Topic;
+    const unconsumed = manifest.logs.reduce((sum, { topic, begin, end }) => sum + (topic === id ? end - begin : 0), 0);
+    // A topic that exists and has passed the cluster's check was begun by an earlier run of this restore.
+    if (unconsumed === 0 || cluster.topics.has(name)) continue;
+    const owner = componentsOf(documents).ownerOfTopic(source.name);
+    for (const consumer of await repeatingConsumers(job, backup, cluster, source, name)) {
+      if (owner === undefined || keyOf(owner) !== keyOf(consumer) || consumesTopic(owner, source.name))
+        repeats.push({ ...consumer, unconsumed: unconsumed * (consumer.consumers ?? 1) });
+      else if (componentsOf(documents).ownerOfState(source.name))
+        notes.add(`The state of ${consumerText(owner)} returns to the backup, but its positions do not.`);
     }
   }
-  if (repeats.some(({ unconsumed }) => unconsumed > 0))
-    notes.push('Each of these consumers gets all restored messages, and repeats those that it had finished.');
-  const effects = foldDependents(repeats).map(({ unconsumed, ...one }) => ({
-    ...one,
-    dropped: 0,
-    repeated: unconsumed,
-  }));
-  return { deleted: 0, effects, notes: [...new Set(notes)] };
+  if (repeats.length > 0)
+    notes.add('Each of these consumers gets all restored messages, and repeats those that it had finished.');
+  const effects = foldDependents(repeats).map(({ unconsumed: repeated, ...one }) => ({ ...one, dropped: 0, repeated }));
+  return { deleted: 0, effects, notes: [...notes] };
+}
+
+/** The consumers that have read the backup's topic, and would read the restored one under this name. */
+async function repeatingConsumers(job: Job, backup: BackedUp, cluster: Cluster, source: Topic, name: string) {
+  const readers = await waitingFor(job, source.name);
+  const former = formerConsumers(backup, cluster, source, readers);
+  if (name !== source.name) {
+    const keys = new Set(former.map(keyOf));
+    return ((await waitingFor(job, name)) ?? []).filter((one) => keys.has(keyOf(one)));
+  }
+  const all = [...former, ...(backup.isOfThisCluster ? await newcomers(job, backup, cluster, name) : [])];
+  return [...new Map(all.map((one) => [keyOf(one), one])).values()];
+}
+
+/** The backup's consumers count in another cluster only if that has groups or queues of their names. */
+function formerConsumers(backup: BackedUp, cluster: Cluster, source: Topic, readers: Consumer[] | null): Consumer[] {
+  const { isOfThisCluster, documents, groups, queues } = backup;
+  const components = componentsOf(documents);
+  const found: Consumer[] = isOfThisCluster ? [...(readers ?? [])] : [];
+  for (const [name, read] of groups) {
+    if (!read.has(source.id)) continue;
+    const owner = components.ownerOfGroup(name);
+    const consumer = { kind: owner?.kind ?? 'group', name: owner?.name ?? name } as const;
+    // A group disappears some time after its last offset, but a component stays declared.
+    const exists =
+      owner && readers
+        ? readers.some((one) => keyOf(one) === keyOf(consumer))
+        : isOfThisCluster || cluster.groups.has(name);
+    if (exists) found.push(consumer);
+  }
+  for (const [name, read] of queues) {
+    const isPopGroup = definitionOf(documents, name).kind === 'unused';
+    if (read.has(source.id) && (isPopGroup ? isOfThisCluster : cluster.queues.has(name)))
+      found.push({ kind: 'queue', name });
+  }
+  return found;
+}
+
+/** The groups and queues that began after the backup, and have since lost all their positions with some topic. */
+async function newcomers(
+  job: Job,
+  { groups, documents }: BackedUp,
+  cluster: Cluster,
+  topic: string,
+): Promise<Consumer[]> {
+  const idle = cluster.idleGroups.filter((name) => !groups.has(name) && !cluster.queues.has(name));
+  cluster.emptiedGroups ??= (
+    await inParallel(idle, job.signal, async (group) => ((await isEmptied(job, group)) ? [group] : []))
+  ).flat();
+  const unbound = cluster.queuesWithoutTopics.filter((name) =>
+    cluster.jobQueues.has(name) ? name === topic : definitionOf(documents, name).kind === 'unused',
+  );
+  return [
+    ...cluster.emptiedGroups.map((name): Consumer => ({ kind: 'group', name })),
+    ...unbound.map((name): Consumer => ({ kind: 'queue', name })),
+  ];
+}
+
+/** A component's group does not count, because its declaration says what it reads. */
+async function isEmptied(job: Job, group: string): Promise<boolean> {
+  if ((await call(job, { call: 'committed', group })).parts.length > 0) return false;
+  const owners = await call(job, { call: 'dependents', of: 'group', name: group }).catch(nullIfUnsupported);
+  return !owners?.dependents.length;
+}
+
+function nullIfUnsupported(error: unknown): null {
+  if (error instanceof CallboardError && ['UNKNOWN_CALL', 'UNSUPPORTED_VERSION'].includes(error.code)) return null;
+  throw error;
 }
 
 /** The consumers that would read a topic of this name. Null if the cluster runs an earlier release. */
-async function waitingFor(job: Job, name: string): Promise<Dependent[] | null> {
-  const reply = await call(job, { call: 'dependents', of: 'topic', name, mayBeAbsent: true }).catch((error) => {
-    if (error instanceof CallboardError && ['UNKNOWN_CALL', 'UNSUPPORTED_VERSION'].includes(error.code)) return null;
-    throw error;
-  });
-  const missing = reply?.notes.find((note) => note.includes('did not answer'));
-  if (missing !== undefined) throw new CallboardError('UNAVAILABLE', `cannot tell who consumes ${name}. ${missing}`);
-  return reply?.dependents.filter(handlesMessages) ?? null;
+async function waitingFor(job: Job, name: string): Promise<Consumer[] | null> {
+  const deadline = performance.now() + job.timeoutMs;
+  for (;;) {
+    const reply = await call(job, { call: 'dependents', of: 'topic', name, mayBeAbsent: true }).catch(
+      nullIfUnsupported,
+    );
+    const missing = reply?.notes.find((note) => note.includes(NO_ANSWER));
+    if (missing === undefined)
+      return reply?.dependents.filter(handlesMessages).map(({ unconsumed: _, ...one }) => one) ?? null;
+    if (performance.now() >= deadline)
+      throw new CallboardError('UNAVAILABLE', `cannot tell who consumes ${name}. ${missing}`);
+    await pause(job);
+  }
 }
 
-async function consumersIn(job: Job) {
-  const [{ cluster: id }, { groups }, { definitions }, { queues: parts }] = await Promise.all([
+async function consumersIn(job: Job): Promise<Cluster> {
+  const [{ cluster: id }, { topics }, { groups }, { definitions }, { queues: parts }] = await Promise.all([
     call(job, { call: 'node' }),
+    call(job, { call: 'topics' }),
     call(job, { call: 'groups' }),
     call(job, { call: 'queueDefinitions' }),
     call(job, { call: 'listQueues' }),
   ]);
   const defined = definitions.filter(({ kind }) => kind !== 'unused');
   const bound = new Set(parts.flatMap(({ queue, bindings }) => ('topic' in queue || bindings[0] ? queue.name : [])));
-  const idle = groups.filter(({ members }) => members === 0);
-  let withoutOffsets: Promise<string[][]> | undefined;
   return {
     id,
+    topics: new Set(topics.map(({ name }) => name)),
     groups: new Set(groups.map(({ group }) => group)),
+    idleGroups: groups.flatMap(({ group, members }) => (members === 0 ? group : [])),
     queues: new Set(defined.map(({ name }) => name)),
     jobQueues: new Set(defined.flatMap(({ name, settings }) => (settings.jobs ? name : []))),
     queuesWithoutTopics: defined.flatMap(({ name }) => (bound.has(name) ? [] : name)),
-    async groupsWithoutOffsets(): Promise<string[]> {
-      withoutOffsets ??= inParallel(idle, job.signal, async ({ group }) =>
-        (await call(job, { call: 'committed', group })).parts.length === 0 ? [group] : [],
-      );
-      return (await withoutOffsets).flat();
-    },
   };
 }
 
@@ -162,9 +214,8 @@ async function groupsIn(target: Target, { logs }: Manifest): Promise<Readers> {
 }
 
 /** The native queues, share groups and POP groups. The queues of MQTT and AMQP get nothing, because mappings are dropped. */
-async function queuesIn(target: Target, { logs }: Manifest, topics: readonly Renamed[]): Promise<Readers> {
+async function queuesIn(target: Target, { logs }: Manifest, topics: ReadonlyMap<number, Topic>): Promise<Readers> {
   const readers: Readers = new Map();
-  const names = new Map(topics.map(({ source }) => [source.id, source.name]));
   const isQueueLog = ({ log }: { log: number }): boolean =>
     log >= FIRST_QUEUE_PARTITION && log < FIRST_QUEUE_PARTITION + QUEUE_PARTITIONS;
   for (const log of logs.filter(isQueueLog)) {
@@ -177,7 +228,7 @@ async function queuesIn(target: Target, { logs }: Manifest, topics: readonly Ren
       else if (record.type === 'unfollowed') queues.get(record.follower)?.read.delete(record.topic);
     }
     for (const { ref, read } of queues.values())
-      if (!('topic' in ref && hasOutcomeName(ref, names.get(ref.topic))))
+      if (!('topic' in ref && hasOutcomeName(ref, topics.get(ref.topic)?.name)))
         for (const topic of read) note(readers, ref.name, topic);
   }
   return readers;

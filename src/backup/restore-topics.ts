@@ -66,7 +66,7 @@ export async function restoreTopics(target: Target, manifest: Manifest, job: Job
   for (const topic of topics) adaptations.push(...(await step('checkTopic', topic).catch(explainUnknownAction)).notes);
   const check = repeatsOf(target, manifest, metadata, job, topics);
   const impact = await (choice.allowRepeats ? check.catch(impactUnknown) : check);
-  if (impact.effects.length > 0 && !choice.allowRepeats) throw new WouldRepeat(impact);
+  if (impact.notes.length > 0 && !choice.allowRepeats) throw new WouldRepeat(impact);
 
   const ids = new Set(topics.map(({ id }) => id));
   const logs = manifest.logs.filter(({ topic }) => ids.has(topic));

@@ -19,6 +19,9 @@ export interface Dependents {
   readonly notes: readonly string[];
 }
 
+/** A note with these words means that dependents may be missing. */
+export const NO_ANSWER = 'did not answer';
+
 export const SUBJECT_KINDS = ['topic', 'queue', 'group'] as const;
 
 /** Of each kind, this many dependents are named, and the others are counted. */

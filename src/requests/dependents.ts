@@ -16,7 +16,8 @@ export interface DependentsRequest {
 
 /** Each preview changes nothing, needs the rights of its change, and is refused if the change would be. */
 export type PreviewRequest =
-  | { readonly call: 'previewDeleteTopics'; readonly names: readonly string[] }
+  /** `unchecked` also counts topics that cannot be deleted on their own, such as an app's topic for MQTT. */
+  | { readonly call: 'previewDeleteTopics'; readonly names: readonly string[]; readonly unchecked?: boolean }
   | {
       readonly call: 'previewAlterTopic';
       readonly name: string;

@@ -1,5 +1,5 @@
 /** Answers what depends on a topic, a queue or a group. */
-import { componentsOf, readsTopic } from '../../../src/model/components.ts';
+import { componentsOf, consumesTopic } from '../../../src/model/components.ts';
 import type { Dependents } from '../../../src/model/dependents.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
@@ -42,7 +42,9 @@ function* ofConsumer(context: RequestContext, { of, name }: DependentsRequest): 
   if (owner !== undefined) {
     const all = yield* allTopics(context);
     if (!all.ok) return all;
-    const read = all.value.filter((topic) => readsTopic(owner, topic.name) && survey.mayDescribe('topic', topic.name));
+    const read = all.value.filter(
+      (topic) => consumesTopic(owner, topic.name) && survey.mayDescribe('topic', topic.name),
+    );
     const { dependents } = yield* survey.backlogs(read, yield* survey.measure(read), true);
     const self = dependents.find((one) => one.kind === owner.kind && one.name === owner.name);
     survey.add(self ?? { kind: owner.kind, name: owner.name, unconsumed: 0 });

@@ -33,7 +33,7 @@ export function previewCall(context: RequestContext, request: PreviewRequest, do
 }
 
 function preview(context: RequestContext, request: PreviewRequest): Task<Result<Impact>> {
-  if (request.call === 'previewDeleteTopics') return ofDeletion(context, request.names);
+  if (request.call === 'previewDeleteTopics') return ofDeletion(context, request);
   if (request.call === 'previewAlterSettings') return ofDefaults(context, request.changes);
   return ofAlteration(context, { ...request, call: 'alterTopic', validateOnly: true });
 }
@@ -48,9 +48,13 @@ function impactOf(survey: Survey, deleted: number): Impact {
   return { deleted, effects: dependents.map(droppedFor), notes };
 }
 
-function* ofDeletion(context: RequestContext, names: readonly string[]): Task<Result<Impact>> {
-  const topics: Topic[] = [];
-  for (const name of new Set(names)) {
+function* ofDeletion(
+  context: RequestContext,
+  request: PreviewRequest & { call: 'previewDeleteTopics' },
+): Task<Result<Impact>> {
+  const names = [...new Set(request.names)];
+  const topics: Topic[] = request.unchecked ? names.flatMap((name) => context.metadata.topic(name) ?? []) : [];
+  for (const name of request.unchecked ? [] : names) {
     const removed = yield* validate<'changed'>(context, { type: 'remove', name, validateOnly: true });
     if (!removed.ok) return removed;
     topics.push(removed.value.topic);

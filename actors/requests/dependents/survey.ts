@@ -4,7 +4,7 @@
  */
 import { CLUSTER, type ResourceType } from '../../../src/model/access.ts';
 import { mapsExchange, qualifiedName, vhostOf } from '../../../src/model/amqp/mapping.ts';
-import { componentsOf, readsTopic } from '../../../src/model/components.ts';
+import { componentsOf, consumesTopic } from '../../../src/model/components.ts';
 import {
   type BacklogQuery,
   type Backlogs,
@@ -12,6 +12,7 @@ import {
   type Dependents,
   foldDependents,
   mergeDependents,
+  NO_ANSWER,
   type OffsetSpan,
 } from '../../../src/model/dependents.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
@@ -112,7 +113,7 @@ export class Survey {
             },
             deadline,
           ),
-        'Some partitions did not answer, so their messages are not counted.',
+        `Some partitions ${NO_ANSWER}, so their messages are not counted.`,
       );
       measured.push(...answers);
     }
@@ -156,34 +157,40 @@ export class Survey {
     const ofQueues = (yield* this.#askAll<PartitionId, unknown>(
       queueLogsInUse(context.metadata),
       (log, then, deadline) => askBriefly(context, log, command, then, deadline),
-      'A queue coordinator did not answer, so some queues and MQTT sessions may be missing or counted too low.',
+      `A queue coordinator ${NO_ANSWER}, so some queues and MQTT sessions may be missing or counted too low.`,
     )).map((reply) => (reply as { result: Backlogs }).result);
     const popGroups = ofQueues.flatMap((answer) => answer.popGroups ?? []);
     const ofGroups = (yield* this.#askAll<number, unknown>(
       Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1),
       (key, then, deadline) =>
         askGroupCoordinator(context, key, { call: 'groups', backlogs: { ...query, popGroups } }, 0, then, deadline),
-      'A group coordinator did not answer, so some groups may be missing, and plugins and connectors counted too high.',
+      `A group coordinator ${NO_ANSWER}, so some groups may be missing, and plugins and connectors counted too high.`,
     )).flatMap((reply) => (reply as GroupsReply).backlogs ?? []);
     const answers = [...ofQueues, ...ofGroups];
     if (answers.some(({ isEstimate }) => isEstimate)) this.note('The counts of large backlogs are estimates.');
     const dependents = answers.flatMap((answer) => answer.dependents);
+    const others = this.#componentsWithoutOffsets(query, dependents);
     return {
-      dependents: [...dependents, ...this.#componentsWithoutOffsets(query, dependents)],
-      lowest: answers.flatMap(({ lowest }) => lowest),
+      dependents: [...dependents, ...others.dependents],
+      lowest: [...answers, others].flatMap(({ lowest }) => lowest),
     };
   }
 
-  #componentsWithoutOffsets({ topics, spans }: BacklogQuery, known: readonly Dependent[]): Dependent[] {
+  /** A component that has no group yet needs every record. */
+  #componentsWithoutOffsets({ topics, spans }: BacklogQuery, known: readonly Dependent[]): Backlogs {
     const components = componentsOf(this.#context.metadata.documents);
     const owners = new Set(topics.map(({ name }) => components.ownerOfTopic(name)));
-    return components.all.flatMap((component) => {
+    const dependents: Dependent[] = [];
+    const lowest = new Map<PartitionId, number>();
+    for (const component of components.all) {
       const { kind, name } = component;
-      if (known.some((one) => one.kind === kind && one.name === name)) return [];
-      const read = new Set(topics.flatMap((topic) => (readsTopic(component, topic.name) ? topic.id : [])));
-      if (read.size === 0 && !owners.has(component)) return [];
-      return { kind, name, unconsumed: lengthOf(spans.filter(({ topic }) => read.has(topic))) };
-    });
+      if (known.some((one) => one.kind === kind && one.name === name)) continue;
+      const read = new Set(topics.flatMap((topic) => (consumesTopic(component, topic.name) ? topic.id : [])));
+      const needed = spans.filter(({ topic }) => read.has(topic));
+      if (read.size > 0 || owners.has(component)) dependents.push({ kind, name, unconsumed: lengthOf(needed) });
+      for (const { log, begin } of needed) lowest.set(log, begin);
+    }
+    return { dependents, lowest: [...lowest] };
   }
 
   /** Adds the delayed and repeating messages that wait for the topics. */
@@ -193,7 +200,7 @@ export class Survey {
     const counts = (yield* this.#askAll<PartitionId, unknown>(
       actorsInUse(context.metadata).flatMap(({ log }) => (SCHEDULERS.includes(log) ? log : [])),
       (log, then, deadline) => askScheduler(context, log, { call: 'countScheduled' }, then, deadline),
-      'A scheduler did not answer, so some delayed and repeating messages may be missing.',
+      `A scheduler ${NO_ANSWER}, so some delayed and repeating messages may be missing.`,
     )) as CountScheduledReply[];
     for (const { parts, repeatCounts = [] } of counts) {
       for (const { topic, messages } of parts)

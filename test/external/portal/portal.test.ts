@@ -175,6 +175,20 @@ inBrowser("an operator creates a topic, sends and finds a message, and resets a 
   await lagIs(60);
   await api.send('orders', ['more']);
   await lagIs(61);
+  await visit('topics/orders/consumers');
+  await page.getByRole('cell', { name: 'group billing' }).waitFor();
+  await button('Delete topic').click();
+  await page.getByText('For group billing: 61 messages dropped.').waitFor();
+  await page.keyboard.press('Escape');
+  await visit('topics/orders/settings');
+  await page
+    .getByRole('row', { name: /^retentionMs/ })
+    .getByRole('button', { name: 'Edit' })
+    .click();
+  await page.getByLabel('Value').fill('0');
+  await page.getByText('Deletes 101 messages.').waitFor();
+  await page.keyboard.press('Escape');
+  await visit('groups/billing');
   await button('Reset offsets').click();
   await page.getByLabel('Reset to').selectOption('end');
   await button('Preview').click();

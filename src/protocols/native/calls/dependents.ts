@@ -25,7 +25,12 @@ export const dependentsCalls = {
     { of: oneOf(...SUBJECT_KINDS), name: text(1, 1_000), mayBeAbsent: optional(flag) },
     { dependents: list(struct<Dependent>({ ...consumer, unconsumed: natural() }), ENTRIES_MAX), notes },
   ),
-  previewDeleteTopics: define('previewDeleteTopics', 20, { names: list(topicName, PREVIEWED_TOPICS_MAX) }, { impact }),
+  previewDeleteTopics: define(
+    'previewDeleteTopics',
+    20,
+    { names: list(topicName, PREVIEWED_TOPICS_MAX), unchecked: optional(flag) },
+    { impact },
+  ),
   previewAlterTopic: define(
     'previewAlterTopic',
     21,

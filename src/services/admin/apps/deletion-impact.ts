@@ -13,7 +13,7 @@ export async function deletionImpact(broker: Broker, app: string, topics: readon
   try {
     const impacts: Impact[] = [];
     for (const names of chunks(topics, PREVIEWED_TOPICS_MAX))
-      impacts.push((await client.call({ call: 'previewDeleteTopics', names })).impact);
+      impacts.push((await client.call({ call: 'previewDeleteTopics', names, unchecked: true })).impact);
     const effects = foldDependents(await backlogsElsewhere(client, app, new Set(topics))).map(droppedFor);
     const notes = ["The app's MQTT sessions and retained messages are deleted too."];
     return sumOfImpacts([...impacts, { deleted: 0, effects, notes }]);
