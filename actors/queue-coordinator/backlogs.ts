@@ -1,7 +1,9 @@
 /**
- * Tells which queues and MQTT sessions read some topics, and how many messages of them they have not finished. Only a
- * topic that MQTT or AMQP reads makes it visit their queues, and it does so in short steps. It reads no spilled page.
+ * Tells which queues and MQTT sessions read some topics, and how many messages of them they have not finished. The
+ * sessions are counted from running totals if all their messages come from these topics. If MQTT also reads other topics,
+ * the sessions are visited, in short steps, as the queues of AMQP are. No spilled page is read.
  */
+
 import type { Block } from '../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
 import { Page } from '../../src/core/delivery/index/page.ts';
@@ -20,13 +22,16 @@ import { hasOutcomeName, listsResults } from '../../src/model/kept-jobs.ts';
 import { deadLetterTopicOf, isPopQueue } from '../../src/model/named-queue.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gatherEach } from '../messaging/gather.ts';
+import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
 import type { Engine } from './engine.ts';
 import type { Router } from './router.ts';
 
 /** Queues and index entries that are visited before the coordinator serves other messages. */
-const VISITS_PER_STEP = 10_000;
+const VISITS_PER_STEP = 4_000;
 /** Once a query has decoded this many entries, it judges each further block by its first and last entry. */
 const DECODED_MAX = 200_000;
+
+const RETAINED_QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RETAINED_SCOPE };
 
 /** Waits until the records that were committed before the query are routed to their queues. */
 export function queueBacklogs(
@@ -60,7 +65,7 @@ class BacklogCount {
   readonly #spans: ReadonlyMap<PartitionId, OffsetSpan>;
   readonly #names: ReadonlyMap<TopicId, string>;
   readonly #lowest = new Map<PartitionId, number>();
-  /** The extensions that follow other topics too. All messages of the others are in the spans of a whole query. */
+  /** The followers that have had records of other topics too. */
   readonly #mixed = new Set<number | string>();
   #visits = 0;
   #decoded = 0;
@@ -72,8 +77,12 @@ class BacklogCount {
     this.#followers = followers;
     this.#spans = new Map(query.spans.map((span) => [span.log, span]));
     this.#names = new Map(query.topics.map(({ id, name }) => [id, name]));
-    for (const [topic, ofTopic] of engine.state.followers)
-      for (const follower of this.#names.has(topic) ? [] : ofTopic) this.#mixed.add(follower);
+    const { state, client } = engine;
+    for (const [topic, ofTopic] of state.followers) {
+      if (this.#names.has(topic)) continue;
+      const hasRecords = client.topics.get(topic)?.partitions.some((log) => state.routed.get(log) !== 0);
+      for (const follower of hasRecords ? ofTopic : []) this.#mixed.add(follower);
+    }
   }
 
   *run(): Generator<void, Backlogs> {
@@ -81,15 +90,25 @@ class BacklogCount {
     const natives: Dependent[] = [];
     const amqp: Dependent[] = [];
     const popGroups: string[] = [];
-    const sessions = { kind: 'mqtt session' as const, name: '', consumers: 0, unconsumed: 0 };
+    const hasTotals = this.#hasAllInSpans(MQTT_EXTENSION);
+    const sessions = {
+      kind: 'mqtt session' as const,
+      name: '',
+      consumers: 0,
+      unconsumed: 0,
+      ...(hasTotals && this.#sessionTotals()),
+    };
+    const visited = new Set(
+      [...extensions.keys()].filter((name) => this.#reads(name) && !(hasTotals && name === MQTT_EXTENSION)),
+    );
     const topicNames = new Set(this.#names.values());
-    for (const queue of this.#hasExtensionReaders ? state.queues.values() : state.natives()) {
+    for (const queue of visited.size > 0 ? state.queues.values() : state.natives()) {
       if (++this.#visits >= VISITS_PER_STEP) {
         this.#visits = 0;
         yield;
       }
       const { ref, extension, settings } = queue;
-      if (queue.remains !== undefined) continue;
+      if (queue.remains !== undefined || (extension !== undefined && !visited.has(extension))) continue;
       if (extension === undefined) {
         const dependent = this.#native(queue);
         if (dependent !== null) natives.push(dependent);
@@ -97,10 +116,10 @@ class BacklogCount {
         continue;
       }
       const unconsumed = queue.window.length === 0 ? 0 : this.#count(queue);
-      if (extension !== 'mqtt') {
+      if (extension !== MQTT_EXTENSION) {
         const isReader = unconsumed > 0 || topicNames.has(extensions.get(extension)?.topicOf?.(queue) ?? '');
         if (isReader) amqp.push({ kind: 'amqp queue', name: ref.name, unconsumed });
-      } else if (unconsumed > 0 && ref.name !== 'retained') {
+      } else if (unconsumed > 0 && ref.name !== RETAINED_QUEUE.name) {
         sessions.consumers++;
         sessions.unconsumed += unconsumed;
       }
@@ -115,13 +134,25 @@ class BacklogCount {
   }
 
   /** A topic whose mapping was removed still has `keepUnconsumed`, and may still have messages in queues. */
-  get #hasExtensionReaders(): boolean {
+  #reads(extension: string): boolean {
     const { metadata } = this.#engine.client;
     const wasMapped = (id: TopicId): boolean => {
       const topic = metadata.topic(id);
       return topic?.settings.keepUnconsumed === true && topic.version > 1;
     };
-    return [...this.#followers].some((one) => typeof one === 'string') || [...this.#names.keys()].some(wasMapped);
+    return this.#followers.has(extension) || [...this.#names.keys()].some(wasMapped);
+  }
+
+  #hasAllInSpans(follower: number | string): boolean {
+    return this.#query.isWhole && this.#followers.has(follower) && !this.#mixed.has(follower);
+  }
+
+  #sessionTotals(): { consumers: number; unconsumed: number } {
+    const { state, touched } = this.#engine;
+    for (const queue of touched) state.recount(queue);
+    const { queues, messages } = state.totalsOf(MQTT_EXTENSION);
+    const retained = state.find(RETAINED_QUEUE)?.counted ?? 0;
+    return { consumers: queues - Math.sign(retained), unconsumed: messages - retained };
   }
 
   #native(queue: Queue): Dependent | null {
@@ -141,8 +172,7 @@ class BacklogCount {
 
   #count({ window, extension, id }: Queue): number {
     const { backlog } = window;
-    const isAllInSpans =
-      this.#query.isWhole && this.#followers.has(extension ?? id) && !this.#mixed.has(extension ?? id);
+    const isAllInSpans = this.#hasAllInSpans(extension ?? id);
     let count = 0;
     this.#visits += window.size;
     for (const { entry, reason } of window.slots)

@@ -111,14 +111,6 @@ function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer, recentDeliver
 const extensionOf = ({ id, isSoleOwner, window }: Queue) =>
   ({ type: 'extended', id, isSoleOwner, shiftMs: window.shiftMs }) as const;
 
-/** Removes the entries whose records, from `from` up to `before`, no longer exist. */
-function dropEntries(queue: Queue, log: PartitionId, from: number, before: number): void {
-  const { window } = queue;
-  const { length } = window;
-  window.rewrite({ log, from, before }, null);
-  queue.count('dropped', length - window.length);
-}
-
 export class QueueState {
   /** Includes the deleted queues that still have dead letters. */
   readonly queues = new Map<number, Queue>();
@@ -135,6 +127,7 @@ export class QueueState {
   readonly #byRef = new Map<string, Queue>();
   /** Only the queues that belong to no extension. */
   readonly #byName = new Map<string, Set<Queue>>();
+  readonly #totals = new Map<string, { queues: number; messages: number }>();
   readonly #environment: QueueEnvironment;
   readonly #budget: HeapBudget;
   readonly #indexBudget: HeapBudget;
@@ -205,6 +198,34 @@ export class QueueState {
     const deliveryBytes = exists && window.size > 0 ? window.memoryBytes : 0;
     this.#noteDeliveries(deliveryBytes - queue.deliveryBytes);
     queue.deliveryBytes = deliveryBytes;
+    this.recount(queue);
+  }
+
+  /** Brings a queue's part of {@link totalsOf} up to date. */
+  recount(queue: Queue): void {
+    const { extension, counted } = queue;
+    if (extension === undefined) return;
+    const length = this.has(queue) ? queue.window.length : 0;
+    if (length === counted) return;
+    const totals = this.totalsOf(extension);
+    totals.queues += Math.sign(length) - Math.sign(counted);
+    totals.messages += length - counted;
+    queue.counted = length;
+  }
+
+  /** How many of an extension's queues have unfinished messages, and how many they have, as of each queue's last turn. */
+  totalsOf(extension: string): { queues: number; messages: number } {
+    if (!this.#totals.has(extension)) this.#totals.set(extension, { queues: 0, messages: 0 });
+    return this.#totals.get(extension) as { queues: number; messages: number };
+  }
+
+  /** Removes the entries whose records, from `from` up to `before`, no longer exist. */
+  #dropEntries(queue: Queue, log: PartitionId, from: number, before: number): void {
+    const { window } = queue;
+    const { length } = window;
+    window.rewrite({ log, from, before }, null);
+    queue.count('dropped', length - window.length);
+    this.recount(queue);
   }
 
   #noteDeliveries(bytes: number): void {
@@ -291,7 +312,7 @@ export class QueueState {
         break;
       case 'trimmed':
         for (const queue of this.queues.values())
-          if (queue.window.backlog.indexed) dropEntries(queue, record.log, 0, record.begin);
+          if (queue.window.backlog.indexed) this.#dropEntries(queue, record.log, 0, record.begin);
         break;
       case 'epoch':
         if (record.epoch < 0) this.epochs.delete(record.log);
@@ -414,7 +435,7 @@ export class QueueState {
     if ((this.routed.get(log) ?? 0) > end) this.routed.set(log, end);
     for (const queue of this.queues.values()) {
       const { backlog } = queue.window;
-      dropEntries(queue, log, end, Number.POSITIVE_INFINITY);
+      this.#dropEntries(queue, log, end, Number.POSITIVE_INFINITY);
       queue.duplicates?.truncate(log, end);
       if (!backlog.indexed && backlog.log === log) backlog.truncate(end);
     }

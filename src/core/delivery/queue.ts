@@ -152,6 +152,8 @@ export class Queue {
   /** The part of {@link charged} that is for a window with messages. */
   deliveryBytes = 0;
   indexBytes = 0;
+  /** The messages with which the queue counts in the totals of its extension. */
+  counted = 0;
   /** Identifies the last record routed here, so that several matching bindings add it once. */
   routingStamp = 0;
   /** Messages beyond a length limit are still being removed. They are neither delivered nor counted as ready. */

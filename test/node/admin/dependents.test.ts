@@ -102,6 +102,7 @@ test('every kind of consumer is a dependent, with what it has not consumed', asy
   await channel.bindQueue('ledger', 'sales', '#');
   await amqp.close();
   await send('orders', 10);
+  t.true((await backlogs('topic', 'orders')).includes('mqtt session 2: 20'), 'from the running totals');
   await send('mqtt', 5);
   await commit('billing', 'orders', 6);
   await finish('shipping', 'orders', 3);
@@ -145,6 +146,7 @@ test('a deletion reports what its dry run has reported', async (t) => {
   const real = await run('topic delete orders');
   t.deepEqual(real.text.split('\n').slice(1, -1), dry.text.split('\n').slice(1, -2));
   t.not((await run('topic delete orders --dry-run')).code, 0);
+  t.deepEqual(await backlogs('topic', 'mqtt'), ['mqtt session 2: 10']);
   t.is((await http('DELETE', '/topics/wide')).status, 204);
 });
 

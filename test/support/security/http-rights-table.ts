@@ -106,7 +106,7 @@ const API: Record<string, HttpRow> = {
   // queues
   'POST /queues': [QUEUE, { body: { name: 'q', topics: ['t'] } }],
   'GET /queues': ['describe group q', { lists: 'q' }],
-  'GET /groups/:name/dependents': ['describe group g'],
+  'GET /groups/:group/dependents': ['describe group g'],
   'GET /queues/:name/dependents': ['describe group q'],
   'GET /queues/:name': ['describe group q', { deniedStatus: 404 }],
   'PATCH /queues/:name': ['read group q, alterConfigs group q', { body: { settings: { deliveriesMax: 3 } } }],

@@ -15,6 +15,7 @@ import { connectionsOf } from '../apps/connections.ts';
 import { deletionImpact } from '../apps/deletion-impact.ts';
 import { grantRule } from '../apps/rules.ts';
 import { measure } from '../apps/storage.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { PAGE, type Page, page } from '../lists.ts';
 import type { Session } from '../session.ts';
@@ -184,17 +185,19 @@ export function appRoutes(api: Api): void {
       summary: 'Delete an app with its user, rules and quota',
       query: {
         data: flag('Also delete its topics, queues, groups, schemas, MQTT state and virtual host.'),
-        dryRun: flag('Only return the impact.'),
+        ...DRY_RUN,
       },
+      respondsToDryRun: true,
     },
     async ({ session, params: { name }, query: { data, dryRun } }) => {
       const apps = await Apps.load(api, session);
       if (dryRun) {
         apps.checkDeletion(name);
         const topics = await broker.monitor({ kind: 'topicNames' });
-        return { impact: data ? await deletionImpact(broker, name, topicsOf(name, topics)) : NO_IMPACT };
+        return { dryRun, impact: data ? await deletionImpact(broker, name, topicsOf(name, topics)) : NO_IMPACT };
       }
-      return apps.delete(name, { account: true, data });
+      await apps.delete(name, { account: true, data });
+      return { dryRun, impact: NO_IMPACT };
     },
   );
 

@@ -10,6 +10,7 @@ import { USER_MARK } from '../../../model/quota.ts';
 import { parseHead, REMOTE_NAMESPACES, type RemoteHead } from '../../../model/remote.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { ApiError, invalid, notFound } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 import { type MessageJson, messageJson } from '../messages/json.ts';
@@ -148,7 +149,7 @@ export function archiveRoutes(api: Api): void {
       body: {
         ...FILTER,
         into: Type.String({ description: 'The destination topic.' }),
-        dryRun: Type.Boolean({ default: false, description: 'Only count the messages, and return the impact.' }),
+        ...DRY_RUN,
       },
     },
     async ({ session, params, body: { dryRun, ...body } }) => {

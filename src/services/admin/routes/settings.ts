@@ -1,7 +1,10 @@
 /** This node's settings, and changes of the live ones for the whole cluster. */
+
 import { Type } from '@sinclair/typebox';
+import { NO_IMPACT } from '../../../model/impact.ts';
 import { settingDescriptions } from '../../../settings/settings.ts';
 import type { Api } from '../api.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
 import type { Session } from '../session.ts';
 
@@ -15,12 +18,13 @@ async function describeSettings(session: Session) {
   });
 }
 
-const DRY_RUN = { dryRun: Type.Boolean({ default: false, description: 'Only return the impact.' }) };
-
 async function change(session: Session, key: string, value: string | null, dryRun: boolean) {
   const changes = [{ key, value }];
   await session.call({ call: 'alterSettings', changes, validateOnly: dryRun });
-  return dryRun ? { impact: (await session.call({ call: 'previewAlterSettings', changes })).impact } : undefined;
+  return {
+    dryRun,
+    impact: dryRun ? (await session.call({ call: 'previewAlterSettings', changes })).impact : NO_IMPACT,
+  };
 }
 
 export function settingRoutes(api: Api): void {
@@ -38,6 +42,7 @@ export function settingRoutes(api: Api): void {
     {
       summary: 'Change a live setting on every node',
       access,
+      respondsToDryRun: true,
       body: { value: Type.Unsafe<string | number | boolean>({ type: ['string', 'number', 'boolean'] }), ...DRY_RUN },
     },
     ({ session, params, body }) => change(session, params.key, String(body.value), body.dryRun),
@@ -45,7 +50,12 @@ export function settingRoutes(api: Api): void {
 
   api.delete(
     '/settings/:key',
-    { summary: 'Return a live setting to the value that each node started with', access, query: DRY_RUN },
+    {
+      summary: 'Return a live setting to the value that each node started with',
+      access,
+      query: DRY_RUN,
+      respondsToDryRun: true,
+    },
     ({ session, params, query }) => change(session, params.key, null, query.dryRun),
   );
 }

@@ -3,6 +3,7 @@
 import { Type } from '@sinclair/typebox';
 import { mqttTopicOf } from '../../../model/app.ts';
 import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../../model/dependents.ts';
+import { NO_IMPACT } from '../../../model/impact.ts';
 import { NO_NODE } from '../../../model/metadata/replicas.ts';
 import { isReadOnly } from '../../../model/mirror/link.ts';
 import { fieldsOfSort } from '../../../model/sort.ts';
@@ -11,6 +12,7 @@ import type { DescribeTopicReply } from '../../../requests/request.ts';
 import type { Api } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { DESCRIBED_MAX, describedPage, PAGE, page } from '../lists.ts';
 import { sum, totalsBy } from '../monitoring/collect.ts';
@@ -21,8 +23,6 @@ const CHANGE = {
   partitions: Type.Optional(Type.Integer({ minimum: 1, maximum: 10_000 })),
   settings: Type.Record(Type.String(), Type.Unknown(), { default: {}, description: 'See GET /topic-settings.' }),
 };
-
-const DRY_RUN = { dryRun: Type.Boolean({ default: false, description: 'Only return the impact.' }) };
 
 /** The time for which a request may read topics to count their messages. */
 const COUNTING_MS = 500;
@@ -153,7 +153,7 @@ export function topicRoutes(api: Api): void {
     { summary: 'Change settings or add partitions', access, body: { ...CHANGE, ...DRY_RUN } },
     async ({ session, params: { name }, body: { dryRun, ...body } }) => {
       const [admin, change] = [await session.admin(), { ...body, settings: settingsOf(body.settings) }];
-      if (dryRun) return { name, impact: await admin.alterTopic(name, { ...change, dryRun }) };
+      if (dryRun) return { name, dryRun, impact: await admin.alterTopic(name, { ...change, dryRun }) };
       const impact = await admin
         .alterTopic(name, { ...change, dryRun: true, timeoutMs: OPTIONAL_PREVIEW_MS })
         .catch(impactUnknown);
@@ -164,10 +164,11 @@ export function topicRoutes(api: Api): void {
 
   api.delete(
     '/topics/:name',
-    { summary: 'Delete a topic and its messages', access, query: DRY_RUN },
+    { summary: 'Delete a topic and its messages', access, query: DRY_RUN, respondsToDryRun: true },
     async ({ session, params: { name }, query: { dryRun } }) => {
       const admin = await session.admin();
-      return dryRun ? { impact: await admin.deleteTopic(name, { dryRun }) } : admin.deleteTopic(name);
+      if (!dryRun) await admin.deleteTopic(name);
+      return { dryRun, impact: dryRun ? await admin.deleteTopic(name, { dryRun }) : NO_IMPACT };
     },
   );
 
