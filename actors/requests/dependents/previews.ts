@@ -1,6 +1,6 @@
 /** Tells what the deletion of topics, or a change of their settings, would do to their records and dependents. */
 import { componentsOf } from '../../../src/model/components.ts';
-import { droppedFor, NAMED_MAX, type OffsetSpan } from '../../../src/model/dependents.ts';
+import { droppedFor, handlesMessages, NAMED_MAX, NO_ANSWER, type OffsetSpan } from '../../../src/model/dependents.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
@@ -45,7 +45,10 @@ const validate = <Type extends 'changed' | 'defaults'>(context: RequestContext, 
 
 function impactOf(survey: Survey, deleted: number): Impact {
   const { dependents, notes } = survey.result();
-  return { deleted, effects: dependents.map(droppedFor), notes };
+  const isComplete = !notes.some((note) => note.includes(NO_ANSWER));
+  // With an answer missing, a count of 0 may be wrong.
+  const known = dependents.filter((one) => isComplete || one.unconsumed > 0 || !handlesMessages(one));
+  return { deleted, effects: known.map(droppedFor), notes };
 }
 
 function* ofDeletion(

@@ -20,6 +20,7 @@ import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
+import { indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { parseGrace } from '../parse.ts';
@@ -249,16 +250,18 @@ function remove(context: CommandContext): Command {
       const { withData: data = false, yes, dryRun } = self.opts();
       const others = await affected(self, context, name);
       const impact = data ? await deletionImpact(self, context, name) : NO_IMPACT;
-      const list = listText('Others use its names:', others) + listText('Its data:', data ? impactLines(impact) : []);
+      const lines = data ? impactLines(impact) : [];
+      const list = listText('Others use its names:', others);
+      const preview = list + listText('Its data:', lines);
       const isAsked = !yes && !dryRun && canConfirm(context);
-      if (isAsked) await confirm(context, `${list}Delete the app ${name}${data ? ' and all its messages' : ''}?`);
+      if (isAsked) await confirm(context, `${preview}Delete the app ${name}${data ? ' and all its messages' : ''}?`);
       if (!dryRun) await callAdmin(self, context, 'DELETE', pathOf(name), { data });
       const outcome = `Deleted ${name}${data ? ' with its data.' : '. Its topics and virtual host remain.'}`;
       print(
         context,
         globalsOf(self, context).json,
         { name, impact, ...(dryRun && { dryRun, affected: others }) },
-        () => (isAsked ? '' : list) + (dryRun ? 'Nothing was changed.' : outcome),
+        () => (dryRun ? `${preview}Nothing was changed.` : (isAsked ? '' : list) + outcome + indented(lines)),
       );
     });
 }

@@ -4,6 +4,7 @@
 
 import { Command } from 'commander';
 import type { Admin } from '../../client/admin.ts';
+import { impactUnknown } from '../../model/dependents.ts';
 import { impactLines } from '../../model/impact-text.ts';
 import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
 import { isReadOnly, writeRefusal } from '../../model/mirror/link.ts';
@@ -130,24 +131,27 @@ function remove(context: CommandContext): Command {
   ])
     .argument('<names...>')
     .option('--yes', 'skip the confirmation prompt');
-  return withTimeout(withDryRun(self)).action((names: readonly string[], { yes, dryRun }: DeleteOptions) =>
-    withTimedClient(self, context, async (client, bounds) => {
-      const admin = client.admin();
-      const preview = (name: string) =>
-        impactFor(dryRun, bounds, (limits) => admin.deleteTopic(name, { ...limits, dryRun: true }));
-      if (!yes && !dryRun && canConfirm(context)) {
-        let impacts = '';
-        for (const name of names) impacts += `${name}:${indented(impactLines(await preview(name)))}\n`;
-        await confirm(context, `${impacts}Delete ${names.join(', ')} and all stored messages?`);
-      }
+  return withTimeout(withDryRun(self)).action(async (names: readonly string[], { yes, dryRun }: DeleteOptions) => {
+    const preview = (admin: Admin, name: string, bounds: RequestLimits) =>
+      impactFor(dryRun, bounds, (limits) => admin.deleteTopic(name, { ...limits, dryRun: true }));
+    if (!yes && !dryRun && canConfirm(context)) {
+      const impacts = await withTimedClient(self, context, async (client, bounds) => {
+        let text = '';
+        for (const name of names)
+          text += `${name}:${indented(impactLines(await preview(client.admin(), name, bounds)))}\n`;
+        return text;
+      }).catch((error) => (context.signal.aborted ? Promise.reject(error) : `${impactLines(impactUnknown(error))}\n`));
+      await confirm(context, `${impacts}Delete ${names.join(', ')} and all stored messages?`);
+    }
+    await withTimedClient(self, context, async (client, bounds) => {
       for (const name of names) {
-        const impact = await preview(name);
-        if (!dryRun) await admin.deleteTopic(name, bounds);
+        const impact = await preview(client.admin(), name, bounds);
+        if (!dryRun) await client.admin().deleteTopic(name, bounds);
         const result = dryRun ? { name } : { deleted: name };
         printOutcome(context, self, { result, done: `Deleted ${name}.`, planned: `Would delete ${name}.`, impact });
       }
-    }),
-  );
+    });
+  });
 }
 
 const partitionsOf = ({ partitions }: Topic): string =>

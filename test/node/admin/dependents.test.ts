@@ -40,8 +40,10 @@ test.after.always(async () => {
   rmSync(folder, { recursive: true });
 });
 
+const environment = { CALLBOARD_SERVER: server, CALLBOARD_USER: 'admin', CALLBOARD_PASSWORD: PASSWORD };
+
 async function run(command: string) {
-  const console = testConsole('', { CALLBOARD_SERVER: server, CALLBOARD_USER: 'admin', CALLBOARD_PASSWORD: PASSWORD });
+  const console = testConsole('', environment);
   const code = await cli(command.split(' '), testDependencies(), console);
   return { code, text: console.out() + console.err() };
 }
@@ -143,6 +145,10 @@ test('a deletion reports what its dry run has reported', async (t) => {
   const dry = await run('topic delete orders --dry-run');
   t.regex(dry.text, /Deletes 10 messages\.\n {2}For 2 MQTT sessions: 20 messages dropped\./);
   t.like(await (await http('DELETE', '/topics/orders?dryRun=true')).json(), { impact: { deleted: 10 } });
+  const terminal = testConsole('n\n', environment);
+  for (const stream of [terminal.input, terminal.errors]) Object.assign(stream, { isTTY: true });
+  await cli(['topic', 'delete', 'orders'], testDependencies(), terminal);
+  t.regex(terminal.err(), /For group billing: 4 messages dropped.*\[y\/N\]/s);
   const real = await run('topic delete orders');
   t.deepEqual(real.text.split('\n').slice(1, -1), dry.text.split('\n').slice(1, -2));
   t.not((await run('topic delete orders --dry-run')).code, 0);

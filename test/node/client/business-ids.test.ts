@@ -28,6 +28,8 @@ test('unknown ids, invalid targets and handler errors are reported', async (t) =
     id.consume({ group: 'errors' }, (message) => void message.json()),
     { message: /not valid JSON/ },
   );
+  t.like((await id.retire({ force: true, dryRun: true })).effects, [{ kind: 'group', name: 'errors', dropped: 1 }]);
+  t.is((await id.locations()).length, 2);
   await id.retire({ force: true });
   t.is((await id.locations()).length, 1);
 });

@@ -154,7 +154,10 @@ test.serial('a key or an id finds the same messages in the archive as in the top
     for (const route of [`topics/${topic}/lookup`, `archives/${topic}/messages`])
       t.deepEqual(await get(`${route}?${query}`), offsets, `${route}?${query}`);
   t.deepEqual(offsetsIn(JSON.parse(String(await archive('find', topic, '--id', 'm 1', '--json')))), [1]);
-  t.regex(String(await archive('restore', topic, '--id', 'm 1', '--into', 'found')), /Restored 1 message /);
+  const restore = ['restore', topic, '--id', 'm 1', '--into', 'found'];
+  t.regex(String(await archive(...restore, '--dry-run')), /Would restore 1 message /);
+  await t.throwsAsync(broker.client.admin().describeTopic('found'), { code: 'UNKNOWN_TOPIC' });
+  t.regex(String(await archive(...restore)), /Restored 1 message /);
 });
 
 test.serial('a search of an unreachable archive points to the store, and not to the disk', async (t) => {

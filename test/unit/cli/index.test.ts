@@ -213,7 +213,8 @@ test('Ctrl-C at a confirmation prompt exits with 130', async (t) => {
   const input = Object.assign(new PassThrough(), { isTTY: true });
   const plain = testConsole();
   const console = { ...plain, input, errors: Object.assign(plain.errors, { isTTY: true }) };
-  const running = cli(['topic', 'delete', 'orders'], testDependencies(), console);
+  const nowhere = ['--server', `127.0.0.1:${await freePort()}`, '--timeout', '100ms'];
+  const running = cli(['topic', 'delete', 'orders', ...nowhere], testDependencies(), console);
   await until(() => plain.err().includes('[y/N]'));
   input.write('\x03');
   t.is(await running, 130);
