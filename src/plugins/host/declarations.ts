@@ -3,6 +3,7 @@
  * declares its own, so while their settings differ, the declaration changes back and forth. That is the safe case,
  * because offsets outlive each change by their whole retention.
  */
+
 import { setTimeout } from 'node:timers/promises';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
@@ -16,6 +17,7 @@ import {
 } from '../../model/components.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { ADDED_PLUGINS, PLUGIN_CONSUMERS, pluginOfGroup } from '../../model/plugins.ts';
+import { warnOfStores } from '../unused-stores.ts';
 import { askNodes } from './changes.ts';
 import type { Roster } from './roster.ts';
 
@@ -128,6 +130,7 @@ export class Declarations {
       await this.#write(plugin, { ...declaration, changedAt: brokerNow(), isRemoved: true }, version);
       if ((await broker.readDocuments(PLUGIN_CONSUMERS)).documents.some(({ key }) => key === group))
         await broker.writeDocuments(PLUGIN_CONSUMERS, [{ key: group, json: null }]);
+      if (declaration.kind !== 'connector') await warnOfStores(broker, group, (text) => this.#logger.warn({}, text));
       return;
     }
     // A store outlives the code that used it.

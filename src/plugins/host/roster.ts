@@ -5,7 +5,6 @@ import { resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { PluginChange } from '../../../actors/plugins/contract.ts';
 import { type Declaration, DISABLED_PLUGINS } from '../../model/components.ts';
-import { namesOfConnector } from '../../model/connectors.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
 import { ADDED_PLUGINS, PLUGINS_MAX } from '../../model/plugins.ts';
@@ -16,7 +15,6 @@ import { configuredPlugins } from '../../settings/plugins.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { Broker, LONG_POLL_MS } from '../broker.ts';
 import { PluginOptions } from '../plugin-options.ts';
-import { warnOfStores } from '../unused-stores.ts';
 import type { Manifest } from '../worker-protocol.ts';
 import { type AddedPlugin, locate } from './added-plugins.ts';
 import type { HostServices } from './instance.ts';
@@ -261,8 +259,5 @@ export class Roster {
     this.addedVersion = version;
     this.#changed();
     this.#applied.emit('applied');
-    const isGone = (name: string): boolean =>
-      !this.names.includes(name) && !name.startsWith(namesOfConnector('').plugin);
-    void Promise.allSettled([warnOfStores(this.broker, isGone, (text) => this.#services.logger.warn({}, text))]);
   }
 }

@@ -47,9 +47,10 @@ export class Setup {
     // The state topic is created last, so it is looked up first.
     const state = await broker.findTopic(topics.state);
     const repartition = await broker.findTopic(topics.repartition);
-    const partitions = behavior.partitions ?? repartition?.partitions.length ?? PARTITIONS_DEFAULT;
+    const partitions = behavior.partitions ?? (repartition ?? state)?.partitions.length ?? PARTITIONS_DEFAULT;
     const reset = `to start again without state, disable the plugin, and delete all topics ${plan.group}.* and the group ${plan.group}; the actors then read from.topics again, and repeat their effects`;
-    if (state !== null && repartition === null && !isReadOnly(state.mirror))
+    const holdsActors = state?.configText?.[STORE_SOURCE] === topics.repartition;
+    if (state !== null && repartition === null && !holdsActors && !isReadOnly(state.mirror))
       throw refusal(`${topics.state} exists without ${topics.repartition}, so it may not hold keyed actors; ${reset}`);
     for (const topic of [state, repartition])
       if (topic !== null && topic.partitions.length !== partitions)
@@ -67,7 +68,7 @@ export class Setup {
     const partitions = await this.check();
     const existing = await Promise.all(Object.values(topics).map((name) => broker.findTopic(name)));
     if (existing.some((topic) => isReadOnly(topic?.mirror))) return null;
-    // Each of the two is marked as a store of the other, so the catalog lets neither gain partitions.
+    // Each of the two is marked as a store of the other, so neither can gain partitions, even after the actors' removal.
     await broker.ensureTopic(topics.repartition, partitions, REPARTITION_SETTINGS, { [STORE_SOURCE]: topics.state });
     const settings = { ...STATE_SETTINGS, batchBytesMax: STATE_BATCH_BYTES };
     const state = await broker.ensureTopic(topics.state, partitions, settings, { [STORE_SOURCE]: topics.repartition });

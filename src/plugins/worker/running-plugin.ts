@@ -3,6 +3,7 @@
 import { deserialize, serialize } from 'node:v8';
 import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
+import { groupOfPlugin } from '../../model/components.ts';
 import { ok } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
@@ -161,7 +162,7 @@ export class RunningPlugin {
     if (options.isBuiltIn || this.#environment.validator) return;
     if (plan !== undefined) await checkStores(broker, plan, log.warn);
     else if (this.singleton === undefined)
-      void Promise.allSettled([warnOfStores(broker, (name) => name === this.manifest.name, log.warn)]);
+      void Promise.allSettled([warnOfStores(broker, groupOfPlugin(this.manifest.name), log.warn)]);
   }
 
   refreshPartitions(): void {

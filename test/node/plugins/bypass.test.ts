@@ -235,7 +235,8 @@ test('a plugin gets real redrives from an intercepted topic, but no forged ones'
   await producer.send({ ...forged, topic: 'plugin.picky.dlq' });
   for (const to of ['retry', 'retry.shop.in', 'repartition'].map((name) => `plugin.picky.${name}`)) {
     await t.throwsAsync(producer.send({ ...forged, topic: to }), BYPASS);
-    await t.throwsAsync(deadLetters.redrive('plugin.picky', { to }), BYPASS);
+    const refusal = to.endsWith('repartition') ? { message: /belongs to the running plugin picky/ } : BYPASS;
+    await t.throwsAsync(deadLetters.redrive('plugin.picky', { to }), refusal);
   }
 });
 
