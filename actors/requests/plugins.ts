@@ -6,6 +6,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
 import { withoutExpiry } from '../../src/model/principal.ts';
+import { withStalledState } from '../../src/model/stalls.ts';
 import type { ConnectorsReply, ConnectorsRequest } from '../../src/requests/connectors.ts';
 import type { PluginsRequest } from '../../src/requests/plugins.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
@@ -63,7 +64,9 @@ export function pluginsCall(context: RequestContext, request: PluginsRequest, do
       { call: { kind: 'manage', action, name, file, options } },
       context.monotonic() + RESPONSE_MS_MAX,
       ({ result }) =>
-        result.ok ? done({ call: 'plugins', plugins: result.value }, NO_HOLDS) : refuse(done, result.fault),
+        result.ok
+          ? done({ call: 'plugins', plugins: result.value.map(withStalledState) }, NO_HOLDS)
+          : refuse(done, result.fault),
     );
 }
 

@@ -12,7 +12,7 @@ import type {
 import { missingOffsets } from '../model/mirror/reports.ts';
 import { printable } from '../model/printable.ts';
 import { showBytes } from '../model/units.ts';
-import { table } from './output.ts';
+import { sinceText, table } from './output.ts';
 
 const sections = (...all: readonly (readonly string[])[]): string =>
   all
@@ -58,12 +58,18 @@ function stateLines({ stateAt, copied = [], notCopied = [] }: CopiedState): stri
 
 export function listText(mirrors: readonly MirrorSummary[]): string {
   if (mirrors.length === 0) return 'No mirrors. Start one with "callboard mirror create NAME --from HOST:PORT".';
-  return table(
+  const rows = table(
     mirrors.map((mirror) => {
       const { name, from, state, topicCount: topics, problemCount: problems } = mirror;
       return { name, from: from.join(), state, topics, ...lagOf(mirror), problems };
     }),
   );
+  const stalls = mirrors.flatMap(({ name, state, stalledSince }) =>
+    stalledSince === undefined
+      ? []
+      : `${name} has been ${state}${sinceText(stalledSince)}; see "callboard mirror status ${name}"`,
+  );
+  return [rows, ...stalls].join('\n');
 }
 
 export function statusText(status: MirrorStatus): string {
@@ -71,7 +77,7 @@ export function statusText(status: MirrorStatus): string {
   const limit = bytesPerSecond > 0 ? `, at most ${showBytes(bytesPerSecond).replace(/\d$/, '$& bytes')}/s` : '';
   return sections(
     [
-      `Mirror ${name} of ${from.join()}: ${state}${limit}${status.user === null ? '' : printable(`, for user ${status.user}`)}`,
+      `Mirror ${name} of ${from.join()}: ${state}${sinceText(status.stalledSince)}${limit}${status.user === null ? '' : printable(`, for user ${status.user}`)}`,
       status.stateAt ? `${STATE}: ${status.stateAgeSeconds?.toFixed(1)} s old` : '',
     ],
     [table(topics.map((one) => ({ topic: one.topic, state: one.state, partitions: one.partitions, ...lagOf(one) })))],

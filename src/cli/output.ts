@@ -124,3 +124,7 @@ export function bar(done: number, total: number): string {
   const cells = Math.round(part * 20);
   return `[${'#'.repeat(cells)}${'.'.repeat(20 - cells)}] ${Math.floor(part * 100)} %`;
 }
+
+/** Such as ` since 2027-01-04T09:12:00.000Z`, to follow a state. Empty without a time. */
+export const sinceText = (at: number | undefined): string =>
+  at === undefined ? '' : ` since ${new Date(at).toISOString()}`;

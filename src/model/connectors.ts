@@ -11,9 +11,18 @@ export type ConnectorAction = (typeof CONNECTOR_ACTIONS)[number];
 
 /**
  * A connector's state is the first of these that it has on any node. `invalid`: its definition in the settings file was
- * refused. `mismatched`: the nodes do not all have the same definition.
+ * refused. `mismatched`: the nodes do not all have the same definition. `stalled`: nothing has failed, but some of its
+ * work has not advanced for `plugin.stallMs`.
  */
-export const CONNECTOR_STATES = ['paused', 'retrying', 'invalid', 'mismatched', 'starting', 'running'] as const;
+export const CONNECTOR_STATES = [
+  'paused',
+  'retrying',
+  'invalid',
+  'mismatched',
+  'stalled',
+  'starting',
+  'running',
+] as const;
 export type ConnectorState = (typeof CONNECTOR_STATES)[number];
 
 export function namesOfConnector(name: string) {
@@ -41,6 +50,8 @@ export interface ConnectorProgress {
   readonly lastErrorAt: number;
   /** What is wrong now. */
   readonly problems: readonly string[];
+  /** Since when it has been failing or waiting, in Unix ms. Absent unless a node is `retrying` or `stalled`. */
+  readonly stalledSince?: number;
 }
 
 export interface ConnectorNodeStatus extends ConnectorProgress {

@@ -67,14 +67,14 @@ export const METRICS = {
   group_lag_seconds: gauge(['group', 'topic'], 'Age of the oldest message after the committed offsets.'),
   connector_failing: gauge(
     ['connector'],
-    '1 while a connector is retrying, invalid or mismatched. Absent while it is paused.',
+    '1 while a connector is retrying, stalled, invalid or mismatched. Absent while it is paused.',
   ),
   connector_messages: counter(
     ['connector', 'outcome'],
     'Messages by outcome: written, filtered, dead_letters or missed.',
   ),
-  plugin_up: gauge(['plugin'], '1 while the plugin is running.'),
-  plugin_failing: gauge(['plugin'], '1 while an enabled plugin is down, has just crashed, or has a stalled partition.'),
+  plugin_up: gauge(['plugin'], '1 while the process of the plugin is running, also if the plugin is stalled.'),
+  plugin_failing: gauge(['plugin'], '1 while an enabled plugin is down, has just crashed, or is stalled.'),
   plugin_restarts: counter(['plugin'], 'Failures of the plugin.'),
   plugin_memory_bytes: gauge(['plugin'], 'Resident memory of the plugin process.'),
   plugin_bypassed_batches: counter(['plugin'], 'Batches stored unchanged because the plugin was down.'),

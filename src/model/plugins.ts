@@ -5,7 +5,7 @@ import { KIB } from './limits.ts';
 import type { MqttEvent } from './mqtt/events.ts';
 import { isInternal } from './topic.ts';
 
-export const PLUGIN_STATES = ['starting', 'running', 'restarting', 'disabled', 'stopped'] as const;
+export const PLUGIN_STATES = ['starting', 'running', 'stalled', 'restarting', 'disabled', 'stopped'] as const;
 export const PLUGIN_ACTIONS = ['list', 'reload', 'disable', 'enable', 'add', 'remove'] as const;
 export type PluginAction = (typeof PLUGIN_ACTIONS)[number];
 
@@ -67,6 +67,7 @@ export interface PluginStatus {
   readonly name: string;
   readonly node: number;
   readonly file: string;
+  /** `stalled`: its process runs, but some of its work has failed or has not advanced for `plugin.stallMs`. */
   readonly state: (typeof PLUGIN_STATES)[number];
   readonly restarts: number;
   /** Why the plugin last failed; empty if it never did. */
@@ -84,6 +85,8 @@ export interface PluginStatus {
   readonly partitions?: number;
   /** Up to ten partitions that make no progress, each with the reason. */
   readonly stalled?: readonly string[];
+  /** Since when the first of those has made no progress, in Unix ms. Absent if there are none. */
+  readonly stalledSince?: number;
   /** A hash of the loaded file and the files that it imports, apart from installed packages. Absent until they have loaded. */
   readonly digest?: string;
 }

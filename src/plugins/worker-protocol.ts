@@ -73,13 +73,39 @@ export interface Stall {
   /** The messages of keyed actors that were running alone when a process ended, once for each time. */
   readonly suspects?: readonly string[];
   readonly error: string;
+  /** The time of the first failure, in {@link machineMs}. Absent in an attempt that has not failed. */
+  readonly since?: number;
 }
 
 /** Adds the stall of a handler whose process has ended. */
 export const withStall = (stalls: readonly Stall[], attempt: Stall, reason: string): Stall[] => [
   ...stalls.filter(({ partition }) => partition !== attempt.partition),
-  { ...attempt, error: reason },
+  {
+    ...attempt,
+    error: reason,
+    since: stalls.find(({ partition }) => partition === attempt.partition)?.since ?? machineMs(),
+  },
 ];
+
+/** Work that has not advanced since a time. */
+export interface Wait {
+  /** Absent unless the work is a partition that this process reads. */
+  readonly partition?: PartitionId;
+  /** In {@link machineMs}. */
+  readonly since: number;
+  /** What it waits for, or why it has failed. */
+  readonly text: string;
+  readonly isFailure: boolean;
+}
+
+/** A report has at most this many waits, and a status this many problems. */
+export const WAITS_MAX = 10;
+
+/** What a process that has crashed leaves to the next one. */
+export interface Unfinished {
+  readonly stalls: readonly Stall[];
+  readonly waits: readonly Wait[];
+}
 
 export interface WorkerReport {
   readonly memoryBytes: number;
@@ -87,8 +113,8 @@ export interface WorkerReport {
   readonly partitions: number;
   /** Its singleton runs in this process. */
   readonly runsSingleton?: boolean;
-  /** The partitions that cannot be read or committed, each with the reason. */
-  readonly blocked: readonly string[];
+  /** The failures first, and then the longest waits. */
+  readonly waits: readonly Wait[];
 }
 
 interface Expiring {
@@ -127,7 +153,7 @@ export type OfTenant<T> = T & { readonly tenant?: number | undefined };
 export type ToWorker =
   | { readonly type: 'load'; readonly options: WorkerOptions; readonly time: readonly number[] }
   /** In a trial, only the `start` handler runs. The consumers and the singleton wait for `activate`. */
-  | { readonly type: 'start'; readonly stalls: readonly Stall[]; readonly isTrial: boolean }
+  | ({ readonly type: 'start'; readonly isTrial: boolean } & Unfinished)
   | { readonly type: 'activate' }
   | { readonly type: 'stop' }
   /** `time` is a snapshot of the broker's time. */

@@ -2,6 +2,7 @@
 import { isRecord, tryParseJson } from '../model/json.ts';
 import { GIB, MIB } from '../model/limits.ts';
 import { HIDDEN } from '../model/printable.ts';
+import { STALL_MS } from '../model/stalls.ts';
 import { boolean, bytes, oneOf, optionalText, type Parser, setting, splitList, time } from './parsers.ts';
 
 export interface ConfiguredPlugin {
@@ -63,6 +64,11 @@ export const pluginRules = {
     'A plugin restarts if one handler takes longer than this, unless it sets its own deadline.',
     time(100, 600_000),
     5_000,
+  ),
+  'plugin.stallMs': setting(
+    'A plugin or connector is reported as stalled if it has work that has not advanced for this long.',
+    time(500, 86_400_000),
+    STALL_MS,
   ),
   'plugin.memory': setting(
     'Resident memory at which a plugin or the schema validator restarts. Not part of the memory setting.',

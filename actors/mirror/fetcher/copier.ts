@@ -185,6 +185,8 @@ export class Copier {
 
   *#append(leader: number, taken: readonly { copy: PartitionCopy; part: Fetched }[]): Task {
     const source = this.#source;
+    const isCrowded = taken.some(({ part }) => part.bytes.length > 0);
+    for (const { copy, part } of taken) copy.noteResponse(part, isCrowded);
     const outcomes = yield* this.#host.map(
       taken,
       ({ copy, part }) => copy.take(source, part),

@@ -9,6 +9,7 @@ import type { PartitionId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
 import type { MirrorCause, MirrorProblem, Skipped } from '../../../src/model/mirror/reports.ts';
 import { trimsAfterCut } from '../../../src/model/mirror/state.ts';
+import { STALL_MS } from '../../../src/model/stalls.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
@@ -38,6 +39,8 @@ export class PartitionCopy {
   /** The source's start offset, if the copy is to continue there. */
   #skipTo = 0;
   #failure: { readonly since: number; readonly cause: MirrorCause; readonly message: string } | null = null;
+  /** Set while the source has records that its responses do not bring. */
+  #wait: { readonly since: number; readonly message: string } | null = null;
   #retryMs: number = RETRY_MS[0];
   #notBefore = 0;
 
@@ -61,13 +64,12 @@ export class PartitionCopy {
   }
 
   get problem(): MirrorProblem | null {
-    if (this.#failure === null || this.#host.context.monotonic() - this.#failure.since < REPORT_AFTER_MS) return null;
-    return {
-      cause: this.#failure.cause,
-      topic: this.topic.name,
-      partition: this.index,
-      message: this.#failure.message,
-    };
+    const { context } = this.#host;
+    const ageOf = (of: { since: number } | null): number => (of === null ? 0 : context.monotonic() - of.since);
+    const stall = this.#wait && ageOf(this.#wait) >= STALL_MS ? ({ ...this.#wait, cause: 'stalled' } as const) : null;
+    const found = ageOf(this.#failure) >= REPORT_AFTER_MS ? this.#failure : stall;
+    if (found === null) return null;
+    return { ...found, topic: this.topic.name, partition: this.index, since: Math.round(context.now() - ageOf(found)) };
   }
 
   get #stopKey(): string {
@@ -115,6 +117,23 @@ export class PartitionCopy {
     }
     this.#local = { begin, end, anchor };
     this.#skipTo = 0;
+  }
+
+  /**
+   * Notes whether a response shows records that the copy does not get. A slow link or the rate limit only delays the
+   * responses, and so does not count.
+   * @param isCrowded other partitions have records in the response, which may have left no room.
+   */
+  noteResponse({ error, end, highWatermark, bytes }: Fetched, isCrowded: boolean): void {
+    const offset = this.fetchOffset;
+    // A source that throttles its client omits the partition.
+    if (error !== null || (highWatermark < 0 && bytes.length === 0)) return;
+    const isHeldBack = end >= 0 && end <= offset;
+    const message = isHeldBack
+      ? `waiting for the end of the source's open transaction at offset ${end}`
+      : `waiting for the records from offset ${offset}, which the source has but does not send`;
+    const isWaiting = bytes.length === 0 && highWatermark > offset && (isHeldBack || !isCrowded);
+    this.#wait = isWaiting ? { since: this.#wait?.since ?? this.#host.context.monotonic(), message } : null;
   }
 
   /** Takes the response to a fetch at {@link fetchOffset}. Returns false if its bytes may still be in use. */

@@ -40,6 +40,7 @@ export interface Fetched {
   readonly begin: number;
   /** The last stable offset. */
   readonly end: number;
+  readonly highWatermark: number;
   readonly aborted: readonly (readonly [producerId: number, first: number])[];
   readonly bytes: Uint8Array;
 }
@@ -250,6 +251,7 @@ export class Source {
         error: part?.errorCode ? errorName(part.errorCode) : null,
         begin: part?.logStartOffset ?? -1,
         end: part?.lastStableOffset ?? -1,
+        highWatermark: part?.highWatermark ?? -1,
         aborted:
           part?.abortedTransactions?.map(({ producerId, firstOffset }) => [producerId, firstOffset] as const) ?? [],
         bytes: part?.records ?? NO_BYTES,

@@ -126,8 +126,9 @@ export class Lags {
       lag.currentAt = Math.max(lag.currentAt, isCurrent ? at : reading.timestamp <= at ? reading.timestamp : 0);
     }
     const problem = problemOf(reading, sourceEnd, before);
-    lag.failingSince = problem && (lag.failingSince ?? at);
-    return at - (lag.failingSince ?? at) >= REPORT_AFTER_MS ? problem : null;
+    lag.failingSince = problem && (lag.failingSince ?? this.#startedAt);
+    const failingMs = this.#startedAt - (lag.failingSince ?? this.#startedAt);
+    return problem && failingMs >= REPORT_AFTER_MS ? { ...problem, since: Math.round(at - failingMs) } : null;
   }
 }
 

@@ -13,6 +13,7 @@ import type {
   MirrorSummary,
   PastPromotion,
 } from '../../../src/model/mirror/reports.ts';
+import { stalledSinceOf } from '../../../src/model/stalls.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { MirrorHost } from '../host.ts';
 import type { MirrorSync } from './sync.ts';
@@ -23,6 +24,8 @@ const STATE_AGE_MS_MAX = 300_000;
 /** Waiting does not make the two sides equal. */
 export const isPermanent = ({ cause }: MirrorProblem): boolean =>
   ['overtaken', 'diverged', 'unsupported', 'recreated', 'deleted', 'conflict'].includes(cause);
+
+const isStall = ({ cause }: MirrorProblem): boolean => cause === 'stalled';
 
 /** A problem of the whole source or of a topic hides those of the partitions that it explains. */
 export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] {
@@ -37,13 +40,15 @@ export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] 
   const isUnreachable = Boolean(sync.findings.get('source')?.problems.length);
   const found = [...sync.findings.values()].flatMap(({ problems }) => problems);
   const explained = new Set(found.map(({ topic }) => topic));
-  const ofPartitions = [...stops, ...sync.fetchProblems, ...sync.lags.problems].filter(
-    ({ topic, partition, cause }) => {
-      const isNew = !explained.has(`${topic} ${partition}`);
-      explained.add(`${topic} ${partition}`);
-      return isNew && !(cause === 'source' && (isUnreachable || explained.has(topic)));
-    },
-  );
+  const ofPartitions = [
+    ...stops,
+    ...(mirror.state === 'copying' ? sync.fetchProblems : []),
+    ...sync.lags.problems,
+  ].filter(({ topic, partition, cause }) => {
+    const isNew = !explained.has(`${topic} ${partition}`);
+    explained.add(`${topic} ${partition}`);
+    return isNew && !((cause === 'source' || cause === 'stalled') && (isUnreachable || explained.has(topic)));
+  });
   const isPromoted = (topic = ''): boolean => {
     const link = host.metadata.topic(topic)?.mirror;
     return link?.id === mirror.id && link.state === 'promoted';
@@ -54,16 +59,20 @@ export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] 
     : [];
   const ageMs = host.context.now() - (sync.state.at ?? Number.POSITIVE_INFINITY);
   if (ageMs > STATE_AGE_MS_MAX && mirror.state === 'copying' && !denial && found.length === 0)
-    found.push({ cause: 'state', message: `the copied state is ${Math.round(ageMs / 1_000)} s old` });
+    found.push({
+      cause: 'state',
+      message: `the copied state is ${Math.round(ageMs / 1_000)} s old`,
+      since: Math.round(host.context.now() - ageMs),
+    });
   return [...ofRights, ...found, ...ofPartitions].filter(({ topic }) => !isPromoted(topic));
 }
 
-function describeTopic(sync: MirrorSync, topic: Topic, isStopped: boolean): MirroredTopic {
+function describeTopic(sync: MirrorSync, topic: Topic, hindrance?: 'stopped' | 'stalled'): MirroredTopic {
   const base = { topic: topic.name, partitions: topic.partitions.length };
   const link = topic.mirror?.state;
   if (link === 'promoted') return { ...base, state: link, lagRecords: 0, lagSeconds: 0 };
   if (link === 'reversing') return { ...base, state: link, lagRecords: null, lagSeconds: 0 };
-  const state = isStopped ? 'stopped' : sync.mirror.state === 'copying' ? 'copying' : 'paused';
+  const state = hindrance ?? (sync.mirror.state === 'copying' ? 'copying' : 'paused');
   return { ...base, state, ...sync.lags.total(topic) };
 }
 
@@ -82,20 +91,34 @@ export function lastPromotionOf({ metadata }: MirrorHost, { mirror }: MirrorSync
   return stored && metadata.topic(stored.topic)?.mirror?.state !== 'copying' ? { lastPromotion: stored.report } : {};
 }
 
+function stateOf(
+  { mirror: { state } }: MirrorSync,
+  problems: readonly MirrorProblem[],
+): Pick<MirrorSummary, 'state' | 'stalledSince'> {
+  if (state !== 'copying' || problems.length === 0) return { state };
+  return {
+    state: problems.every(isStall) ? 'stalled' : 'failing',
+    ...stalledSinceOf(problems.map(({ since }) => since)),
+  };
+}
+
 export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problemsOf(host, sync)): MirrorStatus {
   const { mirror } = sync;
   const stopped = new Set(problems.filter(isPermanent).map(({ topic }) => topic));
   const isDenied = problems.some(({ cause }) => cause === 'rights');
+  const stalled = new Set(problems.filter(isStall).map(({ topic }) => topic));
+  const hindranceOf = ({ name }: Topic) =>
+    isDenied || stopped.has(name) ? 'stopped' : stalled.has(name) ? 'stalled' : undefined;
   const topics = host
     .topicsOf(mirror)
     .filter((topic) => topic.mirror?.state !== 'aside')
-    .map((topic) => describeTopic(sync, topic, isDenied || stopped.has(topic.name)))
+    .map((topic) => describeTopic(sync, topic, hindranceOf(topic)))
     .sort((one, other) => (one.topic < other.topic ? -1 : 1));
   const lags = topics.map(({ lagRecords }) => lagRecords);
   return {
     name: mirror.name,
     from: mirror.from,
-    state: mirror.state === 'copying' && problems.length > 0 ? 'failing' : mirror.state,
+    ...stateOf(sync, problems),
     topicCount: topics.length,
     lagRecords: lags.includes(null) ? null : lags.reduce((sum: number, lag) => sum + (lag ?? 0), 0),
     lagSeconds: Math.max(0, ...topics.map(({ lagSeconds }) => lagSeconds)),
@@ -121,8 +144,8 @@ export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problems
 }
 
 export function summaryOf(host: MirrorHost, sync: MirrorSync): MirrorSummary {
-  const { name, from, state, topicCount, lagRecords, lagSeconds, problemCount } = statusOf(host, sync);
-  return { name, from, state, topicCount, lagRecords, lagSeconds, problemCount };
+  const { name, from, state, stalledSince, topicCount, lagRecords, lagSeconds, problemCount } = statusOf(host, sync);
+  return { name, from, state, ...stalledSinceOf([stalledSince]), topicCount, lagRecords, lagSeconds, problemCount };
 }
 
 export function emitMetrics(host: MirrorHost, sync: MirrorSync, emit: EmitMetric): void {

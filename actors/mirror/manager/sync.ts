@@ -150,8 +150,17 @@ export class MirrorSync {
     const outcome = yield* attempt(task);
     const isFailure = outcome instanceof MirrorError;
     const found = isFailure ? { problems: [{ cause, message: outcome.message, ...(topic && { topic }) }] } : outcome;
-    if (source === this.#source) this.findings.set(name, { problems: [], notes: [], ...found });
+    if (source === this.#source) this.#keep(name, found);
     return isFailure ? outcome : null;
+  }
+
+  /** A problem that the step's previous run has found too keeps the time at which it began. */
+  #keep(step: string, { problems = [], notes = [] }: Partial<Findings>): void {
+    const keyOf = ({ topic, cause }: MirrorProblem): string => `${topic} ${cause}`;
+    const began = new Map(this.findings.get(step)?.problems.map((problem) => [keyOf(problem), problem.since]));
+    const now = Math.round(this.#host.context.now());
+    const dated = problems.map((problem) => ({ ...problem, since: began.get(keyOf(problem)) ?? now }));
+    this.findings.set(step, { problems: dated, notes });
   }
 
   /** Measures the lag. Returns the source's topics, or the reason why it has not answered. */
@@ -161,7 +170,7 @@ export class MirrorSync {
     const isFailure = described instanceof MirrorError;
     if (!isFailure) this.seenAt = this.#host.context.now();
     const problems = isFailure ? [{ cause: 'source', message: described.message } as const] : [];
-    if (source === this.#source) this.findings.set('source', { problems, notes: [] });
+    if (source === this.#source) this.#keep('source', { problems });
     yield* this.lags.measure(source, this.copying, isFailure ? null : described);
     return described;
   }
@@ -233,6 +242,10 @@ export class MirrorSync {
           mirror: mirror.id,
           link: { ...step.link, state: 'reversing' },
         });
+    // The failure of a reversal ends with it, also if its topic was deleted or is no longer selected.
+    const planned = new Set(reversals.map(({ topic }) => `reverse ${topic.id}`));
+    for (const step of this.findings.keys())
+      if (step.startsWith('reverse ') && !planned.has(step)) this.findings.delete(step);
     const waiting = reversals.filter(({ topic }) => !this.#reversing.has(topic.id));
     const hasFailed = ({ topic }: (typeof waiting)[0]): number => Number(this.findings.has(`reverse ${topic.id}`));
     host.spawn(this.#reverseAll(waiting.sort((one, other) => hasFailed(one) - hasFailed(other))));

@@ -10,7 +10,7 @@ import { decodeStrictly } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
-import { table } from '../output.ts';
+import { sinceText, table } from '../output.ts';
 import { parsePair } from '../parse.ts';
 
 const SAMPLE_BYTES_MAX = MIB / 2;
@@ -154,9 +154,10 @@ function listText(all: readonly ConnectorStatus[]): string {
     },
     'last error': lastError === '' ? '-' : `${new Date(lastErrorAt).toISOString()} ${shortened(lastError)}`,
   }));
-  const problems = all.flatMap(({ name, problems }) =>
-    problems.slice(0, 3).map((text) => `${name}: ${printable(text)}`),
-  );
+  const problems = all.flatMap(({ name, problems, stalledSince }) => [
+    ...problems.slice(0, 3).map((text) => `${name}: ${printable(text)}`),
+    ...(stalledSince === undefined ? [] : [`${name}: no progress${sinceText(stalledSince)}`]),
+  ]);
   return [table(rows), ...problems].join('\n');
 }
 
@@ -165,6 +166,7 @@ function describeText(status: ConnectorStatus): string {
     status;
   const facts = {
     ...{ connector: name, state, from: from || '-', to: to || '-', lag: lag ?? '-', rate: `${rate}/s` },
+    ...(status.stalledSince !== undefined && { 'no progress': sinceText(status.stalledSince).trim() }),
     messages: `${written} written, ${filtered} filtered out${missed > 0 ? `, ${missed} deleted before they were read` : ''}`,
     'dead letters': `${deadLetters} since the nodes started, in ${status.deadLetterTopic}`,
     group: status.group,

@@ -10,7 +10,7 @@ import { decodeStrictly } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
-import { table } from '../output.ts';
+import { sinceText, table } from '../output.ts';
 import { newPluginCommand, testPluginCommand } from './plugin-authoring.ts';
 
 /** The summary and an example's arguments. */
@@ -74,8 +74,10 @@ async function readOptions(given: string): Promise<object> {
 
 function pluginsText(plugins: readonly PluginStatus[]): string {
   if (plugins.length === 0) return 'No plugins. Load one with "callboard start --plugins ./my-plugin.ts".';
-  const stalls = plugins.flatMap(({ name, node, stalled = [] }) =>
-    stalled.map((text) => `${name} on node ${node} is stalled at ${printable(text)}`),
+  const stalls = plugins.flatMap(({ name, node, stalled = [], stalledSince }) =>
+    stalled
+      .map((text) => `${name} on node ${node} is stalled at ${printable(text)}`)
+      .concat(stalledSince === undefined ? [] : `${name} on node ${node} has been stalled${sinceText(stalledSince)}`),
   );
   const rows = table(
     plugins.map(

@@ -11,6 +11,7 @@ export type MirrorCause =
   | 'rights'
   | 'source'
   | 'storage'
+  | 'stalled'
   | 'state'
   | 'promotion'
   | 'groups'
@@ -22,11 +23,13 @@ export interface MirrorProblem {
   readonly topic?: string;
   readonly partition?: number;
   readonly message: string;
+  /** When it began, in Unix ms. Absent if that is not known. */
+  readonly since?: number;
 }
 
 export interface MirroredTopic {
   readonly topic: string;
-  readonly state: 'copying' | 'paused' | 'stopped' | 'reversing' | 'promoted';
+  readonly state: 'copying' | 'stalled' | 'paused' | 'stopped' | 'reversing' | 'promoted';
   readonly partitions: number;
   /** Source offsets that are not copied, as last seen. Null if the source has not been seen since a restart. */
   readonly lagRecords: number | null;
@@ -52,7 +55,10 @@ export interface SetAsideReport {
 export interface MirrorSummary {
   readonly name: string;
   readonly from: readonly string[];
-  readonly state: 'copying' | 'paused' | 'failing' | 'promoted';
+  /** `stalled`: nothing has failed, but a partition has records at the source and has not advanced for 30 s. */
+  readonly state: 'copying' | 'stalled' | 'paused' | 'failing' | 'promoted';
+  /** Since when it has been `stalled` or `failing`, in Unix ms. Absent in other states, or if that is not known. */
+  readonly stalledSince?: number;
   readonly topicCount: number;
   readonly lagRecords: number | null;
   readonly lagSeconds: number;

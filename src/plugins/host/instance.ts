@@ -11,6 +11,7 @@ import type {
   Stall,
   Suspect,
   ToWorker,
+  Unfinished,
   WorkerCall,
   WorkerOptions,
   WorkerReport,
@@ -48,7 +49,7 @@ export class PluginInstance {
   readonly loaded: Promise<Manifest | null>;
   /** Resolves with the reason. */
   readonly ended: Promise<string>;
-  report: WorkerReport = { memoryBytes: 0, metrics: [], partitions: 0, blocked: [] };
+  report: WorkerReport = { memoryBytes: 0, metrics: [], partitions: 0, waits: [] };
   /** The stall that applies if the process ends now. */
   attempt: Stall | null = null;
   suspect: Suspect | null = null;
@@ -74,9 +75,9 @@ export class PluginInstance {
   }
 
   /** Runs the plugin's `start` handler, and resolves with whether it succeeded. */
-  start(stalls: readonly Stall[], onStalls: (stalls: readonly Stall[]) => void, isTrial = false): Promise<boolean> {
+  start(unfinished: Unfinished, onStalls: (stalls: readonly Stall[]) => void, isTrial = false): Promise<boolean> {
     this.#onStalls = onStalls;
-    return this.#advance({ type: 'start', stalls, isTrial });
+    return this.#advance({ type: 'start', ...unfinished, isTrial });
   }
 
   /** Ends a trial: starts the consumers and the singleton. */

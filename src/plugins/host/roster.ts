@@ -93,6 +93,7 @@ export class Roster {
         onFailure: settings['plugin.onFailure'],
         transactionMs: Math.min(TRANSACTION_MS, settings['transactions.timeoutMsMax']),
       },
+      stallMs: settings['plugin.stallMs'],
       isStandalone: !isClustered(settings),
       ...(isAdded && { locate: () => locate(settings['plugin.folder'], file as string) }),
     };

@@ -1,17 +1,22 @@
 /** Keeps one plugin running: restarts it with backoff, replaces it on reload, and queues the calls to it. */
 import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { Fifo } from '../../client/fifo.ts';
 import { failed, ok } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { PluginStatus } from '../../model/plugins.ts';
+import { STALL_MS, stalledSinceOf, withStalledState } from '../../model/stalls.ts';
 import type { ActorStatus } from '../../requests/cluster.ts';
 import {
   type ChainedIntercept,
   type InterceptOutcome,
   type Manifest,
+  machineMs,
   type PluginCode,
   type PluginMetric,
   type Stall,
+  WAITS_MAX,
+  type Wait,
   type WorkerCall,
   type WorkerOptions,
   withStall,
@@ -24,7 +29,6 @@ const BACKOFF_MS_MAX = 30_000;
 const STABLE_MS = 10_000;
 /** The supervision tree counts the crashes of this period. */
 const CRASH_WINDOW_MS = 600_000;
-const STALLS_SHOWN_MAX = 10;
 const QUEUE_BYTES_MAX = 64 * MIB;
 /** Calls beyond this wait in the host, where they do not count against the plugin's memory. */
 const IN_FLIGHT_BYTES_MAX = 2 * MIB;
@@ -32,6 +36,8 @@ const IN_FLIGHT_BYTES_MAX = 2 * MIB;
 const LANES_QUEUE_BYTES_MAX = 2 * QUEUE_BYTES_MAX;
 const LANES_IN_FLIGHT_BYTES_MAX = 16 * IN_FLIGHT_BYTES_MAX;
 const CALL_OVERHEAD_BYTES = 4 * KIB;
+
+type ProcessState = Exclude<PluginStatus['state'], 'stalled'>;
 
 interface QueuedCall {
   readonly call: WorkerCall;
@@ -48,8 +54,19 @@ interface Lane {
   inFlightBytes: number;
 }
 
+/** Something that keeps a plugin's work from advancing. */
+export interface Problem extends Pick<Wait, 'text' | 'isFailure'> {
+  /** Unix ms. */
+  readonly since: number;
+}
+
+/** Durations are measured on the monotonic clock, which is converted only for display. */
+const dateOf = (since: number): number => Math.round(brokerNow() - (machineMs() - since));
+
 export interface PluginSource {
   readonly worker: WorkerOptions;
+  /** For how long work may wait before the plugin counts as stalled. */
+  readonly stallMs?: number | undefined;
   /** Without this, the plugin gets a process of its own. */
   readonly launch?: Launch | undefined;
   /** A crashed plugin takes its current files, because there is no other node whose code could differ. */
@@ -98,7 +115,11 @@ export class PluginSupervisor {
   #restarts = 0;
   #lastError = '';
   #crashedAt: number[] = [];
+  /** The first of the crashes between which the plugin has not run stably, in {@link machineMs}. */
+  #crashingSince = 0;
   #stalls: readonly Stall[] = [];
+  /** The waits of the process that has crashed. */
+  #waits: readonly Wait[] = [];
   #calls = 0;
   /** The code that has last started. A restart in a cluster runs it again, so that an edit does not take effect on one node. */
   #pinned: PluginCode | undefined;
@@ -116,7 +137,7 @@ export class PluginSupervisor {
   /** The content of each file when the plugin was last loaded from the disk, by URL. */
   filesRead: ReadonlyMap<string, string | null> = new Map();
   /** Calls wait while the plugin is `starting`, and fail at once while it is `restarting` after a failure. */
-  state: PluginStatus['state'] = 'starting';
+  state: ProcessState = 'starting';
   manifest: Manifest;
   /** Batches that were stored unchanged because the plugin failed open. */
   bypassed = 0;
@@ -143,11 +164,37 @@ export class PluginSupervisor {
     this.manifest = manifest;
   }
 
+  /** The failures, and the work that has waited for too long. */
+  get problems(): Problem[] {
+    const { stallMs = STALL_MS } = this.#source;
+    const now = machineMs();
+    const waits = this.#instance?.report.waits ?? [];
+    const stalls = this.#stalls.map(({ place, offset, error, since = now }) => ({
+      ...{ since, isFailure: true },
+      text: `${place} offset ${offset}: ${error}`,
+    }));
+    const unexplained = waits.filter(
+      ({ isFailure, since, partition }) =>
+        !isFailure && now - since >= stallMs && !this.#stalls.some((stall) => stall.partition === partition),
+    );
+    return [...waits.filter(({ isFailure }) => isFailure), ...stalls, ...unexplained]
+      .slice(0, WAITS_MAX)
+      .map(({ text, isFailure, since }) => ({ text, isFailure, since: dateOf(since) }));
+  }
+
+  /** Set while the plugin is down after a crash, or has only just restarted. */
+  get crash(): Problem | undefined {
+    const isRecent = this.#crashedAt.some((at) => performance.now() - at < STABLE_MS);
+    if (this.state !== 'restarting' && !(this.state === 'running' && isRecent)) return undefined;
+    return { text: `its process has failed: ${this.#lastError}`, isFailure: true, since: dateOf(this.#crashingSince) };
+  }
+
+  /** It is sent to other nodes, so a stalled plugin has the state `running`, and `stalledSince`. */
   get status(): PluginStatus {
     const { name, intercepts, consumes, onFailure } = this.manifest;
     const { worker, locate } = this.#source;
-    const { memoryBytes = 0, partitions = 0, blocked = [] } = this.#instance?.report ?? {};
-    const stalls = this.#stalls.map(({ place, offset, error }) => `${place} offset ${offset}: ${error}`);
+    const { memoryBytes = 0, partitions = 0 } = this.#instance?.report ?? {};
+    const { problems } = this;
     return {
       name,
       node: worker.node,
@@ -162,15 +209,15 @@ export class PluginSupervisor {
       added: locate !== undefined,
       partitions,
       ...(this.#digest && { digest: this.#digest }),
-      stalled: [...blocked, ...stalls].slice(0, STALLS_SHOWN_MAX),
+      stalled: problems.map(({ text }) => text),
+      ...stalledSinceOf(problems.map(({ since }) => since)),
     };
   }
 
   /** A plugin that keeps crashing is running most of the time, so a recent crash counts too. */
   get isFailing(): boolean {
-    const { state, stalled = [] } = this.status;
-    const hasCrashed = this.#crashedAt.some((at) => performance.now() - at < STABLE_MS);
-    return state !== 'disabled' && (state !== 'running' || stalled.length > 0 || hasCrashed);
+    const { state } = withStalledState(this.status);
+    return state !== 'disabled' && (state !== 'running' || this.crash !== undefined);
   }
 
   /** Its entry in the supervision tree. */
@@ -178,7 +225,7 @@ export class PluginSupervisor {
     return {
       name: `plugin/${this.manifest.name}`,
       parent: 'plugin-gateway',
-      state: this.state === 'running' && this.status.stalled?.length ? 'stalled' : this.state,
+      state: withStalledState(this.status).state,
       directive: 'restart',
       mailbox: this.#calls,
       crashes: this.#recentCrashes().length,
@@ -377,7 +424,7 @@ export class PluginSupervisor {
       this.#stalls = stalls;
       this.#lastError = stalls.at(-1)?.error ?? this.#lastError;
     };
-    const started = instance.start(this.#stalls, onStalls, isTrial);
+    const started = instance.start({ stalls: this.#stalls, waits: this.#waits }, onStalls, isTrial);
     this.#starting = instance;
     this.#dispatch();
     return started;
@@ -407,10 +454,11 @@ export class PluginSupervisor {
     return suspect !== null || (open.length > 0 && open.every(({ trace }) => trace === undefined));
   }
 
-  async #retire(state: PluginStatus['state']): Promise<void> {
+  async #retire(state: ProcessState): Promise<void> {
     const instance = this.#instance;
     this.#instance = null;
     this.#stalls = [];
+    this.#waits = [];
     this.#backoffMs = BACKOFF_MS_MIN;
     clearTimeout(this.#restartTimer);
     this.#enter(state);
@@ -423,10 +471,12 @@ export class PluginSupervisor {
 
   /** @param attempt set if the `consume` handler was running. Its partition then backs off instead of the whole plugin. */
   #failed(reason: string, attempt: Stall | null = null): void {
+    this.#waits = this.#instance?.report.waits ?? this.#waits;
     if (reason.endsWith(MOVED)) {
       this.#restartNow();
       return;
     }
+    if (this.#backoffMs === BACKOFF_MS_MIN) this.#crashingSince = machineMs();
     if (attempt !== null) this.#backoffMs = BACKOFF_MS_MIN;
     const isExcused = this.#instance === this.#excused;
     const waitMs = isExcused ? 0 : this.#backoffMs;
@@ -463,7 +513,7 @@ export class PluginSupervisor {
     return this.#source.worker.file === null && call.kind === 'intercept' ? call.topic : '';
   }
 
-  #enter(state: PluginStatus['state']): void {
+  #enter(state: ProcessState): void {
     this.state = state;
     this.#changed();
     this.#dispatch();

@@ -9,6 +9,7 @@ import { KIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
 import { quoteShort } from '../../model/text.ts';
+import type { Progress } from '../worker/progress.ts';
 import type { Draft } from '../worker/publisher.ts';
 import type { Stall } from '../worker-protocol.ts';
 import type { CrashFinder } from './crash-finder.ts';
@@ -29,6 +30,7 @@ export interface BatchScope {
   readonly outputs: Outputs;
   /** Set while the cause of a crash is being searched. */
   readonly search: { readonly finder: CrashFinder; readonly stall: Stall } | undefined;
+  readonly progress?: Progress | undefined;
   /** Whether the batch should be committed before more work starts. */
   readonly isFull: boolean;
   /** Counts bytes towards the size of the batch. */
@@ -181,6 +183,7 @@ export class Activation {
     let record: ActorRecord;
     try {
       await within(tools.deadlineMs, result);
+      this.#scope.progress?.renew();
       record = turn.finish();
     } catch (error) {
       turn.abandon();

@@ -5,6 +5,7 @@ import type { Offset } from '../../model/ids.ts';
 import { PARTITION_KEY, type PartitionRecord } from '../../model/keyed-actors.ts';
 import type { Stalls } from '../worker/consumer.ts';
 import type { Ledger } from '../worker/ledger.ts';
+import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';
 import type { StoreChanges, StoredValues } from '../worker/store.ts';
 import type { Cursor } from '../worker/tailer.ts';
@@ -32,6 +33,8 @@ export interface PartitionServices {
 
 export class ActorCursor implements Cursor {
   offset: Offset;
+  obstacle: string | undefined;
+  progress: Progress | undefined;
   readonly #tools: KeyedTools;
   readonly #services: PartitionServices;
   readonly #partition: LedPartition;
@@ -82,12 +85,18 @@ export class ActorCursor implements Cursor {
       this.#hasMoreAlarms = false;
       const wakes = await this.#alarms.release(id, this.offset);
       if (wakes) await this.#run((batch) => this.#wake(batch), true);
+      this.obstacle = wakes || this.dueInMs > 0 ? undefined : this.#describeLateAlarms();
       if (this.#time.steppedMs !== this.#storedStepsMs) await this.#commit(new Map(), []);
       // The search for a crash's cause ends with the batch that crashed. A batch of alarms has no offsets.
       const until = stalls.get(id)?.aloneUntil ?? 0;
       if (until === 0 ? wakes || this.dueInMs > 0 : this.offset >= Math.min(next, until)) stalls.end(id);
     });
     return 0;
+  }
+
+  #describeLateAlarms(): string {
+    const { obstacle } = this.#services.watermark;
+    return `the messages that precede its due alarms${obstacle === undefined ? '' : `: ${obstacle}`}`;
   }
 
   async #deliver(batch: Batch, messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
@@ -120,7 +129,7 @@ export class ActorCursor implements Cursor {
     const search = finder.isSearching ? { finder, stall } : undefined;
     const work = async () => {
       const outputs = new Outputs(tools, partition.topic, partition.index);
-      const batch = new Batch({ tools, time: this.#time, outputs, search }, this.#store);
+      const batch = new Batch({ tools, time: this.#time, outputs, search, progress: this.progress }, this.#store);
       await fill(batch);
       return {
         outputs: await batch.finish(),
@@ -128,10 +137,12 @@ export class ActorCursor implements Cursor {
         deadLetters: batch.failures.length,
       };
     };
+    this.progress?.awaits("its actors' handlers");
     const { changes, outputs, deadLetters } = await tools.failures.within('an actor', () =>
       search === undefined ? stalls.during(stall, work) : work(),
     );
     await this.#commit(changes, outputs);
+    this.progress?.advanced();
     this.#alarms.compact();
     tools.api.count('dead_letters', deadLetters);
   }
@@ -159,6 +170,7 @@ export class ActorCursor implements Cursor {
     const { steppedMs } = this.#time;
     if (changes.size > 0 || steppedMs !== this.#storedStepsMs)
       changes.set(PARTITION_KEY, JSON.stringify({ steppedMs, at: clock.now(), version } satisfies PartitionRecord));
+    this.progress?.awaits('the commit');
     await this.#ledger.commit(this.offset, changes, outputs);
     this.#storedStepsMs = steppedMs;
     this.#services.committed();

@@ -21,6 +21,7 @@ export class Batch implements BatchScope {
   readonly time: PartitionClock;
   readonly outputs: Outputs;
   readonly search: BatchScope['search'];
+  readonly progress: BatchScope['progress'];
   readonly activations = new Map<string, Activation>();
   readonly failures: Failure[] = [];
   readonly #store: StoredValues;
@@ -33,11 +34,12 @@ export class Batch implements BatchScope {
   #onFinished: (() => void) | undefined;
   #broken: { readonly error: unknown } | undefined;
 
-  constructor({ tools, time, outputs, search }: Omit<BatchScope, 'isFull' | 'charge'>, store: StoredValues) {
+  constructor({ tools, time, outputs, search, progress }: Omit<BatchScope, 'isFull' | 'charge'>, store: StoredValues) {
     this.tools = tools;
     this.time = time;
     this.outputs = outputs;
     this.search = search;
+    this.progress = progress;
     this.#store = store;
     this.#concurrency = search === undefined ? (tools.behavior.concurrency ?? CONCURRENCY_DEFAULT) : 1;
     this.#startedAt = time.steadyNow();

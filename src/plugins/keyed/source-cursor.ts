@@ -13,6 +13,7 @@ import { UNVERIFIED_ORIGIN } from '../../model/plugins.ts';
 import type { Topic } from '../../model/topic.ts';
 import { expect } from '../worker/definition.ts';
 import type { Ledger } from '../worker/ledger.ts';
+import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';
 import { asOriginal } from '../worker/redrive.ts';
 import type { Cursor } from '../worker/tailer.ts';
@@ -36,6 +37,7 @@ interface Sealed {
 
 export class SourceCursor implements Cursor {
   offset: Offset;
+  progress: Progress | undefined;
   readonly #tools: KeyedTools;
   readonly #services: PartitionServices;
   readonly #partition: LedPartition;
@@ -64,7 +66,9 @@ export class SourceCursor implements Cursor {
       while (this.offset < next) {
         const { sealed, failures, end = next } = await this.#sealAnnounced(iterator, target, next);
         const letters = await new Outputs(this.#tools, target, this.#partition.index).deadLetters(failures, 'rejected');
+        this.progress?.awaits(`the commit to ${topics.repartition}`);
         await this.#ledger.commit(end, new Map(), sealed.concat(letters));
+        this.progress?.advanced();
         this.offset = end;
         api.count('dead_letters', failures.length);
       }

@@ -31,6 +31,8 @@ export class Watermark {
   at = Number.NEGATIVE_INFINITY;
   /** How many partitions each note reads. */
   sourceCount = 0;
+  /** Why the last attempt has not advanced. */
+  obstacle: string | undefined;
   readonly #tools: KeyedTools;
   readonly #isSource: (topic: Topic) => boolean;
   #sources: Promise<LedPartition[]> | undefined;
@@ -54,7 +56,8 @@ export class Watermark {
       void this.#advance()
         .catch((error) => {
           this.topicsChanged();
-          this.#warn(faultOf(error).message);
+          this.obstacle = faultOf(error).message;
+          this.#warn();
         })
         .finally(() => {
           clearTimeout(timer);
@@ -77,9 +80,9 @@ export class Watermark {
       sources.filter(({ id }) => ends.has(id)),
       ends,
     );
+    this.obstacle = behind && `${behind.topic.name}/${behind.index} is not read up to offset ${ends.get(behind.id)}`;
     if (behind === undefined) [this.at, this.#note] = [at, undefined];
-    else if (now - at >= WARNING_MS)
-      this.#warn(`${behind.topic.name}/${behind.index} is not read up to offset ${ends.get(behind.id)}`);
+    else if (now - at >= WARNING_MS) this.#warn();
   }
 
   async #listSources(): Promise<LedPartition[]> {
@@ -114,10 +117,10 @@ export class Watermark {
     return undefined;
   }
 
-  #warn(reason: string): void {
+  #warn(): void {
     const { clock, api } = this.#tools;
     if (clock.monotonic() - this.#warnedAt < WARNING_MS) return;
     this.#warnedAt = clock.monotonic();
-    api.log.warn(`alarms are waiting for earlier messages: ${reason}`);
+    api.log.warn(`alarms are waiting for earlier messages: ${this.obstacle}`);
   }
 }

@@ -13,7 +13,7 @@ import type { DeadLetterReason } from '../../model/queue.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
 import type { Broker } from '../broker.ts';
 import type { ActorContext, ConsumeContext } from '../index.ts';
-import type { Stall, WorkerOptions } from '../worker-protocol.ts';
+import { machineMs, type Stall, type WorkerOptions } from '../worker-protocol.ts';
 import type { PluginActor, PluginClock } from './actor.ts';
 import { type BatchLimit, shrunk } from './batch-limit.ts';
 import type { ConsumePlan } from './consume-plan.ts';
@@ -21,6 +21,7 @@ import { deadLettersOf } from './dead-letters.ts';
 import { expect } from './definition.ts';
 import type { HandlerFailures } from './handler-failures.ts';
 import type { Ledger } from './ledger.ts';
+import type { Progress } from './progress.ts';
 import { type Draft, draftOf, type Output, type Publisher } from './publisher.ts';
 import { type Batch, inBatches, offsetAfter } from './records.ts';
 import { asOriginal, type ReadPartition } from './redrive.ts';
@@ -64,6 +65,7 @@ export class Stalls {
   readonly #running = new Set<Stall>();
   readonly #keeper: StallKeeper;
   readonly #byPartition = new Map<PartitionId, Stall>();
+  #assigned: ReadonlySet<PartitionId> | undefined;
 
   constructor(keeper: StallKeeper) {
     this.#keeper = keeper;
@@ -81,8 +83,17 @@ export class Stalls {
     for (const stall of stalls) this.#byPartition.set(stall.partition, stall);
   }
 
+  /** Ends the stalls of the partitions that this node no longer reads. */
+  assign(partitions: ReadonlySet<PartitionId>): void {
+    this.#assigned = partitions;
+    for (const { partition } of this.all) if (!partitions.has(partition)) this.end(partition);
+  }
+
+  /** Ignores a call that fails after its partition has moved away, because nothing here would end that stall. */
   set(stall: Stall): void {
-    this.#byPartition.set(stall.partition, stall);
+    const { partition } = stall;
+    if (this.#assigned?.has(partition) === false) return;
+    this.#byPartition.set(partition, { ...stall, since: this.get(partition)?.since ?? machineMs() });
     this.#keeper.keep(this.all);
   }
 
@@ -125,6 +136,7 @@ export class ConsumerCursor implements Cursor {
   #outputs: Output[] = [];
   #uncommittedBytes = 0;
   offset: Offset;
+  progress: Progress | undefined;
 
   constructor(tools: ConsumerTools, stalls: Stalls, partition: ReadPartition, ledger: Ledger) {
     this.#isRedriven = partition.source !== undefined || partition.topic.name === tools.plan.retryTopic;
@@ -144,6 +156,7 @@ export class ConsumerCursor implements Cursor {
     // Redriven messages are not consecutive in their original partitions.
     const countMax = ({ offset }: ReceivedMessage): number =>
       this.#isRedriven || offset < this.#aloneUntil ? 1 : limit.messages;
+    this.progress?.queuesFor('the other partitions of its store');
     if (clock.monotonic() >= this.#retryAt)
       await this.#ledger.exclusively(async () => {
         let startedAt = clock.monotonic();
@@ -165,7 +178,10 @@ export class ConsumerCursor implements Cursor {
   async #commit(): Promise<void> {
     const now = this.#tools.clock.monotonic();
     if (this.offset === this.#ledger.offset && now - this.#committedAt <= RECOMMIT_MS) return;
+    const hasMoved = this.offset > this.#ledger.offset;
+    this.progress?.awaits('the commit');
     await this.#ledger.commit(this.offset, this.#changes, this.#outputs);
+    if (hasMoved) this.progress?.advanced();
     this.#changes = new Map();
     this.#outputs = [];
     this.#uncommittedBytes = 0;
@@ -230,7 +246,9 @@ export class ConsumerCursor implements Cursor {
     const onStray = (error: unknown): void => {
       if (call.isOpen && Number.isFinite(plan.deliveriesMax)) failure ??= { error };
     };
+    this.progress?.queuesFor("the plugin's other handlers");
     const hasRun = await actor.run(async (context) => {
+      this.progress?.awaits(`the handler, which got offset ${stall.offset}`);
       await keeper.attempt({ ...stall, batchMax: shrunk(batch.length) });
       try {
         const startedAt = performance.now();
@@ -246,6 +264,7 @@ export class ConsumerCursor implements Cursor {
     });
     if (!hasRun) throw new Error('the handler failed');
     if (failure !== null) return failure;
+    this.progress?.awaits('the topics that the handler publishes to');
     const outputs = await publisher.prepare(call.drafts).catch((error: Error) => {
       if (error instanceof CallboardError && error.retryable) throw error;
       return `cannot publish: ${errorText(error)}`;

@@ -13,7 +13,7 @@ import { ConsumerCursor, type ConsumerTools, KEYED_ACTORS_HINT, type PluginTools
 import { firstStartOf, noteStart, startIn } from './first-start.ts';
 import { HandlerFailures } from './handler-failures.ts';
 import { KeyOrder } from './key-order.ts';
-import { type Ledger, openGroupLedger } from './ledger.ts';
+import { findStart, type Ledger, openGroupLedger, type StartAt } from './ledger.ts';
 import { hasStorePerPartition, type ReadPartition, RedriveCursor, redrivenFor } from './redrive.ts';
 import { SinkCursor } from './sink.ts';
 import { DurableState } from './state.ts';
@@ -106,7 +106,7 @@ export class Consumption implements TailedSource {
     this.#keyOrder.forget();
     for (const id of this.#tasks.keys())
       if (id === null ? partitions.size === 0 : !partitions.has(id)) this.#tasks.delete(id);
-    for (const { partition } of this.stalls.all) if (!partitions.has(partition)) this.stalls.end(partition);
+    this.stalls.assign(partitions);
   }
 
   missed({ topic, index }: LedPartition, from: Offset, to: Offset): void {
@@ -129,10 +129,24 @@ export class Consumption implements TailedSource {
     return new ConsumerCursor(this.tools, this.stalls, partition, ledger);
   }
 
+  /** Whether a partition, which any node may lead, has messages after the plugin's position. */
+  async hasUnread(partition: LedPartition): Promise<boolean> {
+    const { broker, plan } = this.tools;
+    const { offset } = await findStart(broker, { ...plan, from: await this.#startOf(partition) }, partition, null);
+    const find = async (at: 'begin' | 'end'): Promise<Offset> =>
+      (await broker.partition<'found'>(partition.id, { type: 'find', at })).offset;
+    return Math.max(offset, await find('begin')) < (await find('end'));
+  }
+
+  async #startOf(partition: LedPartition): Promise<StartAt> {
+    const { broker, plan } = this.tools;
+    const isOwn = partition.topic.name.startsWith(`${plan.group}.`);
+    return isOwn || plan.from === 'begin' ? 'begin' : startIn(partition, await firstStartOf(broker, plan));
+  }
+
   async #openLedger(partition: ReadPartition, restartAt: Offset | null): Promise<Ledger> {
     const { broker, plan, publisher, worker } = this.tools;
-    const isOwn = partition.topic.name.startsWith(`${plan.group}.`);
-    const from = isOwn || plan.from === 'begin' ? 'begin' : startIn(partition, await firstStartOf(broker, plan));
+    const from = await this.#startOf(partition);
     if (!plan.isTransactional) return openGroupLedger(broker, { ...plan, from }, partition, restartAt);
     const { source = partition } = partition;
     const key = plan.isSingleton ? null : source.id;

@@ -38,6 +38,9 @@ interface Growth {
   readonly backlogs: Map<number, { readonly from: number; readonly look: Promise<Backlog> } | undefined>;
 }
 
+/** Returns the index of a partition that the message must wait for, if any. */
+type AwaitedPartition = (message: ReceivedMessage) => number | undefined;
+
 const hashOf = (key: Buffer): number => fnv1a(key.toString('latin1'));
 
 export class KeyOrder {
@@ -56,8 +59,8 @@ export class KeyOrder {
     this.#growths.clear();
   }
 
-  /** Call after the messages have been read. Returns a test for those that must wait, unless none must. */
-  async mustWait(own: LedPartition, now: number): Promise<((message: ReceivedMessage) => boolean) | undefined> {
+  /** Call after the messages have been read. Returns undefined if none of them can have to wait. */
+  async awaited(own: LedPartition, now: number): Promise<AwaitedPartition | undefined> {
     const topic = await this.#broker.findTopic(own.topic.name);
     if (topic?.grownAt === undefined || topic.id !== own.topic.id) return undefined;
     const { settledAt, backlogs } = this.#growthOf(topic, topic.grownAt + SETTLE_MS);
@@ -71,12 +74,12 @@ export class KeyOrder {
     for (const { index, first } of all) if (Math.min(first, now) > settledAt) backlogs.delete(index);
     const others = all.filter(({ index, first }) => backlogs.has(index) && Number.isFinite(first));
     return ({ key, timestamp }) => {
-      if (key === null) return false;
+      if (key === null) return undefined;
       const hash = hashOf(key);
-      return others.some(({ index, times, horizon }) => {
+      return others.find(({ index, times, horizon }) => {
         const time = times.get(hash) ?? horizon;
         return time < timestamp || (time === timestamp && index < own.index);
-      });
+      })?.index;
     };
   }
 

@@ -61,7 +61,7 @@ class Tenant {
         this.#checking = this.#plugin.checkStores();
         await this.#checking;
         if (this.#isStopping) return;
-        await (message.isTrial ? this.#plugin.actor.start() : this.#plugin.start(message.stalls));
+        await (message.isTrial ? this.#plugin.actor.start() : this.#plugin.start(message.stalls, message.waits));
         await this.#sendPong();
         await this.#send({ type: 'started' });
         return message.isTrial || this.#plugin.refreshPartitions();
@@ -72,6 +72,7 @@ class Tenant {
       case 'stop':
         return this.#isStopping || this.#stop();
       case 'ping':
+        this.#plugin.checkOtherNodes();
         return this.#sendPong();
       case 'call':
         // A message from another plugin or node must queue behind the `start` handler.

@@ -12,14 +12,16 @@ import { type Broker, faultOf } from '../broker.ts';
 import type { ActorAddress, ActorContext, Delivery } from '../index.ts';
 import { KeyedConsumption } from '../keyed/keyed-consumption.ts';
 import { warnOfStores } from '../unused-stores.ts';
-import type {
-  ChainedIntercept,
-  Manifest,
-  PluginMetric,
-  Stall,
-  WorkerCall,
-  WorkerOptions,
-  WorkerReport,
+import {
+  type ChainedIntercept,
+  type Manifest,
+  type PluginMetric,
+  type Stall,
+  WAITS_MAX,
+  type Wait,
+  type WorkerCall,
+  type WorkerOptions,
+  type WorkerReport,
 } from '../worker-protocol.ts';
 import { type ActorServices, CHILD, PluginActor } from './actor.ts';
 import { planOf } from './consume-plan.ts';
@@ -40,6 +42,7 @@ import { DurableState } from './state.ts';
 import { checkStores } from './store-check.ts';
 import { Tailer } from './tailer.ts';
 import { topicReaderOf } from './topic-reader.ts';
+import { UnreadPartitions } from './unread-partitions.ts';
 
 const REJECTION_LOG_MS = 1_000;
 const METRICS_MAX = 100;
@@ -72,6 +75,7 @@ export class RunningPlugin {
   readonly #definition: AnyPlugin;
   readonly #environment: WorkerEnvironment;
   readonly #tailers: Tailer[] = [];
+  readonly #unread: UnreadPartitions | undefined;
   readonly #failures: HandlerFailures;
   readonly #logins: PluginLogins;
   readonly #interceptions: Interceptions | undefined;
@@ -125,6 +129,8 @@ export class RunningPlugin {
       const tools = { ...shared, plan, keeper };
       this.consumption = plan.actors ? new KeyedConsumption(tools) : new Consumption(tools);
       this.#tailers.push(new Tailer(broker, publisher, this.consumption, log.warn));
+      // A connector that a node lacks has the state `mismatched`.
+      if (!options.isBuiltIn) this.#unread = new UnreadPartitions(broker, plan.group, this.consumption);
       for (const metric of CONSUME_METRICS) api.count(metric, 0);
     }
     if (routesTo.length > 0)
@@ -141,12 +147,21 @@ export class RunningPlugin {
       metrics: [...this.metrics.values()],
       partitions: this.consumption ? (this.#tailers[0] as Tailer).partitions : 0,
       runsSingleton: this.singleton?.isRunning === true,
-      blocked: this.#tailers.flatMap(({ blocked }) => blocked).concat(this.singleton?.error ?? []),
+      waits: [...this.#tailers, this.singleton, this.#unread]
+        .flatMap((part) => part?.waits ?? [])
+        .sort((one, other) => Number(other.isFailure) - Number(one.isFailure) || one.since - other.since)
+        .slice(0, WAITS_MAX),
     };
   }
 
-  /** @param stalls those that the plugin's previous process left. */
-  async start(stalls: readonly Stall[]): Promise<void> {
+  /** Looks for messages that no node reads. Call it regularly. */
+  checkOtherNodes(): void {
+    if (this.#startingConsumers !== undefined) void this.#unread?.check();
+  }
+
+  /** The stalls and waits are those that the plugin's previous process left. */
+  async start(stalls: readonly Stall[], waits: readonly Wait[] = []): Promise<void> {
+    for (const tailer of this.#tailers) tailer.inherit(waits);
     this.#startingConsumers = this.consumption?.start(stalls);
     await this.#startingConsumers;
     if (await this.actor.start()) await this.singleton?.follow();

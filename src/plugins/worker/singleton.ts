@@ -7,12 +7,14 @@ import type { PartitionId } from '../../model/ids.ts';
 import type { Backoff } from '../../model/queue.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
 import type { OutgoingMessage, SingletonContext, Timer } from '../index.ts';
+import type { Wait } from '../worker-protocol.ts';
 import { BACKOFF_DEFAULT, namesOf } from './consume-plan.ts';
 import type { PluginTools } from './consumer.ts';
 import { type DeadLetterPlan, deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, backoffOf } from './definition.ts';
 import { stackOf } from './handler-failures.ts';
 import { HELD_MS, Holds } from './holds.ts';
+import { Progress } from './progress.ts';
 import { draftOf } from './publisher.ts';
 import { toBuffer } from './records.ts';
 
@@ -27,6 +29,8 @@ export interface SingletonInternals extends Pick<Tools, 'broker' | 'publisher'> 
   lettersOf(errors: readonly (readonly [ReceivedMessage, string])[]): Promise<OutgoingMessage[]>;
   /** Reports a problem without ending the run, until the next `healthy`. */
   stall(reason: string): void;
+  /** For a source that knows whether the other side has work for it. */
+  readonly backlog: Progress;
 }
 
 const CHECK_MS = 250;
@@ -41,8 +45,10 @@ export class Singleton {
   #failures = 0;
   #retryAt = 0;
   #stopped = false;
-  /** Why the last run failed, until a later one reports that it is healthy. */
-  error: string | undefined;
+  /** Has the failure of the last run, until a later one reports that it is healthy. */
+  readonly #health = new Progress();
+  /** The backlog and the unfinished writes of the present run. */
+  readonly #work = new Set<Progress>();
 
   constructor(name: string, declaration: Declaration, tools: Tools) {
     this.#declaration = declaration;
@@ -55,6 +61,10 @@ export class Singleton {
     return this.#run !== undefined;
   }
 
+  get waits(): Wait[] {
+    return [this.#health, ...this.#work].flatMap(({ wait }) => wait ?? []);
+  }
+
   /** Keeps checking until {@link stop}. */
   async follow(): Promise<void> {
     const { broker, clock } = this.#tools;
@@ -64,11 +74,12 @@ export class Singleton {
     if (this.#stopped) return;
     if (!leads) {
       this.#run?.stopping.abort();
+      this.#work.clear();
       this.#recover();
     } else if (this.#run === undefined && clock.monotonic() >= this.#retryAt) {
       const stopping = new AbortController();
       this.#run = { stopping, ended: this.#runOnce(stopping).finally(() => (this.#run = undefined)) };
-    }
+    } else if (this.#run?.stopping.signal.aborted) this.#health.awaits('the previous run of its singleton to return');
     // After a failure, the next check tries again.
     if (leads) void Promise.allSettled([this.#holds.confirm()]);
     this.#timer = clock.after(CHECK_MS, () => void this.follow());
@@ -82,7 +93,7 @@ export class Singleton {
   }
 
   #recover(): void {
-    this.error = undefined;
+    this.#health.rest();
     this.#failures = 0;
     this.#retryAt = 0;
   }
@@ -98,7 +109,8 @@ export class Singleton {
       reason = errorText(error);
       if (!worker.isBuiltIn) stack = `\n${stackOf(error)}`;
     }
-    if (signal.aborted) return;
+    this.#work.clear();
+    if (signal.aborted) return this.#health.rest();
     stopping.abort();
     const waitMs = retryDelayMs(
       backoffOf(this.#declaration.backoff ?? BACKOFF_DEFAULT) as Backoff,
@@ -106,26 +118,41 @@ export class Singleton {
       0,
     );
     this.#retryAt = clock.monotonic() + waitMs;
-    this.error = reason;
+    this.#health.failed(reason);
     api.log.warn(`${reason} (retrying in ${waitMs} ms)${stack}`);
+  }
+
+  async #whenReleased(topic: string, write: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
+    const { publisher, clock } = this.#tools;
+    await publisher.whenCharged(signal);
+    const progress = new Progress();
+    this.#work.add(progress);
+    try {
+      progress.awaits(`a write to ${topic}`);
+      while (!(await this.#holds.tryWrite(topic, clock.now(), write))) {
+        progress.awaits(`a redrive, which holds ${topic} back`);
+        await setTimeout(HELD_MS, undefined, { signal });
+      }
+    } finally {
+      this.#work.delete(progress);
+    }
   }
 
   #contextOf(signal: AbortSignal): SingletonContext<unknown, unknown> & { readonly internals: SingletonInternals } {
     const { actor, broker, publisher, clock, api } = this.#tools;
+    const backlog = new Progress();
+    this.#work.add(backlog);
     return {
       ...actor.context,
       signal,
       internals: {
         broker,
         publisher,
-        whenReleased: async (topic, write) => {
-          await publisher.whenCharged(signal);
-          while (!(await this.#holds.tryWrite(topic, clock.now(), write)))
-            await setTimeout(HELD_MS, undefined, { signal });
-        },
+        backlog,
+        whenReleased: (topic, write) => this.#whenReleased(topic, write, signal),
         lettersOf: (errors) => deadLettersOf(broker, this.#plan, errors),
         stall: (reason) => {
-          if (!signal.aborted) this.error = reason;
+          if (!signal.aborted) this.#health.failed(reason);
         },
       },
       healthy: () => void (signal.aborted || this.#recover()),

@@ -21,6 +21,7 @@ import { type AnyPlugin, expect } from './definition.ts';
 import { HELD_MS, Holds } from './holds.ts';
 import type { KeyOrder } from './key-order.ts';
 import type { Ledger } from './ledger.ts';
+import type { Progress } from './progress.ts';
 import { type Draft, draftOf, type Output } from './publisher.ts';
 import { committedMessages, inBatches, offsetAfter, toBuffer } from './records.ts';
 import { asOriginal, contextForOriginal } from './redrive.ts';
@@ -75,12 +76,16 @@ export class SinkCursor implements Cursor {
   #session: Session | undefined;
   #retryAt = 0;
   #keyWaitMs = 0;
+  /** Describes the writer's present call, which goes on after a commit that it asks for. */
+  #step = '';
   #committedAt: number;
   #failedToOpen = false;
   #isLocked = false;
   /** The ledger cannot be used after a failed commit, whatever the writer makes of the error. */
   #ledgerFailure: { readonly error: unknown } | undefined;
   offset: Offset;
+  obstacle: string | undefined;
+  progress: Progress | undefined;
 
   constructor(
     tools: ConsumerTools,
@@ -108,9 +113,13 @@ export class SinkCursor implements Cursor {
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
     const { clock } = this.#tools;
-    if (next > this.offset && (await this.#holds.isHeld(this.#partition.topic.name, clock.now()))) return HELD_MS;
+    if (next > this.offset && (await this.#holds.isHeld(this.#partition.topic.name, clock.now()))) {
+      this.obstacle = 'a redrive, which holds the topic back';
+      return HELD_MS;
+    }
     if (clock.monotonic() >= this.#retryAt)
       await this.#ledger.exclusively(async () => {
+        this.obstacle = undefined;
         const session = this.#session;
         try {
           // A new writer may choose another offset, so the messages are read again.
@@ -160,6 +169,7 @@ export class SinkCursor implements Cursor {
       },
     };
     const strays: unknown[] = [];
+    this.progress?.awaits('its writer to open');
     const writer = await actor.beside((context) => this.#contain(strays, () => this.#sink.open(opened, context)));
     expect(typeof writer?.write === 'function', 'the result of sink.open', writer, 'an object with write');
     this.#session = { writer, store, strays, drafts: [], sources: [], rejected: new Map() };
@@ -167,7 +177,10 @@ export class SinkCursor implements Cursor {
     const isValid = writer.offset === undefined || (Number.isSafeInteger(start) && start <= Math.max(end, offset));
     expect(isValid, "the writer's offset", start, `a whole number up to the partition's end, ${end}`);
     this.offset = (start === offset ? offset : Math.max(begin, start)) as Offset;
+    const stall = this.#stalls.get(id);
     if (this.#failedToOpen || this.offset >= end) this.#stalls.end(id);
+    // A writer that has gone back may never pass the offset at which its predecessor failed.
+    else if (stall !== undefined && this.offset < stall.offset) this.#stalls.set({ ...stall, offset: this.offset });
   }
 
   async #firstMessage(from: Offset, until: number): Promise<ReceivedMessage | undefined> {
@@ -194,11 +207,13 @@ export class SinkCursor implements Cursor {
     const from = this.offset;
     // A writer that holds uncommitted messages must go on, because other partitions may wait for those.
     const isOrdered = writer.keepsKeyOrder === true && readEnd > from && from <= this.#ledger.offset;
-    const mustWait = isOrdered ? await this.#keyOrder.mustWait(this.#partition, clock.now()) : undefined;
+    const awaitedBy = isOrdered ? await this.#keyOrder.awaited(this.#partition, clock.now()) : undefined;
     let next: number = readEnd;
+    let awaited: number | undefined;
     function* due(): Generator<ReceivedMessage> {
       for (const message of messages) {
-        if (mustWait?.(message)) {
+        awaited = awaitedBy?.(message);
+        if (awaited !== undefined) {
           next = message.offset;
           return;
         }
@@ -206,13 +221,16 @@ export class SinkCursor implements Cursor {
       }
     }
     // Looks one batch ahead, so that the last one also covers the transaction markers after it.
-    const batches = inBatches(mustWait ? due() : messages, () => (showsOriginals ? 1 : limit.messages));
+    const batches = inBatches(awaitedBy ? due() : messages, () => (showsOriginals ? 1 : limit.messages));
     let batch: readonly ReceivedMessage[] = batches.next().value ?? [];
+    if (this.#keyWaitMs > 0 && batch.length > 0) this.progress?.rest();
     do {
       if (strays.length > 0) throw strays[0];
       const following = batches.next().value;
       this.offset = following ? offsetAfter(batch) : (Math.max(from, next) as Offset);
       const [given, end] = [batch, this.offset];
+      this.#step = given[0] ? `the write of offset ${given[0].offset}` : 'its writer';
+      this.progress?.awaits(this.#step);
       await this.#call(given.length, (context) => {
         const extended = this.#contextOf(context, session, from);
         return this.#contain(strays, () => {
@@ -223,11 +241,15 @@ export class SinkCursor implements Cursor {
         });
       });
       await this.#commit(session, isManual ? this.#ledger.offset : this.offset, !isManual);
+      if (this.offset > (given[0]?.offset ?? from)) this.progress?.renew();
       batch = (this.offset === end && following) || [];
     } while (batch.length > 0);
     const isWaiting = next === from && readEnd > from;
     this.#keyWaitMs = isWaiting ? Math.min(2 * this.#keyWaitMs || KEY_WAIT_MS.min, KEY_WAIT_MS.max) : 0;
-    if (isWaiting) this.#retryAt = clock.monotonic() + this.#keyWaitMs;
+    if (!isWaiting) return;
+    this.#retryAt = clock.monotonic() + this.#keyWaitMs;
+    if (awaited !== undefined)
+      this.obstacle = `${this.#partition.topic.name}/${awaited}, which may have an earlier message with the key of offset ${from}`;
   }
 
   /** The built-in connectors renew their deadlines instead of taking smaller batches. */
@@ -263,7 +285,10 @@ export class SinkCursor implements Cursor {
       ...context,
       next,
       internals: {
-        renewDeadlines: () => this.#tools.actor.renewDeadlines(),
+        renewDeadlines: () => {
+          this.#tools.actor.renewDeadlines();
+          this.progress?.renew();
+        },
         stageVersions: (...given) => this.#stageVersions(session, ...given),
       },
       reject(message, error = '') {
@@ -331,6 +356,7 @@ export class SinkCursor implements Cursor {
     });
     if (planned === undefined) {
       if (this.#isLocked) this.#retryAt = clock.monotonic() + TARGET_WAIT_MS;
+      this.obstacle = 'the other writers of its target topic, which may have an open transaction';
       return postpone();
     }
     const results = await publisher.prepareEach(
@@ -371,7 +397,12 @@ export class SinkCursor implements Cursor {
       .filter(([message]) => heldBytes > REJECTED_BYTES_MAX || (takesChanges && message.offset < offset))
       .sort(([one], [other]) => one.offset - other.offset);
     const isUnchanged = offset === ledger.offset && outputs.length + changes.size + dead.length === 0;
-    if (isUnchanged && !this.#isLocked && clock.monotonic() - this.#committedAt <= RECOMMIT_MS) return [];
+    if (isUnchanged && !this.#isLocked && clock.monotonic() - this.#committedAt <= RECOMMIT_MS) {
+      if (takesChanges) this.#endStallBefore(offset);
+      return [];
+    }
+    const hasMoved = offset > ledger.offset;
+    this.progress?.awaits('the commit');
     const letters = dead.length === 0 ? [] : await deadLettersOf(broker, plan, dead);
     if (ledger.isTransactional)
       for (const output of await publisher.prepare(letters.map((letter) => draftOf(letter, clock.now()))))
@@ -386,8 +417,15 @@ export class SinkCursor implements Cursor {
     if (takesChanges) store?.changes.clear();
     for (const [message] of dead) rejected.delete(message);
     api.count('dead_letters', letters.length);
-    if ((this.#stalls.get(this.#partition.id)?.offset ?? offset) < offset) this.#stalls.end(this.#partition.id);
+    if (hasMoved) this.progress?.advanced();
+    this.progress?.awaits(this.#step);
+    this.#endStallBefore(offset);
     return dead.map(([message]) => message);
+  }
+
+  #endStallBefore(offset: Offset): void {
+    const { id } = this.#partition;
+    if ((this.#stalls.get(id)?.offset ?? offset) < offset) this.#stalls.end(id);
   }
 
   /** A source is rejected if a topic refuses one of its messages, and then none of them is stored. */

@@ -8,12 +8,16 @@ import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
 import { type Broker, faultOf, LONG_POLL_MS } from '../broker.ts';
+import type { Wait } from '../worker-protocol.ts';
+import { Progress, type Turns } from './progress.ts';
 import type { Publisher } from './publisher.ts';
 import { committedMessages } from './records.ts';
 
 const READ_BYTES_MAX = 256 * KIB;
 /** Partitions share this many read slots, which bounds memory. */
 const READ_SLOTS = 8;
+/** A partition that has had no messages for this long counts as quiet. */
+const QUIET_MS = 1_000;
 const RETRY_MS_MIN = 100;
 const RETRY_MS_MAX = 10_000;
 
@@ -26,6 +30,10 @@ export interface Cursor {
   readonly idleMs?: number | undefined;
   /** The time until it has work without new messages. */
   readonly dueInMs?: number;
+  /** What the last call of `advance` has left work waiting for, if the cursor knows that. */
+  readonly obstacle?: string | undefined;
+  /** Set by the tailer. The cursor adds its steps, and the progress within a call of `advance`. */
+  progress?: Progress | undefined;
   close?(): Promise<void>;
   /**
    * Handles the messages and advances to `next`, or less far. Also called without messages while the partition is idle.
@@ -47,13 +55,34 @@ export interface TailedSource {
   open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor>;
 }
 
+interface Outcome {
+  readonly waitMs: number;
+  readonly hasMoved: boolean;
+  readonly hasMore: boolean;
+  /** The next message lies behind an open transaction. */
+  readonly isHeldBack: boolean;
+}
+
+/** Decides whether a partition is still waiting, after its cursor has handled a read. */
+function noteOutcome(progress: Progress, cursor: Cursor, isCaughtUp: boolean, outcome: Outcome): void {
+  const { offset, obstacle } = cursor;
+  // A cursor that tries again at once, as after opening a writer, has yet to show that it can commit.
+  if (isCaughtUp || outcome.waitMs > 0) progress.recovered();
+  if (outcome.isHeldBack) progress.blockedBy(`the end of the open transaction at offset ${offset}`);
+  else if (obstacle !== undefined) progress.blockedBy(obstacle);
+  else if (isCaughtUp) progress.rest();
+  else if (!outcome.hasMore) progress.awaits(`the plugin to take the message at offset ${offset}`);
+}
+
 export class Tailer {
   readonly #broker: Broker;
   readonly #publisher: Publisher;
   readonly #source: TailedSource;
   readonly #warn: (text: string) => void;
   readonly #tailed = new Map<PartitionId, LedPartition>();
-  readonly #errors = new Map<LedPartition, string>();
+  readonly #progress = new Map<LedPartition, Progress>();
+  readonly #turns: Turns = { advancedAt: 0 };
+  #inherited: readonly Wait[] = [];
   readonly #cursors = new Set<Cursor>();
   readonly #slots: Promise<unknown>[] = [];
   #refreshes = { started: 0, applied: 0 };
@@ -70,9 +99,20 @@ export class Tailer {
     return this.#tailed.size;
   }
 
-  /** The partitions whose last read or commit failed, each with the reason. */
-  get blocked(): string[] {
-    return [...this.#errors.values()];
+  /** The partitions that have work, or whose last read or commit failed. */
+  get waits(): Wait[] {
+    const waits: Wait[] = [];
+    for (const [partition, { wait }] of this.#progress)
+      if (wait !== undefined && this.#isTailed(partition)) {
+        const { id, topic, index } = partition;
+        waits.push({ ...wait, partition: id, text: `${topic.name}/${index}: ${wait.text}` });
+      }
+    return waits;
+  }
+
+  /** Continues the waits of the previous process, so that a partition that ends each process still counts as stalled. */
+  inherit(waits: readonly Wait[]): void {
+    this.#inherited = waits;
   }
 
   /** Call when partitions or their leaders have changed. */
@@ -107,6 +147,7 @@ export class Tailer {
       this.#tailed.set(partition.id, partition);
       void this.#tail(partition);
     }
+    this.#inherited = [];
   }
 
   #isTailed(partition: LedPartition): boolean {
@@ -118,8 +159,11 @@ export class Tailer {
     let retryMs = RETRY_MS_MIN;
     let isOutOfRange = false;
     let cursor: Cursor | undefined;
+    const progress = new Progress(this.#turns, this.#inherited.find((wait) => wait.partition === id)?.since);
+    this.#progress.set(partition, progress);
     while (this.#isTailed(partition)) {
       try {
+        progress.queuesFor('its committed offset and state');
         const restartAt = isOutOfRange
           ? (await this.#broker.partition<'found'>(id, { type: 'find', at: 'begin' })).offset
           : null;
@@ -127,35 +171,39 @@ export class Tailer {
           this.#source.missed?.(partition, cursor.offset, restartAt);
         const opened = await this.#source.open(partition, restartAt);
         cursor = opened;
+        opened.progress = progress;
         this.#cursors.add(opened);
         while (this.#isTailed(partition)) {
           await this.#publisher.whenCharged();
-          const { waitMs, hasMore } = await this.#inSlot(id, () => this.#read(partition, opened));
+          const outcome = await this.#inSlot(id, () => this.#read(partition, opened, progress));
           retryMs = RETRY_MS_MIN;
-          this.#errors.delete(partition);
-          if (waitMs > 0) await setTimeout(Math.min(waitMs, LONG_POLL_MS));
-          const { offset, idleMs = LONG_POLL_MS } = opened;
-          if (hasMore || idleMs === 0) continue;
-          await this.#broker.gateway({
-            type: 'awaitOffset',
-            partition: id,
-            offset,
-            uncommitted: false,
-            waitMs: idleMs,
-          });
+          if (outcome.waitMs > 0) await setTimeout(Math.min(outcome.waitMs, LONG_POLL_MS));
+          if (outcome.hasMore || opened.idleMs === 0) continue;
+          const isReadable = await this.#awaitMessages(id, opened, outcome);
+          if (outcome.isHeldBack && isReadable) progress.rest();
         }
       } catch (error) {
         await this.#close(cursor);
         const { code, message } = faultOf(error);
         isOutOfRange = code === 'OFFSET_OUT_OF_RANGE';
-        this.#errors.set(partition, `${topic.name}/${index}: ${message}`);
+        progress.failed(message);
         await setTimeout(retryMs);
         retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
         if (this.#isTailed(partition) && !isOutOfRange) this.#warn(`retrying ${topic.name}/${index}: ${message}`);
       }
     }
-    this.#errors.delete(partition);
+    this.#progress.delete(partition);
     await this.#close(cursor);
+  }
+
+  /**
+   * Resolves with whether messages have arrived. In a quiet partition, that includes uncommitted ones, so that the start
+   * of an open transaction is noticed. A busy partition would pay for that with a second read of each transaction.
+   */
+  #awaitMessages(partition: PartitionId, { offset, idleMs }: Cursor, outcome: Outcome): Promise<boolean> {
+    const uncommitted = idleMs === undefined && !outcome.hasMoved && !outcome.isHeldBack;
+    const waitMs = idleMs ?? (outcome.hasMoved ? QUIET_MS : LONG_POLL_MS);
+    return this.#broker.gateway({ type: 'awaitOffset', partition, offset, uncommitted, waitMs });
   }
 
   async #close(cursor: Cursor | undefined): Promise<void> {
@@ -168,13 +216,27 @@ export class Tailer {
     return result;
   }
 
-  async #read(partition: LedPartition, cursor: Cursor): Promise<{ waitMs: number; hasMore: boolean }> {
-    if (!this.#isTailed(partition)) return { waitMs: 0, hasMore: false };
+  async #read(partition: LedPartition, cursor: Cursor, progress: Progress): Promise<Outcome> {
+    if (!this.#isTailed(partition)) return { waitMs: 0, hasMoved: false, hasMore: false, isHeldBack: false };
     const { id, topic, index } = partition;
     const { offset } = cursor;
     const bytesMax = Math.min(cursor.bytesMax ?? READ_BYTES_MAX, this.#publisher.batchBytesMax);
+    progress.awaits("the partition's leader");
     const read = await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax });
+    progress.awaits('its messages to be handled');
     const waitMs = await cursor.advance(committedMessages(read, topic.name, index, offset), read.next);
-    return { waitMs, hasMore: cursor.offset > offset && cursor.offset < read.stable };
+    const [hasMoved, isCaughtUp] = [cursor.offset > offset, cursor.offset >= read.stable];
+    if (hasMoved) {
+      progress.advanced();
+      progress.rest();
+    }
+    const outcome = {
+      waitMs,
+      hasMoved,
+      hasMore: hasMoved && !isCaughtUp,
+      isHeldBack: isCaughtUp && cursor.offset < read.end,
+    };
+    noteOutcome(progress, cursor, isCaughtUp, outcome);
+    return outcome;
   }
 }

@@ -12,6 +12,7 @@ const TONES = {
   mismatched: 'warn',
   invalid: 'bad',
   retrying: 'bad',
+  stalled: 'bad',
   paused: undefined,
 } as const;
 const ERROR_CHARS_SHOWN = 80;
@@ -35,6 +36,7 @@ function detail({ nodes, problems, lastError, lastErrorAt, deadLetterTopic, dead
     <Facts
       of={[
         ['Problems', problems.join('; ') || 'None'],
+        ...(status.stalledSince === undefined ? [] : [['No progress since', time(status.stalledSince)] as const]),
         ['Last error', lastError === '' ? 'None' : `${time(lastErrorAt)}: ${lastError}`],
         [
           'Messages',

@@ -20,6 +20,7 @@ const TONES = {
   paused: 'warn',
   reversing: 'warn',
   failing: 'bad',
+  stalled: 'bad',
   stopped: 'bad',
   promoted: 'accent',
 } as const;
@@ -106,7 +107,7 @@ function Actions({ name, state }: MirrorStatus) {
       <Action label="Verify" title={`Verify ${name}`} run={() => verify(name)}>
         This reads all records on both sides.
       </Action>
-      {(state === 'copying' || state === 'failing') && change('Pause')}
+      {(state === 'copying' || state === 'stalled' || state === 'failing') && change('Pause')}
       {(state === 'paused' || state === 'failing') && change('Resume')}
       {state !== 'promoted' && <Promote name={name} />}
     </>
@@ -120,6 +121,7 @@ const Problems = ({ problems }: MirrorStatus) => (
     columns={[
       ['Cause', ({ cause }) => <Badge tone="bad">{cause}</Badge>],
       ['Where', ({ topic, partition }) => [topic ?? 'All topics', partition ?? []].flat().join('/')],
+      ['Since', ({ since }) => (since === undefined ? '–' : time(since))],
       ['Problem', ({ message }) => message],
     ]}
   />

@@ -5,9 +5,16 @@ import { Action } from '../components/action.tsx';
 import { ActorLookup } from '../components/actor-lookup.tsx';
 import { Badge, Empty, Facts, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
-import { bytes } from '../format.ts';
+import { bytes, time } from '../format.ts';
 
-const TONES = { running: 'good', starting: 'warn', restarting: 'bad', stopped: 'bad', disabled: undefined } as const;
+const TONES = {
+  running: 'good',
+  stalled: 'bad',
+  starting: 'warn',
+  restarting: 'bad',
+  stopped: 'bad',
+  disabled: undefined,
+} as const;
 
 const lines = (topics: readonly string[]) =>
   topics.length > 0 ? topics.map((topic) => <div key={topic}>{topic}</div>) : '–';
@@ -36,12 +43,13 @@ export const PluginsPage = () => (
           Name them in the node's settings, or run <code>callboard plugin add</code>.
         </Empty>
       }
-      detail={({ file, onFailure, lastError, added, partitions = 0, stalled = [] }) => (
+      detail={({ file, onFailure, lastError, added, partitions = 0, stalled = [], stalledSince }) => (
         <Facts
           of={[
             ['File', added ? `${file}, added from plugin.folder` : file],
             ['Partitions it reads', String(partitions)],
             ['Stalled', stalled.join('; ') || 'None'],
+            ...(stalledSince === undefined ? [] : [['Stalled since', time(stalledSince)] as const]),
             ['While it is down', onFailure === 'open' ? 'Messages pass' : 'Messages are refused'],
             ['Last error', lastError || 'None'],
           ]}
@@ -49,17 +57,7 @@ export const PluginsPage = () => (
       )}
       columns={[
         ['Name', ({ name }) => <strong>{name}</strong>, '', 'name'],
-        [
-          'State',
-          ({ state, stalled }) =>
-            state === 'running' && stalled?.length ? (
-              <Badge tone="bad">stalled</Badge>
-            ) : (
-              <Badge tone={TONES[state]}>{state}</Badge>
-            ),
-          '',
-          'state',
-        ],
+        ['State', ({ state }) => <Badge tone={TONES[state]}>{state}</Badge>, '', 'state'],
         ['Intercepts', ({ intercepts }) => lines(intercepts), 'code'],
         ['Consumes', ({ consumes }) => lines(consumes), 'code'],
         ['Node', ({ node }) => node, 'number', 'node'],

@@ -40,6 +40,21 @@ export function plain<C extends NativeCallName, T extends { readonly call: C }>(
   };
 }
 
+/** A message that is sent in another form, which earlier releases can read. */
+export function converted<T>(
+  direction: Direction<T>,
+  toWire: (value: T) => T,
+  fromWire: (value: T) => T,
+): Direction<T> {
+  return {
+    write: (value) => direction.write(toWire(value)),
+    read(fields, raw, context) {
+      const value = direction.read(fields, raw, context);
+      return value === undefined ? undefined : fromWire(value);
+    },
+  };
+}
+
 /** Splits a frame's raw bytes among the parts, according to each part's `length`. */
 export function splitRaw<P extends { readonly length: number }, Q>(
   parts: readonly P[],

@@ -50,6 +50,19 @@ test('the helper refuses a mistake before it reaches the transaction', async (t)
     await t.throwsAsync(call, { code: 'INVALID_OPTION' });
 });
 
+serial('an outbox whose row is locked by another session is stalled until the lock is released', async (t) => {
+  const { admin, put, status, caughtUp } = await start(t, { 'plugin.stallMs': 500 });
+  const other = await connectDatabase(t);
+  await admin.pauseConnector('box');
+  await put('locked');
+  await other.query('BEGIN; SELECT FROM callboard_outbox FOR UPDATE');
+  await admin.resumeConnector('box');
+  const { problems } = await status('box', ({ state }) => state === 'stalled');
+  t.deepEqual(problems, ['waiting for the database, with a backlog of 1 in the outbox']);
+  await other.query('COMMIT');
+  t.like(await caughtUp('box'), { problems: [], stalledSince: undefined });
+});
+
 serial('committed rows arrive unchanged, past an open transaction and in a recreated table', async (t) => {
   const { client, db, put, drained, caughtUp } = await start(t);
   const slow = await connectDatabase(t);

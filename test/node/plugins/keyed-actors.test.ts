@@ -210,7 +210,7 @@ test('actors that fill their memory stop before the process does, and name the s
   const before = await status('notes');
   await client.producer().sendBatch(numbers(600).map((key) => ({ topic: 'in', key, value: 'large' })));
   await until(async () => (await status('notes'))?.stalled?.some((text) => text.includes('raise plugin.memory')));
-  t.is((await status('notes'))?.restarts, before?.restarts);
+  t.like(await status('notes'), { state: 'stalled', restarts: before?.restarts });
   await client.admin().changePlugin('notes', 'remove');
 });
 

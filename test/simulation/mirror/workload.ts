@@ -248,7 +248,7 @@ class Sites {
   }
 }
 
-function transactional(batch: Uint8Array, producer: number, epoch: number): Uint8Array {
+export function transactional(batch: Uint8Array, producer: number, epoch: number): Uint8Array {
   writeInt16(batch, 21, TRANSACTIONAL_FLAG);
   stampProducer(batch, { producerId: id(producer), producerEpoch: id(epoch), baseSequence: 0 }, crc32c);
   return batch;

@@ -11,8 +11,9 @@ import {
   type SampleOutput,
   type SampleResult,
 } from '../../../model/connectors.ts';
+import { withoutStalledState, withStalledState } from '../../../model/stalls.ts';
 import type { ConnectorsReply, ConnectorsRequest } from '../../../requests/connectors.ts';
-import { type Call, plain } from '../call.ts';
+import { type Call, converted, plain } from '../call.ts';
 import {
   amount,
   anyString,
@@ -41,6 +42,7 @@ const progress: ShapesOf<ConnectorProgress> = {
   lastError: anyString,
   lastErrorAt: natural(),
   problems: list(anyString, ITEMS_MAX),
+  stalledSince: optional(natural()),
 };
 
 const nodeStatus = struct<ConnectorNodeStatus>({
@@ -83,6 +85,13 @@ const result = struct<SampleResult>({
   error: optional(anyString),
 });
 
+const eachStatus =
+  (convert: <T extends ConnectorProgress>(status: T) => T) =>
+  (reply: ConnectorsReply): ConnectorsReply => ({
+    ...reply,
+    connectors: reply.connectors.map((one) => ({ ...convert(one), nodes: one.nodes.map(convert) })),
+  });
+
 export const connectors: Call<'connectors'> = {
   kind: 114,
   request: plain<'connectors', ConnectorsRequest>(
@@ -99,11 +108,15 @@ export const connectors: Call<'connectors'> = {
       ),
     }),
   ),
-  reply: plain<'connectors', ConnectorsReply>(
-    'connectors',
-    struct<Omit<ConnectorsReply, 'call'>>({
-      connectors: list(status, ITEMS_MAX),
-      results: optional(list(result, SAMPLES_MAX)),
-    }),
+  reply: converted(
+    plain<'connectors', ConnectorsReply>(
+      'connectors',
+      struct<Omit<ConnectorsReply, 'call'>>({
+        connectors: list(status, ITEMS_MAX),
+        results: optional(list(result, SAMPLES_MAX)),
+      }),
+    ),
+    eachStatus(withoutStalledState),
+    eachStatus(withStalledState),
   ),
 };

@@ -1,7 +1,8 @@
 /** plugins: lists the plugins, or adds, removes, reloads, disables or enables one. */
 import { OPTIONS_CHARS_MAX, PLUGIN_ACTIONS, PLUGIN_STATES, type PluginStatus } from '../../../model/plugins.ts';
+import { withoutStalledState, withStalledState } from '../../../model/stalls.ts';
 import type { PluginsReply, PluginsRequest } from '../../../requests/plugins.ts';
-import { type Call, plain } from '../call.ts';
+import { type Call, converted, plain } from '../call.ts';
 import { anyString, flag, list, natural, oneOf, optional, struct, text } from '../shape.ts';
 
 const ITEMS_MAX = 10_000;
@@ -21,6 +22,7 @@ const status = struct<PluginStatus>({
   added: optional(flag),
   partitions: optional(natural()),
   stalled: optional(list(anyString, ITEMS_MAX)),
+  stalledSince: optional(natural()),
 });
 
 export const plugins: Call<'plugins'> = {
@@ -34,5 +36,9 @@ export const plugins: Call<'plugins'> = {
       options: optional(text(2, OPTIONS_CHARS_MAX)),
     }),
   ),
-  reply: plain<'plugins', PluginsReply>('plugins', struct({ plugins: list(status, ITEMS_MAX) })),
+  reply: converted(
+    plain<'plugins', PluginsReply>('plugins', struct({ plugins: list(status, ITEMS_MAX) })),
+    (reply) => ({ ...reply, plugins: reply.plugins.map(withoutStalledState) }),
+    (reply) => ({ ...reply, plugins: reply.plugins.map(withStalledState) }),
+  ),
 };

@@ -204,7 +204,7 @@ export const MEASURES = {
     },
   },
   connectorsFailing: {
-    unit: 'instances retrying, invalid or mismatched',
+    unit: 'instances retrying, stalled, invalid or mismatched',
     read: ({ samples, complete }) => ({ values: totalsBy(samples, 'connector_failing'), complete }),
   },
 } satisfies Record<string, { unit: string; read(snapshot: Snapshot): Measurement }>;

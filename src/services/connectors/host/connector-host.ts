@@ -206,7 +206,7 @@ export class ConnectorHost implements Connectors {
     try {
       const [instance] = await loadInstance(source, { ...this.#services, ask });
       const timer = setTimeout(() => instance.kill(`it took more than ${TEST_MS_MAX} ms`), TEST_MS_MAX);
-      await instance.start([], () => undefined);
+      await instance.start({ stalls: [], waits: [] }, () => undefined);
       clearTimeout(timer);
       instance.kill('it has finished');
       if (Array.isArray(results)) return results;

@@ -6,9 +6,10 @@ import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../../runtime/ports.ts';
 import { type ConnectorState, namesOfConnector } from '../../../model/connectors.ts';
 import type { Sample } from '../../../model/metrics.ts';
+import { stalledSinceOf } from '../../../model/stalls.ts';
 import type { HostServices, Launch } from '../../../plugins/host/instance.ts';
 import type { Roster } from '../../../plugins/host/roster.ts';
-import { type PluginSource, PluginSupervisor } from '../../../plugins/host/supervisor.ts';
+import { type Problem as Obstacle, type PluginSource, PluginSupervisor } from '../../../plugins/host/supervisor.ts';
 import { planOf } from '../../../plugins/worker/consume-plan.ts';
 import type { Manifest } from '../../../plugins/worker-protocol.ts';
 import { ConfigError, type Problem } from '../../../settings/config.ts';
@@ -37,7 +38,8 @@ export function pluginSourceOf(
   const isWithheld = (key: keyof Settings): boolean =>
     key === 'plugins' || ((rules[key] as Rule<unknown>).secret === true && !key.startsWith('remote.'));
   const settings = { ...all, ...Object.fromEntries(settingKeys.filter(isWithheld).map((key) => [key, ''])) };
-  return { worker: { ...roster.sourceOf(PLUGIN_FILE, { ...options, settings }).worker, isBuiltIn: true } };
+  const { worker, stallMs } = roster.sourceOf(PLUGIN_FILE, { ...options, settings });
+  return { worker: { ...worker, isBuiltIn: true }, stallMs };
 }
 
 /** Such as `topic readings` or `postgres`. */
@@ -139,7 +141,7 @@ export class Connector {
     );
     // Without a sample, the alert of a paused connector clears at once.
     if (state === 'paused') return samples;
-    const isFailing = isMismatched || state === 'retrying' || state === 'invalid';
+    const isFailing = isMismatched || state === 'invalid' || this.#obstacles.length > 0;
     return [['connector_failing', [name], Number(isFailing)], ...samples];
   }
 
@@ -151,6 +153,8 @@ export class Connector {
     const lag = withLag ? await this.#lag().catch(() => null) : null;
     this.#count();
     const warnings = this.#plugin?.lastInstance?.report.metrics.flatMap((metric) => WARNINGS[metric.name] ?? []) ?? [];
+    const obstacles = this.#obstacles;
+    const problems = [...obstacles.map(({ text }) => text), ...this.#refusals, ...warnings];
     const [oldest = { at: 0, written: this.#totals.written }] = this.#history;
     const rate = ((this.#totals.written - oldest.written) * 1_000) / Math.max(1_000, performance.now() - oldest.at);
     return {
@@ -161,7 +165,8 @@ export class Connector {
       status: {
         ...{ node: this.#settings.node, state: this.#state, lag, rate: Math.round(rate * 10) / 10, ...this.#totals },
         ...{ lastError: this.#lastError.text, lastErrorAt: this.#lastError.at, restarts, memoryBytes },
-        problems: [...this.#failures, ...this.#refusals, ...warnings].map((text) => secrets.scrub(text)),
+        problems: problems.map((text) => secrets.scrub(text)),
+        ...stalledSinceOf(obstacles.map(({ since }) => since)),
         partitions: definition?.source
           ? Number(this.#plugin?.state === 'running' && this.#plugin.lastInstance?.report.runsSingleton === true)
           : partitions,
@@ -170,16 +175,15 @@ export class Connector {
     };
   }
 
-  get #failures(): readonly string[] {
-    if (!this.#plugin?.isFailing) return [];
-    const { state, stalled = [], lastError, restarts } = this.#plugin.status;
-    if (stalled.length > 0) return stalled;
-    return state === 'starting' || restarts === 0 ? [] : [`its process has failed: ${lastError}`];
+  get #obstacles(): readonly Obstacle[] {
+    const { problems = [], crash } = this.#plugin ?? {};
+    return crash === undefined || problems.some(({ isFailure }) => isFailure) ? problems : [crash, ...problems];
   }
 
+  /** It is sent to other nodes, so it is `running` for a stalled connector. */
   get #state(): ConnectorState {
     if (this.#plugin?.state === 'disabled') return 'paused';
-    if (this.#failures.length > 0) return 'retrying';
+    if (this.#obstacles.some(({ isFailure }) => isFailure)) return 'retrying';
     if (this.#refusals.length > 0) return 'invalid';
     return this.#plugin?.state === 'running' ? 'running' : 'starting';
   }

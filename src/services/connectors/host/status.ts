@@ -6,6 +6,7 @@ import {
   namesOfConnector,
 } from '../../../model/connectors.ts';
 import { isRecord } from '../../../model/json.ts';
+import { stalledSinceOf, withStalledState } from '../../../model/stalls.ts';
 
 export interface ConnectorReport extends Pick<ConnectorStatus, 'name' | 'from' | 'to' | 'deadLetterTopic'> {
   readonly status: ConnectorNodeStatus;
@@ -37,7 +38,7 @@ function mismatchesOf(nodes: readonly ConnectorNodeStatus[], live: readonly numb
 
 function statusOf(reports: readonly ConnectorReport[], live: readonly number[]): ConnectorStatus {
   const { name, from, to, deadLetterTopic } = reports.find(({ to }) => to !== '') ?? (reports[0] as ConnectorReport);
-  const nodes = reports.map(({ status }) => status).sort((one, other) => one.node - other.node);
+  const nodes = reports.map(({ status }) => withStalledState(status)).sort((one, other) => one.node - other.node);
   const sum = (field: 'lag' | 'rate' | 'written' | 'filtered' | 'deadLetters' | 'missed'): number =>
     nodes.reduce((total, node) => total + (node[field] ?? 0), 0);
   const mismatches = mismatchesOf(nodes, live);
@@ -55,6 +56,7 @@ function statusOf(reports: readonly ConnectorReport[], live: readonly number[]):
     ...{ rate: Math.round(10 * sum('rate')) / 10, written: sum('written'), filtered: sum('filtered') },
     ...{ deadLetters: sum('deadLetters'), missed: sum('missed'), lastError, lastErrorAt },
     problems: [...mismatches, ...nodes.flatMap(({ node, problems }) => problems.map((text) => prefix(node) + text))],
+    ...stalledSinceOf(nodes.map(({ stalledSince }) => stalledSince)),
     nodes,
   };
 }

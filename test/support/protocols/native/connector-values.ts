@@ -1,6 +1,7 @@
 /** Arbitrary requests and replies of the connectors call. */
 import fc from 'fast-check';
 import { CONNECTOR_ACTIONS, CONNECTOR_STATES } from '../../../../src/model/connectors.ts';
+import { withMatchingTime } from './plugin-values.ts';
 
 const PLAIN = { noNullPrototype: true } as const;
 const call = fc.constant('connectors' as const);
@@ -22,7 +23,15 @@ const node = fc.record(
   PLAIN,
 );
 const status = fc.record(
-  { ...progress, name: text, from: text, to: text, group: text, deadLetterTopic: text, nodes: few(node) },
+  {
+    ...progress,
+    name: text,
+    from: text,
+    to: text,
+    group: text,
+    deadLetterTopic: text,
+    nodes: few(node.map(withMatchingTime)),
+  },
   PLAIN,
 );
 const message = fc.record(
@@ -43,4 +52,7 @@ export const connectorsRequest = fc.record(
   },
   { ...PLAIN, requiredKeys: ['call', 'action', 'name'] },
 );
-export const connectorsReply = fc.record({ call, connectors: few(status), results: few(result) }, PLAIN);
+export const connectorsReply = fc.record(
+  { call, connectors: few(status.map(withMatchingTime)), results: few(result) },
+  PLAIN,
+);

@@ -2,6 +2,12 @@
 import fc from 'fast-check';
 import { PLUGIN_ACTIONS, PLUGIN_STATES } from '../../../../src/model/plugins.ts';
 
+/** A plugin or connector whose process runs is `stalled` if, and only if, it has `stalledSince`. */
+export const withMatchingTime = <T extends { state: string }>(status: T): T =>
+  ['stalled', 'retrying', 'restarting'].includes(status.state)
+    ? { ...status, stalledSince: 1_700_000_000_000 }
+    : status;
+
 const PLAIN = { noNullPrototype: true } as const;
 const call = fc.constant('plugins' as const);
 const name = fc.stringMatching(/^[a-z]{0,20}$/);
@@ -29,4 +35,4 @@ export const pluginsRequest = fc.record(
   { call, action: fc.constantFrom(...PLUGIN_ACTIONS), name, file: fc.constant('a.ts'), options: fc.constant('{}') },
   { ...PLAIN, requiredKeys: ['call', 'action', 'name'] },
 );
-export const pluginsReply = fc.record({ call, plugins: fc.array(status) }, PLAIN);
+export const pluginsReply = fc.record({ call, plugins: fc.array(status.map(withMatchingTime)) }, PLAIN);

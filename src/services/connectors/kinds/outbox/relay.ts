@@ -106,6 +106,7 @@ export class Relay {
       this.#targets.forgetProducers();
       return rows[0];
     }
+    this.#context.direct.backlog.advanced();
     for (const [outcome, by] of Object.entries(plan.counts)) count(outcome, by);
     const [first] = setAside;
     if (first) log.warn(`refused rows stay in the outbox, such as row ${first[0].id}: ${first[1]}`);
@@ -148,6 +149,7 @@ export class Relay {
   async #remove(stored: readonly (readonly [Batch, deadLetters: number])[]): Promise<void> {
     if (stored.length === 0) return;
     const removed = await this.#tables.removeBatches(stored.map(([{ id }]) => id));
+    this.#context.direct.backlog.advanced();
     for (const [{ id, rowCount }, deadLetters] of stored)
       if (removed.has(id)) this.#context.count('written', rowCount - deadLetters);
   }
@@ -194,14 +196,24 @@ export class Relay {
 
   #report(): void {
     const failed = [...this.#holds].find(([, { error }]) => error !== undefined);
-    this.#context.connected();
-    if (failed !== undefined) this.#context.direct.stall(this.#problemOf(failed[0], failed[1].error));
+    if (failed === undefined) this.#context.connected();
+    else this.#context.direct.stall(this.#problemOf(failed[0], failed[1].error));
   }
 
   /** A cluster whose topics have become a mirror lets its claim lapse, so that the other cluster can take over. */
   async #heartbeat(): Promise<void> {
     for (await this.#sleep(HEARTBEAT_MS); this.#isRunning; await this.#sleep(HEARTBEAT_MS))
       await this.#tables.confirmClaim(![...this.#holds.values()].some(({ error }) => error instanceof ReadOnlyTopic));
+  }
+
+  #noteBacklog(rows: number): void {
+    const { backlog } = this.#context.direct;
+    const [held] = this.#holds.keys();
+    if (rows <= 0) backlog.rest();
+    else
+      backlog.awaits(
+        `${held === undefined ? 'the database' : `topic ${held}`}, with a backlog of ${rows} in the outbox`,
+      );
   }
 
   /** Also finds the rows that no new transaction id announces: those that were mended, or copied from another database. */
@@ -213,6 +225,7 @@ export class Relay {
         .survey([...this.#holds.keys()])
         .catch(() => ({ backlog: -1, first: ID_MIN }));
       if (this.#isRunning) this.#context.gauge('backlog', backlog);
+      this.#noteBacklog(backlog);
       this.#rewindTo = lowest(this.#rewindTo, first);
       await this.#sleep(Math.min(SURVEY_MS_MAX, Math.max(SURVEY_MS, (performance.now() - startedAt) / SURVEY_SHARE)));
     }
