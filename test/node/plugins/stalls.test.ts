@@ -13,7 +13,7 @@ import { numbers } from '../../support/plugins.ts';
 import { startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
-const STALL_MS = 1_500;
+const STALL_MS = 2_000;
 
 /** The status with which each path is answered. A request for any other path waits. */
 const answers = new Map<string, number>();
@@ -65,13 +65,15 @@ async function add(name: string, definition: string): Promise<void> {
 test('a plugin is stalled by a handler that hangs or an open transaction, but not by a slow handler', async (t) => {
   await add(
     'reader',
-    `{ name: 'reader', consume: { topics: 'read', batchMax: 1, async handle([message], { count }) {
-      await (message.text() === 'hang' ? fetch('${url}/reader') : new Promise((done) => setTimeout(done, 100)));
-      count('handled');
-    } } }`,
+    `{ name: 'reader', consume: { topics: 'read', batchMax: 1, handle: ([message]) =>
+      message.text().startsWith('/') ? fetch('${url}' + message.text()) : new Promise((done) => setTimeout(done, 100)) } }`,
   );
-  await send('read', [...numbers(25), 'hang']);
-  while (![...waiting.values()].includes('/reader')) t.is((await statusOf('reader'))?.state, 'running');
+  await send('read', ['/first', ...numbers(24), '/reader']);
+  const isWaiting = (path: string) => [...waiting.values()].includes(path);
+  await until(() => isWaiting('/first'));
+  answer('/first');
+  await plugin('reader', 'running');
+  while (!isWaiting('/reader')) t.is((await statusOf('reader'))?.state, 'running');
   const hungAt = Date.now();
   const { stalled, stalledSince = 0 } = await plugin('reader', 'stalled');
   t.deepEqual(stalled, ['read/0: waiting for the handler, which got offset 25']);
@@ -145,8 +147,12 @@ test('the failure of an idle sink ends once it has written again what its target
 
 test('a connector is stalled while its target does not answer', async (t) => {
   await send('silent', [{}]);
-  const status = await connector('silent', ({ state }) => state === 'stalled');
-  t.like(status, { problems: ['silent/0: waiting for the write of offset 0'], nodes: [{ state: 'stalled' }] });
+  const status = await connector('silent', ({ problems }) => /the write/.test(problems.join()));
+  t.like(status, {
+    state: 'stalled',
+    problems: ['silent/0: waiting for the write of offset 0'],
+    nodes: [{ state: 'stalled' }],
+  });
   t.true(Date.now() - Number(status.stalledSince) >= STALL_MS - 10);
   t.regex(await cli('connector', 'describe', 'silent'), /state +stalled\n.*no progress +since \d{4}-/s);
   await hasMetric(/connector_failing\{.*"silent".*\} 1/);
