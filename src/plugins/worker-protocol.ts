@@ -73,8 +73,8 @@ export interface Stall {
   /** The messages of keyed actors that were running alone when a process ended, once for each time. */
   readonly suspects?: readonly string[];
   readonly error: string;
-  /** The time of the first failure, in {@link machineMs}. Absent in an attempt that has not failed. */
-  readonly since?: number;
+  /** Since when the partition has not advanced, in {@link machineMs}. Absent in an attempt that has not failed. */
+  readonly since?: number | undefined;
 }
 
 /** Adds the stall of a handler whose process has ended. */

@@ -93,7 +93,7 @@ export class Stalls {
   set(stall: Stall): void {
     const { partition } = stall;
     if (this.#assigned?.has(partition) === false) return;
-    this.#byPartition.set(partition, { ...stall, since: this.get(partition)?.since ?? machineMs() });
+    this.#byPartition.set(partition, { ...stall, since: this.get(partition)?.since ?? stall.since ?? machineMs() });
     this.#keeper.keep(this.all);
   }
 
@@ -225,7 +225,7 @@ export class ConsumerCursor implements Cursor {
     }
     api.count('consume_failures');
     failures.report('consume', failure.error, `at ${stall.place} offset ${stall.offset}`);
-    this.#stalls.set({ ...stall, error: errorText(failure.error) });
+    this.#stalls.set({ ...stall, error: errorText(failure.error), since: this.progress?.wait?.since });
     this.#holdBack(stall);
     return false;
   }

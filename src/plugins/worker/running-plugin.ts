@@ -161,7 +161,7 @@ export class RunningPlugin {
 
   /** The stalls and waits are those that the plugin's previous process left. */
   async start(stalls: readonly Stall[], waits: readonly Wait[] = []): Promise<void> {
-    for (const tailer of this.#tailers) tailer.inherit(waits);
+    this.#tailers[0]?.inherit(waits);
     this.#startingConsumers = this.consumption?.start(stalls);
     await this.#startingConsumers;
     if (await this.actor.start()) await this.singleton?.follow();

@@ -453,7 +453,7 @@ export class SinkCursor implements Cursor {
     const askedMs = Math.min(Number((error as { retryAfterMs?: number })?.retryAfterMs) || 0, RETRY_AFTER_MS_MAX);
     const waitMs = Math.max(retryDelayMs(plan.backoff, attempts, 0), askedMs);
     this.#retryAt = clock.monotonic() + waitMs;
-    this.#stalls.set({ ...stall, error: errorText(error) });
+    this.#stalls.set({ ...stall, error: errorText(error), since: this.progress?.wait?.since });
     api.count('consume_failures');
     const retry = `(retrying ${stall.place} offset ${stall.offset} in ${waitMs} ms)`;
     if (worker.isBuiltIn) api.log.warn(`${errorText(error)} ${retry}`);

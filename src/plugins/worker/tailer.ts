@@ -82,6 +82,7 @@ export class Tailer {
   readonly #tailed = new Map<PartitionId, LedPartition>();
   readonly #progress = new Map<LedPartition, Progress>();
   readonly #turns: Turns = { advancedAt: 0 };
+  /** They apply until the partitions are assigned. */
   #inherited: readonly Wait[] = [];
   readonly #cursors = new Set<Cursor>();
   readonly #slots: Promise<unknown>[] = [];
@@ -101,7 +102,7 @@ export class Tailer {
 
   /** The partitions that have work, or whose last read or commit failed. */
   get waits(): Wait[] {
-    const waits: Wait[] = [];
+    const waits = [...this.#inherited];
     for (const [partition, { wait }] of this.#progress)
       if (wait !== undefined && this.#isTailed(partition)) {
         const { id, topic, index } = partition;
@@ -112,7 +113,7 @@ export class Tailer {
 
   /** Continues the waits of the previous process, so that a partition that ends each process still counts as stalled. */
   inherit(waits: readonly Wait[]): void {
-    this.#inherited = waits;
+    this.#inherited = waits.filter(({ partition }) => partition !== undefined);
   }
 
   /** Call when partitions or their leaders have changed. */

@@ -145,6 +145,19 @@ test('the failure of an idle sink ends once it has written again what its target
   t.like(await plugin('replay', 'running'), { stalled: [], lastError: 'it has gone back' });
 });
 
+test('a write that ends each process at its deadline adds up to a stall', async (t) => {
+  await add(
+    'late',
+    `{ name: 'late', deadlineMs: ${STALL_MS - 500}, sink: { topics: 'late', open: () => ({ write: () => new Promise(() => {}) }) } }`,
+  );
+  await send('late', ['a']);
+  const { stalled } = await until(() => statusOf('late'), {
+    accept: (status) => status?.state === 'stalled' && status.restarts > 0,
+  });
+  t.regex(String(stalled), /^late\/0: waiting for /);
+  await admin.changePlugin('late', 'remove');
+});
+
 test('a connector is stalled while its target does not answer', async (t) => {
   await send('silent', [{}]);
   const status = await connector('silent', ({ problems }) => /the write/.test(problems.join()));
