@@ -213,7 +213,7 @@ test('Ctrl-C at a confirmation prompt exits with 130', async (t) => {
   const input = Object.assign(new PassThrough(), { isTTY: true });
   const plain = testConsole();
   const console = { ...plain, input, errors: Object.assign(plain.errors, { isTTY: true }) };
-  const nowhere = ['--server', `127.0.0.1:${await freePort()}`, '--timeout', '100ms'];
+  const nowhere = ['--server', await deadServer(), '--timeout', '100ms'];
   const running = cli(['topic', 'delete', 'orders', ...nowhere], testDependencies(), console);
   await until(() => plain.err().includes('[y/N]'));
   input.write('\x03');
