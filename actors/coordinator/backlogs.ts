@@ -39,6 +39,7 @@ export function groupBacklogs(groups: Groups, known: Topics, components: Compone
     const read = owner
       ? new Set(query.topics.flatMap((topic) => (consumesTopic(owner, topic.name) ? topic.id : [])))
       : subscribedBy(name, group);
+    for (const topic of group === undefined || owner ? [] : group.forgotten) if (totals.has(topic)) read.add(topic);
     let consumed = 0;
     for (const [key, { offset }] of group?.offsets ?? []) {
       if (offset < 0 || !(owner ? read : totals).has(topicOf(key))) continue;

@@ -18,7 +18,8 @@ import type { Documents } from '../model/metadata/documents.ts';
 import { definitionOf } from '../model/named-queue.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, type QueueRef } from '../model/queue.ts';
 import type { Topic } from '../model/topic.ts';
-import { call, inParallel, type Job, pause } from './job.ts';
+import type { DependentsRequest } from '../requests/dependents.ts';
+import { call, type Job, pause } from './job.ts';
 import type { Manifest } from './manifest.ts';
 import type { Target } from './target.ts';
 import { documentsIn, readState, topicsOf } from './verify.ts';
@@ -34,9 +35,6 @@ interface Cluster {
   readonly id: string;
   readonly topics: ReadonlySet<string>;
   readonly groups: ReadonlySet<string>;
-  /** The groups without members, and those of them that have no offsets, once they are known. */
-  readonly idleGroups: readonly string[];
-  emptiedGroups?: readonly string[];
   readonly queues: ReadonlySet<string>;
   readonly jobQueues: ReadonlySet<string>;
   readonly queuesWithoutTopics: readonly string[];
@@ -93,13 +91,13 @@ export async function repeatsOf(
 
 /** The consumers that have read the backup's topic, and would read the restored one under this name. */
 async function repeatingConsumers(job: Job, backup: BackedUp, cluster: Cluster, source: Topic, name: string) {
-  const readers = await waitingFor(job, source.name);
+  const readers = await waitingFor(job, source.name, backup.isOfThisCluster ? { formerId: source.id } : {});
   const former = formerConsumers(backup, cluster, source, readers);
   if (name !== source.name) {
     const keys = new Set(former.map(keyOf));
     return ((await waitingFor(job, name)) ?? []).filter((one) => keys.has(keyOf(one)));
   }
-  const all = [...former, ...(backup.isOfThisCluster ? await newcomers(job, backup, cluster, name) : [])];
+  const all = [...former, ...(backup.isOfThisCluster ? newQueues(backup, cluster, name) : [])];
   return [...new Map(all.map((one) => [keyOf(one), one])).values()];
 }
 
@@ -127,31 +125,11 @@ function formerConsumers(backup: BackedUp, cluster: Cluster, source: Topic, read
   return found;
 }
 
-/** The groups and queues that began after the backup, and have since lost all their positions with some topic. */
-async function newcomers(
-  job: Job,
-  { groups, documents }: BackedUp,
-  cluster: Cluster,
-  topic: string,
-): Promise<Consumer[]> {
-  const idle = cluster.idleGroups.filter((name) => !groups.has(name) && !cluster.queues.has(name));
-  cluster.emptiedGroups ??= (
-    await inParallel(idle, job.signal, async (group) => ((await isEmptied(job, group)) ? [group] : []))
-  ).flat();
-  const unbound = cluster.queuesWithoutTopics.filter((name) =>
-    cluster.jobQueues.has(name) ? name === topic : definitionOf(documents, name).kind === 'unused',
-  );
-  return [
-    ...cluster.emptiedGroups.map((name): Consumer => ({ kind: 'group', name })),
-    ...unbound.map((name): Consumer => ({ kind: 'queue', name })),
-  ];
-}
-
-/** A component's group does not count, because its declaration says what it reads. */
-async function isEmptied(job: Job, group: string): Promise<boolean> {
-  if ((await call(job, { call: 'committed', group })).parts.length > 0) return false;
-  const owners = await call(job, { call: 'dependents', of: 'group', name: group }).catch(nullIfUnsupported);
-  return !owners?.dependents.length;
+/** The queues that were created after the backup, and have since lost their last topic. */
+function newQueues({ documents }: BackedUp, cluster: Cluster, topic: string): Consumer[] {
+  return cluster.queuesWithoutTopics
+    .filter((name) => (cluster.jobQueues.has(name) ? name === topic : definitionOf(documents, name).kind === 'unused'))
+    .map((name) => ({ kind: 'queue', name }));
 }
 
 function nullIfUnsupported(error: unknown): null {
@@ -160,10 +138,14 @@ function nullIfUnsupported(error: unknown): null {
 }
 
 /** The consumers that would read a topic of this name. Null if the cluster runs an earlier release. */
-async function waitingFor(job: Job, name: string): Promise<Consumer[] | null> {
+async function waitingFor(
+  job: Job,
+  name: string,
+  former: Pick<DependentsRequest, 'formerId'> = {},
+): Promise<Consumer[] | null> {
   const deadline = performance.now() + job.timeoutMs;
   for (;;) {
-    const reply = await call(job, { call: 'dependents', of: 'topic', name, mayBeAbsent: true }).catch(
+    const reply = await call(job, { call: 'dependents', of: 'topic', name, mayBeAbsent: true, ...former }).catch(
       nullIfUnsupported,
     );
     const missing = reply?.notes.find((note) => note.includes(NO_ANSWER));
@@ -189,7 +171,6 @@ async function consumersIn(job: Job): Promise<Cluster> {
     id,
     topics: new Set(topics.map(({ name }) => name)),
     groups: new Set(groups.map(({ group }) => group)),
-    idleGroups: groups.flatMap(({ group, members }) => (members === 0 ? group : [])),
     queues: new Set(defined.map(({ name }) => name)),
     jobQueues: new Set(defined.flatMap(({ name, settings }) => (settings.jobs ? name : []))),
     queuesWithoutTopics: defined.flatMap(({ name }) => (bound.has(name) ? [] : name)),

@@ -1,5 +1,7 @@
 /** Requests for what depends on a topic, queue or group, and for the impact that a change of topics would have. */
+
 import type { Dependents, SUBJECT_KINDS } from '../model/dependents.ts';
+import type { TopicId } from '../model/ids.ts';
 import type { Impact } from '../model/impact.ts';
 import type { SettingChange } from '../model/live-settings.ts';
 import type { TopicSettings } from '../model/topic.ts';
@@ -12,6 +14,8 @@ export interface DependentsRequest {
   readonly name: string;
   /** For a topic that does not exist, asks what would consume a new topic of this name. */
   readonly mayBeAbsent?: boolean;
+  /** With `mayBeAbsent`: the id that the topic had, to add the groups whose offsets were deleted with it. */
+  readonly formerId?: TopicId;
 }
 
 /** Each preview changes nothing, needs the rights of its change, and is refused if the change would be. */

@@ -25,12 +25,15 @@ export function dependentsCall(context: RequestContext, request: DependentsReque
 export const allTopics = ({ topics }: RequestContext): Task<Result<readonly Topic[]>> =>
   wait((resume) => topics.list(resume));
 
-function* ofTopic(context: RequestContext, { name, mayBeAbsent }: DependentsRequest): Task<Result<Dependents>> {
+function* ofTopic(context: RequestContext, request: DependentsRequest): Task<Result<Dependents>> {
+  const { name, mayBeAbsent, formerId } = request;
+  // The readers of another topic that exists are not this caller's business.
+  const absent = formerId === undefined || context.metadata.topic(formerId) ? ABSENT : formerId;
   const survey = new Survey(context);
   const topic = yield* wait<Result<Topic>>((resume) => context.topics.byName(name, false, resume));
   if (topic.ok) yield* survey.addTopics([topic.value]);
   else if (!mayBeAbsent || topic.fault.code !== 'UNKNOWN_TOPIC') return topic;
-  else survey.add(...(yield* survey.backlogs([{ id: ABSENT, name }], [], true)).dependents);
+  else survey.add(...(yield* survey.backlogs([{ id: absent, name }], [], true)).dependents);
   return ok(survey.result());
 }
 

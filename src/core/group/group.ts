@@ -97,6 +97,9 @@ const NO_MEMBERS = new Membership();
 /** True for a classic-protocol member of a KIP-848 group. */
 export const isClassicMember = ({ subscription }: Member): boolean => subscription.classic !== null;
 
+const FORGOTTEN_MAX = 16;
+const NONE_FORGOTTEN: readonly TopicId[] = [];
+
 export class Group {
   readonly name: string;
   #epoch = 0;
@@ -109,6 +112,7 @@ export class Group {
   readonly #offsets = new Map<PartitionKey, Committed>();
   readonly pending = new PendingOffsets();
   #emptiedAt: number | null = null;
+  #forgotten = NONE_FORGOTTEN;
   #bytes = 0;
   #topics = NO_TOPICS;
   #assignmentBytes = 0;
@@ -142,6 +146,11 @@ export class Group {
 
   get members(): ReadonlyMap<string, Member> {
     return this.#membership.members;
+  }
+
+  /** The deleted topics in which the group last had offsets. A restore of one of them would make it repeat its work. */
+  get forgotten(): readonly TopicId[] {
+    return this.#forgotten;
   }
 
   get offsets(): ReadonlyMap<PartitionKey, Committed> {
@@ -291,6 +300,7 @@ export class Group {
     const offsets: CommittedEntry[] = [];
     for (const [key, one] of this.#offsets) offsets.push(entryOf(topicOf(key), partitionOf(key), one, one.at));
     yield* this.pending.snapshot(group, offsets);
+    if (this.#forgotten.length > 0) yield { group, type: 'forget', topics: this.#forgotten };
     if (this.#emptiedAt !== null) yield { group, type: 'emptied', at: this.#emptiedAt };
     yield { group, type: 'group', epoch: this.#epoch, stale: this.#stale, kind: this.#kind };
   }
@@ -408,6 +418,7 @@ export class Group {
   }
 
   #forget(topics: ReadonlySet<TopicId>): void {
+    this.#forgotten = [...this.#forgotten, ...topics].slice(-FORGOTTEN_MAX);
     this.pending.forget(topics);
     for (const key of this.#offsets.keys()) if (topics.has(topicOf(key))) this.#dropOffset(key);
   }

@@ -215,19 +215,25 @@ test('a restore refuses to make consumers repeat their work, unless it is told t
   await finish('receipts', 'payments', 5);
   await run(`backup create --to ${join(folder, 'backups')}`);
 
+  await send('passing', 1);
+  await commit('bystander', 'passing', 1);
+  await admin.deleteTopic('passing');
   await admin.deleteTopic('unread');
   t.is((await restore('unread')).code, 0);
 
   await commit('latecomer', 'payments', 5);
+  await commit('latecomer', 'unread', 1);
   await admin.deleteTopic('payments');
   const refused = await restore('payments');
   t.is(refused.code, 4);
   for (const consumer of ['group audit', 'group latecomer', 'queue receipts', 'keyed actors accounts'])
     t.true(refused.text.includes(`For ${consumer}: 5 messages repeated.`), refused.text);
   t.regex((await restore('payments --allow-repeats --dry-run')).text, /Would restore payments.*For group audit/s);
+  t.notRegex(refused.text, /bystander/);
   await t.throwsAsync(admin.describeTopic('payments'), { code: 'UNKNOWN_TOPIC' });
   t.is((await restore('payments --as restored.*')).code, 0);
 
+  t.regex((await restore('plugin.accounts.state --allow-repeats')).text, /plugin disable accounts/);
   await admin.changePlugin('accounts', 'disable');
   for (const name of ['state', 'repartition']) await admin.deleteTopic(`plugin.accounts.${name}`);
   t.like(await restore('plugin.accounts.state'), { code: 4 });

@@ -1,5 +1,7 @@
 /** The calls that list dependents, and that preview changes of topics. */
+
 import { type Dependent, SUBJECT_KINDS } from '../../../model/dependents.ts';
+import type { TopicId } from '../../../model/ids.ts';
 import { CONSUMER_KINDS, type Effect, type Impact } from '../../../model/impact.ts';
 import { TOPIC_SETTING_NAMES } from '../../../model/topic.ts';
 import { PREVIEWED_TOPICS_MAX } from '../../../requests/dependents.ts';
@@ -22,7 +24,12 @@ export const dependentsCalls = {
   dependents: define(
     'dependents',
     19,
-    { of: oneOf(...SUBJECT_KINDS), name: text(1, 1_000), mayBeAbsent: optional(flag) },
+    {
+      of: oneOf(...SUBJECT_KINDS),
+      name: text(1, 1_000),
+      mayBeAbsent: optional(flag),
+      formerId: optional(natural<TopicId>()),
+    },
     { dependents: list(struct<Dependent>({ ...consumer, unconsumed: natural() }), ENTRIES_MAX), notes },
   ),
   previewDeleteTopics: define(
