@@ -47,7 +47,12 @@ export type CatalogRequest =
   /** → `restored` */
   | { readonly type: 'restore'; readonly request: number; readonly step: RestoreStep; readonly validateOnly: boolean }
   /** → `clusterChanged`. A standalone node refuses it. */
-  | { readonly type: 'cluster'; readonly request: number; readonly command: ClusterCommand }
+  | {
+      readonly type: 'cluster';
+      readonly request: number;
+      readonly command: ClusterCommand;
+      readonly validateOnly?: boolean;
+    }
   /** → `quorum`, from the controller. A standalone node refuses it. */
   | { readonly type: 'describeQuorum'; readonly request: number }
   /** → `producer` */

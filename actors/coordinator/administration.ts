@@ -160,7 +160,8 @@ export class GroupAdministration {
 
   #delete(incoming: Incoming<DeleteGroupRequest>): void {
     const group = emptyGroup(this.#state.groups, incoming.ask.group);
-    const refused = group.ok ? this.#log.propose([{ group: incoming.ask.group, type: 'deleted' }]) : group.fault;
+    let refused = group.ok ? null : group.fault;
+    if (!incoming.ask.validateOnly) refused ??= this.#log.propose([{ group: incoming.ask.group, type: 'deleted' }]);
     if (refused !== null) this.#log.refuse(incoming, refused);
     else this.#log.respond(incoming, { call: 'deleteGroup', group: incoming.ask.group });
   }

@@ -3,11 +3,13 @@
  * copied by `mirror-fetcher`. Kind `mirrors`, active on the node that leads `MIRRORS_HOME`.
  * Lives on: shard 0. View: the shard's metadata, and the sources.
  */
+
 import type { Actor, ActorFactory, Address, Context, Message } from '../../runtime/actor.ts';
 import { fault } from '../../src/model/faults.ts';
+import { NO_IMPACT } from '../../src/model/impact.ts';
 import type { EmitMetric } from '../../src/model/metrics.ts';
 import { mirrorNamed, mirrorsOf } from '../../src/model/mirror/documents.ts';
-import type { MirrorResults, MirrorStatus } from '../../src/model/mirror/reports.ts';
+import type { MirrorPreview, MirrorResults, MirrorStatus } from '../../src/model/mirror/reports.ts';
 import {
   checkMirrorName,
   type MirrorAction,
@@ -21,12 +23,14 @@ import { runTask, type Task } from '../messaging/task.ts';
 import { MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './contract.ts';
 import { attempt, MirrorError, MirrorHost, type MirrorInit, type MirrorTools } from './host.ts';
 import { Source } from './kafka/source.ts';
-import { alterMirror, createMirror, deleteMirror, resumeMirror, setState } from './manager/definitions.ts';
+import { alterMirror, checkDeletion, deleteMirror, planMirror, resumeMirror, setState } from './manager/definitions.ts';
+import { deletionImpact, reversalImpact } from './manager/impact.ts';
 import { type Job, Jobs } from './manager/jobs.ts';
-import { checkPlan, copiedState, promote, selectTopics } from './manager/promotion.ts';
+import { checkPlan, copiedState, previewPromotion, promote, selectTopics } from './manager/promotion.ts';
 import { emitMetrics, statusOf, summaryOf } from './manager/status.ts';
 import { MirrorSync } from './manager/sync.ts';
 import { isRetryable, retrying, verifyTopic } from './manager/verification.ts';
+import { lossesOf } from './state/losses.ts';
 
 /** A status waits this long for fresh offsets, and otherwise shows the last ones. */
 const STATUS_WAIT_MS = 2_000;
@@ -35,6 +39,7 @@ const FIRST_ROUND_WAIT_MS = 15_000;
 const REVERSE_CHECK_MS = 200;
 const LOAD_WAIT_MS = 20;
 const LOAD_WAITS_MAX = 100;
+const GIVE_UP = 'To give them up, run "callboard mirror promote --force" first.';
 
 type Command = { [A in MirrorAction]: { readonly action: A; readonly options: MirrorOptions[A] } }[MirrorAction];
 
@@ -128,24 +133,51 @@ class Mirrors implements Actor {
 
   *#run(job: Job, name: string, { action, options }: Command, runAs: Principal | undefined): Task<unknown> {
     const host = this.#host;
-    const begun = action === 'reverse' && options.discard ? mirrorNamed(host.metadata.documents, name) : undefined;
-    if (begun && host.topicsOf(begun).some(({ mirror }) => mirror?.state === 'reversing')) {
-      yield* alterMirror(host, job, { ...begun, runAs: runAs ?? begun.runAs }, options as MirrorOptions['reverse']);
-      return yield* this.#begin(job, this.#syncOf(name));
-    }
-    if (action === 'create' || action === 'reverse') {
-      yield* createMirror(host, job, name, options, { reverses: action === 'reverse', runAs });
+    if (action === 'reverse') return yield* this.#reverse(job, name, options, runAs);
+    if (action === 'create') {
+      yield* (yield* planMirror(host, job, name, options, { reverses: false, runAs })).create();
       return yield* this.#begin(job, this.#syncOf(name));
     }
     const sync = this.#syncOf(name);
     if (action === 'verify') return yield* this.#verify(job, sync, options);
-    if (action === 'promote') return yield* promote(host, job, sync, options);
+    if (action === 'promote') return yield* (options.dryRun ? previewPromotion : promote)(host, job, sync, options);
     if (action === 'delete') return yield* this.#delete(job, sync, options);
     if (action === 'alter')
       yield* alterMirror(host, job, { ...sync.mirror, runAs: runAs ?? sync.mirror.runAs }, options);
     else if (action === 'resume') yield* resumeMirror(host, sync.mirror, options);
     else yield* setState(host, sync.mirror, 'paused');
     return yield* this.#status(name);
+  }
+
+  /** With `discard`, it also continues a reverse that has stopped because it would destroy messages. */
+  *#reverse(
+    job: Job,
+    name: string,
+    { dryRun, ...spec }: MirrorOptions['reverse'],
+    runAs: Principal | undefined,
+  ): Task<MirrorResults['reverse'] | MirrorPreview> {
+    const host = this.#host;
+    const begun = spec.discard ? mirrorNamed(host.metadata.documents, name) : undefined;
+    if (begun && host.topicsOf(begun).some(({ mirror }) => mirror?.state === 'reversing')) {
+      const notes = [
+        `It continues although ${this.#syncOf(name).refusedLosses?.message ?? 'it may destroy messages'}.`,
+      ];
+      const impact = { ...NO_IMPACT, notes };
+      if (dryRun) return { impact };
+      yield* alterMirror(host, job, { ...begun, runAs: runAs ?? begun.runAs }, spec);
+      return { ...(yield* this.#begin(job, this.#syncOf(name))), impact };
+    }
+    const { reversals, create } = yield* planMirror(host, job, name, spec, { reverses: true, runAs });
+    // Without `discard`, the plan has found that there are none.
+    const losses = spec.discard ? yield* attempt(lossesOf(host, reversals)) : [];
+    const impact = yield* reversalImpact(
+      host,
+      reversals,
+      losses instanceof MirrorError ? ['unknown messages'] : losses,
+    );
+    if (dryRun) return { impact };
+    yield* create();
+    return { ...(yield* this.#begin(job, this.#syncOf(name))), impact };
   }
 
   /** Waits until the topics exist, and those of a reverse have been replaced. Both go on without a client. */
@@ -173,17 +205,23 @@ class Mirrors implements Actor {
   *#delete(job: Job, sync: MirrorSync, options: MirrorOptions['delete']): Task<MirrorResults['delete']> {
     const adopts = options.topics === 'keep' && !options.discard;
     const kept = adopts ? sync.copying.map(({ name }) => name) : [];
+    const impact = yield* deletionImpact(this.#host, sync, options);
+    if (options.dryRun) {
+      const topics = checkDeletion(this.#host, sync.mirror, options);
+      if (kept.length > 0) checkPlan(yield* sync.preview(null), false, GIVE_UP);
+      return { topics, impact };
+    }
     if (options.discard || options.topics === 'delete') yield* sync.abandonPromotion();
     const unfinished = yield* sync.finishPromotion();
     if (unfinished !== null) throw unfinished;
     if (kept.length > 0) {
       const plan = yield* sync.preview(null);
-      checkPlan(plan, false, 'To give them up, run "callboard mirror promote --force" first.');
+      checkPlan(plan, false, GIVE_UP);
       yield* job.commit();
       yield* sync.promote(null, plan);
     }
     const { topics } = yield* deleteMirror(this.#host, this.#syncOf(sync.mirror.name).mirror, options, sync.state);
-    return { topics: [...kept, ...topics] };
+    return { topics: [...kept, ...topics], impact };
   }
 
   /** Brings the settings and the state up to date first. As with records, lag is no difference. */

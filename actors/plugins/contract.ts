@@ -52,6 +52,8 @@ export interface ManageCall {
   readonly change?: PluginChange;
   /** A reload leaves the plugin running if its code is the same. */
   readonly ifChanged?: true;
+  /** A removal is only checked. */
+  readonly validateOnly?: true;
   readonly name: string;
   readonly local?: true;
   readonly file?: string | undefined;

@@ -311,7 +311,8 @@ export class QueueCalls {
         break;
       case 'purgeQueue':
         this.#catchUp(queue, caller, (end) => {
-          if (queue.preparePurge()) commit({ call, count: queue.purge(end) });
+          if (request.validateOnly) commit({ call, count: 0 });
+          else if (queue.preparePurge()) commit({ call, count: queue.purge(end) });
           else engine.client.after(PURGE_RETRY_MS, () => this.#administer(queue, request, caller));
         });
         break;
@@ -350,7 +351,7 @@ export class QueueCalls {
           engine,
           queue,
           {
-            positions: request.positions,
+            positions: request.validateOnly ? [] : request.positions,
             moveTo: request.moveTo,
             principal: caller.principal,
             recheck: caller.recheck,
@@ -375,7 +376,7 @@ export class QueueCalls {
     }
   }
 
-  #reset(queue: Queue, { to, unfinished, advances }: RequestOf<'resetQueue'>, caller: Caller): void {
+  #reset(queue: Queue, { to, unfinished, advances, validateOnly }: RequestOf<'resetQueue'>, caller: Caller): void {
     const { respond, commit } = caller;
     const engine = this.#engine;
     const ref = queue.ref as PartitionQueueRef;
@@ -383,7 +384,7 @@ export class QueueCalls {
       if (!start.ok) return respond(start.fault);
       this.#catchUp(queue, caller, (end) => {
         const [log, next] = start.value;
-        if (advances !== undefined && (advances !== queue.id || queue.advance(next)))
+        if (validateOnly || (advances !== undefined && (advances !== queue.id || queue.advance(next))))
           return commit({ call: 'resetQueue', report: this.#report(queue, end) });
         if (engine.full) return respond(engine.init.queueBudget.refusal('QUEUE_FULL'));
         // A request that arrives after the promotion would replace the adopted progress.

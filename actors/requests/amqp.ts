@@ -108,6 +108,8 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
     result.ok ? done({ call: 'amqp', json: JSON.stringify(result.value) }, NO_HOLDS) : refuse(done, result.fault);
   if (!given.ok) respond(given);
   else if (options === undefined) respond(failed('INVALID_REQUEST', 'this node has no AMQP settings'));
+  else if (request.validateOnly && action !== 'change')
+    respond(failed('INVALID_REQUEST', `validateOnly needs the action change, got ${action}`));
   else if (action === 'vhosts') respond(ok(listing(context, options)));
   else if (!supports(context.metadata.cluster, 'amqpManagement'))
     refuse(done, notSupported('amqpManagement', 'INVALID_REQUEST'));
@@ -122,7 +124,14 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
     else if (vhost === undefined || (vhost.deleting && action !== 'clear'))
       respond(ok({ error: { replyCode: 404, replyText: `NOT_FOUND - no vhost '${name}'` } }));
     else {
-      const command = { op: 'manage', vhost: name, principal, action: checked.value };
+      const { validateOnly } = request;
+      const command = {
+        op: 'manage',
+        vhost: name,
+        principal,
+        action: checked.value,
+        ...(validateOnly && { validateOnly }),
+      };
       const ask = (): void =>
         askCoordinator(
           context,
@@ -131,7 +140,8 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
           (reply) => respond(reply.ok ? ok((reply.value as { result: unknown }).result) : reply),
         );
       const marker = { namespace: AMQP_DOCUMENTS, key: 'policies' } as const;
-      if (setsPolicy(context, name, checked.value)) updateDocument(context, marker, () => ok(true), done, ask);
+      if (!validateOnly && setsPolicy(context, name, checked.value))
+        updateDocument(context, marker, () => ok(true), done, ask);
       else ask();
     }
   }

@@ -66,8 +66,9 @@ export function clusterCall(context: RequestContext, request: ClusterRequest, do
   if (request.call === 'describeCluster') describeCluster(context, done);
   else if (request.call === 'clusterTree') clusterTree(context, done);
   else if (request.call === 'routes') routes(context, request.topics, done);
-  else if (request.change.kind === 'throttle') throttleMoves(context, request.change, done);
-  else changeCluster(context, request.change, done);
+  else if (request.change.kind !== 'throttle') changeCluster(context, request.change, request.validateOnly, done);
+  else if (request.validateOnly) refuse(done, fault('INVALID_REQUEST', 'validateOnly cannot be used with a throttle'));
+  else throttleMoves(context, request.change, done);
 }
 
 function describeCluster(context: RequestContext, done: Done): void {
@@ -221,9 +222,16 @@ function commandOf(change: ControllerChange): OperatorCommand {
  * Repeats a command whose controller was lost. That is harmless except for `recover`, and it is common: a controller
  * that is drained or removed steps down as soon as it has committed the command.
  */
-function changeCluster(context: RequestContext, change: ControllerChange, done: Done, attempt = 1): void {
+function changeCluster(
+  context: RequestContext,
+  change: ControllerChange,
+  validateOnly: boolean | undefined,
+  done: Done,
+  attempt = 1,
+): void {
   const deadline = context.monotonic() + RESPONSE_MS_MAX;
-  askCatalog<'clusterChanged'>(context, { type: 'cluster', command: commandOf(change) }, deadline, (response) => {
+  const message = { type: 'cluster', command: commandOf(change), ...(validateOnly && { validateOnly }) } as const;
+  askCatalog<'clusterChanged'>(context, message, deadline, (response) => {
     if (response.ok) {
       const plan = response.value.moves.map(
         ({ partition, replicas }): Move => ({ partition, to: replicas ?? [], phase: 'planned' }),
@@ -232,7 +240,9 @@ function changeCluster(context: RequestContext, change: ControllerChange, done: 
     } else if (attempt > 1 && change.kind === 'removeNode' && hasLeft(context.metadata.cluster, change.node))
       done({ call: 'changeCluster', moves: [] }, NO_HOLDS);
     else if (response.fault.code === 'UNAVAILABLE' && change.kind !== 'recover' && attempt < ATTEMPTS_MAX)
-      context.tracker.alarm(context.monotonic() + RETRY_MS, () => changeCluster(context, change, done, attempt + 1));
+      context.tracker.alarm(context.monotonic() + RETRY_MS, () =>
+        changeCluster(context, change, validateOnly, done, attempt + 1),
+      );
     else refuse(done, response.fault);
   });
 }

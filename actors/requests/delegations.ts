@@ -37,6 +37,8 @@ export function delegations(
 ): void {
   const { security } = context;
   if (!security.enabled) refuse(done, fault('INVALID_REQUEST', 'users are recorded only while auth.enabled is on'));
+  else if (user !== undefined && selection.ofUser !== undefined)
+    refuse(done, fault('INVALID_REQUEST', 'ofUser cannot be used with assign'));
   else if (user !== undefined && !isUserName(user)) refuse(done, fault('INVALID_REQUEST', USER_NAME_RULE));
   else {
     const account = user !== undefined && security.policy?.accounts.has(user);

@@ -94,7 +94,8 @@ export function mqttCall(context: RequestContext, request: MqttRequest, done: Do
     ask(clientId, { op: 'describe', clientId, ...ofUsers }, (session = null) => respond({ session }));
   } else if (request.call === 'deleteMqttSession') {
     const { clientId } = request;
-    ask(clientId, { op: 'deleteSession', clientId, ...ofUsers }, (found = false) => {
+    ask(clientId, { op: request.validateOnly ? 'describe' : 'deleteSession', clientId, ...ofUsers }, (result) => {
+      const found = Boolean(result);
       // A caller who can list the sessions of other users must not be told that they are gone.
       if (!found && denied !== null && denyCluster('describe') === null) refuse(done, denied);
       else respond({ found });
@@ -104,8 +105,10 @@ export function mqttCall(context: RequestContext, request: MqttRequest, done: Do
     ask(RETAINED_SCOPE, { op: 'listRetained', filter, after, limit, ...withRights }, (page) =>
       respond(page ?? { total: 0, items: [] }),
     );
-  } else
-    ask(RETAINED_SCOPE, { op: 'deleteRetained', filter: request.filter, ...withRights }, (result) =>
+  } else {
+    const { call: _, ...deletion } = request;
+    ask(RETAINED_SCOPE, { op: 'deleteRetained', ...deletion, ...withRights }, (result) =>
       respond(result ?? { deleted: 0, more: false }),
     );
+  }
 }

@@ -53,14 +53,16 @@ function denySender({ security, principal }: RequestContext, request: Delayed): 
 
 export function pluginsCall(context: RequestContext, request: PluginsRequest, done: Done): void {
   const { plugins, tracker, metadata } = context;
-  const { action, name, file, options } = request;
+  const { action, name, file, options, validateOnly } = request;
   if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
+  else if (validateOnly && action !== 'remove')
+    refuse(done, fault('INVALID_REQUEST', `validateOnly needs the action remove, got ${action}`));
   else if ((action === 'add' || action === 'remove') && !supports(metadata.cluster, 'addedPlugins'))
     refuse(done, notSupported('addedPlugins'));
   else
     plugins.call<PluginStatus[]>(
       tracker,
-      { call: { kind: 'manage', action, name, file, options } },
+      { call: { kind: 'manage', action, name, file, options, ...(validateOnly && { validateOnly }) } },
       context.monotonic() + RESPONSE_MS_MAX,
       ({ result }) =>
         result.ok ? done({ call: 'plugins', plugins: result.value }, NO_HOLDS) : refuse(done, result.fault),

@@ -5,9 +5,11 @@
 
 import type { Address, Context, Down } from '../../runtime/actor.ts';
 import { fault } from '../../src/model/faults.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
 import { RequestMemory } from '../../src/model/request-memory.ts';
 import { type AccessRequest, isAccessRequest } from '../../src/requests/access.ts';
 import type { ControlRequest, FetchRequest } from '../../src/requests/request.ts';
+import { isForwardedDryRun } from '../../src/requests/validate-only.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';
 import { RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
@@ -326,6 +328,8 @@ export class Requests {
       refuse(done, fault('UNKNOWN_CALL', `${request.call} needs the security service`));
     else if (request.call === 'throttle')
       this.quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
+    else if (isForwardedDryRun(request) && !supports(this.#context.metadata.cluster, 'previews'))
+      refuse(done, notSupported('previews'));
     else (HANDLERS[request.call] as Handler<Handled>)(this.#context, request, done);
   }
 }

@@ -2,7 +2,9 @@
  * Adds RocketMQ consumers to the requests that administer groups. The group coordinator has only the offsets of those
  * that pull. The members, and the positions of POP and gRPC consumers, are at the queue coordinators.
  */
+
 import { coordinatorOf } from '../../src/core/group/hash.ts';
+import { componentsOf } from '../../src/model/components.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { ClassicReport, GroupSummary, MemberReport } from '../../src/model/group.ts';
 import type { QueueReply, SingleQueueRequest } from '../../src/requests/queues.ts';
@@ -77,8 +79,11 @@ const reportOf = ({ clientId, clientAddr, consumer }: Member): MemberReport => (
   target: [],
 });
 
-function describe(context: RequestContext, request: RequestOf<'describeGroup'>, done: Done): void {
+function describe(context: RequestContext, request: RequestOf<'describeGroup'>, respond: Done): void {
   const { call, group } = request;
+  const component = componentsOf(context.metadata.documents).ownerOfGroup(group);
+  const owner = component && { kind: component.kind, name: component.name };
+  const done: Done = (reply, holds) => respond(owner && reply?.call === call ? { ...reply, owner } : reply, holds);
   lookUp(context, group, ({ members, queues }) => {
     const popped = queues.map(({ queue: { topic, partition }, start }) => ({ topic, partition, start }));
     groupCall(context, popped.length > 0 ? { ...request, popped } : request, (reply, holds) => {
@@ -140,7 +145,8 @@ function inspect(context: RequestContext, request: RequestOf<'inspectGroup'>, do
 /** The requests that make the POP queues follow a change that the group coordinator has accepted. */
 function queueChanges(request: Change, reply: Outcome, queues: readonly PopQueue[]): SingleQueueRequest[] {
   if (reply === null || reply.call === 'refused' || ('dryRun' in request && request.dryRun)) return [];
-  if (request.call === 'deleteGroup') return queues.map(({ queue }) => ({ call: 'deleteQueue', queue }));
+  if (request.call === 'deleteGroup')
+    return request.validateOnly ? [] : queues.map(({ queue }) => ({ call: 'deleteQueue', queue }));
   const parts = (reply as { readonly parts: readonly (TopicIdPartition & { fault?: Fault; to?: number })[] }).parts;
   const accepted = new Map(parts.filter((part) => part.fault === undefined).map((part) => [keyOf(part), part]));
   const commits = new Map('offsets' in request ? request.offsets.map((one) => [keyOf(one), one.offset]) : []);

@@ -316,10 +316,11 @@ export class SchedulerCalls {
     return this.#replyTo(ask, receipt);
   }
 
-  #cancel({ call, ...handle }: CancelScheduledRequest): Outcome {
+  #cancel({ call, validateOnly, ...handle }: CancelScheduledRequest): Outcome {
     const { schedule, services } = this.#term;
     const waiting = schedule.find(handle);
     if (waiting === undefined) return notWaiting(handle);
+    if (validateOnly) return ok({ call });
     services.log.propose({ ...waiting, type: 'cancelled' });
     services.context.count('scheduled_cancelled', 1);
     return ok({ call });

@@ -117,7 +117,7 @@ export class Repeater {
     return ok({ call, nextAt });
   }
 
-  remove({ call, topic, name }: RemoveRepeatRequest): Outcome {
+  remove({ call, topic, name, validateOnly }: RemoveRepeatRequest): Outcome {
     if (this.#term.schedule.repeats.get({ topic, name }) === undefined)
       return {
         ok: false,
@@ -126,7 +126,7 @@ export class Repeater {
           hint: 'List the repeating messages to see their names.',
         },
       };
-    this.#remove({ topic, name });
+    if (!validateOnly) this.#remove({ topic, name });
     return ok({ call });
   }
 

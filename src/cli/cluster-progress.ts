@@ -12,6 +12,8 @@ const POLL_MS = 250;
 /** Interval between progress lines if standard error is not a terminal. */
 const REPORT_MS = 5_000;
 
+export const STARTED = 'Started; "callboard cluster status" shows the progress.';
+
 export interface ClusterOperation {
   start(admin: Admin, limits: RequestLimits): Promise<unknown>;
   /** Describes the remaining work; null once there is none. */
@@ -29,14 +31,12 @@ export function runOperation(invoked: Command, context: CommandContext, operatio
     const { wait } = invoked.opts<{ wait: boolean }>();
     await operation.start(admin, limits);
     if (wait) await follow(context, () => admin.describeCluster(limits), operation.pending);
-    const message = wait
-      ? await operation.finish(admin, limits)
-      : 'Started; "callboard cluster status" shows the progress.';
+    const message = wait ? await operation.finish(admin, limits) : STARTED;
     print(context, globalsOf(invoked, context).json, { completed: wait, message }, () => message);
   });
 }
 
-async function follow(
+export async function follow(
   { console: { errors }, signal }: CommandContext,
   describe: () => Promise<ClusterStatus>,
   pending: ClusterOperation['pending'],

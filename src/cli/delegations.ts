@@ -1,7 +1,7 @@
 /** Shows the objects for which the broker acts in a user's name. */
 import type { Access, Delegations } from '../client/access.ts';
 import { CallboardError } from '../client/errors.ts';
-import type { RequestLimits } from './client.ts';
+import type { CallOptions } from '../client/network/call.ts';
 import { table } from './output.ts';
 
 export function delegationTable({ items, more }: Delegations, ifEmpty: string): string {
@@ -13,7 +13,7 @@ export function delegationTable({ items, more }: Delegations, ifEmpty: string): 
  * The text to append after a deletion or a ban. That change has succeeded, so a failed review is no error.
  * An object is listed under its first user, who need not be the one removed last, so all stopped objects are shown.
  */
-export async function stoppedObjects(access: Access, limits: RequestLimits): Promise<string> {
+export async function stoppedObjects(access: Access, limits?: CallOptions): Promise<string> {
   try {
     const { items, more } = await access.delegations({}, limits);
     const stopped = items.filter((item) => item.refusal !== undefined && item.user !== undefined);

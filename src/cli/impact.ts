@@ -14,6 +14,8 @@ export const withDryRun = (self: Command): Command =>
 export interface Outcome {
   /** The fields that `--json` prints beside `impact`. */
   readonly result: object;
+  /** Replaces the whole output of `--json`, for a command that has always printed a list. */
+  readonly json?: readonly object[];
   /** What a real run says first, such as `Deleted orders.` */
   readonly done: string;
   /** What a dry run says first, such as `Would delete orders.` */
@@ -22,10 +24,10 @@ export interface Outcome {
 }
 
 export function printOutcome(context: CommandContext, invoked: Command, outcome: Outcome): void {
-  const { result, done, planned, impact } = outcome;
+  const { result, json, done, planned, impact } = outcome;
   const { dryRun = false } = invoked.opts<DryRunOption>();
   const lines = impactLines(impact).map((line) => `  ${line}`);
-  print(context, globalsOf(invoked, context).json, { ...result, impact, ...(dryRun && { dryRun }) }, () =>
+  print(context, globalsOf(invoked, context).json, json ?? { ...result, impact, ...(dryRun && { dryRun }) }, () =>
     (dryRun ? [planned, ...lines, 'Nothing was changed: this was a dry run.'] : [done, ...lines]).join('\n'),
   );
 }

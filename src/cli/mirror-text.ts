@@ -124,6 +124,16 @@ export function promotionText({ topics, lastPromotion, ...rest }: MirrorPromotio
   );
 }
 
+export function plannedPromotionText({ topics, notes, ...state }: MirrorPromotion): string {
+  if (topics.length === 0) return 'No topic is left to promote.';
+  return sections(
+    [`Would promote, and make writable: ${topics.map(({ topic }) => topic).join(', ')}`],
+    missingOffsets(topics).map((one) => `Not copied in ${one}`),
+    stateLines(state),
+    noteLines(notes),
+  );
+}
+
 function pastLines(past: PastPromotion | undefined): string[] {
   if (past === undefined) return [];
   const { at, stateAt, missing, notCopied, notes } = past;

@@ -106,6 +106,7 @@ export type {
   PrepareOptions,
   Verdict,
 } from './queue/half-message-producer.ts';
+export type { MatchCount } from './queue/match-count.ts';
 export type { ListOrder } from './queue/outcomes.ts';
 export type { DeclareQueueOptions, QueueAdmin, QueueCounts, QueueDescription } from './queue/queue-admin.ts';
 export {

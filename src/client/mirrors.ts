@@ -1,5 +1,5 @@
 /** Manages mirrors: continuous copies of another cluster's topics with the same offsets. */
-import type { MirrorResults } from '../model/mirror/reports.ts';
+import type { MirrorPreview, MirrorResults } from '../model/mirror/reports.ts';
 import { type MirrorAction, type MirrorOptions, type MirrorSpec, SPEC_NAMES } from '../model/mirror/spec.ts';
 import { COMMITTING } from '../requests/mirrors.ts';
 import { CallboardError, toError } from './errors.ts';
@@ -44,8 +44,14 @@ export class MirrorAdmin {
   }
 
   /** Makes this cluster follow the topics that `from` has promoted from it. Records that only it has are set aside. */
-  reverse(name: string, options: MirrorOptions['reverse'] & MirrorCallOptions) {
+  reverse(name: string, options: Omit<MirrorOptions['reverse'], 'dryRun'> & MirrorCallOptions) {
     return this.#run('reverse', name, options, [...SPEC_NAMES, 'discard']);
+  }
+
+  /** The dry run of {@link reverse}. There is no mirror yet, so it has no status. */
+  async previewReverse(name: string, options: Omit<MirrorOptions['reverse'], 'dryRun'> & MirrorCallOptions) {
+    const given = { ...options, dryRun: true };
+    return (await this.#run('reverse', name, given, [...SPEC_NAMES, 'discard', 'dryRun'])) as MirrorPreview;
   }
 
   /** Replaces the given members of the mirror's definition. */
@@ -70,12 +76,12 @@ export class MirrorAdmin {
 
   /** Waits until the topics have caught up with a source that no longer grows, and makes them writable. */
   promote(name: string, options: MirrorOptions['promote'] & MirrorCallOptions = {}) {
-    return this.#run('promote', name, options, ['topics', 'force', 'idleMs']);
+    return this.#run('promote', name, options, ['topics', 'force', 'idleMs', 'dryRun']);
   }
 
   /** Deletes the mirror. */
   delete(name: string, options: MirrorOptions['delete'] & CallOptions = {}) {
-    return this.#run('delete', name, options, ['topics', 'discard']);
+    return this.#run('delete', name, options, ['topics', 'discard', 'dryRun']);
   }
 
   async #run<A extends MirrorAction>(
@@ -94,7 +100,9 @@ export class MirrorAdmin {
     } = given ?? {};
     const deadline = performance.now() + timeoutMs;
     const limits = { ...(signal && { signal }), timeoutMs: Math.min(timeoutMs, TIMEOUT_MS) };
-    const first = { call: 'mirror', action, name, options: JSON.stringify(options) } as const;
+    // A node of 0.5.0 would refuse even a `dryRun` that is false.
+    const json = JSON.stringify(options, (key, value) => (key === 'dryRun' && value === false ? undefined : value));
+    const first = { call: 'mirror', action, name, options: json } as const;
     for (let job: string | undefined; ; ) {
       try {
         const request = job === undefined ? first : ({ ...first, action: 'wait', options: '{}', job } as const);

@@ -46,6 +46,12 @@ export const callOptions = (names: string, rules: Omit<OptionRules, 'names'> = {
   refused: { ...NO_DRY_RUN, ...rules.refused },
 });
 
+const USE_DRY_RUN = advice('dryrun validateOnly', 'use dryRun');
+/** Strict, because a misspelt `dryRun` would carry out the call. */
+export const DRY_RUN_OPTIONS = callOptions('dryRun', { strict: true, refused: USE_DRY_RUN });
+/** For a method that has always tolerated unknown options. */
+export const LENIENT_DRY_RUN_OPTIONS = callOptions('dryRun', { guarded: ['dryRun'], refused: USE_DRY_RUN });
+
 const lookUp = (table: Advice | undefined, name: string): string | undefined =>
   table !== undefined && Object.hasOwn(table, name) ? table[name] : undefined;
 

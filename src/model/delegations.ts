@@ -17,6 +17,7 @@ export interface DelegationReport {
 export interface ReviewQuery {
   readonly type?: DelegationReport['type'];
   readonly name?: string;
+  readonly ofUser?: string;
   readonly assign?: Principal | undefined;
   /** First ends the delayed and repeating messages of this user, so that a later user of the name has none. */
   readonly endUser?: string;

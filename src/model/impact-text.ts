@@ -19,6 +19,9 @@ const NOUNS: Readonly<Record<ConsumerKind, readonly [one: string, many: string]>
 
 const numberText = (count: number): string => count.toLocaleString('en-US');
 export const messagesText = (count: number): string => `${numberText(count)} message${count === 1 ? '' : 's'}`;
+/** Such as `1,200 replicas`. */
+export const countText = (count: number, noun: string): string =>
+  `${numberText(count)} ${noun}${count === 1 ? '' : 's'}`;
 
 /** Such as `group billing` or `1,200 MQTT sessions`. */
 export function consumerText({ kind, name, consumers }: Pick<Effect, 'kind' | 'name' | 'consumers'>): string {

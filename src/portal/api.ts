@@ -1,5 +1,6 @@
 /** Calls the admin API, and keeps a component's data current while the tab is visible. */
 import { useEffect, useState } from 'preact/hooks';
+import type { Impact } from '../model/impact.ts';
 
 export class RequestError extends Error {
   readonly status: number;
@@ -51,6 +52,12 @@ export async function request<T>(method: string, url: string, body?: unknown, si
     .catch(() => ({ message: `The request failed with status ${response.status}.` }));
   throw new RequestError(response.status, failure.error ?? failure);
 }
+
+/** Sends a request as a dry run. A node that has none for the route refuses it. */
+export const dryRun = (method: string, url: string, body?: object): Promise<{ impact?: Impact }> =>
+  method === 'DELETE'
+    ? request(method, withQuery(url, { dryRun: true }))
+    : request(method, url, { ...body, dryRun: true });
 
 export interface Loaded<T> {
   /** The last response. It stays while a newer one loads or fails. */

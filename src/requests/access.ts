@@ -1,7 +1,9 @@
 /** Internal request API for logins, accounts, ACL rules, bans, topic modes and the audit log. */
+
 import type { AclRule, Action, Ban, Resource, SaslMechanism, ScramMechanism, TopicMode } from '../model/access.ts';
 import { ANONYMOUS } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
+import type { ValidateOnly } from './validate-only.ts';
 
 /** What a protocol session knows about its connection's login. */
 export interface SessionAccess {
@@ -107,12 +109,16 @@ export type AccessRequest =
   | AlterUserRequest
   | AlterScramRequest
   /** Also deletes the user's ACL rules. */
-  | { readonly call: 'deleteUser'; readonly name: string }
+  | ({ readonly call: 'deleteUser'; readonly name: string } & ValidateOnly)
   | { readonly call: 'acls' }
-  | { readonly call: 'alterAcls'; readonly add: readonly AclRule[]; readonly remove: readonly AclRule[] }
+  | ({
+      readonly call: 'alterAcls';
+      readonly add: readonly AclRule[];
+      readonly remove: readonly AclRule[];
+    } & ValidateOnly)
   | { readonly call: 'bans' }
   /** A ban that ends in the past lifts the existing one. */
-  | { readonly call: 'alterBan'; readonly ban: Ban }
+  | ({ readonly call: 'alterBan'; readonly ban: Ban } & ValidateOnly)
   /** Sets the mode first, if one is given. */
   | { readonly call: 'topicAccess'; readonly name: string; readonly mode?: TopicMode }
   /** The node's newest entries, oldest first. */

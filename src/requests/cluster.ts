@@ -1,9 +1,11 @@
 /** Internal request API for describing and changing the cluster. A node id of -1 means that there is no such node. */
+
 import type { Fault } from '../model/faults.ts';
 import type { NodeId, PartitionId, TopicId } from '../model/ids.ts';
 import type { ClusterNode, PartitionMove, StorageClass } from '../model/metadata/cluster.ts';
 import type { OperatorCommand } from '../model/metadata/cluster-commands.ts';
 import type { MoveThrottle } from '../model/metadata/throttles.ts';
+import type { ValidateOnly } from './validate-only.ts';
 
 // ---- status
 
@@ -164,7 +166,7 @@ export interface RoutesReply {
 
 export type ClusterRequest =
   | { readonly call: 'describeCluster' }
-  | { readonly call: 'changeCluster'; readonly change: ClusterChange }
+  | ({ readonly call: 'changeCluster'; readonly change: ClusterChange } & ValidateOnly)
   | { readonly call: 'clusterTree' }
   | { readonly call: 'routes'; readonly topics: readonly TopicId[] };
 

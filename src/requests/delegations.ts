@@ -6,6 +6,8 @@ export interface DelegationsRequest {
   readonly call: 'delegations';
   readonly type?: DelegationReport['type'];
   readonly name?: string;
+  /** Lists the objects that have this recorded user, whether or not it is refused. */
+  readonly ofUser?: string;
   /** Records this user in the selected objects, except in those for which it lacks a right. */
   readonly assign?: string;
   /** Removes the repeating messages of this user, and takes its name from its delayed ones, which are then never sent. */

@@ -2,6 +2,7 @@
  * Internal request API for groups with server-side assignment (modelled on KIP-848), committed offsets and group
  * administration.
  */
+import type { ComponentKind } from '../model/components.ts';
 import type { Fault } from '../model/faults.ts';
 import type {
   TopicPartitions as GroupPartitions,
@@ -15,6 +16,7 @@ import type { MemberLimits } from '../model/group-limits.ts';
 import type { GroupSettingsChange, GroupTime, GroupTimes } from '../model/group-settings.ts';
 import type { Offset } from '../model/ids.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
+import type { ValidateOnly } from './validate-only.ts';
 
 export type { GroupPartitions, GroupState, GroupSummary, Lag };
 
@@ -154,6 +156,8 @@ export interface DescribeGroupReply {
   readonly state: GroupState;
   readonly epoch: number;
   readonly assignor: string;
+  /** The plugin, connector or kind of keyed actors whose positions the group holds. */
+  readonly owner?: { readonly kind: ComponentKind; readonly name: string };
   readonly members: readonly MemberReport[];
   readonly partitions: readonly (TopicIdPartition & {
     readonly topicName: string;
@@ -209,7 +213,7 @@ export interface AlterGroupRequest {
 export interface AlterGroupReply {
   readonly call: 'alterGroup';
 }
-export interface DeleteGroupRequest {
+export interface DeleteGroupRequest extends ValidateOnly {
   readonly call: 'deleteGroup';
   readonly group: string;
 }

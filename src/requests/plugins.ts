@@ -1,7 +1,10 @@
 /** The request that lists and manages plugins on all nodes. */
-import type { PluginAction, PluginStatus } from '../model/plugins.ts';
 
-export interface PluginsRequest {
+import type { PluginAction, PluginStatus } from '../model/plugins.ts';
+import type { ValidateOnly } from './validate-only.ts';
+
+/** Only `remove` has a dry run, whose reply has the plugin's present status. */
+export interface PluginsRequest extends ValidateOnly {
   readonly call: 'plugins';
   readonly action: PluginAction;
   /** Empty for `list` and `add`. */

@@ -17,6 +17,7 @@ import type {
   Settlement,
 } from '../model/queue.ts';
 import type { OffsetAt } from './topic-id-partition.ts';
+import type { ValidateOnly } from './validate-only.ts';
 
 export interface QueueDeclaration {
   /** Merged into the settings of an existing queue. `ordered` and `priorityMax` cannot change. */
@@ -180,23 +181,24 @@ export type SingleQueueRequest =
   | Call<'describeQueue'>
   | Call<'deleteQueue'>
   /** Drops all messages that are not leased. */
-  | Call<'purgeQueue'>
+  | (Call<'purgeQueue'> & ValidateOnly)
   /**
    * Restarts a partition queue at another offset and voids its leases.
    * Only a mirror gives `unfinished`: the ascending offsets before `to` that stay.
    * Only RocketMQ gives `advances`: the id of a queue that moves forward to `to`, and keeps its later messages as they are.
    * The request has no effect on a queue with another id, which has been reset since. Release 0.4.0 ignores the field.
    */
-  | (Call<'resetQueue'> & {
-      readonly to: OffsetAt | number;
-      readonly unfinished?: readonly number[];
-      readonly advances?: number;
-    })
+  | (Call<'resetQueue'> &
+      ValidateOnly & {
+        readonly to: OffsetAt | number;
+        readonly unfinished?: readonly number[];
+        readonly advances?: number;
+      })
   | (Call<'unparkQueue'> & { readonly action: 'retry' | 'dead-letter' })
   /** Lists unfinished messages from a position on, without leasing them. An empty list marks the end. */
   | (Call<'peekQueue'> & { readonly from: number; readonly messagesMax: number })
   /** Finishes messages whatever their state, like an ack. See {@link SettleRequest.moveTo}. */
-  | (Call<'removeMessages'> & { readonly positions: readonly number[]; readonly moveTo?: string })
+  | (Call<'removeMessages'> & ValidateOnly & { readonly positions: readonly number[]; readonly moveTo?: string })
   /** A bound native indexed queue receives every later record of the topic, or those from the timestamp `since` on. */
   | (Call<'bind'> & { readonly topic: TopicId; readonly since?: number })
   | (Call<'unbind'> & { readonly topic: TopicId })

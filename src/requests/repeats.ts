@@ -4,6 +4,7 @@ import type { Delegation } from '../model/access.ts';
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 import type { MessageContent } from '../model/message.ts';
 import type { RepeatTiming } from '../model/repeat.ts';
+import type { ValidateOnly } from './validate-only.ts';
 
 /** Creates or replaces a repeating message. A replacement with the same timing keeps the next tick. */
 export interface RepeatRequest extends RepeatTiming {
@@ -18,7 +19,7 @@ export interface RepeatRequest extends RepeatTiming {
   readonly delegation?: Delegation | undefined;
 }
 
-export interface RemoveRepeatRequest {
+export interface RemoveRepeatRequest extends ValidateOnly {
   readonly call: 'removeRepeat';
   readonly topic: TopicId;
   readonly name: string;

@@ -3,7 +3,7 @@
 import { type Action, CLUSTER, type ResourceType } from '../model/access.ts';
 import type { TopicId } from '../model/ids.ts';
 import { livenessOf } from '../model/live-settings.ts';
-import { optionsWithoutSecrets } from '../model/mirror/spec.ts';
+import { isDryRun, optionsWithoutSecrets } from '../model/mirror/spec.ts';
 import { HIDDEN } from '../model/printable.ts';
 import type { QueueRef } from '../model/queue.ts';
 import type { DefineQueueRequest } from './named-queues.ts';
@@ -278,7 +278,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   // mirrors; the options may hold the source's credentials
   mirror: {
     needs: (r) => onCluster(r.action === 'list' || r.action === 'status' ? 'describe' : 'alter')(),
-    audit: (r) => !['list', 'status', 'verify', 'wait'].includes(r.action),
+    audit: (r) => !['list', 'status', 'verify', 'wait'].includes(r.action) && !isDryRun(r.action, r.options),
     audited: (r) => ({ ...r, options: optionsWithoutSecrets(r.action, r.options) }),
   },
   // AMQP; the coordinator checks and audits the other actions for each queue and exchange

@@ -7,6 +7,7 @@ import type { DueKey, ScheduleHandle } from '../model/schedule.ts';
 import type { HalfMessageReply, HalfMessageRequest } from './half-messages.ts';
 import type { RepeatsReply, RepeatsRequest } from './repeats.ts';
 import type { TopicIdPartition } from './topic-id-partition.ts';
+import type { ValidateOnly } from './validate-only.ts';
 
 /** Later messages to the topic with the same id are dropped for `windowMs`. */
 export interface DeduplicationId {
@@ -47,7 +48,7 @@ export interface ScheduleReply {
   readonly offsets?: readonly number[];
 }
 
-export interface CancelScheduledRequest extends ScheduleHandle {
+export interface CancelScheduledRequest extends ScheduleHandle, ValidateOnly {
   readonly call: 'cancelScheduled';
 }
 

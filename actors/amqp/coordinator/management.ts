@@ -1,4 +1,5 @@
 /** Executes the actions of operators and tools, each in a short session with its user's rights. */
+
 import type { Address } from '../../../runtime/actor.ts';
 import { CLUSTER } from '../../../src/model/access.ts';
 import type {
@@ -25,6 +26,7 @@ import { bindingKeyOf, report } from './management-reports.ts';
 import type { Role } from './role.ts';
 import { Session, unlessFailed } from './session.ts';
 import { askPeer, type ManageCommand } from './sync.ts';
+import { checkRemoval } from './topology.ts';
 
 type Respond<T = unknown> = (result: Result<T>) => void;
 type Action<Name> = ManagementAction & { readonly action: Name };
@@ -62,6 +64,8 @@ export function manage(role: Role, command: ManageCommand, from: Address, respon
   if (action.action === 'report') report(session.client, action, finish);
   else if (action.action === 'get') get(session, command, action, finish);
   else if (action.action === 'publish') attempt(() => publish(session, action, finish))();
+  else if (action.action === 'change' && command.validateOnly)
+    role.whenReady(unlessFailed(finish, () => finish(ok(action.changes.map((one) => validate(session.client, one))))));
   else if (action.action === 'change')
     role.whenReady(unlessFailed(finish, () => changeAll(session, action.changes, finish)));
   else
@@ -83,6 +87,18 @@ function changeAll(session: Session, changes: readonly AmqpChange[], respond: Re
     } catch (error) {
       settle(index, ok({ error: reasonOf(error) }));
     }
+}
+
+function validate(client: Client, change: AmqpChange): ChangeOutcome {
+  try {
+    if (!('ifEmpty' in change) || change.ifEmpty || change.ifUnused)
+      throw new AmqpError('PRECONDITION_FAILED', 'only an unconditional purge or deletion has a dry run');
+    const [method, outcome] = methodOf(client, change);
+    checkRemoval(client, method);
+    return outcome;
+  } catch (error) {
+    return { error: reasonOf(error) };
+  }
 }
 
 /** @throws AmqpError before it has started anything. */

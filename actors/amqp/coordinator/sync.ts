@@ -121,6 +121,8 @@ export interface ManageCommand {
   readonly vhost: string;
   readonly principal: Principal;
   readonly action: ManagementAction;
+  /** The changes are only checked. */
+  readonly validateOnly?: true;
 }
 
 export type PeerCommand = SyncCommand | InspectCommand | ExpectCommand | AbandonCommand | WakeCommand | ManageCommand;

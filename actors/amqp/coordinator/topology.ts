@@ -164,12 +164,27 @@ function declareExchange(client: Client, method: Method<'exchange.declare'>): vo
   if (durable) client.audit(method.name, 'exchange', name);
 }
 
+/** Throws if a purge or a deletion is refused, apart from its conditions `ifEmpty` and `ifUnused`. */
+export function checkRemoval(client: Client, method: TopologyMethod): void {
+  if (method.name === 'exchange.delete') {
+    checkNotDefault(method.exchange);
+    checkNotReserved('exchange', method.exchange);
+    client.require('delete', 'exchange', method.exchange);
+  } else if (method.name === 'queue.delete') {
+    client.require('delete', 'queue', method.queue);
+    // This throws for the exclusive queue of another connection.
+    if (client.vhost.queues.has(method.queue)) client.queue(method.queue);
+  } else if (method.name === 'queue.purge') {
+    client.require('read', 'queue', method.queue);
+    if (client.queue(method.queue).isStream)
+      throw new AmqpError('NOT_IMPLEMENTED', 'queue.purge not supported by stream queues');
+  }
+}
+
 function deleteExchange(client: Client, method: Method<'exchange.delete'>): void {
   const { vhost } = client;
   const name = method.exchange;
-  checkNotDefault(name);
-  checkNotReserved('exchange', name);
-  client.require('delete', 'exchange', name);
+  checkRemoval(client, method);
   const exchange = vhost.exchanges.get(name);
   if (exchange === undefined) return;
   if (method.ifUnused && exchange.outgoing.size > 0)
@@ -327,7 +342,7 @@ function checkReplicas(client: Client, wanted: number, subject: string): void {
 function deleteQueue(client: Client, method: Method<'queue.delete'>, inspected?: Inspected): Method | Inspection {
   const { vhost } = client;
   const name = method.queue;
-  client.require('delete', 'queue', name);
+  checkRemoval(client, method);
   if (!vhost.queues.has(name)) return { name: 'queue.delete-ok', messageCount: 0 };
   const queue = client.queue(name);
   const counts = isLocal(queue) ? countsOf(queue) : inspected?.queue === queue ? inspected : undefined;
@@ -345,9 +360,8 @@ function deleteQueue(client: Client, method: Method<'queue.delete'>, inspected?:
 function purgeQueue(client: Client, method: Method<'queue.purge'>, inspected?: Inspected): Method | Inspection {
   // A purge that a secondary has done is not refused afterwards.
   if (inspected === undefined || inspected.queue !== client.vhost.queues.get(method.queue))
-    client.require('read', 'queue', method.queue);
+    checkRemoval(client, method);
   const queue = client.queue(method.queue);
-  if (queue.isStream) throw new AmqpError('NOT_IMPLEMENTED', 'queue.purge not supported by stream queues');
   if (queue.handle?.preparePurge() === false) return { queue, action: 'purge' };
   const messageCount = queue.handle?.purge() ?? (inspected?.queue === queue ? inspected.ready : undefined);
   if (messageCount === undefined) return { queue, action: 'purge' };

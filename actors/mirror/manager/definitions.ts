@@ -14,6 +14,7 @@ import {
 } from '../../../src/model/mirror/documents.ts';
 import { isReadOnly, isStateTopic, MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import { MIRROR_MECHANISMS, MIRRORS_MAX, type MirrorOptions, type MirrorSpec } from '../../../src/model/mirror/spec.ts';
+import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { freshUuid } from '../../uuid.ts';
 import { attempt, MirrorError, type MirrorHost, refusal, sourceError } from '../host.ts';
@@ -23,7 +24,7 @@ import { Source, type SourceTopic } from '../kafka/source.ts';
 import { lossesOf, type Replaced } from '../state/losses.ts';
 import type { Job } from './jobs.ts';
 import { SchemaSync } from './schemas.ts';
-import { planTopics, promotedFromHere } from './topics.ts';
+import { planTopics, promotedFromHere, type TopicPlan } from './topics.ts';
 
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\]):/;
 const NAMES_SHOWN = 5;
@@ -34,6 +35,12 @@ interface Contact {
   readonly described: ReadonlyMap<string, SourceTopic>;
   /** With the mechanism that the source has accepted. */
   readonly secrets: MirrorSecrets;
+}
+
+interface Validated {
+  readonly mirror: Mirror;
+  /** The local topics that a new mirror replaces. */
+  readonly reversals: TopicPlan['reversals'];
 }
 
 export const some = (names: readonly string[], shown = NAMES_SHOWN): string =>
@@ -75,7 +82,7 @@ function* contact(
 }
 
 /** Checks everything that would keep the mirror from working, and returns it as it is to be stored. */
-function* validated(host: MirrorHost, draft: Mirror, given: MirrorSecrets, isNew: boolean): Task<Mirror> {
+function* validated(host: MirrorHost, draft: Mirror, given: MirrorSecrets, isNew: boolean): Task<Validated> {
   const { source, described, secrets } = yield* contact(host, draft.from, given, isNew ? null : draft.cluster);
   try {
     if (source.cluster === host.cluster)
@@ -103,16 +110,21 @@ function* validated(host: MirrorHost, draft: Mirror, given: MirrorSecrets, isNew
     const reached = yield* host.map([...source.brokers.keys()], (broker) => attempt(source.connection(broker)));
     if (reached.every((one) => one instanceof MirrorError))
       throw sourceError(`the source advertises brokers that cannot be reached: ${reached[0]?.message}`);
-    if (isNew) yield* checkTopics(host, source, mirror, described);
+    const reversals = isNew ? yield* checkTopics(host, source, mirror, described) : [];
     if (mirror.acls) yield* sourceRules(source);
     if (secrets.schemas) yield* new SchemaSync(host, secrets.schemas).subjects();
-    return mirror;
+    return { mirror, reversals };
   } finally {
     source.close();
   }
 }
 
-function* checkTopics(host: MirrorHost, source: Source, mirror: Mirror, described: Contact['described']): Task {
+function* checkTopics(
+  host: MirrorHost,
+  source: Source,
+  mirror: Mirror,
+  described: Contact['described'],
+): Task<TopicPlan['reversals']> {
   const { problems, follows, reversals } = yield* planTopics(host, source, mirror, described);
   if (problems.length > 0) {
     const reasons = [...new Set(problems.map(({ message }) => message))].map((reason) => {
@@ -137,6 +149,7 @@ function* checkTopics(host: MirrorHost, source: Source, mirror: Mirror, describe
     if (error?.includes('AUTHORIZATION'))
       throw sourceError(`the login may not read topic ${name} at the source (${error})`);
   });
+  return reversals;
 }
 
 export function* checkLosses(host: MirrorHost, { discard }: Mirror, replaced: readonly Replaced[]): Task {
@@ -155,13 +168,14 @@ export function storing(host: MirrorHost, name: string): (mirror: Mirror) => Doc
   return (mirror) => ({ key, json: JSON.stringify(mirror), ifVersion });
 }
 
-export function* createMirror(
+/** Changes nothing. `create` stores the mirror. */
+export function* planMirror(
   host: MirrorHost,
   job: Job,
   name: string,
   spec: MirrorSpec,
   origin: Pick<Mirror, 'reverses' | 'runAs'>,
-): Task {
+): Task<Pick<Validated, 'reversals'> & { create(): Task }> {
   const { documents } = host.metadata;
   if (mirrorNamed(documents, name) !== undefined)
     throw refusal(`the mirror ${name} exists`, 'Choose another name, or change it with "callboard mirror alter".');
@@ -174,15 +188,18 @@ export function* createMirror(
     ...{ ...plain, ...origin, cluster: '', hasTls: false, mechanism: null, schemasUrl: null, secrets: '' },
   };
   job.proceed('connecting to the source');
-  const mirror = yield* validated(
+  const { mirror, reversals } = yield* validated(
     host,
     draft,
     { ...(tls && { tls }), ...(sasl && { sasl }), ...(schemas && { schemas }) },
     true,
   );
-  yield* job.commit();
-  yield* host.write([markerOf('mirrors')], FORMATS_DOCUMENTS);
-  yield* host.write([write(mirror)]);
+  function* create(): Task {
+    yield* job.commit();
+    yield* host.write([markerOf('mirrors')], FORMATS_DOCUMENTS);
+    yield* host.write([write(mirror)]);
+  }
+  return { reversals, create };
 }
 
 export function* alterMirror(host: MirrorHost, job: Job, before: Mirror, change: Partial<MirrorSpec>): Task {
@@ -199,7 +216,7 @@ export function* alterMirror(host: MirrorHost, job: Job, before: Mirror, change:
     ...(schemas && { schemas }),
   };
   job.proceed('connecting to the source');
-  const mirror = yield* validated(host, draft, secrets, false);
+  const { mirror } = yield* validated(host, draft, secrets, false);
   yield* job.commit();
   yield* host.write([write(mirror), ERASE_HISTORY]);
 }
@@ -227,6 +244,20 @@ export function* resumeMirror(host: MirrorHost, mirror: Mirror, { skipMissing }:
   );
 }
 
+const unpromotedOf = (host: MirrorHost, mirror: Mirror): Topic[] =>
+  host.topicsOf(mirror).filter((topic) => isReadOnly(topic.mirror) && !isStateTopic(topic.name));
+
+/** Returns the names of the topics that are not promoted, and throws unless the options say what becomes of them. */
+export function checkDeletion(host: MirrorHost, mirror: Mirror, options: MirrorOptions['delete']): string[] {
+  const names = unpromotedOf(host, mirror).map(({ name }) => name);
+  if (names.length > 0 && options.topics === undefined)
+    throw refusal(
+      `the mirror ${mirror.name} has topics that are not promoted: ${some(names)}`,
+      'Promote them first, or add --keep-topics to make them writable as they are, or --delete-topics.',
+    );
+  return names;
+}
+
 /** A topic that a reverse has frozen holds this cluster's own records, so it is never deleted. */
 export function* deleteMirror(
   host: MirrorHost,
@@ -234,16 +265,9 @@ export function* deleteMirror(
   options: MirrorOptions['delete'],
   state: { remove(): Task },
 ): Task<{ topics: string[] }> {
-  const unpromoted = () =>
-    host.topicsOf(mirror).filter((topic) => isReadOnly(topic.mirror) && !isStateTopic(topic.name));
-  const names = unpromoted().map(({ name }) => name);
-  if (names.length > 0 && options.topics === undefined)
-    throw refusal(
-      `the mirror ${mirror.name} has topics that are not promoted: ${some(names)}`,
-      'Promote them first, or add --keep-topics to make them writable as they are, or --delete-topics.',
-    );
+  checkDeletion(host, mirror, options);
   if (mirror.state === 'copying') yield* setState(host, mirror, 'paused');
-  const topics = unpromoted();
+  const topics = unpromotedOf(host, mirror);
   yield* host.map(topics, ({ id: topic, mirror: link }) => {
     const isCopy = link?.state === 'copying';
     if (isCopy && options.topics === 'delete') return host.changeTopic({ action: 'remove', topic, mirror: mirror.id });

@@ -14,6 +14,7 @@ import { deferDueMessages } from '../kafka/callboard.ts';
 import { isSameTopic, Source } from '../kafka/source.ts';
 import type { Plan } from '../state/plan.ts';
 import { some } from './definitions.ts';
+import { promotionImpact } from './impact.ts';
 import type { Job } from './jobs.ts';
 import { isPermanent, LISTED_MAX, lastPromotionOf, problemsOf, type StoredPromotion } from './status.ts';
 import type { MirrorSync } from './sync.ts';
@@ -67,11 +68,44 @@ export function* promote(
   }
   host.spawn(keepDeferring());
   try {
-    return yield* switchOver(host, job, sync, options);
+    const promotion = yield* switchOver(host, job, sync, options);
+    return { ...promotion, impact: promotionImpact(sync.mirror.name, promotion.topics, options) };
   } finally {
     isRunning = false;
     source.close();
   }
+}
+
+/** Reports what a promotion would leave behind, from the offsets that the source has now, or last had. */
+export function* previewPromotion(
+  host: MirrorHost,
+  job: Job,
+  sync: MirrorSync,
+  options: MirrorOptions['promote'],
+): Task<MirrorPromotion> {
+  const copying = selectTopics(host, sync, options.topics).filter(({ mirror }) => mirror?.state === 'copying');
+  if (copying.length > 0) {
+    job.proceed('asking the source for its last offsets');
+    const measured = yield* host.spawn(sync.measure())(options.force ? FORCED_WAIT_MS : PLANNED_WAIT_MS);
+    const failure = measured === undefined ? new Error('it did not answer in time') : measured.outcome;
+    if (!options.force) {
+      checkCopying(host, sync);
+      if (failure instanceof Error) throw unreachableSource(failure);
+      checkProblems(host, sync, options.topics && copying);
+    }
+  }
+  const ids = options.topics ? copying.map(({ id }) => id) : null;
+  const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids), isRetryable) : null;
+  checkPlan(plan, options.force);
+  const { topics } = yield* report(host, sync, copying);
+  return {
+    topics,
+    complete: false,
+    sourceSeenAt: sync.seenAt,
+    notes: plan?.notes.slice(0, LISTED_MAX) ?? [],
+    ...copiedState(sync, plan, options.topics && copying),
+    impact: promotionImpact(sync.mirror.name, topics, options, !options.force),
+  };
 }
 
 function* switchOver(
@@ -182,6 +216,22 @@ function* finalRound(host: MirrorHost, sync: MirrorSync, topics: () => Topic[]):
   return first ?? (host.metadata.documents.version(SCHEMAS_NAMESPACE) === version ? null : yield* sync.round(true));
 }
 
+const unreachableSource = ({ message }: Error): MirrorError =>
+  refusal(`the source cannot be reached: ${message}`, FORCE);
+
+function checkCopying(host: MirrorHost, { mirror }: MirrorSync): void {
+  if (mirror.state === 'paused') throw refusal(`the mirror ${mirror.name} is paused`, `Resume it first. ${FORCE}`);
+  const denial = host.denial(mirror);
+  if (denial !== null) throw refusal(denial.message, `${denial.fault.hint} ${FORCE}`);
+}
+
+/** @param topics is undefined for all. */
+function checkProblems(host: MirrorHost, sync: MirrorSync, topics: readonly Topic[] | undefined): void {
+  const isSelected = (name?: string): boolean => topics?.some((topic) => topic.name === name) ?? true;
+  const stop = problemsOf(host, sync).find((problem) => isPermanent(problem) && isSelected(problem.topic));
+  if (stop !== undefined) throw refusal(`topic ${stop.topic} cannot catch up: ${stop.message}`, FORCE);
+}
+
 /** Returns once the copies have reached a source that stood still while the last group offsets were copied. */
 function* catchUp(
   host: MirrorHost,
@@ -196,18 +246,13 @@ function* catchUp(
   let seenAt = context.monotonic();
   yield* sync.round();
   for (;;) {
-    if (sync.mirror.state === 'paused')
-      throw refusal(`the mirror ${sync.mirror.name} is paused`, `Resume it first. ${FORCE}`);
-    const denial = host.denial(sync.mirror);
-    if (denial !== null) throw refusal(denial.message, `${denial.fault.hint} ${FORCE}`);
+    checkCopying(host, sync);
     const described = yield* sync.measure();
     if (!(described instanceof MirrorError)) seenAt = context.monotonic();
-    else if (context.monotonic() - seenAt > UNREACHABLE_MS_MAX)
-      throw refusal(`the source cannot be reached: ${described.message}`, FORCE);
+    else if (context.monotonic() - seenAt > UNREACHABLE_MS_MAX) throw unreachableSource(described);
     const topics = copying();
     const isSelected = (name?: string): boolean => !options.topics || topics.some((topic) => topic.name === name);
-    const stop = problemsOf(host, sync).find((problem) => isPermanent(problem) && isSelected(problem.topic));
-    if (stop !== undefined) throw refusal(`topic ${stop.topic} cannot catch up: ${stop.message}`, FORCE);
+    checkProblems(host, sync, options.topics && topics);
     const lags = topics.flatMap(({ partitions }) => partitions.map((log) => sync.lags.of(log)));
     const latest = lags.reduce((most, lag) => Math.max(most, lag.grewAt), 0);
     if (latest !== grewAt) [grewAt, hasFinalRound] = [latest, false];

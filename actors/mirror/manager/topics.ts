@@ -24,6 +24,7 @@ export interface TopicPlan {
     readonly step: Follow;
     readonly adoptedTo: TopicOrigin['adoptedTo'];
     readonly adopted: TopicOrigin['adopted'];
+    readonly copiedTo: TopicOrigin['copiedTo'];
   }[];
   readonly facts: TopicFacts[];
   isCallboard: boolean;
@@ -125,7 +126,7 @@ function planTopic(
   } else if (state === null || state === 'reversing') {
     const sourceTopic = kafkaIdOf(host.cluster, topic.id);
     const isPromoted = given.link === linkText({ state: 'promoted', sourceTopic });
-    const { adoptedTo, adopted } = facts?.origin ?? {};
+    const { adoptedTo, adopted, copiedTo } = facts?.origin ?? {};
     const returned = adoptedTo && step.origin && { origin: { ...step.origin, hasReturned: true } };
     if (isPromoted && mirror.reverses && (state !== null || !isReadOnly(topic.mirror)))
       plan.reversals.push({
@@ -133,6 +134,7 @@ function planTopic(
         promoted: found,
         adoptedTo,
         adopted,
+        copiedTo,
         step: { ...step, ...returned, replaces: topic.id },
       });
     else if (given.link?.endsWith(sourceTopic))

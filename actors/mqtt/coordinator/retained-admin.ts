@@ -98,18 +98,19 @@ export function deleteRetained(
   environment: Environment,
   sources: Sources,
   store: RetainedStore,
-  { filter, principal }: MqttQuery & { readonly op: 'deleteRetained' },
+  { filter, principal, validateOnly }: MqttQuery & { readonly op: 'deleteRetained' },
   respond: Respond<{ deleted: number; more: boolean }>,
 ): void {
   const { host } = environment;
   const deny = denials(environment, sources, principal);
   const names: string[] = [];
   let denied: Fault | null = null;
-  let [more, deleted, chars] = [false, 0, 0];
+  let [more, matched, deleted, chars] = [false, 0, 0, 0];
   const visit = (entry: Retained): void => {
     if (deny('read', entry) !== null) return;
     const { name } = entry;
     denied ??= deny('write', entry);
+    matched++;
     chars += name.length;
     if (names.length < DELETIONS_MAX && chars < DELETED_CHARS_MAX) names.push(name);
     else more = true;
@@ -126,7 +127,8 @@ export function deleteRetained(
   };
   store.search(filter, visit, (failure) => {
     const refused = failure ?? denied;
-    if (refused === null) work();
-    else respond(refusal(refused));
+    if (refused !== null) respond(refusal(refused));
+    else if (validateOnly) respond(ok({ deleted: matched, more: false }));
+    else work();
   });
 }

@@ -78,7 +78,8 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       break;
     }
     case 'dropQueue':
-      drop(context, request.name, done);
+      if (request.validateOnly) checkDrop(context, request.name, done);
+      else drop(context, request.name, done);
       break;
     case 'limitGroup':
       limitGroup(context, request, done);
@@ -232,6 +233,14 @@ function drop(context: RequestContext, name: string, done: Done): void {
           );
       }),
   );
+}
+
+function checkDrop(context: RequestContext, name: string, done: Done): void {
+  withParts(context, name, done, (parts) => {
+    if (parts.length > 0 || definitionOf(context.metadata.documents, name).kind !== 'unused')
+      done({ call: 'dropQueue' }, NO_HOLDS);
+    else refuse(done, fault('UNKNOWN_QUEUE', `queue ${name} does not exist`));
+  });
 }
 
 function withParts(context: RequestContext, name: string, done: Done, then: (parts: QueueRef[]) => void): void {

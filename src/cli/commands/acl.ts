@@ -1,12 +1,15 @@
 /** `callboard acl`: grants, denies, revokes and lists rights, and shows or sets a topic's access. */
+
 import { type Command, Option } from 'commander';
 import type { DelegationSelection } from '../../client/access.ts';
+import { removeRules } from '../../client/operations/access.ts';
 import { ACTIONS, type AclRule, patternOf, RESOURCE_TYPES, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
 import { DELEGATION_TYPES } from '../../model/delegations.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { delegationTable } from '../delegations.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
+import { operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 
 const ACTION_NAMES = [...ACTIONS, 'all'] as const;
@@ -80,13 +83,14 @@ function remove(context: CommandContext): Command {
     '--deny',
     'remove deny rules instead of allow rules',
   );
-  return accessAction(context, target, (self) => {
-    const rules = rulesOf(self, self.opts().deny ? 'deny' : 'allow');
-    return async (access, limits) => {
-      const removed = await access.removeRules(rules, limits);
+  return operationAction(context, target, () => {
+    const rules = rulesOf(target, target.opts().deny ? 'deny' : 'allow');
+    return async (client, run) => {
+      const { removed, impact } = await removeRules(client, rules, run);
       if (removed === 0)
         throw new CommandError(EXIT.refused, 'there is no such rule', 'Write it as "callboard acl list" shows it.');
-      return [{ removed }, `Removed ${removed} of ${rules.length} rules.`];
+      const what = `${removed} of ${rules.length} rules.`;
+      return { result: { removed }, done: `Removed ${what}`, planned: `Would remove ${what}`, impact };
     };
   });
 }

@@ -1,4 +1,5 @@
 /** `callboard app`: creates and manages apps through the admin API. */
+
 import type { Command } from 'commander';
 import {
   APP_DEFAULTS,
@@ -11,12 +12,14 @@ import {
   GRANTS,
   showLimit,
 } from '../../model/app.ts';
+import type { Impact } from '../../model/impact.ts';
 import { QUOTAS_MAX } from '../../model/quota.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { usage } from '../exit.ts';
+import { printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
 import { parseGrace } from '../parse.ts';
 
@@ -174,6 +177,7 @@ const granting =
       `callboard app ${verb} shop produce 'audit.*'`,
     ]);
     if (isGrant) self.option('--dry-run', 'only list the topics that it would cover');
+    else withDryRun(self);
     return self
       .argument('<name>')
       .argument('<access>', GRANTS.join(' or '))
@@ -182,6 +186,18 @@ const granting =
         if (!GRANTS.some((one) => one === access))
           throw usage(`access must be ${GRANTS.join(' or ')}; it is "${access}"`);
         const { dryRun } = self.opts();
+        if (dryRun && !isGrant) {
+          const query = { access, topic, dryRun };
+          const { impact } = await callAdmin<{ impact: Impact }>(
+            self,
+            context,
+            'DELETE',
+            `${pathOf(name)}/grants`,
+            query,
+          );
+          const planned = `Would revoke ${access} on ${topic} for ${name}.${access === 'produce' ? '' : KEPT_BACKLOGS}`;
+          return printOutcome(context, self, { result: { name, access, topic }, done: '', planned, impact });
+        }
         const covers = isGrant ? await affected(self, context, name, topic) : [];
         if (!dryRun)
           await callAdmin(self, context, isGrant ? 'POST' : 'DELETE', `${pathOf(name)}/grants`, { access, topic });

@@ -1,9 +1,12 @@
 /** `callboard ban`: keeps addresses or users out, permanently or for a time. */
+
 import { type Command, Option } from 'commander';
+import { liftBan } from '../../client/operations/access.ts';
 import type { Ban } from '../../model/access.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { stoppedObjects } from '../delegations.ts';
+import { operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { parseDuration } from '../parse.ts';
 
@@ -34,11 +37,20 @@ export function banCommand(context: CommandContext): Command {
       return [ban, `Banned ${ban.name}.${stopped}`];
     };
   });
-  const remove = accessAction(context, targetCommand('remove', 'Lift a ban.'), (self) => async (access, limits) => {
-    const ban = banOf(self);
-    await access.unban(ban, limits);
-    return [ban, `Lifted the ban on ${ban.name}.`];
-  });
+  const remove: Command = operationAction(
+    context,
+    targetCommand('remove', 'Lift a ban.'),
+    () => async (client, run) => {
+      const ban = banOf(remove);
+      const what = `the ban on ${ban.name}.`;
+      return {
+        result: ban,
+        done: `Lifted ${what}`,
+        planned: `Would lift ${what}`,
+        impact: await liftBan(client, ban, run),
+      };
+    },
+  );
   const list = accessAction(
     context,
     command('list', 'List the bans.', ['callboard ban list']),

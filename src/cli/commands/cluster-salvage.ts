@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { readdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import type { Client } from '../../client/client.ts';
 import type { OutgoingMessage } from '../../client/message.ts';
 import { isSetAsideName, SET_ASIDE_FOLDER } from '../../core/log/format/set-aside.ts';
@@ -26,6 +26,7 @@ interface Flags {
   readonly topic?: string;
   readonly into?: string;
   readonly yes?: boolean;
+  readonly dryRun?: boolean;
 }
 
 type Found = SetAsideContents & { readonly file: string };
@@ -40,9 +41,11 @@ export function salvageCommand(context: CommandContext): Command {
     .option('--compare', 'first set aside all the records of this stopped node that the cluster lacks')
     .option('--topic <name>', 'only the records of this topic')
     .option('--into <topic>', 'publish to this topic instead of the original partition')
-    .option('--yes', 'publish; without this, only list');
+    .option('--yes', 'publish; without this, only list')
+    .addOption(new Option('--dry-run', 'only list, even with --yes').conflicts('compare'));
   return withTimeout(self).action(async (flags: Flags, invoked: Command) => {
-    const { data, topic, yes: applied = false } = flags;
+    const { data, topic } = flags;
+    const applied = flags.yes === true && !flags.dryRun;
     if (!existsSync(join(data, 'node.json'))) throw usage(`${data} is not a data folder: it has no node.json`);
     const corrupt = flags.compare ? await compare(flags, invoked, context) : 0;
     const all = await scanFolder(join(data, SET_ASIDE_FOLDER));

@@ -1,5 +1,7 @@
 /** `callboard cluster`: shows, rebalances and recovers a cluster. */
+
 import { Command } from 'commander';
+import { validating } from '../../client/operations/operation.ts';
 import { describeOutage } from '../../model/metadata/health.ts';
 import type { ActorStatus, ClusterStatus, NodeTree, PartitionGroupStatus, ShardTree } from '../../requests/cluster.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
@@ -201,9 +203,14 @@ function recover(context: CommandContext): Command {
   ])
     .option('--group <id>', 'an unavailable partition group, or "all"')
     .option('--data <folder>', 'the data folder of a stopped node, if the cluster cannot elect a controller')
-    .option('--yes', 'recover; without this, only state what may be lost');
+    .option('--yes', 'recover; without this, only state what may be lost')
+    .option('--dry-run', 'only state what may be lost, even with --yes');
   return withTimeout(self).action(
-    ({ group, data, yes = false }: { group?: string; data?: string; yes?: boolean }, invoked: Command) => {
+    (
+      { group, data, ...flags }: { group?: string; data?: string; yes?: boolean; dryRun?: boolean },
+      invoked: Command,
+    ) => {
+      const yes = flags.yes === true && !flags.dryRun;
       if (group !== undefined && data === undefined)
         return recoverGroups(invoked, context, group === 'all' ? null : parseCount(group, 1, 'group id'), yes);
       if (data !== undefined && group === undefined) return recoverQuorum(invoked, context, data, yes);
@@ -228,8 +235,11 @@ function recoverGroups(
       throw new CommandError(EXIT.refused, message, '"callboard cluster status" lists the groups.');
     }
     // One group without any live replica must not keep the others down.
+    const run = { dryRun: invoked.opts().dryRun === true };
+    const request = (group: number) =>
+      ({ call: 'changeCluster', change: { kind: 'recover', group }, ...validating(run) }) as const;
     const results = await Promise.allSettled(
-      applied ? groups.map(({ group }) => admin.recoverGroup(group, limits)) : [],
+      applied || run.dryRun ? groups.map(({ group }) => client.call(request(group), limits)) : [],
     );
     const accepted = groups.filter((_group, index) => results[index]?.status !== 'rejected');
     if (accepted.length > 0)

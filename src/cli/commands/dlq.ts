@@ -1,8 +1,12 @@
 /** `callboard dlq`: lists, shows, redrives and deletes the dead letters of a queue or consumer group. */
+
 import { Command } from 'commander';
 import type { DeadLetter, DeadLetterSelection } from '../../client/index.ts';
+import type { Run } from '../../client/operations/operation.ts';
+import { deleteDeadLetters, redriveDeadLetters } from '../../client/operations/queue-messages.ts';
 import { type CommandContext, command } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
+import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { type AdminWork, adminAction, cell, counted } from '../queues/admin-action.ts';
@@ -42,9 +46,9 @@ export function dlqCommand(context: CommandContext): Command {
     .description('Inspect, redrive and delete dead letters.')
     .addCommand(adminAction(context, listCommand, list))
     .addCommand(adminAction(context, showCommand, show))
-    .addCommand(adminAction(context, redriveCommand, redrive))
+    .addCommand(operationAction(context, redriveCommand, redrive))
     .addCommand(
-      adminAction(
+      operationAction(
         context,
         withSelection(onQueue('delete', 'Discard dead letters.', ['work 0:12', 'work --all'])),
         remove,
@@ -91,31 +95,41 @@ function select(ids: readonly string[], { all = false, search }: SelectOptions):
   return { ids: ids.length > 0 ? [...new Set(ids)] : undefined, search };
 }
 
-function summary(verb: string, count: number, { ids = [] }: DeadLetterSelection): string {
-  const text = `${verb} ${counted(count, 'dead letter')}.`;
+function texts(
+  [verb, past]: readonly [string, string],
+  count: number,
+  { ids = [] }: DeadLetterSelection,
+  { dryRun }: Run,
+): { done: string; planned: string } {
+  const what = `${counted(count, 'dead letter')}.`;
+  const [done, planned] = [`${past} ${what}`, `Would ${verb} ${what}`];
   if (count < ids.length)
-    throw new CommandError(EXIT.refused, `${counted(ids.length - count, 'id')} matched no dead letter`, text);
-  return text;
+    throw new CommandError(
+      EXIT.refused,
+      `${counted(ids.length - count, 'id')} matched no dead letter`,
+      dryRun ? planned : done,
+    );
+  return { done, planned };
 }
 
-function redrive(name: string, ids: string[], options: SelectOptions & { to?: string; rate?: string }): AdminWork {
+function redrive(name: string, ids: string[], options: SelectOptions & { to?: string; rate?: string }): OperationWork {
   const selection = select(ids, options);
   const messagesPerSecond = options.rate === undefined ? undefined : parseCount(options.rate, 1, 'rate');
-  return async (admin, limits) => {
-    const redriven = await admin.deadLetters.redrive(name, {
-      ...selection,
-      to: options.to,
-      messagesPerSecond,
-      ...limits,
-    });
-    return [{ redriven }, summary('Redrove', redriven, selection)];
+  return async (client, run) => {
+    const { count, impact } = await redriveDeadLetters(
+      client,
+      name,
+      { ...selection, to: options.to, messagesPerSecond },
+      run,
+    );
+    return { result: { redriven: count }, ...texts(['redrive', 'Redrove'], count, selection, run), impact };
   };
 }
 
-function remove(name: string, ids: string[], options: SelectOptions): AdminWork {
+function remove(name: string, ids: string[], options: SelectOptions): OperationWork {
   const selection = select(ids, options);
-  return async (admin, limits) => {
-    const deleted = await admin.deadLetters.delete(name, { ...selection, ...limits });
-    return [{ deleted }, summary('Deleted', deleted, selection)];
+  return async (client, run) => {
+    const { count, impact } = await deleteDeadLetters(client, name, selection, run);
+    return { result: { deleted: count }, ...texts(['delete', 'Deleted'], count, selection, run), impact };
   };
 }

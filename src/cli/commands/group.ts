@@ -2,10 +2,13 @@
 
 import { Command } from 'commander';
 import type { GroupDescription, GroupPartition, ResetPartition } from '../../client/admin.ts';
+import { deleteGroup, resetGroup } from '../../client/operations/groups.ts';
 import { printable } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
 import { EXIT } from '../exit.ts';
+import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
+import { operationAction } from '../operation-action.ts';
 import { type Row, table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { POSITION_HELP, POSITION_RULES, parsePosition, showResolvedTime } from '../position.ts';
@@ -82,7 +85,6 @@ interface ResetOptions {
   readonly topic: string;
   readonly partition: readonly string[];
   readonly to: string;
-  readonly dryRun?: boolean;
 }
 
 function reset(context: CommandContext): Command {
@@ -95,26 +97,25 @@ function reset(context: CommandContext): Command {
     .requiredOption('--topic <name>', 'topic whose offsets are reset')
     .option('--partition <number>', 'reset only this partition (repeatable)', collect, [])
     .requiredOption('--to <position>', POSITION_HELP)
-    .option('--dry-run', 'show the new offsets without committing them')
     .addHelpText('after', POSITION_RULES);
-  return withTimeout(self).action(async (group: string, options: ResetOptions, invoked: Command) => {
+  return operationAction(context, self, (group: string, options: ResetOptions) => {
     const to = parsePosition(options.to, Date.now());
     showResolvedTime(context.console, to);
     const chosen = options.partition.map((one) => parseCount(one, 0, 'partition'));
-    const dryRun = options.dryRun === true;
-    const parts = await withTimedClient(invoked, context, (client, bounds) => {
-      const partitions = chosen.length === 0 ? {} : { partitions: chosen };
-      return client.admin().resetGroup(group, options.topic, to, { ...partitions, dryRun, ...bounds });
-    });
-    print(context, globalsOf(invoked, context).json, parts.map(resetJson), () => resetText(parts, dryRun));
-    if (parts.some((part) => part.error !== undefined)) context.setExitCode(EXIT.refused);
+    const change = { topic: options.topic, to, partitions: chosen.length === 0 ? undefined : chosen };
+    return async (client, run) => {
+      const { partitions, impact } = await resetGroup(client, group, change, run);
+      if (partitions.some((part) => part.error !== undefined)) context.setExitCode(EXIT.refused);
+      const text = resetText(partitions);
+      return { result: {}, json: partitions.map(resetJson), done: text, planned: text, impact };
+    };
   });
 }
 
 const resetJson = ({ error, ...part }: ResetPartition): object =>
   error === undefined ? part : { ...part, error: { code: error.code, message: error.message, hint: error.hint } };
 
-function resetText(parts: readonly ResetPartition[], dryRun: boolean): string {
+function resetText(parts: readonly ResetPartition[]): string {
   const rows = parts.map(({ topic, partition, from, to, error }) => ({
     topic,
     partition,
@@ -122,19 +123,22 @@ function resetText(parts: readonly ResetPartition[], dryRun: boolean): string {
     from: error !== undefined ? '' : from < 0 ? 'none' : String(from),
     to: error === undefined ? String(to) : `${error.code}: ${error.message}`,
   }));
-  return `${table(rows)}${dryRun ? '\nNothing was changed: this was a dry run.' : ''}`;
+  return table(rows);
 }
 
 function remove(context: CommandContext): Command {
   const self = command('delete', 'Delete empty groups and their committed offsets.', [
     'callboard group delete billing',
   ]).argument('<groups...>');
-  return withTimeout(self).action(async (groups: readonly string[], _options: unknown, invoked: Command) => {
-    await withTimedClient(invoked, context, async (client, bounds) => {
-      for (const group of groups) {
-        await client.admin().deleteGroup(group, bounds);
-        print(context, globalsOf(invoked, context).json, { deleted: group }, () => `Deleted ${group}.`);
-      }
-    });
-  });
+  return withTimeout(withDryRun(self)).action(
+    async (groups: readonly string[], { dryRun }: DryRunOption, invoked: Command) => {
+      await withTimedClient(invoked, context, async (client, limits) => {
+        for (const group of groups) {
+          const impact = await deleteGroup(client, group, { dryRun, limits });
+          const texts = { done: `Deleted ${group}.`, planned: `Would delete ${group}.` };
+          printOutcome(context, invoked, { result: { deleted: group }, ...texts, impact });
+        }
+      });
+    },
+  );
 }

@@ -3,16 +3,21 @@
 import { type Command, Option } from 'commander';
 import { CallboardError } from '../../client/errors.ts';
 import type { MirrorAdmin, MirrorCallOptions } from '../../client/mirrors.ts';
+import { tryImpact } from '../../client/operations/operation.ts';
+import { NO_IMPACT } from '../../model/impact.ts';
+import { impactLines } from '../../model/impact-text.ts';
+import type { MirrorPreview, MirrorResults } from '../../model/mirror/reports.ts';
 import { MIRROR_MECHANISMS, type MirrorSpec, parseMirrorOptions } from '../../model/mirror/spec.ts';
 import { printable } from '../../model/printable.ts';
 import { decodePem } from '../../model/text-file.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { CONNECT_MS_MAX, withClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
-import { confirm } from '../confirm.ts';
+import { canConfirm, confirm } from '../confirm.ts';
 import { readSecret } from '../credentials.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
-import { listText, promotionText, statusText, verificationText } from '../mirror-text.ts';
+import { printOutcome, withDryRun } from '../impact.ts';
+import { listText, plannedPromotionText, promotionText, statusText, verificationText } from '../mirror-text.ts';
 import { Progress } from '../output.ts';
 import { parseDuration } from '../parse.ts';
 
@@ -37,13 +42,26 @@ const withTopics = (self: Command): Command =>
   self.option('--topics <patterns>', "only these of the mirror's topics, separated by commas", list);
 
 async function run<T>(self: Command, context: CommandContext, work: Work<T>, text: (result: T) => string): Promise<T> {
+  const result = await call(self, context, work);
+  print(context, globalsOf(self, context).json, result, () => text(result));
+  return result;
+}
+
+/** A node of 0.5.0 reports no impact. */
+function printChange(self: Command, context: CommandContext, result: Partial<MirrorPreview>, text: string): void {
+  const { impact } = result;
+  if (impact === undefined) print(context, globalsOf(self, context).json, result, () => text);
+  else printOutcome(context, self, { result, done: text, planned: text, impact });
+}
+
+async function call<T>(self: Command, context: CommandContext, work: Work<T>): Promise<T> {
   const timeoutMs = parseDuration(self.opts().timeout);
   let doing = '';
   const progress = new Progress(context.console.errors, () => printable(doing));
   const onProgress = (reported: string): void => {
     doing = reported;
   };
-  const result = await withClient(self, context, Math.min(timeoutMs, CONNECT_MS_MAX), (client) =>
+  return withClient(self, context, Math.min(timeoutMs, CONNECT_MS_MAX), (client) =>
     work(client.admin().mirrors, self.args[0] ?? '', { signal: context.signal, timeoutMs, onProgress }),
   )
     .catch((error: unknown) => {
@@ -51,8 +69,6 @@ async function run<T>(self: Command, context: CommandContext, work: Work<T>, tex
       throw new CommandError(EXIT.failed, error.message, 'See "callboard mirror status", or raise --timeout.');
     })
     .finally(() => progress.end());
-  print(context, globalsOf(self, context).json, result, () => text(result));
-  return result;
 }
 
 export function mirrorCommand(context: CommandContext): Command {
@@ -104,14 +120,12 @@ function promoteCommand(context: CommandContext): Command {
   const self = withTopics(named('promote', summary, ['old', 'old --topics orders', 'old --force'], '2m'));
   self.option('--force', 'do not wait, because the source is gone; states what is missing');
   self.option('--idle <duration>', 'how long the source must have taken no record (default: 5s)');
-  return self.action(async (_, { topics, force, idle }) => {
+  return withDryRun(self).action(async (_, { topics, force, idle, dryRun }) => {
     const waiting = idle === undefined ? {} : { idleMs: parseDuration(idle) };
-    await run(
-      self,
-      context,
-      (mirrors, name, limits) => mirrors.promote(name, { ...limits, ...waiting, topics, force }),
-      promotionText,
+    const promotion = await call(self, context, (mirrors, name, limits) =>
+      mirrors.promote(name, { ...limits, ...waiting, topics, force, dryRun }),
     );
+    printChange(self, context, promotion, dryRun ? plannedPromotionText(promotion) : promotionText(promotion));
   });
 }
 
@@ -123,21 +137,25 @@ function deleteCommand(context: CommandContext): Command {
     .option('--keep-topics', 'make the topics that are not promoted writable as they are')
     .option('--discard', 'with --keep-topics: destroy the copied queues, sessions and delayed messages')
     .addOption(new Option('--delete-topics', 'delete the topics that are not promoted').conflicts('keepTopics'));
-  return self.action(async (name, { keepTopics, deleteTopics, discard }) => {
+  return withDryRun(self).action(async (name, { keepTopics, deleteTopics, discard, dryRun }) => {
     if (discard && !keepTopics) throw usage('--discard needs --keep-topics');
-    if (deleteTopics)
-      await confirm(
-        context,
-        `Delete the mirror ${name} and the topics that it has not promoted, with their queues' and delayed messages?`,
-      );
     const choice = deleteTopics || keepTopics ? ({ topics: deleteTopics ? 'delete' : 'keep' } as const) : {};
-    await run(
-      self,
-      context,
-      (mirrors, _, limits) => mirrors.delete(name, { ...limits, ...choice, discard }),
-      ({ topics }) =>
-        `Deleted the mirror ${name}.${topics.length > 0 ? ` ${deleteTopics ? 'Deleted' : 'Now writable'}: ${topics.join(', ')}.` : ''}`,
-    );
+    const remove = (isDry: boolean) =>
+      call(self, context, (mirrors, _, limits) =>
+        mirrors.delete(name, { ...limits, ...choice, discard, dryRun: isDry }),
+      );
+    if (deleteTopics && !dryRun && canConfirm(context)) {
+      const impact = await tryImpact(
+        { limits: { signal: context.signal } },
+        async () => (await remove(true)).impact ?? NO_IMPACT,
+      );
+      const question = `Delete the mirror ${name} and the topics that it has not promoted, with their queues' and delayed messages?`;
+      await confirm(context, [...impactLines(impact), question].join('\n'));
+    }
+    const result = await remove(dryRun === true);
+    const [verb, kept] = dryRun ? ['Would delete', 'Would make writable'] : ['Deleted', 'Now writable'];
+    const topics = result.topics.length > 0 ? ` ${deleteTopics ? verb : kept}: ${result.topics.join(', ')}.` : '';
+    printChange(self, context, result, `${verb} the mirror ${name}.${topics}`);
   });
 }
 
@@ -163,11 +181,21 @@ function definitionCommands(context: CommandContext): Command[] {
   };
   return (['create', 'reverse', 'alter'] as const).map((action) => {
     const self = withSpecOptions(commands[action], action);
+    if (action === 'reverse') withDryRun(self);
     return self.action(async () => {
       const spec = specOf(self, context) as MirrorSpec;
       const checked = parseMirrorOptions(action, JSON.stringify(spec));
       if (!checked.ok) throw usage(checked.fault.message);
-      await run(self, context, (mirrors, name, limits) => mirrors[action](name, { ...spec, ...limits }), statusText);
+      if (self.opts().dryRun) {
+        const preview = await call(self, context, (mirrors, name, limits) =>
+          mirrors.previewReverse(name, { ...spec, ...limits }),
+        );
+        return printChange(self, context, preview, `Would create the mirror ${self.args[0]}.`);
+      }
+      const status = await call<MirrorResults['reverse']>(self, context, (mirrors, name, limits) =>
+        mirrors[action](name, { ...spec, ...limits }),
+      );
+      printChange(self, context, status, statusText(status));
     });
   });
 }

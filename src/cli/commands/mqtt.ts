@@ -1,6 +1,8 @@
 /** `callboard mqtt`: searches and deletes MQTT sessions and retained messages. */
+
 import { type Command, Option } from 'commander';
 import type { Client } from '../../client/index.ts';
+import { deleteRetained, deleteSession } from '../../client/operations/mqtt.ts';
 import {
   MQTT_PAGE_MAX,
   type RetainedReport,
@@ -12,6 +14,7 @@ import { printable } from '../../model/printable.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
+import { operationAction } from '../operation-action.ts';
 import { type Row, table } from '../output.ts';
 
 type Work = (client: Client, limits: RequestLimits) => Promise<readonly [json: unknown, text: string]>;
@@ -30,9 +33,9 @@ export function mqttCommand(context: CommandContext): Command {
     "callboard mqtt retained list 'home/#'",
   ])
     .addCommand(
-      group('session', 'Search, describe and delete sessions.', 'list', listSessions, describeSession, deleteSession),
+      group('session', 'Search, describe and delete sessions.', 'list', listSessions, describeSession, removeSession),
     )
-    .addCommand(group('retained', 'List and delete retained messages.', 'list', listRetained, deleteRetained));
+    .addCommand(group('retained', 'List and delete retained messages.', 'list', listRetained, removeRetained));
 }
 
 const run = (context: CommandContext, target: Command, prepare: (...args: string[]) => Work): Command =>
@@ -128,13 +131,15 @@ function describeSession(context: CommandContext): Command {
   });
 }
 
-function deleteSession(context: CommandContext): Command {
+function removeSession(context: CommandContext): Command {
   const target = command('delete', 'Disconnect a client, and discard its subscriptions and undelivered messages.', [
     'callboard mqtt session delete meter-7',
   ]);
-  return run(context, target.argument('<client-id>'), (clientId = '') => async (client, limits) => {
-    if (!(await client.call({ call: 'deleteMqttSession', clientId }, limits)).found) throw noSession(clientId);
-    return [{ clientId }, `Deleted the session ${printable(clientId)}.`];
+  return operationAction(context, target.argument('<client-id>'), (clientId: string) => async (client, how) => {
+    const impact = await deleteSession(client, clientId, how);
+    if (impact === null) throw noSession(clientId);
+    const what = `the session ${printable(clientId)}.`;
+    return { result: { clientId }, done: `Deleted ${what}`, planned: `Would delete ${what}`, impact };
   });
 }
 
@@ -160,15 +165,15 @@ function listRetained(context: CommandContext): Command {
   });
 }
 
-function deleteRetained(context: CommandContext): Command {
+function removeRetained(context: CommandContext): Command {
   const target = command('delete', 'Delete the retained messages that a filter matches. Subscribers are not told.', [
     "callboard mqtt retained delete 'home/old-lamp/#'",
   ]);
-  return run(context, target.argument('<filter>', 'an MQTT topic filter'), (filter = '') => async (client, limits) => {
-    for (let deleted = 0; ; ) {
-      const step = await client.call({ call: 'deleteMqttRetained', filter }, limits);
-      deleted += step.deleted;
-      if (!step.more) return [{ deleted }, `Deleted ${deleted} retained message${deleted === 1 ? '' : 's'}.`];
-    }
+  target.argument('<filter>', 'an MQTT topic filter');
+  return operationAction(context, target, (filter: string) => async (client, how) => {
+    const impact = await deleteRetained(client, filter, how);
+    const { deleted } = impact;
+    const what = `${deleted} retained message${deleted === 1 ? '' : 's'}.`;
+    return { result: { deleted }, done: `Deleted ${what}`, planned: `Would delete ${what}`, impact };
   });
 }

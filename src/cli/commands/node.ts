@@ -1,8 +1,13 @@
 /** `callboard node`: drains and removes cluster nodes. */
+
 import { Command } from 'commander';
+import { removeNode } from '../../client/operations/cluster.ts';
+import { id, type NodeId } from '../../model/ids.ts';
 import type { ClusterStatus } from '../../requests/cluster.ts';
-import { runOperation, withWait } from '../cluster-progress.ts';
+import { withTimedClient } from '../client.ts';
+import { follow, runOperation, STARTED, withWait } from '../cluster-progress.ts';
 import { type CommandContext, command } from '../command.ts';
+import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
 import { parseCount } from '../parse.ts';
 
 export function nodeCommand(context: CommandContext): Command {
@@ -30,6 +35,11 @@ function drain(context: CommandContext): Command {
   });
 }
 
+interface RemoveOptions extends DryRunOption {
+  readonly replaceWith?: string;
+  readonly wait: boolean;
+}
+
 function remove(context: CommandContext): Command {
   const self = command('remove', 'Copy the replicas of a node elsewhere and remove it from the cluster.', [
     'callboard node remove 3',
@@ -37,13 +47,28 @@ function remove(context: CommandContext): Command {
   ])
     .argument('<node>')
     .option('--replace-with <node>', 'the node that takes over its replicas');
-  return withWait(self).action((text: string, { replaceWith }: { replaceWith?: string }, invoked: Command) => {
-    const node = parseCount(text, 0, 'node id');
-    const replacement = replaceWith === undefined ? {} : { replaceWith: parseCount(replaceWith, 0, 'node id') };
-    return runOperation(invoked, context, {
-      start: (admin, limits) => admin.removeNode(node, { ...replacement, ...limits }),
-      pending: (status) => loadOf(status, node),
-      finish: () => `Removed node ${node}. Stop it; it can join again only with an empty data folder.`,
+  return withWait(withDryRun(self)).action((text: string, options: RemoveOptions, invoked: Command) => {
+    const { replaceWith, dryRun, wait } = options;
+    const node = id<NodeId>(parseCount(text, 0, 'node id'));
+    const replacement =
+      replaceWith === undefined ? {} : { replaceWith: id<NodeId>(parseCount(replaceWith, 0, 'node id')) };
+    return withTimedClient(invoked, context, async (client, limits) => {
+      const { impact } = await removeNode(client, { node, ...replacement }, { dryRun, limits });
+      const completed = wait && !dryRun;
+      if (completed)
+        await follow(
+          context,
+          () => client.admin().describeCluster(limits),
+          (status) => loadOf(status, node),
+        );
+      const done = wait ? `Removed node ${node}. Stop it; it can join again only with an empty data folder.` : STARTED;
+      const planned = `Would remove node ${node}.`;
+      printOutcome(context, invoked, {
+        result: { completed, message: dryRun ? planned : done },
+        done,
+        planned,
+        impact,
+      });
     });
   });
 }

@@ -2,6 +2,7 @@
 
 import { readFile } from 'node:fs/promises';
 import type { Command } from 'commander';
+import { removePlugin } from '../../client/operations/cluster.ts';
 import { jsonErrorLine } from '../../model/json.ts';
 import { MIB } from '../../model/limits.ts';
 import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus, parseOptions } from '../../model/plugins.ts';
@@ -10,6 +11,7 @@ import { decodeStrictly } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
+import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { newPluginCommand, testPluginCommand } from './plugin-authoring.ts';
 
@@ -34,13 +36,17 @@ export function pluginCommand(context: CommandContext): Command {
   ]);
   for (const action of PLUGIN_ACTIONS) {
     const [summary, example] = HELP[action];
-    const self = withTimeout(command(action, summary, [`callboard plugin ${action}${example}`]));
+    const self = command(action, summary, [`callboard plugin ${action}${example}`]);
     if (action === 'add')
       self
         .argument('<file>', 'the name of a .ts or .js file in plugin.folder')
         .option('--options <json>', 'a JSON object, or @FILE for a local file that has one', '{}');
     else if (action !== 'list') self.argument('<name>', "the plugin's name");
-    self.action(async () => {
+    if (action === 'remove') {
+      parent.addCommand(operationAction(context, self, remove));
+      continue;
+    }
+    withTimeout(self).action(async () => {
       const [subject = ''] = self.args;
       const options = action === 'add' ? await readOptions(self.opts().options) : {};
       const plugins = await withTimedClient(self, context, (client, limits) => {
@@ -48,15 +54,20 @@ export function pluginCommand(context: CommandContext): Command {
         if (action === 'add') return client.admin().addPlugin(subject, options, limits);
         return client.admin().changePlugin(subject, action, limits);
       });
-      const isGone = action === 'remove' && plugins.length === 0;
-      print(context, globalsOf(self, context).json, plugins, () =>
-        isGone ? `Removed ${subject}.` : pluginsText(plugins),
-      );
+      print(context, globalsOf(self, context).json, plugins, () => pluginsText(plugins));
     });
     parent.addCommand(self);
   }
   return parent.addCommand(newPluginCommand(context)).addCommand(testPluginCommand(context));
 }
+
+const remove =
+  (name: string): OperationWork =>
+  async (client, run) => {
+    const { plugins, impact } = await removePlugin(client, name, run);
+    const done = plugins.length === 0 ? `Removed ${name}.` : pluginsText(plugins);
+    return { result: { name }, ...(!run.dryRun && { json: plugins }), done, planned: `Would remove ${name}.`, impact };
+  };
 
 async function readOptions(given: string): Promise<object> {
   const json = given.startsWith('@')

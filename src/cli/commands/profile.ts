@@ -20,8 +20,9 @@ export function profileCommand(context: CommandContext): Command {
   const change = (self: Command, decide: (profiles: Profiles, name: string) => [Profiles, string]): Command =>
     self.action((name = '') => {
       const [profiles, text] = decide(readProfiles(environment), name);
-      writeProfiles(environment, profiles);
-      print(context, self.optsWithGlobals().json === true, { name, current: profiles.current }, () => text);
+      const { dryRun } = self.opts<{ dryRun?: true }>();
+      if (!dryRun) writeProfiles(environment, profiles);
+      print(context, self.optsWithGlobals().json === true, { name, current: profiles.current, dryRun }, () => text);
     });
 
   const save = command('save', 'Save the connection options of this command line, or replace those of the name.', [
@@ -33,7 +34,9 @@ export function profileCommand(context: CommandContext): Command {
   const use = command('use', 'Select the profile of later commands; without a name, select none.', [
     'callboard profile use prod',
   ]).argument('[name]');
-  const remove = command('delete', 'Delete a profile.', ['callboard profile delete prod']).argument('<name>');
+  const remove = command('delete', 'Delete a profile.', ['callboard profile delete prod'])
+    .argument('<name>')
+    .option('--dry-run', 'show what would be deleted, and change nothing');
 
   return new Command('profile')
     .description('Save connections under a name.')
@@ -55,9 +58,14 @@ export function profileCommand(context: CommandContext): Command {
     .addCommand(list(context))
     .addCommand(
       change(remove, (profiles, name) => {
-        findProfile(profiles, name);
+        const { server } = findProfile(profiles, name);
+        const isCurrent = profiles.current === name;
+        const planned = `Would delete ${isCurrent ? 'the current profile ' : ''}${name}, for ${server}.\nNothing was changed: this was a dry run.`;
         const saved = new Map([...profiles.saved].filter(([other]) => other !== name));
-        return [{ current: profiles.current === name ? null : profiles.current, saved }, `Deleted ${name}.`];
+        return [
+          { current: isCurrent ? null : profiles.current, saved },
+          remove.opts().dryRun ? planned : `Deleted ${name}.`,
+        ];
       }),
     );
 }

@@ -1,18 +1,22 @@
 /** `callboard queue`: creates, inspects and changes queues, including those of Kafka share groups. */
+
 import { Command, Option } from 'commander';
 import type { QueueDescription, QueueSettingsChange } from '../../client/index.ts';
+import { alterQueue } from '../../client/operations/queue-limits.ts';
+import { deleteQueue, purgeQueue, resetQueue } from '../../client/operations/queues.ts';
 import { showBackoff } from '../../model/backoff.ts';
 import { MESSAGE_STATES, QUEUE_DEFAULTS, REMOVABLE_STATES } from '../../model/queue.ts';
 import { showQuantity, TIME_UNITS } from '../../model/units.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import { usage } from '../exit.ts';
+import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { POSITION_HELP, parsePosition } from '../position.ts';
 import { type AdminWork, adminAction, counted } from '../queues/admin-action.ts';
 import {
-  changeMessage,
   cleanMessages,
   countMessages,
+  endMessageWork,
   listMessages,
   retryMessages,
   showMessage,
@@ -39,6 +43,10 @@ export function queueCommand(context: CommandContext): Command {
   const parent = new Command('queue').description('Create, inspect, pause and delete queues.');
   const add = <Arguments extends unknown[]>(self: Command, prepare: (...given: Arguments) => AdminWork): Command =>
     parent.addCommand(adminAction(context, self, prepare));
+  const addOperation = <Arguments extends unknown[]>(
+    self: Command,
+    prepare: (...given: Arguments) => OperationWork,
+  ): Command => parent.addCommand(operationAction(context, self, prepare));
   add(command('list', 'List the queues and share groups.', ['callboard queue list']), () => list);
   add(
     withSettings(
@@ -68,7 +76,7 @@ export function queueCommand(context: CommandContext): Command {
     listMessages,
   );
   add(onMessage('show', 'Show a message or job with its attempts and errors.'), showMessage);
-  add(onMessage('cancel', 'Cancel an unfinished message or job.'), changeMessage('cancel'));
+  addOperation(onMessage('cancel', 'Cancel an unfinished message or job.'), endMessageWork('cancel'));
   add(
     onQueue('retry', 'Make a delayed, retrying or failed message ready now.', 'orders:0:12', '--failed')
       .argument('[id]', ID_HELP)
@@ -76,26 +84,29 @@ export function queueCommand(context: CommandContext): Command {
       .option(...JOB_NAME),
     retryMessages,
   );
-  add(onMessage('remove', 'Remove a message or job that is not running, without a record.'), changeMessage('remove'));
-  add(
+  addOperation(
+    onMessage('remove', 'Remove a message or job that is not running, without a record.'),
+    endMessageWork('remove'),
+  );
+  addOperation(
     onQueue('clean', 'Remove the messages or jobs in one state.', '--state failed --older-than 7d')
       .addOption(new Option('--state <state>', 'the state to remove').choices(REMOVABLE_STATES).makeOptionMandatory())
       .option('--older-than <duration>', 'only those that finished, or were added, at least this long ago'),
     cleanMessages,
   );
-  add(
+  addOperation(
     withSettings(
       onQueue('alter', 'Change settings.', '--set backoff=1s..10min', '--set backoff=1s,5s,1min --set deliveriesMax=4'),
     ).option('--reset <name>', 'give a setting the value that a new queue has (repeatable)', collect, []),
     (name: string, { set, reset }: { set: string[]; reset: string[] }) => {
       if (set.length + reset.length === 0) throw usage('nothing to change', 'Give --set name=value, or --reset name.');
-      return alter(name, { ...parseResets(reset), ...parseQueueSettings(set) }, 'Changed');
+      return alter(name, { ...parseResets(reset), ...parseQueueSettings(set) });
     },
   );
-  add(onQueue('pause', 'Stop delivering messages.'), (name: string) => alter(name, { paused: true }, 'Paused'));
-  add(onQueue('resume', 'Resume a paused queue.'), (name: string) => alter(name, { paused: false }, 'Resumed'));
-  add(onQueue('purge', 'Drop all messages that are not leased.'), purge);
-  add(
+  add(onQueue('pause', 'Stop delivering messages.'), (name: string) => setPaused(name, true));
+  add(onQueue('resume', 'Resume a paused queue.'), (name: string) => setPaused(name, false));
+  addOperation(onQueue('purge', 'Drop all messages that are not leased.'), purge);
+  addOperation(
     onQueue('reset', 'Restart a queue at another position.', '--topic orders --to 2h')
       .requiredOption('--topic <name>', 'the topic in which to move')
       .requiredOption('--to <position>', POSITION_HELP),
@@ -105,7 +116,7 @@ export function queueCommand(context: CommandContext): Command {
     onQueue('unpark', 'Retry the parked poison messages.').option('--dead-letter', 'dead-letter them instead'),
     unpark,
   );
-  return add(onQueue('delete', 'Delete a queue. Its topics remain.'), remove);
+  return addOperation(onQueue('delete', 'Delete a queue. Its topics remain.'), remove);
 }
 
 const list: AdminWork = async (admin, limits) => {
@@ -185,23 +196,39 @@ function describeText({
     .join('\n\n');
 }
 
-const alter =
-  (name: string, change: QueueSettingsChange, verb: string): AdminWork =>
-  async (admin, limits) => [{ name, settings: await admin.queues.alter(name, change, limits) }, `${verb} ${name}.`];
+const setPaused =
+  (name: string, paused: boolean): AdminWork =>
+  async (admin, limits) => [
+    { name, settings: await admin.queues.alter(name, { paused }, limits) },
+    `${paused ? 'Paused' : 'Resumed'} ${name}.`,
+  ];
 
-const purge =
-  (name: string): AdminWork =>
-  async (admin, limits) => {
-    const purged = await admin.queues.purge(name, limits);
-    return [{ name, purged }, `Purged ${counted(purged, 'message')} from ${name}.`];
+const alter =
+  (name: string, change: QueueSettingsChange): OperationWork =>
+  async (client, run) => {
+    const { settings, impact } = await alterQueue(client, name, change, run);
+    return { result: { name, settings }, done: `Changed ${name}.`, planned: `Would change ${name}.`, impact };
   };
 
-function reset(name: string, options: { topic: string; to: string }): AdminWork {
-  const to = parsePosition(options.to, Date.now());
-  return async (admin, limits) => {
-    await admin.queues.reset(name, options.topic, to, limits);
-    const { partitions } = await admin.queues.describe(name, limits);
-    return [partitions, table(partitions.map((row) => ({ ...row })))];
+const purge =
+  (name: string): OperationWork =>
+  async (client, run) => {
+    const { count: purged, impact } = await purgeQueue(client, name, run);
+    const what = `${counted(purged, 'message')} from ${name}.`;
+    return { result: { name, purged }, done: `Purged ${what}`, planned: `Would purge ${what}`, impact };
+  };
+
+function reset(name: string, { topic, to }: { topic: string; to: string }): OperationWork {
+  const position = parsePosition(to, Date.now());
+  return async (client, run) => {
+    const { partitions: changes, impact } = await resetQueue(client, name, topic, position, run);
+    const { partitions } = await client.admin().queues.describe(name, run.limits);
+    const json = partitions.map((row) => ({
+      ...row,
+      ...changes.find((change) => change.topic === row.topic && change.partition === row.partition),
+    }));
+    const done = table(partitions.map((row) => ({ ...row })));
+    return { result: {}, json, done, planned: table(changes.map((row) => ({ ...row }))), impact };
   };
 }
 
@@ -213,8 +240,10 @@ const unpark =
   };
 
 const remove =
-  (name: string): AdminWork =>
-  async (admin, limits) => {
-    await admin.queues.delete(name, limits);
-    return [{ deleted: name }, `Deleted ${name}.`];
-  };
+  (name: string): OperationWork =>
+  async (client, run) => ({
+    result: { deleted: name },
+    done: `Deleted ${name}.`,
+    planned: `Would delete ${name}.`,
+    impact: await deleteQueue(client, name, run),
+  });

@@ -1,10 +1,13 @@
 /** `callboard repeat`: creates, replaces, lists and removes repeating messages. */
+
 import { Command } from 'commander';
 import type { RepeatingMessage, RepeatOptions } from '../../client/index.ts';
+import { removeRepeat } from '../../client/operations/schedules.ts';
 import { showTime } from '../../model/units.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
+import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { parseCount, parsePair } from '../parse.ts';
 import { type AdminWork, adminAction, cell } from '../queues/admin-action.ts';
@@ -28,7 +31,7 @@ export function repeatCommand(context: CommandContext): Command {
     .description('Send a message at every tick of a cron expression or an interval.')
     .addCommand(setCommand(context))
     .addCommand(adminAction(context, listCommand.argument('[topic]'), list))
-    .addCommand(adminAction(context, removeCommand.argument('<topic>').argument('<name>'), remove));
+    .addCommand(operationAction(context, removeCommand.argument('<topic>').argument('<name>'), remove));
 }
 
 function setCommand(context: CommandContext): Command {
@@ -95,8 +98,10 @@ const list =
   };
 
 const remove =
-  (topic: string, name: string): AdminWork =>
-  async ({ repeats }, limits) => {
-    await repeats.remove(topic, name, limits);
-    return [{ topic, removed: name }, `Removed ${name} from ${topic}.`];
-  };
+  (topic: string, name: string): OperationWork =>
+  async (client, run) => ({
+    result: { topic, removed: name },
+    done: `Removed ${name} from ${topic}.`,
+    planned: `Would remove ${name} from ${topic}.`,
+    impact: await removeRepeat(client, topic, name, run),
+  });

@@ -1,9 +1,12 @@
 /** `callboard scheduled`: lists, cancels and reschedules delayed messages. */
+
 import { Command } from 'commander';
 import type { ScheduledMessage } from '../../client/index.ts';
+import { cancelScheduled } from '../../client/operations/schedules.ts';
 import { HELD } from '../../model/schedule.ts';
 import { type CommandContext, command } from '../command.ts';
 import { usage } from '../exit.ts';
+import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { type AdminWork, adminAction, cell } from '../queues/admin-action.ts';
@@ -23,7 +26,7 @@ export function scheduledCommand(context: CommandContext): Command {
   return new Command('scheduled')
     .description('List, cancel and reschedule delayed messages.')
     .addCommand(adminAction(context, listCommand, list))
-    .addCommand(adminAction(context, cancelCommand.argument('<handle>'), cancel))
+    .addCommand(operationAction(context, cancelCommand.argument('<handle>'), cancel))
     .addCommand(adminAction(context, withDueOptions(rescheduleCommand.argument('<handle>')), reschedule));
 }
 
@@ -47,11 +50,13 @@ function list(topic: string | undefined, options: { limit: string }): AdminWork 
 }
 
 const cancel =
-  (handle: string): AdminWork =>
-  async ({ scheduled }, limits) => {
-    await scheduled.cancel(handle, limits);
-    return [{ cancelled: handle }, `Cancelled ${handle}.`];
-  };
+  (handle: string): OperationWork =>
+  async (client, run) => ({
+    result: { cancelled: handle },
+    done: `Cancelled ${handle}.`,
+    planned: `Would cancel ${handle}.`,
+    impact: await cancelScheduled(client, handle, run),
+  });
 
 function reschedule(handle: string, options: DueOptions): AdminWork {
   const due = parseDue(options);

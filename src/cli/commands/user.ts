@@ -4,12 +4,14 @@ import { randomBytes } from 'node:crypto';
 import { addAbortSignal } from 'node:stream';
 import type { Command } from 'commander';
 import type { UserOptions } from '../../client/index.ts';
+import { deleteUser } from '../../client/operations/access.ts';
 import { decodeTextFile, NOT_UTF8, UNDECODED } from '../../model/text-file.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { trimSecret } from '../credentials.ts';
 import { stoppedObjects } from '../delegations.ts';
 import { usage } from '../exit.ts';
+import { operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { parseGrace } from '../parse.ts';
 
@@ -120,8 +122,9 @@ function remove(context: CommandContext): Command {
   const target = command('delete', 'Delete a user and its ACL rules.', ['callboard user delete billing']).argument(
     '<name>',
   );
-  return accessAction(context, target, ({ args: [name = ''] }) => async (access, limits) => {
-    await access.deleteUser(name, limits);
-    return [{ name }, `Deleted ${name}.${await stoppedObjects(access, limits)}`];
+  return operationAction(context, target, (name: string) => async (client, run) => {
+    const impact = await deleteUser(client, name, run);
+    const stopped = run.dryRun ? '' : await stoppedObjects(client.access(), run.limits);
+    return { result: { name }, done: `Deleted ${name}.${stopped}`, planned: `Would delete ${name}.`, impact };
   });
 }

@@ -1,17 +1,18 @@
 /** The subcommands of `callboard queue` that list, show, cancel, retry and remove messages. */
 import type { Admin, CleanState, ListOrder, MessageState, QueueEntry } from '../../client/index.ts';
+import type { CallOptions } from '../../client/network/call.ts';
+import { cleanQueue, endMessage } from '../../client/operations/queue-messages.ts';
 import { printable } from '../../model/printable.ts';
-import type { RequestLimits } from '../client.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
+import type { OperationWork } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { isoTime, messageJson, plain } from '../record.ts';
 import { type AdminWork, cell, counted } from './admin-action.ts';
 import { parseDelay } from './options.ts';
 
-const CHANGES = {
+const ENDINGS = {
   cancel: { done: 'Cancelled', key: 'cancelled', hint: 'Only an unfinished message can be cancelled.' },
-  retry: { done: 'Retried', key: 'retried', hint: 'Only a delayed, retrying or failed message can be retried.' },
   remove: { done: 'Removed', key: 'removed', hint: 'A running message can only be cancelled.' },
 } as const;
 
@@ -57,7 +58,7 @@ export function listMessages(
   };
 }
 
-async function find(admin: Admin, name: string, id: string, limits: RequestLimits): Promise<QueueEntry> {
+async function find(admin: Admin, name: string, id: string, limits?: CallOptions): Promise<QueueEntry> {
   const entry = await admin.queues.messages.get(name, id, limits);
   if (entry === undefined) throw new CommandError(EXIT.refused, `${name} has no message ${printable(id)}`);
   return entry;
@@ -107,15 +108,27 @@ export const showMessage =
     return [toJson(entry), entryText(entry)];
   };
 
-export const changeMessage =
-  (change: keyof typeof CHANGES) =>
+const wrongState = ({ state }: QueueEntry, id: string, hint: string): CommandError =>
+  new CommandError(EXIT.refused, `message ${printable(id)} is ${state}`, hint);
+
+export const endMessageWork =
+  (action: keyof typeof ENDINGS) =>
+  (name: string, id: string): OperationWork =>
+  async (client, run) => {
+    const { done, key, hint } = ENDINGS[action];
+    const impact = await endMessage(client, name, id, action, run);
+    if (impact === null) throw wrongState(await find(client.admin(), name, id, run.limits), id, hint);
+    const what = `${id} in ${name}.`;
+    return { result: { name, [key]: id }, done: `${done} ${what}`, planned: `Would ${action} ${what}`, impact };
+  };
+
+const retryMessage =
   (name: string, id: string): AdminWork =>
   async (admin, limits) => {
-    const { done, key, hint } = CHANGES[change];
-    if (await admin.queues.messages[change](name, id, limits))
-      return [{ name, [key]: id }, `${done} ${id} in ${name}.`];
-    const { state } = await find(admin, name, id, limits);
-    throw new CommandError(EXIT.refused, `message ${printable(id)} is ${state}`, hint);
+    if (await admin.queues.messages.retry(name, id, limits))
+      return [{ name, retried: id }, `Retried ${id} in ${name}.`];
+    const hint = 'Only a delayed, retrying or failed message can be retried.';
+    throw wrongState(await find(admin, name, id, limits), id, hint);
   };
 
 export function retryMessages(
@@ -125,7 +138,7 @@ export function retryMessages(
 ): AdminWork {
   if ((id === undefined) === (options.failed === undefined)) throw usage('give either an id or --failed');
   if (id !== undefined && options.name !== undefined) throw usage('--name needs --failed');
-  if (id !== undefined) return changeMessage('retry')(name, id);
+  if (id !== undefined) return retryMessage(name, id);
   return async (admin, limits) => {
     const count = await admin.queues.messages.retryFailed(name, { name: options.name, ...limits });
     return [{ name, count }, `Retried ${counted(count, 'failed message')} in ${name}.`];
@@ -135,12 +148,13 @@ export function retryMessages(
 export function cleanMessages(
   name: string,
   { state, olderThan }: { state: CleanState; olderThan?: string },
-): AdminWork {
+): OperationWork {
   if (/^\s*0*[1-9]\d*\s*$/.test(olderThan ?? ''))
     throw usage(`--older-than needs a unit, as in ${olderThan?.trim()}d or ${olderThan?.trim()}h`);
   const olderThanMs = olderThan === undefined ? undefined : parseDelay(olderThan);
-  return async (admin, limits) => {
-    const count = await admin.queues.messages.clean(name, state, { olderThanMs, ...limits });
-    return [{ name, count }, `Removed ${counted(count, `${state} message`)} from ${name}.`];
+  return async (client, run) => {
+    const { count, impact } = await cleanQueue(client, name, state, olderThanMs, run);
+    const what = `${counted(count, `${state} message`)} from ${name}.`;
+    return { result: { name, count }, done: `Removed ${what}`, planned: `Would remove ${what}`, impact };
   };
 }

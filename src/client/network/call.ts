@@ -23,6 +23,11 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+export interface DryRunOptions extends CallOptions {
+  /** Checks the rights and the subject as the real call does, and changes nothing. */
+  readonly dryRun?: boolean | undefined;
+}
+
 export interface CallLimits extends CallOptions {
   /** Replaces the default timeout, which counts the time without progress. It also applies beside `timeoutMs`. */
   readonly stallMs?: number | undefined;

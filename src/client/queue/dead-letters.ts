@@ -22,6 +22,7 @@ import { pause } from '../wait.ts';
 import { messageOf } from './content.ts';
 import { ensureTopic } from './ensure-topic.ts';
 import { findAllFinished, jobNameOf } from './job-lookup.ts';
+import { EXAMINED_MAX, type MatchCount } from './match-count.ts';
 import { QueueView } from './queue-view.ts';
 
 /** A message that a queue or group has given up on. */
@@ -87,6 +88,26 @@ export class DeadLetters {
     return found;
   }
 
+  /** Counts the dead letters that {@link delete} would resolve. Unless it is given ids, it reads at most 1,000. */
+  async count(name: string, options: DeadLetterSelection = {}): Promise<MatchCount> {
+    checkOptions(this.#connection.reporter, 'deadLetters.count()', options, DELETE_OPTIONS);
+    return this.#count(name, options, async ({ letters }) => letters);
+  }
+
+  /** Like {@link count}, for {@link redrive}. It is refused if the redrive would be. */
+  async countRedrive(name: string, options: RedriveOptions = {}): Promise<MatchCount> {
+    checkOptions(this.#connection.reporter, 'deadLetters.countRedrive()', options, REDRIVE_OPTIONS);
+    const { target, checksIds } = await this.#planRedrive(name, options);
+    let isValidated = false;
+    return this.#count(name, options, async (page) => {
+      const request = { call: 'removeMessages', queue: page.queue, positions: positionsOf(page.letters) } as const;
+      if (!isValidated)
+        await this.#connection.call({ ...request, moveTo: target ?? retryTopicOf(name), validateOnly: true }, options);
+      isValidated = true;
+      return checksIds ? this.#withFreeIds(name, page, options) : page.letters;
+    });
+  }
+
   /** Marks dead letters as resolved and returns their number. The topic keeps them until its retention ends. */
   async delete(name: string, options: DeadLetterSelection = {}): Promise<number> {
     checkOptions(this.#connection.reporter, 'deadLetters.delete()', options, DELETE_OPTIONS);
@@ -101,12 +122,9 @@ export class DeadLetters {
   /** Moves dead letters back to their consumers, each exactly once, and returns their number. A job stays failed while its id is in use. */
   async redrive(name: string, options: RedriveOptions = {}): Promise<number> {
     checkOptions(this.#connection.reporter, 'deadLetters.redrive()', options, REDRIVE_OPTIONS);
-    const rate =
-      options.messagesPerSecond === undefined ? Infinity : positive('messagesPerSecond', options.messagesPerSecond);
-    let moveTo = options.to === undefined ? undefined : (await this.#topics.refresh(options.to, options)).name;
+    const { rate, target, checksIds } = await this.#planRedrive(name, options);
+    let moveTo = target;
     let count = 0;
-    const checksIds =
-      (moveTo === undefined || moveTo === name) && (await this.#definition(name, options)).settings.jobs;
     for await (const page of this.#pages(name, options, Math.min(PAGE_MESSAGES, Math.ceil(rate / 10)))) {
       const { queue } = page;
       const letters = checksIds ? await this.#withFreeIds(name, page, options) : page.letters;
@@ -118,6 +136,30 @@ export class DeadLetters {
       await pause(this.#connection.options.world.clock, (1_000 * letters.length) / rate, options.signal);
     }
     return count;
+  }
+
+  async #planRedrive(name: string, options: RedriveOptions) {
+    const rate =
+      options.messagesPerSecond === undefined ? Infinity : positive('messagesPerSecond', options.messagesPerSecond);
+    const target = options.to === undefined ? undefined : (await this.#topics.refresh(options.to, options)).name;
+    const checksIds =
+      (target === undefined || target === name) && (await this.#definition(name, options)).settings.jobs;
+    return { rate, target, checksIds };
+  }
+
+  async #count(
+    name: string,
+    options: DeadLetterSelection,
+    select: (page: { queue: PartitionQueueRef; letters: DeadLetter[] }) => Promise<DeadLetter[]>,
+  ): Promise<MatchCount> {
+    const scan = { budget: options.ids === undefined ? EXAMINED_MAX : Infinity, unexamined: 0 };
+    let count = 0;
+    for await (const page of this.#pages(name, options, PAGE_MESSAGES, scan)) count += (await select(page)).length;
+    const { search, jobName, before, limit = Infinity } = options;
+    const countMax = Math.min(limit, count + scan.unexamined);
+    // Without a condition the rest is selected too, unless the topic has shown itself to be shared with other queues.
+    const takesRest = !search && jobName === undefined && before === undefined && count >= EXAMINED_MAX;
+    return { count: takesRest ? countMax : count, countMax };
   }
 
   /** The job queue would drop the others as duplicates. */
@@ -196,7 +238,13 @@ export class DeadLetters {
     return places;
   }
 
-  async *#pages(name: string, options: DeadLetterSelection, messagesMax = PAGE_MESSAGES) {
+  /** @param scan limits how many messages are read, and receives the number of those that are left out for that. */
+  async *#pages(
+    name: string,
+    options: DeadLetterSelection,
+    messagesMax = PAGE_MESSAGES,
+    scan = { budget: Infinity, unexamined: 0 },
+  ) {
     let left = options.limit === undefined ? Infinity : positive('limit', options.limit);
     const { jobName, before } = options;
     if (jobName !== undefined) requiredName('jobName', jobName);
@@ -211,13 +259,19 @@ export class DeadLetters {
         .sort((a, b) => a - b);
       const nextFrom = (offset: number): number =>
         wanted === undefined ? offset : (wanted.find((one) => one >= offset) ?? end);
-      await this.#connection.call({ call: 'declareQueue', queue }, options, generation);
-      for (let from = nextFrom(begin); from < end && left > 0; ) {
+      const { report } = await this.#connection.call({ call: 'declareQueue', queue }, options, generation);
+      for (let from = nextFrom(begin), examined = 0; from < end && left > 0; ) {
+        if (scan.budget <= 0) {
+          scan.unexamined += Math.max(0, Math.min(end - from, report.ready - examined));
+          break;
+        }
         const { messages } = await this.#connection.call(
           { call: 'peekQueue', queue, from, messagesMax },
           options,
           generation,
         );
+        examined += messages.length;
+        scan.budget -= messages.length;
         const letters = messages
           .filter(
             ({ offset, headers }) =>

@@ -13,6 +13,7 @@ import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
 import { type Draft, finishedEntry, heldEntry, jobIdOf } from './entries.ts';
 import { resultsSince } from './job-lookup.ts';
+import { countBefore, type MatchCount } from './match-count.ts';
 import { type ListOrder, Outcomes } from './outcomes.ts';
 import type { QueueView } from './queue-view.ts';
 
@@ -27,6 +28,8 @@ export interface Source {
   readonly count: number;
   /** How much of `count` is markers, such as those of failovers. Only job queues have the index that finds them. */
   readonly markers?: (() => Promise<number>) | undefined;
+  /** For a source in a partition: its messages that are older than this time, as far as offsets tell. */
+  readonly countOlder?: ((timestamp: number) => Promise<MatchCount>) | undefined;
   /** @param from is empty for the first page. */
   read(from: readonly number[], limit: number): Promise<SourcePage>;
 }
@@ -61,6 +64,11 @@ export const heldSources = async (view: QueueView, state: keyof typeof COUNT_OF)
 const heldSource = (view: QueueView, part: QueueReport, state: keyof typeof COUNT_OF): Source => ({
   rank: 'topic' in part.queue ? [0, part.queue.topic, part.queue.partition] : [0, 0, 0],
   count: part[COUNT_OF[state]] ?? 0,
+  async countOlder(timestamp) {
+    const present = part[COUNT_OF[state]] ?? 0;
+    if (!('topic' in part.queue)) return { count: 0, countMax: present };
+    return countBefore(present, part.start, ...(await view.offsetsFrom(part.queue, timestamp)));
+  },
   async read([from = 0], messagesMax) {
     const { queue } = part;
     const { messages, next } = await view.call({ call: 'browseQueue', queue, state, from, messagesMax });
@@ -109,9 +117,11 @@ async function finishedSource(
   describe: (copy: PublishedMessage) => Draft | undefined,
 ): Promise<Source> {
   const [begin, end] = outcomes.length === 0 ? [0, 0] : await outcomes.offsetsFrom(since);
+  const count = Math.max(0, Math.min(outcomes.length, end - begin));
   return {
     rank: [1, 0, outcomes.queue.partition],
-    count: Math.max(0, Math.min(outcomes.length, end - begin)),
+    count,
+    countOlder: async (timestamp) => countBefore(count, begin, ...(await outcomes.offsetsFrom(timestamp))),
     markers: view.isJobs ? () => outcomes.countMarkers(begin, end) : undefined,
     async read([at], limit) {
       const bounds =

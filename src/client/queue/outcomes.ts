@@ -1,6 +1,6 @@
 /** Reads and changes an outcome queue, which records the finished messages of one partition that are still kept. */
 
-import { id, type Offset, type PartitionIndex, type Timestamp } from '../../model/ids.ts';
+import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import { JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes, type PublishedMessage } from '../../model/message.ts';
@@ -73,13 +73,7 @@ export class Outcomes {
 
   /** The first offset with this timestamp or a later one, and the end of the partition. */
   async offsetsFrom(timestamp: number): Promise<[first: number, end: number]> {
-    const { topic, partition } = this.queue;
-    const since = timestamp > 0 ? { timestamp: id<Timestamp>(timestamp) } : 'begin';
-    const parts = ([since, 'end'] as const).map((at) => ({ topic, partition, at }));
-    const [first = 0, end = 0] = (await this.#view.call({ call: 'offsets', parts })).parts.map((part) => {
-      if ('fault' in part) throw CallboardError.from(part.fault);
-      return part.offset;
-    });
+    const [first, end] = await this.#view.offsetsFrom(this.queue, timestamp);
     return [Math.max(first, this.start), end];
   }
 

@@ -15,9 +15,18 @@ import {
 import { CallboardError } from '../errors.ts';
 import { filterExpression, type MessageFilter, withMarkedFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';
-import type { CallOptions } from '../network/call.ts';
+import type { CallOptions, DryRunOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { advice, CALL_NAMES, CALL_OPTIONS, checkOptions, DESTRUCTIVE_CALL_OPTIONS, rulesOf } from '../option-check.ts';
+import { validating } from '../operations/operation.ts';
+import {
+  advice,
+  CALL_NAMES,
+  CALL_OPTIONS,
+  checkOptions,
+  DRY_RUN_OPTIONS,
+  LENIENT_DRY_RUN_OPTIONS,
+  rulesOf,
+} from '../option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from '../position.ts';
 import { type QueueSettingsChange, queueSettingsOf } from '../settings.ts';
 import type { Topics } from '../topics.ts';
@@ -120,11 +129,14 @@ export class QueueAdmin {
    * Changes settings. Null resets one to the value that a new queue has.
    * @example await queues.alter('work', { paused: true, concurrencyMax: null });
    */
-  async alter(name: string, change: QueueSettingsChange, options: CallOptions = {}): Promise<QueueSettings> {
-    checkOptions(this.#connection.reporter, 'queues.alter()', options, CALL_OPTIONS);
+  async alter(name: string, change: QueueSettingsChange, options: DryRunOptions = {}): Promise<QueueSettings> {
+    checkOptions(this.#connection.reporter, 'queues.alter()', options, LENIENT_DRY_RUN_OPTIONS);
     const settings = withMarkedFilter(await this.#resolve(name, change, options));
-    const { definition } = await this.#connection.call({ call: 'defineQueue', name, settings }, options);
-    await this.#retainResults(name, settings, options);
+    const { definition } = await this.#connection.call(
+      { call: 'defineQueue', name, settings, ...validating(options) },
+      options,
+    );
+    if (!options?.dryRun) await this.#retainResults(name, settings, options);
     return { ...QUEUE_DEFAULTS, ...definition.settings };
   }
 
@@ -154,9 +166,12 @@ export class QueueAdmin {
   }
 
   /** Drops the messages that are not leased, and returns their number. The topics keep them. */
-  async purge(name: string, options: CallOptions = {}): Promise<number> {
-    checkOptions(this.#connection.reporter, 'queues.purge()', options, DESTRUCTIVE_CALL_OPTIONS);
-    return this.#countEach(name, options, (queue) => this.#connection.call({ call: 'purgeQueue', queue }, options));
+  async purge(name: string, options: DryRunOptions = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'queues.purge()', options, DRY_RUN_OPTIONS);
+    return this.#countEach(name, options, async (queue, { ready, delayed, parked, scheduled = 0 }) => {
+      const reply = await this.#connection.call({ call: 'purgeQueue', queue, ...validating(options) }, options);
+      return options?.dryRun ? { count: ready + delayed + parked + scheduled } : reply;
+    });
   }
 
   /** Retries or dead-letters the parked poison messages, and returns their number. */
@@ -168,8 +183,8 @@ export class QueueAdmin {
   }
 
   /** Restarts the queue at a position of one topic. Acks and leases in that topic are forgotten. */
-  async reset(name: string, topic: string, position: Position, options: CallOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'queues.reset()', options, DESTRUCTIVE_CALL_OPTIONS);
+  async reset(name: string, topic: string, position: Position, options: DryRunOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'queues.reset()', options, DRY_RUN_OPTIONS);
     const to =
       typeof position === 'object' && 'offset' in position ? wireOffset(position.offset) : wirePosition(position);
     const { id } = await this.#topics.refresh(topic, options);
@@ -183,7 +198,11 @@ export class QueueAdmin {
       const ends = await this.#connection.call({ call: 'offsets', parts: asked }, options);
       for (const end of ends.parts) if ('offset' in end) checkResetOffset(to, end);
     }
-    await Promise.all(parts.map(({ queue }) => this.#connection.call({ call: 'resetQueue', queue, to }, options)));
+    await Promise.all(
+      parts.map(({ queue }) =>
+        this.#connection.call({ call: 'resetQueue', queue, to, ...validating(options) }, options),
+      ),
+    );
   }
 
   /** Deletes the queue's settings and progress. Its topics and dead letters remain. */
@@ -224,10 +243,10 @@ export class QueueAdmin {
   async #countEach(
     name: string,
     options: CallOptions,
-    call: (queue: QueueRef) => Promise<{ count: number }>,
+    call: (queue: QueueRef, report: QueueReport) => Promise<{ count: number }>,
   ): Promise<number> {
     const { parts } = await this.#find(name, options);
-    return sums(['count'], await Promise.all(parts.map(({ queue }) => call(queue)))).count;
+    return sums(['count'], await Promise.all(parts.map((part) => call(part.queue, part)))).count;
   }
 
   async #find(

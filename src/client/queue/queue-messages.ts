@@ -24,6 +24,7 @@ import {
   sourcesOf,
 } from './entry-sources.ts';
 import { findAllFinished, findFailed, findJobs, jobNameOf, withReports } from './job-lookup.ts';
+import { addCounts, EXAMINED_MAX, type MatchCount, NO_MATCHES } from './match-count.ts';
 import { type ListOrder, Outcomes } from './outcomes.ts';
 import { requireOwnedJobs } from './owned-jobs.ts';
 import { QueueView } from './queue-view.ts';
@@ -278,22 +279,26 @@ export class QueueMessages {
     return isRemoved || (finished.length > 0 && (await findJobs(view, [id])).get(id)?.state !== 'running');
   }
 
+  /** Counts the messages that {@link clean} would remove. It reads at most 1,000 of them. */
+  async count(queue: string, state: CleanState, options: CleanOptions = {}): Promise<MatchCount> {
+    const { view, ageMs, before, isOld } = await this.#select('count()', queue, state, options);
+    let total = NO_MATCHES;
+    let budget = EXAMINED_MAX;
+    for (const source of await sourcesOf(view, state)) {
+      // Only its messages tell how much of a dead-letter topic is markers, or belongs to other queues.
+      const isRead = source.count <= budget && (ageMs > 0 || state === 'failed' || source.markers !== undefined);
+      if (isRead) budget -= source.count;
+      else await source.read([], 1); // This checks the rights.
+      const all = { count: source.count, countMax: source.count };
+      const found = isRead ? await countMatches(source, isOld) : ageMs === 0 ? all : await source.countOlder?.(before);
+      total = addCounts(total, found ?? NO_MATCHES);
+    }
+    return total;
+  }
+
   /** Removes the messages of any state but `running`, and returns their number. After an error, some may be removed. */
   async clean(queue: string, state: CleanState, options: CleanOptions = {}): Promise<number> {
-    checkOptions(this.#connection.reporter, 'clean()', options, CLEAN_OPTIONS);
-    oneOf('state', state, REMOVABLE_STATES);
-    const ageMs = duration('olderThanMs', options.olderThanMs ?? 0);
-    const view = await QueueView.open(this.#connection, this.#topics, queue, options);
-    if (state === 'delayed' && ageMs > 0 && !view.isJobs)
-      throw new CallboardError(
-        'INVALID_OPTION',
-        'olderThanMs cannot be used with the delayed messages of a plain queue',
-      );
-    await requireOwnedJobs(this.#connection, queue);
-    const before = view.now - ageMs;
-    // A message in a scheduler has no time but the one at which it is due.
-    const isOld = ({ message }: Draft): boolean => ageMs === 0 || (message.offset >= 0 && message.timestamp < before);
-    await countUnstored(view, state);
+    const { view, ageMs, before, isOld } = await this.#select('clean()', queue, state, options);
     if (state === 'completed' || state === 'cancelled') {
       const topic = await resultsOf(view, state);
       if (topic === undefined || (ageMs > 0 && before <= 0)) return 0;
@@ -310,6 +315,24 @@ export class QueueMessages {
       ...(ageMs > 0 && { before: Math.max(0, before) }),
     });
     return deleted + (await changeAll(view, await heldSources(view, state), 'remove', isOld));
+  }
+
+  async #select(where: string, queue: string, state: CleanState, options: CleanOptions) {
+    checkOptions(this.#connection.reporter, where, options, CLEAN_OPTIONS);
+    oneOf('state', state, REMOVABLE_STATES);
+    const ageMs = duration('olderThanMs', options.olderThanMs ?? 0);
+    const view = await QueueView.open(this.#connection, this.#topics, queue, options);
+    if (state === 'delayed' && ageMs > 0 && !view.isJobs)
+      throw new CallboardError(
+        'INVALID_OPTION',
+        'olderThanMs cannot be used with the delayed messages of a plain queue',
+      );
+    await requireOwnedJobs(this.#connection, queue);
+    const before = view.now - ageMs;
+    // A message in a scheduler has no time but the one at which it is due.
+    const isOld = ({ message }: Draft): boolean => ageMs === 0 || (message.offset >= 0 && message.timestamp < before);
+    await countUnstored(view, state);
+    return { view, ageMs, before, isOld };
   }
 
   async #open(where: string, queue: string, options: CallOptions, ...ids: unknown[]): Promise<QueueView> {
@@ -355,6 +378,17 @@ async function changeAll(
       [left, from] = [left - drafts.length, next];
     }
   return count;
+}
+
+/** Reads no more messages than the source had at first. Reading an empty one checks the rights. */
+async function countMatches(source: Source, matches: (draft: Draft) => boolean): Promise<MatchCount> {
+  let count = 0;
+  for (let left = Math.max(1, source.count), from: SourcePage['next'] = []; left > 0 && from !== undefined; ) {
+    const { drafts, next }: SourcePage = await source.read(from, Math.min(left, SCANNED_PER_READ));
+    count += drafts.filter(matches).length;
+    [left, from] = [left - drafts.length, next];
+  }
+  return { count, countMax: count };
 }
 
 /** Reads a short source, because a marker in a dead-letter topic would count as a failure for ever. */

@@ -1,6 +1,6 @@
 /** The requests of one call about the messages of a queue. */
 
-import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
+import type { Offset, PartitionIndex, Timestamp, TopicId } from '../../model/ids.ts';
 import { JOBS_PER_REQUEST_MAX, resultsTopicOf } from '../../model/job.ts';
 import type { PublishedMessage } from '../../model/message.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
@@ -9,6 +9,7 @@ import type { QueueReport } from '../../model/queue.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../requests/lookup.ts';
 import type { ReplyOf, Request } from '../../requests/request.ts';
+import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -103,6 +104,17 @@ export class QueueView {
     const name = known ?? (await this.call({ call: 'topics' })).topics.find(({ id }) => id === topic)?.name;
     if (name !== undefined && known === undefined) await this.topic(name);
     return name ?? `#${topic}`;
+  }
+
+  /** The first offset with this timestamp or a later one, and the end of the partition. */
+  async offsetsFrom({ topic, partition }: TopicIdPartition, timestamp: number): Promise<[first: number, end: number]> {
+    const since = timestamp > 0 ? { timestamp: timestamp as Timestamp } : 'begin';
+    const parts = ([since, 'end'] as const).map((at) => ({ topic, partition, at }));
+    const [first = 0, end = 0] = (await this.call({ call: 'offsets', parts })).parts.map((part) => {
+      if ('fault' in part) throw CallboardError.from(part.fault);
+      return part.offset;
+    });
+    return [first, end];
   }
 
   /** Yields the pages of a search. */

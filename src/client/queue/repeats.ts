@@ -1,4 +1,5 @@
 /** Creates, lists and removes repeating messages. */
+
 import { BatchBuilder } from '../../model/batch-builder.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { CATCH_UP_MS_DEFAULT, type RepeatTiming } from '../../model/repeat.ts';
@@ -6,9 +7,10 @@ import type { RepeatReport } from '../../requests/repeats.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError } from '../errors.ts';
 import { type Message, type OutgoingMessage, refuseDeduplication } from '../message.ts';
-import type { CallOptions } from '../network/call.ts';
+import type { CallOptions, DryRunOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { advice, CALL_NAMES, CALL_OPTIONS, callOptions, checkOptions, rulesOf } from '../option-check.ts';
+import { validating } from '../operations/operation.ts';
+import { advice, CALL_NAMES, callOptions, checkOptions, LENIENT_DRY_RUN_OPTIONS, rulesOf } from '../option-check.ts';
 import { type Duration, duration } from '../options.ts';
 import type { Topics } from '../topics.ts';
 import { buffersOf, contentOf } from './content.ts';
@@ -146,12 +148,12 @@ export class RepeatAdmin {
   }
 
   /** Stops the ticks. One that is already due may still arrive. @throws CallboardError UNKNOWN_SCHEDULED */
-  async remove(topic: string, name: string, options: CallOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'repeats.remove()', options, CALL_OPTIONS);
+  async remove(topic: string, name: string, options: DryRunOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'repeats.remove()', options, LENIENT_DRY_RUN_OPTIONS);
     if (typeof topic !== 'string' || typeof name !== 'string')
       throw new CallboardError('INVALID_OPTION', 'repeats.remove() takes a topic and a name');
     const { id } = await this.#topics.refresh(topic, options);
-    await this.#connection.call({ call: 'removeRepeat', topic: id, name }, options);
+    await this.#connection.call({ call: 'removeRepeat', topic: id, name, ...validating(options) }, options);
   }
 
   async #select(

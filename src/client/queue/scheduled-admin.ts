@@ -12,9 +12,10 @@ import {
 import type { ScheduledCount } from '../../requests/scheduling.ts';
 import { CallboardError } from '../errors.ts';
 import type { Message, TopicPartition } from '../message.ts';
-import type { CallOptions } from '../network/call.ts';
+import type { CallOptions, DryRunOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { CALL_OPTIONS, callOptions, checkOptions } from '../option-check.ts';
+import { validating } from '../operations/operation.ts';
+import { CALL_OPTIONS, callOptions, checkOptions, LENIENT_DRY_RUN_OPTIONS } from '../option-check.ts';
 import { positive } from '../options.ts';
 import { buffersOf } from './content.ts';
 import { type DueTime, type Scheduled, wireTime } from './schedule-sender.ts';
@@ -66,9 +67,9 @@ export class ScheduledAdmin {
   }
 
   /** @throws CallboardError UNKNOWN_SCHEDULED if the message was already delivered, cancelled or rescheduled. */
-  async cancel(handle: string, options: CallOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'scheduled.cancel()', options, CALL_OPTIONS);
-    await this.#connection.call({ call: 'cancelScheduled', ...checkHandle(handle) }, options);
+  async cancel(handle: string, options: DryRunOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'scheduled.cancel()', options, LENIENT_DRY_RUN_OPTIONS);
+    await this.#connection.call({ call: 'cancelScheduled', ...checkHandle(handle), ...validating(options) }, options);
   }
 
   /** Returns the new handle, which replaces the old one. Fails like {@link cancel}. */

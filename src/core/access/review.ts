@@ -30,11 +30,12 @@ export class Review {
   ): Principal | undefined {
     const { query } = this;
     if ((query.type ?? type) !== type || (query.name ?? name) !== name) return undefined;
+    if (query.ofUser !== undefined && query.ofUser !== runAs?.user) return undefined;
     const user = query.assign ?? runAs;
     const denied = denyIndirect(this.#security, user, rights);
     // A bulk assignment must not revive what a revocation has stopped.
-    if (query.name === undefined && runAs !== undefined && (query.assign !== undefined || denied === null))
-      return undefined;
+    const isHealthy = denied === null && query.ofUser === undefined;
+    if (query.name === undefined && runAs !== undefined && (query.assign !== undefined || isHealthy)) return undefined;
     this.add({
       items: [{ type, name, ...(user && { user: user.user }), ...(denied && { refusal: denied.message }) }],
       more: false,

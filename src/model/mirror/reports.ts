@@ -1,4 +1,5 @@
 /** What the requests about mirrors return. Nothing here holds a secret. */
+import type { Impact } from '../impact.ts';
 
 /** The first three stop a partition until an operator acts. The others pass once their cause does. */
 export type MirrorCause =
@@ -158,7 +159,12 @@ export const missingOffsets = (topics: readonly PromotedTopic[]): string[] =>
     ),
   );
 
-export interface MirrorPromotion extends CopiedState {
+/** The result of a dry run. The real run has it too, except on a node of 0.5.0. */
+export interface MirrorPreview {
+  readonly impact: Impact;
+}
+
+export interface MirrorPromotion extends CopiedState, Partial<MirrorPreview> {
   /** Set if no topic was left to promote. */
   readonly lastPromotion?: PastPromotion;
   readonly topics: readonly PromotedTopic[];
@@ -172,13 +178,13 @@ export interface MirrorResults {
   readonly list: readonly MirrorSummary[];
   readonly status: MirrorStatus;
   readonly create: MirrorStatus;
-  readonly reverse: MirrorStatus;
+  readonly reverse: MirrorStatus & Partial<MirrorPreview>;
   readonly alter: MirrorStatus;
   readonly pause: MirrorStatus;
   readonly resume: MirrorStatus;
   readonly verify: MirrorVerification;
   readonly promote: MirrorPromotion;
   /** The topics that were not promoted. */
-  readonly delete: { readonly topics: readonly string[] };
+  readonly delete: { readonly topics: readonly string[] } & Partial<MirrorPreview>;
   readonly wait: unknown;
 }

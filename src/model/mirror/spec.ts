@@ -134,6 +134,11 @@ export const SPEC_NAMES = Object.keys(SPEC_RULES);
 
 const topicNames = listOf(1, MIRROR_TOPICS_MAX, ({ length }) => length <= NAME_CHARS_MAX, 'a pattern of topic names');
 
+interface DryRun {
+  /** Returns the impact, and changes nothing. A node of 0.5.0 refuses it as an unknown option. */
+  readonly dryRun?: boolean;
+}
+
 export interface MirrorOptions {
   readonly list: object;
   readonly status: object;
@@ -142,19 +147,23 @@ export interface MirrorOptions {
    * Without `topics`, it takes those that the source has promoted from this cluster.
    * `discard` permits it to destroy messages that the source never got.
    */
-  readonly reverse: MirrorSpec & { readonly discard?: boolean };
+  readonly reverse: MirrorSpec & { readonly discard?: boolean } & DryRun;
   readonly alter: Partial<MirrorSpec>;
   readonly pause: object;
   /** With `skipMissing`, a partition that the source's retention has overtaken continues at the source's start. */
   readonly resume: { readonly skipMissing?: boolean };
   readonly verify: { readonly topics?: readonly string[] };
   /** `idleMs` is how long the source must have taken no record: 5 s by default, and at most an hour. */
-  readonly promote: { readonly topics?: readonly string[]; readonly force?: boolean; readonly idleMs?: number };
+  readonly promote: {
+    readonly topics?: readonly string[];
+    readonly force?: boolean;
+    readonly idleMs?: number;
+  } & DryRun;
   /**
    * What happens to the topics that are not promoted: they become writable as they are, or are deleted.
    * `discard` keeps them without the copied state.
    */
-  readonly delete: { readonly topics?: 'keep' | 'delete'; readonly discard?: boolean };
+  readonly delete: { readonly topics?: 'keep' | 'delete'; readonly discard?: boolean } & DryRun;
   /** Asks for the outcome of an earlier request. */
   readonly wait: object;
 }
@@ -164,7 +173,7 @@ const OPTION_RULES: Readonly<Record<MirrorAction, Rule>> = {
   list: fields({}),
   status: fields({}),
   create: fields(SPEC_RULES, ['from']),
-  reverse: fields({ ...SPEC_RULES, discard: flag }, ['from']),
+  reverse: fields({ ...SPEC_RULES, discard: flag, dryRun: flag }, ['from']),
   alter: fields(SPEC_RULES),
   pause: fields({}),
   resume: fields({ skipMissing: flag }),
@@ -173,11 +182,13 @@ const OPTION_RULES: Readonly<Record<MirrorAction, Rule>> = {
     fields({
       topics: topicNames,
       force: flag,
+      dryRun: flag,
       idleMs: (value as MirrorOptions['promote'] | null)?.force ? must(() => false, 'absent with force') : idleMs,
     })(value, field),
   delete: fields({
     topics: must((value) => value === 'keep' || value === 'delete', '"keep" or "delete"'),
     discard: flag,
+    dryRun: flag,
   }),
   wait: fields({}),
 };
@@ -190,6 +201,11 @@ export function parseMirrorOptions<A extends MirrorAction>(action: A, json: stri
   if (options === undefined) return failed('INVALID_REQUEST', 'the options must be JSON');
   const problem = OPTION_RULES[action](options, '') ?? checkPairs(options as Partial<MirrorSpec>);
   return problem === null ? ok(options as MirrorOptions[A]) : failed('INVALID_REQUEST', problem);
+}
+
+export function isDryRun(action: MirrorAction, json: string): boolean {
+  const options = parseMirrorOptions(action, json);
+  return options.ok && (options.value as DryRun).dryRun === true;
 }
 
 /** Options that are invalid may have a secret anywhere. */

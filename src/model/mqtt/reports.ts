@@ -134,6 +134,6 @@ export type MqttQuery =
       readonly limit: number;
     } & WithRightsOf)
   /** → `deleted`, and whether there are `more`. */
-  | ({ readonly op: 'deleteRetained'; readonly filter: string } & WithRightsOf)
+  | ({ readonly op: 'deleteRetained'; readonly filter: string; readonly validateOnly?: boolean } & WithRightsOf)
   /** → {@link MqttStatistics} */
   | { readonly op: 'statistics' };

@@ -96,8 +96,12 @@ export class PluginAdministration {
         'UNKNOWN_PLUGIN',
         `no plugin is named "${name}"; loaded: ${[...names].join(', ') || 'none'}`,
       );
-    if (action === 'remove') return this.#remove(name);
     const own = all.filter((plugin) => plugin.name === name);
+    if (action === 'remove') {
+      if ((await this.#readAdded(name)).stored === undefined)
+        throw invalid(`${name} comes from the plugins setting; disable it, or remove it there and restart the nodes`);
+      return call.validateOnly ? own : this.#remove(name);
+    }
     const isDisabled = own.some(({ state }) => state === 'disabled');
     if (action === 'reload' && isDisabled) throw invalid(`plugin ${name} is disabled; enable it instead`);
     const isTried = hasTrials && (action === 'reload' || (action === 'enable' && isDisabled));
@@ -168,8 +172,6 @@ export class PluginAdministration {
   }
 
   async #remove(name: string): Promise<PluginStatus[]> {
-    if ((await this.#readAdded(name)).stored === undefined)
-      throw invalid(`${name} comes from the plugins setting; disable it, or remove it there and restart the nodes`);
     const { version } = await this.#broker.writeDocuments(ADDED_PLUGINS, [{ key: name, json: null }]);
     const statuses = await this.#broadcast({ action: 'remove', name, version });
     if (statuses.length === 0) await this.#writeDisabled(name, false);

@@ -1,7 +1,9 @@
 /** Resets the offsets of a group or queue, after showing what would change. */
+import type { Impact } from '../../model/impact.ts';
 import { request } from '../api.ts';
 import { count, optionalNumber, plural } from '../format.ts';
 import { Action, type Field, type Values } from './action.tsx';
+import { ImpactLines } from './impact.tsx';
 import { Badge, type Content } from './layout.tsx';
 import { type Column, Table } from './table.tsx';
 
@@ -52,13 +54,13 @@ export function ResetOffsets({
   wholeTopics?: boolean;
   children: Content;
 }) {
-  async function reset({ topic, to, time = '', offset, partition }: Values, dryRun: boolean): Promise<Change[]> {
+  async function reset({ topic, to, time = '', offset, partition }: Values, dryRun: boolean) {
     const value = to === 'timestamp' ? Date.parse(time) : optionalNumber(offset);
     const body = { topic, to, value, partitions: partition ? [Number(partition)] : undefined, dryRun };
-    return (await request<{ partitions: Change[] }>('POST', `${url}/reset`, body)).partitions;
+    return request<{ partitions: Change[]; impact?: Impact }>('POST', `${url}/reset`, body);
   }
   async function run(values: Values): Promise<string> {
-    const changes = await reset(values, false);
+    const { partitions: changes } = await reset(values, false);
     const failed = changes.find(({ error }) => error);
     if (failed) throw new Error(`Partition ${failed.partition} was not reset: ${failed.error?.message}`);
     return `Reset ${plural(changes.length, 'partition')}`;
@@ -72,9 +74,15 @@ export function ResetOffsets({
         ...TARGET,
         ...(wholeTopics ? [] : [PARTITION]),
       ]}
-      preview={async (values) => (
-        <Table rows={await reset(values, true)} rowKey={({ partition }) => partition} columns={COLUMNS} />
-      )}
+      preview={async (values) => {
+        const { partitions: changes, impact } = await reset(values, true);
+        return (
+          <>
+            <Table rows={changes} rowKey={({ partition }) => partition} columns={COLUMNS} />
+            {impact && <ImpactLines impact={impact} />}
+          </>
+        );
+      }}
       run={run}
     >
       {children}

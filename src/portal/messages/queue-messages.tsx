@@ -6,7 +6,7 @@ import { JOB } from '../../model/job.ts';
 import { isJson } from '../../model/json.ts';
 import { MESSAGE_STATES, type MessageState } from '../../model/queue.ts';
 import type { QueueEntryJson } from '../../services/admin/routes/queue-messages.ts';
-import { path, type RequestError, request, useApi, withQuery } from '../api.ts';
+import { dryRun, path, type RequestError, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, Select, type Values } from '../components/action.tsx';
 import { Json } from '../components/json.tsx';
 import { Badge, Bar, Card, type Content, Empty, Facts, Pending, Problem, type Tone } from '../components/layout.tsx';
@@ -68,6 +68,7 @@ function Progress({ value }: { value: unknown }) {
 
 function Changes({ queue, entry: { id, state, finishedAt } }: Props & { entry: Entry }) {
   const change = (action: string) => () => request('POST', `${urlOf(queue)}/message/${action}`, { id });
+  const preview = (action: string) => () => dryRun('POST', `${urlOf(queue)}/message/${action}`, { id });
   return (
     <>
       {['delayed', 'retrying', 'failed'].includes(state) && (
@@ -76,14 +77,14 @@ function Changes({ queue, entry: { id, state, finishedAt } }: Props & { entry: E
         </Action>
       )}
       {finishedAt === undefined && (
-        <Action label={`Cancel ${nounOf(queue)}`} kind="danger" run={change('cancel')}>
+        <Action label={`Cancel ${nounOf(queue)}`} kind="danger" dryRun={preview('cancel')} run={change('cancel')}>
           <code>{id}</code> will not be delivered
           {state === 'delayed' ? ' to any reader of its topic' : ' again'}.
           {state === 'running' && ' Its worker is told to stop.'}
         </Action>
       )}
       {state !== 'running' && (queue.settings.jobs || finishedAt !== undefined) && (
-        <Action label="Remove" kind="danger" run={change('remove')}>
+        <Action label="Remove" kind="danger" dryRun={preview('remove')} run={change('remove')}>
           <code>{id}</code> is removed without a record{queue.settings.jobs && ', as are earlier jobs with this id'}.
         </Action>
       )}
@@ -257,6 +258,8 @@ function Tools({ queue, state, filter, listed }: Props & { state: MessageState; 
   const changeAll = async (action: string, body: object): Promise<string> =>
     plural((await request<{ count: number }>('POST', `${urlOf(queue)}/${action}`, body)).count, noun);
   const retryAll = async () => `${await changeAll('retry-failed', { name: filter.name })} retried`;
+  const previewClean = ({ age = '0' }: Values) =>
+    dryRun('POST', `${urlOf(queue)}/clean`, { state, olderThanMs: Number(age) });
   const clean = async ({ age = '0' }: Values) =>
     `${await changeAll('clean', { state, olderThanMs: Number(age) })} removed`;
   return (
@@ -283,7 +286,14 @@ function Tools({ queue, state, filter, listed }: Props & { state: MessageState; 
         </Action>
       )}
       {state !== 'running' && listed > 0 && filter.name === undefined && (
-        <Action label="Clean" kind="danger" confirm={queue.name} fields={hasAges ? [ageField] : []} run={clean}>
+        <Action
+          label="Clean"
+          kind="danger"
+          confirm={queue.name}
+          fields={hasAges ? [ageField] : []}
+          dryRun={previewClean}
+          run={clean}
+        >
           The {state} {noun}s are removed without a record.
         </Action>
       )}

@@ -4,7 +4,7 @@ import type { Arguments, GotMessage } from '../../model/amqp/management.ts';
 import type { AmqpRows } from '../../model/amqp/reports.ts';
 import type { AmqpRow } from '../../services/admin/routes/amqp.ts';
 import type { AmqpConsumer, AmqpDetails } from '../../services/admin/routes/amqp-objects.ts';
-import { request, useApi } from '../api.ts';
+import { dryRun, request, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Card, Empty, EmptyList, Facts, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
@@ -101,6 +101,7 @@ const Delete = ({ kind, vhost, name }: Omit<Props, 'tab'> & { kind: Kind }) => (
     label={`Delete ${kind}`}
     kind="danger"
     confirm={name}
+    dryRun={() => dryRun('DELETE', urlOf(kind, vhost, name))}
     run={() => request('DELETE', urlOf(kind, vhost, name)).then(() => location.assign(`#/amqp/${kind}s`))}
   >
     Its bindings{kind === 'queue' && ' and messages'} are deleted too.
@@ -165,7 +166,13 @@ export function AmqpQueuePage({ vhost, name, tab }: Props) {
   const actions = (
     <>
       <Delete kind="queue" vhost={vhost} name={name} />
-      <Action label="Purge" kind="danger" confirm={name} run={() => request('POST', urlOf('queue/purge', vhost, name))}>
+      <Action
+        label="Purge"
+        kind="danger"
+        confirm={name}
+        dryRun={() => dryRun('POST', urlOf('queue/purge', vhost, name))}
+        run={() => request('POST', urlOf('queue/purge', vhost, name))}
+      >
         The ready messages are deleted. Unacknowledged ones remain.
       </Action>
       <Publish vhost={vhost} queue={name} />

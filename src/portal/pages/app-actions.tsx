@@ -13,7 +13,7 @@ import {
 } from '../../model/app.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity } from '../../model/units.ts';
 import type { AppGrant } from '../../services/admin/routes/app-views.ts';
-import { path, request, useApi, withQuery } from '../api.ts';
+import { dryRun, path, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Card, Empty, Facts, Links } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
@@ -234,6 +234,7 @@ export function AppAccess({ app, rights }: { app: App; rights: AppRights }) {
       <Action
         label="Revoke"
         kind="danger"
+        dryRun={() => dryRun('DELETE', withQuery(`${urlOf(app)}/grants`, { access, topic }))}
         run={() => request('DELETE', withQuery(`${urlOf(app)}/grants`, { access, topic }))}
       >
         The app {app} loses the right to {access} {topic} at once.

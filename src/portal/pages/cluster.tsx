@@ -2,7 +2,7 @@
 import { MIB } from '../../model/limits.ts';
 import type { MoveThrottle } from '../../model/metadata/throttles.ts';
 import type { ClusterStatus, MoveStatus, NodeStatus } from '../../requests/cluster.ts';
-import { request, useApi, withQuery } from '../api.ts';
+import { dryRun, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Bar, Card, Empty, Page, Pending } from '../components/layout.tsx';
 import { Table } from '../components/table.tsx';
@@ -80,6 +80,7 @@ function nodeActions({ node, state }: NodeStatus) {
         title={`Remove node ${node}`}
         confirm={`node ${node}`}
         fields={[{ name: 'replaceWith', label: 'Replace with node', type: 'number', optional: true }]}
+        dryRun={(values) => dryRun('DELETE', withQuery(url, values))}
         run={(values) => request('DELETE', withQuery(url, values))}
       >
         The node leaves the cluster permanently.
@@ -115,7 +116,7 @@ const Throttles = ({ throttles }: { throttles: readonly MoveThrottle[] }) => (
   />
 );
 
-const rebalance = (dryRun: boolean) => request<{ moves: MoveStatus[] }>('POST', '/cluster/rebalance', { dryRun });
+const rebalance = (isDry: boolean) => request<{ moves: MoveStatus[] }>('POST', '/cluster/rebalance', { dryRun: isDry });
 
 export function ClusterPage() {
   const { data, error } = useApi<ClusterStatus>('/cluster');

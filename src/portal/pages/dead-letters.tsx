@@ -1,6 +1,6 @@
 /** The messages that a queue or group gave up on. */
 import type { DeadLetterJson } from '../../services/admin/routes/dead-letters.ts';
-import { path, request } from '../api.ts';
+import { dryRun, path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Empty, EmptyList, Links, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
@@ -17,16 +17,20 @@ const RATE: Field = { name: 'rate', label: 'Messages per second', type: 'number'
 
 export function DeadLetters({ name }: { name: string }) {
   const url = path`/dead-letters/${name}`;
-  const resolve =
-    (action: 'redrive' | 'discard', selection: object) =>
-    async ({ to, rate }: Values) => {
-      const done = await request<{ count: number }>('POST', `${url}/${action}`, {
-        ...selection,
-        to: to || undefined,
-        messagesPerSecond: optionalNumber(rate),
-      });
-      return `${plural(done.count, 'message')} ${action === 'redrive' ? 'redriven' : 'discarded'}`;
+  const resolving = (action: 'redrive' | 'discard', selection: object) => {
+    const bodyOf = ({ to, rate }: Values) => ({
+      ...selection,
+      to: to || undefined,
+      messagesPerSecond: optionalNumber(rate),
+    });
+    return {
+      dryRun: (values: Values) => dryRun('POST', `${url}/${action}`, bodyOf(values)),
+      async run(values: Values) {
+        const done = await request<{ count: number }>('POST', `${url}/${action}`, bodyOf(values));
+        return `${plural(done.count, 'message')} ${action === 'redrive' ? 'redriven' : 'discarded'}`;
+      },
     };
+  };
   const tools = (items: readonly DeadLetterJson[], search: string) =>
     items.length > 0 && (
       <>
@@ -37,7 +41,7 @@ export function DeadLetters({ name }: { name: string }) {
           label={search ? 'Discard matches' : 'Discard all'}
           kind="danger"
           confirm={name}
-          run={resolve('discard', { search })}
+          {...resolving('discard', { search })}
         >
           They can no longer be redriven.
         </Action>
@@ -45,7 +49,7 @@ export function DeadLetters({ name }: { name: string }) {
           label={search ? 'Redrive matches' : 'Redrive all'}
           kind="primary"
           fields={[TARGET, RATE]}
-          run={resolve('redrive', { search })}
+          {...resolving('redrive', { search })}
         >
           They are delivered again.
         </Action>
@@ -53,8 +57,8 @@ export function DeadLetters({ name }: { name: string }) {
     );
   const actions = ({ id }: DeadLetterJson) => (
     <>
-      <Action label="Redrive" fields={[TARGET]} run={resolve('redrive', { ids: [id] })} />
-      <Action label="Discard" kind="danger" run={resolve('discard', { ids: [id] })}>
+      <Action label="Redrive" fields={[TARGET]} {...resolving('redrive', { ids: [id] })} />
+      <Action label="Discard" kind="danger" {...resolving('discard', { ids: [id] })}>
         The message can no longer be redriven.
       </Action>
     </>

@@ -7,7 +7,7 @@ import type {
   MirrorSummary,
   MirrorVerification,
 } from '../../model/mirror/reports.ts';
-import { path, request, useApi } from '../api.ts';
+import { dryRun, path, request, useApi } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Card, Empty, Facts, Links, Page, Pending } from '../components/layout.tsx';
 import { type Column, PagedTable, Table } from '../components/table.tsx';
@@ -51,6 +51,8 @@ export const MirrorsPage = () => (
   </Page>
 );
 
+const promotionOf = (how?: string, topic?: string) => ({ force: how === 'force', ...(topic && { topics: [topic] }) });
+
 const Promote = ({ name, topic }: { name: string; topic?: string }) => (
   <Action
     label="Promote"
@@ -58,8 +60,9 @@ const Promote = ({ name, topic }: { name: string; topic?: string }) => (
     kind="danger"
     confirm={topic ?? name}
     fields={[{ name: 'how', label: 'How', options: PROMOTIONS }]}
+    dryRun={({ how }) => dryRun('POST', path`/mirrors/${name}/promote`, promotionOf(how, topic))}
     run={async ({ how }) => {
-      const body = { force: how === 'force', ...(topic && { topics: [topic] }) };
+      const body = promotionOf(how, topic);
       const { topics, complete, notCopied } = await request<MirrorPromotion>(
         'POST',
         path`/mirrors/${name}/promote`,

@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import type { RetainedPage, RetainedReport } from '../../model/mqtt/reports.ts';
-import { request, useApi, withQuery } from '../api.ts';
+import { dryRun, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Card, EmptyList, Facts, Pending, Problem } from '../components/layout.tsx';
 import { Rows, Search } from '../components/table.tsx';
@@ -26,7 +26,7 @@ export function MqttRetained() {
   const { data, error } = useApi<RetainedPage>(withQuery('/mqtt/retained', query), POLL_MS);
   if (data === undefined) return <Pending error={error} />;
   const preview = async (): Promise<string> =>
-    `This deletes ${plural((await request<RetainedPage>('GET', withQuery('/mqtt/retained', { ...query, limit: 1 }))).total, 'message')}.`;
+    `This deletes ${plural((await dryRun('DELETE', withQuery('/mqtt/retained', { filter: query.filter }))).impact?.deleted ?? 0, 'message')}.`;
   return (
     <Card>
       <Problem error={error} />

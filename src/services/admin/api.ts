@@ -32,6 +32,8 @@ interface RouteOptions<Query, Body> {
   readonly exactNumbers?: true;
   /** The status of a success. By default 200, or 204 if the handler returns nothing. */
   readonly status?: number;
+  /** Only a dry run gets the handler's result. A real request gets 204. */
+  readonly respondsToDryRun?: true;
 }
 
 type AddRoute = <Path extends string, Query extends TProperties, Body extends TProperties>(
@@ -127,10 +129,23 @@ export class Api {
   }
 
   #method(method: Operation['method']): AddRoute {
-    return (path, { summary, access = 'admin', status, exactNumbers, bodyBytesMax, ...fields }, handler) => {
+    return (
+      path,
+      { summary, access = 'admin', status, respondsToDryRun, exactNumbers, bodyBytesMax, ...fields },
+      handler,
+    ) => {
       const query = exactly(fields.query ?? {});
       const body = exactly(fields.body ?? {});
-      this.operations.push({ method, path, summary, access, query, body: fields.body && body, status });
+      this.operations.push({
+        method,
+        path,
+        summary,
+        access,
+        query,
+        body: fields.body && body,
+        status,
+        respondsToDryRun,
+      });
       this.fastify.route({
         method: method.toUpperCase(),
         url: `/api/v1${path}`,
@@ -160,6 +175,7 @@ export class Api {
           });
           // A read may have waited, whereas a change that has happened must be reported.
           if (method === 'get') await requireLogin();
+          if (respondsToDryRun && (result as { dryRun?: boolean }).dryRun !== true) return reply.code(204).send();
           return reply.code(status ?? (result === undefined ? 204 : 200)).send(result);
         },
       });

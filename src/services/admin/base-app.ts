@@ -27,6 +27,10 @@ export function baseApp(core: Core, answerTo: (error: Error) => { status: number
   app.addHook('onRequest', async (request, reply) => {
     reply.headers(HEADERS);
     checkSameOrigin(request.headers, request.routeOptions.url === '/', settings);
+    // The APIs of RabbitMQ and of the schema registry ignore unknown parameters, and would carry out the request.
+    const dryRun = Object.keys(request.query as object).find((name) => /^dry[-_]?run$/i.test(name));
+    if (dryRun && request.method !== 'GET' && !request.url.startsWith('/api/v1/'))
+      throw invalid(dryRun, 'is not supported by this API; only routes under /api/v1 have a dry run');
   });
   // Every body is JSON, whatever its declared type, so that a plain `curl -d` works.
   const parseJson = app.getDefaultJsonParser('error', 'error');

@@ -19,6 +19,7 @@ export interface Operation {
   readonly query: TObject;
   readonly body: TObject | undefined;
   readonly status: number | undefined;
+  readonly respondsToDryRun?: true | undefined;
 }
 
 /** What `npm run generate -- api` derives from the return types of the handlers. */
@@ -44,7 +45,10 @@ const ERROR = {
 const requiredOf = ({ required = [], properties }: TObject): string[] =>
   required.filter((name) => properties[name]?.default === undefined);
 
-function describe({ method, path, summary, access, query, body, status }: Operation, { routes }: Responses): object {
+function describe(
+  { method, path, summary, access, query, body, status, respondsToDryRun }: Operation,
+  { routes }: Responses,
+): object {
   const { [`${method.toUpperCase()} ${path}`]: response = {} } = routes;
   return {
     operationId: method + path.replaceAll(':', 'by-').replace(/\W+(\w)/g, (_, letter) => letter.toUpperCase()),
@@ -64,6 +68,10 @@ function describe({ method, path, summary, access, query, body, status }: Operat
     requestBody: body && json({ ...body, required: requiredOf(body) }),
     responses: {
       [status ?? (response ? 200 : 204)]: { description: 'Success', ...(response && json(response)) },
+      ...(respondsToDryRun && {
+        200: { description: 'A dry run', ...json(response ?? {}) },
+        204: { description: 'Success' },
+      }),
       default: { $ref: '#/components/responses/Error' },
     },
   };

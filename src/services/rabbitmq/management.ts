@@ -1,7 +1,9 @@
 /** Manages the contents of virtual hosts through a client, with that client's rights. */
+
 import type { Access } from '../../client/access.ts';
 import type { Client } from '../../client/client.ts';
 import type { CallOptions } from '../../client/network/call.ts';
+import { validating } from '../../client/operations/operation.ts';
 import {
   type AmqpChange,
   CHANGES_MAX,
@@ -85,15 +87,15 @@ export class Management {
   }
 
   /** One change that is refused does not stop the others. */
-  async changeAll(vhost: string, changes: readonly AmqpChange[]): Promise<ChangeOutcome[]> {
+  async changeAll(vhost: string, changes: readonly AmqpChange[], dryRun = false): Promise<ChangeOutcome[]> {
     const outcomes: ChangeOutcome[] = [];
     for (const some of chunks(changes, CHANGES_MAX))
-      outcomes.push(...(await this.#call<ChangeOutcome[]>('change', vhost, { changes: some })));
+      outcomes.push(...(await this.#call<ChangeOutcome[]>('change', vhost, { changes: some }, dryRun)));
     return outcomes;
   }
 
-  async change(vhost: string, change: AmqpChange): Promise<Exclude<ChangeOutcome, Refused>> {
-    return unlessRefused((await this.changeAll(vhost, [change]))[0] as ChangeOutcome);
+  async change(vhost: string, change: AmqpChange, dryRun = false): Promise<Exclude<ChangeOutcome, Refused>> {
+    return unlessRefused((await this.changeAll(vhost, [change], dryRun))[0] as ChangeOutcome);
   }
 
   /** Returns whether a queue has taken the message. */
@@ -121,8 +123,9 @@ export class Management {
     await this.#call('clear', vhost, {});
   }
 
-  async #call<T>(action: AmqpRequest['action'], name: string, value: unknown): Promise<T> {
-    const { json } = await this.client.call({ call: 'amqp', action, name, json: JSON.stringify(value) }, this.options);
+  async #call<T>(action: AmqpRequest['action'], name: string, value: unknown, dryRun = false): Promise<T> {
+    const request = { call: 'amqp', action, name, json: JSON.stringify(value), ...validating({ dryRun }) } as const;
+    const { json } = await this.client.call(request, this.options);
     return unlessRefused<T>(JSON.parse(json));
   }
 }

@@ -7,7 +7,7 @@ import { type Account, secretsOf } from '../../core/access/policy.ts';
 import { type Origin, type Principal, SCRAM_MECHANISMS } from '../../model/access.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
-import { ERASE_HISTORY } from '../../model/metadata/documents.ts';
+import { type DocumentWrite, ERASE_HISTORY } from '../../model/metadata/documents.ts';
 import { Refusal } from '../../model/refusal.ts';
 import { type Ask, Broker, faultOf } from '../../plugins/broker.ts';
 import { PluginOptions } from '../../plugins/plugin-options.ts';
@@ -194,6 +194,8 @@ export class SecurityService {
     const { store, settings, auditLog } = this.#options;
     const policy = await store.read();
     const { call } = request;
+    const isDryRun = 'validateOnly' in request && request.validateOnly;
+    const write = (writes: readonly DocumentWrite[]): Promise<void> => store.write(isDryRun ? [] : writes);
     switch (call) {
       case 'users':
         return {
@@ -217,19 +219,19 @@ export class SecurityService {
         await store.write([alterScram(policy, request)]);
         return { call };
       case 'deleteUser':
-        await store.write(deleteUser(policy, request.name));
+        await write(deleteUser(policy, request.name));
         return { call };
       case 'acls':
         return { call, rules: policy.rules };
       case 'alterAcls': {
         const removals = removeRules(policy, request.remove);
-        await store.write([...removals, ...request.add.map(writeRule)]);
+        await write([...removals, ...request.add.map(writeRule)]);
         return { call, removed: removals.length };
       }
       case 'bans':
         return { call, bans: policy.bans.filter(isActive) };
       case 'alterBan':
-        await store.write(alterBan(policy, request.ban, caller));
+        await write(alterBan(policy, request.ban, caller));
         return { call };
       case 'topicAccess': {
         const { name, mode = policy.topicModes.get(name) ?? 'read-write' } = request;

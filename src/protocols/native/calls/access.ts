@@ -76,16 +76,16 @@ export const accessCalls = {
     },
     {},
   ),
-  deleteUser: define('deleteUser', 73, { name: label }, {}),
+  deleteUser: define('deleteUser', 73, { name: label, validateOnly: optional(flag) }, {}),
   acls: define('acls', 74, {}, { rules: many(rule) }),
   alterAcls: define(
     'alterAcls',
     75,
-    { add: list(rule, RULES_PER_REQUEST_MAX), remove: list(rule, RULES_PER_REQUEST_MAX) },
+    { add: list(rule, RULES_PER_REQUEST_MAX), remove: list(rule, RULES_PER_REQUEST_MAX), validateOnly: optional(flag) },
     { removed: natural() },
   ),
   bans: define('bans', 76, {}, { bans: many(ban) }),
-  alterBan: define('alterBan', 77, { ban }, {}),
+  alterBan: define('alterBan', 77, { ban, validateOnly: optional(flag) }, {}),
   topicAccess: define(
     'topicAccess',
     78,
@@ -99,6 +99,7 @@ export const accessCalls = {
     {
       type: optional(oneOf(...DELEGATION_TYPES)),
       name: optional(anyString),
+      ofUser: optional(label),
       assign: optional(label),
       endUser: optional(label),
     },

@@ -14,14 +14,26 @@ import {
 import { isRecord } from '../../../model/json.ts';
 import { AMQP_ACTIONS } from '../../../requests/amqp.ts';
 import { define } from '../call.ts';
-import { anyString, flag, integer, list, natural, nullable, oneOf, type Shape, struct, text } from '../shape.ts';
+import {
+  anyString,
+  flag,
+  integer,
+  list,
+  natural,
+  nullable,
+  oneOf,
+  optional,
+  type Shape,
+  struct,
+  text,
+} from '../shape.ts';
 
 const GOT_MESSAGES_MAX = 1_000;
 
 export const amqp = define(
   'amqp',
   125,
-  { action: oneOf(...AMQP_ACTIONS), name: text(0, 1_000), json: anyString },
+  { action: oneOf(...AMQP_ACTIONS), name: text(0, 1_000), json: anyString, validateOnly: optional(flag) },
   { json: anyString },
 );
 

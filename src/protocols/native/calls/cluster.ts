@@ -155,7 +155,10 @@ const change: Shape<ClusterChange> = {
 
 const changeCluster: Call<'changeCluster'> = {
   kind: 31,
-  request: plain('changeCluster', struct<{ change: ClusterChange }>({ change })),
+  request: plain(
+    'changeCluster',
+    struct<{ change: ClusterChange; validateOnly?: boolean }>({ change, validateOnly: optional(flag) }),
+  ),
   reply: plain('changeCluster', struct<{ moves: readonly MoveStatus[] }>({ moves })),
 };
 

@@ -2,10 +2,13 @@
 import type { DeleteGroupReply, DeleteGroupRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName } from '../common-shapes.ts';
-import { anyString, struct } from '../shape.ts';
+import { anyString, flag, optional, struct } from '../shape.ts';
 
 export const deleteGroup: Call<'deleteGroup'> = {
   kind: 17,
-  request: plain<'deleteGroup', DeleteGroupRequest>('deleteGroup', struct({ group: groupName })),
+  request: plain<'deleteGroup', DeleteGroupRequest>(
+    'deleteGroup',
+    struct<Omit<DeleteGroupRequest, 'call'>>({ group: groupName, validateOnly: optional(flag) }),
+  ),
   reply: plain<'deleteGroup', DeleteGroupReply>('deleteGroup', struct({ group: anyString })),
 };

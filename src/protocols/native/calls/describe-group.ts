@@ -1,4 +1,5 @@
 /** describeGroup: returns members, their current and target assignments, committed offsets and lag. */
+import { COMPONENT_KINDS } from '../../../model/components.ts';
 import type { DescribeGroupReply, DescribeGroupRequest, Lag } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName, groupPartitions, offsetOrNone, partitionFields } from '../common-shapes.ts';
@@ -38,6 +39,7 @@ export const describeGroup: Call<'describeGroup'> = {
       state: groupState,
       epoch: natural(),
       assignor: anyString,
+      owner: optional(struct({ kind: oneOf(...COMPONENT_KINDS), name: anyString })),
       members: list(member, Number.MAX_SAFE_INTEGER),
       partitions: list(partition, Number.MAX_SAFE_INTEGER),
     }),

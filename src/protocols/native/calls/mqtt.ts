@@ -83,12 +83,22 @@ export const mqttCalls = {
     { clientId: name },
     { session: nullable(struct<SessionDetails>({ ...session, filters })) },
   ),
-  deleteMqttSession: define('deleteMqttSession', 122, { clientId: name }, { found: flag }),
+  deleteMqttSession: define(
+    'deleteMqttSession',
+    122,
+    { clientId: name, validateOnly: optional(flag) },
+    { found: flag },
+  ),
   mqttRetained: define(
     'mqttRetained',
     123,
     { filter: name, after: name, limit },
     { total: natural(), items: many(retained) },
   ),
-  deleteMqttRetained: define('deleteMqttRetained', 124, { filter: name }, { deleted: natural(), more: flag }),
+  deleteMqttRetained: define(
+    'deleteMqttRetained',
+    124,
+    { filter: name, validateOnly: optional(flag) },
+    { deleted: natural(), more: flag },
+  ),
 };

@@ -32,6 +32,7 @@ export const plugins: Call<'plugins'> = {
       name: text(0, 64),
       file: optional(text(1, 4_096)),
       options: optional(text(2, OPTIONS_CHARS_MAX)),
+      validateOnly: optional(flag),
     }),
   ),
   reply: plain<'plugins', PluginsReply>('plugins', struct({ plugins: list(status, ITEMS_MAX) })),

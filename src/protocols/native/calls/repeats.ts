@@ -13,7 +13,7 @@ import type { Call } from '../call.ts';
 import { partitionFields } from '../common-shapes.ts';
 import { packContents, withContents, withoutContent } from '../message-list.ts';
 import { plainCall, plainFields } from '../plain-call.ts';
-import { anyString, integer, list, natural, optional, struct, text } from '../shape.ts';
+import { anyString, flag, integer, list, natural, optional, struct, text } from '../shape.ts';
 import { withBatch } from './scheduling.ts';
 
 type ReportFields = Omit<RepeatReport, keyof MessageContent>;
@@ -54,4 +54,8 @@ const listRepeats: Call<'listRepeats'> = {
   },
 };
 
-export const repeatCalls = { repeat, removeRepeat: plainCall('removeRepeat', 66, { topic, name }, {}), listRepeats };
+export const repeatCalls = {
+  repeat,
+  removeRepeat: plainCall('removeRepeat', 66, { topic, name, validateOnly: optional(flag) }, {}),
+  listRepeats,
+};

@@ -76,7 +76,7 @@ const count = struct<ScheduledCount>({ ...partitionFields, messages: natural(), 
 
 export const schedulingCalls = {
   schedule,
-  cancelScheduled: plainCall('cancelScheduled', 61, handleFields, {}),
+  cancelScheduled: plainCall('cancelScheduled', 61, { ...handleFields, validateOnly: optional(flag) }, {}),
   reschedule: plainCall('reschedule', 62, { ...handleFields, to: natural(), relative: optional(flag) }, { handle }),
   listScheduled,
   countScheduled: plainCall(

@@ -1,8 +1,11 @@
 /** Users, ACL rules, bans and topic modes. */
+
 import { Type } from '@sinclair/typebox';
+import { deleteUser, liftBan, removeRules } from '../../../client/operations/access.ts';
 import { ACTIONS, RESOURCE_TYPES, TOPIC_MODES } from '../../../model/access.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import { notFound } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 
@@ -56,10 +59,9 @@ export function userRoutes(api: Api): void {
 
   api.delete(
     '/users/:name',
-    { summary: 'Delete a user and its rules', access },
-    async ({ session, params: { name } }) => {
-      await session.call({ call: 'deleteUser', name });
-    },
+    { summary: 'Delete a user and its rules', access, query: DRY_RUN, respondsToDryRun: true },
+    async ({ session, params: { name }, query }) =>
+      reporting(await deleteUser(await session.client(), name, query), query),
   );
 }
 
@@ -72,10 +74,15 @@ export function rightsRoutes(api: Api): void {
     await session.call({ call: 'alterAcls', add: [body], remove: [] });
   });
 
-  api.delete('/acls', { summary: 'Remove an ACL rule', access, query: ACL_RULE }, async ({ session, query }) => {
-    const { removed } = await session.call({ call: 'alterAcls', add: [], remove: [{ ...query }] });
-    if (removed === 0) throw notFound('the rule');
-  });
+  api.delete(
+    '/acls',
+    { summary: 'Remove an ACL rule', access, query: { ...ACL_RULE, ...DRY_RUN }, respondsToDryRun: true },
+    async ({ session, query: { dryRun, ...rule } }) => {
+      const { removed, impact } = await removeRules(await session.client(), [rule], { dryRun });
+      if (removed === 0) throw notFound('the rule');
+      return reporting(impact, { dryRun });
+    },
+  );
 
   api.get('/bans', { summary: 'List bans', access, query: PAGE }, async ({ session, query }) =>
     page((await session.call({ call: 'bans' })).bans, query),
@@ -93,9 +100,11 @@ export function rightsRoutes(api: Api): void {
     },
   );
 
-  api.delete('/bans', { summary: 'Lift a ban', access, query: BAN }, async ({ session, query }) => {
-    await session.call({ call: 'alterBan', ban: { ...query, until: 0 } });
-  });
+  api.delete(
+    '/bans',
+    { summary: 'Lift a ban', access, query: { ...BAN, ...DRY_RUN }, respondsToDryRun: true },
+    async ({ session, query }) => reporting(await liftBan(await session.client(), query, query), query),
+  );
 
   api.get(
     '/topics/:name/access',

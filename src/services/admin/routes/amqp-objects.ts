@@ -1,11 +1,13 @@
 /** One AMQP queue or exchange, with the caller's rights. Names are in the query, because they may be empty or consist of dots. */
+
 import { Type } from '@sinclair/typebox';
 import type { Arguments, ReportRows } from '../../../model/amqp/management.ts';
 import type { ChannelDetails } from '../../../model/amqp/reports.ts';
-import { missing } from '../../rabbitmq/errors.ts';
 import { Management } from '../../rabbitmq/management.ts';
+import { removeAmqp } from '../../rabbitmq/removal.ts';
 import { amqpConnections } from '../amqp-connections.ts';
 import type { Api } from '../api.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import type { Session } from '../session.ts';
 
 export type AmqpDetails<Kind extends 'queues' | 'exchanges'> = ReportRows[Kind] & {
@@ -20,7 +22,6 @@ export type AmqpConsumer = ChannelDetails['consumers'][number] & {
 
 const PEEKED_BYTES_MAX = 64 * 1024;
 const query = { vhost: Type.String({ default: '/' }), name: Type.String({ maxLength: 255 }) };
-const ALWAYS = { ifUnused: false, ifEmpty: false };
 
 const managementOf = async (session: Session): Promise<Management> => new Management(await session.client());
 
@@ -64,19 +65,16 @@ export function amqpObjectRoutes(api: Api): void {
   ] as const)
     api.delete(
       `/amqp/${kind}`,
-      { summary: `Delete an AMQP ${kind}`, access, query },
-      async ({ session, query: { vhost, name } }) => {
-        const { existed } = await (await managementOf(session)).change(vhost, { change, name, ...ALWAYS });
-        if (!existed) throw missing(`${kind} '${name}' in vhost '${vhost}'`);
-      },
+      { summary: `Delete an AMQP ${kind}`, access, query: { ...query, ...DRY_RUN }, respondsToDryRun: true },
+      async ({ session, query }) =>
+        reporting(await removeAmqp(await managementOf(session), query.vhost, query.name, change, query), query),
     );
 
   api.post(
     '/amqp/queue/purge',
-    { summary: "Delete an AMQP queue's ready messages", access, query },
-    async ({ session, query: { vhost, name } }) => {
-      await (await managementOf(session)).change(vhost, { change: 'purge', name, ...ALWAYS });
-    },
+    { summary: "Delete an AMQP queue's ready messages", access, query, body: DRY_RUN, respondsToDryRun: true },
+    async ({ session, query: { vhost, name }, body }) =>
+      reporting(await removeAmqp(await managementOf(session), vhost, name, 'purge', body), body),
   );
 
   api.post(

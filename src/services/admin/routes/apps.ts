@@ -2,6 +2,7 @@
 
 import { Type } from '@sinclair/typebox';
 import type { FastifyRequest } from 'fastify';
+import { noting, validating } from '../../../client/operations/operation.ts';
 import { CLUSTER } from '../../../model/access.ts';
 import { type App, type AppDetails, type AppSecrets, appNameOf, GRANTS, mqttTopicOf } from '../../../model/app.ts';
 import type { AppUsage } from '../../../model/app-storage.ts';
@@ -13,6 +14,7 @@ import { Apps, newSecrets, someOf } from '../apps/apps.ts';
 import { connectionsOf } from '../apps/connections.ts';
 import { grantRule } from '../apps/rules.ts';
 import { measure } from '../apps/storage.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { PAGE, type Page, page } from '../lists.ts';
 import type { Session } from '../session.ts';
@@ -201,13 +203,21 @@ export function appRoutes(api: Api): void {
 
   api.delete(
     '/apps/:name/grants',
-    { summary: 'Revoke a grant', access: 'delegated', query: GRANT },
-    async ({ session, params: { name }, query: { access, topic } }) => {
+    { summary: 'Revoke a grant', access: 'delegated', query: { ...GRANT, ...DRY_RUN }, respondsToDryRun: true },
+    async ({ session, params: { name }, query: { access, topic, dryRun } }) => {
       requireTeamOrAdmin(session, appNameOf(topic));
       (await Apps.load(api, session)).requireLive(name);
       const remove = [grantRule(name, access, topic)];
-      const reply = await change(session, appNameOf(topic), { call: 'alterAcls', add: [], remove });
+      const reply = await change(session, appNameOf(topic), {
+        call: 'alterAcls',
+        add: [],
+        remove,
+        ...validating({ dryRun }),
+      });
       if ('removed' in reply && reply.removed === 0) throw notFound(`a grant for app ${name} to ${access} ${topic}`);
+      return reporting(noting(`App ${name} can no longer ${access === 'produce' ? 'produce to' : access} ${topic}.`), {
+        dryRun,
+      });
     },
   );
 }

@@ -1,9 +1,12 @@
 /** Searches, redrives and deletes the dead letters of a queue or consumer group. */
+
 import { Type } from '@sinclair/typebox';
+import { deleteDeadLetters, redriveDeadLetters } from '../../../client/operations/queue-messages.ts';
 import type { DeadLetter } from '../../../client/queue/dead-letters.ts';
 import { JOB_ID_CHARS_MAX } from '../../../model/job.ts';
 import type { Api } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import { describedPage, PAGE } from '../lists.ts';
 import { MESSAGE_PAGE, messageJson } from '../messages/json.ts';
 import { deadLetterSources, unresolvedIn } from '../monitoring/dead-letters.ts';
@@ -18,6 +21,7 @@ const SELECTION = {
   ),
   search,
   limit: Type.Optional(Type.Integer({ minimum: 1 })),
+  ...DRY_RUN,
 };
 const REDRIVE = {
   ...SELECTION,
@@ -68,18 +72,20 @@ export function deadLetterRoutes(api: Api): void {
   api.post(
     '/dead-letters/:name/redrive',
     { summary: 'Deliver dead letters again', access, body: REDRIVE },
-    async ({ session, params, body, request }) => {
+    async ({ session, params, body: { dryRun, ...redrive }, request }) => {
       // A rate-limited redrive takes as long as it needs, and ends if the caller disconnects.
       request.socket.setTimeout(0);
-      return { count: await (await session.admin()).deadLetters.redrive(params.name, body) };
+      const { count, impact } = await redriveDeadLetters(await session.client(), params.name, redrive, { dryRun });
+      return { count, ...reporting(impact, { dryRun }) };
     },
   );
 
   api.post(
     '/dead-letters/:name/discard',
     { summary: 'Mark dead letters as resolved', access, body: SELECTION },
-    async ({ session, params, body }) => ({
-      count: await (await session.admin()).deadLetters.delete(params.name, body),
-    }),
+    async ({ session, params, body: { dryRun, ...selection } }) => {
+      const { count, impact } = await deleteDeadLetters(await session.client(), params.name, selection, { dryRun });
+      return { count, ...reporting(impact, { dryRun }) };
+    },
   );
 }

@@ -1,10 +1,13 @@
 /** Consumer groups: their members and lag, offset commits and resets. */
+
 import { Type } from '@sinclair/typebox';
 import { CallboardError } from '../../../client/errors.ts';
+import { deleteGroup, resetGroup } from '../../../client/operations/groups.ts';
 import type { Position } from '../../../client/position.ts';
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import { invalid, toApiError } from '../errors.ts';
 import { describedPage, PAGE } from '../lists.ts';
 import { CURSOR, parseCursor } from '../messages/cursor.ts';
@@ -17,7 +20,7 @@ export const RESET = {
   partitions: Type.Optional(
     Type.Array(natural('By default all.'), { minItems: 1, maxItems: 10_000, uniqueItems: true }),
   ),
-  dryRun: Type.Boolean({ default: false, description: 'Return the new offsets without committing them.' }),
+  ...DRY_RUN,
 };
 
 export function positionOf(to: 'begin' | 'end' | 'offset' | 'timestamp', value: number | undefined): Position {
@@ -65,17 +68,22 @@ export function groupRoutes(api: Api): void {
 
   api.delete(
     '/groups/:group',
-    { summary: 'Delete an empty group and its offsets', access },
-    async ({ session, params }) => (await session.admin()).deleteGroup(params.group),
+    { summary: 'Delete an empty group and its offsets', access, query: DRY_RUN, respondsToDryRun: true },
+    async ({ session, params, query }) =>
+      reporting(await deleteGroup(await session.client(), params.group, query), query),
   );
 
   api.post(
     '/groups/:group/reset',
     { summary: 'Reset the offsets of an empty group', access, body: RESET },
-    async ({ session, params, body: { topic, to, value, ...options } }) => {
-      const parts = await (await session.admin()).resetGroup(params.group, topic, positionOf(to, value), options);
+    async ({ session, params, body }) => {
+      const reset = { topic: body.topic, to: positionOf(body.to, body.value), partitions: body.partitions };
+      const { partitions: parts, impact } = await resetGroup(await session.client(), params.group, reset, body);
       if (parts.every(({ error }) => error !== undefined)) throw parts[0]?.error;
-      return { partitions: parts.map(({ error, ...part }) => ({ ...part, error: error && toApiError(error) })) };
+      return {
+        partitions: parts.map(({ error, ...part }) => ({ ...part, error: error && toApiError(error) })),
+        ...reporting(impact, body),
+      };
     },
   );
 

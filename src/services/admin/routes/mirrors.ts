@@ -1,8 +1,10 @@
 /** Lists and manages mirrors. */
+
 import { Type } from '@sinclair/typebox';
 import type { FastifyReply } from 'fastify';
 import { MIRROR_MECHANISMS } from '../../../model/mirror/spec.ts';
 import { type Api, exactly, natural, oneOf } from '../api.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
 
 const access = 'delegated';
@@ -59,6 +61,7 @@ export function mirrorRoutes(api: Api): void {
       query: {
         topics: Type.Optional(oneOf(['keep', 'delete'], { description: 'For topics that are not promoted.' })),
         discard: flag('Keep the topics without the copied state.'),
+        ...DRY_RUN,
       },
     },
     async ({ session, params, query }) => (await session.admin()).mirrors.delete(params.name, query),
@@ -86,6 +89,7 @@ export function mirrorRoutes(api: Api): void {
         topics: TOPICS,
         force: flag('Do not wait for the source.'),
         idleMs: Type.Optional(Type.Integer({ description: 'How long the source must have taken no record.' })),
+        ...DRY_RUN,
         ...TIMEOUT,
       },
     },
@@ -97,8 +101,16 @@ export function mirrorRoutes(api: Api): void {
     {
       summary: 'Create a mirror of the side that was promoted from this cluster',
       access,
-      body: { from: FROM, ...SPEC, discard: flag('Destroy the messages that the promoted side never got.') },
+      body: {
+        from: FROM,
+        ...SPEC,
+        discard: flag('Destroy the messages that the promoted side never got.'),
+        ...DRY_RUN,
+      },
     },
-    async ({ session, params, body }) => (await session.admin()).mirrors.reverse(params.name, body),
+    async ({ session, params, body: { dryRun, ...spec } }) => {
+      const { mirrors } = await session.admin();
+      return dryRun ? mirrors.previewReverse(params.name, spec) : mirrors.reverse(params.name, spec);
+    },
   );
 }

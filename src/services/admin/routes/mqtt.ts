@@ -1,7 +1,10 @@
 /** The MQTT sessions and retained messages of the whole cluster, or the caller's part of them. */
+
 import { Type } from '@sinclair/typebox';
+import { deleteRetained, deleteSession } from '../../../client/operations/mqtt.ts';
 import { SESSION_SORTS, SESSION_STATES, type SessionPage } from '../../../model/mqtt/reports.ts';
 import { type Api, natural, oneOf } from '../api.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import { notFound } from '../errors.ts';
 import { PAGE } from '../lists.ts';
 
@@ -46,10 +49,16 @@ export function mqttRoutes(api: Api): void {
 
   api.delete(
     '/mqtt/sessions/:clientId',
-    { summary: 'Delete an MQTT session with its subscriptions and undelivered messages', access },
-    async ({ session, params: { clientId } }) => {
-      if (!(await session.call({ call: 'deleteMqttSession', clientId })).found)
-        throw notFound(`MQTT session ${clientId}`);
+    {
+      summary: 'Delete an MQTT session with its subscriptions and undelivered messages',
+      access,
+      query: DRY_RUN,
+      respondsToDryRun: true,
+    },
+    async ({ session, params: { clientId }, query }) => {
+      const impact = await deleteSession(await session.client(), clientId, query);
+      if (impact === null) throw notFound(`MQTT session ${clientId}`);
+      return reporting(impact, query);
     },
   );
 
@@ -71,14 +80,11 @@ export function mqttRoutes(api: Api): void {
     {
       summary: 'Delete the retained MQTT messages that a filter matches',
       access,
-      query: { filter: Type.String(FILTER) },
+      query: { filter: Type.String(FILTER), ...DRY_RUN },
     },
-    async ({ session, query: { filter } }) => {
-      for (let deleted = 0; ; ) {
-        const step = await session.call({ call: 'deleteMqttRetained', filter });
-        deleted += step.deleted;
-        if (!step.more) return { deleted };
-      }
+    async ({ session, query }) => {
+      const impact = await deleteRetained(await session.client(), query.filter, query);
+      return { deleted: impact.deleted, ...reporting(impact, query) };
     },
   );
 }

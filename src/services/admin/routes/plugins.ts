@@ -1,6 +1,9 @@
 /** Lists and manages the plugins of all nodes. */
+
 import { Type } from '@sinclair/typebox';
+import { removePlugin } from '../../../client/operations/cluster.ts';
 import type { Api } from '../api.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
 
 const SUMMARIES = { reload: 'Reload a plugin from disk', disable: 'Disable a plugin', enable: 'Enable a plugin' };
@@ -20,10 +23,11 @@ export function pluginRoutes(api: Api): void {
   );
   api.delete(
     '/plugins/:name',
-    { summary: 'Remove an added plugin', access: 'delegated' },
-    async ({ session, params }) => ({
-      items: await (await session.admin()).changePlugin(params.name, 'remove'),
-    }),
+    { summary: 'Remove an added plugin', access: 'delegated', query: DRY_RUN },
+    async ({ session, params, query }) => {
+      const { plugins, impact } = await removePlugin(await session.client(), params.name, query);
+      return { items: plugins, ...reporting(impact, query) };
+    },
   );
   for (const action of ['reload', 'disable', 'enable'] as const)
     api.post(

@@ -1,9 +1,12 @@
 /** Lists the messages of a queue by their state, and opens, cancels, retries or removes them. */
+
 import { Type } from '@sinclair/typebox';
+import { cleanQueue, endMessage } from '../../../client/operations/queue-messages.ts';
 import type { QueueEntry } from '../../../client/queue/entries.ts';
 import { JOB_ID_CHARS_MAX } from '../../../model/job.ts';
 import { MESSAGE_STATES, REMOVABLE_STATES } from '../../../model/queue.ts';
 import { type Api, oneOf } from '../api.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { FIXED_PAGE } from '../lists.ts';
 import { messageJson } from '../messages/json.ts';
@@ -26,10 +29,10 @@ const CLEAN = {
   olderThanMs: Type.Optional(
     Type.Integer({ minimum: 0, description: 'Only those that finished, or were added, at least this long ago.' }),
   ),
+  ...DRY_RUN,
 };
-const CHANGES = [
+const ENDINGS = [
   ['cancel', 'Cancel an unfinished message', 'an unfinished message can be cancelled'],
-  ['retry', 'Make a delayed, retrying or failed message ready now', 'a delayed, retrying or failed one can be retried'],
   ['remove', 'Remove a message without a record', 'one that is not running can be removed'],
 ] as const;
 
@@ -42,6 +45,11 @@ async function find(session: Session, queue: string, id: string): Promise<QueueE
   const entry = await (await messagesOf(session)).get(queue, id);
   if (entry === undefined) throw notFound(`message ${id} of queue ${queue}`);
   return entry;
+}
+
+async function wrongState(session: Session, queue: string, id: string, rule: string): Promise<ApiError> {
+  const { state } = await find(session, queue, id);
+  return new ApiError(409, 'WRONG_STATE', `message ${id} is ${state}; only ${rule}`);
 }
 
 export function queueMessageRoutes(api: Api): void {
@@ -71,10 +79,17 @@ export function queueMessageRoutes(api: Api): void {
   api.post(
     '/queues/:name/clean',
     { summary: 'Remove the messages in one state', access, body: CLEAN },
-    async ({ session, params, body: { state, olderThanMs }, request }) => {
+    async ({ session, params, body, request }) => {
       // It takes as long as it needs, and ends if the caller disconnects.
       request.socket.setTimeout(0);
-      return { count: await (await messagesOf(session)).clean(params.name, state, { olderThanMs }) };
+      const { count, impact } = await cleanQueue(
+        await session.client(),
+        params.name,
+        body.state,
+        body.olderThanMs,
+        body,
+      );
+      return { count, ...reporting(impact, body) };
     },
   );
 
@@ -87,14 +102,23 @@ export function queueMessageRoutes(api: Api): void {
     },
   );
 
-  for (const [change, summary, rule] of CHANGES)
+  api.post(
+    '/queues/:name/message/retry',
+    { summary: 'Make a delayed, retrying or failed message ready now', access, body: ID },
+    async ({ session, params: { name }, body: { id } }) => {
+      if (!(await (await messagesOf(session)).retry(name, id)))
+        throw await wrongState(session, name, id, 'a delayed, retrying or failed one can be retried');
+    },
+  );
+
+  for (const [change, summary, rule] of ENDINGS)
     api.post(
       `/queues/:name/message/${change}`,
-      { summary, access, body: ID },
-      async ({ session, params: { name }, body: { id } }) => {
-        if (await (await messagesOf(session))[change](name, id)) return;
-        const { state } = await find(session, name, id);
-        throw new ApiError(409, 'WRONG_STATE', `message ${id} is ${state}; only ${rule}`);
+      { summary, access, body: { ...ID, ...DRY_RUN }, respondsToDryRun: true },
+      async ({ session, params: { name }, body }) => {
+        const impact = await endMessage(await session.client(), name, body.id, change, body);
+        if (impact === null) throw await wrongState(session, name, body.id, rule);
+        return reporting(impact, body);
       },
     );
 }

@@ -1,7 +1,10 @@
 /** Work queues and Kafka share groups. */
+
 import { Type } from '@sinclair/typebox';
-import { checkResetOffset } from '../../../client/queue/queue-admin.ts';
+import { alterQueue } from '../../../client/operations/queue-limits.ts';
+import { deleteQueue, purgeQueue, resetQueue } from '../../../client/operations/queues.ts';
 import { type Api, oneOf } from '../api.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 import { positionOf, RESET } from './groups.ts';
@@ -48,20 +51,27 @@ export function queueRoutes(api: Api): void {
 
   api.patch(
     '/queues/:name',
-    { summary: "Change a queue's settings", access, body: { settings: SETTINGS } },
-    async ({ session, params, body }) => ({
-      settings: await (await session.admin()).queues.alter(params.name, body.settings),
-    }),
+    { summary: "Change a queue's settings", access, body: { settings: SETTINGS, ...DRY_RUN } },
+    async ({ session, params, body }) => {
+      const { settings, impact } = await alterQueue(await session.client(), params.name, body.settings, body);
+      return { settings, ...reporting(impact, body) };
+    },
   );
 
-  api.delete('/queues/:name', { summary: 'Delete a queue', access }, async ({ session, params }) =>
-    (await session.admin()).queues.delete(params.name),
+  api.delete(
+    '/queues/:name',
+    { summary: 'Delete a queue', access, query: DRY_RUN, respondsToDryRun: true },
+    async ({ session, params, query }) =>
+      reporting(await deleteQueue(await session.client(), params.name, query), query),
   );
 
   api.post(
     '/queues/:name/purge',
-    { summary: 'Drop the messages that are not leased', access },
-    async ({ session, params }) => ({ count: await (await session.admin()).queues.purge(params.name) }),
+    { summary: 'Drop the messages that are not leased', access, body: DRY_RUN },
+    async ({ session, params, body }) => {
+      const { count, impact } = await purgeQueue(await session.client(), params.name, body);
+      return { count, ...reporting(impact, body) };
+    },
   );
 
   api.post(
@@ -76,23 +86,12 @@ export function queueRoutes(api: Api): void {
     '/queues/:name/reset',
     { summary: 'Restart a queue at another position of a topic', access, body: RESET_QUEUE },
     async ({ session, params: { name }, body: { topic, to, value, dryRun } }) => {
-      const admin = await session.admin();
+      const client = await session.client();
       const position = positionOf(to, value);
-      const before = (await admin.queues.describe(name)).partitions.filter((part) => part.topic === topic);
-      if (before.length === 0) throw invalid('topic', `must be a topic in which queue ${name} has offsets`);
-      const found = typeof position === 'object' && 'offset' in position ? [] : await admin.offsets(topic, position);
-      const partitions = before.map(({ partition }) => partition);
-      if (!dryRun) await admin.queues.reset(name, topic, position);
-      else if (to === 'offset')
-        for (const end of await admin.offsets(topic, 'end', { partitions })) checkResetOffset(Number(value), end);
-      return {
-        partitions: before.map(({ partition, start }) => ({
-          topic,
-          partition,
-          from: start,
-          to: found[partition]?.offset ?? value,
-        })),
-      };
+      if (!(await client.admin().queues.describe(name)).partitions.some((part) => part.topic === topic))
+        throw invalid('topic', `must be a topic in which queue ${name} has offsets`);
+      const { partitions, impact } = await resetQueue(client, name, topic, position, { dryRun });
+      return { partitions, ...reporting(impact, { dryRun }) };
     },
   );
 }

@@ -1,0 +1,101 @@
+/** Says what a promotion, a deletion or a reverse does to messages. */
+
+import type { Impact } from '../../../src/model/impact.ts';
+import { countText, messagesText } from '../../../src/model/impact-text.ts';
+import type { PromotedTopic } from '../../../src/model/mirror/reports.ts';
+import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost } from '../host.ts';
+import { some } from './definitions.ts';
+import type { MirrorSync } from './sync.ts';
+import type { TopicPlan } from './topics.ts';
+
+const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
+const namesOf = (topics: readonly Topic[]): string => some(topics.map(({ name }) => name));
+
+const REPEATS = 'Consumers repeat what they have finished at the source since their progress was last copied.';
+
+/** @param waits for the dry run of a planned promotion, which would first copy what it lacks now. */
+export function promotionImpact(
+  mirror: string,
+  topics: readonly PromotedTopic[],
+  { force = false }: MirrorOptions['promote'],
+  waits = false,
+): Impact {
+  if (topics.length === 0) return { deleted: 0, effects: [], notes: [] };
+  const missing = sum(topics.map((topic) => topic.missing));
+  const skipped = sum(topics.flatMap(({ partitions }) => partitions.map((part) => part.skipped?.offsets ?? 0)));
+  const dropped = waits ? skipped : missing;
+  const notes = [
+    ...(missing > dropped ? [`It first waits for ${messagesText(missing - dropped)} to be copied.`] : []),
+    ...(force ? ['Whatever the source has taken since it was last seen is dropped too.', REPEATS] : []),
+  ];
+  return { deleted: 0, effects: [{ kind: 'mirror', name: mirror, dropped, repeated: 0 }], notes };
+}
+
+/** The offsets that each partition has. Undefined for a partition that does not respond. */
+function* rangesOf(host: MirrorHost, { partitions }: Topic): Task<({ begin: number; end: number } | undefined)[]> {
+  const described = yield* host.map(partitions, (log) =>
+    attempt(host.partition<'described'>(log, { type: 'describe' })),
+  );
+  return described.map((one) => (one instanceof MirrorError ? undefined : one));
+}
+
+const uncounted = (count: number): string[] =>
+  count > 0 ? [`The counts leave out ${countText(count, 'partition')} whose offsets are unknown.`] : [];
+
+export function* deletionImpact(host: MirrorHost, sync: MirrorSync, options: MirrorOptions['delete']): Task<Impact> {
+  const { copying, mirror } = sync;
+  if (copying.length === 0) return { deleted: 0, effects: [], notes: [] };
+  if (options.topics === 'delete') {
+    const ranges = (yield* host.map(copying, (topic) => rangesOf(host, topic))).flat();
+    return {
+      deleted: sum(ranges.map((range) => (range ? range.end - range.begin : 0))),
+      effects: [],
+      notes: [
+        `The consumers of ${namesOf(copying)} on this cluster lose what they have not read. The source keeps its messages.`,
+        ...uncounted(ranges.filter((range) => range === undefined).length),
+      ],
+    };
+  }
+  const lags = copying.flatMap(({ partitions }) => partitions.map((log) => sync.lags.of(log)));
+  const dropped = sum(lags.map(({ end, sourceEnd }) => Math.max(0, (sourceEnd ?? 0) - (end ?? 0))));
+  return {
+    deleted: 0,
+    effects: [{ kind: 'mirror', name: mirror.name, dropped, repeated: 0 }],
+    notes: [
+      options.discard ? 'The copied queues, sessions and delayed messages are destroyed.' : REPEATS,
+      ...uncounted(lags.filter(({ sourceEnd }) => sourceEnd === null).length),
+    ],
+  };
+}
+
+/** @param losses describes the messages that `discard` destroys. */
+export function* reversalImpact(
+  host: MirrorHost,
+  reversals: TopicPlan['reversals'],
+  losses: readonly string[],
+): Task<Impact> {
+  // The reverse itself compares the records. Here, the offsets at which the promoted side stopped copying must do.
+  const tails = yield* host.map(reversals, function* ({ topic, copiedTo }) {
+    const ranges = yield* rangesOf(host, topic);
+    return ranges.map((range, index) => {
+      const copied = copiedTo?.[index];
+      return range && copied !== undefined ? Math.max(0, range.end - Math.max(range.begin, copied)) : undefined;
+    });
+  });
+  const setAside = sum(tails.flat().map((length) => length ?? 0));
+  const topics = reversals.map(({ topic }) => topic);
+  const notes = [
+    ...(topics.length > 0 ? [`Replaces ${namesOf(topics)} with read-only copies from the promoted side.`] : []),
+    ...(setAside > 0
+      ? [
+          `Up to ${messagesText(setAside)} that the promoted side never got move to set-aside topics, out of their consumers' reach.`,
+        ]
+      : []),
+    ...(losses.length > 0 ? [`Destroys what the promoted side never got: ${some(losses)}.`] : []),
+    ...uncounted(tails.flat().filter((length) => length === undefined).length),
+  ];
+  return { deleted: 0, effects: [], notes };
+}

@@ -1,0 +1,58 @@
+/** The operations on a consumer group. */
+import type { Impact } from '../../model/impact.ts';
+import { countText } from '../../model/impact-text.ts';
+import type { GroupDescription, ResetPartition } from '../admin.ts';
+import type { Client } from '../client.ts';
+import { CallboardError } from '../errors.ts';
+import type { Position } from '../position.ts';
+import { type Consumer, type Run, sum, tryRead, uncounted, validating } from './operation.ts';
+
+/** The group of a plugin or connector is named as that component. */
+export const groupConsumer = (name: string, group: GroupDescription | CallboardError): Consumer =>
+  (group instanceof CallboardError ? undefined : group.owner) ?? { kind: 'group', name };
+
+export async function deleteGroup(client: Client, name: string, run: Run): Promise<Impact> {
+  const group = await tryRead(run, (limits) => client.admin().describeGroup(name, limits));
+  await client.call({ call: 'deleteGroup', group: name, ...validating(run) }, run.limits);
+  if (group instanceof CallboardError) return uncounted(group);
+  const positions = group.partitions
+    .filter(({ committed }) => committed >= 0)
+    .map(({ committed, begin, end }) => ({ begin, end, at: Math.min(end, Math.max(begin, committed)) }));
+  const dropped = sum(positions.map(({ at, end }) => end - at));
+  const repeated = sum(positions.map(({ begin, at }) => at - begin));
+  const choice =
+    'If the group consumes again, it repeats those messages by starting at the beginning, and drops the others only by starting at the end.';
+  return {
+    deleted: 0,
+    effects: [{ ...groupConsumer(name, group), dropped, repeated }],
+    notes: dropped + repeated > 0 ? [choice] : [],
+  };
+}
+
+export async function resetGroup(
+  client: Client,
+  name: string,
+  { topic, to, partitions }: { topic: string; to: Position; partitions?: readonly number[] | undefined },
+  run: Run,
+): Promise<{ partitions: (ResetPartition & { dropped: number; repeated: number })[]; impact: Impact }> {
+  const admin = client.admin();
+  const group = await tryRead(run, (limits) => admin.describeGroup(name, limits));
+  const options = { ...(partitions && { partitions }), dryRun: run.dryRun === true, ...run.limits };
+  const known = group instanceof CallboardError ? [] : group.partitions.filter((part) => part.topic === topic);
+  const ranges = new Map(known.map((part) => [part.partition, part]));
+  const parts = (await admin.resetGroup(name, topic, to, options)).map((part) => {
+    // The records before the beginning are gone, so they are neither skipped nor read again.
+    const begin = ranges.get(part.partition)?.begin ?? 0;
+    const distance = part.from < 0 ? 0 : Math.max(begin, part.to) - Math.max(begin, part.from);
+    return { ...part, dropped: Math.max(0, distance), repeated: Math.max(0, -distance) };
+  });
+  const unknown = parts.filter(({ from, error }) => from < 0 && error === undefined).length;
+  const effect = {
+    ...groupConsumer(name, group),
+    dropped: sum(parts.map(({ dropped }) => dropped)),
+    repeated: sum(parts.map(({ repeated }) => repeated)),
+  };
+  const notes =
+    unknown > 0 ? [`The counts leave out ${countText(unknown, 'partition')} without a committed offset.`] : [];
+  return { partitions: parts, impact: { deleted: 0, effects: [effect], notes } };
+}
