@@ -221,7 +221,8 @@ class Mirrors implements Actor {
       yield* sync.promote(null, plan);
     }
     const { topics } = yield* deleteMirror(this.#host, this.#syncOf(sync.mirror.name).mirror, options, sync.state);
-    return { topics: [...kept, ...topics], impact };
+    const all = [...kept, ...topics];
+    return { topics: all, ...(all.length > 0 && { impact }) };
   }
 
   /** Brings the settings and the state up to date first. As with records, lag is no difference. */

@@ -102,9 +102,7 @@ export class DeadLetters {
     const { target, checksIds } = await this.#planRedrive(name, options);
     let isValidated = false;
     return this.#count(name, options, async (page) => {
-      const request = { call: 'removeMessages', queue: page.queue, positions: positionsOf(page.letters) } as const;
-      if (!isValidated)
-        await this.#connection.call({ ...request, moveTo: target ?? retryTopicOf(name), validateOnly: true }, options);
+      if (!isValidated) await this.#validateRedrive(name, page.queue, target, options);
       isValidated = true;
       return checksIds ? this.#withFreeIds(name, page, options) : page.letters;
     });
@@ -149,6 +147,18 @@ export class DeadLetters {
     return { rate, target, checksIds };
   }
 
+  async #validateRedrive(
+    name: string,
+    queue: PartitionQueueRef,
+    target: string | undefined,
+    options: CallOptions,
+  ): Promise<void> {
+    const moveTo = target ?? retryTopicOf(name);
+    await this.#connection.call({ call: 'removeMessages', queue, positions: [], moveTo, validateOnly: true }, options);
+    if (target === undefined && (await this.#definition(name, options)).kind === 'unused')
+      await this.#checkGroup(name, options);
+  }
+
   async #count(
     name: string,
     options: DeadLetterSelection,
@@ -185,6 +195,10 @@ export class DeadLetters {
   /** @throws if nothing would read the retry topic. The broker knows that of a removed plugin or connector. */
   async #checkReader(name: string, queue: PartitionQueueRef, options: CallOptions): Promise<void> {
     await this.#connection.call({ call: 'removeMessages', queue, positions: [], moveTo: retryTopicOf(name) }, options);
+    await this.#checkGroup(name, options);
+  }
+
+  async #checkGroup(name: string, options: CallOptions): Promise<void> {
     // A connector that reads another system has no group before its first redrive.
     if (mayBeOwned(retryTopicOf(name))) return;
     await this.#connection.call({ call: 'describeGroup', group: name }, options).catch((error) => {

@@ -168,9 +168,9 @@ export class QueueAdmin {
   /** Drops the messages that are not leased, and returns their number. The topics keep them. */
   async purge(name: string, options: DryRunOptions = {}): Promise<number> {
     checkOptions(this.#connection.reporter, 'queues.purge()', options, DRY_RUN_OPTIONS);
-    return this.#countEach(name, options, async (queue, { ready, delayed, parked, scheduled = 0 }) => {
+    return this.#countEach(name, options, async (queue, { ready, delayed, parked }) => {
       const reply = await this.#connection.call({ call: 'purgeQueue', queue, ...validating(options) }, options);
-      return options?.dryRun ? { count: ready + delayed + parked + scheduled } : reply;
+      return options?.dryRun ? { count: ready + delayed + parked } : reply;
     });
   }
 

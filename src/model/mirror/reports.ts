@@ -159,7 +159,7 @@ export const missingOffsets = (topics: readonly PromotedTopic[]): string[] =>
     ),
   );
 
-/** The result of a dry run. The real run has it too, except on a node of 0.5.0. */
+/** The result of a dry run. A real run that concerns any topic has it too, except on a node of 0.5.0. */
 export interface MirrorPreview {
   readonly impact: Impact;
 }

@@ -69,7 +69,13 @@ export function MqttRetained() {
           [
             '',
             ({ name }) => (
-              <Action label="Delete" kind="danger" title={`Delete ${name}`} run={() => remove(name)}>
+              <Action
+                label="Delete"
+                kind="danger"
+                title={`Delete ${name}`}
+                dryRun={() => dryRun('DELETE', withQuery('/mqtt/retained', { filter: name }))}
+                run={() => remove(name)}
+              >
                 Subscribers are not told.
               </Action>
             ),

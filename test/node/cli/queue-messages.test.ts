@@ -57,7 +57,10 @@ test('the messages of a plain queue are paged and cancelled', async (t) => {
     messages: [{ id: 'orders:0:2', state: 'waiting', message: { value: 'c' } }, undefined],
     cursor: undefined,
   });
-  t.like(await queue('cancel', 'work', 'orders:0:1'), { code: 0, out: 'Cancelled orders:0:1 in work.\n' });
+  t.like(await queue('cancel', 'work', 'orders:0:1'), {
+    code: 0,
+    out: 'Cancelled orders:0:1 in work.\n  For queue work: 1 message dropped.\n',
+  });
   t.regex((await queue('counts', 'work')).out, /^DELAYED +WAITING +RUNNING +RETRYING +FAILED\n +0 +2 +0 +0 +0\n$/);
   t.is((await queue('messages', 'work', '--state', 'failed')).out, 'No failed messages found.\n');
   for (const command of ['show', 'cancel', 'retry']) {

@@ -283,8 +283,11 @@ test('a reverse sets aside what only the old source has, and then follows the pr
   await t.throwsAsync(old.mirrors.reverse('back', { from: own.from, topics: ['back'] }), { message: /not promoted/ });
   await own.mirrors.promote('back', { force: true });
   await Promise.all([old.send('back', 'lost', 'too'), own.send('back', 'new')]);
-  const { code, text } = await old.run('reverse', 'back', '--from', own.from.join(), '--topics', 'back');
+  const reverse = ['reverse', 'back', '--from', own.from.join(), '--topics', 'back'];
+  t.regex((await old.run(...reverse, '--dry-run')).text, /Replaces back .*Up to 2 messages .*Nothing was changed/s);
+  const { code, text } = await old.run(...reverse);
   t.is(code, 0, text);
+  t.regex(text, /Up to 2 messages/);
   const into = /They are in the topic (\S+):/.exec(text)?.[1] ?? '';
   t.deepEqual(await recordsIn(old.client, into), ['1:lost', '2:too']);
   await caughtUp(old.client, 'back');
@@ -293,6 +296,24 @@ test('a reverse sets aside what only the old source has, and then follows the pr
     (await withWire(old.kafkaPort, (wire) => append(wire, 'back', batch())))?.errorCode,
     errors.TOPIC_AUTHORIZATION_FAILED,
   );
+});
+
+test('the dry runs of a promotion and a deletion count what is lost, and change nothing', async (t) => {
+  await old.send('dry', 'a', 'b');
+  await mirror('dry');
+  await own.mirrors.pause('dry');
+  await old.send('dry', 'c', 'd', 'e');
+  await until(async () => (await own.mirrors.status('dry')).lagRecords === 3);
+  for (const command of ['promote', 'delete']) {
+    const refused = await own.run(command, 'dry', '--dry-run');
+    t.deepEqual([refused.code > 0, await own.run(command, 'dry')], [true, refused], command);
+  }
+  t.like(await api('DELETE /mirrors/dry?topics=delete&dryRun=true'), { topics: ['dry'], impact: { deleted: 2 } });
+  const dropped = /For mirror dry: 3 messages dropped/;
+  t.regex((await own.run('delete', 'dry', '--keep-topics', '--dry-run')).text, dropped);
+  t.regex((await own.run('promote', 'dry', '--force', '--dry-run')).text, dropped);
+  t.like(await own.mirrors.status('dry'), { state: 'paused', topics: [{ state: 'paused' }] });
+  t.regex((await own.run('promote', 'dry', '--force')).text, dropped);
 });
 
 test('schemas keep their ids, and a local schema is never overwritten', async (t) => {

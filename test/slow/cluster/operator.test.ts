@@ -17,6 +17,7 @@ test('an operator adds a node, moves partitions to it, and drains and removes an
   await client.producer().sendBatch(['first', Buffer.alloc(900_000, 'x')].map((value) => ({ topic: 'pair', value })));
   await consume('a', 'pair', 1);
 
+  t.regex(await callboard('node remove 1 --dry-run', 4), /2 active nodes would remain/);
   t.regex(await callboard('node remove 1', 4), /2 active nodes would remain/);
   t.regex(await callboard('partition move pair 0 --to 3,9', 4), /expected 1 to 5 different nodes/);
   await cluster.addNodes(1);
@@ -38,6 +39,8 @@ test('an operator adds a node, moves partitions to it, and drains and removes an
   t.regex(await callboard('cluster rebalance'), /planned[\s\S]*balanced/);
   t.regex(await callboard('cluster rebalance --dry-run'), /Nothing to move/);
   t.regex(await callboard('node drain 1'), /leads 0 partitions and has 0 replicas/);
+  t.regex(await callboard('node remove 1 --dry-run'), /Would remove node 1.*hands over \d+ replicas/s);
+  t.notRegex(await callboard('cluster status'), /removing/);
   t.regex(await callboard('node remove 1'), /Removed node 1/);
   await until(async () => (await wire(1)).request(metadata, 12, { topics: null }), {
     accept: (response) => response === null,
