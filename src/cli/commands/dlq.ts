@@ -1,7 +1,7 @@
 /** `callboard dlq`: lists, shows, redrives and deletes the dead letters of a queue or consumer group. */
 
 import { Command } from 'commander';
-import type { DeadLetter, DeadLetterSelection } from '../../client/index.ts';
+import type { DeadLetter, DeadLetterSelection, MatchCount } from '../../client/index.ts';
 import type { Run } from '../../client/operations/operation.ts';
 import { deleteDeadLetters, redriveDeadLetters } from '../../client/operations/queue-messages.ts';
 import { type CommandContext, command } from '../command.ts';
@@ -9,7 +9,7 @@ import { CommandError, EXIT, usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
-import { type AdminWork, adminAction, cell, counted } from '../queues/admin-action.ts';
+import { type AdminWork, adminAction, atLeast, cell, counted } from '../queues/admin-action.ts';
 import { isoTime, messageJson, plain } from '../record.ts';
 
 interface SelectOptions {
@@ -97,11 +97,12 @@ function select(ids: readonly string[], { all = false, search }: SelectOptions):
 
 function texts(
   [verb, past]: readonly [string, string],
-  count: number,
+  found: MatchCount,
   { ids = [] }: DeadLetterSelection,
   { dryRun }: Run,
 ): { done: string; planned: string } {
-  const what = `${counted(count, 'dead letter')}.`;
+  const { count } = found;
+  const what = `${atLeast(found)}${counted(count, 'dead letter')}.`;
   const [done, planned] = [`${past} ${what}`, `Would ${verb} ${what}`];
   if (count < ids.length)
     throw new CommandError(
@@ -116,20 +117,20 @@ function redrive(name: string, ids: string[], options: SelectOptions & { to?: st
   const selection = select(ids, options);
   const messagesPerSecond = options.rate === undefined ? undefined : parseCount(options.rate, 1, 'rate');
   return async (client, run) => {
-    const { count, impact } = await redriveDeadLetters(
+    const { impact, ...found } = await redriveDeadLetters(
       client,
       name,
       { ...selection, to: options.to, messagesPerSecond },
       run,
     );
-    return { result: { redriven: count }, ...texts(['redrive', 'Redrove'], count, selection, run), impact };
+    return { result: { redriven: found.count }, ...texts(['redrive', 'Redrove'], found, selection, run), impact };
   };
 }
 
 function remove(name: string, ids: string[], options: SelectOptions): OperationWork {
   const selection = select(ids, options);
   return async (client, run) => {
-    const { count, impact } = await deleteDeadLetters(client, name, selection, run);
-    return { result: { deleted: count }, ...texts(['delete', 'Deleted'], count, selection, run), impact };
+    const { impact, ...found } = await deleteDeadLetters(client, name, selection, run);
+    return { result: { deleted: found.count }, ...texts(['delete', 'Deleted'], found, selection, run), impact };
   };
 }

@@ -1,6 +1,6 @@
 /** The common shape of the queue commands: one admin call, whose result is printed as text or JSON. */
 import type { Command } from 'commander';
-import type { Admin } from '../../client/index.ts';
+import type { Admin, MatchCount } from '../../client/index.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, globalsOf, print } from '../command.ts';
 import { plain } from '../record.ts';
@@ -27,5 +27,8 @@ export function cell(content: Uint8Array | string | null): string {
   const text = plain(typeof content === 'string' ? Buffer.from(content) : content);
   return text.length > CELL_CHARS_MAX ? `${text.slice(0, CELL_CHARS_MAX - 3)}...` : text;
 }
+
+/** Precedes the count of a dry run that has not examined every message. */
+export const atLeast = ({ count, countMax }: MatchCount): string => (count < countMax ? 'at least ' : '');
 
 export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;

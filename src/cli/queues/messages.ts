@@ -8,7 +8,7 @@ import type { OperationWork } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { isoTime, messageJson, plain } from '../record.ts';
-import { type AdminWork, cell, counted } from './admin-action.ts';
+import { type AdminWork, atLeast, cell, counted } from './admin-action.ts';
 import { parseDelay } from './options.ts';
 
 const ENDINGS = {
@@ -153,8 +153,9 @@ export function cleanMessages(
     throw usage(`--older-than needs a unit, as in ${olderThan?.trim()}d or ${olderThan?.trim()}h`);
   const olderThanMs = olderThan === undefined ? undefined : parseDelay(olderThan);
   return async (client, run) => {
-    const { count, impact } = await cleanQueue(client, name, state, olderThanMs, run);
-    const what = `${counted(count, `${state} message`)} from ${name}.`;
+    const { impact, ...found } = await cleanQueue(client, name, state, olderThanMs, run);
+    const { count } = found;
+    const what = `${atLeast(found)}${counted(count, `${state} message`)} from ${name}.`;
     return { result: { name, count }, done: `Removed ${what}`, planned: `Would remove ${what}`, impact };
   };
 }

@@ -52,7 +52,7 @@ export async function alterQueue(
 
 async function impactOf(
   client: Client,
-  { name, ready, settings: before }: QueueDescription,
+  { name, ready, partitions, settings: before }: QueueDescription,
   after: QueueSettings,
   limits: CallOptions,
 ): Promise<Impact> {
@@ -68,9 +68,11 @@ async function impactOf(
   const tightens = (limit: 'lengthMax' | 'lengthBytesMax'): boolean =>
     dropsHead(after) && isStricter(dropsHead(before) ? before[limit] : -1, after[limit]);
 
-  const expired = isStricter(before.messageTtlMs, after.messageTtlMs)
-    ? await messages.count(name, 'waiting', { olderThanMs: after.messageTtlMs, ...limits })
-    : NO_MATCHES;
+  // An indexed queue, which has no partitions, has fixed the expiry of each message on its arrival.
+  const expired =
+    partitions.length > 0 && isStricter(before.messageTtlMs, after.messageTtlMs)
+      ? await messages.count(name, 'waiting', { olderThanMs: after.messageTtlMs, ...limits })
+      : NO_MATCHES;
   const waiting = withExcess(expired, tightens('lengthMax') ? ready - after.lengthMax : 0);
   const [completed, cancelled, failed] = [
     await beyondKeepLimits('completed'),

@@ -285,13 +285,16 @@ export class QueueMessages {
     let total = NO_MATCHES;
     let budget = EXAMINED_MAX;
     for (const source of await sourcesOf(view, state)) {
-      // Only its messages tell how much of a dead-letter topic is markers, or belongs to other queues.
-      const isRead = source.count <= budget && (ageMs > 0 || state === 'failed' || source.markers !== undefined);
-      if (isRead) budget -= source.count;
-      else await source.read([], 1); // This checks the rights.
       const all = { count: source.count, countMax: source.count };
-      const found = isRead ? await countMatches(source, isOld) : ageMs === 0 ? all : await source.countOlder?.(before);
-      total = addCounts(total, found ?? NO_MATCHES);
+      const known = ageMs === 0 ? all : ((await source.countOlder?.(before)) ?? { ...all, count: 0 });
+      // Only its messages tell how much of a log of outcomes is markers, or belongs to other queues.
+      const mayHaveOthers = source.count <= budget && (state === 'failed' || source.markers !== undefined);
+      const examined = mayHaveOthers || known.count < known.countMax ? Math.min(budget, source.count) : 0;
+      budget -= examined;
+      const matches = await countMatches(source, examined, isOld);
+      const countMax = Math.min(known.countMax, matches + source.count - examined);
+      const count = examined === source.count ? matches : Math.min(countMax, Math.max(known.count, matches));
+      total = addCounts(total, { count, countMax: Math.max(count, countMax) });
     }
     return total;
   }
@@ -380,15 +383,15 @@ async function changeAll(
   return count;
 }
 
-/** Reads no more messages than the source had at first. Reading an empty one checks the rights. */
-async function countMatches(source: Source, matches: (draft: Draft) => boolean): Promise<MatchCount> {
+/** Examines the first `limit` messages. It reads at least one, which checks the rights. */
+async function countMatches(source: Source, limit: number, matches: (draft: Draft) => boolean): Promise<number> {
   let count = 0;
-  for (let left = Math.max(1, source.count), from: SourcePage['next'] = []; left > 0 && from !== undefined; ) {
+  for (let left = Math.max(1, limit), from: SourcePage['next'] = []; left > 0 && from !== undefined; ) {
     const { drafts, next }: SourcePage = await source.read(from, Math.min(left, SCANNED_PER_READ));
     count += drafts.filter(matches).length;
-    [left, from] = [left - drafts.length, next];
+    [left, from] = [left - Math.max(1, drafts.length), next];
   }
-  return { count, countMax: count };
+  return Math.min(limit, count);
 }
 
 /** Reads a short source, because a marker in a dead-letter topic would count as a failure for ever. */

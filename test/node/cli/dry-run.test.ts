@@ -147,6 +147,12 @@ test('a stricter limit drops what the dry run has counted', async (t) => {
   await predicts(t, 'queue alter long --set lengthMax=50', 'No messages are dropped or repeated.');
   await isRefusedAlike(t, 'queue alter long --set keepFailedMax=1');
 
+  await queueOf('ranked', 0, { priorityMax: 3 });
+  await send('ranked', 1_200, Date.now() - 7_200_000);
+  await predicts(t, 'queue alter ranked --set messageTtlMs=1h', 'No messages are dropped or repeated.');
+  const { text } = await run('queue clean ranked --state waiting --older-than 1h --dry-run');
+  t.regex(text, /at least 1000 waiting.*Up to 200 messages more/s);
+
   await queueOf('aged', 0);
   await send('aged', 3_000, Date.now() - 7_200_000);
   await send('aged', 2);
