@@ -22,6 +22,8 @@ import { backupCall } from './backups.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { clusterCall } from './cluster.ts';
 import { delegations } from './delegations.ts';
+import { dependentsCall } from './dependents/dependents.ts';
+import { previewCall } from './dependents/previews.ts';
 import { isForwardedDryRun } from './dry-runs.ts';
 import { Fetches } from './fetches.ts';
 import { type JobDone, Jobs } from './jobs.ts';
@@ -73,6 +75,10 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   markTransaction: partitionCall,
   describeProducers: partitionCall,
   findMessages,
+  dependents: dependentsCall,
+  previewDeleteTopics: previewCall,
+  previewAlterTopic: previewCall,
+  previewAlterSettings: previewCall,
   resolve,
   createTopic: changeTopic,
   alterTopic: changeTopic,

@@ -6,6 +6,7 @@ import { deleteGroup, resetGroup } from '../../client/operations/groups.ts';
 import { printable } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
+import { dependentsOf, dependentsText } from '../dependents.ts';
 import { EXIT } from '../exit.ts';
 import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
 import { operationAction } from '../operation-action.ts';
@@ -43,10 +44,11 @@ function describe(context: CommandContext): Command {
     'callboard group describe billing',
   ]).argument('<group>');
   return withTimeout(self).action(async (group: string, _options: unknown, invoked: Command) => {
-    const response = await withTimedClient(invoked, context, (client, bounds) =>
-      client.admin().describeGroup(group, bounds),
-    );
-    print(context, globalsOf(invoked, context).json, response, () => describeText(response));
+    const response = await withTimedClient(invoked, context, async (client, bounds) => ({
+      ...(await client.admin().describeGroup(group, bounds)),
+      ...(await dependentsOf(client.admin(), 'group', group, bounds)),
+    }));
+    print(context, globalsOf(invoked, context).json, response, () => describeText(response) + dependentsText(response));
   });
 }
 

@@ -90,6 +90,7 @@ const API: Record<string, HttpRow> = {
   'PATCH /topics/:name': ['alterConfigs topic t', { body: { settings: { retentionMs: 3_600_000 } } }],
   'GET /topics/:name/partitions': ['describe topic t'],
   'GET /topics/:name/usage': ['describe topic t'],
+  'GET /topics/:name/dependents': ['describe topic t'],
   'GET /topics/:name/groups': ['describe topic t'],
   'GET /topics/:name/queues': ['describe topic t'],
   'POST /topics/:topic/messages': ['write topic t', { body: { messages: [{ value: 'x' }] } }],
@@ -105,6 +106,8 @@ const API: Record<string, HttpRow> = {
   // queues
   'POST /queues': [QUEUE, { body: { name: 'q', topics: ['t'] } }],
   'GET /queues': ['describe group q', { lists: 'q' }],
+  'GET /groups/:name/dependents': ['describe group g'],
+  'GET /queues/:name/dependents': ['describe group q'],
   'GET /queues/:name': ['describe group q', { deniedStatus: 404 }],
   'PATCH /queues/:name': ['read group q, alterConfigs group q', { body: { settings: { deliveriesMax: 3 } } }],
   'POST /queues/:name/unpark': [QUEUE, { body: { action: 'retry' } }],
