@@ -54,7 +54,7 @@ export function* deletionImpact(host: MirrorHost, sync: MirrorSync, options: Mir
       deleted: sum(ranges.map((range) => (range ? range.end - range.begin : 0))),
       effects: [],
       notes: [
-        `The consumers of ${namesOf(copying)} on this cluster lose what they have not read. The source keeps its messages.`,
+        `The source keeps its messages of ${namesOf(copying)}.`,
         ...uncounted(ranges.filter((range) => range === undefined).length),
       ],
     };

@@ -1,8 +1,10 @@
 /** `callboard mirror`: creates, watches, verifies, promotes and reverses mirrors. */
 
 import { type Command, Option } from 'commander';
+import type { Client } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { MirrorAdmin, MirrorCallOptions } from '../../client/mirrors.ts';
+import { deleteMirror } from '../../client/operations/mirrors.ts';
 import { tryImpact } from '../../client/operations/operation.ts';
 import { NO_IMPACT } from '../../model/impact.ts';
 import { impactLines } from '../../model/impact-text.ts';
@@ -21,7 +23,7 @@ import { listText, plannedPromotionText, promotionText, statusText, verification
 import { Progress } from '../output.ts';
 import { parseDuration } from '../parse.ts';
 
-type Work<T> = (mirrors: MirrorAdmin, name: string, limits: MirrorCallOptions) => Promise<T>;
+type Work<T> = (mirrors: MirrorAdmin, name: string, limits: MirrorCallOptions, client: Client) => Promise<T>;
 
 const list = (value: string, before: readonly string[] = []): string[] => [
   ...before,
@@ -62,7 +64,7 @@ async function call<T>(self: Command, context: CommandContext, work: Work<T>): P
     doing = reported;
   };
   return withClient(self, context, Math.min(timeoutMs, CONNECT_MS_MAX), (client) =>
-    work(client.admin().mirrors, self.args[0] ?? '', { signal: context.signal, timeoutMs, onProgress }),
+    work(client.admin().mirrors, self.args[0] ?? '', { signal: context.signal, timeoutMs, onProgress }, client),
   )
     .catch((error: unknown) => {
       if (!(error instanceof CallboardError && error.code === 'TIMED_OUT' && doing !== '')) throw error;
@@ -141,8 +143,8 @@ function deleteCommand(context: CommandContext): Command {
     if (discard && !keepTopics) throw usage('--discard needs --keep-topics');
     const choice = deleteTopics || keepTopics ? ({ topics: deleteTopics ? 'delete' : 'keep' } as const) : {};
     const remove = (isDry: boolean) =>
-      call(self, context, (mirrors, _, limits) =>
-        mirrors.delete(name, { ...limits, ...choice, discard, dryRun: isDry }),
+      call(self, context, (_mirrors, _name, { signal, timeoutMs }, client) =>
+        deleteMirror(client, name, { ...choice, discard }, { dryRun: isDry, limits: { signal, timeoutMs } }),
       );
     if (deleteTopics && !dryRun && canConfirm(context)) {
       const impact = await tryImpact(

@@ -1,11 +1,12 @@
 /** The operations on a consumer group. */
+import { impactUnknown } from '../../model/dependents.ts';
 import type { Impact } from '../../model/impact.ts';
 import { countText } from '../../model/impact-text.ts';
 import type { GroupDescription, ResetPartition } from '../admin.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
 import type { Position } from '../position.ts';
-import { type Consumer, type Run, sum, tryRead, uncounted, validating } from './operation.ts';
+import { type Consumer, type Run, sum, tryRead, validating } from './operation.ts';
 
 /** The group of a plugin or connector is named as that component. */
 export const groupConsumer = (name: string, group: GroupDescription | CallboardError): Consumer =>
@@ -14,7 +15,7 @@ export const groupConsumer = (name: string, group: GroupDescription | CallboardE
 export async function deleteGroup(client: Client, name: string, run: Run): Promise<Impact> {
   const group = await tryRead(run, (limits) => client.admin().describeGroup(name, limits));
   await client.call({ call: 'deleteGroup', group: name, ...validating(run) }, run.limits);
-  if (group instanceof CallboardError) return uncounted(group);
+  if (group instanceof CallboardError) return impactUnknown(group);
   const positions = group.partitions
     .filter(({ committed }) => committed >= 0)
     .map(({ committed, begin, end }) => ({ begin, end, at: Math.min(end, Math.max(begin, committed)) }));

@@ -5,6 +5,7 @@
  * A dry run sends the real request with `validateOnly`, so that the broker checks the same rights and conditions. The
  * counts come from the calls that describe the subject. A failure to count never stops the command.
  */
+import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../model/dependents.ts';
 import { type Effect, type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { CallboardError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
@@ -16,9 +17,6 @@ export interface Run {
 
 export type Consumer = Pick<Effect, 'kind' | 'name'>;
 
-/** A real run waits no longer than this for its counts. */
-const COUNT_MS_MAX = 5_000;
-
 /** Spread it into a request. A real run omits the field, which a node of 0.5.0 would refuse. */
 export const validating = (run: Pick<Run, 'dryRun'>): { validateOnly?: true } =>
   run?.dryRun ? { validateOnly: true } : {};
@@ -28,7 +26,7 @@ export async function tryRead<T>(
   { dryRun, limits = {} }: Run,
   read: (limits: CallOptions) => Promise<T>,
 ): Promise<T | CallboardError> {
-  const timeoutMs = dryRun ? limits.timeoutMs : Math.min(limits.timeoutMs ?? COUNT_MS_MAX, COUNT_MS_MAX);
+  const timeoutMs = dryRun ? limits.timeoutMs : Math.min(limits.timeoutMs ?? OPTIONAL_PREVIEW_MS, OPTIONAL_PREVIEW_MS);
   try {
     return await read({ ...limits, timeoutMs });
   } catch (error) {
@@ -39,12 +37,10 @@ export async function tryRead<T>(
 
 export const noting = (...notes: string[]): Impact => ({ ...NO_IMPACT, notes });
 
-export const uncounted = ({ message }: Error): Impact => noting(`The impact could not be determined: ${message}.`);
-
 /** A failure becomes a note. */
 export async function tryImpact(run: Run, count: (limits: CallOptions) => Promise<Impact>): Promise<Impact> {
   const impact = await tryRead(run, count);
-  return impact instanceof CallboardError ? uncounted(impact) : impact;
+  return impact instanceof CallboardError ? impactUnknown(impact) : impact;
 }
 
 export const dropping = (consumer: Consumer, dropped: number, ...notes: string[]): Impact => ({

@@ -1,4 +1,5 @@
 /** The operations on single messages of a queue, on those in one state, and on dead letters. */
+import { impactUnknown } from '../../model/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { messagesText } from '../../model/impact-text.ts';
 import type { MessageState } from '../../model/queue.ts';
@@ -9,7 +10,7 @@ import type { DeadLetterSelection, RedriveOptions } from '../queue/dead-letters.
 import type { MatchCount } from '../queue/match-count.ts';
 import type { CleanState } from '../queue/queue-messages.ts';
 import { groupConsumer } from './groups.ts';
-import { type Consumer, dropping, type Run, sum, tryRead, uncounted } from './operation.ts';
+import { type Consumer, dropping, type Run, sum, tryRead } from './operation.ts';
 
 /** A real run has the exact count. */
 type Counted = MatchCount & { readonly impact: Impact };
@@ -46,7 +47,7 @@ export async function endMessage(
   if (entry instanceof CallboardError) {
     // Reading a message needs no right that changing it does not need.
     if (run.dryRun) throw entry;
-    return uncounted(entry);
+    return impactUnknown(entry);
   }
   if (entry === undefined) return run.dryRun ? null : dropping({ kind: 'queue', name }, 1);
   const { state, job } = entry;

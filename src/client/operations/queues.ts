@@ -1,4 +1,5 @@
 /** The operations on a whole queue. */
+import { impactUnknown } from '../../model/dependents.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import type { Impact } from '../../model/impact.ts';
 import { countText } from '../../model/impact-text.ts';
@@ -8,7 +9,7 @@ import { CallboardError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { Position } from '../position.ts';
 import type { QueueCounts, QueueDescription } from '../queue/queue-admin.ts';
-import { dropping, type Run, sum, tryImpact, tryRead, uncounted, validating } from './operation.ts';
+import { dropping, type Run, sum, tryImpact, tryRead, validating } from './operation.ts';
 
 type QueuePartition = QueueDescription['partitions'][number];
 
@@ -49,7 +50,7 @@ export async function resetQueue(
 ): Promise<{ partitions: PartitionReset[]; impact: Impact }> {
   const plan = await tryRead(run, (limits) => planReset(client, name, topic, position, limits));
   await client.admin().queues.reset(name, topic, position, { ...run.limits, dryRun: run.dryRun });
-  if (plan instanceof CallboardError) return { partitions: [], impact: uncounted(plan) };
+  if (plan instanceof CallboardError) return { partitions: [], impact: impactUnknown(plan) };
   const partitions = plan.map(({ isExact: _, ...partition }) => partition);
   const dropped = sum(plan.map((one) => one.dropped));
   const repeated = sum(plan.map((one) => one.repeated));

@@ -9,7 +9,7 @@ import type { Previewed } from './impact.tsx';
 import { Badge, Card } from './layout.tsx';
 import { Table } from './table.tsx';
 
-const MAY_DELETE = /retention|cleanup|unconsumed|erase|compactionLag|archive/i;
+const MAY_DELETE = /retention|cleanup|unconsumed|erase|compactionLag|archive|Ttl|^length|^keep|overflow|filter/i;
 
 const show = (name: string, value: unknown): string =>
   name === 'backoff' ? showBackoff(value as Backoff) : showQuantity(name, value);

@@ -203,7 +203,15 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
           Partitions: <Card>{partitions}</Card>,
           'Dead letters': <DeadLetters name={name} />,
           Repeating: <Repeats queue={name} topics={queue.topics} />,
-          Settings: <SettingsTable url={url} settings={settings} overridden={overridden} about={QUEUE_SETTING_ABOUT} />,
+          Settings: (
+            <SettingsTable
+              url={url}
+              settings={settings}
+              overridden={overridden}
+              about={QUEUE_SETTING_ABOUT}
+              hasDryRun
+            />
+          ),
         }}
       />
     </Page>

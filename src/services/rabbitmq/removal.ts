@@ -1,5 +1,7 @@
 /** Purges or deletes an AMQP queue, or deletes an exchange, as an operation with a dry run. */
-import { dropping, noting, type Run, uncounted } from '../../client/operations/operation.ts';
+
+import { dropping, noting, type Run } from '../../client/operations/operation.ts';
+import { impactUnknown } from '../../model/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { countText } from '../../model/impact-text.ts';
 import { printable } from '../../model/printable.ts';
@@ -20,7 +22,7 @@ export async function removeAmqp(
 ): Promise<Impact> {
   const { existed } = await management.change(vhost, { change, name, ifUnused: false, ifEmpty: false }, dryRun);
   if (!existed) throw missing(`${change === 'deleteExchange' ? 'exchange' : 'queue'} '${name}' in vhost '${vhost}'`);
-  return dryRun ? impactOf(management, vhost, name, change).catch(uncounted) : NO_IMPACT;
+  return dryRun ? impactOf(management, vhost, name, change).catch(impactUnknown) : NO_IMPACT;
 }
 
 async function impactOf(management: Management, vhost: string, name: string, change: Removal): Promise<Impact> {

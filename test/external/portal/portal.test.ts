@@ -127,6 +127,10 @@ inBrowser('an operator publishes to an AMQP exchange, then peeks at, purges and 
   await act('Peek', {});
   await page.getByText('<b>work</b>').waitFor();
   t.is((await channel.checkQueue(queue)).messageCount, 1);
+  await button('Purge').click();
+  await page.getByRole('dialog').getByText(`For AMQP queue ${queue}: 1 message dropped.`).waitFor();
+  await button('Cancel').click();
+  t.is((await channel.checkQueue(queue)).messageCount, 1);
   await act('Purge', { Type: queue });
   t.is((await channel.checkQueue(queue)).messageCount, 0);
   const consumer = await subscribe(channel, queue);

@@ -302,13 +302,17 @@ test('the dry runs of a promotion and a deletion count what is lost, and change 
   await old.send('dry', 'a', 'b');
   await mirror('dry');
   await own.mirrors.pause('dry');
+  await commit(own.kafkaPort, 'dry-readers', 'dry', 1);
   await old.send('dry', 'c', 'd', 'e');
   await until(async () => (await own.mirrors.status('dry')).lagRecords === 3);
   for (const command of ['promote', 'delete']) {
     const refused = await own.run(command, 'dry', '--dry-run');
     t.deepEqual([refused.code > 0, await own.run(command, 'dry')], [true, refused], command);
   }
-  t.like(await api('DELETE /mirrors/dry?topics=delete&dryRun=true'), { topics: ['dry'], impact: { deleted: 2 } });
+  t.like(await api('DELETE /mirrors/dry?topics=delete&dryRun=true'), {
+    topics: ['dry'],
+    impact: { deleted: 2, effects: [{ kind: 'group', name: 'dry-readers', dropped: 1 }] },
+  });
   const dropped = /For mirror dry: 3 messages dropped/;
   t.regex((await own.run('delete', 'dry', '--keep-topics', '--dry-run')).text, dropped);
   t.regex((await own.run('promote', 'dry', '--force', '--dry-run')).text, dropped);
