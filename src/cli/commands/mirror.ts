@@ -88,9 +88,11 @@ export function mirrorCommand(context: CommandContext): Command {
     "continue at the source's start where its retention has overtaken the mirror",
   );
   status.action(
-    async () => void (await run(status, context, (mirrors, ...rest) => mirrors.status(...rest), statusText)),
+    async () => void (await run(status, context, (mirrors, name, limits) => mirrors.status(name, limits), statusText)),
   );
-  pause.action(async () => void (await run(pause, context, (mirrors, ...rest) => mirrors.pause(...rest), statusText)));
+  pause.action(
+    async () => void (await run(pause, context, (mirrors, name, limits) => mirrors.pause(name, limits), statusText)),
+  );
   resume.action(async (_, { skipMissing }) => {
     await run(resume, context, (mirrors, name, limits) => mirrors.resume(name, { ...limits, skipMissing }), statusText);
   });
