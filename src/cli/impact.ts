@@ -21,12 +21,14 @@ export interface Outcome {
   /** What a dry run says first, such as `Would delete orders.` */
   readonly planned: string;
   readonly impact: Impact;
+  /** The first line already states the whole impact. */
+  readonly isSelfExplanatory?: true;
 }
 
 export function printOutcome(context: CommandContext, invoked: Command, outcome: Outcome): void {
   const { result, json, done, planned, impact } = outcome;
   const { dryRun = false } = invoked.opts<DryRunOption>();
-  const lines = impactLines(impact).map((line) => `  ${line}`);
+  const lines = (outcome.isSelfExplanatory ? [] : impactLines(impact)).map((line) => `  ${line}`);
   print(context, globalsOf(invoked, context).json, json ?? { ...result, impact, ...(dryRun && { dryRun }) }, () =>
     (dryRun ? [planned, ...lines, 'Nothing was changed: this was a dry run.'] : [done, ...lines]).join('\n'),
   );

@@ -174,6 +174,12 @@ function removeRetained(context: CommandContext): Command {
     const impact = await deleteRetained(client, filter, how);
     const { deleted } = impact;
     const what = `${deleted} retained message${deleted === 1 ? '' : 's'}.`;
-    return { result: { deleted }, done: `Deleted ${what}`, planned: `Would delete ${what}`, impact };
+    return {
+      result: { deleted },
+      done: `Deleted ${what}`,
+      planned: `Would delete ${what}`,
+      impact,
+      isSelfExplanatory: true,
+    };
   });
 }

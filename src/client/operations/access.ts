@@ -25,10 +25,10 @@ async function delegationNotes(client: Client, user: string, consequence: string
 export async function deleteUser(client: Client, name: string, run: Run): Promise<Impact> {
   const impact = await tryImpact(run, async (limits) => {
     const rules = (await client.access().rules(limits)).filter(({ user }) => user === name);
-    return noting(
-      `The user's logins end, and it loses ${countText(rules.length, 'ACL rule')}.`,
-      ...(await delegationNotes(client, name, 'stop until they are assigned another user', run)),
-    );
+    // After a real deletion, a review of the delegations tells which objects have actually stopped.
+    const consequence = 'stop unless another of their recorded users has the rights';
+    const relying = run.dryRun ? await delegationNotes(client, name, consequence, run) : [];
+    return noting(`The user's logins end, and it loses ${countText(rules.length, 'ACL rule')}.`, ...relying);
   });
   await client.call({ call: 'deleteUser', name, ...validating(run) }, run.limits);
   return impact;
@@ -43,7 +43,7 @@ export async function removeRules(
   const users = new Set(rules.flatMap(({ user, effect }) => (effect === 'allow' && user !== '*' ? user : [])));
   const notes: string[] = [];
   for (const user of users)
-    notes.push(...(await delegationNotes(client, user, 'stop if they lose one that they need', run)));
+    notes.push(...(await delegationNotes(client, user, 'can stop if they lose one that they need', run)));
   const { removed } = await client.call({ call: 'alterAcls', add: [], remove: rules, ...validating(run) }, run.limits);
   return { removed, impact: noting(...notes) };
 }

@@ -224,14 +224,14 @@ test('a queue is managed, and its dead letters are searched, redriven and discar
   t.like(await api('GET /topics/jobs/queues'), { total: 1, items: [{ name: 'work' }] });
   const { items } = await api('GET /dead-letters/work?search=second');
   t.like(items, [{ value: 'second', error: 'broken' }]);
-  t.deepEqual(await api('POST /dead-letters/work/redrive', { ids: [items[0].id] }), { count: 1 });
-  t.deepEqual(await api('POST /dead-letters/work/discard'), { count: 1 });
+  t.like(await api('POST /dead-letters/work/redrive', { ids: [items[0].id] }), { count: 1 });
+  t.like(await api('POST /dead-letters/work/discard'), { count: 1 });
   t.like(await api('POST /queues/work/reset', { topic: 'jobs', to: 'begin' }), { partitions: [{ from: 2, to: 0 }] });
   await until('the backlog', async () => (await api('GET /queues/work')).ready === 3, { retryErrors: true });
   t.like(await api('PATCH /queues/work', { settings: { paused: true } }), { settings: { paused: true } });
   t.like(await api.attempt('PATCH /queues/work', { settings: { pased: true } }), { status: 400 });
   t.deepEqual(await api('POST /queues/work/unpark', { action: 'retry' }), { count: 0 });
-  t.deepEqual(await api('POST /queues/work/purge'), { count: 3 });
+  t.like(await api('POST /queues/work/purge'), { count: 3 });
   await api('DELETE /queues/work');
   t.notRegex(await api.metrics(), /queue="work"/);
 });

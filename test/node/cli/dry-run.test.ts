@@ -217,7 +217,8 @@ test('an MQTT session and retained messages are deleted', async (t) => {
   await until(async () => (await api('GET /mqtt/sessions/meter')).queued === 3);
   await predicts(t, 'mqtt session delete meter', 'For MQTT session meter: 3 messages dropped.', /1 subscription\./);
   await isRefusedAlike(t, 'mqtt session delete meter');
-  await predicts(t, 'mqtt retained delete home/#', 'Deletes 3 messages.');
+  t.regex((await run('mqtt retained delete home/# --dry-run')).text, /^Would delete 3 retained messages/);
+  t.regex((await run('mqtt retained delete home/#')).text, /^Deleted 3 retained messages/);
 });
 
 test('AMQP queues and exchanges have a dry run in the admin API, which the other HTTP APIs refuse', async (t) => {
@@ -248,7 +249,8 @@ test('the dry run of an account says what relies on it', async (t) => {
   await run('queue create left --topic left', 'leaver');
   await predicts(t, 'acl remove leaver all * --type group', /rights of leaver.*: group left\.$/);
   await isRefusedAlike(t, 'acl remove leaver all * --type group');
-  await predicts(t, 'user delete leaver', /loses 1 ACL rule\./, /another user: group left\.$/);
+  t.regex((await run('user delete leaver --dry-run')).text, /loses 1 ACL rule\..*: group left\./s);
+  t.regex((await run('user delete leaver')).text, /have stopped:.*group +left.*loses 1 ACL rule\./s);
   await isRefusedAlike(t, 'user delete leaver');
   await access.ban({ type: 'user', name: 'pest' });
   await predicts(t, 'ban remove pest --type user', 'No messages are dropped or repeated.');

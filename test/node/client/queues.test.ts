@@ -83,10 +83,10 @@ test('failing messages become dead letters with their history, and are redriven 
   });
   t.regex(await run('dlq list fail --search boom'), /failing\/0@1 +delivery-limit/);
   t.regex(await run(`dlq show fail ${letter?.id}`), /dlq.error: boom again/);
-  t.is(await run(`dlq redrive fail ${letter?.id}`), 'Redrove 1 dead letter.\n');
+  t.is(await run(`dlq redrive fail ${letter?.id}`), 'Redrove 1 dead letter.\n  For queue fail: 1 message repeated.\n');
   t.regex(await run(`dlq redrive fail ${letter?.id}`, 4), /matched no dead letter/);
   t.is(await run('sub failing --queue fail --count 1 --format %t:%s'), 'fail.retry:b');
-  t.is(await run('dlq delete fail --all'), 'Deleted 1 dead letter.\n');
+  t.is(await run('dlq delete fail --all'), 'Deleted 1 dead letter.\n  For queue fail: 1 message dropped.\n');
   t.deepEqual(await deadLetters.list('fail'), []);
 });
 
