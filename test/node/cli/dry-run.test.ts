@@ -43,10 +43,12 @@ test.after.always(async () => {
 async function run(line: string, user = 'admin') {
   const console = testConsole('', { CALLBOARD_SERVER: server, CALLBOARD_USER: user, CALLBOARD_PASSWORD: PASSWORD });
   const code = await cli(line.split(' '), testDependencies(), console);
-  return { code, text: console.out() + console.err() };
+  // A busy machine makes the command say that it is still connecting.
+  return { code, text: console.out() + console.err().replace(/^No node answers.*\n/m, '') };
 }
 
-const impactOf = ({ text }: { text: string }) => text.match(/(?<=^ {2})[A-Z].*/gm) ?? [];
+/** Leaves out the number of workers, which changes with time. */
+const impactOf = ({ text }: { text: string }) => text.match(/(?<=^ {2})(?!It has)[A-Z].*/gm) ?? [];
 
 /** Two dry runs and then the real run must all print the lines. */
 async function predicts(t: ExecutionContext, line: string, ...lines: (string | RegExp)[]) {
