@@ -8,7 +8,7 @@ import { deleteMirror } from '../../client/operations/mirrors.ts';
 import { tryImpact } from '../../client/operations/operation.ts';
 import { NO_IMPACT } from '../../model/impact.ts';
 import { impactLines } from '../../model/impact-text.ts';
-import type { MirrorPreview, MirrorResults } from '../../model/mirror/reports.ts';
+import type { MirrorPreview } from '../../model/mirror/reports.ts';
 import { MIRROR_MECHANISMS, type MirrorSpec, parseMirrorOptions } from '../../model/mirror/spec.ts';
 import { printable } from '../../model/printable.ts';
 import { decodePem } from '../../model/text-file.ts';
@@ -196,7 +196,7 @@ function definitionCommands(context: CommandContext): Command[] {
         );
         return printChange(self, context, preview, `Would create the mirror ${self.args[0]}.`);
       }
-      const status = await call<MirrorResults['reverse']>(self, context, (mirrors, name, limits) =>
+      const status = await call(self, context, (mirrors, name, limits) =>
         mirrors[action](name, { ...spec, ...limits }),
       );
       printChange(self, context, status, statusText(status));

@@ -92,6 +92,8 @@ export interface MirrorStatus extends MirrorSummary {
   readonly notes: readonly string[];
   readonly setAside: readonly SetAsideReport[];
   readonly lastPromotion?: PastPromotion;
+  /** Only in the result of a reverse. */
+  readonly impact?: Impact;
 }
 
 /** What a promotion has left behind. It is stored before the topics become writable, so it survives an interruption. */
@@ -165,7 +167,7 @@ export const missingOffsets = (topics: readonly PromotedTopic[]): string[] =>
     ),
   );
 
-/** The result of a dry run. A real run that concerns any topic has it too, except on a node of 0.5.0. */
+/** The result of a dry run. A real run that concerns any topic has it too, except on a node of an earlier release. */
 export interface MirrorPreview {
   readonly impact: Impact;
 }
@@ -184,7 +186,7 @@ export interface MirrorResults {
   readonly list: readonly MirrorSummary[];
   readonly status: MirrorStatus;
   readonly create: MirrorStatus;
-  readonly reverse: MirrorStatus & Partial<MirrorPreview>;
+  readonly reverse: MirrorStatus;
   readonly alter: MirrorStatus;
   readonly pause: MirrorStatus;
   readonly resume: MirrorStatus;

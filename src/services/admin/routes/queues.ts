@@ -91,7 +91,7 @@ export function queueRoutes(api: Api): void {
       if (!(await client.admin().queues.describe(name)).partitions.some((part) => part.topic === topic))
         throw invalid('topic', `must be a topic in which queue ${name} has offsets`);
       const { partitions, impact } = await resetQueue(client, name, topic, position, { dryRun });
-      return { partitions, ...reporting(impact, { dryRun }) };
+      return { partitions: partitions.map((partition) => ({ ...partition })), ...reporting(impact, { dryRun }) };
     },
   );
 }
