@@ -202,7 +202,10 @@ test('a failed job whose id was used again is not the latest, and can still be l
   t.like(await jobs.counts(), { failed: 2 });
   t.true(await jobs.retry('f1'));
   t.like(await jobs.get('f1'), { state: 'waiting', data: 'f1' });
-  t.like(await command('dlq delete reused f2'), { code: 0, text: 'Deleted 1 dead letter.\n' });
+  t.like(await command('dlq delete reused f2'), {
+    code: 0,
+    text: 'Deleted 1 dead letter.\n  For queue reused: 1 message dropped.\n',
+  });
   t.like(await jobs.counts(), { failed: 0, waiting: 1 });
 });
 
@@ -294,12 +297,15 @@ test('the command line and the HTTP API list, retry, remove and clean jobs', asy
   });
   t.is((await command('queue retry managed --failed --name sms')).text, 'Retried 2 failed messages in managed.\n');
   t.deepEqual(await api('POST /queues/managed/retry-failed', {}), { count: 2 });
-  t.is((await command('queue remove managed a')).text, 'Removed a in managed.\n');
+  t.is((await command('queue remove managed a')).text, 'Removed a in managed.\n  Deletes 1 message.\n');
   t.is((await api.attempt('POST /queues/managed/message/remove', { id: 'b' })).status, 204);
   t.is((await api.attempt('POST /queues/managed/message/remove', { id: 'b' })).status, 404);
   t.is((await api.attempt('POST /queues/managed/clean', { state: 'running' })).status, 400);
-  t.deepEqual(await api('POST /queues/managed/clean', { state: 'completed', olderThanMs: 3_600_000 }), { count: 0 });
-  t.is((await command('queue clean managed --state completed')).text, 'Removed 1 completed message from managed.\n');
+  t.like(await api('POST /queues/managed/clean', { state: 'completed', olderThanMs: 3_600_000 }), { count: 0 });
+  t.is(
+    (await command('queue clean managed --state completed')).text,
+    'Removed 1 completed message from managed.\n  Deletes 1 message.\n',
+  );
   for (const words of [
     'retry managed',
     'retry managed a --failed',

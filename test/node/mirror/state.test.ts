@@ -134,7 +134,7 @@ test.serial('a reverse names the scheduled messages that a forced promotion has 
   t.is(await waitingIn(primary, 'reminders'), 2);
   await primary.mirrors.reverse('back', { ...back, discard: true });
   await until('the state', async () => (await primary.mirrors.status('back')).stateAt);
-  t.deepEqual(await primary.mirrors.delete('back', { topics: 'keep' }), { topics: ['reminders'] });
+  t.deepEqual((await primary.mirrors.delete('back', { topics: 'keep' })).topics, ['reminders']);
   t.is(await waitingIn(primary, 'reminders'), 1);
 });
 
