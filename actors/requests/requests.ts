@@ -5,6 +5,7 @@
 
 import type { Address, Context, Down } from '../../runtime/actor.ts';
 import { fault } from '../../src/model/faults.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
 import { RequestMemory } from '../../src/model/request-memory.ts';
 import { type AccessRequest, isAccessRequest } from '../../src/requests/access.ts';
 import type { ControlRequest, FetchRequest } from '../../src/requests/request.ts';
@@ -23,6 +24,7 @@ import { clusterCall } from './cluster.ts';
 import { delegations } from './delegations.ts';
 import { dependentsCall } from './dependents/dependents.ts';
 import { previewCall } from './dependents/previews.ts';
+import { isForwardedDryRun } from './dry-runs.ts';
 import { Fetches } from './fetches.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
@@ -332,6 +334,8 @@ export class Requests {
       refuse(done, fault('UNKNOWN_CALL', `${request.call} needs the security service`));
     else if (request.call === 'throttle')
       this.quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
+    else if (isForwardedDryRun(request) && !supports(this.#context.metadata.cluster, 'previews'))
+      refuse(done, notSupported('previews'));
     else (HANDLERS[request.call] as Handler<Handled>)(this.#context, request, done);
   }
 }

@@ -22,6 +22,7 @@ import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
+import { printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
 import { parseGrace } from '../parse.ts';
 
@@ -179,6 +180,7 @@ const granting =
       `callboard app ${verb} shop produce 'audit.*'`,
     ]);
     if (isGrant) self.option('--dry-run', 'only list the topics that it would cover');
+    else withDryRun(self);
     return self
       .argument('<name>')
       .argument('<access>', GRANTS.join(' or '))
@@ -187,6 +189,18 @@ const granting =
         if (!GRANTS.some((one) => one === access))
           throw usage(`access must be ${GRANTS.join(' or ')}; it is "${access}"`);
         const { dryRun } = self.opts();
+        if (dryRun && !isGrant) {
+          const query = { access, topic, dryRun };
+          const { impact } = await callAdmin<{ impact: Impact }>(
+            self,
+            context,
+            'DELETE',
+            `${pathOf(name)}/grants`,
+            query,
+          );
+          const planned = `Would revoke ${access} on ${topic} for ${name}.${access === 'produce' ? '' : KEPT_BACKLOGS}`;
+          return printOutcome(context, self, { result: { name, access, topic }, done: '', planned, impact });
+        }
         const covers = isGrant ? await affected(self, context, name, topic) : [];
         if (!dryRun)
           await callAdmin(self, context, isGrant ? 'POST' : 'DELETE', `${pathOf(name)}/grants`, { access, topic });

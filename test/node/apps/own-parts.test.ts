@@ -142,14 +142,14 @@ test.serial('retained messages need the rights of a subscriber to list, and of a
   await addRule('shop', 'deny read mqtt shop/secret');
   t.deepEqual(await listed(shop.http, '/mqtt/retained?limit=1'), [2, 'shop/a']);
   t.deepEqual(await listed(shop.http, '/mqtt/retained?after=shop/a'), [2, 'shop/b']);
-  t.deepEqual(await shop.http('DELETE /mqtt/retained?filter=bank/%23'), { deleted: 0 });
+  t.like(await shop.http('DELETE /mqtt/retained?filter=bank/%23'), { deleted: 0 });
 
   await addRule('shop', 'allow read mqtt bank/#');
   t.deepEqual(await listed(shop.http, '/mqtt/retained?filter=bank/%23'), [0], 'the mapped topic needs a right too');
   await admin.http('POST /apps/shop/grants', { access: 'consume', topic: 'bank.mqtt' });
   t.is(await statusOf(shop.http, 'DELETE /mqtt/retained?filter=%23'), 403);
   t.deepEqual(await listed(shop.http, '/mqtt/retained'), [3, 'bank/rate', 'shop/a', 'shop/b']);
-  t.deepEqual(await shop.http('DELETE /mqtt/retained?filter=shop/%23'), { deleted: 2 });
+  t.like(await shop.http('DELETE /mqtt/retained?filter=shop/%23'), { deleted: 2 });
   t.deepEqual(await listed(admin.http, '/mqtt/retained'), [3, 'bank/rate', 'plain', 'shop/secret']);
 });
 

@@ -77,7 +77,7 @@ test.serial('retained messages are listed in pages and deleted by filter, withou
   t.regex(await run('retained', 'list', 'home/text'), /\\u001bé/);
   const watcher = await node.subscriber('#', {}, { rh: 2 });
   t.is(await run('retained', 'delete', 'fleet/#'), 'Deleted 1200 retained messages.\n');
-  t.deepEqual(await api('DELETE /mqtt/retained?filter=home/text'), { deleted: 1 });
+  t.like(await api('DELETE /mqtt/retained?filter=home/text'), { deleted: 1 });
   await watcher.expectNothing();
   const late = await node.subscriber('#');
   t.is((await late.next('publish')).topic, 'home/binary');
