@@ -85,16 +85,16 @@ export function decideTopicRestore(
     return ok({ records: [{ type: 'topic', topic: nextVersion(before, opened) }], notes: [] });
   }
   if (step.action === 'finishTopic') return failed('INVALID_REQUEST', `topic ${name} was deleted during its restore`);
-  if (before !== undefined)
-    return failed('INVALID_REQUEST', `topic ${name} exists; delete it first, or give another name with --as`);
-  if (defaults.presets?.has(name))
-    return failed('INVALID_REQUEST', `topic ${name} belongs to MQTT or AMQP; give another name with --as`);
   const owner = componentsOf(catalog.shared.documents).ownerOfState(name);
   if (owner?.isEnabled)
     return failed(
       'INVALID_REQUEST',
       `topic ${name} is the state of ${titleOf(owner)}, which is running; stop it with "${stopCommandOf(owner)}", or give another name, as with --as 'restored.*'`,
     );
+  if (before !== undefined)
+    return failed('INVALID_REQUEST', `topic ${name} exists; delete it first, or give another name with --as`);
+  if (defaults.presets?.has(name))
+    return failed('INVALID_REQUEST', `topic ${name} belongs to MQTT or AMQP; give another name with --as`);
 
   const inherited = effectiveDefaults(defaults.settings, catalog.defaults);
   const settings = picked(

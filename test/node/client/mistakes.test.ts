@@ -43,7 +43,7 @@ test('an option whose loss would do harm is refused, with what to write instead'
     [/patterns/, client, 'consumer', { group: 'g', topics: [/t/] }],
     [/takes a function/, worker, 'run', { eachMessage: () => undefined }],
     [/belongs in settings/, admin, 'createTopic', 'mistakes', { retentionMs: -1 }],
-    [/no dry run/, admin, 'deleteTopic', 'mistakes', { dryRun: true }],
+    [/no dry run/, admin, 'createTopic', 'mistakes', { dryRun: true }],
     [/did you mean dryRun/, admin, 'resetGroup', 'g', 'mistakes', 'end', { dryrn: true }],
     [/did you mean ids/, admin.deadLetters, 'delete', 'mistakes', { id: '0:1' }],
     [/use server/, { connect }, 'connect', { brokers: [server] }],
