@@ -121,7 +121,7 @@ export function decideMutation(
         message.type === 'mirror'
           ? null
           : (checkClientChange(catalog, message, topic) ??
-            checkOwnedChange(catalog, message.type, topic) ??
+            checkOwnedChange(catalog, message, topic) ??
             checkAppChange(catalog, message, topic));
       if (refusal !== null) return { ok: false, fault: refusal };
       return ok({

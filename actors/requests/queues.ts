@@ -2,7 +2,7 @@
 
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { unreadRefusal } from '../../src/model/ownership.ts';
+import { stateRefusal, unreadRefusal } from '../../src/model/ownership.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
 import type { QueueReply, QueueRequest, SettleRequest } from '../../src/requests/queues.ts';
@@ -27,8 +27,9 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
     reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault);
   const rightsVersion = context.security.version;
   const target = request.call === 'removeMessages' ? request.moveTo : undefined;
-  const unread = target === undefined ? null : unreadRefusal(context.metadata.documents, target);
-  if (unread !== null) refuse(done, unread);
+  const { documents } = context.metadata;
+  const refusal = target === undefined ? null : (unreadRefusal(documents, target) ?? stateRefusal(documents, target));
+  if (refusal !== null) refuse(done, refusal);
   else if (request.call === 'listQueues') list(context, request, done);
   else if (request.call === 'queueCommand' && request.extension === TRACE_COMMAND) trace(context, request, done);
   else if (request.call === 'queueCommand')

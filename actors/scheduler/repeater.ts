@@ -17,6 +17,7 @@ import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import { partitionOfKey } from '../../src/model/key-hash.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type MessageContent } from '../../src/model/message.ts';
+import { stateRefusal } from '../../src/model/ownership.ts';
 import { textHeader } from '../../src/model/properties.ts';
 import { type RecordHeader, Records } from '../../src/model/record.ts';
 import {
@@ -195,6 +196,8 @@ export class Repeater {
   // ---- admission
 
   #admit({ batch, partition }: RepeatRequest, topic: Topic): Result<MessageContent> {
+    const owned = stateRefusal(this.#term.services.client.metadata.documents, topic.name);
+    if (owned !== null) return { ok: false, fault: owned };
     const bytesMax = repeatBytesMax(topic.settings);
     if (batch.length > bytesMax) return { ok: false, fault: tooLarge(batch.length, bytesMax) };
     const place = partitionAt(topic, { topic: topic.id, partition: partition ?? id(0) });

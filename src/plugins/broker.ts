@@ -147,7 +147,13 @@ export class Broker {
   }
 
   async alterTopic({ name, partitions }: Topic, settings: Partial<TopicSettings>): Promise<void> {
-    await this.ask(catalogAddress(this.node), { type: 'alter', name, partitions: partitions.length, settings });
+    await this.ask(catalogAddress(this.node), {
+      type: 'alter',
+      name,
+      partitions: partitions.length,
+      settings,
+      byOwner: true,
+    });
   }
 
   /** Null if no topic has the name, or none can have it. */

@@ -28,7 +28,7 @@ import {
   startsAtEnd,
   WHOLE_BACKLOG,
 } from '../../../src/model/named-queue.ts';
-import { groupLimitRefusal } from '../../../src/model/ownership.ts';
+import { groupLimitRefusal, stateRefusal } from '../../../src/model/ownership.ts';
 import { type QueueRef, wholeQueueSettingIn } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
@@ -154,6 +154,8 @@ function define(
       return failed('INVALID_SETTING', `a queue named ${taken} cannot exist while that topic's jobs have a keep limit`);
     if (topics.some((topic) => topic.name === settings.deadLetterTopic))
       return failed('INVALID_SETTING', `queue ${name} cannot consume its own dead-letter topic`);
+    const owned = stateRefusal(context.metadata.documents, request.settings?.deadLetterTopic ?? '');
+    if (owned !== null) return { ok: false, fault: owned };
     if (kind === 'unused' && Object.keys({ ...settings, ...share }).length === 0) return ok(null);
     return (
       checkRoom(context, QUEUE_DOCUMENTS, name, NAMED_QUEUES_MAX) ??

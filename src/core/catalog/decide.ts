@@ -76,6 +76,8 @@ export type CatalogChange =
       readonly ends?: TopicEnds;
       /** Settings to reset to their defaults. */
       readonly byDefault?: OwnSettings;
+      /** The plugin or connector that owns the topic makes the change. */
+      readonly byOwner?: true;
     }
   | { readonly type: 'remove'; readonly name: string };
 

@@ -1,32 +1,39 @@
 /** Refuses the changes of a topic that would break the plugin, connector or keyed actors that own it. */
-import { type Component, componentsOf, stopCommandOf, titleOf } from '../../model/components.ts';
+
+import { componentsOf, stopCommandOf, titleOf } from '../../model/components.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { whileRunning } from '../../model/ownership.ts';
 import { STORE_SOURCE } from '../../model/plugins.ts';
-import { isCompacted, mayExpire, type Topic, type TopicSettings } from '../../model/topic.ts';
+import { mayExpire, type Topic, type TopicSettings } from '../../model/topic.ts';
+import { topicLosses } from '../../model/topic-losses.ts';
 import type { Catalog } from './catalog.ts';
 
-/** Returns the reason if a client must not make this change. */
-export function checkOwnedChange(catalog: Catalog, type: 'create' | 'alter' | 'remove', after: Topic): Fault | null {
+interface Change {
+  readonly type: 'create' | 'alter' | 'remove';
+  readonly byOwner?: true;
+}
+
+/** Returns the reason if only the topic's owner may make this change. */
+export function checkOwnedChange(catalog: Catalog, { type, byOwner }: Change, after: Topic): Fault | null {
   const { name } = after;
   const components = componentsOf(catalog.shared.documents);
   const owner = type === 'remove' ? components.ownerOfTopic(name) : components.ownerOfState(name);
   const before = catalog.topic(name);
-  if (!owner?.isEnabled || before === undefined) return null;
+  if (!owner?.isEnabled || byOwner || before === undefined) return null;
   if (type === 'remove') return whileRunning('INVALID_REQUEST', `topic ${name}`, owner);
-  return endangersState(owner, before.settings, after.settings)
+  return endangersState(before.settings, after.settings)
     ? whileRunning('INVALID_SETTING', `topic ${name}`, owner)
     : null;
 }
 
-/** A component's state must neither expire nor, if it is a log of messages, be compacted. */
-function endangersState(owner: Component, settings: TopicSettings, after: TopicSettings): boolean {
-  // A connector lets its state expire with its targets' records.
-  const beginsToExpire = mayExpire(after) && !mayExpire(settings) && owner.kind !== 'connector';
-  const dropsUnread =
-    settings.keepUnconsumed === true &&
-    (!after.keepUnconsumed || (after.unconsumedOverflow === 'drop-oldest' && settings.unconsumedOverflow === 'refuse'));
-  return isCompacted(after) !== isCompacted(settings) || beginsToExpire || dropsUnread;
+/** Whether the change could delete records that the component still needs. */
+function endangersState(before: TopicSettings, after: TopicSettings): boolean {
+  if (after.cleanup !== before.cleanup) return true;
+  if (!mayExpire(after)) return false;
+  if (!before.keepUnconsumed) return topicLosses(before, after).length > 0;
+  return (
+    !after.keepUnconsumed || (after.unconsumedOverflow === 'drop-oldest' && before.unconsumedOverflow !== 'drop-oldest')
+  );
 }
 
 /** More partitions move keys away from their values in a plugin's store. Growing the state topic first accepts that. */

@@ -97,6 +97,9 @@ test("a running connector's group refuses every change, and a paused one's reset
   await t.throwsAsync(admin.deleteGroup(group), { message: advice });
   await t.throwsAsync(admin.limitGroup(group, { paused: true }), { message: /takes no limits/ });
   await caughtUp('mails');
+  await t.throwsAsync(admin.alterTopic(`${group}.state.mails`, { settings: { cleanup: 'compact,delete' } }), {
+    message: advice,
+  });
 
   t.is((await post(group, 'reset', { topic: 'mails', to: 'begin' })).status, 409);
   t.is((await post(group, 'commit', { topic: 'mails', cursor: '0:99' })).status, 403);
@@ -130,6 +133,11 @@ test("the state of running actors refuses every protocol's write, and a disabled
   await t.throwsAsync(producer.send({ ...edit, value: null }), advice);
   await t.throwsAsync(client.schedule(edit, { delayMs: 1 }), advice);
   await t.throwsAsync(producer.send({ ...edit, topic: 'plugin.counts.repartition' }), advice);
+  for (const command of [
+    `repeat set ${topic} tick value --every 1s --key a`,
+    `queue create feeder --topic plugin.counts.inbox --set deadLetterTopic=${topic}`,
+  ])
+    t.regex((await run(...command.split(' '))).stderr, advice.message);
   t.is(await trim(node.kafkaPort, 'plugin.counts.repartition', 1), TOPIC_DENIED);
   const writer = kafka().producer({ createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
   await writer.connect();
@@ -229,8 +237,11 @@ test('dead letters are not redriven for a connector or a queue that is gone', as
   await define('crm');
   await t.throwsAsync(redrive('crm'), { message: /the connector crm has been removed/ });
   t.false((await admin.listTopics()).some(({ name }) => name === 'plugin.connector-crm.retry'));
+  t.regex((await run('dlq', 'redrive', 'plugin.connector-crm', '--all', '--dry-run')).stderr, /has been removed/);
   failures.crm = undefined;
   await define('crm', 'signups');
+  const intoState = ['--all', '--dry-run', '--to', 'plugin.connector-crm.state.signups'];
+  t.regex((await run('dlq', 'redrive', 'plugin.connector-crm', ...intoState)).stderr, /connector pause crm/);
   t.is(await redrive('crm'), 1);
   await until(() => accepted.crm?.length);
 
