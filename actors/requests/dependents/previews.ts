@@ -22,6 +22,9 @@ import { lengthOf, type Measured, Survey } from './survey.ts';
 /** A topic as it is, and the settings that it would have. */
 type TopicChange = readonly [topic: Topic, after: TopicSettings];
 
+const EXPIRING_OFFSETS =
+  'Groups that have been without members for longer than groups.offsetRetentionMs lose their offsets, and then repeat or drop messages. They are not counted; see "callboard group list".';
+
 export function previewCall(context: RequestContext, request: PreviewRequest, done: Done): void {
   if (!supports(context.metadata.cluster, 'previews')) refuse(done, notSupported('previews'));
   else
@@ -97,7 +100,8 @@ function* ofDefaults(context: RequestContext, changes: readonly SettingChange[])
   const plan = context.settings?.plan(changes) ?? failed('UNAVAILABLE', 'this node has no settings');
   if (!plan.ok) return plan;
   const { defaults: settings } = plan.value;
-  if (Object.keys(settings).length === 0) return ok(NO_IMPACT);
+  const notes = changes.some(({ key }) => key === 'groups.offsetRetentionMs') ? [EXPIRING_OFFSETS] : [];
+  if (Object.keys(settings).length === 0) return ok({ ...NO_IMPACT, notes });
   const change = { scope: 'all', settings } as const;
   const validated = yield* validate<'defaults'>(context, { type: 'alterDefaults', change, validateOnly: true });
   if (!validated.ok) return validated;
@@ -107,7 +111,8 @@ function* ofDefaults(context: RequestContext, changes: readonly SettingChange[])
   const given = Object.entries(settings).filter(([, value]) => value !== null);
   const changed = { ...validated.value.changed, ...Object.fromEntries(given) };
   const altered = topics.value.map((topic): TopicChange => [topic, applyDefaults(topic, changed).settings]);
-  return ok(yield* ofRetention(new Survey(context), altered));
+  const impact = yield* ofRetention(new Survey(context), altered);
+  return ok({ ...impact, notes: [...impact.notes, ...notes] });
 }
 
 /** Counts the records that would go at once. The notes say what would go later, or cannot be counted. */

@@ -1,6 +1,6 @@
 /** The operations on a consumer group. */
 import { impactUnknown } from '../../model/dependents.ts';
-import type { Impact } from '../../model/impact.ts';
+import type { Effect, Impact } from '../../model/impact.ts';
 import { countText } from '../../model/impact-text.ts';
 import type { GroupDescription, ResetPartition } from '../admin.ts';
 import type { Client } from '../client.ts';
@@ -11,6 +11,16 @@ import { type Consumer, type Run, sum, tryRead, validating } from './operation.t
 /** The group of a plugin or connector is named as that component. */
 export const groupConsumer = (name: string, group: GroupDescription | CallboardError): Consumer =>
   (group instanceof CallboardError ? undefined : group.owner) ?? { kind: 'group', name };
+
+/** A `postgres` connector goes by its own table of offsets, where that has a row for a partition. */
+async function replayNotes(client: Client, { kind, name, dropped, repeated }: Effect, run: Run): Promise<string[]> {
+  if (kind !== 'connector' || dropped + repeated === 0) return [];
+  const status = await tryRead(run, (limits) => client.admin().describeConnector(name, limits));
+  if (status instanceof CallboardError || status.to !== 'postgres') return [];
+  return [
+    `The connector also keeps its offsets in its database, so no row is dropped or repeated unless you run this there before you resume it: DELETE FROM callboard_offsets WHERE connector = '${name}'`,
+  ];
+}
 
 export async function deleteGroup(client: Client, name: string, run: Run): Promise<Impact> {
   const group = await tryRead(run, (limits) => client.admin().describeGroup(name, limits));
@@ -23,11 +33,9 @@ export async function deleteGroup(client: Client, name: string, run: Run): Promi
   const repeated = sum(positions.map(({ begin, at }) => at - begin));
   const choice =
     'If the group consumes again, it repeats those messages by starting at the beginning, and drops the others only by starting at the end.';
-  return {
-    deleted: 0,
-    effects: [{ ...groupConsumer(name, group), dropped, repeated }],
-    notes: dropped + repeated > 0 ? [choice] : [],
-  };
+  const effect = { ...groupConsumer(name, group), dropped, repeated };
+  const notes = [...(dropped + repeated > 0 ? [choice] : []), ...(await replayNotes(client, effect, run))];
+  return { deleted: 0, effects: [effect], notes };
 }
 
 export async function resetGroup(
@@ -55,5 +63,6 @@ export async function resetGroup(
   };
   const notes =
     unknown > 0 ? [`The counts leave out ${countText(unknown, 'partition')} without a committed offset.`] : [];
+  notes.push(...(await replayNotes(client, effect, run)));
   return { partitions: parts, impact: { deleted: 0, effects: [effect], notes } };
 }

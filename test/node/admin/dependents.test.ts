@@ -176,6 +176,7 @@ test('a shorter retention reports the records that it then deletes, and spares t
 
   const report = /Deletes 10 messages\.\n +For group stats: 6 messages dropped\./;
   t.regex((await run('config set topics.retentionMs 1min --dry-run')).text, report);
+  t.regex((await run('config set groups.offsetRetentionMs 1min --dry-run')).text, /lose their offsets/);
   writeFileSync(join(folder, 'short.yaml'), 'topics: [{ name: clicks, settings: { retentionMs: 1min } }]');
   t.regex((await run(`apply ${join(folder, 'short.yaml')} --dry-run`)).text, report);
   t.regex((await run('topic alter clicks --set retentionMs=1min --dry-run')).text, report);

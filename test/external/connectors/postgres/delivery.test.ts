@@ -1,5 +1,7 @@
 /** The PostgreSQL connector against a real server. */
+
 import avro from 'avsc';
+import { resetGroup } from '../../../../src/client/operations/groups.ts';
 import { server, start, withServer } from '../../../support/connectors/postgres/fixture.ts';
 import { apiClient } from '../../../support/http.ts';
 import { PG_PASSWORD } from '../../../support/postgres.ts';
@@ -122,14 +124,15 @@ withServer('a database that lacks the table, is read-only or is down holds the c
 
 withServer('the stored offset decides what is written, and a predecessor that holds its row is ended', async (t) => {
   await server.query('CREATE TABLE exact (id int)');
-  const { send, admin, caughtUp, deadLetters } = await start(t, 'exact', { timeoutMs: 120_000 });
+  const { client, send, admin, caughtUp, deadLetters } = await start(t, 'exact', { timeoutMs: 120_000 });
   const ids = async () => (await server.query('SELECT id FROM exact ORDER BY id')).flat();
   await send('exact', [{ id: 0 }, { id: 1 }, { id: 'x' }, { id: 3 }]);
   await caughtUp('exact');
 
   // As after a crash between the database's commit and the broker's.
   await admin.pauseConnector('exact');
-  await admin.resetGroup('plugin.connector-exact', 'exact', 'begin');
+  const { impact } = await resetGroup(client, 'plugin.connector-exact', { topic: 'exact', to: 'begin' }, {});
+  t.regex(impact.notes.join(), /DELETE FROM callboard_offsets WHERE connector = 'exact'/);
   const [[topicId] = []] = await server.query("SELECT topic_id FROM callboard_offsets WHERE connector = 'exact'");
   const zombie = await server.connect();
   await zombie.query(`BEGIN; SET LOCAL application_name = 'callboard ${topicId}/0 exact';
