@@ -12,14 +12,16 @@ import { ResetOffsets } from '../components/reset-offsets.tsx';
 import { PagedTable, Table } from '../components/table.tsx';
 import { compact, count, duration } from '../format.ts';
 
+type Owned = Pick<GroupDescription, 'owner'>;
+
 /** A plugin commits offsets without joining its group, which therefore has no members. */
-function State({ group, state }: { group: string; state: GroupState }) {
-  if (state === 'empty' && group.startsWith('plugin.')) return <Badge tone="accent">plugin</Badge>;
+function State({ owner, state }: Owned & { state: GroupState }) {
+  if (state === 'empty' && owner !== undefined) return <Badge tone="accent">{owner.kind}</Badge>;
   return <Badge tone={state === 'stable' ? 'good' : state === 'empty' ? undefined : 'warn'}>{state}</Badge>;
 }
 
 export const GroupTable = ({ url }: { url: string }) => (
-  <PagedTable<GroupSummary & { topics: string[]; lag: { messages: number; seconds: number } | null }>
+  <PagedTable<GroupSummary & Owned & { topics: string[]; lag: { messages: number; seconds: number } | null }>
     url={url}
     noun="groups"
     rowKey={({ group }) => group}
@@ -121,7 +123,7 @@ export function GroupPage({ name, tab }: { name: string; tab: string }) {
           value={duration(isKnown ? 1_000 * Math.max(...lags.map(({ seconds }) => seconds)) : null)}
         />
         <Stat label="Members" value={count(group.members.length)} />
-        <Stat label="State" value={<State group={name} state={group.state} />} />
+        <Stat label="State" value={<State {...group} />} />
       </Stats>
       <Dependents url={url} />
       <Chart title="Lag" format={compact} lines={{ Messages: group.lagHistory }} />

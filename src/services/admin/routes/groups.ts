@@ -43,11 +43,11 @@ export function groupRoutes(api: Api): void {
         query,
         ({ group }) => group,
         async (summary) => {
-          const topics = await session
-            .call({ call: 'describeGroup', group: summary.group })
-            .then(lagByTopic, nullIfRefused);
+          const described = await session.call({ call: 'describeGroup', group: summary.group }).catch(nullIfRefused);
+          const topics = described && lagByTopic(described);
           return {
             ...summary,
+            ...(described?.owner && { owner: described.owner }),
             topics: topics?.map(({ topic }) => topic) ?? [],
             lag: topics?.length ? totalLag(topics) : null,
           };
