@@ -374,8 +374,7 @@ export class GroupCalls {
 
   /** Expires unused offsets and empty groups. Returns true if the scan needs another step. */
   expire(): boolean {
-    // A metadata cache that is restarting has no declarations.
-    if (this.#log.refusal !== null || !this.metadata.loaded) return false;
+    if (this.#log.refusal !== null) return false;
     this.#shares.expire(this.#context.monotonic());
     this.#unscanned ??= this.#groups.all();
     const step = takeNext(this.#unscanned, GROUPS_PER_EXPIRY_STEP);

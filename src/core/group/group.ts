@@ -278,6 +278,7 @@ export class Group {
         this.#epoch = record.epoch;
         this.#stale = record.stale;
         this.#kind = record.kind;
+        this.#forgotten = record.forgotten ?? NONE_FORGOTTEN;
         break;
       case 'deleted':
         assert(this.#membership.members.size === 0, `group ${this.name} is deleted with members`);
@@ -300,9 +301,9 @@ export class Group {
     const offsets: CommittedEntry[] = [];
     for (const [key, one] of this.#offsets) offsets.push(entryOf(topicOf(key), partitionOf(key), one, one.at));
     yield* this.pending.snapshot(group, offsets);
-    if (this.#forgotten.length > 0) yield { group, type: 'forget', topics: this.#forgotten };
     if (this.#emptiedAt !== null) yield { group, type: 'emptied', at: this.#emptiedAt };
-    yield { group, type: 'group', epoch: this.#epoch, stale: this.#stale, kind: this.#kind };
+    const forgotten = this.#forgotten.length > 0 && { forgotten: this.#forgotten };
+    yield { group, type: 'group', epoch: this.#epoch, stale: this.#stale, kind: this.#kind, ...forgotten };
   }
 
   *#memberSnapshot(member: Member): Generator<GroupRecord> {

@@ -133,7 +133,13 @@ export type GroupRecord = { readonly group: string } & (
   /** Replaces the group's setting overrides. They do not create the group, and they outlive its deletion. */
   | { readonly type: 'settings'; readonly settings: GroupSettings }
   /** Ends a group in a snapshot, with the fields that the preceding records do not restore. */
-  | { readonly type: 'group'; readonly epoch: number; readonly stale: boolean; readonly kind: GroupKind }
+  | {
+      readonly type: 'group';
+      readonly epoch: number;
+      readonly stale: boolean;
+      readonly kind: GroupKind;
+      readonly forgotten?: readonly TopicId[];
+    }
 );
 /**
  * `leaderEpoch` is that of the last consumed record, or -1. `at` is the commit time in Unix ms. `exact` is the offset in

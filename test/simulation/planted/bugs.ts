@@ -111,8 +111,8 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'retention deletes one segment too many',
     file: 'src/core/log/partition/retention.ts',
-    old: 'bytes - segment.bytes >= retentionBytes',
-    planted: 'bytes >= retentionBytes',
+    old: 'bytes - segment.bytes >= retentionBytes;',
+    planted: 'bytes >= retentionBytes;',
     why: 'less than retentionBytes remains',
   },
   {
