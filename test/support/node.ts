@@ -47,6 +47,8 @@ export async function callboard(
     readonly server?: string;
     readonly bin?: string;
     readonly env?: NodeJS.ProcessEnv;
+    /** For a subcommand that only talks to a node, such as `config set`. */
+    readonly isInProcess?: boolean;
   } = {},
 ): Promise<Finished> {
   const env = {
@@ -55,7 +57,7 @@ export async function callboard(
     ...(options.server !== undefined && { CALLBOARD_SERVER: options.server }),
   };
   const { bin = BIN } = options;
-  if (bin === BIN && !NEED_A_PROCESS.includes(args[0] ?? '')) {
+  if (bin === BIN && (options.isInProcess || !NEED_A_PROCESS.includes(args[0] ?? ''))) {
     const { cli } = await import('../../src/cli/index.ts');
     const console = testConsole(options.input, env as Record<string, string>);
     return { code: await cli(args, testDependencies(), console), stdout: console.out(), stderr: console.err() };

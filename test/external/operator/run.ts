@@ -1,0 +1,107 @@
+/** Runs seeds of the operator's test: `npm run test:operator -- --seeds N --from S`. See docs/contributing/testing.md. */
+import { parseArgs } from 'node:util';
+import { enablePrivateCompileCache } from '../../../bin/compile-cache.js';
+import { plan, type Step } from '../../support/operator/plan.ts';
+import { describeFailure, type Result, runScenario } from '../../support/operator/scenario.ts';
+import { shrink } from '../../support/operator/shrink.ts';
+import { startTargets } from '../../support/operator/targets.ts';
+
+const HELP = `Usage: npm run test:operator -- [options]
+Issues an operator's commands at random on real nodes. Needs PostgreSQL and Mosquitto.
+  --seeds N           how many seeds to run (default: 1)
+  --from S            the first seed (default: 1)
+  --steps K           the steps of each seed (default: 20)
+  --only 3,7          runs only these steps
+  --cluster           three nodes with accounts, instead of one without
+  --shards N          the shards of each node (default: 1)
+  --parallel P        how many seeds run at once (default: 4, or 2 with --cluster)
+  --no-shrink         does not look for a shorter sequence after a failure
+  --shrink-seconds T  how long to look for one (default: 300)
+  --verbose           also prints the commands of the seeds that pass, and the nodes' logs`;
+
+const [text, flag] = [{ type: 'string' }, { type: 'boolean', default: false }] as const;
+const { values } = parseArgs({
+  options: {
+    ...{ seeds: text, from: text, steps: text, only: text, shards: text, parallel: text, 'shrink-seconds': text },
+    ...{ cluster: flag, 'no-shrink': flag, verbose: flag, help: flag },
+  },
+});
+if (values.help) {
+  console.log(HELP);
+  process.exit(0);
+}
+
+function count(name: string, given: string | undefined, byDefault: number): number {
+  if (given === undefined) return byDefault;
+  if (/^[1-9]\d*$/.test(given)) return Number(given);
+  console.error(`--${name} is "${given}"; expected a whole number from 1`);
+  process.exit(2);
+}
+
+const [seeds, from, length] = [count('seeds', values.seeds, 1), count('from', values.from, 1), count('steps', values.steps, 20)];
+const only = values.only?.split(',').map((one) => count('only', one, 0));
+const layout = { isCluster: values.cluster, shards: count('shards', values.shards, 1) };
+const parallel = count('parallel', values.parallel, layout.isCluster ? 2 : 4);
+const shrinkMs = 1_000 * count('shrink-seconds', values['shrink-seconds'], 300);
+
+enablePrivateCompileCache();
+// A stock client can reject a promise of its own when its node is killed, which must not end the other seeds.
+process.on('unhandledRejection', (error) => console.error(`unhandled: ${(error as Error)?.stack ?? error}`));
+const targets = await startTargets();
+async function exit(code: number): Promise<never> {
+  await targets[Symbol.asyncDispose]();
+  process.exit(code);
+}
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => exit(130));
+
+function replayCommand(seed: number, steps: readonly Step[]): string {
+  const flags = [
+    `--from ${seed} --steps ${length}`,
+    steps.length < length && steps.length > 0 && `--only ${steps.map(({ number }) => number)}`,
+    layout.isCluster && '--cluster',
+    layout.shards > 1 && `--shards ${layout.shards}`,
+  ];
+  return `npm run test:operator -- ${flags.filter(Boolean).join(' ')} --no-shrink`;
+}
+
+/** Looks for fewer steps that cause the first violation again. */
+async function shorten(steps: readonly Step[], failure: Result): Promise<[readonly Step[], Result]> {
+  const [{ kind, subject } = { kind: '', subject: '' }] = failure.violations;
+  const deadline = performance.now() + shrinkMs;
+  let last = failure;
+  async function fails(some: readonly Step[]): Promise<boolean> {
+    const result = await runScenario(targets, layout, some);
+    const isSame = result.violations.some((one) => one.kind === kind && one.subject === subject);
+    if (isSame) last = result;
+    return isSame;
+  }
+  const concernsSubject = ({ consumer, action }: Step) => consumer.name === subject || action.covers.length === 0;
+  return [await shrink(steps, fails, () => performance.now() > deadline, [concernsSubject]), last];
+}
+
+const failed: number[] = [];
+const known = new Map<string, number[]>();
+
+async function runSeed(seed: number): Promise<void> {
+  const began = performance.now();
+  const steps = plan(seed, length, layout.isCluster).filter(({ number }) => only?.includes(number) ?? true);
+  const result = await runScenario(targets, layout, steps);
+  for (const { description } of result.known) known.set(description, [...(known.get(description) ?? []), seed]);
+  const verdict = result.violations.map(({ kind, subject }) => `${kind}: ${subject}`).join(', ');
+  console.log(`seed ${seed} ${verdict ? `FAILED (${verdict})` : 'passed'} in ${Math.round((performance.now() - began) / 1_000)} s`);
+  if (values.verbose) console.log(`${verdict ? '' : describeFailure(result)}\n${result.log}`);
+  if (!verdict) return;
+  failed.push(seed);
+  const [shortest, failure] = values['no-shrink'] ? [steps, result] : await shorten(steps, result);
+  console.log(`\nSeed ${seed} fails with ${shortest.length} steps:\n${describeFailure(failure)}`);
+  console.log(`To replay it: ${replayCommand(seed, shortest)}\n`);
+}
+
+let next = from;
+const runners = Array.from({ length: parallel }, async () => {
+  while (next < from + seeds) await runSeed(next++);
+});
+await Promise.all(runners);
+for (const [description, found] of known) console.log(`Known fault, in seeds ${found.join(', ')}: ${description}`);
+console.log(`${seeds - failed.length} of ${seeds} seeds passed${failed.length > 0 ? `; failed: ${failed.join(', ')}` : ''}.`);
+await exit(failed.length > 0 ? 1 : 0);

@@ -1,0 +1,285 @@
+/** The application of one seed: its load, its consumers and their targets, and what the operator has done to each. */
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import mqtt from 'mqtt';
+import type pg from 'pg';
+import type { Client } from '../../../src/client/index.ts';
+import { ignore } from '../stock-clients/client.ts';
+import { connectTo, QUEUE_SETTINGS, type RunningClient, startClient } from './clients.ts';
+import {
+  CONSUMERS,
+  type Consumer,
+  consumerNamed,
+  isComponent,
+  isConnector,
+  isPlugin,
+  PARTITIONS,
+  TOPICS,
+} from './consumers.ts';
+import { Ledger, type Sent } from './ledger.ts';
+import type { Site } from './site.ts';
+import { Link, type Targets } from './targets.ts';
+import type { Violation } from './violations.ts';
+
+/** A reason for which a consumer does no work. */
+export type Hold = 'stopped' | 'paused' | 'removed' | 'unreachable';
+
+export interface Condition {
+  readonly holds: Set<Hold>;
+  /** The sources that its definition names now. */
+  sources: readonly string[];
+  /** Since when nothing keeps its offsets from expiring. */
+  absentSince: number | null;
+  /** It may have no offsets, so `keepUnconsumed` may not spare its messages. */
+  mayLackOffsets: boolean;
+  /** Its queue, session or subscription is gone, and the application has to create it again. */
+  isDetached: boolean;
+  /** The operator has changed or deleted its stored state. */
+  mayLoseState: boolean;
+  /** The operator has left it in a state in which it may refuse to run, if its status says so. */
+  mayRefuseToRun: boolean;
+  /** It fails on the special messages from this id on. */
+  failsFrom: number;
+}
+
+const LOAD_PAUSE_MS = 200;
+const SEND_MS_MAX = 20_000;
+const CLOSE_MS_MAX = 10_000;
+/** An actor that only gets a message at the start, so that later ones do not overwrite what a step did to it. */
+export const IDLE_KEY = 'idle';
+export const TABLES = ['orders', 'orders_v2'] as const;
+
+const patiently = (work: Promise<unknown> | undefined, ms: number) =>
+  Promise.race([work?.catch(ignore), sleep(ms, undefined, { ref: false })]);
+
+export class Application {
+  readonly site: Site;
+  readonly ledger = new Ledger();
+  readonly violations: Violation[] = [];
+  readonly links = new Map<string, Link>();
+  /** The topics that exist, with their numbers of partitions. */
+  topics = new Map<string, number>();
+  table: string = TABLES[0];
+  client!: Client;
+  readonly #targets: Targets;
+  /** The schema in PostgreSQL and the prefix in Mosquitto. */
+  readonly #space = `seed_${randomBytes(6).toString('hex')}`;
+  readonly #conditions = new Map<string, Condition>();
+  readonly #clients = new Map<string, RunningClient>();
+  readonly #sending = new Set<Promise<unknown>>();
+  readonly #cleanups: (() => unknown)[] = [];
+  #producer!: ReturnType<Client['producer']>;
+  #jobs: ReturnType<Client['jobs']> | undefined;
+  #database!: pg.Client;
+  #reading: Promise<void> | undefined;
+  #load: NodeJS.Timeout | undefined;
+
+  constructor(site: Site, targets: Targets) {
+    this.site = site;
+    this.#targets = targets;
+    for (const { name, sources } of CONSUMERS) {
+      const doubts = { mayLackOffsets: false, isDetached: false, mayLoseState: false, mayRefuseToRun: false };
+      this.#conditions.set(name, { holds: new Set(), sources, absentSince: null, failsFrom: 0, ...doubts });
+    }
+  }
+
+  async start(): Promise<void> {
+    await Promise.all([this.site.start(), this.#startTargets()]);
+    this.client = await connectTo(this.site);
+    this.#cleanups.push(() => this.client.close({ signal: AbortSignal.timeout(100) }));
+    this.#producer = this.client.producer({ onError: ignore });
+    const admin = this.client.admin();
+    await Promise.all([
+      admin.createTopic('effects', { partitions: 1 }),
+      ...Object.entries(TOPICS).map(([name, settings]) => admin.createTopic(name, { partitions: PARTITIONS, settings })),
+    ]);
+    this.#readEffects().catch(ignore);
+    this.writeConnectors();
+    await Promise.all([
+      admin.reloadConnectors({ timeoutMs: 120_000 }),
+      ...CONSUMERS.filter(isPlugin).map(({ name }) => admin.addPlugin(`${name}.ts`, {}, { timeoutMs: 120_000 })),
+      ...CONSUMERS.filter((one) => !isComponent(one)).map((one) => this.#startClient(one)),
+    ]);
+    await this.refreshTopics();
+  }
+
+  async stop(): Promise<void> {
+    clearInterval(this.#load);
+    await Promise.all([...this.#clients.values()].map((client) => patiently(client.close(), CLOSE_MS_MAX)));
+    await Promise.allSettled(this.#cleanups.map(async (cleanup) => cleanup()));
+    await this.site.stop();
+  }
+
+  conditionOf({ name }: Consumer): Condition {
+    return this.#conditions.get(name) as Condition;
+  }
+
+  /** Whether nothing that the operator has done keeps the consumer from handling messages. */
+  isWorking(consumer: Consumer): boolean {
+    const { holds, isDetached } = this.conditionOf(consumer);
+    return holds.size === 0 && !isDetached;
+  }
+
+  report(kind: Violation['kind'], subject: string, text: string): void {
+    if (!this.violations.some((one) => one.kind === kind && one.subject === subject))
+      this.violations.push({ kind, subject, text });
+  }
+
+  async refreshTopics(): Promise<void> {
+    const topics = await this.client.admin().listTopics({ timeoutMs: 60_000 });
+    this.topics = new Map(topics.map(({ name, partitions }) => [name, partitions.length]));
+  }
+
+  /** Sends one message to each of the topics in turn, until {@link pauseLoad}. */
+  startLoad(topics: readonly string[]): void {
+    let turn = this.ledger.size;
+    this.#load ??= setInterval(() => void this.send(topics[turn++ % topics.length] as string), LOAD_PAUSE_MS);
+  }
+
+  async pauseLoad(): Promise<void> {
+    clearInterval(this.#load);
+    this.#load = undefined;
+    await Promise.all(this.#sending);
+  }
+
+  /** Returns the message if it was acknowledged. */
+  async send(topic: string, key?: string): Promise<Sent | undefined> {
+    if (!this.topics.has(topic)) return undefined;
+    const message = this.ledger.open(topic, key);
+    const stored = this.#store(message).then(() => (message.isAcknowledged = true));
+    const sending = patiently(stored, SEND_MS_MAX);
+    this.#sending.add(sending);
+    await sending;
+    this.#sending.delete(sending);
+    return message.isAcknowledged ? message : undefined;
+  }
+
+  async #store({ id, topic, key, isSpecial }: Sent): Promise<unknown> {
+    if (topic === 'mails') {
+      this.#jobs ??= this.client.jobs('mails', { settings: QUEUE_SETTINGS, onError: ignore });
+      return this.#jobs.add('send', { id });
+    }
+    const message = { topic, key, value: JSON.stringify({ id }) };
+    if (topic === 'reminders') return this.client.schedule(message, { delayMs: isSpecial ? '1d' : 100 });
+    return this.#producer.send(message);
+  }
+
+  /** Writes the definitions of the connectors to the nodes' settings file. */
+  writeConnectors(): void {
+    const address = (name: string) => `127.0.0.1:${this.links.get(name)?.port}`;
+    const url = this.#targets.postgres.url.replace(/127\.0\.0\.1:\d+/, address('db'));
+    const targets: Record<string, object> = {
+      db: { postgres: { url, table: `${this.#space}.${this.table}` } },
+      hook: { http: { url: `http://${address('hook')}/`, keyed: true } },
+      uplink: { mqtt: { url: `mqtt://${address('uplink')}`, remotePrefix: this.#space } },
+    };
+    const defined = CONSUMERS.filter((one) => isConnector(one) && !this.conditionOf(one).holds.has('removed'));
+    const definitions = defined.map((one) => [
+      one.name,
+      { from: { topic: this.conditionOf(one).sources }, to: targets[one.name], backoff: '100ms..500ms' },
+    ]);
+    this.site.writeConnectors(Object.fromEntries(definitions));
+  }
+
+  async stopClient(consumer: Consumer): Promise<void> {
+    await patiently(this.#clients.get(consumer.name)?.close(), CLOSE_MS_MAX);
+    this.#clients.delete(consumer.name);
+  }
+
+  /** Starts the clients that should run, and restarts those that have lost their queue, session or topic. */
+  async reconnect(): Promise<void> {
+    const reconnections = CONSUMERS.filter((one) => !isComponent(one)).map(async (consumer) => {
+      const condition = this.conditionOf(consumer);
+      if (condition.holds.has('stopped') || !consumer.sources.every((topic) => this.topics.has(topic))) return;
+      if (condition.isDetached) await this.stopClient(consumer);
+      if (!this.#clients.has(consumer.name)) await this.#startClient(consumer);
+      // A session or an AMQP queue gets only the messages that are sent while it exists.
+      if (condition.isDetached && ['mqtt', 'amqp'].includes(consumer.kind)) this.ledger.excuse(consumer);
+      if (condition.isDetached && consumer.kind === 'jobs') this.#jobs = undefined;
+      condition.isDetached = false;
+    });
+    await Promise.all(reconnections);
+  }
+
+  async #startClient(consumer: Consumer): Promise<void> {
+    const failedOnce = new Set<number>();
+    const client = await startClient(this.site, consumer, (value) => {
+      const id = (value as { id?: number } | null)?.id ?? -1;
+      const needsRetry = consumer.deadLetters !== undefined && id % 3 === 0 && !failedOnce.has(id);
+      failedOnce.add(id);
+      if (needsRetry || this.#failsOn(consumer, id)) throw new Error(`cannot handle message ${id}`);
+      this.ledger.handle(consumer, id);
+    });
+    this.#clients.set(consumer.name, client);
+  }
+
+  #failsOn(consumer: Consumer, id: number): boolean {
+    const isSpecial = consumer.deadLetters !== undefined && this.ledger.entry(consumer, id)?.needsOperator === true;
+    return isSpecial && id >= this.conditionOf(consumer).failsFrom;
+  }
+
+  /** Enters the rows that the connector `db` has written since the last call. */
+  readTables(): Promise<void> {
+    this.#reading ??= this.#readTables().finally(() => {
+      this.#reading = undefined;
+    });
+    return this.#reading;
+  }
+
+  async #readTables(): Promise<void> {
+    const db = consumerNamed('db');
+    const all = TABLES.map((table) => `SELECT id FROM ${this.#space}.${table}`).join(' UNION ALL ');
+    const { rows } = await this.#database.query(`SELECT id, count(*)::int FROM (${all}) rows GROUP BY id`);
+    for (const { id, count } of rows)
+      while ((this.ledger.entry(db, id)?.handled ?? count) < count) this.ledger.handle(db, id);
+  }
+
+  /** Enters what the plugins report, and checks that their state counts each payment that they handle. */
+  async #readEffects(): Promise<void> {
+    const counts = new Map<string, number>();
+    for await (const message of this.client.reader({ topic: 'effects', from: 'begin' })) {
+      const { consumer: name, id, key, count } = JSON.parse(String(message.text()));
+      const [consumer, before] = [consumerNamed(name), counts.get(`${name} ${key}`) ?? 0];
+      counts.set(`${name} ${key}`, count);
+      if (count !== before + 1 && !this.conditionOf(consumer).mayLoseState)
+        this.report('wrong state', name, `the count of key ${key} went from ${before} to ${count}`);
+      this.ledger.handle(consumer, id);
+    }
+  }
+
+  async #startTargets(): Promise<void> {
+    const { postgres, mosquittoPort } = this.#targets;
+    this.#database = await postgres.connect();
+    this.#cleanups.push(() => this.#database.end());
+    const tables = TABLES.map((table) => `CREATE TABLE ${this.#space}.${table} (id int)`);
+    await this.#database.query([`CREATE SCHEMA ${this.#space}`, ...tables].join(';'));
+
+    const subscriber = await mqtt.connectAsync(`mqtt://127.0.0.1:${mosquittoPort}`, { keepalive: 0 });
+    this.#cleanups.push(() => subscriber.endAsync(true));
+    subscriber.on('error', ignore).on('message', (_name, payload) => {
+      this.ledger.handle(consumerNamed('uplink'), JSON.parse(String(payload) || '{}').id);
+    });
+    await subscriber.subscribeAsync(`${this.#space}/#`, { qos: 1 });
+
+    const hook = consumerNamed('hook');
+    const service = createServer(async (request, response) => {
+      const body = await request.toArray().catch(() => []);
+      const ids: number[] = JSON.parse(String(Buffer.concat(body)) || '[]').map((value: Sent | null) => value?.id);
+      if (ids.some((id) => this.#failsOn(hook, id))) response.statusCode = 422;
+      else for (const id of ids) this.ledger.handle(hook, id);
+      response.end();
+    });
+    await once(service.listen(0, '127.0.0.1'), 'listening');
+    this.#cleanups.push(() => service.close());
+
+    const ports = { db: postgres.port, uplink: mosquittoPort, hook: (service.address() as AddressInfo).port };
+    for (const [name, port] of Object.entries(ports)) {
+      const link = await new Link(port).open();
+      this.links.set(name, link);
+      this.#cleanups.push(() => link.close());
+    }
+  }
+}

@@ -1,0 +1,87 @@
+/** The topics and consumers of the application that the operator's test runs. */
+
+/** The settings of each topic that the load writes to. The job queue `mails` creates its own topic. */
+export const TOPICS: Readonly<Record<string, Readonly<Record<string, string | boolean>>>> = {
+  orders: {},
+  payments: {},
+  reminders: {},
+  mails: {},
+  clicks: { keepUnconsumed: true },
+  readings: { keepUnconsumed: true },
+  events: { keepUnconsumed: true, mqttPrefix: 'events', amqpExchange: 'events' },
+};
+export const PARTITIONS = 2;
+
+export const keepsUnconsumed = (topic: string): boolean => TOPICS[topic]?.keepUnconsumed === true;
+
+export type Kind = 'group' | 'queue' | 'jobs' | 'mqtt' | 'amqp' | 'plugin' | 'actors' | 'connector';
+
+export interface Consumer {
+  readonly name: string;
+  readonly kind: Kind;
+  readonly sources: readonly string[];
+  /** The topics in which it keeps its state, its dead letters or its messages in transit. */
+  readonly owns: readonly string[];
+  /** The group that has its offsets. */
+  readonly group?: string;
+  /** The name that the `dlq` commands take, if some of its messages become dead letters. */
+  readonly deadLetters?: string;
+  /** Otherwise it may repeat the messages that it has not committed. */
+  readonly isExactlyOnce?: boolean;
+}
+
+export const CONSUMERS: readonly Consumer[] = [
+  { name: 'billing', kind: 'group', sources: ['orders'], owns: [], group: 'billing' },
+  { name: 'notifier', kind: 'group', sources: ['reminders'], owns: [], group: 'notifier' },
+  {
+    name: 'shipping',
+    kind: 'queue',
+    sources: ['orders'],
+    owns: ['shipping.dlq', 'shipping.retry'],
+    deadLetters: 'shipping',
+  },
+  { name: 'mails', kind: 'jobs', sources: ['mails'], owns: ['mails.dlq', 'mails.results'], deadLetters: 'mails' },
+  { name: 'meter', kind: 'mqtt', sources: ['events'], owns: [] },
+  { name: 'audit', kind: 'amqp', sources: ['events'], owns: [] },
+  {
+    name: 'totals',
+    kind: 'plugin',
+    sources: ['payments'],
+    owns: ['plugin.totals.state.payments'],
+    group: 'plugin.totals',
+    isExactlyOnce: true,
+  },
+  {
+    name: 'accounts',
+    kind: 'actors',
+    sources: ['payments'],
+    owns: ['plugin.accounts.state', 'plugin.accounts.repartition', 'plugin.accounts.inbox'],
+    group: 'plugin.accounts',
+    isExactlyOnce: true,
+  },
+  { name: 'db', kind: 'connector', sources: ['orders'], owns: [], group: 'plugin.connector-db', isExactlyOnce: true },
+  {
+    name: 'hook',
+    kind: 'connector',
+    sources: ['orders', 'clicks'],
+    owns: ['plugin.connector-hook.dlq', 'plugin.connector-hook.retry'],
+    group: 'plugin.connector-hook',
+    deadLetters: 'plugin.connector-hook',
+  },
+  { name: 'uplink', kind: 'connector', sources: ['orders', 'readings'], owns: [], group: 'plugin.connector-uplink' },
+];
+
+export function consumerNamed(name: string): Consumer {
+  const consumer = CONSUMERS.find((one) => one.name === name);
+  if (consumer === undefined) throw new Error(`the application has no consumer ${name}`);
+  return consumer;
+}
+
+export const isPlugin = ({ kind }: Consumer): boolean => kind === 'plugin' || kind === 'actors';
+export const isConnector = ({ kind }: Consumer): boolean => kind === 'connector';
+export const isQueue = ({ kind }: Consumer): boolean => kind === 'queue' || kind === 'jobs';
+/** A component runs inside the broker, and any other consumer is a client. */
+export const isComponent = (consumer: Consumer): boolean => isPlugin(consumer) || isConnector(consumer);
+
+export const readersOf = (topic: string): Consumer[] => CONSUMERS.filter(({ sources }) => sources.includes(topic));
+export const ownerOf = (topic: string): Consumer | undefined => CONSUMERS.find(({ owns }) => owns.includes(topic));

@@ -1,0 +1,118 @@
+/**
+ * Records each message that was sent and each time that a consumer handled it.
+ *
+ * A consumer owes one delivery of every acknowledged message of its sources. A step changes that account as the manual
+ * says: it excuses deliveries, permits repeats, or demands a replay. Without such a permit, only a consumer that
+ * promises "at least once" may repeat a message, and only until the broker has shown that message as committed.
+ */
+import { type Consumer, readersOf } from './consumers.ts';
+
+export interface Sent {
+  readonly id: number;
+  readonly topic: string;
+  readonly key: string;
+  /** It becomes a dead letter of the consumers that have them, or is delayed until the operator reschedules it. */
+  readonly isSpecial: boolean;
+  isAcknowledged: boolean;
+  /** False once a step may have deleted it from its topic. */
+  isStored: boolean;
+}
+
+export interface Entry {
+  readonly message: Sent;
+  /** It does not arrive without the operator's help. */
+  readonly needsOperator: boolean;
+  handled: number;
+  /** The least value that `handled` must reach. */
+  due: number;
+  permittedRepeats: number;
+  forbiddenRepeats: number;
+  isCommitted: boolean;
+}
+
+export type Selection = (entry: Entry) => boolean;
+export const ALL: Selection = () => true;
+export const inTopic =
+  (topic: string): Selection =>
+  ({ message }) =>
+    message.topic === topic;
+
+export const isOwed = ({ message, handled, due }: Entry): boolean => message.isAcknowledged && handled < due;
+
+const KEYS = 4;
+/** Of the messages of a topic, every one with this period is special. */
+const SPECIAL_PERIOD = 5;
+
+export class Ledger {
+  /** Grows with every delivery. */
+  progress = 0;
+  readonly #messages: Sent[] = [];
+  readonly #counts = new Map<string, number>();
+  readonly #accounts = new Map<string, Map<number, Entry>>();
+
+  /** Enters a message before it is sent. */
+  open(topic: string, givenKey?: string): Sent {
+    const [id, index] = [this.#messages.length, this.#counts.get(topic) ?? 0];
+    this.#counts.set(topic, index + 1);
+    const isSpecial = givenKey === undefined && index % SPECIAL_PERIOD === 0;
+    // A keyed target skips a redriven message if its key has a later version, so such a message has its own key.
+    const key = givenKey ?? (isSpecial ? `single-${id}` : `k${index % KEYS}`);
+    const message = { id, topic, key, isSpecial, isAcknowledged: false, isStored: true };
+    this.#messages.push(message);
+    for (const consumer of readersOf(topic)) {
+      const needsOperator = isSpecial && (consumer.deadLetters !== undefined || topic === 'reminders');
+      const counts = { handled: 0, due: 1, permittedRepeats: 0, forbiddenRepeats: 0 };
+      this.#account(consumer).set(id, { message, needsOperator, isCommitted: false, ...counts });
+    }
+    return message;
+  }
+
+  get size(): number {
+    return this.#messages.length;
+  }
+
+  entry(consumer: Consumer, id: number): Entry | undefined {
+    return this.#account(consumer).get(id);
+  }
+
+  entries(consumer: Consumer, select = ALL): Entry[] {
+    return [...this.#account(consumer).values()].filter(select);
+  }
+
+  /** Ignores a message that the load has not sent, such as one that the operator has published. */
+  handle(consumer: Consumer, id: number): void {
+    const entry = this.entry(consumer, id);
+    if (entry === undefined) return;
+    this.progress++;
+    const isFree = entry.handled++ === 0 || (!entry.isCommitted && !consumer.isExactlyOnce);
+    entry.isCommitted = false;
+    if (isFree) return;
+    if (entry.permittedRepeats > 0) entry.permittedRepeats--;
+    else entry.forbiddenRepeats++;
+  }
+
+  excuse(consumer: Consumer, select = ALL): void {
+    for (const entry of this.entries(consumer, select)) entry.due = Math.min(entry.due, entry.handled);
+  }
+
+  permitRepeat(consumer: Consumer, select = ALL, times = 1): void {
+    for (const entry of this.entries(consumer, select)) entry.permittedRepeats += times;
+  }
+
+  /** The consumer must handle the messages again that it has handled and that the topic still has. */
+  demandReplay(consumer: Consumer, topic: string): void {
+    for (const entry of this.entries(consumer, inTopic(topic)))
+      if (entry.message.isStored && entry.handled > 0 && !entry.needsOperator) entry.due = entry.handled + 1;
+  }
+
+  /** Notes that the topic may have lost the messages that were sent so far. */
+  forget(topic: string): void {
+    for (const message of this.#messages) if (message.topic === topic) message.isStored = false;
+  }
+
+  #account({ name }: Consumer): Map<number, Entry> {
+    const account = this.#accounts.get(name) ?? new Map();
+    this.#accounts.set(name, account);
+    return account;
+  }
+}

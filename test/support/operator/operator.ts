@@ -1,0 +1,185 @@
+/** Issues the commands of one step, and checks what holds for every command: its refusal, its dry run and its numbers. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Admin } from '@platformatic/kafka';
+import type { Application, Hold } from './application.ts';
+import { CONSUMERS, type Consumer, isConnector } from './consumers.ts';
+import { ALL, inTopic, type Selection } from './ledger.ts';
+import { configurationOf } from './observe.ts';
+import { OFFSET_RETENTION_MS, type Response } from './site.ts';
+
+/** The forms of one command. A step uses one of those that are given. */
+export interface Forms {
+  /** The arguments, separated by spaces. */
+  readonly cli?: string | readonly string[];
+  readonly input?: string;
+  readonly api?: readonly [method: string, path: string, body?: object];
+  /** The command of Kafka's tools, and the request that it makes. */
+  readonly kafka?: readonly [typed: string, call: (admin: Admin) => Promise<unknown>];
+  /** Its CLI form has `--dry-run`. */
+  readonly hasPreview?: boolean;
+}
+
+/** How the operator goes about a step. */
+export interface Manner {
+  /** Chooses among the forms of a command. */
+  readonly form: number;
+  /** `quiet` waits for the consumers and makes a dry run first, `preview` makes only that, and `busy` acts under load. */
+  readonly mode: 'quiet' | 'preview' | 'busy';
+  /** After a refusal that names a pause, the operator pauses and tries again. */
+  readonly followsAdvice: boolean;
+}
+
+export const PLAIN: Manner = { form: 0, mode: 'busy', followsAdvice: false };
+
+const ATTEMPTS_MAX = 8;
+const RETRY_MS = 500;
+const PAUSE_ADVICE = /callboard (?:connector pause|plugin disable) ([\w-]+)/g;
+
+const quoted = (word: string): string => (/^[\w./:=,-]+$/.test(word) ? word : `'${word}'`);
+const wordsOf = (cli: string | readonly string[]): readonly string[] => (typeof cli === 'string' ? cli.split(' ') : cli);
+
+export class Operator {
+  readonly app: Application;
+  /** The result of the last command. */
+  response: Response = { status: 'done', text: '' };
+  readonly #manner: Manner;
+  readonly #transcript: string[];
+
+  constructor(app: Application, manner: Manner, transcript: string[]) {
+    this.app = app;
+    this.#manner = manner;
+    this.#transcript = transcript;
+  }
+
+  /** For the commands that prepare or undo the step's own. */
+  get plainly(): Operator {
+    return new Operator(this.app, PLAIN, this.#transcript);
+  }
+
+  /** Adds what is not a command to the transcript. */
+  note(text: string): void {
+    this.#transcript.push(`# ${text}`);
+  }
+
+  /** Returns whether the command may have taken effect. */
+  async run(forms: Forms): Promise<boolean> {
+    const { form, mode, followsAdvice } = this.#manner;
+    const given = (['cli', 'api', 'kafka'] as const).filter((name) => forms[name] !== undefined);
+    const isPreviewed = mode !== 'busy' && forms.hasPreview === true;
+    const chosen = isPreviewed && mode === 'preview' ? 'cli' : (given[form % given.length] ?? 'cli');
+    const before = mode === 'busy' ? undefined : await configurationOf(this.app);
+    if (isPreviewed) {
+      const preview = await this.#issue({ ...forms, cli: [...wordsOf(forms.cli ?? ''), '--dry-run'] }, 'cli');
+      await this.#checkUnchanged(before, 'a dry run');
+      if (mode === 'preview') return false;
+      void preview;
+    }
+    this.response = await this.#issue(forms, chosen);
+    if (this.response.status !== 'refused') return true;
+    await this.#checkUnchanged(before, 'a refused command');
+    if (chosen !== 'kafka') this.#checkWayForward(forms);
+    return followsAdvice && (await this.#followAdvice()) && this.run(forms);
+  }
+
+  /** Pauses or resumes a connector, or disables or enables a plugin. */
+  async setPaused(consumer: Consumer, isPaused: boolean): Promise<boolean> {
+    const [noun, verbs] = isConnector(consumer) ? ['connector', ['resume', 'pause']] : ['plugin', ['enable', 'disable']];
+    const verb = verbs[Number(isPaused)];
+    const isDone = await this.run({
+      cli: `${noun} ${verb} ${consumer.name} --timeout 2min`,
+      api: ['POST', `/${noun}s/${consumer.name}/${verb}`, {}],
+    });
+    if (isDone) this.setHold(consumer, 'paused', isPaused);
+    return isDone;
+  }
+
+  setHold(consumer: Consumer, hold: Hold, isHeld: boolean): void {
+    const { holds } = this.app.conditionOf(consumer);
+    if (isHeld) holds.add(hold);
+    else holds.delete(hold);
+    this.noteAbsence(consumer);
+  }
+
+  /** Offsets expire if their group has no members, or if no definition names their topic. */
+  noteAbsence(consumer: Consumer, isWeekOver = false): void {
+    const condition = this.app.conditionOf(consumer);
+    const { holds, sources, absentSince } = condition;
+    const isGone = holds.has('removed') || (consumer.kind === 'group' && holds.has('stopped'));
+    const unread = consumer.sources.filter((topic) => isGone || !sources.includes(topic));
+    const isLong = absentSince !== null && performance.now() - absentSince > OFFSET_RETENTION_MS / 2;
+    if (isLong || (isWeekOver && unread.length > 0)) {
+      condition.mayLackOffsets = true;
+      for (const topic of isLong ? consumer.sources : unread) this.mayRepeat(consumer, inTopic(topic));
+    }
+    condition.absentSince = unread.length > 0 ? (absentSince ?? performance.now()) : null;
+  }
+
+  mayDrop(consumer: Consumer, select: Selection = ALL): void {
+    this.app.ledger.excuse(consumer, select);
+  }
+
+  mayRepeat(consumer: Consumer, select: Selection = ALL, times = 1): void {
+    this.app.ledger.permitRepeat(consumer, select, times);
+  }
+
+  /** The last command has moved the consumer to the beginning of the topic. */
+  replays(consumer: Consumer, topic: string): void {
+    this.mayRepeat(consumer, inTopic(topic));
+    if (this.response.status === 'done') this.app.ledger.demandReplay(consumer, topic);
+  }
+
+  /** Repeats a command whose result is unknown. If it is then refused, an earlier attempt may have taken effect. */
+  async #issue(forms: Forms, form: 'cli' | 'api' | 'kafka'): Promise<Response> {
+    const [typed, send] = this.#prepare(forms, form);
+    const line = this.#transcript.push(typed) - 1;
+    let response = await send();
+    let attempts = 1;
+    for (; response.status === 'unknown' && attempts < ATTEMPTS_MAX; attempts++) response = await sleep(RETRY_MS).then(send);
+    if (response.status === 'unknown') this.app.report('failed', typed, response.text);
+    if (response.status !== 'done') this.#transcript[line] += `   # ${response.status}: ${response.text.slice(0, 400)}`;
+    else if (process.env.OPDEBUG) this.#transcript[line] += `   # ${response.text.slice(0, 300)}`;
+    return attempts > 1 && response.status === 'refused' ? { ...response, status: 'unknown' } : response;
+  }
+
+  #prepare({ cli = '', input, api, kafka }: Forms, form: string): [typed: string, send: () => Promise<Response>] {
+    const { site } = this.app;
+    if (form === 'kafka' && kafka) return [kafka[0], () => site.kafka(kafka[1])];
+    if (form === 'api' && api) {
+      const body = api[2] ? ` --json '${JSON.stringify(api[2])}'` : '';
+      return [`curl -X ${api[0]} "$API${api[1]}"${body}`, () => site.api(...api)];
+    }
+    const typed = `callboard ${wordsOf(cli).map(quoted).join(' ')}`.replaceAll(site.folder, '.');
+    return [typed, () => site.cli([...wordsOf(cli), '--json'], input)];
+  }
+
+  async #checkUnchanged(before: Map<string, string> | undefined, what: string): Promise<void> {
+    if (before === undefined) return;
+    const after = await configurationOf(this.app);
+    for (const [name, facts] of before)
+      if (after.get(name) !== facts)
+        this.app.report('changed anyway', name, `${what} changed ${facts} to ${after.get(name)}`);
+  }
+
+  /** A refusal has a hint, or says what is missing. A hint to correct an option is no help if no option is named. */
+  #checkWayForward({ cli = '' }: Forms): void {
+    const { text } = this.response;
+    const options = wordsOf(cli).filter((word) => word.startsWith('--'));
+    const namesOption = options.some((option) => new RegExp(`(${option}|"(message|field)":"${option.slice(2)})\\b`).test(text));
+    if (/Correct the named option/.test(text) && !namesOption)
+      this.app.report('no way forward', wordsOf(cli).slice(0, 3).join(' '), text);
+  }
+
+  /** Returns whether a component was paused. */
+  async #followAdvice(): Promise<boolean> {
+    const { text } = this.response;
+    const names = [...text.matchAll(PAUSE_ADVICE)].map(([, name]) => name);
+    let isFollowed = false;
+    for (const consumer of CONSUMERS.filter(({ name }) => names.includes(name))) {
+      const { holds } = this.app.conditionOf(consumer);
+      if (holds.has('paused') || holds.has('removed'))
+        this.app.report('no way forward', consumer.name, `it is ${[...holds].join(' and ')}, but is told: ${text}`);
+      else if (await this.plainly.setPaused(consumer, true)) isFollowed = true;
+    }
+    return isFollowed;
+  }
+}

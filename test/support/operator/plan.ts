@@ -1,0 +1,72 @@
+/**
+ * Draws the steps of a seed. Each seed attends to a few consumers and uses only some of the actions ("swarm testing"),
+ * because faults lie where several steps meet the same subject, and a uniform draw rarely brings those together.
+ */
+import { SeededRandom } from '../../../runtime/simulated/random.ts';
+import { CONSUMERS, type Consumer, isComponent } from './consumers.ts';
+import type { Manner } from './operator.ts';
+import type { Action, Draw } from './steps/action.ts';
+import { COMPONENT_ACTIONS } from './steps/components.ts';
+import { EVENT_ACTIONS } from './steps/events.ts';
+import { GROUP_ACTIONS } from './steps/groups.ts';
+import { QUEUE_ACTIONS } from './steps/queues.ts';
+import { TOPIC_ACTIONS } from './steps/topics.ts';
+
+export const ACTIONS: readonly Action[] = [
+  ...TOPIC_ACTIONS,
+  ...GROUP_ACTIONS,
+  ...QUEUE_ACTIONS,
+  ...COMPONENT_ACTIONS,
+  ...EVENT_ACTIONS,
+];
+
+export interface Step {
+  /** Its place in the seed's full sequence, from 1. */
+  readonly number: number;
+  readonly action: Action;
+  readonly consumer: Consumer;
+  readonly manner: Manner;
+  /** Seeds the step's own choices, so that they stay the same when other steps are left out. */
+  readonly seed: number;
+}
+
+/** These take seconds each. */
+const USES_MAX: Readonly<Record<string, number>> = { 'a week passes': 2, 'a node restarts': 2 };
+
+const pickFrom = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
+
+function pickAction(random: SeededRandom, actions: readonly Action[]): Action | undefined {
+  let rest = random.next() * actions.reduce((sum, { weight = 1 }) => sum + weight, 0);
+  return actions.find(({ weight = 1 }) => {
+    rest -= weight;
+    return rest < 0;
+  });
+}
+
+export function plan(seed: number, length: number, isCluster: boolean): Step[] {
+  const random = new SeededRandom(seed);
+  // Components have more ways to fail than clients.
+  const candidates = [...CONSUMERS, ...CONSUMERS.filter(isComponent)];
+  const subjects = Array.from({ length: random.between(2, 3) }, () => pickFrom(random, candidates));
+  const possible = ACTIONS.filter(({ needsCluster }) => isCluster || !needsCluster);
+  const chosen = possible.filter(({ weight = 1 }) => random.chance(weight > 1 ? 0.7 : 0.4));
+  const steps: Step[] = [];
+  for (let consumer = pickFrom(random, subjects); steps.length < length; ) {
+    if (random.chance(0.3)) consumer = pickFrom(random, subjects);
+    const isUsable = (action: Action): boolean =>
+      (action.fits?.(consumer) ?? true) &&
+      steps.filter((step) => step.action === action).length < (USES_MAX[action.name] ?? length);
+    const action = (pickAction(random, chosen.filter(isUsable)) ?? pickAction(random, possible.filter(isUsable))) as Action;
+    const mode = pickFrom(random, ['quiet', 'quiet', 'quiet', 'quiet', 'busy', 'busy', 'busy', 'preview'] as const);
+    const manner = { form: pickFrom(random, [0, 0, 0, 1, 2, 5]), mode, followsAdvice: random.chance(0.6) };
+    steps.push({ number: steps.length + 1, action, consumer, manner, seed: random.uint32() });
+  }
+  return steps;
+}
+
+export function drawOf({ consumer, seed }: Step): Draw {
+  const random = new SeededRandom(seed);
+  const source = pickFrom(random, consumer.sources);
+  const topic = consumer.owns.length > 0 && random.chance(0.5) ? pickFrom(random, consumer.owns) : source;
+  return { consumer, source, topic, pick: (...choices) => pickFrom(random, choices) };
+}

@@ -1,0 +1,175 @@
+/** Runs one sequence of steps on new nodes, then resumes and drains everything, and compares the result with the ledger. */
+import { Application, IDLE_KEY } from './application.ts';
+import { CONSUMERS, type Consumer, consumerNamed, isComponent, isQueue, TOPICS } from './consumers.ts';
+import { type Entry, isOwed } from './ledger.ts';
+import { compareActor, hasNoBacklog, settle, statusOf, whileProgressing } from './observe.ts';
+import { Operator, PLAIN } from './operator.ts';
+import { drawOf, type Step } from './plan.ts';
+import { type Layout, Site } from './site.ts';
+import { setRemoved, setSources } from './steps/components.ts';
+import { setStopped, setUnreachable } from './steps/events.ts';
+import { redrive, setQueuePaused } from './steps/queues.ts';
+import { createTopic } from './steps/topics.ts';
+import type { Targets } from './targets.ts';
+import { KNOWN_FAULTS, type KnownFault, type Violation } from './violations.ts';
+
+export interface Result {
+  /** Those that no known fault explains. */
+  readonly violations: readonly Violation[];
+  readonly known: readonly KnownFault[];
+  /** The commands and events, as a person would type or cause them. */
+  readonly transcript: readonly string[];
+  /** What the nodes have logged since their last start. */
+  readonly log: string;
+}
+
+/** How long the test waits without any delivery: for a verdict, between two steps, and for the last stragglers. */
+const PATIENCE_MS = { verdict: 30_000, step: 4_000, grace: 2_000 };
+const FRESH_KEYS = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5'];
+const ALL_TOPICS = Object.keys(TOPICS);
+
+function idsOf(entries: readonly Entry[]): string {
+  const ids = entries.map(({ message }) => `${message.topic} ${message.id}`);
+  return `${ids.length} messages (${ids.slice(0, 5).join(', ')}${ids.length > 5 ? ', …' : ''})`;
+}
+
+/** Gives every consumer committed offsets, and some dead letters and delayed messages. */
+async function warmUp(app: Application): Promise<void> {
+  const keys = [undefined, IDLE_KEY, ...FRESH_KEYS];
+  await Promise.all(ALL_TOPICS.flatMap((topic) => keys.map((key) => app.send(topic, key))));
+  const late = await settle(app, 4 * PATIENCE_MS.verdict);
+  if (late.length > 0) throw new Error(`before the first step, ${late.map(({ name }) => name)} did not catch up`);
+  await app.refreshTopics();
+}
+
+async function runSteps(app: Application, steps: readonly Step[], transcript: string[]): Promise<void> {
+  const loaded = [...ALL_TOPICS, ...new Set(steps.flatMap(({ consumer }) => consumer.sources))];
+  const accounts = consumerNamed('accounts');
+  /** A consumer that has not settled is not waited for again, since only the end of the run can judge it. */
+  let responsive = CONSUMERS;
+  const quieten = async (): Promise<boolean> => {
+    await app.pauseLoad();
+    const late = await settle(app, PATIENCE_MS.step, responsive);
+    responsive = responsive.filter((one) => !late.includes(one));
+    return late.length === 0;
+  };
+  await setStopped(new Operator(app, PLAIN, transcript), consumerNamed('meter'), true);
+  for (const step of steps) {
+    app.startLoad(loaded);
+    const draw = drawOf(step);
+    await Promise.all(step.consumer.sources.flatMap((topic) => [app.send(topic), app.send(topic)]));
+    if (step.manner.mode !== 'busy') await quieten();
+    transcript.push(`# step ${step.number}: ${step.action.name}`);
+    await step.action.run(new Operator(app, step.manner, transcript), draw);
+    await app.refreshTopics();
+    await app.reconnect();
+    if (accounts.owns.includes(draw.topic) && app.isWorking(accounts) && responsive.includes(accounts))
+      if (await quieten()) await compareActor(app, IDLE_KEY);
+  }
+  await app.pauseLoad();
+}
+
+async function resumeEverything(operator: Operator): Promise<void> {
+  const { app } = operator;
+  operator.note('everything is resumed');
+  for (const topic of ALL_TOPICS) if (!app.topics.has(topic)) await createTopic(operator, topic);
+  for (const consumer of CONSUMERS) {
+    const condition = app.conditionOf(consumer);
+    const { holds, sources } = condition;
+    condition.failsFrom = Number.POSITIVE_INFINITY;
+    if (holds.has('unreachable')) setUnreachable(operator, consumer, null);
+    if (sources.length < consumer.sources.length) await setSources(operator, consumer, consumer.sources);
+    if (holds.has('removed')) await setRemoved(operator, consumer, false);
+    if (holds.has('stopped')) await setStopped(operator, consumer, false);
+    if (holds.has('paused'))
+      await (isQueue(consumer) ? setQueuePaused(operator, consumer, false) : operator.setPaused(consumer, false));
+  }
+  await app.refreshTopics();
+  await app.reconnect();
+  const { scheduled } = app.client.admin();
+  for (const { handle } of await scheduled.list({ topic: 'reminders', limit: 1_000 }))
+    await scheduled.reschedule(handle, { delayMs: 1 }).catch(() => {});
+}
+
+/** A producer may fail once on a topic that was created again. */
+async function sendFresh(app: Application): Promise<void> {
+  const sends = ALL_TOPICS.map(async (topic) => {
+    for (const key of FRESH_KEYS)
+      if (!((await app.send(topic, key)) ?? (await app.send(topic, key))))
+        return app.report('failed', topic, 'it accepts no fresh message');
+  });
+  await Promise.all(sends);
+}
+
+/** Waits for the consumer to finish, and reports what it has not done. */
+async function drain(app: Application, consumer: Consumer, firstFreshId: number, transcript: string[]): Promise<void> {
+  const { name } = consumer;
+  const owed = () => app.ledger.entries(consumer, isOwed);
+  const lacksFresh = () => owed().some(({ message }) => message.id >= firstFreshId);
+  const status = () => statusOf(app, consumer).catch((error) => ({ state: 'unknown', problems: [String(error)] }));
+  const refusesToRun = async () =>
+    app.conditionOf(consumer).mayRefuseToRun && !['running', 'starting'].includes((await status()).state);
+  const isDrained = async () => !lacksFresh() && (await hasNoBacklog(app, consumer));
+  await whileProgressing(app, PATIENCE_MS.verdict, async () => (await isDrained()) || refusesToRun());
+  if (lacksFresh()) {
+    if (await refusesToRun()) return;
+    const { state, problems } = isComponent(consumer) ? await status() : { state: 'running', problems: [] };
+    const text = `fresh messages do not arrive, and it is ${state}: ${problems.join('; ') || 'no problem is shown'}`;
+    return app.report(state === 'running' ? 'silent stall' : 'stuck', name, text);
+  }
+  // A message can become a dead letter just after a redrive.
+  for (let round = 0; round < 3 && consumer.deadLetters && owed().some((one) => one.needsOperator); round++) {
+    await redrive(new Operator(app, PLAIN, transcript), consumer);
+    await whileProgressing(app, PATIENCE_MS.step, () => owed().length === 0);
+  }
+  const isReplayOnly = owed().every(({ handled }) => handled > 0);
+  await whileProgressing(app, isReplayOnly ? PATIENCE_MS.grace : PATIENCE_MS.verdict / 2, () => owed().length === 0);
+  if (await refusesToRun()) return;
+  const [missing, unreplayed] = [owed().filter((one) => one.handled === 0), owed().filter((one) => one.handled > 0)];
+  if (missing.length > 0) app.report('missing', name, `it never got ${idsOf(missing)}`);
+  if (unreplayed.length > 0) app.report('not replayed', name, `a reset succeeded, but did not replay ${idsOf(unreplayed)}`);
+  if (!isComponent(consumer)) return;
+  const isWell = async () => status().then(({ state, problems }) => state === 'running' && problems.length === 0);
+  if (!(await whileProgressing(app, PATIENCE_MS.verdict / 2, isWell)))
+    await status().then(({ state, problems }) =>
+      app.report('stale problem', name, `it has caught up, but is ${state}: ${problems.join('; ')}`),
+    );
+  if (consumer.kind === 'actors') for (const key of [IDLE_KEY, 'k0']) await compareActor(app, key);
+}
+
+async function finish(app: Application, transcript: string[]): Promise<void> {
+  await resumeEverything(new Operator(app, PLAIN, transcript));
+  const firstFreshId = app.ledger.size;
+  await sendFresh(app);
+  await Promise.all(CONSUMERS.map((consumer) => drain(app, consumer, firstFreshId, transcript)));
+  await app.readTables();
+  for (const consumer of CONSUMERS) {
+    const repeated = app.ledger.entries(consumer, ({ forbiddenRepeats }) => forbiddenRepeats > 0);
+    if (repeated.length > 0) app.report('repeated', consumer.name, `it handled ${idsOf(repeated)} again`);
+  }
+}
+
+export async function runScenario(targets: Targets, layout: Layout, steps: readonly Step[]): Promise<Result> {
+  const app = new Application(new Site(layout), targets);
+  const transcript: string[] = [];
+  try {
+    await app.start();
+    await warmUp(app);
+    await runSteps(app, steps, transcript);
+    await finish(app, transcript);
+  } catch (error) {
+    app.report('failed', 'the test', (error as Error).stack ?? String(error));
+  } finally {
+    await app.stop();
+  }
+  const faultOf = (violation: Violation) => KNOWN_FAULTS.find((fault) => fault.matches(violation, transcript));
+  return {
+    violations: app.violations.filter((one) => faultOf(one) === undefined),
+    known: [...new Set(app.violations.flatMap((one) => faultOf(one) ?? []))],
+    transcript,
+    log: app.site.nodes.map(({ output }) => output).join('\n'),
+  };
+}
+
+export const describeFailure = ({ violations, transcript }: Result): string =>
+  [...transcript, ...violations.map(({ kind, subject, text }) => `=> ${kind}: ${subject}: ${text}`)].join('\n');

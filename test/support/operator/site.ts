@@ -1,0 +1,167 @@
+/** The nodes of one seed, and the three ways in which an operator reaches them: the CLI, the admin API and Kafka's protocol. */
+import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Admin } from '@platformatic/kafka';
+import { EXIT } from '../../../src/cli/exit.ts';
+import { freePorts } from '../../../src/testing/free-ports.ts';
+import { callboard, freePort, TestNode } from '../node.ts';
+import { PASSWORD } from '../secure-node.ts';
+
+export interface Layout {
+  /** Three nodes with accounts, instead of one without. */
+  readonly isCluster: boolean;
+  readonly shards: number;
+}
+
+export interface Response {
+  /** `unknown` if the command has failed in a way that does not tell whether it took effect. */
+  readonly status: 'done' | 'refused' | 'unknown';
+  /** The output, or the error and its hint. */
+  readonly text: string;
+  /** The last line of the output. */
+  readonly json?: unknown;
+}
+
+/** The scan for expired offsets runs ten times in this period, and a lower live value counts only from the next scan. */
+export const OFFSET_RETENTION_MS = 30_000;
+
+const TRANSIENT = /UNAVAILABLE|NOT_LEADER|NOT_COORDINATOR|TIMED_OUT|DISCONNECTED|NOT_CONTROLLER/;
+
+function lastJson(text: string): unknown {
+  try {
+    return JSON.parse(text.trim().split('\n').at(-1) ?? '');
+  } catch {
+    return undefined;
+  }
+}
+
+/** The Kafka client nests the broker's errors. */
+const causesOf = (error: Error & { errors?: Error[] }): Error[] => [
+  error,
+  ...[...(error.errors ?? []), ...(error.cause instanceof Error ? [error.cause] : [])].flatMap(causesOf),
+];
+
+export class Site {
+  readonly nodes: TestNode[] = [];
+  readonly folder = mkdtempSync(join(tmpdir(), 'callboard-operator-'));
+  readonly login: { readonly user: string; readonly password: string } | undefined;
+  readonly addresses = { mqtt: [] as string[], amqp: [] as string[] };
+  readonly layout: Layout;
+  readonly #settingsFile = join(this.folder, 'callboard.yaml');
+
+  constructor(layout: Layout) {
+    this.layout = layout;
+    this.login = layout.isCluster ? { user: 'admin', password: PASSWORD } : undefined;
+  }
+
+  async start(): Promise<void> {
+    const { isCluster, shards } = this.layout;
+    this.writeConnectors({});
+    const peers = isCluster ? await Promise.all([1, 2, 3].map(() => freePorts(shards))) : [0];
+    const starts = peers.map(async (peer, index) => {
+      const [mqtt, amqp] = [await freePort(), await freePort()];
+      this.addresses.mqtt[index] = `127.0.0.1:${mqtt}`;
+      this.addresses.amqp[index] = `127.0.0.1:${amqp}`;
+      const flags = ['--config', this.#settingsFile, '--mqtt-port', mqtt, '--amqp-port', amqp];
+      if (isCluster) {
+        flags.push('--cluster-port', peer, '--cluster-advertised', `127.0.0.1:${peer}`);
+        flags.push('--cluster-join', peers.map((port) => `127.0.0.1:${port}`).join());
+      }
+      this.nodes[index] = await TestNode.start({ shards, flags: flags.map(String) });
+    });
+    for (const result of await Promise.allSettled(starts)) if (result.status === 'rejected') throw result.reason;
+  }
+
+  /** Replaces the connectors in the settings file that all nodes share. */
+  writeConnectors(connectors: object): void {
+    const settings = {
+      'plugin.folder': join(import.meta.dirname, 'plugins'),
+      // On a busy machine, a handler can miss the default deadline, and a node can seem to have failed.
+      'plugin.deadlineMs': 30_000,
+      ...(this.login && {
+        'cluster.failureTimeoutMs': 20_000,
+        'cluster.token': `${PASSWORD}-of-the-cluster`,
+        'auth.enabled': true,
+        'admin.password': PASSWORD,
+      }),
+      'groups.offsetRetentionMs': OFFSET_RETENTION_MS,
+      'groups.initialRebalanceMs': 0,
+      'topics.autoCreate': false,
+      'topics.partitions': 2,
+      'rocketmq.enabled': false,
+      'log.level': 'warn',
+      connectors,
+    };
+    writeFileSync(`${this.#settingsFile}.new`, JSON.stringify(settings));
+    renameSync(`${this.#settingsFile}.new`, this.#settingsFile);
+  }
+
+  get servers(): string[] {
+    return this.nodes.map(({ server }) => server);
+  }
+
+  get brokers(): string[] {
+    return this.nodes.map(({ kafka }) => kafka);
+  }
+
+  async cli(args: readonly string[], input = ''): Promise<Response> {
+    const env = {
+      CALLBOARD_ADMIN: this.#adminUrl,
+      ...(this.login && { CALLBOARD_USER: this.login.user, CALLBOARD_PASSWORD: this.login.password }),
+    };
+    const options = { server: this.servers.join(), env, input, isInProcess: true };
+    const { code, stdout, stderr } = await callboard(args, options);
+    if (code === EXIT.ok) return { status: 'done', text: stdout.trim(), json: lastJson(stdout) };
+    const text = (stderr.includes('"error"') ? stderr : stdout + stderr).trim();
+    const isRefused = (code === EXIT.refused || code === EXIT.usage) && !TRANSIENT.test(text);
+    return { status: isRefused ? 'refused' : 'unknown', text };
+  }
+
+  async api(method: string, path: string, body?: object): Promise<Response> {
+    const headers = {
+      ...(this.login && { authorization: `Basic ${btoa(`${this.login.user}:${this.login.password}`)}` }),
+      ...(body && { 'content-type': 'application/json' }),
+    };
+    try {
+      const request = { method, headers, ...(body && { body: JSON.stringify(body) }) };
+      const response = await fetch(`${this.#adminUrl}/api/v1${path}`, request);
+      const text = await response.text();
+      if (response.ok) return { status: 'done', text, json: lastJson(text) };
+      return { status: response.status < 500 ? 'refused' : 'unknown', text };
+    } catch (error) {
+      return { status: 'unknown', text: String(error) };
+    }
+  }
+
+  async kafka(call: (admin: Admin) => Promise<unknown>): Promise<Response> {
+    const { login } = this;
+    const admin = new Admin({
+      clientId: 'operator',
+      bootstrapBrokers: this.brokers,
+      retries: 0,
+      connectTimeout: 30_000,
+      ...(login && { sasl: { mechanism: 'SCRAM-SHA-256', username: login.user, password: login.password } }),
+    });
+    try {
+      await call(admin);
+      return { status: 'done', text: '' };
+    } catch (error) {
+      const causes = causesOf(error as Error) as (Error & { apiId?: string; serverErrorMessage?: string })[];
+      const answers = causes.flatMap((one) => (one.apiId ? `${one.apiId} ${one.serverErrorMessage ?? ''}` : []));
+      const text = [...new Set(answers.length > 0 ? answers : causes.map(({ message }) => message))].join('; ');
+      return { status: answers.length > 0 && !TRANSIENT.test(text) ? 'refused' : 'unknown', text };
+    } finally {
+      await admin.close().catch(() => {});
+    }
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.nodes.map((node) => node.dispose()));
+    rmSync(this.folder, { recursive: true, force: true });
+  }
+
+  get #adminUrl(): string {
+    return `http://127.0.0.1:${this.nodes[0]?.adminPort}`;
+  }
+}

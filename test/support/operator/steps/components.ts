@@ -1,0 +1,78 @@
+/** Steps on plugins and connectors. */
+import { TABLES } from '../application.ts';
+import { type Consumer, isComponent, isConnector, isPlugin } from '../consumers.ts';
+import type { Operator } from '../operator.ts';
+import type { Action } from './action.ts';
+
+export async function reloadConnectors(operator: Operator, change: string): Promise<void> {
+  operator.note(`in the settings file, ${change}`);
+  operator.app.writeConnectors();
+  await operator.run({ cli: 'connector reload --timeout 2min', api: ['POST', '/connectors/reload', {}] });
+}
+
+export async function setSources(operator: Operator, connector: Consumer, sources: readonly string[]): Promise<void> {
+  operator.app.conditionOf(connector).sources = sources;
+  await reloadConnectors(operator, `let ${connector.name} read ${sources.join(' and ')}`);
+  operator.noteAbsence(connector);
+}
+
+export async function setRemoved(operator: Operator, consumer: Consumer, isRemoved: boolean): Promise<void> {
+  const { name } = consumer;
+  if (isConnector(consumer)) {
+    operator.setHold(consumer, 'removed', isRemoved);
+    return reloadConnectors(operator, `${isRemoved ? 'remove' : 'define'} the connector ${name}`);
+  }
+  const isDone = await operator.run(
+    isRemoved
+      ? { cli: `plugin remove ${name} --timeout 2min`, api: ['DELETE', `/plugins/${name}`] }
+      : { cli: `plugin add ${name}.ts --timeout 2min`, api: ['POST', '/plugins', { file: `${name}.ts` }] },
+  );
+  if (!isDone) return;
+  operator.setHold(consumer, 'removed', isRemoved);
+  operator.setHold(consumer, 'paused', false);
+}
+
+const isHeldBy = (operator: Operator, consumer: Consumer, hold: 'paused' | 'removed'): boolean =>
+  operator.app.conditionOf(consumer).holds.has(hold);
+
+export const COMPONENT_ACTIONS: readonly Action[] = [
+  {
+    name: 'pause or resume a component',
+    covers: [
+      ...['pause', 'resume'].flatMap((verb) => [`connector ${verb}`, `POST /connectors/{}/${verb}`]),
+      ...['disable', 'enable'].flatMap((verb) => [`plugin ${verb}`, `POST /plugins/{}/${verb}`]),
+    ],
+    weight: 3,
+    fits: isComponent,
+    run: (operator, { consumer }) => operator.setPaused(consumer, !isHeldBy(operator, consumer, 'paused')),
+  },
+  {
+    name: 'remove a component or add it again',
+    covers: ['plugin add', 'plugin remove', 'POST /plugins', 'DELETE /plugins/{}'],
+    weight: 1.5,
+    fits: isComponent,
+    run: (operator, { consumer }) => setRemoved(operator, consumer, !isHeldBy(operator, consumer, 'removed')),
+  },
+  {
+    name: 'reload a plugin',
+    covers: ['plugin reload', 'POST /plugins/{}/reload'],
+    fits: isPlugin,
+    run: (operator, { consumer: { name } }) =>
+      operator.run({ cli: `plugin reload ${name} --timeout 2min`, api: ['POST', `/plugins/${name}/reload`, {}] }),
+  },
+  {
+    name: "change a connector's definition",
+    covers: ['connector reload', 'POST /connectors/reload'],
+    weight: 2,
+    fits: isConnector,
+    run(operator, { consumer, source }) {
+      const { app } = operator;
+      if (consumer.sources.length === 1) {
+        app.table = TABLES.find((table) => table !== app.table) as string;
+        return reloadConnectors(operator, `let ${consumer.name} write to the table ${app.table}`);
+      }
+      const readsAll = app.conditionOf(consumer).sources.length === consumer.sources.length;
+      return setSources(operator, consumer, consumer.sources.filter((topic) => !readsAll || topic !== source));
+    },
+  },
+];

@@ -1,0 +1,227 @@
+/** Steps on queues, jobs, dead letters, delayed messages, MQTT sessions and AMQP queues. */
+import { type Consumer, isQueue } from '../consumers.ts';
+import type { Selection } from '../ledger.ts';
+import type { Operator } from '../operator.ts';
+import type { Action } from './action.ts';
+
+const hasDeadLetters = ({ deadLetters }: Consumer): boolean => deadLetters !== undefined;
+const isSpecial: Selection = ({ needsOperator }) => needsOperator;
+
+/** Selects the message whose value or job data is given. */
+function withValue(value: unknown): Selection {
+  const id = Number(/"id":(\d+)/.exec(value instanceof Uint8Array ? Buffer.from(value).toString() : String(value))?.[1]);
+  return ({ message }) => message.id === id;
+}
+
+export async function setQueuePaused(operator: Operator, queue: Consumer, paused: boolean): Promise<void> {
+  const isDone = await operator.run({
+    cli: `queue ${paused ? 'pause' : 'resume'} ${queue.name}`,
+    api: ['PATCH', `/queues/${queue.name}`, { settings: { paused } }],
+  });
+  if (isDone || !paused) operator.setHold(queue, 'paused', paused);
+}
+
+/** Fixes the cause of the dead letters so far, and redrives them. */
+export async function redrive(operator: Operator, consumer: Consumer): Promise<void> {
+  const { app } = operator;
+  const condition = app.conditionOf(consumer);
+  condition.failsFrom = Math.max(condition.failsFrom, app.ledger.size);
+  const name = consumer.deadLetters;
+  await operator.run({ cli: `dlq redrive ${name} --all`, api: ['POST', `/dead-letters/${name}/redrive`, {}] });
+  const { redriven = 0 } = (operator.response.json ?? {}) as { redriven?: number };
+  if (redriven > 0 && condition.holds.has('removed'))
+    app.report('written for no reader', consumer.name, `${redriven} dead letters were redriven to a removed connector`);
+}
+
+export const QUEUE_ACTIONS: readonly Action[] = [
+  {
+    name: 'pause or resume a queue',
+    covers: ['queue pause', 'queue resume', 'PATCH /queues/{}'],
+    weight: 2,
+    fits: isQueue,
+    run: (operator, { consumer }) =>
+      setQueuePaused(operator, consumer, !operator.app.conditionOf(consumer).holds.has('paused')),
+  },
+  {
+    name: 'change a queue without effect on its messages',
+    covers: ['queue alter', 'queue create', 'queue unpark', 'POST /queues', 'POST /queues/{}/unpark'],
+    fits: isQueue,
+    run: (operator, { consumer: { name }, source, pick }) =>
+      operator.run(
+        pick(
+          { cli: `queue alter ${name} --set leaseMs=${pick('8s', '12s')}` },
+          { cli: `queue create ${name} --topic ${source}`, api: ['POST', '/queues', { name, topics: [source] }] },
+          { cli: `queue unpark ${name}`, api: ['POST', `/queues/${name}/unpark`, { action: 'retry' }] },
+        ),
+      ),
+  },
+  {
+    name: 'purge a queue',
+    covers: ['queue purge', 'POST /queues/{}/purge'],
+    fits: isQueue,
+    async run(operator, { consumer }) {
+      const { name } = consumer;
+      if (await operator.run({ cli: `queue purge ${name}`, api: ['POST', `/queues/${name}/purge`, {}], hasPreview: true }))
+        operator.mayDrop(consumer);
+    },
+  },
+  {
+    name: 'reset a queue',
+    covers: ['queue reset', 'POST /queues/{}/reset'],
+    weight: 2,
+    fits: isQueue,
+    async run(operator, { consumer, source: topic, pick }) {
+      const to = pick('begin', 'begin', 'end');
+      const isDone = await operator.run({
+        cli: `queue reset ${consumer.name} --topic ${topic} --to ${to === 'end' ? 'end' : 'beginning'}`,
+        api: ['POST', `/queues/${consumer.name}/reset`, { topic, to }],
+        hasPreview: true,
+      });
+      if (isDone && to === 'end') operator.mayDrop(consumer);
+      else if (isDone) operator.replays(consumer, topic);
+    },
+  },
+  {
+    name: 'delete a queue',
+    covers: ['queue delete', 'DELETE /queues/{}'],
+    fits: isQueue,
+    async run(operator, { consumer }) {
+      const { name } = consumer;
+      if (!(await operator.run({ cli: `queue delete ${name}`, api: ['DELETE', `/queues/${name}`], hasPreview: true }))) return;
+      operator.mayDrop(consumer);
+      // The application declares the queue again, which then starts at the beginning of its topics.
+      operator.mayRepeat(consumer);
+      operator.mayRepeat(consumer, isSpecial, 2);
+      operator.setHold(consumer, 'paused', false);
+      operator.app.conditionOf(consumer).isDetached = true;
+    },
+  },
+  {
+    name: 'clean a queue',
+    covers: ['queue clean', 'POST /queues/{}/clean'],
+    fits: isQueue,
+    async run(operator, { consumer, pick }) {
+      const [{ name }, state] = [consumer, pick('waiting', 'failed', 'completed')];
+      const isDone = await operator.run({
+        cli: `queue clean ${name} --state ${state}`,
+        api: ['POST', `/queues/${name}/clean`, { state }],
+        hasPreview: true,
+      });
+      if (isDone && state === 'waiting') operator.mayDrop(consumer);
+      if (isDone && state === 'failed') operator.mayDrop(consumer, isSpecial);
+    },
+  },
+  {
+    name: "change one of a queue's messages",
+    covers: ['cancel', 'remove', 'retry'].flatMap((verb) => [`queue ${verb}`, `POST /queues/{}/message/${verb}`]),
+    weight: 2,
+    fits: isQueue,
+    async run(operator, { consumer, pick }) {
+      const [{ name }, verb, state] = [consumer, pick('cancel', 'remove', 'retry'), pick('waiting', 'failed')];
+      const { json } = await operator.app.site.cli(['queue', 'messages', name, '--state', state, '--limit', '1', '--json']);
+      const [found] = [(json as { messages?: unknown } | undefined)?.messages ?? json ?? []].flat() as { id: string }[];
+      if (found?.id === undefined) return;
+      const isDone = await operator.run({
+        cli: `queue ${verb} ${name} ${found.id}`,
+        api: ['POST', `/queues/${name}/message/${verb}`, { id: found.id }],
+      });
+      const { id: _, ...content } = found;
+      if (isDone && verb !== 'retry') operator.mayDrop(consumer, withValue(JSON.stringify(content).replaceAll('\\', '')));
+    },
+  },
+  {
+    name: 'retry the failed messages',
+    covers: ['POST /queues/{}/retry-failed'],
+    fits: isQueue,
+    run: (operator, { consumer: { name } }) =>
+      operator.run({ cli: `queue retry ${name} --failed`, api: ['POST', `/queues/${name}/retry-failed`, {}] }),
+  },
+  {
+    name: 'redrive dead letters',
+    covers: ['dlq redrive', 'POST /dead-letters/{}/redrive'],
+    weight: 3,
+    fits: hasDeadLetters,
+    run: (operator, { consumer }) => redrive(operator, consumer),
+  },
+  {
+    name: 'discard dead letters',
+    covers: ['dlq delete', 'POST /dead-letters/{}/discard'],
+    fits: hasDeadLetters,
+    async run(operator, { consumer }) {
+      const name = consumer.deadLetters;
+      const api = ['POST', `/dead-letters/${name}/discard`, {}] as const;
+      if (await operator.run({ cli: `dlq delete ${name} --all`, api, hasPreview: true })) operator.mayDrop(consumer, isSpecial);
+    },
+  },
+  {
+    name: 'cancel or reschedule a delayed message',
+    covers: ['scheduled cancel', 'scheduled reschedule', 'DELETE /scheduled/{}', 'PATCH /scheduled/{}'],
+    weight: 3,
+    fits: ({ sources }) => sources.includes('reminders'),
+    async run(operator, { consumer, pick }) {
+      const { scheduled } = operator.app.client.admin();
+      const last = (await scheduled.list({ topic: 'reminders' }).catch(() => [])).at(-1);
+      if (last === undefined) return;
+      const path = `/scheduled/${last.handle}`;
+      if (pick(true, false))
+        await operator.run({ cli: `scheduled reschedule ${last.handle} --delay 1`, api: ['PATCH', path, { delayMs: 1 }] });
+      else if (await operator.run({ cli: `scheduled cancel ${last.handle}`, api: ['DELETE', path] }))
+        operator.mayDrop(consumer, withValue(last.value));
+    },
+  },
+  {
+    name: 'set or remove a repeating message',
+    covers: ['repeat set', 'repeat remove', 'POST /repeats', 'DELETE /repeats'],
+    weight: 0.5,
+    run: (operator, { topic, pick }) =>
+      operator.run(
+        pick(
+          {
+            cli: `repeat set ${topic} daily {} --every 1d`,
+            api: ['POST', '/repeats', { topic, name: 'daily', everyMs: 86_400_000, message: { value: '{}' } }],
+          },
+          { cli: `repeat remove ${topic} daily`, api: ['DELETE', `/repeats?topic=${topic}&name=daily`] },
+        ),
+      ),
+  },
+  {
+    name: 'delete an MQTT session',
+    covers: ['mqtt session delete', 'DELETE /mqtt/sessions/{}'],
+    weight: 2,
+    fits: ({ kind }) => kind === 'mqtt',
+    async run(operator, { consumer }) {
+      const { name } = consumer;
+      const api = ['DELETE', `/mqtt/sessions/${name}`] as const;
+      if (!(await operator.run({ cli: `mqtt session delete ${name}`, api, hasPreview: true }))) return;
+      operator.mayDrop(consumer);
+      operator.app.conditionOf(consumer).isDetached = true;
+    },
+  },
+  {
+    name: 'delete the retained messages',
+    covers: ['mqtt retained delete', 'DELETE /mqtt/retained'],
+    fits: ({ kind }) => kind === 'mqtt',
+    run: (operator) =>
+      operator.run({ cli: 'mqtt retained delete #', api: ['DELETE', '/mqtt/retained?filter=%23'], hasPreview: true }),
+  },
+  {
+    name: 'purge an AMQP queue',
+    covers: ['POST /amqp/queue/purge', 'POST /amqp/queue/peek'],
+    weight: 2,
+    fits: ({ kind }) => kind === 'amqp',
+    async run(operator, { consumer }) {
+      await operator.run({ api: ['POST', `/amqp/queue/peek?name=${consumer.name}`, { count: 3 }] });
+      if (await operator.run({ api: ['POST', `/amqp/queue/purge?name=${consumer.name}`, {}] })) operator.mayDrop(consumer);
+    },
+  },
+  {
+    name: 'delete an AMQP queue or exchange',
+    covers: ['DELETE /amqp/queue', 'DELETE /amqp/exchange'],
+    weight: 2,
+    fits: ({ kind }) => kind === 'amqp',
+    async run(operator, { consumer, source, pick }) {
+      const path = pick(`/amqp/queue?name=${consumer.name}`, `/amqp/exchange?name=${source}`);
+      if (await operator.run({ api: ['DELETE', path] })) operator.app.conditionOf(consumer).isDetached = true;
+    },
+  },
+];
