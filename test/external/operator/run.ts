@@ -38,7 +38,11 @@ function count(name: string, given: string | undefined, byDefault: number): numb
   process.exit(2);
 }
 
-const [seeds, from, length] = [count('seeds', values.seeds, 1), count('from', values.from, 1), count('steps', values.steps, 20)];
+const [seeds, from, length] = [
+  count('seeds', values.seeds, 1),
+  count('from', values.from, 1),
+  count('steps', values.steps, 20),
+];
 const only = values.only?.split(',').map((one) => count('only', one, 0));
 const layout = { isCluster: values.cluster, shards: count('shards', values.shards, 1) };
 const parallel = count('parallel', values.parallel, layout.isCluster ? 2 : 4);
@@ -88,7 +92,9 @@ async function runSeed(seed: number): Promise<void> {
   const result = await runScenario(targets, layout, steps);
   for (const { description } of result.known) known.set(description, [...(known.get(description) ?? []), seed]);
   const verdict = result.violations.map(({ kind, subject }) => `${kind}: ${subject}`).join(', ');
-  console.log(`seed ${seed} ${verdict ? `FAILED (${verdict})` : 'passed'} in ${Math.round((performance.now() - began) / 1_000)} s`);
+  console.log(
+    `seed ${seed} ${verdict ? `FAILED (${verdict})` : 'passed'} in ${Math.round((performance.now() - began) / 1_000)} s`,
+  );
   if (values.verbose) console.log(`${verdict ? '' : describeFailure(result)}\n${result.log}`);
   if (!verdict) return;
   failed.push(seed);
@@ -103,5 +109,7 @@ const runners = Array.from({ length: parallel }, async () => {
 });
 await Promise.all(runners);
 for (const [description, found] of known) console.log(`Known fault, in seeds ${found.join(', ')}: ${description}`);
-console.log(`${seeds - failed.length} of ${seeds} seeds passed${failed.length > 0 ? `; failed: ${failed.join(', ')}` : ''}.`);
+console.log(
+  `${seeds - failed.length} of ${seeds} seeds passed${failed.length > 0 ? `; failed: ${failed.join(', ')}` : ''}.`,
+);
 await exit(failed.length > 0 ? 1 : 0);

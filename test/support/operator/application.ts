@@ -94,7 +94,9 @@ export class Application {
     const admin = this.client.admin();
     await Promise.all([
       admin.createTopic('effects', { partitions: 1 }),
-      ...Object.entries(TOPICS).map(([name, settings]) => admin.createTopic(name, { partitions: PARTITIONS, settings })),
+      ...Object.entries(TOPICS).map(([name, settings]) =>
+        admin.createTopic(name, { partitions: PARTITIONS, settings }),
+      ),
     ]);
     this.#readEffects().catch(ignore);
     this.writeConnectors();

@@ -95,7 +95,11 @@ export async function compareActor(app: Application, key: string): Promise<void>
   if (answer === undefined || shown.status === 'unknown') return;
   const count = (shown.json as { state?: { count: number } } | undefined)?.state?.count ?? 0;
   if (count !== answer.json())
-    app.report('wrong state', 'accounts', `"actor state" shows ${count} for ${key}, and the actor says ${answer.text()}`);
+    app.report(
+      'wrong state',
+      'accounts',
+      `"actor state" shows ${count} for ${key}, and the actor says ${answer.text()}`,
+    );
 }
 
 /** The facts that only a command can change, by name. The ledger notices a change of messages or offsets. */
@@ -103,7 +107,9 @@ export async function configurationOf(app: Application): Promise<Map<string, str
   const admin = app.client.admin();
   const [topics, queues] = await Promise.all([admin.listTopics(), admin.queues.list()]);
   return new Map([
-    ...topics.map((topic) => [`topic ${topic.name}`, JSON.stringify([topic.id, topic.partitions, topic.settings])] as const),
+    ...topics.map(
+      (topic) => [`topic ${topic.name}`, JSON.stringify([topic.id, topic.partitions, topic.settings])] as const,
+    ),
     ...queues.map(({ name, settings }) => [`queue ${name}`, JSON.stringify(settings)] as const),
   ]);
 }

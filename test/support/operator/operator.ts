@@ -36,7 +36,8 @@ const RETRY_MS = 500;
 const PAUSE_ADVICE = /callboard (?:connector pause|plugin disable) ([\w-]+)/g;
 
 const quoted = (word: string): string => (/^[\w./:=,-]+$/.test(word) ? word : `'${word}'`);
-const wordsOf = (cli: string | readonly string[]): readonly string[] => (typeof cli === 'string' ? cli.split(' ') : cli);
+const wordsOf = (cli: string | readonly string[]): readonly string[] =>
+  typeof cli === 'string' ? cli.split(' ') : cli;
 
 export class Operator {
   readonly app: Application;
@@ -70,6 +71,7 @@ export class Operator {
     const before = mode === 'busy' ? undefined : await configurationOf(this.app);
     if (isPreviewed) {
       const preview = await this.#issue({ ...forms, cli: [...wordsOf(forms.cli ?? ''), '--dry-run'] }, 'cli');
+      if (/unknown option/.test(preview.text)) this.#transcript.pop();
       await this.#checkUnchanged(before, 'a dry run');
       if (mode === 'preview') return false;
       void preview;
@@ -83,7 +85,9 @@ export class Operator {
 
   /** Pauses or resumes a connector, or disables or enables a plugin. */
   async setPaused(consumer: Consumer, isPaused: boolean): Promise<boolean> {
-    const [noun, verbs] = isConnector(consumer) ? ['connector', ['resume', 'pause']] : ['plugin', ['enable', 'disable']];
+    const [noun, verbs] = isConnector(consumer)
+      ? ['connector', ['resume', 'pause']]
+      : ['plugin', ['enable', 'disable']];
     const verb = verbs[Number(isPaused)];
     const isDone = await this.run({
       cli: `${noun} ${verb} ${consumer.name} --timeout 2min`,
@@ -134,7 +138,8 @@ export class Operator {
     const line = this.#transcript.push(typed) - 1;
     let response = await send();
     let attempts = 1;
-    for (; response.status === 'unknown' && attempts < ATTEMPTS_MAX; attempts++) response = await sleep(RETRY_MS).then(send);
+    for (; response.status === 'unknown' && attempts < ATTEMPTS_MAX; attempts++)
+      response = await sleep(RETRY_MS).then(send);
     if (response.status === 'unknown') this.app.report('failed', typed, response.text);
     if (response.status !== 'done') this.#transcript[line] += `   # ${response.status}: ${response.text.slice(0, 400)}`;
     else if (process.env.OPDEBUG) this.#transcript[line] += `   # ${response.text.slice(0, 300)}`;
@@ -164,7 +169,9 @@ export class Operator {
   #checkWayForward({ cli = '' }: Forms): void {
     const { text } = this.response;
     const options = wordsOf(cli).filter((word) => word.startsWith('--'));
-    const namesOption = options.some((option) => new RegExp(`(${option}|"(message|field)":"${option.slice(2)})\\b`).test(text));
+    const namesOption = options.some((option) =>
+      new RegExp(`(${option}|"(message|field)":"${option.slice(2)})\\b`).test(text),
+    );
     if (/Correct the named option/.test(text) && !namesOption)
       this.app.report('no way forward', wordsOf(cli).slice(0, 3).join(' '), text);
   }

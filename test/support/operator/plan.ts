@@ -7,7 +7,7 @@ import { CONSUMERS, type Consumer, isComponent } from './consumers.ts';
 import type { Manner } from './operator.ts';
 import type { Action, Draw } from './steps/action.ts';
 import { COMPONENT_ACTIONS } from './steps/components.ts';
-import { EVENT_ACTIONS } from './steps/events.ts';
+import { EVENT_ACTIONS, WEEK } from './steps/events.ts';
 import { GROUP_ACTIONS } from './steps/groups.ts';
 import { QUEUE_ACTIONS } from './steps/queues.ts';
 import { TOPIC_ACTIONS } from './steps/topics.ts';
@@ -56,7 +56,9 @@ export function plan(seed: number, length: number, isCluster: boolean): Step[] {
     const isUsable = (action: Action): boolean =>
       (action.fits?.(consumer) ?? true) &&
       steps.filter((step) => step.action === action).length < (USES_MAX[action.name] ?? length);
-    const action = (pickAction(random, chosen.filter(isUsable)) ?? pickAction(random, possible.filter(isUsable))) as Action;
+    const isTimeToWait = steps.at(-1)?.action.isLasting && isUsable(WEEK) && random.chance(0.3);
+    const drawn = pickAction(random, chosen.filter(isUsable)) ?? pickAction(random, possible.filter(isUsable));
+    const action = isTimeToWait || drawn === undefined ? WEEK : drawn;
     const mode = pickFrom(random, ['quiet', 'quiet', 'quiet', 'quiet', 'busy', 'busy', 'busy', 'preview'] as const);
     const manner = { form: pickFrom(random, [0, 0, 0, 1, 2, 5]), mode, followsAdvice: random.chance(0.6) };
     steps.push({ number: steps.length + 1, action, consumer, manner, seed: random.uint32() });

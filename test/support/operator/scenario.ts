@@ -42,6 +42,13 @@ async function warmUp(app: Application): Promise<void> {
   await app.refreshTopics();
 }
 
+/** A component that calls itself `running` must work off its backlog. */
+async function checkProgress(app: Application, component: Consumer): Promise<void> {
+  const isHonest = async () => (await statusOf(app, component)).state !== 'running' || hasNoBacklog(app, component);
+  if (!(await whileProgressing(app, PATIENCE_MS.verdict, isHonest)))
+    app.report('silent stall', component.name, 'it calls itself running, but leaves its backlog alone');
+}
+
 async function runSteps(app: Application, steps: readonly Step[], transcript: string[]): Promise<void> {
   const loaded = [...ALL_TOPICS, ...new Set(steps.flatMap(({ consumer }) => consumer.sources))];
   const accounts = consumerNamed('accounts');
@@ -51,19 +58,19 @@ async function runSteps(app: Application, steps: readonly Step[], transcript: st
     await app.pauseLoad();
     const late = await settle(app, PATIENCE_MS.step, responsive);
     responsive = responsive.filter((one) => !late.includes(one));
+    await Promise.all(late.filter(isComponent).map((one) => checkProgress(app, one)));
     return late.length === 0;
   };
   await setStopped(new Operator(app, PLAIN, transcript), consumerNamed('meter'), true);
   for (const step of steps) {
     app.startLoad(loaded);
-    const draw = drawOf(step);
     await Promise.all(step.consumer.sources.flatMap((topic) => [app.send(topic), app.send(topic)]));
     if (step.manner.mode !== 'busy') await quieten();
     transcript.push(`# step ${step.number}: ${step.action.name}`);
-    await step.action.run(new Operator(app, step.manner, transcript), draw);
+    await step.action.run(new Operator(app, step.manner, transcript), drawOf(step));
     await app.refreshTopics();
     await app.reconnect();
-    if (accounts.owns.includes(draw.topic) && app.isWorking(accounts) && responsive.includes(accounts))
+    if (step.consumer === accounts && app.isWorking(accounts) && responsive.includes(accounts))
       if (await quieten()) await compareActor(app, IDLE_KEY);
   }
   await app.pauseLoad();
@@ -127,7 +134,8 @@ async function drain(app: Application, consumer: Consumer, firstFreshId: number,
   if (await refusesToRun()) return;
   const [missing, unreplayed] = [owed().filter((one) => one.handled === 0), owed().filter((one) => one.handled > 0)];
   if (missing.length > 0) app.report('missing', name, `it never got ${idsOf(missing)}`);
-  if (unreplayed.length > 0) app.report('not replayed', name, `a reset succeeded, but did not replay ${idsOf(unreplayed)}`);
+  if (unreplayed.length > 0)
+    app.report('not replayed', name, `a reset succeeded, but did not replay ${idsOf(unreplayed)}`);
   if (!isComponent(consumer)) return;
   const isWell = async () => status().then(({ state, problems }) => state === 'running' && problems.length === 0);
   if (!(await whileProgressing(app, PATIENCE_MS.verdict / 2, isWell)))

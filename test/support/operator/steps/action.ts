@@ -20,6 +20,8 @@ export interface Action {
   /** Default: 1. */
   readonly weight?: number;
   readonly needsCluster?: boolean;
+  /** It begins or ends a condition that lasts, such as a pause. Time often passes after it. */
+  readonly isLasting?: boolean;
   /** Default: every consumer. */
   fits?(consumer: Consumer): boolean;
   /** Issues the commands, and tells the operator what the manual allows them to drop or repeat. */

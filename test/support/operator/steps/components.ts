@@ -38,6 +38,7 @@ const isHeldBy = (operator: Operator, consumer: Consumer, hold: 'paused' | 'remo
 export const COMPONENT_ACTIONS: readonly Action[] = [
   {
     name: 'pause or resume a component',
+    isLasting: true,
     covers: [
       ...['pause', 'resume'].flatMap((verb) => [`connector ${verb}`, `POST /connectors/{}/${verb}`]),
       ...['disable', 'enable'].flatMap((verb) => [`plugin ${verb}`, `POST /plugins/{}/${verb}`]),
@@ -48,6 +49,7 @@ export const COMPONENT_ACTIONS: readonly Action[] = [
   },
   {
     name: 'remove a component or add it again',
+    isLasting: true,
     covers: ['plugin add', 'plugin remove', 'POST /plugins', 'DELETE /plugins/{}'],
     weight: 1.5,
     fits: isComponent,
@@ -62,6 +64,7 @@ export const COMPONENT_ACTIONS: readonly Action[] = [
   },
   {
     name: "change a connector's definition",
+    isLasting: true,
     covers: ['connector reload', 'POST /connectors/reload'],
     weight: 2,
     fits: isConnector,
@@ -72,7 +75,11 @@ export const COMPONENT_ACTIONS: readonly Action[] = [
         return reloadConnectors(operator, `let ${consumer.name} write to the table ${app.table}`);
       }
       const readsAll = app.conditionOf(consumer).sources.length === consumer.sources.length;
-      return setSources(operator, consumer, consumer.sources.filter((topic) => !readsAll || topic !== source));
+      return setSources(
+        operator,
+        consumer,
+        consumer.sources.filter((topic) => !readsAll || topic !== source),
+      );
     },
   },
 ];

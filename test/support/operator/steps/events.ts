@@ -2,7 +2,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TestNode } from '../../node.ts';
 import { until } from '../../until.ts';
-import { CONSUMERS, type Consumer, isComponent, isConnector, keepsUnconsumed, readersOf, TOPICS } from '../consumers.ts';
+import {
+  CONSUMERS,
+  type Consumer,
+  isComponent,
+  isConnector,
+  keepsUnconsumed,
+  readersOf,
+  TOPICS,
+} from '../consumers.ts';
 import { isOwed } from '../ledger.ts';
 import { statusOf, whileProgressing } from '../observe.ts';
 import type { Operator } from '../operator.ts';
@@ -64,7 +72,11 @@ async function passWeek(operator: Operator): Promise<void> {
   for (const connector of waiting) {
     const isHonest = async () => (await statusOf(app, connector)).state !== 'running';
     await until(isHonest, { retryErrors: true }).catch(() =>
-      app.report('silent stall', connector.name, 'it calls itself running, although its target has been down for a week'),
+      app.report(
+        'silent stall',
+        connector.name,
+        'it calls itself running, although its target has been down for a week',
+      ),
     );
   }
   await operator.run({ cli: 'config unset groups.offsetRetentionMs' });
@@ -73,10 +85,13 @@ async function passWeek(operator: Operator): Promise<void> {
   for (const topic of topics) retentionApplied(operator, topic);
 }
 
+export const WEEK: Action = { name: 'a week passes', covers: [], run: (operator) => passWeek(operator.plainly) };
+
 export const EVENT_ACTIONS: readonly Action[] = [
-  { name: 'a week passes', covers: [], weight: 2, run: (operator) => passWeek(operator.plainly) },
+  WEEK,
   {
     name: 'a client stops or starts',
+    isLasting: true,
     covers: [],
     weight: 4,
     fits: (consumer) => !isComponent(consumer),
@@ -84,7 +99,19 @@ export const EVENT_ACTIONS: readonly Action[] = [
       setStopped(operator, consumer, !operator.app.conditionOf(consumer).holds.has('stopped')),
   },
   {
+    name: 'disconnect a client',
+    covers: ['DELETE /clients/{}'],
+    fits: ({ kind }) => kind === 'mqtt' || kind === 'amqp',
+    async run(operator, { consumer }) {
+      const { json } = await operator.app.site.api('GET', '/clients');
+      const { items = [] } = (json ?? {}) as { items?: { id: string; protocol: string }[] };
+      const client = items.find(({ protocol }) => protocol === consumer.kind);
+      if (client) await operator.run({ api: ['DELETE', `/clients/${encodeURIComponent(client.id)}`] });
+    },
+  },
+  {
     name: 'a target fails or returns',
+    isLasting: true,
     covers: [],
     weight: 3,
     fits: isConnector,
@@ -104,7 +131,10 @@ export const EVENT_ACTIONS: readonly Action[] = [
       for (const consumer of CONSUMERS) if (consumer.name === 'billing') await app.stopClient(consumer);
       await (isKilled ? node.kill() : node.stop());
       await node.startAgain();
-      await until('replicas in sync', async () => (await fetch(`http://127.0.0.1:${node.adminPort}/health/in-sync`)).ok);
+      await until(
+        'replicas in sync',
+        async () => (await fetch(`http://127.0.0.1:${node.adminPort}/health/in-sync`)).ok,
+      );
       // Queues and sessions show a message as finished before that is on disk.
       if (isKilled) for (const consumer of CONSUMERS) if (consumer.group === undefined) operator.mayRepeat(consumer);
     },

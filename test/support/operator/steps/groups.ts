@@ -54,7 +54,10 @@ export const GROUP_ACTIONS: readonly Action[] = [
       const isDone = await operator.run({
         cli: `group delete ${group}`,
         api: ['DELETE', `/groups/${group}`],
-        kafka: [`kafka-consumer-groups.sh --delete --group ${group}`, (admin) => admin.deleteGroups({ groups: [group] })],
+        kafka: [
+          `kafka-consumer-groups.sh --delete --group ${group}`,
+          (admin) => admin.deleteGroups({ groups: [group] }),
+        ],
         hasPreview: true,
       });
       if (isDone) offsetsDeleted(operator, consumer);

@@ -9,7 +9,9 @@ const isSpecial: Selection = ({ needsOperator }) => needsOperator;
 
 /** Selects the message whose value or job data is given. */
 function withValue(value: unknown): Selection {
-  const id = Number(/"id":(\d+)/.exec(value instanceof Uint8Array ? Buffer.from(value).toString() : String(value))?.[1]);
+  const id = Number(
+    /"id":(\d+)/.exec(value instanceof Uint8Array ? Buffer.from(value).toString() : String(value))?.[1],
+  );
   return ({ message }) => message.id === id;
 }
 
@@ -36,6 +38,7 @@ export async function redrive(operator: Operator, consumer: Consumer): Promise<v
 export const QUEUE_ACTIONS: readonly Action[] = [
   {
     name: 'pause or resume a queue',
+    isLasting: true,
     covers: ['queue pause', 'queue resume', 'PATCH /queues/{}'],
     weight: 2,
     fits: isQueue,
@@ -61,7 +64,9 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     fits: isQueue,
     async run(operator, { consumer }) {
       const { name } = consumer;
-      if (await operator.run({ cli: `queue purge ${name}`, api: ['POST', `/queues/${name}/purge`, {}], hasPreview: true }))
+      if (
+        await operator.run({ cli: `queue purge ${name}`, api: ['POST', `/queues/${name}/purge`, {}], hasPreview: true })
+      )
         operator.mayDrop(consumer);
     },
   },
@@ -87,7 +92,8 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     fits: isQueue,
     async run(operator, { consumer }) {
       const { name } = consumer;
-      if (!(await operator.run({ cli: `queue delete ${name}`, api: ['DELETE', `/queues/${name}`], hasPreview: true }))) return;
+      if (!(await operator.run({ cli: `queue delete ${name}`, api: ['DELETE', `/queues/${name}`], hasPreview: true })))
+        return;
       operator.mayDrop(consumer);
       // The application declares the queue again, which then starts at the beginning of its topics.
       operator.mayRepeat(consumer);
@@ -118,7 +124,16 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     fits: isQueue,
     async run(operator, { consumer, pick }) {
       const [{ name }, verb, state] = [consumer, pick('cancel', 'remove', 'retry'), pick('waiting', 'failed')];
-      const { json } = await operator.app.site.cli(['queue', 'messages', name, '--state', state, '--limit', '1', '--json']);
+      const { json } = await operator.app.site.cli([
+        'queue',
+        'messages',
+        name,
+        '--state',
+        state,
+        '--limit',
+        '1',
+        '--json',
+      ]);
       const [found] = [(json as { messages?: unknown } | undefined)?.messages ?? json ?? []].flat() as { id: string }[];
       if (found?.id === undefined) return;
       const isDone = await operator.run({
@@ -126,7 +141,8 @@ export const QUEUE_ACTIONS: readonly Action[] = [
         api: ['POST', `/queues/${name}/message/${verb}`, { id: found.id }],
       });
       const { id: _, ...content } = found;
-      if (isDone && verb !== 'retry') operator.mayDrop(consumer, withValue(JSON.stringify(content).replaceAll('\\', '')));
+      if (isDone && verb !== 'retry')
+        operator.mayDrop(consumer, withValue(JSON.stringify(content).replaceAll('\\', '')));
     },
   },
   {
@@ -150,7 +166,8 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     async run(operator, { consumer }) {
       const name = consumer.deadLetters;
       const api = ['POST', `/dead-letters/${name}/discard`, {}] as const;
-      if (await operator.run({ cli: `dlq delete ${name} --all`, api, hasPreview: true })) operator.mayDrop(consumer, isSpecial);
+      if (await operator.run({ cli: `dlq delete ${name} --all`, api, hasPreview: true }))
+        operator.mayDrop(consumer, isSpecial);
     },
   },
   {
@@ -164,7 +181,10 @@ export const QUEUE_ACTIONS: readonly Action[] = [
       if (last === undefined) return;
       const path = `/scheduled/${last.handle}`;
       if (pick(true, false))
-        await operator.run({ cli: `scheduled reschedule ${last.handle} --delay 1`, api: ['PATCH', path, { delayMs: 1 }] });
+        await operator.run({
+          cli: `scheduled reschedule ${last.handle} --delay 1`,
+          api: ['PATCH', path, { delayMs: 1 }],
+        });
       else if (await operator.run({ cli: `scheduled cancel ${last.handle}`, api: ['DELETE', path] }))
         operator.mayDrop(consumer, withValue(last.value));
     },
@@ -211,7 +231,8 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     fits: ({ kind }) => kind === 'amqp',
     async run(operator, { consumer }) {
       await operator.run({ api: ['POST', `/amqp/queue/peek?name=${consumer.name}`, { count: 3 }] });
-      if (await operator.run({ api: ['POST', `/amqp/queue/purge?name=${consumer.name}`, {}] })) operator.mayDrop(consumer);
+      if (await operator.run({ api: ['POST', `/amqp/queue/purge?name=${consumer.name}`, {}] }))
+        operator.mayDrop(consumer);
     },
   },
   {

@@ -32,16 +32,24 @@ const isHeld = (operator: Operator, topic: string): boolean => {
 function tamperedWith(operator: Operator, topic: string): void {
   const owner = ownerOf(topic);
   if (owner === undefined || topic.endsWith('.results')) return;
-  if (/\.(dlq|retry)$/.test(topic)) return operator.mayDrop(owner, ({ needsOperator }) => needsOperator);
-  if (!isHeld(operator, topic)) return;
+  const hasDeadLetters = /\.(dlq|retry)$/.test(topic);
+  if (hasDeadLetters) operator.mayDrop(owner, ({ needsOperator }) => needsOperator);
+  if (hasDeadLetters || !isHeld(operator, topic)) return;
   const condition = operator.app.conditionOf(owner);
   condition.mayRefuseToRun = true;
   if (topic.includes('.state')) condition.mayLoseState = true;
   else operator.mayDrop(owner);
 }
 
+/** A keyed connector does not deliver a redriven message whose original is gone. */
+function originalsDeleted(operator: Operator, topic: string): void {
+  const { ledger } = operator.app;
+  ledger.forget(topic);
+  ledger.excuse(consumerNamed('hook'), ({ needsOperator, message }) => needsOperator && !message.isStored);
+}
+
 function recordsDeleted(operator: Operator, topic: string): void {
-  operator.app.ledger.forget(topic);
+  originalsDeleted(operator, topic);
   for (const reader of readersOf(topic)) operator.mayDrop(reader, inTopic(topic));
   tamperedWith(operator, topic);
 }
@@ -50,8 +58,8 @@ function recordsDeleted(operator: Operator, topic: string): void {
 export function retentionApplied(operator: Operator, topic: string): void {
   const { app } = operator;
   if (/\.(state|repartition|inbox)/.test(topic)) return;
-  if (!keepsUnconsumed(topic)) return recordsDeleted(operator, topic);
-  app.ledger.forget(topic);
+  if (keepsUnconsumed(topic)) originalsDeleted(operator, topic);
+  else recordsDeleted(operator, topic);
   for (const reader of readersOf(topic)) {
     operator.noteAbsence(reader);
     const { mayLackOffsets, isDetached } = app.conditionOf(reader);
@@ -147,7 +155,11 @@ export const TOPIC_ACTIONS: readonly Action[] = [
       const from = ['--from', backupsOf(operator)];
       await backUp(operator);
       if (pick(true, false)) await operator.run({ cli: ['backup', 'prune', ...from, '--keep', '1'], hasPreview: true });
-      else await operator.run({ cli: ['backup', 'restore', ...from, '--topics', topic, '--as', 'copy.*'], hasPreview: true });
+      else
+        await operator.run({
+          cli: ['backup', 'restore', ...from, '--topics', topic, '--as', 'copy.*'],
+          hasPreview: true,
+        });
     },
   },
   {
@@ -180,7 +192,11 @@ export const TOPIC_ACTIONS: readonly Action[] = [
       const isDefault = pick(false, false, true);
       const key = 'topics.retentionMs';
       const isDone = isDefault
-        ? await operator.run({ cli: `config set ${key} 7`, api: ['PUT', `/settings/${key}`, { value: 7 }], hasPreview: true })
+        ? await operator.run({
+            cli: `config set ${key} 7`,
+            api: ['PUT', `/settings/${key}`, { value: 7 }],
+            hasPreview: true,
+          })
         : await alterTopic(operator, topic, { retentionMs: 7 }, true);
       if (!isDone) return;
       await sleep(1_200);
@@ -199,7 +215,11 @@ export const TOPIC_ACTIONS: readonly Action[] = [
       if (length === undefined) return;
       const partitions = Array.from({ length }, (_, partition) => ({ partition, offset: -1n }));
       const typed = `kafka-delete-records.sh   # all records of ${topic}`;
-      if (await operator.run({ kafka: [typed, (admin) => admin.deleteRecords({ topics: [{ name: topic, partitions }] })] }))
+      if (
+        await operator.run({
+          kafka: [typed, (admin) => admin.deleteRecords({ topics: [{ name: topic, partitions }] })],
+        })
+      )
         recordsDeleted(operator, topic);
     },
   },
@@ -207,7 +227,8 @@ export const TOPIC_ACTIONS: readonly Action[] = [
     name: 'write a record',
     covers: ['pub', 'POST /topics/{}/messages'],
     weight: 2,
-    async run(operator, { consumer, topic, pick }) {
+    async run(operator, { consumer, topic: drawn, pick }) {
+      const topic = pick(drawn, consumer.owns[0] ?? drawn);
       // The value is a correction of the state in the form that `sub` shows, or a message that the consumers ignore.
       const correction = consumer.kind === 'actors' ? '[0,1,{"count":100}]' : '100';
       const isState = topic.includes('.state');

@@ -1,0 +1,73 @@
+/** The operator's test cannot go stale, and its plans, ledger and shrinking work as it assumes. */
+import test from 'ava';
+import { fullCommandTree } from '../../../bin/tools/pages/commands.ts';
+import { routeSurface } from '../../../bin/tools/surface/routes.ts';
+import { consumerNamed } from '../../support/operator/consumers.ts';
+import { EXEMPT, READ_ONLY } from '../../support/operator/coverage.ts';
+import { isOwed, Ledger } from '../../support/operator/ledger.ts';
+import { ACTIONS, plan } from '../../support/operator/plan.ts';
+import { shrink } from '../../support/operator/shrink.ts';
+
+type Command = Awaited<ReturnType<typeof fullCommandTree>>;
+const commandsOf = ({ commands }: Command): string[] =>
+  commands.flatMap((one) =>
+    one.commands.length === 0 ? one.name() : commandsOf(one).map((rest) => `${one.name()} ${rest}`),
+  );
+
+test('every command and route is a step, is read-only, or is exempt with a reason', async (t) => {
+  const routes = Object.keys((await routeSurface())['routes of the admin port'] ?? {});
+  const changingRoutes = routes
+    .filter((route) => !route.startsWith('GET '))
+    .map((route) => route.replace('/api/v1', ''));
+  const surface = [...commandsOf(await fullCommandTree()), ...changingRoutes];
+  const listed = [...ACTIONS.flatMap(({ covers }) => covers), ...READ_ONLY, ...Object.values(EXEMPT).flat()];
+  const advice = 'Add a step in test/support/operator/steps, or an entry in test/support/operator/coverage.ts.';
+  t.deepEqual(
+    surface.filter((one) => !listed.includes(one)),
+    [],
+    advice,
+  );
+  t.deepEqual(
+    listed.filter((one, index) => !surface.includes(one) || listed.indexOf(one) < index),
+    [],
+    'These do not exist, or are listed twice.',
+  );
+});
+
+test('a seed always draws the same steps, and sixty seeds draw every action', (t) => {
+  t.deepEqual(plan(7, 20, true), plan(7, 20, true));
+  const drawn = new Set(
+    Array.from({ length: 60 }, (_, seed) => plan(seed, 20, true).map(({ action }) => action)).flat(),
+  );
+  t.deepEqual(
+    ACTIONS.filter((action) => !drawn.has(action)).map(({ name }) => name),
+    [],
+  );
+});
+
+test('the ledger forbids a repeat of a committed message, unless a step has permitted it', (t) => {
+  const [ledger, uplink, db] = [new Ledger(), consumerNamed('uplink'), consumerNamed('db')];
+  const { id } = Object.assign(ledger.open('orders', 'key'), { isAcknowledged: true });
+  const forbidden = () => [uplink, db].map((consumer) => ledger.entry(consumer, id)?.forbiddenRepeats);
+  const handle = () => [uplink, db].map((consumer) => ledger.handle(consumer, id));
+  const commit = () => Object.assign(ledger.entry(uplink, id) ?? {}, { isCommitted: true });
+  handle();
+  handle();
+  t.deepEqual(forbidden(), [0, 1], 'only an exactly-once consumer may not repeat an uncommitted message');
+  commit();
+  ledger.permitRepeat(uplink);
+  ledger.demandReplay(uplink, 'orders');
+  t.is(ledger.entries(uplink, isOwed).length, 1);
+  handle();
+  t.is(ledger.entries(uplink, isOwed).length, 0);
+  commit();
+  handle();
+  t.deepEqual(forbidden(), [1, 3]);
+});
+
+test('shrinking keeps only the steps that the failure needs, and stops when its time is over', async (t) => {
+  const steps = Array.from({ length: 20 }, (_, index) => index);
+  const fails = async (some: readonly number[]) => [3, 4, 17].every((step) => some.includes(step));
+  t.deepEqual(await shrink(steps, fails, () => false), [3, 4, 17]);
+  t.deepEqual(await shrink(steps, fails, () => true), steps);
+});
