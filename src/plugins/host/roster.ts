@@ -4,7 +4,7 @@ import { EventEmitter, once } from 'node:events';
 import { resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { PluginChange } from '../../../actors/plugins/contract.ts';
-import { namesOfConnector } from '../../model/connectors.ts';
+import { type Declaration, DISABLED_PLUGINS } from '../../model/components.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
 import { ADDED_PLUGINS, PLUGINS_MAX } from '../../model/plugins.ts';
@@ -15,15 +15,12 @@ import { configuredPlugins } from '../../settings/plugins.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { Broker, LONG_POLL_MS } from '../broker.ts';
 import { PluginOptions } from '../plugin-options.ts';
-import { warnOfStores } from '../unused-stores.ts';
 import type { Manifest } from '../worker-protocol.ts';
 import { type AddedPlugin, locate } from './added-plugins.ts';
 import type { HostServices } from './instance.ts';
 import { loadInstance, type PluginSource, PluginSupervisor } from './supervisor.ts';
 import { Trial } from './trial.ts';
 
-/** A disabled plugin has a document under its name. */
-export const DISABLED_PLUGINS = 'disabled-plugins';
 /** The last reload of each plugin, as `{ id, digest }` under its name. */
 export const RELOADS = 'plugin-start/reloads';
 const RETRY_MS = 100;
@@ -35,6 +32,8 @@ export class Roster {
   readonly configured: PluginSupervisor[] = [];
   /** The plugins of connectors. They have no hooks, and are not listed as plugins. */
   readonly attached = new Set<PluginSupervisor>();
+  /** The plugin's name for each connector in the settings, also for one that is invalid and so has no plugin. */
+  connectorPlugins: readonly string[] = [];
   readonly #settings: Settings;
   readonly #services: HostServices;
   readonly #changed: () => void;
@@ -69,7 +68,14 @@ export class Roster {
 
   /** Includes the plugins of connectors. */
   get names(): string[] {
-    return [...this.all, ...this.attached].map(({ manifest }) => manifest.name);
+    const names = [...this.all, ...this.attached].map(({ manifest }) => manifest.name);
+    return [...new Set([...names, ...this.connectorPlugins])];
+  }
+
+  /** By the name of the plugin. */
+  get declarations(): Map<string, Declaration> {
+    const manifests = [...this.all, ...this.attached].map(({ manifest }) => manifest);
+    return new Map(manifests.flatMap(({ name, declaration }) => (declaration ? [[name, declaration]] : [])));
   }
 
   get isStopped(): boolean {
@@ -253,8 +259,5 @@ export class Roster {
     this.addedVersion = version;
     this.#changed();
     this.#applied.emit('applied');
-    const isGone = (name: string): boolean =>
-      !this.names.includes(name) && !name.startsWith(namesOfConnector('').plugin);
-    void Promise.allSettled([warnOfStores(this.broker, isGone, (text) => this.#services.logger.warn({}, text))]);
   }
 }

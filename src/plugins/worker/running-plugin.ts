@@ -3,6 +3,7 @@
 import { deserialize, serialize } from 'node:v8';
 import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
+import { groupOfPlugin } from '../../model/components.ts';
 import { ok } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
@@ -22,7 +23,7 @@ import type {
   WorkerReport,
 } from '../worker-protocol.ts';
 import { type ActorServices, CHILD, PluginActor } from './actor.ts';
-import { planOf } from './consume-plan.ts';
+import { declarationOf, planOf } from './consume-plan.ts';
 import type { StallKeeper } from './consumer.ts';
 import { Consumption } from './consumption.ts';
 import type { Decoders } from './decoders.ts';
@@ -84,7 +85,8 @@ export class RunningPlugin {
     const { broker, options, log, crash, clock, keeper, announce } = environment;
     this.#definition = definition;
     this.#environment = environment;
-    this.manifest = manifestOf(definition, options);
+    const declaration = declarationOf(definition, options.isBuiltIn === true);
+    this.manifest = { ...manifestOf(definition, options), declaration };
     const { name, deadlineMs, routesTo } = this.manifest;
     const now = (): number => clock.now();
     const publisher = new Publisher(broker, now);
@@ -160,7 +162,7 @@ export class RunningPlugin {
     if (options.isBuiltIn || this.#environment.validator) return;
     if (plan !== undefined) await checkStores(broker, plan, log.warn);
     else if (this.singleton === undefined)
-      void Promise.allSettled([warnOfStores(broker, (name) => name === this.manifest.name, log.warn)]);
+      void Promise.allSettled([warnOfStores(broker, groupOfPlugin(this.manifest.name), log.warn)]);
   }
 
   refreshPartitions(): void {
