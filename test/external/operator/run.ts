@@ -1,6 +1,6 @@
 /** Runs seeds of the operator's test: `npm run test:operator -- --seeds N --from S`. See docs/contributing/testing.md. */
+import { createRequire } from 'node:module';
 import { parseArgs } from 'node:util';
-import { enablePrivateCompileCache } from '../../../bin/compile-cache.js';
 import { plan, type Step } from '../../support/operator/plan.ts';
 import { describeFailure, type Result, runScenario } from '../../support/operator/scenario.ts';
 import { shrink } from '../../support/operator/shrink.ts';
@@ -48,7 +48,8 @@ const layout = { isCluster: values.cluster, shards: count('shards', values.shard
 const parallel = count('parallel', values.parallel, layout.isCluster ? 2 : 4);
 const shrinkMs = 1_000 * count('shrink-seconds', values['shrink-seconds'], 300);
 
-enablePrivateCompileCache();
+// The nodes inherit the cache, so each source file is compiled once.
+createRequire(import.meta.url)('../../../bin/compile-cache.js').enablePrivateCompileCache();
 // A stock client can reject a promise of its own when its node is killed, which must not end the other seeds.
 process.on('unhandledRejection', (error) => console.error(`unhandled: ${(error as Error)?.stack ?? error}`));
 const targets = await startTargets();

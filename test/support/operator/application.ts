@@ -72,7 +72,7 @@ export class Application {
   readonly #sending = new Set<Promise<unknown>>();
   readonly #cleanups: (() => unknown)[] = [];
   #producer!: ReturnType<Client['producer']>;
-  #jobs: ReturnType<Client['jobs']> | undefined;
+  #jobs: { add(name: 'send', data: { id: number }): Promise<unknown> } | undefined;
   #database!: pg.Client;
   #reading: Promise<void> | undefined;
   #load: NodeJS.Timeout | undefined;
@@ -161,7 +161,7 @@ export class Application {
 
   async #store({ id, topic, key, isSpecial }: Sent): Promise<unknown> {
     if (topic === 'mails') {
-      this.#jobs ??= this.client.jobs('mails', { settings: QUEUE_SETTINGS, onError: ignore });
+      this.#jobs ??= this.client.jobs<{ send(data: { id: number }): void }>('mails', { settings: QUEUE_SETTINGS, onError: ignore });
       return this.#jobs.add('send', { id });
     }
     const message = { topic, key, value: JSON.stringify({ id }) };

@@ -46,6 +46,8 @@ const SPECIAL_PERIOD = 5;
 export class Ledger {
   /** Grows with every delivery. */
   progress = 0;
+  /** How many messages the operator has published. The consumers read them, but they have no entries. */
+  strangers = 0;
   readonly #messages: Sent[] = [];
   readonly #counts = new Map<string, number>();
   readonly #accounts = new Map<string, Map<number, Entry>>();
@@ -69,6 +71,10 @@ export class Ledger {
 
   get size(): number {
     return this.#messages.length;
+  }
+
+  messagesOf(topic: string): Sent[] {
+    return this.#messages.filter((message) => message.topic === topic);
   }
 
   entry(consumer: Consumer, id: number): Entry | undefined {
@@ -107,7 +113,7 @@ export class Ledger {
 
   /** Notes that the topic may have lost the messages that were sent so far. */
   forget(topic: string): void {
-    for (const message of this.#messages) if (message.topic === topic) message.isStored = false;
+    for (const message of this.messagesOf(topic)) message.isStored = false;
   }
 
   #account({ name }: Consumer): Map<number, Entry> {

@@ -22,7 +22,10 @@ export async function whileProgressing(app: Application, patienceMs: number, isD
 
 async function hasCommittedAll(app: Application, group: string, topics: readonly string[]): Promise<boolean> {
   const admin = app.client.admin();
-  const { partitions } = await admin.describeGroup(group);
+  const { partitions } = await admin.describeGroup(group).catch((error) => {
+    if (error.code === 'UNKNOWN_GROUP') return { partitions: [] };
+    throw error;
+  });
   for (const topic of topics.filter((one) => app.topics.has(one))) {
     const known = partitions.filter((one) => one.topic === topic && one.committed >= 0);
     if (known.some(({ committed, begin, end }) => Math.max(committed, begin) < end)) return false;

@@ -2,7 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Admin } from '@platformatic/kafka';
 import type { Application, Hold } from './application.ts';
-import { CONSUMERS, type Consumer, isConnector } from './consumers.ts';
+import { CONSUMERS, type Consumer, isConnector, readersOf } from './consumers.ts';
+import { checkDeleted, checkDropped, checkReplayed, type Report } from './impact.ts';
 import { ALL, inTopic, type Selection } from './ledger.ts';
 import { configurationOf } from './observe.ts';
 import { OFFSET_RETENTION_MS, type Response } from './site.ts';
@@ -39,14 +40,21 @@ const quoted = (word: string): string => (/^[\w./:=,-]+$/.test(word) ? word : `'
 const wordsOf = (cli: string | readonly string[]): readonly string[] =>
   typeof cli === 'string' ? cli.split(' ') : cli;
 
+const nameOf = ({ cli = '' }: Forms): string => wordsOf(cli).slice(0, 3).join(' ');
+
 export class Operator {
   readonly app: Application;
   /** The result of the last command. */
   response: Response = { status: 'done', text: '' };
   readonly #manner: Manner;
   readonly #transcript: string[];
+  readonly #isSettled: boolean;
+  /** The outputs of the last command that had a dry run, if nothing was in flight then. */
+  #reports: Report[] = [];
 
-  constructor(app: Application, manner: Manner, transcript: string[]) {
+  /** @param isSettled the load is paused, and all working consumers have finished their messages. */
+  constructor(app: Application, manner: Manner, transcript: string[], isSettled = false) {
+    this.#isSettled = isSettled;
     this.app = app;
     this.#manner = manner;
     this.#transcript = transcript;
@@ -69,14 +77,10 @@ export class Operator {
     const isPreviewed = mode !== 'busy' && forms.hasPreview === true;
     const chosen = isPreviewed && mode === 'preview' ? 'cli' : (given[form % given.length] ?? 'cli');
     const before = mode === 'busy' ? undefined : await configurationOf(this.app);
-    if (isPreviewed) {
-      const preview = await this.#issue({ ...forms, cli: [...wordsOf(forms.cli ?? ''), '--dry-run'] }, 'cli');
-      if (/unknown option/.test(preview.text)) this.#transcript.pop();
-      await this.#checkUnchanged(before, 'a dry run');
-      if (mode === 'preview') return false;
-      void preview;
-    }
+    const preview = isPreviewed ? await this.#preview(forms, before) : undefined;
+    if (preview && mode === 'preview') return false;
     this.response = await this.#issue(forms, chosen);
+    if (preview) this.#keepReports(forms, preview, chosen === 'cli');
     if (this.response.status !== 'refused') return true;
     await this.#checkUnchanged(before, 'a refused command');
     if (chosen !== 'kafka') this.#checkWayForward(forms);
@@ -118,6 +122,18 @@ export class Operator {
     condition.absentSince = unread.length > 0 ? (absentSince ?? performance.now()) : null;
   }
 
+  /** The last command has dropped the consumer's unfinished messages, and must have said how many. */
+  drops(consumer: Consumer, select: Selection = ALL): void {
+    for (const report of this.#reports) checkDropped(this.app, report, consumer, select);
+    this.mayDrop(consumer, select);
+  }
+
+  /** The last command has deleted all records of a topic that the load writes to. */
+  empties(topic: string): void {
+    for (const report of this.#reports) checkDeleted(this.app, report, topic);
+    for (const reader of readersOf(topic)) this.drops(reader, inTopic(topic));
+  }
+
   mayDrop(consumer: Consumer, select: Selection = ALL): void {
     this.app.ledger.excuse(consumer, select);
   }
@@ -128,8 +144,24 @@ export class Operator {
 
   /** The last command has moved the consumer to the beginning of the topic. */
   replays(consumer: Consumer, topic: string): void {
+    for (const report of this.#reports) checkReplayed(this.app, report, consumer, topic);
     this.mayRepeat(consumer, inTopic(topic));
     if (this.response.status === 'done') this.app.ledger.demandReplay(consumer, topic);
+  }
+
+  async #preview(forms: Forms, before: Map<string, string> | undefined): Promise<Response> {
+    const preview = await this.#issue({ ...forms, cli: [...wordsOf(forms.cli ?? ''), '--dry-run'] }, 'cli');
+    if (/unknown option/.test(preview.text)) this.app.report('wrong impact', nameOf(forms), 'it has no dry run');
+    await this.#checkUnchanged(before, 'a dry run');
+    return preview;
+  }
+
+  #keepReports(forms: Forms, preview: Response, isSameForm: boolean): void {
+    const [command, { response }] = [nameOf(forms), this];
+    const outputs = this.#isSettled && response.status === 'done' ? [preview, ...(isSameForm ? [response] : [])] : [];
+    this.#reports = outputs.filter(({ status }) => status === 'done').map(({ json }) => ({ command, json }));
+    if (this.#isSettled && isSameForm && preview.status === 'refused' && response.status === 'done')
+      this.app.report('wrong impact', command, `it succeeded, although its dry run was refused: ${preview.text}`);
   }
 
   /** Repeats a command whose result is unknown. If it is then refused, an earlier attempt may have taken effect. */
@@ -172,8 +204,7 @@ export class Operator {
     const namesOption = options.some((option) =>
       new RegExp(`(${option}|"(message|field)":"${option.slice(2)})\\b`).test(text),
     );
-    if (/Correct the named option/.test(text) && !namesOption)
-      this.app.report('no way forward', wordsOf(cli).slice(0, 3).join(' '), text);
+    if (/Correct the named option/.test(text) && !namesOption) this.app.report('no way forward', nameOf({ cli }), text);
   }
 
   /** Returns whether a component was paused. */

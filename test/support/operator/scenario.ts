@@ -44,7 +44,11 @@ async function warmUp(app: Application): Promise<void> {
 
 /** A component that calls itself `running` must work off its backlog. */
 async function checkProgress(app: Application, component: Consumer): Promise<void> {
-  const isHonest = async () => (await statusOf(app, component)).state !== 'running' || hasNoBacklog(app, component);
+  const isWaiting = (entry: Entry) => isOwed(entry) && entry.handled === 0 && !entry.needsOperator;
+  const isHonest = async () =>
+    app.ledger.entries(component, isWaiting).length === 0 ||
+    (await statusOf(app, component)).state !== 'running' ||
+    hasNoBacklog(app, component);
   if (!(await whileProgressing(app, PATIENCE_MS.verdict, isHonest)))
     app.report('silent stall', component.name, 'it calls itself running, but leaves its backlog alone');
 }
@@ -65,9 +69,9 @@ async function runSteps(app: Application, steps: readonly Step[], transcript: st
   for (const step of steps) {
     app.startLoad(loaded);
     await Promise.all(step.consumer.sources.flatMap((topic) => [app.send(topic), app.send(topic)]));
-    if (step.manner.mode !== 'busy') await quieten();
+    const isSettled = step.manner.mode !== 'busy' && (await quieten()) && responsive.length === CONSUMERS.length;
     transcript.push(`# step ${step.number}: ${step.action.name}`);
-    await step.action.run(new Operator(app, step.manner, transcript), drawOf(step));
+    await step.action.run(new Operator(app, step.manner, transcript, isSettled), drawOf(step));
     await app.refreshTopics();
     await app.reconnect();
     if (step.consumer === accounts && app.isWorking(accounts) && responsive.includes(accounts))

@@ -79,6 +79,7 @@ export class Site {
       'plugin.folder': join(import.meta.dirname, 'plugins'),
       // On a busy machine, a handler can miss the default deadline, and a node can seem to have failed.
       'plugin.deadlineMs': 30_000,
+      'plugin.stallMs': 10_000,
       ...(this.login && {
         'cluster.failureTimeoutMs': 20_000,
         'cluster.token': `${PASSWORD}-of-the-cluster`,

@@ -40,7 +40,8 @@ export const GROUP_ACTIONS: readonly Action[] = [
         hasPreview: true,
       });
       if (!isDone) return;
-      if (to === 'end') operator.mayDrop(consumer, inTopic(source));
+      if (to === 'end' && topic === source) operator.drops(consumer, inTopic(source));
+      else if (to === 'end') operator.mayDrop(consumer);
       else if (topic === source) operator.replays(consumer, topic);
       else operator.mayRepeat(consumer, ALL, REPEATS_IN_TRANSIT);
     },

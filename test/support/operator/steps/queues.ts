@@ -67,7 +67,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
       if (
         await operator.run({ cli: `queue purge ${name}`, api: ['POST', `/queues/${name}/purge`, {}], hasPreview: true })
       )
-        operator.mayDrop(consumer);
+        operator.drops(consumer);
     },
   },
   {
@@ -82,7 +82,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
         api: ['POST', `/queues/${consumer.name}/reset`, { topic, to }],
         hasPreview: true,
       });
-      if (isDone && to === 'end') operator.mayDrop(consumer);
+      if (isDone && to === 'end') operator.drops(consumer);
       else if (isDone) operator.replays(consumer, topic);
     },
   },
@@ -94,7 +94,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
       const { name } = consumer;
       if (!(await operator.run({ cli: `queue delete ${name}`, api: ['DELETE', `/queues/${name}`], hasPreview: true })))
         return;
-      operator.mayDrop(consumer);
+      operator.drops(consumer);
       // The application declares the queue again, which then starts at the beginning of its topics.
       operator.mayRepeat(consumer);
       operator.mayRepeat(consumer, isSpecial, 2);
@@ -139,6 +139,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
       const isDone = await operator.run({
         cli: `queue ${verb} ${name} ${found.id}`,
         api: ['POST', `/queues/${name}/message/${verb}`, { id: found.id }],
+        hasPreview: verb !== 'retry',
       });
       const { id: _, ...content } = found;
       if (isDone && verb !== 'retry')
@@ -213,7 +214,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
       const { name } = consumer;
       const api = ['DELETE', `/mqtt/sessions/${name}`] as const;
       if (!(await operator.run({ cli: `mqtt session delete ${name}`, api, hasPreview: true }))) return;
-      operator.mayDrop(consumer);
+      operator.drops(consumer);
       operator.app.conditionOf(consumer).isDetached = true;
     },
   },

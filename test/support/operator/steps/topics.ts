@@ -48,7 +48,8 @@ function originalsDeleted(operator: Operator, topic: string): void {
   ledger.excuse(consumerNamed('hook'), ({ needsOperator, message }) => needsOperator && !message.isStored);
 }
 
-function recordsDeleted(operator: Operator, topic: string): void {
+function recordsDeleted(operator: Operator, topic: string, isReported = false): void {
+  if (isReported && topic in TOPICS) operator.empties(topic);
   originalsDeleted(operator, topic);
   for (const reader of readersOf(topic)) operator.mayDrop(reader, inTopic(topic));
   tamperedWith(operator, topic);
@@ -83,7 +84,7 @@ async function deleteTopic(operator: Operator, topic: string): Promise<boolean> 
   });
   if (!isDone) return false;
   operator.app.topics.delete(topic);
-  recordsDeleted(operator, topic);
+  recordsDeleted(operator, topic, true);
   for (const reader of readersOf(topic)) {
     const condition = operator.app.conditionOf(reader);
     condition.mayLackOffsets = true;
@@ -199,6 +200,7 @@ export const TOPIC_ACTIONS: readonly Action[] = [
           })
         : await alterTopic(operator, topic, { retentionMs: 7 }, true);
       if (!isDone) return;
+      if (!isDefault && topic in TOPICS && !keepsUnconsumed(topic)) operator.empties(topic);
       await sleep(1_200);
       if (isDefault) await operator.run({ cli: `config unset ${key}`, api: ['DELETE', `/settings/${key}`] });
       else await alterTopic(operator.plainly, topic, { retentionMs: '7d' });
@@ -237,6 +239,7 @@ export const TOPIC_ACTIONS: readonly Action[] = [
         ...(value !== null && { cli: ['pub', topic, '--key', IDLE_KEY, value] }),
         api: ['POST', `/topics/${topic}/messages`, { messages: [{ key: IDLE_KEY, value }] }],
       });
+      if (isDone) operator.app.ledger.strangers++;
       if (isDone && isState) tamperedWith(operator, topic);
     },
   },
