@@ -94,7 +94,7 @@ async function runSeed(seed: number): Promise<void> {
   for (const { description } of result.known) known.set(description, [...(known.get(description) ?? []), seed]);
   const verdict = result.violations.map(({ kind, subject }) => `${kind}: ${subject}`).join(', ');
   console.log(
-    `seed ${seed} ${verdict ? `FAILED (${verdict})` : 'passed'} in ${Math.round((performance.now() - began) / 1_000)} s`,
+    `seed ${seed} ${verdict ? `FAILED (${verdict})` : 'passed'} in ${Math.round((performance.now() - began) / 1_000)} s, with ${result.summary}`,
   );
   if (values.verbose) console.log(`${verdict ? '' : describeFailure(result)}\n${result.log}`);
   if (!verdict) return;

@@ -63,6 +63,8 @@ export class Application {
   /** The topics that exist, with their numbers of partitions. */
   topics = new Map<string, number>();
   table: string = TABLES[0];
+  /** How many numbers that commands reported were compared with the ledger. */
+  comparisons = 0;
   client!: Client;
   readonly #targets: Targets;
   /** The schema in PostgreSQL and the prefix in Mosquitto. */
@@ -161,7 +163,10 @@ export class Application {
 
   async #store({ id, topic, key, isSpecial }: Sent): Promise<unknown> {
     if (topic === 'mails') {
-      this.#jobs ??= this.client.jobs<{ send(data: { id: number }): void }>('mails', { settings: QUEUE_SETTINGS, onError: ignore });
+      this.#jobs ??= this.client.jobs<{ send(data: { id: number }): void }>('mails', {
+        settings: QUEUE_SETTINGS,
+        onError: ignore,
+      });
       return this.#jobs.add('send', { id });
     }
     const message = { topic, key, value: JSON.stringify({ id }) };
@@ -197,13 +202,23 @@ export class Application {
       const condition = this.conditionOf(consumer);
       if (condition.holds.has('stopped') || !consumer.sources.every((topic) => this.topics.has(topic))) return;
       if (condition.isDetached) await this.stopClient(consumer);
-      if (!this.#clients.has(consumer.name)) await this.#startClient(consumer);
+      if (!this.#clients.has(consumer.name))
+        await this.#startClient(consumer).catch((error) => this.#followHint(consumer, error));
       // A session or an AMQP queue gets only the messages that are sent while it exists.
       if (condition.isDetached && ['mqtt', 'amqp'].includes(consumer.kind)) this.ledger.excuse(consumer);
       if (condition.isDetached && consumer.kind === 'jobs') this.#jobs = undefined;
       condition.isDetached = false;
     });
     await Promise.all(reconnections);
+  }
+
+  /** A job queue that was deleted refuses to run its old jobs again, and names a command that starts it after them. */
+  async #followHint(consumer: Consumer, error: { hint?: string }): Promise<void> {
+    const command = /"callboard (queue create .*)"/.exec(error.hint ?? '')?.[1];
+    if (command === undefined) throw error;
+    await this.site.cli(command.split(' '));
+    this.ledger.excuse(consumer);
+    await this.#startClient(consumer);
   }
 
   async #startClient(consumer: Consumer): Promise<void> {

@@ -19,6 +19,8 @@ export interface Result {
   readonly known: readonly KnownFault[];
   /** The commands and events, as a person would type or cause them. */
   readonly transcript: readonly string[];
+  /** How much the run has checked. */
+  readonly summary: string;
   /** What the nodes have logged since their last start. */
   readonly log: string;
 }
@@ -44,7 +46,9 @@ async function warmUp(app: Application): Promise<void> {
 
 /** A component that calls itself `running` must work off its backlog. */
 async function checkProgress(app: Application, component: Consumer): Promise<void> {
-  const isWaiting = (entry: Entry) => isOwed(entry) && entry.handled === 0 && !entry.needsOperator;
+  const { sources } = app.conditionOf(component);
+  const isWaiting = (entry: Entry) =>
+    isOwed(entry) && entry.handled === 0 && !entry.needsOperator && sources.includes(entry.message.topic);
   const isHonest = async () =>
     app.ledger.entries(component, isWaiting).length === 0 ||
     (await statusOf(app, component)).state !== 'running' ||
@@ -179,6 +183,7 @@ export async function runScenario(targets: Targets, layout: Layout, steps: reado
     violations: app.violations.filter((one) => faultOf(one) === undefined),
     known: [...new Set(app.violations.flatMap((one) => faultOf(one) ?? []))],
     transcript,
+    summary: `${app.ledger.size} messages, ${app.comparisons} reported numbers`,
     log: app.site.nodes.map(({ output }) => output).join('\n'),
   };
 }
