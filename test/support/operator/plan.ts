@@ -3,7 +3,7 @@
  * because faults lie where several steps meet the same subject, and a uniform draw rarely brings those together.
  */
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { CONSUMERS, type Consumer, isComponent } from './consumers.ts';
+import { CONSUMERS, type Consumer, isComponent, isConnector } from './consumers.ts';
 import type { Manner } from './operator.ts';
 import type { Action, Draw } from './steps/action.ts';
 import { COMPONENT_ACTIONS } from './steps/components.ts';
@@ -33,6 +33,8 @@ export interface Step {
 /** These take seconds each. */
 const USES_MAX: Readonly<Record<string, number>> = { 'a week passes': 2, 'a node restarts': 2 };
 
+const NEGLECT_STEPS = 5;
+
 const pickFrom = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
 
 function pickAction(random: SeededRandom, actions: readonly Action[]): Action | undefined {
@@ -41,6 +43,25 @@ function pickAction(random: SeededRandom, actions: readonly Action[]): Action | 
     rest -= weight;
     return rest < 0;
   });
+}
+
+function stepOf(random: SeededRandom, number: number, action: Action, consumer: Consumer): Step {
+  const mode = pickFrom(random, ['quiet', 'quiet', 'quiet', 'quiet', 'busy', 'busy', 'busy', 'preview'] as const);
+  const manner = { form: pickFrom(random, [0, 0, 0, 1, 2, 5]), mode, followsAdvice: random.chance(0.6) };
+  return { number, action, consumer, manner, seed: random.uint32() };
+}
+
+/** Replaces some steps by lasting conditions of any consumers and a week, so that one costly wait tests several. */
+function addNeglect(random: SeededRandom, steps: Step[]): void {
+  const first = random.below(steps.length - NEGLECT_STEPS);
+  // A connector can be left in the most conditions.
+  const candidates = [...CONSUMERS, ...CONSUMERS.filter(isConnector), ...CONSUMERS.filter(isConnector)];
+  for (let index = first; index < first + NEGLECT_STEPS; index++) {
+    const consumer = pickFrom(random, candidates);
+    const lasting = ACTIONS.filter((action) => action.isLasting && action.fits?.(consumer));
+    const action = index < first + NEGLECT_STEPS - 1 ? pickFrom(random, lasting) : WEEK;
+    steps[index] = stepOf(random, index + 1, action, consumer);
+  }
 }
 
 export function plan(seed: number, length: number, isCluster: boolean): Step[] {
@@ -59,10 +80,9 @@ export function plan(seed: number, length: number, isCluster: boolean): Step[] {
     const isTimeToWait = steps.at(-1)?.action.isLasting && isUsable(WEEK) && random.chance(0.3);
     const drawn = pickAction(random, chosen.filter(isUsable)) ?? pickAction(random, possible.filter(isUsable));
     const action = isTimeToWait || drawn === undefined ? WEEK : drawn;
-    const mode = pickFrom(random, ['quiet', 'quiet', 'quiet', 'quiet', 'busy', 'busy', 'busy', 'preview'] as const);
-    const manner = { form: pickFrom(random, [0, 0, 0, 1, 2, 5]), mode, followsAdvice: random.chance(0.6) };
-    steps.push({ number: steps.length + 1, action, consumer, manner, seed: random.uint32() });
+    steps.push(stepOf(random, steps.length + 1, action, consumer));
   }
+  if (length > NEGLECT_STEPS && random.chance(0.5)) addNeglect(random, steps);
   return steps;
 }
 
