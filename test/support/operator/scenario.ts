@@ -1,6 +1,7 @@
 /** Runs one sequence of steps on new nodes, then resumes and drains everything, and compares the result with the ledger. */
 import { Application, IDLE_KEY } from './application.ts';
 import { CONSUMERS, type Consumer, consumerNamed, isComponent, isQueue, TOPICS } from './consumers.ts';
+import { previewDeletions } from './impact.ts';
 import { type Entry, isOwed } from './ledger.ts';
 import { compareActor, hasNoBacklog, settle, statusOf, whileProgressing } from './observe.ts';
 import { Operator, PLAIN } from './operator.ts';
@@ -67,21 +68,23 @@ async function runSteps(app: Application, steps: readonly Step[], transcript: st
     const late = await settle(app, PATIENCE_MS.step, responsive);
     responsive = responsive.filter((one) => !late.includes(one));
     await Promise.all(late.filter(isComponent).map((one) => checkProgress(app, one)));
-    return late.length === 0;
+    return responsive.length === CONSUMERS.length;
   };
   await setStopped(new Operator(app, PLAIN, transcript), consumerNamed('meter'), true);
   for (const step of steps) {
     app.startLoad(loaded);
     await Promise.all(step.consumer.sources.flatMap((topic) => [app.send(topic), app.send(topic)]));
-    const isSettled = step.manner.mode !== 'busy' && (await quieten()) && responsive.length === CONSUMERS.length;
+    const isSettled = step.manner.mode !== 'busy' && (await quieten());
     transcript.push(`# step ${step.number}: ${step.action.name}`);
     await step.action.run(new Operator(app, step.manner, transcript, isSettled), drawOf(step));
     await app.refreshTopics();
     await app.reconnect();
-    if (step.consumer === accounts && app.isWorking(accounts) && responsive.includes(accounts))
-      if (await quieten()) await compareActor(app, IDLE_KEY);
+    if (step.consumer === accounts && app.isWorking(accounts) && responsive.includes(accounts)) {
+      await quieten();
+      if (responsive.includes(accounts)) await compareActor(app, IDLE_KEY);
+    }
   }
-  await app.pauseLoad();
+  if (await quieten()) await previewDeletions(app);
 }
 
 async function resumeEverything(operator: Operator): Promise<void> {
