@@ -1,6 +1,9 @@
 /** Lists, creates, changes and deletes topics. */
+
 import { Type } from '@sinclair/typebox';
 import { mqttTopicOf } from '../../../model/app.ts';
+import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../../model/dependents.ts';
+import { NO_IMPACT } from '../../../model/impact.ts';
 import { NO_NODE } from '../../../model/metadata/replicas.ts';
 import { isReadOnly } from '../../../model/mirror/link.ts';
 import { fieldsOfSort } from '../../../model/sort.ts';
@@ -9,6 +12,7 @@ import type { DescribeTopicReply } from '../../../requests/request.ts';
 import type { Api } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { DESCRIBED_MAX, describedPage, PAGE, page } from '../lists.ts';
 import { sum, totalsBy } from '../monitoring/collect.ts';
@@ -146,15 +150,26 @@ export function topicRoutes(api: Api): void {
 
   api.patch(
     '/topics/:name',
-    { summary: 'Change settings or add partitions', access, body: CHANGE },
-    async ({ session, params: { name }, body }) => {
-      const topic = await (await session.admin()).alterTopic(name, { ...body, settings: settingsOf(body.settings) });
-      return { name, partitions: topic.partitions.length, settings: topic.settings };
+    { summary: 'Change settings or add partitions', access, body: { ...CHANGE, ...DRY_RUN } },
+    async ({ session, params: { name }, body: { dryRun, ...body } }) => {
+      const [admin, change] = [await session.admin(), { ...body, settings: settingsOf(body.settings) }];
+      if (dryRun) return { name, dryRun, impact: await admin.alterTopic(name, { ...change, dryRun }) };
+      const impact = await admin
+        .alterTopic(name, { ...change, dryRun: true, timeoutMs: OPTIONAL_PREVIEW_MS })
+        .catch(impactUnknown);
+      const topic = await admin.alterTopic(name, change);
+      return { name, partitions: topic.partitions.length, settings: topic.settings, impact };
     },
   );
 
-  api.delete('/topics/:name', { summary: 'Delete a topic and its messages', access }, async ({ session, params }) =>
-    (await session.admin()).deleteTopic(params.name),
+  api.delete(
+    '/topics/:name',
+    { summary: 'Delete a topic and its messages', access, query: DRY_RUN, respondsToDryRun: true },
+    async ({ session, params: { name }, query: { dryRun } }) => {
+      const admin = await session.admin();
+      if (!dryRun) await admin.deleteTopic(name);
+      return { dryRun, impact: dryRun ? await admin.deleteTopic(name, { dryRun }) : NO_IMPACT };
+    },
   );
 
   api.get(

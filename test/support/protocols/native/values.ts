@@ -1,7 +1,9 @@
 /** Generators of valid requests and responses for every native call. */
 
 import fc from 'fast-check';
+import { SUBJECT_KINDS } from '../../../../src/model/dependents.ts';
 import { fault, faultCodes } from '../../../../src/model/faults.ts';
+import { CONSUMER_KINDS } from '../../../../src/model/impact.ts';
 import { MIRROR_ACTIONS } from '../../../../src/model/mirror/spec.ts';
 import type { Hello, HelloAnswer } from '../../../../src/protocols/native/calls/hello.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../../src/requests/request.ts';
@@ -74,6 +76,13 @@ const call = <C extends NativeCallName>(
 ) => record({ call: fc.constant(name), ...shape }, optional);
 const groupState = fc.constantFrom('empty', 'assigning', 'reconciling', 'preparing', 'completing', 'stable');
 
+const consumer = { kind: fc.constantFrom(...CONSUMER_KINDS), name: words, consumers: safe };
+const impact = record({
+  deleted: safe,
+  effects: fc.array(record({ ...consumer, dropped: safe, repeated: safe })),
+  notes: fc.array(words),
+});
+
 export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } = {
   ...anyQueueRequest,
   ...accessRequests,
@@ -124,6 +133,12 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
   ),
   deleteTopic: call('deleteTopic', { name: topicOrGroup }),
   describeTopic: call('describeTopic', { name: topicOrGroup }),
+  dependents: call('dependents', { of: fc.constantFrom(...SUBJECT_KINDS), name: topicOrGroup }),
+  previewDeleteTopics: call('previewDeleteTopics', { names: fc.array(topicOrGroup, { maxLength: 3 }) }),
+  previewAlterTopic: call('previewAlterTopic', { name: topicOrGroup, settings: record({ retentionMs: safe }) }),
+  previewAlterSettings: call('previewAlterSettings', {
+    changes: fc.array(record({ key: words, value: fc.option(words) }), { maxLength: 3 }),
+  }),
   producer: call('producer', {}),
   heartbeat: call(
     'heartbeat',
@@ -187,6 +202,13 @@ export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   createTopic: call('createTopic', { topic }),
   alterTopic: call('alterTopic', { topic }),
   deleteTopic: call('deleteTopic', { topic }),
+  dependents: call('dependents', {
+    dependents: fc.array(record({ ...consumer, unconsumed: safe })),
+    notes: fc.array(words),
+  }),
+  previewDeleteTopics: call('previewDeleteTopics', { impact }),
+  previewAlterTopic: call('previewAlterTopic', { impact }),
+  previewAlterSettings: call('previewAlterSettings', { impact }),
   describeTopic: call('describeTopic', {
     topic,
     partitions: fc.array(
