@@ -28,6 +28,8 @@ export interface Entry {
   permittedRepeats: number;
   forbiddenRepeats: number;
   isCommitted: boolean;
+  /** A command can take effect before it returns, so what a step allows counts from the step's start. */
+  beforeStep: { readonly handled: number; readonly forbiddenRepeats: number };
 }
 
 export type Selection = (entry: Entry) => boolean;
@@ -64,7 +66,7 @@ export class Ledger {
     for (const consumer of readersOf(topic)) {
       const needsOperator = isSpecial && (consumer.deadLetters !== undefined || topic === 'reminders');
       const counts = { handled: 0, due: 1, permittedRepeats: 0, forbiddenRepeats: 0 };
-      this.#account(consumer).set(id, { message, needsOperator, isCommitted: false, ...counts });
+      this.#account(consumer).set(id, { message, needsOperator, isCommitted: false, ...counts, beforeStep: counts });
     }
     return message;
   }
@@ -97,18 +99,30 @@ export class Ledger {
     else entry.forbiddenRepeats++;
   }
 
+  beginStep(): void {
+    for (const account of this.#accounts.values())
+      for (const entry of account.values())
+        entry.beforeStep = { handled: entry.handled, forbiddenRepeats: entry.forbiddenRepeats };
+  }
+
   excuse(consumer: Consumer, select = ALL): void {
     for (const entry of this.entries(consumer, select)) entry.due = Math.min(entry.due, entry.handled);
   }
 
   permitRepeat(consumer: Consumer, select = ALL, times = 1): void {
-    for (const entry of this.entries(consumer, select)) entry.permittedRepeats += times;
+    for (const entry of this.entries(consumer, select)) {
+      const early = Math.min(times, entry.forbiddenRepeats - entry.beforeStep.forbiddenRepeats);
+      entry.forbiddenRepeats -= early;
+      entry.permittedRepeats += times - early;
+    }
   }
 
   /** The consumer must handle the messages again that it has handled and that the topic still has. */
   demandReplay(consumer: Consumer, topic: string): void {
-    for (const entry of this.entries(consumer, inTopic(topic)))
-      if (entry.message.isStored && entry.handled > 0 && !entry.needsOperator) entry.due = entry.handled + 1;
+    for (const entry of this.entries(consumer, inTopic(topic))) {
+      const { handled } = entry.beforeStep;
+      if (entry.message.isStored && handled > 0 && !entry.needsOperator) entry.due = handled + 1;
+    }
   }
 
   /** Notes that the topic may have lost the messages that were sent so far. */

@@ -75,6 +75,7 @@ async function runSteps(app: Application, steps: readonly Step[], transcript: st
     app.startLoad(loaded);
     await Promise.all(step.consumer.sources.flatMap((topic) => [app.send(topic), app.send(topic)]));
     const isSettled = step.manner.mode !== 'busy' && (await quieten());
+    app.ledger.beginStep();
     transcript.push(`# step ${step.number}: ${step.action.name}`);
     await step.action.run(new Operator(app, step.manner, transcript, isSettled), drawOf(step));
     await app.refreshTopics();
@@ -90,6 +91,7 @@ async function runSteps(app: Application, steps: readonly Step[], transcript: st
 async function resumeEverything(operator: Operator): Promise<void> {
   const { app } = operator;
   operator.note('everything is resumed');
+  app.ledger.beginStep();
   for (const topic of ALL_TOPICS) if (!app.topics.has(topic)) await createTopic(operator, topic);
   for (const consumer of CONSUMERS) {
     const condition = app.conditionOf(consumer);

@@ -55,6 +55,7 @@ test('the ledger forbids a repeat of a committed message, unless a step has perm
   handle();
   t.deepEqual(forbidden(), [0, 1], 'only an exactly-once consumer may not repeat an uncommitted message');
   commit();
+  ledger.beginStep();
   ledger.permitRepeat(uplink);
   ledger.demandReplay(uplink, 'orders');
   t.is(ledger.entries(uplink, isOwed).length, 1);

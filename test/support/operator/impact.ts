@@ -1,0 +1,83 @@
+/**
+ * Compares the numbers that a command reports with the ledger. The ledger gives a range, because it cannot know whether
+ * a consumer had committed its last messages when it was stopped.
+ */
+import type { Impact } from '../../../src/model/impact.ts';
+import type { Application } from './application.ts';
+import { type Consumer, readersOf, TOPICS } from './consumers.ts';
+import { type Entry, inTopic, isOwed, type Selection } from './ledger.ts';
+
+export interface Report {
+  readonly command: string;
+  readonly json: unknown;
+}
+
+type Count = 'dropped' | 'repeated';
+
+const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
+
+/** A reset prints a row for each partition, and any other command an impact. */
+function reported({ json }: Report, consumer: Consumer, count: Count): number | undefined {
+  if (Array.isArray(json)) return sum(json.map((row) => row[count]));
+  const isAbout = ({ kind, name }: Impact['effects'][number]): boolean =>
+    kind === 'mqtt session'
+      ? consumer.kind === 'mqtt'
+      : !['dead letters', 'delayed', 'repeat', 'mapping'].includes(kind) &&
+        [consumer.name, consumer.group].includes(name);
+  const effects = (json as { impact?: Impact }).impact?.effects;
+  return effects && sum(effects.filter(isAbout).map((effect) => effect[count]));
+}
+
+function checkRange(app: Application, report: Report, what: string, given: number | undefined, range: number[]): void {
+  const [least = 0, most = 0] = range;
+  app.comparisons++;
+  if (given !== undefined && given >= least && given <= most) return;
+  const text = `it reports ${given ?? 'no'} ${what}, and the ledger has ${least} to ${most}: ${JSON.stringify(report.json)}`;
+  app.report('wrong impact', report.command, text);
+}
+
+/** Whether the broker still has the position that the ledger assumes. */
+function hasPosition(app: Application, consumer: Consumer, { message }: Entry): boolean {
+  const { holds, sources, isDetached, mayLackOffsets } = app.conditionOf(consumer);
+  return message.isStored && sources.includes(message.topic) && !holds.has('removed') && !isDetached && !mayLackOffsets;
+}
+
+export function checkDropped(app: Application, report: Report, consumer: Consumer, select: Selection): void {
+  const entries = app.ledger.entries(consumer, select);
+  // A delayed message may not be in its topic yet.
+  const isWaiting = (entry: Entry) =>
+    isOwed(entry) && !entry.needsOperator && entry.message.topic !== 'reminders' && hasPosition(app, consumer, entry);
+  const most = sum(entries.map(({ isCommitted, permittedRepeats }) => Number(!isCommitted) + permittedRepeats));
+  const range = [entries.filter(isWaiting).length, most + app.ledger.strangers];
+  checkRange(app, report, `dropped for ${consumer.name}`, reported(report, consumer, 'dropped'), range);
+}
+
+export function checkReplayed(app: Application, report: Report, consumer: Consumer, topic: string): void {
+  const entries = app.ledger.entries(consumer, inTopic(topic));
+  const isFinished = (entry: Entry) =>
+    entry.isCommitted && entry.permittedRepeats === 0 && hasPosition(app, consumer, entry);
+  const isUntouched = (entry: Entry) => isOwed(entry) && entry.handled === 0 && !entry.needsOperator;
+  const range = [
+    entries.filter(isFinished).length,
+    entries.filter((one) => !isUntouched(one)).length + app.ledger.strangers,
+  ];
+  checkRange(app, report, `repeated for ${consumer.name}`, reported(report, consumer, 'repeated'), range);
+}
+
+export function checkDeleted(app: Application, report: Report, topic: string): void {
+  const sent = app.ledger.messagesOf(topic);
+  const stored = sent.filter(({ isAcknowledged, isStored }) => isAcknowledged && isStored && topic !== 'reminders');
+  const { impact } = report.json as { impact?: Impact };
+  checkRange(app, report, 'deleted', impact?.deleted, [stored.length, sent.length + app.ledger.strangers]);
+}
+
+/** Checks what a deletion of each topic would drop, for whatever backlogs the steps have left. Needs settled consumers. */
+export async function previewDeletions(app: Application): Promise<void> {
+  for (const topic of Object.keys(TOPICS).filter((one) => app.topics.has(one))) {
+    const command = `topic delete ${topic} --dry-run`;
+    const { status, json } = await app.site.cli([...command.split(' '), '--json']);
+    if (status !== 'done') continue;
+    checkDeleted(app, { command, json }, topic);
+    for (const reader of readersOf(topic)) checkDropped(app, { command, json }, reader, inTopic(topic));
+  }
+}
