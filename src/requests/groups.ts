@@ -2,6 +2,7 @@
  * Internal request API for groups with server-side assignment (modelled on KIP-848), committed offsets and group
  * administration.
  */
+import type { ComponentKind } from '../model/components.ts';
 import type { BacklogQuery, Backlogs } from '../model/dependents.ts';
 import type { Fault } from '../model/faults.ts';
 import type {
@@ -16,6 +17,7 @@ import type { MemberLimits } from '../model/group-limits.ts';
 import type { GroupSettingsChange, GroupTime, GroupTimes } from '../model/group-settings.ts';
 import type { Offset } from '../model/ids.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
+import type { ValidateOnly } from './validate-only.ts';
 
 export type { GroupPartitions, GroupState, GroupSummary, Lag };
 
@@ -158,6 +160,8 @@ export interface DescribeGroupReply {
   readonly state: GroupState;
   readonly epoch: number;
   readonly assignor: string;
+  /** The plugin, connector or kind of keyed actors whose positions the group holds. */
+  readonly owner?: { readonly kind: ComponentKind; readonly name: string };
   readonly members: readonly MemberReport[];
   readonly partitions: readonly (TopicIdPartition & {
     readonly topicName: string;
@@ -213,7 +217,7 @@ export interface AlterGroupRequest {
 export interface AlterGroupReply {
   readonly call: 'alterGroup';
 }
-export interface DeleteGroupRequest {
+export interface DeleteGroupRequest extends ValidateOnly {
   readonly call: 'deleteGroup';
   readonly group: string;
 }

@@ -1,4 +1,5 @@
 /** What the requests about mirrors return. Nothing here holds a secret. */
+import type { Impact } from '../impact.ts';
 
 /** The first three stop a partition until an operator acts. The others pass once their cause does. */
 export type MirrorCause =
@@ -91,6 +92,8 @@ export interface MirrorStatus extends MirrorSummary {
   readonly notes: readonly string[];
   readonly setAside: readonly SetAsideReport[];
   readonly lastPromotion?: PastPromotion;
+  /** Only in the result of a reverse. */
+  readonly impact?: Impact;
 }
 
 /** What a promotion has left behind. It is stored before the topics become writable, so it survives an interruption. */
@@ -164,7 +167,12 @@ export const missingOffsets = (topics: readonly PromotedTopic[]): string[] =>
     ),
   );
 
-export interface MirrorPromotion extends CopiedState {
+/** The result of a dry run. A real run that concerns any topic has it too, except on a node of an earlier release. */
+export interface MirrorPreview {
+  readonly impact: Impact;
+}
+
+export interface MirrorPromotion extends CopiedState, Partial<MirrorPreview> {
   /** Set if no topic was left to promote. */
   readonly lastPromotion?: PastPromotion;
   readonly topics: readonly PromotedTopic[];
@@ -185,6 +193,6 @@ export interface MirrorResults {
   readonly verify: MirrorVerification;
   readonly promote: MirrorPromotion;
   /** The topics that were not promoted. */
-  readonly delete: { readonly topics: readonly string[] };
+  readonly delete: { readonly topics: readonly string[] } & Partial<MirrorPreview>;
   readonly wait: unknown;
 }
