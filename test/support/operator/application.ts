@@ -8,6 +8,7 @@ import mqtt from 'mqtt';
 import type pg from 'pg';
 import type { Client } from '../../../src/client/index.ts';
 import { ignore } from '../stock-clients/client.ts';
+import { until } from '../until.ts';
 import { connectTo, QUEUE_SETTINGS, type RunningClient, startClient } from './clients.ts';
 import {
   CONSUMERS,
@@ -55,6 +56,10 @@ export const TABLES = ['orders', 'orders_v2'] as const;
 const patiently = (work: Promise<unknown> | undefined, ms: number) =>
   Promise.race([work?.catch(ignore), sleep(ms, undefined, { ref: false })]);
 
+/** A node that is starved of CPU time misses the fixed timeouts of clients, above all while it loads its modules. */
+const persist = (what: string, start: () => Promise<unknown>) =>
+  until(what, start, { accept: () => true, retryErrors: true, timeoutMs: 120_000 });
+
 export class Application {
   readonly site: Site;
   readonly ledger = new Ledger();
@@ -100,14 +105,16 @@ export class Application {
         admin.createTopic(name, { partitions: PARTITIONS, settings }),
       ),
     ]);
+    await this.refreshTopics();
     this.#readEffects().catch(ignore);
     this.writeConnectors();
+    const addPlugin = async ({ name }: Consumer) =>
+      (await admin.listPlugins()).some((one) => one.name === name) || admin.addPlugin(`${name}.ts`);
     await Promise.all([
-      admin.reloadConnectors({ timeoutMs: 120_000 }),
-      ...CONSUMERS.filter(isPlugin).map(({ name }) => admin.addPlugin(`${name}.ts`, {}, { timeoutMs: 120_000 })),
-      ...CONSUMERS.filter((one) => !isComponent(one)).map((one) => this.#startClient(one)),
+      persist('the connectors', () => admin.reloadConnectors()),
+      ...CONSUMERS.filter(isPlugin).map((one) => persist(`the plugin ${one.name}`, () => addPlugin(one))),
+      this.reconnect(),
     ]);
-    await this.refreshTopics();
   }
 
   async stop(): Promise<void> {
@@ -202,8 +209,8 @@ export class Application {
       const condition = this.conditionOf(consumer);
       if (condition.holds.has('stopped') || !consumer.sources.every((topic) => this.topics.has(topic))) return;
       if (condition.isDetached) await this.stopClient(consumer);
-      if (!this.#clients.has(consumer.name))
-        await this.#startClient(consumer).catch((error) => this.#followHint(consumer, error));
+      const start = () => this.#startClient(consumer).catch((error) => this.#followHint(consumer, error));
+      if (!this.#clients.has(consumer.name)) await persist(`the client ${consumer.name}`, start);
       // A session or an AMQP queue gets only the messages that are sent while it exists.
       if (condition.isDetached && ['mqtt', 'amqp'].includes(consumer.kind)) this.ledger.excuse(consumer);
       if (condition.isDetached && consumer.kind === 'jobs') this.#jobs = undefined;
