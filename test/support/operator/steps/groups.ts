@@ -87,7 +87,8 @@ export const GROUP_ACTIONS: readonly Action[] = [
         [`group pause ${group}`, `group resume ${group}`],
         [`group limit ${group} --messages 1`, `group limit ${group} --messages none`],
       ) as [string, string];
-      if (!(await operator.run({ cli: hold }))) return;
+      // A component's refusal names its pause as an alternative, after which the command is still refused.
+      if (!(await operator.plainly.run({ cli: hold }))) return;
       await operator.app.send(source);
       await operator.run({ cli: release });
     },
