@@ -7,7 +7,7 @@ import { needs } from '../../support/optional.ts';
 import { shardsOr } from '../../support/shards.ts';
 
 const test = needs('postgres', 'mosquitto');
-const SEED = 1;
+const SEED = 17;
 const STEPS = sized(10, 40);
 
 test("no message is lost or repeated beyond what an operator's commands allow", async (t) => {

@@ -30,6 +30,8 @@ export type Hold = 'stopped' | 'paused' | 'removed' | 'unreachable';
 
 export interface Condition {
   readonly holds: Set<Hold>;
+  /** The id of the first message that was sent after the latest hold began. */
+  heldFrom: number;
   /** The sources that its definition names now. */
   sources: readonly string[];
   /** Since when nothing keeps its offsets from expiring. */
@@ -89,7 +91,14 @@ export class Application {
     this.#targets = targets;
     for (const { name, sources } of CONSUMERS) {
       const doubts = { mayLackOffsets: false, isDetached: false, mayLoseState: false, mayRefuseToRun: false };
-      this.#conditions.set(name, { holds: new Set(), sources, absentSince: null, failsFrom: 0, ...doubts });
+      this.#conditions.set(name, {
+        holds: new Set(),
+        sources,
+        absentSince: null,
+        heldFrom: 0,
+        failsFrom: 0,
+        ...doubts,
+      });
     }
   }
 

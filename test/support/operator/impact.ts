@@ -5,7 +5,7 @@
 import type { Impact } from '../../../src/model/impact.ts';
 import type { Application } from './application.ts';
 import { type Consumer, readersOf, TOPICS } from './consumers.ts';
-import { type Entry, inTopic, isOwed, type Selection } from './ledger.ts';
+import { type Entry, inTopic, isUntouched, type Selection } from './ledger.ts';
 
 export interface Report {
   readonly command: string;
@@ -44,9 +44,10 @@ function hasPosition(app: Application, consumer: Consumer, { message }: Entry): 
 
 export function checkDropped(app: Application, report: Report, consumer: Consumer, select: Selection): void {
   const entries = app.ledger.entries(consumer, select);
-  // A delayed message may not be in its topic yet.
-  const isWaiting = (entry: Entry) =>
-    isOwed(entry) && !entry.needsOperator && entry.message.topic !== 'reminders' && hasPosition(app, consumer, entry);
+  // A delayed message may not be in its topic yet, and actors may have copied a message before they were disabled.
+  const isInTransit = ({ message }: Entry) =>
+    message.topic === 'reminders' || (consumer.kind === 'actors' && message.id < app.conditionOf(consumer).heldFrom);
+  const isWaiting = (entry: Entry) => isUntouched(entry) && !isInTransit(entry) && hasPosition(app, consumer, entry);
   const most = sum(entries.map(({ isCommitted, permittedRepeats }) => Number(!isCommitted) + permittedRepeats));
   const range = [entries.filter(isWaiting).length, most + app.ledger.strangers];
   checkRange(app, report, `dropped for ${consumer.name}`, reported(report, consumer, 'dropped'), range);
@@ -56,7 +57,6 @@ export function checkReplayed(app: Application, report: Report, consumer: Consum
   const entries = app.ledger.entries(consumer, inTopic(topic));
   const isFinished = (entry: Entry) =>
     entry.isCommitted && entry.permittedRepeats === 0 && hasPosition(app, consumer, entry);
-  const isUntouched = (entry: Entry) => isOwed(entry) && entry.handled === 0 && !entry.needsOperator;
   const range = [
     entries.filter(isFinished).length,
     entries.filter((one) => !isUntouched(one)).length + app.ledger.strangers,

@@ -41,6 +41,9 @@ export const inTopic =
 
 export const isOwed = ({ message, handled, due }: Entry): boolean => message.isAcknowledged && handled < due;
 
+/** The consumer has never handled it, and should get it without the operator's help. */
+export const isUntouched = (entry: Entry): boolean => isOwed(entry) && entry.handled === 0 && !entry.needsOperator;
+
 const KEYS = 4;
 /** Of the messages of a topic, every one with this period is special. */
 const SPECIAL_PERIOD = 5;

@@ -102,9 +102,11 @@ export class Operator {
   }
 
   setHold(consumer: Consumer, hold: Hold, isHeld: boolean): void {
-    const { holds } = this.app.conditionOf(consumer);
-    if (isHeld) holds.add(hold);
-    else holds.delete(hold);
+    const condition = this.app.conditionOf(consumer);
+    if (isHeld) {
+      condition.holds.add(hold);
+      condition.heldFrom = this.app.ledger.size;
+    } else condition.holds.delete(hold);
     this.noteAbsence(consumer);
   }
 
@@ -174,7 +176,6 @@ export class Operator {
       response = await sleep(RETRY_MS).then(send);
     if (response.status === 'unknown') this.app.report('failed', typed, response.text);
     if (response.status !== 'done') this.#transcript[line] += `   # ${response.status}: ${response.text.slice(0, 400)}`;
-    else if (process.env.OPDEBUG) this.#transcript[line] += `   # ${response.text.slice(0, 300)}`;
     return attempts > 1 && response.status === 'refused' ? { ...response, status: 'unknown' } : response;
   }
 

@@ -2,7 +2,7 @@
 import { Application, IDLE_KEY } from './application.ts';
 import { CONSUMERS, type Consumer, consumerNamed, isComponent, isQueue, TOPICS } from './consumers.ts';
 import { previewDeletions } from './impact.ts';
-import { type Entry, isOwed } from './ledger.ts';
+import { type Entry, isOwed, isUntouched } from './ledger.ts';
 import { compareActor, hasNoBacklog, settle, statusOf, whileProgressing } from './observe.ts';
 import { Operator, PLAIN } from './operator.ts';
 import { drawOf, type Step } from './plan.ts';
@@ -48,8 +48,7 @@ async function warmUp(app: Application): Promise<void> {
 /** A component that calls itself `running` must work off its backlog. */
 async function checkProgress(app: Application, component: Consumer): Promise<void> {
   const { sources } = app.conditionOf(component);
-  const isWaiting = (entry: Entry) =>
-    isOwed(entry) && entry.handled === 0 && !entry.needsOperator && sources.includes(entry.message.topic);
+  const isWaiting = (entry: Entry) => isUntouched(entry) && sources.includes(entry.message.topic);
   const isHonest = async () =>
     app.ledger.entries(component, isWaiting).length === 0 ||
     (await statusOf(app, component)).state !== 'running' ||

@@ -11,7 +11,7 @@ import {
   readersOf,
   TOPICS,
 } from '../consumers.ts';
-import { isOwed } from '../ledger.ts';
+import { isUntouched } from '../ledger.ts';
 import { statusOf, whileProgressing } from '../observe.ts';
 import type { Operator } from '../operator.ts';
 import { OFFSET_RETENTION_MS } from '../site.ts';
@@ -60,7 +60,7 @@ async function passWeek(operator: Operator): Promise<void> {
   const ends = await Promise.all(topics.map((topic) => app.client.admin().offsets(topic, 'end')));
   const waiting = CONSUMERS.filter((one) => {
     const { holds, sources } = app.conditionOf(one);
-    const owed = app.ledger.entries(one, (entry) => isOwed(entry) && !entry.needsOperator && entry.handled === 0);
+    const owed = app.ledger.entries(one, isUntouched);
     return holds.size === 1 && holds.has('unreachable') && owed.some(({ message }) => sources.includes(message.topic));
   });
   await operator.run({ cli: `config set groups.offsetRetentionMs ${SHORT_RETENTION_MS}` });
