@@ -1,0 +1,224 @@
+/** Issues the commands of one step, and checks what holds for every command: its refusal, its dry run and its numbers. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Admin } from '@platformatic/kafka';
+import type { Application, Hold } from './application.ts';
+import { CONSUMERS, type Consumer, isConnector, readersOf } from './consumers.ts';
+import { checkDeleted, checkDropped, checkReplayed, type Report } from './impact.ts';
+import { ALL, inTopic, type Selection } from './ledger.ts';
+import { configurationOf } from './observe.ts';
+import { OFFSET_RETENTION_MS, type Response } from './site.ts';
+
+/** The forms of one command. A step uses one of those that are given. */
+export interface Forms {
+  /** The arguments, separated by spaces. */
+  readonly cli?: string | readonly string[];
+  readonly input?: string;
+  readonly api?: readonly [method: string, path: string, body?: object];
+  /** The command of Kafka's tools, and the request that it makes. */
+  readonly kafka?: readonly [typed: string, call: (admin: Admin) => Promise<unknown>];
+  /** Its CLI form has `--dry-run`. */
+  readonly hasPreview?: boolean;
+}
+
+/** How the operator goes about a step. */
+export interface Manner {
+  /** Chooses among the forms of a command. */
+  readonly form: number;
+  /** `quiet` waits for the consumers and makes a dry run first, `preview` makes only that, and `busy` acts under load. */
+  readonly mode: 'quiet' | 'preview' | 'busy';
+  /** After a refusal that names a pause, the operator pauses and tries again. */
+  readonly followsAdvice: boolean;
+}
+
+export const PLAIN: Manner = { form: 0, mode: 'busy', followsAdvice: false };
+
+const ATTEMPTS_MAX = 8;
+const RETRY_MS = 500;
+const PAUSE_ADVICE = /callboard (?:connector pause|plugin disable) ([\w-]+)/g;
+
+const quoted = (word: string): string => (/^[\w./:=,-]+$/.test(word) ? word : `'${word}'`);
+const wordsOf = (cli: string | readonly string[]): readonly string[] =>
+  typeof cli === 'string' ? cli.split(' ') : cli;
+
+const nameOf = ({ cli = '' }: Forms): string => wordsOf(cli).slice(0, 3).join(' ');
+
+export class Operator {
+  readonly app: Application;
+  /** The result of the last command. */
+  response: Response = { status: 'done', text: '' };
+  readonly #manner: Manner;
+  readonly #transcript: string[];
+  readonly #isSettled: boolean;
+  /** The outputs of the last command that had a dry run, if nothing was in flight then. */
+  #reports: Report[] = [];
+
+  /** @param isSettled the load is paused, and all working consumers have finished their messages. */
+  constructor(app: Application, manner: Manner, transcript: string[], isSettled = false) {
+    this.#isSettled = isSettled;
+    this.app = app;
+    this.#manner = manner;
+    this.#transcript = transcript;
+  }
+
+  /** For the commands that prepare or undo the step's own. */
+  get plainly(): Operator {
+    return new Operator(this.app, PLAIN, this.#transcript);
+  }
+
+  /** Adds what is not a command to the transcript. */
+  note(text: string): void {
+    this.#transcript.push(`# ${text}`);
+  }
+
+  /** Returns whether the command may have taken effect. */
+  async run(forms: Forms): Promise<boolean> {
+    const { form, mode, followsAdvice } = this.#manner;
+    const given = (['cli', 'api', 'kafka'] as const).filter((name) => forms[name] !== undefined);
+    const isPreviewed = mode !== 'busy' && forms.hasPreview === true;
+    const chosen = isPreviewed && mode === 'preview' ? 'cli' : (given[form % given.length] ?? 'cli');
+    const before = mode === 'busy' ? undefined : await configurationOf(this.app);
+    const preview = isPreviewed ? await this.#preview(forms, before) : undefined;
+    if (preview && mode === 'preview') return false;
+    this.response = await this.#issue(forms, chosen);
+    if (preview) this.#keepReports(forms, preview, chosen === 'cli');
+    if (this.response.status !== 'refused') return true;
+    await this.#checkUnchanged(before, 'a refused command');
+    if (chosen !== 'kafka') this.#checkWayForward(forms);
+    return followsAdvice && (await this.#followAdvice()) && this.run(forms);
+  }
+
+  /** Pauses or resumes a connector, or disables or enables a plugin. */
+  async setPaused(consumer: Consumer, isPaused: boolean): Promise<boolean> {
+    const [noun, verbs] = isConnector(consumer)
+      ? ['connector', ['resume', 'pause']]
+      : ['plugin', ['enable', 'disable']];
+    const verb = verbs[Number(isPaused)];
+    const isDone = await this.run({
+      cli: `${noun} ${verb} ${consumer.name} --timeout 2min`,
+      api: ['POST', `/${noun}s/${consumer.name}/${verb}`, {}],
+    });
+    if (isDone) this.setHold(consumer, 'paused', isPaused);
+    return isDone;
+  }
+
+  setHold(consumer: Consumer, hold: Hold, isHeld: boolean): void {
+    const condition = this.app.conditionOf(consumer);
+    if (isHeld) {
+      condition.holds.add(hold);
+      condition.heldFrom = this.app.ledger.size;
+    } else condition.holds.delete(hold);
+    this.noteAbsence(consumer);
+  }
+
+  /** Offsets expire if their group has no members, or if no definition names their topic. */
+  noteAbsence(consumer: Consumer, isWeekOver = false): void {
+    const condition = this.app.conditionOf(consumer);
+    const { holds, sources, absentSince } = condition;
+    const isGone = holds.has('removed') || (consumer.kind === 'group' && holds.has('stopped'));
+    const unread = consumer.sources.filter((topic) => isGone || !sources.includes(topic));
+    const isLong = absentSince !== null && performance.now() - absentSince > OFFSET_RETENTION_MS / 2;
+    if (isLong || (isWeekOver && unread.length > 0)) {
+      condition.mayLackOffsets = true;
+      for (const topic of isLong ? consumer.sources : unread) this.mayRepeat(consumer, inTopic(topic));
+    }
+    condition.absentSince = unread.length > 0 ? (absentSince ?? performance.now()) : null;
+  }
+
+  /** The last command has dropped the consumer's unfinished messages, and must have said how many. */
+  drops(consumer: Consumer, select: Selection = ALL): void {
+    for (const report of this.#reports) checkDropped(this.app, report, consumer, select);
+    this.mayDrop(consumer, select);
+  }
+
+  /** The last command has deleted all records of a topic that the load writes to. */
+  empties(topic: string): void {
+    for (const report of this.#reports) checkDeleted(this.app, report, topic);
+    for (const reader of readersOf(topic)) this.drops(reader, inTopic(topic));
+  }
+
+  mayDrop(consumer: Consumer, select: Selection = ALL): void {
+    this.app.ledger.excuse(consumer, select);
+  }
+
+  mayRepeat(consumer: Consumer, select: Selection = ALL, times = 1): void {
+    this.app.ledger.permitRepeat(consumer, select, times);
+  }
+
+  /** The last command has moved the consumer to the beginning of the topic. */
+  replays(consumer: Consumer, topic: string): void {
+    for (const report of this.#reports) checkReplayed(this.app, report, consumer, topic);
+    this.mayRepeat(consumer, inTopic(topic));
+    if (this.response.status === 'done') this.app.ledger.demandReplay(consumer, topic);
+  }
+
+  async #preview(forms: Forms, before: Map<string, string> | undefined): Promise<Response> {
+    const preview = await this.#issue({ ...forms, cli: [...wordsOf(forms.cli ?? ''), '--dry-run'] }, 'cli');
+    if (/unknown option/.test(preview.text)) this.app.report('wrong impact', nameOf(forms), 'it has no dry run');
+    await this.#checkUnchanged(before, 'a dry run');
+    return preview;
+  }
+
+  #keepReports(forms: Forms, preview: Response, isSameForm: boolean): void {
+    const [command, { response }] = [nameOf(forms), this];
+    const outputs = this.#isSettled && response.status === 'done' ? [preview, ...(isSameForm ? [response] : [])] : [];
+    this.#reports = outputs.filter(({ status }) => status === 'done').map(({ json }) => ({ command, json }));
+    if (this.#isSettled && isSameForm && preview.status === 'refused' && response.status === 'done')
+      this.app.report('wrong impact', command, `it succeeded, although its dry run was refused: ${preview.text}`);
+  }
+
+  /** Repeats a command whose result is unknown. If it is then refused, an earlier attempt may have taken effect. */
+  async #issue(forms: Forms, form: 'cli' | 'api' | 'kafka'): Promise<Response> {
+    const [typed, send] = this.#prepare(forms, form);
+    const line = this.#transcript.push(typed) - 1;
+    let response = await send();
+    let attempts = 1;
+    for (; response.status === 'unknown' && attempts < ATTEMPTS_MAX; attempts++)
+      response = await sleep(RETRY_MS).then(send);
+    if (response.status === 'unknown') this.app.report('failed', typed, response.text);
+    if (response.status !== 'done') this.#transcript[line] += `   # ${response.status}: ${response.text.slice(0, 400)}`;
+    return attempts > 1 && response.status === 'refused' ? { ...response, status: 'unknown' } : response;
+  }
+
+  #prepare({ cli = '', input, api, kafka }: Forms, form: string): [typed: string, send: () => Promise<Response>] {
+    const { site } = this.app;
+    if (form === 'kafka' && kafka) return [kafka[0], () => site.kafka(kafka[1])];
+    if (form === 'api' && api) {
+      const body = api[2] ? ` --json '${JSON.stringify(api[2])}'` : '';
+      return [`curl -X ${api[0]} "$API${api[1]}"${body}`, () => site.api(...api)];
+    }
+    const typed = `callboard ${wordsOf(cli).map(quoted).join(' ')}`.replaceAll(site.folder, '.');
+    return [typed, () => site.cli([...wordsOf(cli), '--json'], input)];
+  }
+
+  async #checkUnchanged(before: Map<string, string> | undefined, what: string): Promise<void> {
+    if (before === undefined) return;
+    const after = await configurationOf(this.app);
+    for (const [name, facts] of before)
+      if (after.get(name) !== facts)
+        this.app.report('changed anyway', name, `${what} changed ${facts} to ${after.get(name)}`);
+  }
+
+  /** A refusal has a hint, or says what is missing. A hint to correct an option is no help if no option is named. */
+  #checkWayForward({ cli = '' }: Forms): void {
+    const { text } = this.response;
+    const options = wordsOf(cli).filter((word) => word.startsWith('--'));
+    const namesOption = options.some((option) =>
+      new RegExp(`(${option}|"(message|field)":"${option.slice(2)})\\b`).test(text),
+    );
+    if (/Correct the named option/.test(text) && !namesOption) this.app.report('no way forward', nameOf({ cli }), text);
+  }
+
+  /** Returns whether a component was paused. */
+  async #followAdvice(): Promise<boolean> {
+    const { text } = this.response;
+    const names = [...text.matchAll(PAUSE_ADVICE)].map(([, name]) => name);
+    let isFollowed = false;
+    for (const consumer of CONSUMERS.filter(({ name }) => names.includes(name))) {
+      const { holds } = this.app.conditionOf(consumer);
+      if (holds.has('paused') || holds.has('removed'))
+        this.app.report('no way forward', consumer.name, `it is ${[...holds].join(' and ')}, but is told: ${text}`);
+      else if (await this.plainly.setPaused(consumer, true)) isFollowed = true;
+    }
+    return isFollowed;
+  }
+}
