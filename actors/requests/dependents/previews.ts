@@ -1,12 +1,21 @@
 /** Tells what the deletion of topics, or a change of their settings, would do to their records and dependents. */
+
 import { componentsOf } from '../../../src/model/components.ts';
-import { droppedFor, handlesMessages, NAMED_MAX, NO_ANSWER, type OffsetSpan } from '../../../src/model/dependents.ts';
+import {
+  type Dependent,
+  droppedFor,
+  handlesMessages,
+  NAMED_MAX,
+  NO_ANSWER,
+  type OffsetSpan,
+} from '../../../src/model/dependents.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
-import { consumerText } from '../../../src/model/impact-text.ts';
+import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
 import type { SettingChange } from '../../../src/model/live-settings.ts';
 import { isReadOnly } from '../../../src/model/mirror/link.ts';
+import { STORE_SOURCE } from '../../../src/model/plugins.ts';
 import { isCompacted, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
 import { applyDefaults } from '../../../src/model/topic-defaults.ts';
 import { topicLosses } from '../../../src/model/topic-losses.ts';
@@ -92,8 +101,18 @@ function* ofAlteration(context: RequestContext, request: AlterTopicRequest): Tas
   const survey = new Survey(context);
   if (!survey.mayDescribe('topic', request.name))
     return ok({ ...NO_IMPACT, notes: [`Counting messages needs the describe right on topic ${request.name}.`] });
-  const { settings } = (reply as Reply & { call: 'alterTopic' }).topic;
-  return ok(yield* ofRetention(survey, [[before.value, settings]]));
+  const after = (reply as Reply & { call: 'alterTopic' }).topic;
+  const impact = yield* ofRetention(survey, [[before.value, after.settings]]);
+  return ok({ ...impact, notes: [...impact.notes, ...storeNotes(before.value, after)] });
+}
+
+/** Growing a plugin's store is how an operator accepts that its source grows. */
+function storeNotes(before: Topic, { partitions, configText }: Topic): string[] {
+  const source = configText?.[STORE_SOURCE];
+  if (source === undefined || partitions.length === before.partitions.length) return [];
+  return [
+    `This is a plugin's store for ${source}, which should then get ${partitions.length} partitions too. Keys that move to another partition lose their stored values.`,
+  ];
 }
 
 function* ofDefaults(context: RequestContext, changes: readonly SettingChange[]): Task<Result<Impact>> {
@@ -137,8 +156,10 @@ function* ofRetention(survey: Survey, changes: readonly TopicChange[]): Task<Imp
   for (const [log, offset] of lowest) needed.set(log, Math.min(offset, needed.get(log) ?? offset));
 
   const spans = partitions.map((part) => spanToDelete(part, needed.get(part.log))).filter((s) => s.before > s.begin);
-  const { dependents = [] } = spans.length === 0 ? {} : yield* survey.backlogs(topicsWith(spans), spans, false);
+  const dependents = spans.length === 0 ? [] : yield* survey.consumers(topicsWith(spans), spans, false);
   for (const dependent of dependents) if (dependent.unconsumed > 0) survey.add(dependent);
+  const later = partitions.map((part) => spanOverLimit(part, needed.get(part.log))).filter((s) => s.before > s.begin);
+  if (later.length > 0) noteOverflow(survey, (yield* survey.backlogs(topicsWith(later), later, false)).dependents);
   if (partitions.some(({ expiry }) => expiry?.isRemoteUnknown))
     survey.note('Messages that only the remote store has may be deleted too, and are not counted.');
   const compacts = ([{ settings }, after]: TopicChange): boolean => isCompacted(after) && !isCompacted(settings);
@@ -152,6 +173,19 @@ function spanToDelete({ expiry, ...span }: Measured, needed = Number.POSITIVE_IN
   const { segmentEnds = [], overflowBefore = 0 } = expiry ?? {};
   const expired = segmentEnds.findLast((end) => end <= needed) ?? 0;
   return { ...span, before: Math.max(span.begin, expired, needed < overflowBefore ? overflowBefore : 0) };
+}
+
+/** The records that exceed the limit of `drop-oldest`, but share a segment with newer ones. */
+function spanOverLimit(part: Measured, needed: number | undefined): OffsetSpan {
+  const span = spanToDelete(part, needed);
+  return { ...span, begin: span.before, before: part.expiry?.overflowLater ?? 0 };
+}
+
+function noteOverflow(survey: Survey, dependents: readonly Dependent[]): void {
+  for (const one of survey.shown(dependents.filter(({ unconsumed }) => unconsumed > 0)))
+    survey.note(
+      `For ${consumerText(one)}: about ${messagesText(one.unconsumed)} beyond unconsumedBytesMax, dropped once newer messages arrive.`,
+    );
 }
 
 function noteLosses(survey: Survey, lowered: ReadonlyMap<Topic, TopicSettings>): void {

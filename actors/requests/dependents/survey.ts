@@ -68,8 +68,12 @@ export class Survey {
     return user === undefined || security.authorize(user, 'describe', { type, name }) === null;
   }
 
-  /** Names a dependent only if the user's list of groups, queues or plugins would. */
   result(): Dependents {
+    return { dependents: this.shown(this.#found), notes: [...this.#notes] };
+  }
+
+  /** Names a dependent only if the user's list of groups, queues or plugins would. */
+  shown(dependents: readonly Dependent[]): Dependent[] {
     const { all } = componentsOf(this.#context.metadata.documents);
     const seesAll = this.mayDescribe('cluster', CLUSTER.name);
     const mayName = ({ kind, name }: Dependent): boolean => {
@@ -77,7 +81,7 @@ export class Survey {
       if (kind === 'amqp queue') return this.mayDescribe('queue', name);
       return this.mayDescribe('group', all.find((one) => one.kind === kind && one.name === name)?.group ?? name);
     };
-    return { dependents: foldDependents(this.#found, mayName), notes: [...this.#notes] };
+    return foldDependents(dependents, mayName);
   }
 
   /** Asks several actors at once, and returns the answers that arrive. */
@@ -210,17 +214,23 @@ export class Survey {
     }
   }
 
+  /** Like {@link backlogs}, with the dead letters that have never been listed, which therefore have no queue. */
+  *consumers(topics: readonly Topic[], spans: readonly OffsetSpan[], isWhole: boolean): Task<Dependent[]> {
+    const dependents = [...(yield* this.backlogs(topics, spans, isWhole)).dependents];
+    for (const topic of topics) {
+      const name = this.#deadLetterOwner(topic);
+      if (name === undefined || dependents.some((one) => one.kind === 'dead letters' && one.name === name)) continue;
+      const unconsumed = lengthOf(spans.filter((one) => one.topic === topic.id));
+      dependents.push({ kind: 'dead letters', name, unconsumed });
+    }
+    return dependents;
+  }
+
   /** Adds everything that depends on the topics, and returns the number of their offsets. */
   *addTopics(topics: readonly Topic[]): Task<number> {
     const spans = yield* this.measure(topics);
-    const { dependents } = yield* this.backlogs(topics, spans, true);
-    for (const dependent of dependents) this.add(dependent);
-    for (const topic of topics) {
-      this.add(...linksOf(topic));
-      const name = this.#deadLetterOwner(topic);
-      if (name !== undefined && !dependents.some((one) => one.kind === 'dead letters' && one.name === name))
-        this.add({ kind: 'dead letters', name, unconsumed: lengthOf(spans.filter((one) => one.topic === topic.id)) });
-    }
+    for (const dependent of yield* this.consumers(topics, spans, true)) this.add(dependent);
+    for (const topic of topics) this.add(...linksOf(topic));
     yield* this.addSchedules(topics);
     return lengthOf(spans);
   }

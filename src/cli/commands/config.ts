@@ -103,10 +103,11 @@ async function show(self: Command, context: CommandContext, wanted: readonly str
 async function alter(self: Command, context: CommandContext, changes: readonly SettingChange[]): Promise<void> {
   const { dryRun } = self.opts<DryRunOption>();
   const isOfTopics = (key: string): boolean => topicDefaultOf(key) !== null;
+  const mayDrop = changes.some(({ key }) => isOfTopics(key) || key === 'groups.offsetRetentionMs');
   await withTimedClient(self, context, async (client, limits) => {
     const preview = async (brief: RequestLimits): Promise<Impact> =>
       (await client.call({ call: 'previewAlterSettings', changes }, brief)).impact;
-    const impact = changes.some(({ key }) => isOfTopics(key)) ? await impactFor(dryRun, limits, preview) : undefined;
+    const impact = mayDrop ? await impactFor(dryRun, limits, preview) : undefined;
     await client.call({ call: 'alterSettings', changes, validateOnly: dryRun === true }, limits);
     if (dryRun) {
       const planned = changes.map(({ key, value }) =>

@@ -258,7 +258,7 @@ async function checkPartitions(broker: Broker, source: LedPartition['topic'], st
   if (now !== before)
     throw new CallboardError(
       'INVALID_PLUGIN',
-      `${source.name} has ${now} partitions, but its store has ${before}, so keys would lose their values; create it again with ${before}, or disable the plugin and delete ${stateName} to start with an empty store`,
+      `${source.name} has ${now} partitions, but its store has ${before}, so keys would lose their values; ${now < before ? 'give it' : 'create it again with'} ${before}, or disable the plugin and delete ${stateName} to start with an empty store`,
     );
 }
 

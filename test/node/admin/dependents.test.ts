@@ -171,6 +171,13 @@ test('a shorter retention reports the records that it then deletes, and spares t
   t.deepEqual(await preview('clicks', { retentionMs: '30d' }), { deleted: 0, effects: [], notes: [] });
   t.like(await preview('kept', { retentionMs: '1min' }), { deleted: 0, effects: [] });
   t.like(await preview('kept', { retentionMs: '1min', keepUnconsumed: false }), { deleted: 10 });
+  const overflowing = await preview('kept', { unconsumedBytesMax: 1, unconsumedOverflow: 'drop-oldest' });
+  t.regex(overflowing.notes.join(), /For group stats: about 6 messages beyond unconsumedBytesMax/);
+  await send('plugin.accounts.dlq', 2, old);
+  t.like(await preview('plugin.accounts.dlq', { retentionMs: '1min' }), {
+    effects: [{ kind: 'dead letters', name: 'plugin.accounts', dropped: 2 }],
+  });
+  await admin.deleteTopic('plugin.accounts.dlq');
   t.regex((await preview('clicks', { cleanup: 'compact' })).notes.join(), /latest message of each key/);
   await t.throwsAsync(preview('clicks', { engine: 'memory' }), { code: 'INVALID_SETTING' });
 

@@ -45,6 +45,8 @@ export interface Expiry {
   readonly segmentEnds: readonly number[];
   /** `drop-oldest` deletes up to this offset, if a consumer is behind it. */
   readonly overflowBefore: number;
+  /** The records before this offset exceed the limit of `drop-oldest` too, and go once their segment is closed. */
+  readonly overflowLater: number;
   /** No local segment has expired, but older records in the remote store may have. */
   readonly isRemoteUnknown: boolean;
 }
@@ -68,8 +70,19 @@ export function expiryWith(log: PartitionLog, settings: TopicSettings, clock: Ag
   return {
     segmentEnds,
     overflowBefore: drops ? boundaryKeeping(log, unconsumedBytesMax) : 0,
+    overflowLater: drops ? offsetKeeping(log, unconsumedBytesMax) : 0,
     isRemoteUnknown: hasLimit && segmentEnds.length === 0 && log.firstOffset < log.logStartOffset,
   };
+}
+
+/** The offset that has about this many bytes after it, if the records of a segment have equal sizes. */
+function offsetKeeping(log: PartitionLog, bytes: number): number {
+  let left = bytes;
+  for (const { base, end, bytes: size } of log.segments.toReversed()) {
+    if (size > left) return end - Math.floor(((end - base) * left) / size);
+    left -= size;
+  }
+  return 0;
 }
 
 /** The last segment boundary that has at least this many bytes after it. */
