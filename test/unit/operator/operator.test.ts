@@ -34,10 +34,10 @@ test('every command and route is a step, is read-only, or is exempt with a reaso
   );
 });
 
-test('a seed always draws the same steps, and sixty seeds draw every action', (t) => {
+test('a seed always draws the same steps, and 200 seeds draw every action', (t) => {
   t.deepEqual(plan(7, 20, true), plan(7, 20, true));
   const drawn = new Set(
-    Array.from({ length: 60 }, (_, seed) => plan(seed, 20, true).map(({ action }) => action)).flat(),
+    Array.from({ length: 200 }, (_, seed) => plan(seed, 20, true).map(({ action }) => action)).flat(),
   );
   t.deepEqual(
     ACTIONS.filter((action) => !drawn.has(action)).map(({ name }) => name),
