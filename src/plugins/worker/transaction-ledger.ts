@@ -254,7 +254,9 @@ export class Task {
 async function checkPartitions(broker: Broker, source: LedPartition['topic'], stateName: string): Promise<void> {
   const state = await broker.findTopic(stateName);
   if (state === null || source.id < state.id) return;
-  const [now, before] = [source.partitions.length, state.partitions.length];
+  // The source may have grown since the task was made.
+  const { partitions } = (await broker.findTopic(source.name)) ?? source;
+  const [now, before] = [partitions.length, state.partitions.length];
   if (now !== before)
     throw new CallboardError(
       'INVALID_PLUGIN',

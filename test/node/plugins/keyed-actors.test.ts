@@ -246,4 +246,6 @@ test('a consumer with a store reads new topics whole, gets redriven messages, an
       ),
     );
   }
+  await admin.alterTopic('sales.new', { partitions: 2 });
+  await until(async () => (await status('totals'))?.state === 'running');
 });
