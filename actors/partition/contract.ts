@@ -220,6 +220,7 @@ export type PartitionResponse =
       readonly sizeBytes: number;
       readonly segments: number;
       readonly expiry?: Expiry;
+      readonly hasMarkers?: boolean;
       /** Reported by the leader in a cluster. */
       readonly replicas?: readonly ReplicaProgress[] | undefined;
       readonly damaged: readonly (readonly [Offset, Offset])[];

@@ -43,7 +43,7 @@ export function groupLimitRefusal(documents: Documents, group: string): Fault | 
   if (owner === undefined) return null;
   return {
     ...fault('INVALID_REQUEST', `group ${group} belongs to the ${titleOf(owner)}, which takes no limits of a group`),
-    hint: `To stop it, run "${stopCommandOf(owner)}".`,
+    hint: owner.isEnabled ? `To stop it, run "${stopCommandOf(owner)}".` : 'It is stopped already.',
   };
 }
 

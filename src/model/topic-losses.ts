@@ -16,7 +16,7 @@ export function lowered<Settings>(limits: readonly Limit<Settings>[], before: Se
 }
 
 export const olderThan = (ms: number): string => `messages older than ${showTime(ms)}`;
-export const beyondBytes = (bytes: number): string => `messages beyond ${showBytes(bytes)}`;
+export const beyondBytes = (bytes: number): string => `messages beyond ${showBytes(bytes).replace(/\d$/, '$& B')}`;
 
 const TOPIC_LIMITS: readonly Limit<TopicSettings>[] = [
   [(one) => mayExpire(one) && one.retentionMs, olderThan],

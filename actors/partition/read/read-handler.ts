@@ -529,6 +529,7 @@ export class ReadHandler {
       sizeBytes,
       segments: segments.length,
       ...(replicas && { replicas }),
+      ...(this.#transactions.hasMarkers && { hasMarkers: true }),
       ...(settings && { expiry: expiryWith(this.#log, settings, (ms) => this.#context.time.retentionTime(ms)) }),
       damaged: damaged.map(([first, behind]) => [id<Offset>(first), id<Offset>(behind - 1)] as const),
     });

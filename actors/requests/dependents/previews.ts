@@ -198,6 +198,6 @@ function noteLosses(survey: Survey, lowered: ReadonlyMap<Topic, TopicSettings>):
   for (const [loss, names] of namesByLoss) {
     const isListed = names.length <= NAMED_MAX && names.every((name) => survey.mayDescribe('topic', name));
     const where = isListed ? names.sort().join(', ') : `${names.length} topic${names.length === 1 ? '' : 's'}`;
-    survey.note(`With this change, the broker deletes ${loss} from ${where}.`);
+    survey.note(`In ${where}, the broker then deletes ${loss}.`);
   }
 }

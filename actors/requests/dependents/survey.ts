@@ -19,7 +19,7 @@ import { ok, type Result } from '../../../src/model/faults.ts';
 import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
 import { isReadOnly, isRestoreLink } from '../../../src/model/mirror/link.ts';
 import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
-import { deadLetterTopicOf, definitionOf } from '../../../src/model/named-queue.ts';
+import { definitionOf, QUEUE_DOCUMENTS } from '../../../src/model/named-queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import type { GroupsReply } from '../../../src/requests/groups.ts';
 import type { CountScheduledReply } from '../../../src/requests/scheduling.ts';
@@ -40,6 +40,8 @@ const ANSWER_MS_MAX = 2_000;
 const PARTITIONS_PER_ROUND = 256;
 /** Keeps a query small enough to pass between threads. */
 const SPANS_PER_QUERY = 500;
+
+const MARKERS = 'The counts include the markers that end transactions, so they can be too high.';
 
 type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
 /** A partition with all of its offsets. */
@@ -112,7 +114,8 @@ export class Survey {
             (request) => ({ type: 'describe', request, ...(settingsOf && { settings: settingsOf(topic) }) }),
             (response) => {
               if (response.type === 'refused') return then({ ok: false, fault: response.fault });
-              const { begin, appended: before, expiry } = response;
+              const { begin, appended: before, expiry, hasMarkers } = response;
+              if (hasMarkers && before > begin) this.note(MARKERS);
               then(ok({ topic: topic.id, partition: id(index), log, begin, before, ...(expiry && { expiry }) }));
             },
             deadline,
@@ -217,10 +220,14 @@ export class Survey {
   /** Like {@link backlogs}, with the dead letters that have never been listed, which therefore have no queue. */
   *consumers(topics: readonly Topic[], spans: readonly OffsetSpan[], isWhole: boolean): Task<Dependent[]> {
     const dependents = [...(yield* this.backlogs(topics, spans, isWhole)).dependents];
+    const owners = this.#deadLetterOwners();
     for (const topic of topics) {
-      const name = this.#deadLetterOwner(topic);
+      const name = owners.get(topic.name);
       if (name === undefined || dependents.some((one) => one.kind === 'dead letters' && one.name === name)) continue;
-      const unconsumed = lengthOf(spans.filter((one) => one.topic === topic.id));
+      // The queue that tracks the resolved dead letters is named like their topic.
+      const at = dependents.findIndex((one) => one.kind === 'queue' && one.name === topic.name);
+      const [tracked] = at < 0 ? [] : dependents.splice(at, 1);
+      const unconsumed = tracked?.unconsumed ?? lengthOf(spans.filter((one) => one.topic === topic.id));
       dependents.push({ kind: 'dead letters', name, unconsumed });
     }
     return dependents;
@@ -235,12 +242,14 @@ export class Survey {
     return lengthOf(spans);
   }
 
-  /** The queue or component whose dead letters the topic holds. */
-  #deadLetterOwner({ name }: Topic): string | undefined {
+  /** By topic: a queue, or the group of a component, whose dead letters it holds. */
+  #deadLetterOwners(): Map<string | undefined, string> {
     const { documents } = this.#context.metadata;
-    const queue = name.slice(0, -deadLetterTopicOf('').length);
-    if (definitionOf(documents, queue).settings.deadLetterTopic === name) return queue;
-    return componentsOf(documents).all.find(({ deadLetterTopic }) => deadLetterTopic === name)?.group;
+    const queues = documents.list(QUEUE_DOCUMENTS).map(({ key }) => definitionOf(documents, key));
+    return new Map([
+      ...componentsOf(documents).all.map(({ deadLetterTopic, group }) => [deadLetterTopic, group] as const),
+      ...queues.map(({ settings, name }) => [settings.deadLetterTopic, name] as const),
+    ]);
   }
 }
 

@@ -29,6 +29,7 @@ export async function deleteQueue(client: Client, name: string, run: Run): Promi
     const queue = await client.admin().queues.describe(name, limits);
     const { scheduled = 0, workerCount = 0 } = queue;
     const notes = workerCount > 0 ? [`It has ${countText(workerCount, 'connected worker')}.`] : [];
+    if (queue.settings.jobs) notes.push('Its topics stay, with the records of its completed and failed jobs.');
     return dropping({ kind: 'queue', name }, unfinishedIn(queue) + scheduled, ...notes);
   });
   await client.call({ call: 'dropQueue', name, ...validating(run) }, run.limits);

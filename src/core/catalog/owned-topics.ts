@@ -50,10 +50,8 @@ export function checkGrowth(catalog: Catalog, { name, partitions }: Topic, count
     if (store.configText?.[STORE_SOURCE] !== name || store.partitions.length >= count) continue;
     const owner = components.ownerOfState(store.name);
     const stop = owner?.isEnabled ? `run "${stopCommandOf(owner)}" and ` : '';
-    return fault(
-      'INVALID_SETTING',
-      `${owner ? titleOf(owner) : 'a plugin'} keeps a store for each partition of ${name}, and keys that move would lose their values; to accept that, first give ${store.name} ${count} partitions, or ${stop}delete it`,
-    );
+    const message = `${owner ? titleOf(owner) : 'a plugin'} keeps a store for each partition of ${name}, and keys that move would lose their values; to accept that, first give ${store.name} ${count} partitions, or ${stop}delete it`;
+    return { ...fault('INVALID_SETTING', message), hint: 'To keep the values, leave the partitions as they are.' };
   }
   return null;
 }

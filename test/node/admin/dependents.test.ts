@@ -219,6 +219,7 @@ test('a restore refuses to make consumers repeat their work, unless it is told t
   await until('the balance', async () => (await balance()) === 5, { retryErrors: true });
   await until('the commit', async () => (await backlogs('group', 'plugin.accounts'))[0] === 'actors accounts: 0');
   t.deepEqual(await backlogs('topic', 'payments'), ['actors accounts: 0']);
+  t.regex((await admin.dependents('topic', 'plugin.accounts.repartition')).notes.join(), /markers/);
   await commit('audit', 'payments', 5);
   await finish('receipts', 'payments', 5);
   await run(`backup create --to ${join(folder, 'backups')}`);

@@ -32,6 +32,8 @@ const ALL_RESOLVED: readonly Unresolved[] = [];
 const NONE: readonly Aborted[] = [];
 
 export class PartitionTransactions {
+  /** A transaction has ended since the log was opened, so not every offset is a message. */
+  hasMarkers = false;
   /** Transactions without a marker below the high watermark, in start order. */
   readonly #open = new Set<Open>();
   /** Transactions without any marker. */
@@ -75,6 +77,7 @@ export class PartitionTransactions {
 
   /** Records a commit or abort marker at offset `marker`. */
   end(producerId: number, commits: boolean, marker: number): void {
+    this.hasMarkers = true;
     const open = this.#byProducer.get(producerId);
     if (open === undefined) return;
     this.#byProducer.delete(producerId);
