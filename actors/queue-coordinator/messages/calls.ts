@@ -171,7 +171,8 @@ export class MessageCalls implements JobHooks {
     return { ids, scheduled, holders, routed };
   }
 
-  *#find(queue: Queue, { call, ids: wanted }: FindJobsRequest, caller: Caller): Task<QueueReply> {
+  *#find(queue: Queue, request: FindJobsRequest, caller: Caller, isSecondLook = false): Task<QueueReply> {
+    const { call, ids: wanted } = request;
     const engine = this.#engine;
     const { ids, scheduled, holders, routed } = yield* this.#locate(queue, wanted);
     const chosen = ids.map((id) => {
@@ -201,6 +202,9 @@ export class MessageCalls implements JobHooks {
       const isRouted = newest !== undefined && newest.logOffset < (routed.get(newest.log) ?? 0);
       const record = isRouted ? newest : undefined;
       if (ending === null) break;
+      // The record may be older than the lookup, if it was behind a transaction that has ended meanwhile.
+      if (held === undefined && newest && !isRouted && !isPaused && !isSecondLook)
+        return yield* this.#find(queue, request, caller, true);
       // A job that was added behind a running one may have ended first.
       const isLast = record !== undefined && this.#hasBecomeJob(queue, record) && !record.replaces;
       const run = isLast ? runOf(engine.client.topics, record) : '';

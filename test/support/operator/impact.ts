@@ -16,9 +16,9 @@ type Count = 'dropped' | 'repeated';
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
 
-/** A reset prints a row for each partition, and any other command an impact. */
+/** A reset prints a row for each partition, with counts for those of its topic. Any other command prints an impact. */
 function reported({ json }: Report, consumer: Consumer, count: Count): number | undefined {
-  if (Array.isArray(json)) return sum(json.map((row) => row[count]));
+  if (Array.isArray(json)) return sum(json.flatMap((row) => row[count] ?? []));
   const isAbout = ({ kind, name }: Impact['effects'][number]): boolean =>
     kind === 'mqtt session'
       ? consumer.kind === 'mqtt'
