@@ -1,7 +1,9 @@
 /** Job queues with accounts, other protocols, backups, `export` and `apply`, and little index memory. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectAmqp } from 'amqplib';
 import anyTest from 'ava';
 import kafkajs from 'kafkajs';
@@ -304,6 +306,22 @@ test('a job behind an open transaction is not taken for absent', async (t) => {
   });
   t.like([await again, await job], [{ duplicate: true }, { state: 'waiting', data: 2 }]);
   t.deepEqual(await finish(jobs, ['before', 'inside', 'behind']), [0, 1, 2]);
+});
+
+test('a job is found while the transaction before it commits', async (t) => {
+  const jobs = admin.jobs('committing');
+  await jobs.add('x', 0, { id: 'first' });
+  const producer = admin.transactionalProducer({ transactionalId: 'committing' });
+  for (let round = 0; round < 10; round++) {
+    const id = `behind-${round}`;
+    const lookups = await producer.transaction(async (tx) => {
+      await tx.send({ topic: 'committing', value: '1' });
+      await sleep(15);
+      await jobs.add('x', 2, { id });
+      return Array.from({ length: 12 }, (_, index) => sleep(2 * index).then(() => jobs.get(id)));
+    });
+    t.false((await Promise.all(lookups)).includes(undefined));
+  }
 });
 
 test('a marker in the dead-letter topic does not count as a failed job', async (t) => {
