@@ -299,10 +299,13 @@ test.serial('too many keys hold back formerKeys: delete, and are a problem in th
     SETTINGS,
   );
   for (const name of ['out', 'in']) await admin.createTopic(name, COMPACT);
-  for (const topic of ['strict', 'lenient'].map((name) => `plugin.connector-${name}.state`)) {
+  for (const name of ['strict', 'lenient']) {
+    const topic = `plugin.connector-${name}.state`;
+    await admin.pauseConnector(name);
     await admin.createTopic(topic, { partitions: 2, ...COMPACT });
     for (let n = 0; n < 260; n++)
       await producer.send({ topic, partition: 0, key: `${`${n}`.padEnd(16)} 0 out `.padEnd(500_000), value: '' });
+    await admin.resumeConnector(name);
   }
   await producer.send({ topic: 'in', key: 'k', value: '{"id":1}' });
   const strict = await status('strict', ({ problems, written }) => written + problems.length);
