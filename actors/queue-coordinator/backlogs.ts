@@ -19,7 +19,7 @@ import {
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { hasOutcomeName, listsResults } from '../../src/model/kept-jobs.ts';
-import { deadLetterTopicOf, isPopQueue } from '../../src/model/named-queue.ts';
+import { deadLetterTopicOf, definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
@@ -126,11 +126,21 @@ class BacklogCount {
     }
     // The parts of a native queue have several coordinators, so only the requester can count such queues.
     const dependents = [
-      ...mergeDependents(natives),
+      ...mergeDependents([...natives, ...this.#formerReaders()]),
       ...foldDependents(amqp),
       ...(sessions.consumers ? [sessions] : []),
     ];
     return { dependents, lowest: [...this.#lowest], popGroups, isEstimate: this.#isEstimate };
+  }
+
+  /** The queues that read a topic of the query until it was deleted, and still exist. */
+  #formerReaders(): Dependent[] {
+    const { state, client } = this.#engine;
+    return state.formerReaders.all.flatMap(([topic, name, isPopGroup]) => {
+      if (!this.#names.has(topic) || client.metadata.topic(topic) !== undefined) return [];
+      const exists = isPopGroup || definitionOf(client.metadata.documents, name).kind !== 'unused';
+      return exists ? { kind: 'queue', name, unconsumed: 0 } : [];
+    });
   }
 
   /** A topic whose mapping was removed still has `keepUnconsumed`, and may still have messages in queues. */

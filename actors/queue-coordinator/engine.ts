@@ -402,7 +402,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (queue.owesDeadLetters && !queue.transient && !this.isOrphaned(queue)) this.#leaveRemains(queue, own);
     else {
       if (queue.transient) this.state.apply({ type: 'deleted', id: queue.id });
-      else this.propose({ type: 'deleted', id: queue.id });
+      else this.propose({ type: 'deleted', id: queue.id, ...(this.isOrphaned(queue) && { isOrphaned: true }) });
       this.count('dropped', queue.ready + queue.refused + (queue.window.shelves?.dead.length ?? 0));
     }
     queue.wake();

@@ -1,7 +1,8 @@
 /**
  * Finds the consumers that would repeat their work if topics were restored. A restored topic is new to the cluster, so
  * every consumer starts at its first record. Positions are lost with a deleted topic, so the evidence comes from two
- * places: the backup knows who consumed the topic then, and the cluster knows who waits for its name now.
+ * places: the backup knows who consumed the topic then, and the cluster knows who read it until its deletion, and who waits
+ * for its name now.
  */
 
 import { CallboardError } from '../client/index.ts';
@@ -36,8 +37,6 @@ interface Cluster {
   readonly topics: ReadonlySet<string>;
   readonly groups: ReadonlySet<string>;
   readonly queues: ReadonlySet<string>;
-  readonly jobQueues: ReadonlySet<string>;
-  readonly queuesWithoutTopics: readonly string[];
 }
 
 /** The ids of the topics that each group or queue read. */
@@ -97,8 +96,7 @@ async function repeatingConsumers(job: Job, backup: BackedUp, cluster: Cluster, 
     const keys = new Set(former.map(keyOf));
     return ((await waitingFor(job, name)) ?? []).filter((one) => keys.has(keyOf(one)));
   }
-  const all = [...former, ...(backup.isOfThisCluster ? newQueues(backup, cluster, name) : [])];
-  return [...new Map(all.map((one) => [keyOf(one), one])).values()];
+  return [...new Map(former.map((one) => [keyOf(one), one])).values()];
 }
 
 /** The backup's consumers count in another cluster only if that has groups or queues of their names. */
@@ -123,13 +121,6 @@ function formerConsumers(backup: BackedUp, cluster: Cluster, source: Topic, read
       found.push({ kind: 'queue', name });
   }
   return found;
-}
-
-/** The queues that were created after the backup, and have since lost their last topic. */
-function newQueues({ documents }: BackedUp, cluster: Cluster, topic: string): Consumer[] {
-  return cluster.queuesWithoutTopics
-    .filter((name) => (cluster.jobQueues.has(name) ? name === topic : definitionOf(documents, name).kind === 'unused'))
-    .map((name) => ({ kind: 'queue', name }));
 }
 
 function nullIfUnsupported(error: unknown): null {
@@ -158,22 +149,18 @@ async function waitingFor(
 }
 
 async function consumersIn(job: Job): Promise<Cluster> {
-  const [{ cluster: id }, { topics }, { groups }, { definitions }, { queues: parts }] = await Promise.all([
+  const [{ cluster: id }, { topics }, { groups }, { definitions }] = await Promise.all([
     call(job, { call: 'node' }),
     call(job, { call: 'topics' }),
     call(job, { call: 'groups' }),
     call(job, { call: 'queueDefinitions' }),
-    call(job, { call: 'listQueues' }),
   ]);
   const defined = definitions.filter(({ kind }) => kind !== 'unused');
-  const bound = new Set(parts.flatMap(({ queue, bindings }) => ('topic' in queue || bindings[0] ? queue.name : [])));
   return {
     id,
     topics: new Set(topics.map(({ name }) => name)),
     groups: new Set(groups.map(({ group }) => group)),
     queues: new Set(defined.map(({ name }) => name)),
-    jobQueues: new Set(defined.flatMap(({ name, settings }) => (settings.jobs ? name : []))),
-    queuesWithoutTopics: defined.flatMap(({ name }) => (bound.has(name) ? [] : name)),
   };
 }
 

@@ -14,7 +14,7 @@ export interface DependentsRequest {
   readonly name: string;
   /** For a topic that does not exist, asks what would consume a new topic of this name. */
   readonly mayBeAbsent?: boolean;
-  /** With `mayBeAbsent`: the id that the topic had, to add the groups whose offsets were deleted with it. */
+  /** With `mayBeAbsent`: the id that the topic had, to add the groups and queues whose positions were deleted with it. */
   readonly formerId?: TopicId;
 }
 

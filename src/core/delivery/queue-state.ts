@@ -3,12 +3,14 @@
 import type { Principal } from '../../model/access.ts';
 import type { HeapBudget } from '../../model/heap-account.ts';
 import type { PartitionId, TopicId } from '../../model/ids.ts';
+import { isPopQueue } from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueRef, type QueueSettings, RELOCATION_LOG } from '../../model/queue.ts';
 import { overriddenSettings } from '../../model/queue-settings.ts';
 import { Usage } from '../../model/usage.ts';
 import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
 import { Duplicates, type DuplicatesChange } from './duplicates.ts';
 import { type Follower, Following, type FollowRecord } from './following.ts';
+import { type FormerReader, FormerReaders } from './former-readers.ts';
 import { Queue, type QueueEnvironment, type Remains } from './queue.ts';
 import { NO_SLICES, RATE_BYTES, type RateSlices } from './rate-window.ts';
 import type { IndexChange, WindowChange } from './window.ts';
@@ -27,7 +29,8 @@ export type QueueRecord =
       readonly runAs?: Principal;
     }
   /** With `remains`, a second record ends the queue. Earlier releases end it at once, and ignore its `window` records. */
-  | { readonly type: 'deleted'; readonly id: number; readonly remains?: Remains }
+  /** `isOrphaned`: the queue is a part that goes with its topic. */
+  | { readonly type: 'deleted'; readonly id: number; readonly remains?: Remains; readonly isOrphaned?: true }
   | ({ readonly type: 'window'; readonly id: number } & WindowChange)
   | ({ readonly id: number } & IndexChange)
   /** The {@link TOTALS}, the last lease id, and whether the queue has had a consumer with unlogged deliveries. */
@@ -48,7 +51,11 @@ export type QueueRecord =
   | ({ readonly type: 'duplicates'; readonly id: number } & DuplicatesChange)
   | FollowRecord
   /** The next offset to route; -1 ends the routing of a partition. */
-  | { readonly type: 'routed'; readonly offsets: readonly (readonly [PartitionId, number])[] }
+  | {
+      readonly type: 'routed';
+      readonly offsets: readonly (readonly [PartitionId, number])[];
+      readonly formerReaders?: readonly FormerReader[];
+    }
   /** The records at these ascending offsets were copied to the relocation log, from `base` on. Pages do not change. */
   | {
       readonly type: 'relocated';
@@ -124,6 +131,7 @@ export class QueueState {
   lastId = 0;
   /** What these queues take of the shard's index memory. */
   indexBytes = 0;
+  readonly formerReaders = new FormerReaders();
   readonly #byRef = new Map<string, Queue>();
   /** Only the queues that belong to no extension. */
   readonly #byName = new Map<string, Set<Queue>>();
@@ -297,11 +305,14 @@ export class QueueState {
         break;
       }
       case 'unfollowed':
+        if (this.followers.get(record.topic)?.has(record.follower) && typeof record.follower === 'number')
+          this.#noteLoss(this.queues.get(record.follower), record.topic);
         this.following.apply(record);
         this.followers.get(record.topic)?.delete(record.follower);
         if (this.followers.get(record.topic)?.size === 0) this.followers.delete(record.topic);
         break;
       case 'routed':
+        for (const reader of record.formerReaders ?? []) this.formerReaders.add(reader);
         for (const [log, offset] of record.offsets) {
           if (offset >= 0) this.routed.set(log, offset);
           else if (this.routed.delete(log)) for (const queue of this.queues.values()) queue.duplicates?.close(log);
@@ -361,7 +372,8 @@ export class QueueState {
     for (const [topic, followers] of this.followers)
       for (const follower of followers) yield { type: 'followed', topic, follower };
     yield* this.following.snapshot(this.followers);
-    yield { type: 'routed', offsets: [...this.routed] };
+    const formerReaders = this.formerReaders.all;
+    yield { type: 'routed', offsets: [...this.routed], ...(formerReaders.length > 0 && { formerReaders }) };
     for (const [log, epoch] of this.epochs) yield { type: 'epoch', log, epoch };
   }
 
@@ -397,10 +409,16 @@ export class QueueState {
     this.recharge(queue);
   }
 
-  #delete({ id, remains }: QueueRecord & { type: 'deleted' }): void {
+  #noteLoss(queue: Queue | undefined, topic: TopicId): void {
+    if (queue === undefined || queue.extension !== undefined) return;
+    this.formerReaders.add([topic, queue.ref.name, isPopQueue(queue.ref, queue.settings)]);
+  }
+
+  #delete({ id, remains, isOrphaned }: QueueRecord & { type: 'deleted' }): void {
     this.lastId = Math.max(this.lastId, id);
     const queue = this.queues.get(id);
     if (queue === undefined) return;
+    if (isOrphaned && 'topic' in queue.ref) this.#noteLoss(queue, queue.ref.topic);
     if (remains === undefined) this.queues.delete(id);
     else {
       // It is another object, so that the requests that wait for the queue find it deleted.

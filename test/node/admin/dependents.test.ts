@@ -232,13 +232,24 @@ test('a restore refuses to make consumers repeat their work, unless it is told t
 
   await commit('latecomer', 'payments', 5);
   await commit('latecomer', 'unread', 1);
+  await run('queue create both --topic payments --topic unread');
+  await run('queue create ranked --topic payments --topic unread --set lengthMax=100');
+  await run('queue create gone --topic payments');
   await admin.deleteTopic('payments');
+  await admin.queues.delete('gone');
   const refused = await restore('payments');
   t.is(refused.code, 4);
-  for (const consumer of ['group audit', 'group latecomer', 'queue receipts', 'keyed actors accounts'])
+  for (const consumer of [
+    'group audit',
+    'group latecomer',
+    'queue receipts',
+    'queue both',
+    'queue ranked',
+    'keyed actors accounts',
+  ])
     t.true(refused.text.includes(`For ${consumer}: 5 messages repeated.`), refused.text);
   t.regex((await restore('payments --allow-repeats --dry-run')).text, /Would restore payments.*For group audit/s);
-  t.notRegex(refused.text, /bystander/);
+  t.notRegex(refused.text, /bystander|gone/);
   await t.throwsAsync(admin.describeTopic('payments'), { code: 'UNKNOWN_TOPIC' });
   t.is((await restore('payments --as restored.*')).code, 0);
 
