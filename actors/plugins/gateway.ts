@@ -143,8 +143,9 @@ class PluginGateway implements Actor<Inbox> {
       case 'clusterId':
         this.#respond(caller, ok(this.#facts.cluster));
         break;
+      case 'allNodes':
       case 'liveNodes': {
-        const members = metadata.cluster.members.filter(({ alive }) => alive);
+        const members = metadata.cluster.members.filter(({ alive }) => alive || message.type === 'allNodes');
         this.#respond(caller, ok([...new Set([...members.map(({ id }) => id), metadata.node])]));
         break;
       }

@@ -106,8 +106,9 @@ async function resumeEverything(operator: Operator): Promise<void> {
   await app.refreshTopics();
   await app.reconnect();
   const { scheduled } = app.client.admin();
+  // It may have been delivered since it was listed.
   for (const { handle } of await scheduled.list({ topic: 'reminders', limit: 1_000 }))
-    await scheduled.reschedule(handle, { delayMs: 1 }).catch(() => {});
+    await Promise.allSettled([scheduled.reschedule(handle, { delayMs: 1 })]);
 }
 
 /** A producer may fail once on a topic that was created again. */

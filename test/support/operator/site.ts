@@ -153,7 +153,8 @@ export class Site {
       const text = [...new Set(answers.length > 0 ? answers : causes.map(({ message }) => message))].join('; ');
       return { status: answers.length > 0 && !TRANSIENT.test(text) ? 'refused' : 'unknown', text };
     } finally {
-      await admin.close().catch(() => {});
+      // The node may have been killed.
+      await Promise.allSettled([admin.close()]);
     }
   }
 
