@@ -155,7 +155,7 @@ export type PluginGatewayRequest =
       /** → the cluster's id, or that of a standalone node. */
       | { readonly type: 'clusterId' }
       /** → `NodeId[]` */
-      | { readonly type: 'liveNodes' }
+      | { readonly type: 'liveNodes' | 'allNodes' }
       /** → `NodeId`; this node if there is no leader. */
       | { readonly type: 'findLeader'; readonly partition: PartitionId }
       /** Charges the produce rate of the topic's app, if it has one → {@link AppCharge}. */

@@ -40,10 +40,12 @@ export interface StoredDeclaration extends Declaration {
   /** When the declaration last changed, or the component was removed, in Unix ms. */
   readonly changedAt: number;
   readonly isRemoved?: true;
+  /** No live node has it, but a node that is down may. */
+  readonly isAbsent?: true;
 }
 
 export interface Component extends StoredDeclaration {
-  /** False while the plugin is disabled or the connector is paused, and after its removal. */
+  /** False while the plugin is disabled or the connector is paused, and while no live node has it. */
   readonly isEnabled: boolean;
 }
 
@@ -158,7 +160,8 @@ export function componentsOf(documents: Documents): Components {
   const components = new Components(
     Array.from(declarations, ([plugin, declaration]) => ({
       ...declaration,
-      isEnabled: !declaration.isRemoved && documents.get(DISABLED_PLUGINS, plugin) === undefined,
+      isEnabled:
+        !declaration.isRemoved && !declaration.isAbsent && documents.get(DISABLED_PLUGINS, plugin) === undefined,
     })),
   );
   parsed.set(documents, { version, components });

@@ -52,8 +52,8 @@ export function unreadRefusal(documents: Documents, topic: string): Fault | null
   const suffix = retryTopicOf('');
   if (!topic.endsWith(suffix)) return null;
   const former = componentsOf(documents).declaredFor(topic.slice(0, -suffix.length));
-  if (former === undefined || consumesTopic(former, topic)) return null;
-  const reason = former.isRemoved ? 'has been removed' : 'consumes no topics';
+  if (former === undefined || (consumesTopic(former, topic) && !former.isAbsent)) return null;
+  const reason = former.isRemoved ? 'has been removed' : former.isAbsent ? 'is on no live node' : 'consumes no topics';
   return {
     ...fault('INVALID_REQUEST', `nothing reads ${topic}, because the ${titleOf(former)} ${reason}`),
     hint: `Bring the ${titleOf(former)} back first, or redrive to another topic with "--to TOPIC".`,

@@ -44,15 +44,22 @@ export class Declarations {
   #checkAt = 0;
   #updating: Promise<void> = Promise.resolve();
   #pending = 0;
+  #isStarted = false;
 
   constructor(roster: Roster, logger: Logger) {
     this.#roster = roster;
     this.#logger = logger;
   }
 
-  /** Called every second. */
+  /** Call once the shards are running. */
+  start(): void {
+    this.#isStarted = true;
+    this.check();
+  }
+
+  /** Called every second, and when a plugin has changed. */
   check(): void {
-    if (this.#pending === 0 && (performance.now() >= this.#checkAt || this.#own !== this.#checked))
+    if (this.#isStarted && this.#pending === 0 && (performance.now() >= this.#checkAt || this.#own !== this.#checked))
       void this.#updateInTurn();
   }
 
@@ -73,6 +80,7 @@ export class Declarations {
         this.#checkAt = performance.now() + RETRY_MS;
       }
       this.#pending--;
+      if (this.#own !== this.#checked) this.check();
     });
     return this.#updating;
   }
@@ -95,8 +103,12 @@ export class Declarations {
     }
     const absent = [...entries].filter(([plugin]) => !roster.names.includes(plugin));
     const isAnyInDoubt = absent.some(([, { declaration }]) => !declaration.isRemoved);
-    const elsewhere = isAnyInDoubt ? await this.#namesOnLiveNodes() : [];
-    for (const [plugin, entry] of absent) if (!elsewhere.includes(plugin)) await this.#retire(plugin, entry, topics);
+    const { names, isComplete } = isAnyInDoubt ? await this.#askNodes() : { names: [], isComplete: true };
+    for (const [plugin, entry] of absent.filter(([plugin]) => !names.some((name) => name === plugin))) {
+      const { declaration, version } = entry;
+      if (isComplete || declaration.isRemoved) await this.#retire(plugin, entry, topics);
+      else if (!declaration.isAbsent) await this.#write(plugin, { ...declaration, isAbsent: true }, version);
+    }
   }
 
   /** Adds the components that have last run on an earlier release, which wrote no declarations. */
@@ -117,9 +129,13 @@ export class Declarations {
     return entries;
   }
 
-  async #namesOnLiveNodes(): Promise<string[]> {
+  /** The plugins of the live nodes, and whether those are all nodes. */
+  async #askNodes(): Promise<{ names: string[]; isComplete: boolean }> {
     const { broker } = this.#roster;
-    return askNodes(broker, await broker.gateway<NodeId[]>({ type: 'liveNodes' }), { action: 'names', name: '' });
+    const live = await broker.gateway<NodeId[]>({ type: 'liveNodes' });
+    const all = await broker.gateway<NodeId[]>({ type: 'allNodes' });
+    const names = await askNodes<string>(broker, live, { action: 'names', name: '' });
+    return { names, isComplete: all.every((node) => live.includes(node)) };
   }
 
   /** Marks a component as removed, and forgets it once it has left nothing behind. */

@@ -66,7 +66,10 @@ export class PluginHost {
     this.#batchBytesMax = Math.floor(settings['plugin.memory'] * BATCH_MEMORY_SHARE);
     this.#remainders = new Remainders(this.#batchBytesMax);
     this.#hooks = hooks;
-    this.#roster = new Roster(settings, this.#services, () => this.#publishHooks());
+    this.#roster = new Roster(settings, this.#services, () => {
+      this.#publishHooks();
+      this.#declarations.check();
+    });
     this.#administration = new PluginAdministration(this.#roster, this.#services);
     this.#declarations = new Declarations(this.#roster, logger);
     this.#createConnectors = createConnectors;
@@ -98,6 +101,7 @@ export class PluginHost {
   /** Call once the shards are running. Further calls have no effect. */
   start(): void {
     this.#roster.follow();
+    this.#declarations.start();
   }
 
   async stop(): Promise<void> {

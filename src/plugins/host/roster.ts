@@ -129,6 +129,7 @@ export class Roster {
 
   async attach(plugin: PluginSupervisor): Promise<void> {
     this.attached.add(plugin);
+    this.#changed();
     // If the gateway is restarting, the next poll for work tells it the same.
     if (this.#isFollowing) await Promise.allSettled([this.broker.gateway({ type: 'followTopics' })]);
     this.#applyEnabled(plugin);

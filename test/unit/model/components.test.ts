@@ -35,10 +35,10 @@ test('only the transactions of the component write its state, until it is disabl
   t.false(isRefused());
 });
 
-test('a plugin that was removed, or does not consume, owns no group and takes no redrive', (t) => {
+test('a plugin that no live node has, or that does not consume, guards no group and takes no redrive', (t) => {
   t.truthy(groupRefusal(declared(), 'plugin.tally', 'GROUP_DENIED'));
   t.is(unreadRefusal(declared(), 'plugin.tally.retry'), null);
-  for (const declaration of [{ ...tally, isRemoved: true }, declare('plugin', 'tally')]) {
+  for (const declaration of [{ ...tally, isRemoved: true }, { ...tally, isAbsent: true }, declare('plugin', 'tally')]) {
     t.is(groupRefusal(declared(declaration), 'plugin.tally', 'GROUP_DENIED'), null);
     t.regex(unreadRefusal(declared(declaration), 'plugin.tally.retry')?.message ?? '', /the plugin tally/);
   }
