@@ -234,8 +234,9 @@ export class Target {
   #folder(): string[] {
     const { data } = this.node;
     const partitions = readdirSync(join(data, 'partitions')).filter((name) => !(Number(name) < FIRST_USER_PARTITION));
-    // The node notes its size once a second, so the note depends on timing.
-    return [...readdirSync(data).filter((name) => !name.startsWith(STATE_SIZE_FILE)), ...partitions].sort();
+    // Timers write the node's size and its time, so those files may not exist yet.
+    const isTimed = (name: string): boolean => name.startsWith(STATE_SIZE_FILE) || name.startsWith('clock.json');
+    return [...readdirSync(data).filter((name) => !isTimed(name)), ...partitions].sort();
   }
 
   #proc(file: string): string {
