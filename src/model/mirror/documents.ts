@@ -33,6 +33,14 @@ export type MirrorSecrets = Pick<MirrorSpec, 'tls' | 'sasl' | 'schemas'>;
 /** Why a partition is no longer copied. `skip` permits it to continue once at the source's start offset. */
 export type Stop = { readonly cause: MirrorCause; readonly message: string } | { readonly cause: 'skip' };
 
+/** Why nothing of a mirror's copy may change: its source has gone back in time. */
+export interface Hold {
+  readonly cause: 'diverged';
+  readonly message: string;
+  /** Unix ms. */
+  readonly since: number;
+}
+
 const MIRROR = 'mirror/';
 
 /** All documents of a mirror but its own start with its id. */
@@ -40,6 +48,9 @@ export const mirrorKeys = {
   mirror: (name: string): string => MIRROR + name,
   stop: (mirror: string, topic: TopicId, partition: number): string => `${mirror}/stop/${topic}/${partition}`,
   skipped: (mirror: string, topic: TopicId, partition: number): string => `${mirror}/skipped/${topic}/${partition}`,
+  hold: (mirror: string): string => `${mirror}/hold`,
+  /** Exists from the end of a hold until the saved state, which the source no longer has, is replaced. */
+  rewound: (mirror: string): string => `${mirror}/rewound`,
   cut: (mirror: string): string => `${mirror}/state`,
   definition: (mirror: string, key = ''): string => `${mirror}/state/${key}`,
   setAside: (mirror: string, topic = ''): string => `${mirror}/aside/${topic}`,
@@ -54,6 +65,9 @@ export function readMirrorDocument<T>(documents: Documents, key: string): T | un
   const document = documents.get(MIRROR_DOCUMENTS, key);
   return document && JSON.parse(document.json);
 }
+
+export const holdOf = (documents: Documents, mirror: string): Hold | undefined =>
+  readMirrorDocument(documents, mirrorKeys.hold(mirror));
 
 export const mirrorNamed = (documents: Documents, name: string): Mirror | undefined =>
   readMirrorDocument(documents, mirrorKeys.mirror(name));
