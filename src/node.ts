@@ -84,6 +84,7 @@ const JOBS = [
   'filterFetched',
   'layOutSchema',
   'digestRecords',
+  'findSchemaIds',
 ];
 
 /** Shutdown timeout. Work that is unfinished by then is left to recovery at the next start. */

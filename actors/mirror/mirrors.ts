@@ -30,6 +30,8 @@ import { checkPlan, copiedState, previewPromotion, promote, selectTopics } from 
 import { emitMetrics, statusOf, summaryOf } from './manager/status.ts';
 import { MirrorSync } from './manager/sync.ts';
 import { isRetryable, retrying, verifyTopic } from './manager/verification.ts';
+import { SchemaCopy } from './schemas/copy.ts';
+import { skipSchemaIds } from './schemas/promotion.ts';
 import { lossesOf } from './state/losses.ts';
 
 /** A status waits this long for fresh offsets, and otherwise shows the last ones. */
@@ -218,6 +220,7 @@ class Mirrors implements Actor {
       const plan = yield* sync.preview(null);
       checkPlan(plan, false, GIVE_UP);
       yield* job.commit();
+      yield* skipSchemaIds(this.#host, sync.mirror);
       yield* sync.promote(null, plan);
     }
     const { topics } = yield* deleteMirror(this.#host, this.#syncOf(sync.mirror.name).mirror, options, sync.state);
@@ -230,6 +233,8 @@ class Mirrors implements Actor {
     const { state, findings } = sync;
     yield* sync.round();
     yield* sync.copyState(topics);
+    yield* sync.copySchemas(true);
+    const schemas = SchemaCopy.of(this.#host, sync.mirror);
     const logs = state.withheld ? [] : yield* retrying(this.#host, () => state.reading(state.differences(source)));
     const refused = findings
       .get('topics')
@@ -237,6 +242,7 @@ class Mirrors implements Actor {
     return [
       ...logs.map((log) => `state log ${log} has other records than at the source`),
       ...(refused ?? []).map(({ topic, message }) => `the settings of topic ${topic}: ${message}`),
+      ...(schemas === null ? [] : yield* schemas.differences()),
     ];
   }
 

@@ -27,6 +27,7 @@ import { type KeyEntries, keyEntries } from '../core/log/search/key-entries.ts';
 import { encodeRun, type RunSources } from '../core/log/search/key-run.ts';
 import { type Matches, type SearchJob, searchBatches } from '../core/log/search/search-batches.ts';
 import { digestsOf, type RecordDigests } from '../core/mirror/digests.ts';
+import { type SchemaIdSearch, schemaIdsIn } from '../core/mirror/schema-ids.ts';
 import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from '../model/batch-policy.ts';
 import type { Result } from '../model/faults.ts';
 import { MIB } from '../model/limits.ts';
@@ -124,6 +125,11 @@ export async function layOutSchema(source: TypedSource): Promise<string> {
 /** Lists the records of a compacted topic for a mirror's comparison. */
 export function digestRecords(bytes: Uint8Array): RecordDigests {
   return afterCollecting(digestsOf(bytes, tools.decompress, crc32c));
+}
+
+/** Lists the schemas that a mirror must copy before these records. */
+export function findSchemaIds(search: SchemaIdSearch): number[][] {
+  return afterCollecting(schemaIdsIn(search, tools.decompress, crc32c));
 }
 
 export function findRecords(job: SearchJob): Matches {

@@ -108,10 +108,10 @@ crashes(
     const source = new Broker(broker.run, startSource(broker.run));
     const published = yield* source.publish(yield* source.ensureTopic('events'), 3);
     const restore = replace(t, PartitionCopy.prototype, {
-      take(from, fetched) {
+      take(from, fetched, schemas) {
         restore();
         Object.defineProperty(this, 'fetchOffset', { value: 2 });
-        return this.take(from, { ...fetched, bytes: new Uint8Array(0) });
+        return this.take(from, { ...fetched, bytes: new Uint8Array(0) }, schemas);
       },
     });
     yield* mirrorCommand(broker.run, 'create', { from: FROM });

@@ -10,6 +10,7 @@ import type { Task } from '../../messaging/task.ts';
 import { MIRRORS_HOME, mirrorsAddress } from '../contract.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { type Fetched, type FetchPlace, isSameTopic, Source, type SourcePartition } from '../kafka/source.ts';
+import { copySchemasOf } from '../schemas/records.ts';
 import { PartitionCopy } from './partition-copy.ts';
 
 const TICK_MS = 200;
@@ -187,9 +188,11 @@ export class Copier {
     const source = this.#source;
     const isCrowded = taken.some(({ part }) => part.bytes.length > 0);
     for (const { copy, part } of taken) copy.noteResponse(part, isCrowded);
+    const runs = taken.map(({ part }) => part.bytes);
+    const schemasOf = copySchemasOf(this.#host, this.mirror, runs);
     const outcomes = yield* this.#host.map(
-      taken,
-      ({ copy, part }) => copy.take(source, part),
+      [...taken.entries()],
+      ([run, { copy, part }]) => copy.take(source, part, schemasOf(run)),
       Math.max(1, taken.length),
     );
     const frame = taken.find(({ part }) => part.bytes.length > 0)?.part.bytes;

@@ -76,7 +76,7 @@ export class PartitionCopy {
     return mirrorKeys.stop(this.#mirror, this.topic.id, this.index);
   }
 
-  fail(cause: 'source' | 'storage', message: string): void {
+  fail(cause: 'source' | 'storage' | 'schemas', message: string): void {
     const now = this.#host.context.monotonic();
     this.#failure = { since: this.#failure?.since ?? now, cause, message };
     this.#notBefore = now + this.#retryMs;
@@ -136,12 +136,15 @@ export class PartitionCopy {
     this.#wait = isWaiting ? { since: this.#wait?.since ?? this.#host.context.monotonic(), message } : null;
   }
 
-  /** Takes the response to a fetch at {@link fetchOffset}. Returns false if its bytes may still be in use. */
-  take(source: Source, fetched: Fetched): Task<boolean> {
-    return this.#exclusively(isOutOfRange(fetched) ? this.#outOfRange(source) : this.#take(fetched));
+  /**
+   * Takes the response to a fetch at {@link fetchOffset}. Returns false if its bytes may still be in use.
+   * @param schemas ends once the records' schemas are copied, or gives the reason why they are not.
+   */
+  take(source: Source, fetched: Fetched, schemas: Task<MirrorError | null>): Task<boolean> {
+    return this.#exclusively(isOutOfRange(fetched) ? this.#outOfRange(source) : this.#take(fetched, schemas));
   }
 
-  *#take({ error, begin, aborted, bytes: raw }: Fetched): Task {
+  *#take({ error, begin, aborted, bytes: raw }: Fetched, schemas: Task<MirrorError | null>): Task {
     const local = this.#local;
     if (error !== null) return this.fail('source', `the source refuses the fetch: ${error}`);
     if (local === null) return;
@@ -160,6 +163,8 @@ export class PartitionCopy {
       assert(bytes.length > 0 || next === this.#skipTo, 'a copy skips only the offsets that the source has deleted');
       local.end = next;
       local.anchor = lastAnchorIn(bytes) ?? local.anchor;
+      const lacking = yield* schemas;
+      if (lacking !== null) return this.fail('schemas', `its records wait for their schema: ${lacking.message}`);
       yield* appendRange(this.#host, this.log, this.#mirror, range);
       if (this.#maySkip) yield* this.#host.write([{ key: this.#stopKey, json: null }]);
     }

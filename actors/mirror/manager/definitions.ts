@@ -21,9 +21,9 @@ import { attempt, MirrorError, type MirrorHost, refusal, sourceError } from '../
 import { sourceRules } from '../kafka/administration.ts';
 import { LoginRefused } from '../kafka/login.ts';
 import { Source, type SourceTopic } from '../kafka/source.ts';
+import { SourceRegistry } from '../schemas/source.ts';
 import { lossesOf, type Replaced } from '../state/losses.ts';
 import type { Job } from './jobs.ts';
-import { SchemaSync } from './schemas.ts';
 import { planTopics, promotedFromHere, type TopicPlan } from './topics.ts';
 
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\]):/;
@@ -112,7 +112,7 @@ function* validated(host: MirrorHost, draft: Mirror, given: MirrorSecrets, isNew
       throw sourceError(`the source advertises brokers that cannot be reached: ${reached[0]?.message}`);
     const reversals = isNew ? yield* checkTopics(host, source, mirror, described) : [];
     if (mirror.acls) yield* sourceRules(source);
-    if (secrets.schemas) yield* new SchemaSync(host, secrets.schemas).subjects();
+    if (secrets.schemas) yield* new SourceRegistry(host, secrets.schemas).subjects();
     return { mirror, reversals };
   } finally {
     source.close();

@@ -12,6 +12,7 @@ import { SCHEDULERS } from '../../scheduler/contract.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';
 import { deferDueMessages } from '../kafka/callboard.ts';
 import { isSameTopic, Source } from '../kafka/source.ts';
+import { skipSchemaIds } from '../schemas/promotion.ts';
 import type { Plan } from '../state/plan.ts';
 import { some } from './definitions.ts';
 import { promotionImpact } from './impact.ts';
@@ -158,6 +159,7 @@ function* switchOver(
   const rest = { sourceSeenAt: sync.seenAt, notes, ...state };
   // A promotion that finishes after a crash has no client to report to.
   yield* record(host, sync, topics, { ...(yield* report(host, sync, topics)), ...rest });
+  if (hasWork && options.force) yield* skipSchemaIds(host, sync.mirror);
   yield* retrying(host, () => sync.promote(ids, plan, !options.force), isRetryable);
   if (topics.length === 0) return { topics: [], complete: true, ...rest, ...lastPromotionOf(host, sync) };
   const asking = latestEnds(host, sync, topics, options.force ? FORCED_WAIT_MS : PLANNED_WAIT_MS);
@@ -211,7 +213,7 @@ function* finalRound(host: MirrorHost, sync: MirrorSync, topics: () => Topic[]):
   yield* host.sleep(CHECKPOINT_MS);
   const stateFailure = yield* sync.copyState(topics());
   const version = host.metadata.documents.version(SCHEMAS_NAMESPACE);
-  const first = failure ?? stateFailure ?? (yield* sync.copySchemas());
+  const first = failure ?? stateFailure ?? (yield* sync.copySchemas(true));
   // A topic's binding may have waited for a new subject.
   return first ?? (host.metadata.documents.version(SCHEMAS_NAMESPACE) === version ? null : yield* sync.round(true));
 }

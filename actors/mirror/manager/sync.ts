@@ -2,7 +2,13 @@
 
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
-import { type Mirror, mirrorKeys, mirrorNamed, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
+import {
+  holdOf,
+  type Mirror,
+  mirrorKeys,
+  mirrorNamed,
+  readMirrorDocument,
+} from '../../../src/model/mirror/documents.ts';
 import { MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import type { MirrorCause, MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { selectsTopic } from '../../../src/model/mirror/spec.ts';
@@ -11,6 +17,7 @@ import { TOPIC_SETTINGS, type Topic } from '../../../src/model/topic.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { Source, type SourceTopic } from '../kafka/source.ts';
+import { SchemaCopy } from '../schemas/copy.ts';
 import { Adopter } from '../state/adoption.ts';
 import { StateCopy } from '../state/copy.ts';
 import type { Plan } from '../state/plan.ts';
@@ -20,7 +27,6 @@ import { syncGroups } from './groups.ts';
 import { Lags } from './lag.ts';
 import { followLogStarts } from './log-starts.ts';
 import { setAsideTails } from './reversal.ts';
-import { SchemaSync } from './schemas.ts';
 import { copyAttachments } from './settings.ts';
 import { CopiedProgress, restoreSubscriptions, saveSubscriptions } from './subscriptions.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
@@ -82,9 +88,9 @@ export class MirrorSync {
   readonly #rounds = new Turns();
   readonly #cuts = new Turns();
   readonly #promotions = new Turns();
+  readonly #schemaRounds = new Turns();
   #isCallboard = false;
   #source: Source;
-  #schemas: SchemaSync | null = null;
   #isDenied = false;
   #isClosed = false;
 
@@ -124,7 +130,6 @@ export class MirrorSync {
     this.mirror = mirror;
     this.#source.close();
     this.#source = Source.of(this.#host, mirror);
-    this.#schemas = null;
     this.findings.clear();
   }
 
@@ -437,23 +442,28 @@ export class MirrorSync {
 
   // ---- schemas
 
-  /** Returns its failure, if any. */
-  *copySchemas(): Task<MirrorError | null> {
-    const { schemasUrl, state } = this.mirror;
-    return schemasUrl === null || state !== 'copying' || this.#host.denial(this.mirror) !== null
+  /**
+   * Returns its failure, if any.
+   * @param isThorough also reads the versions that were copied before.
+   */
+  *copySchemas(isThorough = false): Task<MirrorError | null> {
+    const { schemasUrl, state, id } = this.mirror;
+    const isHeld = holdOf(this.#host.metadata.documents, id) !== undefined;
+    return schemasUrl === null || state !== 'copying' || isHeld || this.#host.denial(this.mirror) !== null
       ? null
-      : yield* this.#step('schemas', 'schemas', this.#copySchemas());
+      : yield* this.#schemaRounds.run(this.#step('schemas', 'schemas', this.#copySchemas(isThorough)));
   }
 
-  *#copySchemas(): Task<Partial<Findings>> {
-    const { schemas } = this.#host.secretsOf(this.mirror);
-    if (schemas !== undefined) this.#schemas ??= new SchemaSync(this.#host, schemas);
-    const sync = this.#schemas;
-    for (let attempts = 1; sync !== null; attempts++) {
-      const failure = yield* attempt(sync.sync());
-      if (!(failure instanceof MirrorError)) break;
-      if (failure.fault.code !== 'VERSION_CONFLICT' || attempts === 5) throw failure;
+  *#copySchemas(isThorough: boolean): Task<Partial<Findings>> {
+    const sync = this;
+    // A registry does not show which cluster it belongs to, so the brokers vouch for it.
+    function* confirm(): Task {
+      const described = yield* sync.measure();
+      if (described instanceof MirrorError) throw described;
+      const hold = holdOf(sync.#host.metadata.documents, sync.mirror.id);
+      if (hold !== undefined) throw sourceError(hold.message);
     }
-    return {};
+    const copy = SchemaCopy.of(this.#host, this.mirror);
+    return { notes: copy === null ? [] : yield* copy.copyAll(confirm, isThorough) };
   }
 }

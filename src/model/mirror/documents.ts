@@ -1,6 +1,7 @@
 /** The metadata documents of mirrors. Their keys and members are part of the data format. */
 import type { TopicId } from '../ids.ts';
 import type { Documents } from '../metadata/documents.ts';
+import type { CompatibilityLevel, SubjectVersion } from '../metadata/schemas.ts';
 import type { Principal } from '../principal.ts';
 import { MIRROR_DOCUMENTS } from './link.ts';
 import type { MirrorCause } from './reports.ts';
@@ -41,6 +42,12 @@ export interface Hold {
   readonly since: number;
 }
 
+/** What a mirror has copied of a subject. Only that follows the source's later changes. */
+export interface CopiedSubject {
+  readonly versions: readonly SubjectVersion[];
+  readonly level?: CompatibilityLevel;
+}
+
 const MIRROR = 'mirror/';
 
 /** All documents of a mirror but its own start with its id. */
@@ -57,6 +64,9 @@ export const mirrorKeys = {
   /** A partition queue that consumed a topic before its reversal, as `TOPIC/QUEUE`. */
   subscription: (mirror: string, place = ''): string => `${mirror}/subscription/${place}`,
   promotion: (mirror: string): string => `${mirror}/promotion`,
+  subject: (mirror: string, subject = ''): string => `${mirror}/subject/${subject}`,
+  /** The registry's last id before a promotion skipped some. */
+  lastSchemaId: (mirror: string): string => `${mirror}/last-schema-id`,
   /** Marks an ACL rule as the mirror's, which it may remove again. */
   rule: (mirror: string, ruleKey = ''): string => `${mirror}/acl/${ruleKey}`,
 };

@@ -1,0 +1,54 @@
+/** Reads and changes this cluster's schema registry on behalf of a mirror. */
+import type { DocumentWrite } from '../../../src/model/metadata/documents.ts';
+import { SCHEMAS_NAMESPACE, type SchemaDocuments, schemaDocumentKey } from '../../../src/model/metadata/schemas.ts';
+import type { Task } from '../../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost } from '../host.ts';
+
+type Kind = keyof SchemaDocuments;
+
+const ATTEMPTS_MAX = 10;
+const RETRY_MS = 20;
+
+export function localSchemas<K extends Kind>(
+  { metadata }: MirrorHost,
+  kind: K,
+  name: string | number,
+): SchemaDocuments[K] | undefined {
+  const document = metadata.documents.get(SCHEMAS_NAMESPACE, schemaDocumentKey(kind, name));
+  return document && JSON.parse(document.json);
+}
+
+/** Undefined deletes the document. */
+export const schemaWrite = <K extends Kind>(
+  kind: K,
+  name: string | number,
+  value: SchemaDocuments[K] | undefined,
+): DocumentWrite => ({ key: schemaDocumentKey(kind, name), json: value === undefined ? null : JSON.stringify(value) });
+
+export const lastIdOf = (host: MirrorHost): number => localSchemas(host, 'lastId', '') ?? 0;
+
+export interface RegistryChange {
+  readonly writes: readonly DocumentWrite[];
+  /** By default it stays as it is. */
+  readonly lastId?: number;
+}
+
+/**
+ * Like every change of the registry, it rewrites `lastId` with compare-and-set.
+ * @param decide runs again if the registry changes before the result is stored.
+ */
+export function* changeRegistry<Change extends RegistryChange>(host: MirrorHost, decide: () => Change): Task<Change> {
+  for (let attempts = 1; ; attempts++) {
+    const change = decide();
+    const { writes, lastId = lastIdOf(host) } = change;
+    if (writes.length === 0 && lastId === lastIdOf(host)) return change;
+    const guard = {
+      ...schemaWrite('lastId', '', lastId),
+      ifVersion: host.metadata.documents.version(SCHEMAS_NAMESPACE),
+    };
+    const failure = yield* attempt(host.writeAtomically([guard, ...writes], SCHEMAS_NAMESPACE));
+    if (!(failure instanceof MirrorError)) return change;
+    if (failure.fault.code !== 'VERSION_CONFLICT' || attempts === ATTEMPTS_MAX) throw failure;
+    yield* host.sleep(attempts * RETRY_MS);
+  }
+}
