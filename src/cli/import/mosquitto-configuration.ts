@@ -1,4 +1,4 @@
-/** Reads mosquitto.conf into listeners and limits, as `src/conf.c` of Mosquitto 2.0 does. */
+/** Reads mosquitto.conf into listeners and limits, as `src/conf.c` of Mosquitto 2.0 and 2.1 does. */
 import { basename } from 'node:path';
 import { KIB, MIB } from '../../model/limits.ts';
 import { usage } from '../exit.ts';
@@ -12,7 +12,8 @@ const words = (text: string): ReadonlySet<string> => new Set(text.split(/\s+/));
 export const SECURITY = words('password_file acl_file allow_anonymous');
 const OF_LISTENER = words(`protocol socket_domain certfile keyfile cafile capath crlfile require_certificate
   use_identity_as_username use_subject_as_username use_username_as_clientid mount_point psk_hint bind_interface
-  tls_version ciphers ciphers_tls1.3 max_connections`);
+  tls_version ciphers ciphers_tls1.3 max_connections enable_proxy_protocol proxy_protocol_v2_require_tls`);
+const OF_DEFAULT = words('port bind_address');
 const PLUGINS = words('plugin auth_plugin global_plugin plugin_load plugin_use');
 const OF_BRIDGE = words(`address addresses topic cleansession clientid keepalive_interval idle_timeout notifications
   notifications_local_only notification_topic restart_timeout round_robin start_type threshold try_private username password`);
@@ -20,21 +21,31 @@ const OF_BRIDGE = words(`address addresses topic cleansession clientid keepalive
 const UNNEEDED = words(`pid_file user persistence retained_persistence persistence_file persistence_location
   autosave_interval autosave_on_changes connection_messages set_tcp_nodelay websockets_log_level`);
 /** None of these decides who a client is or which topics it may use, so a note suffices. */
-const WITHOUT_EQUIVALENT = words(`accept_protocol_versions allow_duplicate_messages allow_zero_length_clientid
-  auth_plugin_deny_special_chars auto_id_prefix check_retain_source dhparamfile
+const WITHOUT_EQUIVALENT = words(`allow_duplicate_messages auth_plugin_deny_special_chars auto_id_prefix dhparamfile
   disable_client_cert_date_checks enable_control_api http_dir
-  max_inflight_bytes max_qos maximum_qos max_queued_bytes max_topic_alias_broker memory_limit message_size_limit psk_file
-  queue_qos0_messages retain_available retry_interval store_clean_interval tls_engine tls_engine_kpass_sha1 tls_keyform
+  max_inflight_bytes max_queued_bytes max_topic_alias_broker memory_limit psk_file
+  queue_qos0_messages retry_interval store_clean_interval tls_engine tls_engine_kpass_sha1 tls_keyform
   upgrade_outgoing_qos websockets_headers_size`);
+/** These can limit what an admitted client does on its own topics, so the note says what a node allows. */
+const UNENFORCED = new Map([
+  ['accept_protocol_versions', 'a node accepts MQTT 3.1, 3.1.1 and 5'],
+  ['allow_zero_length_clientid', 'a node assigns an id to a client that has none'],
+  ['check_retain_source', 'a node delivers a retained message even if its publisher has since lost its rights'],
+  ['max_qos', 'a node accepts every QoS'],
+  ['maximum_qos', 'a node accepts every QoS'],
+  ['retain_available', 'a node accepts retained messages'],
+]);
 
 const BOOLEAN = ['true', 'false', '1', '0'];
 const CHOICES = new Map([
   ['allow_anonymous', BOOLEAN],
   ['per_listener_settings', BOOLEAN],
+  ['proxy_protocol_v2_require_tls', BOOLEAN],
   ['require_certificate', BOOLEAN],
   ['use_identity_as_username', BOOLEAN],
   ['use_subject_as_username', BOOLEAN],
   ['use_username_as_clientid', BOOLEAN],
+  ['enable_proxy_protocol', ['1', '2']],
   ['protocol', ['mqtt', 'websockets']],
   ['socket_domain', ['ipv4', 'ipv6']],
 ]);
@@ -56,6 +67,7 @@ const LIMITS: Readonly<Record<string, readonly [key: string, unit: number, least
   max_inflight_messages: ['mqtt.inflightMax', 1, 1, 10_000],
   max_queued_messages: ['mqtt.queuedMessagesMax', 1, 1, 100_000_000],
   max_packet_size: ['mqtt.packetBytesMax', 1, KIB / 8, 64 * MIB],
+  message_size_limit: ['mqtt.packetBytesMax', 1, KIB / 8, 64 * MIB],
   max_keepalive: ['mqtt.keepAliveMsMax', 1_000, 0, 65_535_000],
   max_topic_alias: ['mqtt.topicAliasesMax', 1, 0, 65_535],
   sys_interval: ['mqtt.sysIntervalMs', 1_000, 100, DAY_MS],
@@ -67,6 +79,11 @@ function limitOf({ at, name, value }: Directive, report: Report): Record<string,
   const [, digits, letter = ''] = /^(\d+)([a-z]?)(?:$|[\s#])/.exec(value) ?? [];
   const limit = Number(digits) * (letter === '' ? unit : Number.isNaN(unit) ? Number(EXPIRY_MS[letter]) : Number.NaN);
   if (limit >= least && limit <= most) return { [key]: limit };
+  // The default would be much more generous.
+  if (limit > 0 && limit < least) {
+    report(at, `${name} ${value} becomes ${least}, the lowest value of ${key}`);
+    return { [key]: least };
+  }
   report(at, `skipped ${name} ${value}: ${key} must be from ${least} to ${most}, and keeps its default`);
   return {};
 }
@@ -99,7 +116,8 @@ function setOption(options: Options, directive: Directive): void {
 }
 
 class Reader {
-  readonly limits: Record<string, number> = {};
+  /** The last line of each limit, as a setting. */
+  readonly #limits = new Map<string, Record<string, number>>();
   /** The first line that loads a plugin. */
   plugin: Directive | undefined;
   readonly #path: string;
@@ -120,12 +138,29 @@ class Reader {
   /** Each file starts at the default listener, and an included file does not change the main file's current listener. */
   read(file: string, isIncluded = false): void {
     let options = this.#ofDefault;
+    // After this line, Mosquitto 2.1 gives options to the default listener, and 2.0 still to the last `listener`.
+    let switched: Directive | undefined;
     for (const directive of readLines(file).map(directiveOf)) {
+      const { at, name } = directive;
+      if (name === 'listener') switched = undefined;
+      else if (OF_DEFAULT.has(name) && options !== this.#ofDefault) switched = directive;
+      else if (switched && this.#isOfListener(name))
+        throw usage(
+          `${at}: Mosquitto 2.0 and 2.1 give ${name} to different listeners after the ${switched.name} at ${switched.at}`,
+          `Move the ${switched.name} line and its options above the first listener.`,
+        );
       if (directive.name === 'listener') options = this.#addListener(directive);
       else if (directive.name !== 'include_dir') this.#take(directive, options);
       else if (isIncluded) this.#report(directive.at, 'skipped include_dir: Mosquitto reads it only in the main file');
       else for (const included of includedFiles(directive, this.#path)) this.read(included, true);
     }
+  }
+
+  /** Where two options become one setting, the lower one counts. */
+  limits(): Record<string, number> {
+    const all = [...this.#limits.values()].flatMap((limit) => Object.entries(limit));
+    const lowest = (key: string): number => Math.min(...all.flatMap(([one, value]) => (one === key ? value : [])));
+    return Object.fromEntries(all.map(([key]) => [key, lowest(key)]));
   }
 
   listeners(): Listener[] {
@@ -158,11 +193,15 @@ class Reader {
     return options;
   }
 
+  #isOfListener(name: string): boolean {
+    return OF_LISTENER.has(name) || (this.#isPerListener && SECURITY.has(name));
+  }
+
   #take(directive: Directive, options: Options): void {
     const { at, name } = directive;
     // Mosquitto still points into its old list of listeners then, so the option may or may not take effect.
     const isStale = options !== this.#ofDefault && options !== this.#sections.at(-1)?.options;
-    if (isStale && (OF_LISTENER.has(name) || (this.#isPerListener && SECURITY.has(name))))
+    if (isStale && this.#isOfListener(name))
       throw usage(
         `${at}: Mosquitto may lose ${name} after an include_dir that adds listeners`,
         'Move the line up to its listener.',
@@ -170,11 +209,11 @@ class Reader {
     this.#hasSecurity ||= SECURITY.has(name);
     if (SECURITY.has(name)) setOption(this.#isPerListener ? options : this.#shared, directive);
     else if (OF_LISTENER.has(name)) setOption(options, directive);
-    else if (name === 'port' || name === 'bind_address') setOption(this.#ofDefault, directive);
+    else if (OF_DEFAULT.has(name)) setOption(this.#ofDefault, directive);
     else if (name === 'clientid_prefixes' || name === 'global_max_connections') setOption(this.#shared, directive);
     else if (name === 'per_listener_settings') this.#setPerListener(directive);
     else if (PLUGINS.has(name)) this.plugin ??= directive;
-    else if (Object.hasOwn(LIMITS, name)) Object.assign(this.limits, limitOf(directive, this.#report));
+    else if (Object.hasOwn(LIMITS, name)) this.#limits.set(name, limitOf(directive, this.#report));
     else this.#skip(directive);
   }
 
@@ -191,8 +230,8 @@ class Reader {
     if (this.plugin && /^(auth|plugin)_opt_/.test(name)) return;
     this.#hasBridge ||= name === 'connection';
     if (name === 'connection') this.#report(at, `skipped the bridge ${value}: define it under connectors`);
-    else if (name === 'enable_proxy_protocol')
-      this.#report(at, `skipped ${name}: set proxy.listeners and proxy.addresses`);
+    else if (UNENFORCED.has(name))
+      this.#report(at, `skipped ${name}: it has no equivalent, and ${UNENFORCED.get(name)}`);
     else if (WITHOUT_EQUIVALENT.has(name)) this.#report(at, `skipped ${name}: it has no equivalent`);
     // A stray line may be a secret, so the error does not quote it.
     else
@@ -207,5 +246,5 @@ class Reader {
 export function readConfiguration(path: string, report: Report) {
   const reader = new Reader(path, report);
   reader.read(path);
-  return { listeners: reader.listeners(), limits: reader.limits, plugin: reader.plugin };
+  return { listeners: reader.listeners(), limits: reader.limits(), plugin: reader.plugin };
 }

@@ -14,6 +14,7 @@ export interface Listener {
 type Settings = Record<string, ImportPlan['settings'][string]>;
 type Kind = 'port' | 'tlsPort' | 'wsPort' | 'wssPort';
 
+const DEFAULT_PORT = 1883;
 /** The highest value of `limits.connections`. */
 const CONNECTIONS_MAX = 1_000_000;
 
@@ -21,7 +22,7 @@ export const isLoopback = (host: string): boolean => /^(localhost|127(\.\d+){3}|
 export const optionOf = ({ options }: Listener, name: string): string | undefined => options.get(name)?.value;
 export const isOn = (listener: Listener, name: string): boolean => optionOf(listener, name) === 'true';
 
-/** The value of `mqtt.clientCertificates` for a listener. Without TLS, Mosquitto ignores `require_certificate`. */
+/** The value of `mqtt.clientCertificates` for a listener that has no obstacle. */
 export function certificatesOf(listener: Listener): 'optional' | 'required' | 'identity' {
   const { options } = listener;
   if (!options.has('certfile') || !isOn(listener, 'require_certificate')) return 'optional';
@@ -46,7 +47,23 @@ function obstacleOf(listener: Listener): string | null {
   if (option !== undefined) return `${option} has no equivalent`;
   if (/^[0:]*:[0:]*$/.test(host) || (host === '' && optionOf(listener, 'socket_domain') === 'ipv6'))
     return 'it accepts only IPv6, whereas the address :: in mqtt.host accepts IPv4 too';
-  return options.has('certfile') ? tlsObstacleOf(listener) : null;
+  if (options.has('enable_proxy_protocol')) return proxyObstacleOf(listener);
+  return options.has('certfile') ? tlsObstacleOf(listener) : plainObstacleOf(listener);
+}
+
+/** Mosquitto 2.1 checks TLS and certificates in the proxy's header (`src/proxy_v2.c`), and never starts TLS itself. */
+function proxyObstacleOf(listener: Listener): string | null {
+  const check = ['require_certificate', 'proxy_protocol_v2_require_tls'].find((name) => isOn(listener, name));
+  if (check) return `${check} relies on the proxy's header, and the file does not say which proxy to trust`;
+  return listener.options.has('certfile') ? 'certfile cannot be combined with enable_proxy_protocol' : null;
+}
+
+/** Only a plain MQTT listener that takes no name from a certificate ignores `require_certificate` in both 2.0 and 2.1. */
+function plainObstacleOf(listener: Listener): string | null {
+  if (!isOn(listener, 'require_certificate')) return null;
+  if (isOn(listener, 'use_identity_as_username'))
+    return 'without certfile, Mosquitto 2.1 refuses every client because of require_certificate and use_identity_as_username';
+  return kindOf(listener) === 'wsPort' ? 'require_certificate needs certfile' : null;
 }
 
 function tlsObstacleOf(listener: Listener): string | null {
@@ -69,11 +86,18 @@ function tlsObstacleOf(listener: Listener): string | null {
 const clientCheckOf = (listener: Listener): string =>
   certificatesOf(listener) === 'optional' ? '' : `${certificatesOf(listener)} ${optionOf(listener, 'cafile')}`;
 
-/** Keeps one listener of each kind, all on the same address and with the same certificate. */
-export function chooseListeners(all: readonly Listener[], report: Report): Map<Kind, Listener> {
+/**
+ * Keeps one of the candidates of each kind, all on the same address and with the same certificate.
+ * @param all also has the listeners that are already left out.
+ */
+export function chooseListeners(
+  candidates: readonly Listener[],
+  all: readonly Listener[],
+  report: Report,
+): Map<Kind, Listener> {
   const skip = ({ at, port }: Listener, why: string): void =>
     report(at, `skipped the listener on port ${port}: ${why}`);
-  const usable = all.filter((listener) => {
+  const usable = candidates.filter((listener) => {
     const obstacle = obstacleOf(listener);
     if (obstacle !== null) skip(listener, obstacle);
     return obstacle === null;
@@ -96,6 +120,13 @@ export function chooseListeners(all: readonly Listener[], report: Report): Map<K
   if (plainWebSocket && chosen.has('tlsPort') && !chosen.has('port') && !chosen.has('wssPort')) {
     skip(plainWebSocket, 'mqtt.wsPort uses TLS when mqtt.port does');
     chosen.delete('wsPort');
+  }
+  // A node always opens its main port, which must not take the place of a listener that was left out.
+  const isDisplaced = all.some((one) => one.port === DEFAULT_PORT && ![...chosen.values()].includes(one));
+  if (isDisplaced && !chosen.has('port') && !chosen.has('tlsPort')) {
+    for (const listener of chosen.values())
+      skip(listener, `the node would also serve port ${DEFAULT_PORT}, whose listener is left out`);
+    chosen.clear();
   }
   return chosen;
 }
@@ -125,9 +156,16 @@ export function listenerSettings(
   const listeners = [...chosen.values()];
   const [first] = listeners;
   if (first === undefined) return { 'mqtt.enabled': false };
-  for (const listener of listeners)
+  for (const listener of listeners) {
+    const proxy = listener.options.get('enable_proxy_protocol');
+    if (proxy)
+      report(
+        proxy.at,
+        `skipped ${proxy.name}: the port takes direct connections until you set proxy.listeners and proxy.addresses`,
+      );
     if (isOn(listener, 'require_certificate') && !listener.options.has('certfile'))
       report(listener.at, 'require_certificate has no effect without certfile, here as in Mosquitto');
+  }
   const settings: Settings = { 'mqtt.enabled': true, 'mqtt.host': hostOf(first) };
   // The main port is always open, and must not offer a way around TLS.
   const isTlsOnly = !chosen.has('port') && (chosen.has('tlsPort') || !chosen.has('wsPort'));

@@ -52,7 +52,7 @@ export function planMosquitto(path: string): ImportPlan {
   const model = listeners[0] as Listener;
   const pathOf = (option: Directive): string => locate(option, path);
   const [passwords, acl] = [model.options.get('password_file'), model.options.get('acl_file')];
-  const chosen = chooseListeners(listeners, report);
+  const chosen = chooseListeners(listeners, all, report);
   const settings = {
     ...listenerSettings(chosen, pathOf, report),
     ...connectionLimit([...chosen.values()], report),

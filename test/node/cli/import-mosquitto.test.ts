@@ -334,3 +334,37 @@ test('a user who is missing from the password file gets its denials, but no righ
   );
   t.regex(notes.join(), /^acl:2 skipped the rights of user gone/);
 });
+
+test('a listener is left out if Mosquitto checks TLS or certificates without a certfile', (t) => {
+  for (const lines of [
+    'enable_proxy_protocol 2\nrequire_certificate true',
+    'require_certificate 1\nuse_identity_as_username true\nenable_proxy_protocol 2 # HAProxy',
+    'enable_proxy_protocol 2\nproxy_protocol_v2_require_tls true',
+    'protocol websockets\nenable_proxy_protocol 2\nrequire_certificate true',
+    `enable_proxy_protocol 1\n${TLS}`,
+    'require_certificate true\nuse_identity_as_username true',
+    'protocol websockets\nrequire_certificate true',
+    'enable_proxy_protocol 2\nrequire_certificate true\nlistener 9001\nprotocol websockets',
+  ]) {
+    const { settings, notes } = plan(`listener 1883\n${lines}\nallow_anonymous true`);
+    t.false(settings['mqtt.enabled'], lines);
+    t.falsy(settings.insecure, lines);
+    t.regex(notes, /skipped the listener on port 1883/);
+    t.notRegex(notes, /no effect/);
+  }
+  const { settings, notes } = plan(
+    'listener 1884\nenable_proxy_protocol 2\nrequire_certificate true\nlistener 1885\nenable_proxy_protocol 1',
+  );
+  t.is(settings['mqtt.port'], 1885);
+  t.regex(notes, /conf:5 skipped enable_proxy_protocol: the port takes direct connections/);
+});
+
+test('an option whose listener depends on the version of Mosquitto stops the import', (t) => {
+  t.throws(() => plan(`listener 1884\nport 1883\n${TLS}`), { message: /conf:3: Mosquitto 2.0 and 2.1 give certfile/ });
+  t.notThrows(() => plan(`listener 1884\nport 1883\nlistener 8883\n${TLS}`));
+});
+
+test('a low limit is not replaced by a generous default', (t) => {
+  const { settings } = plan('message_size_limit 1000\nmax_packet_size 5000\nglobal_max_clients 3');
+  t.like(settings, { 'mqtt.packetBytesMax': 1_000, 'mqtt.sessionsMax': 16 });
+});
