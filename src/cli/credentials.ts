@@ -1,12 +1,12 @@
 /** The login and TLS options of client commands. Secrets come from files or the environment, never from arguments. */
 
-import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import type { ConnectOptions } from '../client/index.ts';
 import { decodePem, decodeStrictly } from '../model/text-file.ts';
 import type { Console } from './dependencies.ts';
 import { usage } from './exit.ts';
 import { optionsOf } from './profiles.ts';
+import { readLimitedFile, SMALL_FILE_BYTES_MAX } from './read-limited.ts';
 
 export function withCredentialOptions(root: Command): Command {
   return root
@@ -23,7 +23,7 @@ export const trimSecret = (text: string): string => text.replace(/[\r\n]\s*$/, '
 
 export function readSecret(file: string, decode = decodeStrictly): string {
   try {
-    return trimSecret(decode(readFileSync(file)));
+    return trimSecret(decode(readLimitedFile(file, SMALL_FILE_BYTES_MAX)));
   } catch (error) {
     throw usage(`cannot read ${file} (${(error as NodeJS.ErrnoException).code ?? (error as Error).message})`);
   }

@@ -1,7 +1,6 @@
 /** `callboard export` and `callboard apply`: the cluster's configuration as a YAML file. */
 
-import { readFileSync } from 'node:fs';
-import { buffer } from 'node:stream/consumers';
+import { createReadStream } from 'node:fs';
 import type { Command } from 'commander';
 import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
 import type { Impact } from '../../model/impact.ts';
@@ -13,6 +12,7 @@ import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { usage } from '../exit.ts';
+import { readLimitedStream, TooLargeError } from '../read-limited.ts';
 
 interface Change {
   readonly action: 'create' | 'change' | 'delete';
@@ -105,11 +105,11 @@ async function confirmLosses(context: CommandContext, changes: readonly Change[]
 async function read(name: string, { console }: CommandContext): Promise<string> {
   let bytes: Buffer;
   try {
-    bytes = name === '-' ? await buffer(console.input) : readFileSync(name);
+    bytes = await readLimitedStream(name === '-' ? console.input : createReadStream(name), FILE_BYTES_MAX);
   } catch (error) {
+    if (error instanceof TooLargeError) throw usage(`${name} is larger than 32 MiB`, 'Split it, and apply each part.');
     throw usage(`cannot read ${name} (${(error as NodeJS.ErrnoException).code})`);
   }
-  if (bytes.length > FILE_BYTES_MAX) throw usage(`${name} is larger than 32 MiB`, 'Split it, and apply each part.');
   return decodeTextFile(bytes);
 }
 

@@ -1,6 +1,6 @@
 /** `callboard connector`: lists, describes, pauses, resumes, reloads and tests the connectors of all nodes. */
 
-import { readFile } from 'node:fs/promises';
+import { createReadStream } from 'node:fs';
 import type { Command } from 'commander';
 import { type ConnectorSample, type ConnectorStatus, SAMPLES_MAX, type SampleResult } from '../../model/connectors.ts';
 import { MIB } from '../../model/limits.ts';
@@ -112,7 +112,7 @@ async function readLines(file: string | undefined, { console: { input } }: Comma
   const chunks: Buffer[] = [];
   let bytes = 0;
   try {
-    for await (const chunk of file === undefined ? input : [await readFile(file)]) {
+    for await (const chunk of file === undefined ? input : createReadStream(file)) {
       bytes += chunk.length;
       if (bytes > SAMPLE_BYTES_MAX) throw new Error(`they have more than ${SAMPLE_BYTES_MAX} bytes`);
       chunks.push(Buffer.from(chunk));

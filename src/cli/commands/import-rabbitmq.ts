@@ -1,6 +1,5 @@
 /** `callboard import rabbitmq`: takes over a definitions file. */
 
-import { readFileSync, statSync } from 'node:fs';
 import type { Command } from 'commander';
 import { nestsTooDeep, parseJsonFile } from '../../model/json.ts';
 import { MIB } from '../../model/limits.ts';
@@ -9,13 +8,13 @@ import type { DefinitionsPlan, Note } from '../../services/rabbitmq/import-plan.
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
+import { readLimitedFile } from '../read-limited.ts';
 
 const FILE_BYTES_MAX = 256 * MIB;
 const EXPORT_HINT = 'Write the file with rabbitmqctl export_definitions definitions.json.';
 
 function readJson(path: string): unknown {
-  if (statSync(path).size > FILE_BYTES_MAX) throw new Error(`it exceeds ${FILE_BYTES_MAX / MIB} MiB`);
-  const text = decodeStrictly(readFileSync(path));
+  const text = decodeStrictly(readLimitedFile(path, FILE_BYTES_MAX));
   if (nestsTooDeep(text)) throw new Error('it nests too deep');
   return parseJsonFile(text);
 }

@@ -1,6 +1,6 @@
 /** `callboard plugin`: lists, adds, removes, reloads, disables and enables the plugins of all nodes. */
 
-import { readFile } from 'node:fs/promises';
+import { createReadStream } from 'node:fs';
 import type { Command } from 'commander';
 import { removePlugin } from '../../client/operations/cluster.ts';
 import { jsonErrorLine } from '../../model/json.ts';
@@ -13,6 +13,7 @@ import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { sinceText, table } from '../output.ts';
+import { readLimitedStream, SMALL_FILE_BYTES_MAX } from '../read-limited.ts';
 import { newPluginCommand, testPluginCommand } from './plugin-authoring.ts';
 
 /** The summary and an example's arguments. */
@@ -71,7 +72,7 @@ const remove =
 
 async function readOptions(given: string): Promise<object> {
   const json = given.startsWith('@')
-    ? await readFile(given.slice(1))
+    ? await readLimitedStream(createReadStream(given.slice(1)), SMALL_FILE_BYTES_MAX)
         .then(decodeStrictly)
         .catch((error: Error) => {
           throw usage(`cannot read --options ${given}: ${error.message}`);

@@ -4,11 +4,11 @@
  */
 
 import { createReadStream } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
 import { toError } from '../../client/errors.ts';
 import type { Deduplication } from '../../client/message.ts';
 import type { Producer, ProducerOptions } from '../../client/producer/producer.ts';
+import { BATCH_BYTES_MAX } from '../../model/limits.ts';
 import { AckedFile } from '../acked.ts';
 import { withClient } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
@@ -20,6 +20,7 @@ import { parseCount, parseDuration } from '../parse.ts';
 import { type Input, Publisher } from '../publisher.ts';
 import { publishDelayed } from '../queues/delayed-publisher.ts';
 import { type DueOptions, parseDelay, parseDue, withDueOptions } from '../queues/options.ts';
+import { readLimitedStream, TooLargeError } from '../read-limited.ts';
 import { Tally } from '../tally.ts';
 
 interface PubOptions extends InputOptions, DueOptions {
@@ -148,8 +149,10 @@ async function openInput(
   if (file === undefined) return linesOf(console.input, signal, raw);
   if (input !== undefined || keySeparator !== undefined) return fileLines(file, signal, raw);
   try {
-    return [[await readFile(file)]];
+    return [[await readLimitedStream(createReadStream(file, { signal }), BATCH_BYTES_MAX)]];
   } catch (error) {
+    signal.throwIfAborted();
+    if (error instanceof TooLargeError) throw usage(`no topic can take ${file} as one message: ${error.message}`);
     throw unreadable(file, error);
   }
 }

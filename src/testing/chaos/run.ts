@@ -1,14 +1,16 @@
 /** The chaos harness: load on a real local cluster, faults in turn, and a check of the history. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect, type Transport } from '../../client/index.ts';
 import { tcp } from '../../client/network/tcp.ts';
 import type { ChaosOptions, ChaosReport } from '../../model/chaos.ts';
+import { BATCH_BYTES_DEFAULT } from '../../model/limits.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { startCluster, type TestCluster } from '../cluster.ts';
 import { History, unquoted } from './history.ts';
 import { createTopics, type Destination } from './messages/destination.ts';
 import { Load } from './messages/load.ts';
-import { NumberedMessages, TemplateMessages } from './messages/messages.ts';
+import { type Messages, NumberedMessages, sizeProblemOf, TemplateMessages } from './messages/messages.ts';
 import { withDefaults } from './options.ts';
 import type { Run, Stage } from './parts.ts';
 import { Links } from './program/links.ts';
@@ -42,6 +44,7 @@ export async function runChaos(given: ChaosOptions = {}): Promise<ChaosReport> {
   const links = new Links((socket) => traffic.observe(() => program?.ownerOf(socket)));
   try {
     const settings = await nodeSettings(options, options.nodes, links);
+    checkSize(messages, options, settings);
     if (options.program) {
       const environments = Array.from({ length: options.copies }, (_, index) =>
         programEnvironment(settings, options, index + 1, links.frontOf),
@@ -54,6 +57,15 @@ export async function runChaos(given: ChaosOptions = {}): Promise<ChaosReport> {
     links.close();
   }
   return history.report(options.seed, options);
+}
+
+/** Refuses at once what the run's own topic cannot take. A topic that the user's commands create is checked once it exists. */
+function checkSize(messages: Messages, options: Options, [settings]: readonly Partial<Settings>[]): void {
+  const isOwnTopic = (options.setup ?? options.queue ?? options.exchange ?? options.mqttName) === undefined;
+  const isProtocolTopic = [settings?.['mqtt.topic'] ?? 'mqtt', 'amqp'].includes(options.topic);
+  const limit = settings?.['topics.batchBytesMax'] ?? BATCH_BYTES_DEFAULT;
+  const problem = sizeProblemOf(messages, limit, `the topic ${options.topic}`);
+  if (isOwnTopic && !isProtocolTopic && problem !== undefined) throw new RangeError(problem);
 }
 
 async function runOnCluster(plan: Plan, settings: readonly Partial<Settings>[]): Promise<void> {
@@ -131,6 +143,9 @@ async function runProgram(parts: Plan & Pick<Stage, 'cluster' | 'client'>, envir
 
 function withLoad(stage: Stage, destination: Destination, environment: Environment): Run {
   const { options, history, client, cluster, messages } = stage;
+  const { name, settings } = destination.topic;
+  const tooLarge = sizeProblemOf(messages, settings.batchBytesMax, `the topic ${name}`);
+  if (tooLarge !== undefined) throw new Error(tooLarge);
   const load = new Load(client, destination, messages, history, options);
   let results: Results | undefined;
   if (options.results !== undefined) results = new CommandResults(options.results, environment, messages, history);

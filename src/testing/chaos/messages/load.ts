@@ -1,6 +1,7 @@
 /** Sends the messages of a chaos run, and reads them back from the log at its end. */
 import { randomInt } from 'node:crypto';
 import type { Client, Message, Producer } from '../../../client/index.ts';
+import { MIB } from '../../../model/limits.ts';
 import { type History, unquoted } from '../history.ts';
 import type { Options } from '../options.ts';
 import { readToEnd, textOfRecord } from '../verdict/records.ts';
@@ -14,6 +15,13 @@ export interface Place {
   /** When the broker acknowledged the message. */
   readonly atMs: number;
 }
+
+const TICK_MS = 10;
+/** A load that falls behind leaves time for faults, responses and signals. */
+const SENDING_MS_MAX = 20;
+/** Messages that are later than this are not made up for. */
+const LAG_MS_MAX = 5_000;
+const PENDING_BYTES_MAX = 64 * MIB;
 
 export class Load {
   readonly destination: Destination;
@@ -42,9 +50,19 @@ export class Load {
 
   start(): void {
     const startedAt = performance.now();
+    const pendingMax = PENDING_BYTES_MAX / this.#messages.bytesMax;
+    let skipped = 0;
     this.#timer = setInterval(() => {
-      while (this.#messages.count < ((performance.now() - startedAt) * this.#options.rate) / 1_000) this.#send();
-    }, 10);
+      const now = performance.now();
+      const lag = (): number => ((now - startedAt) * this.#options.rate) / 1_000 - skipped - this.#messages.count;
+      while (lag() > 0 && this.#pending.size < pendingMax && performance.now() - now < SENDING_MS_MAX) this.#send();
+      const excess = lag() - (this.#options.rate * LAG_MS_MAX) / 1_000;
+      if (excess < 1) return;
+      skipped += excess;
+      this.#history.notes.add(
+        `the run could not always send ${this.#options.rate} messages per second, and sent fewer`,
+      );
+    }, TICK_MS);
   }
 
   stop(): void {

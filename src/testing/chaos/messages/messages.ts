@@ -7,11 +7,17 @@ import { jsonProblemOf, PLACEHOLDER, readSamples, type Sample } from './samples.
 
 export const PARTITIONS = 3;
 
+/** The headers of a batch and of its only record, at most. */
+const BATCH_OVERHEAD_BYTES = 96;
+const FILLED_BYTES: Readonly<Record<string, number>> = { id: 10, uuid: 36, now: 24 };
+
 export interface Messages {
   /** The messages repeat their template after this many. */
   readonly period: number;
   /** The number of messages that have been made. */
   readonly count: number;
+  /** The most bytes that a message's value, key and headers can have. */
+  readonly bytesMax: number;
   next(): Sample;
   idOf(sequence: number): string;
   sequenceOf(id: string): number;
@@ -24,6 +30,7 @@ export interface Messages {
 /** JSON strings such as `"p0-17"`. */
 export class NumberedMessages implements Messages {
   readonly period = PARTITIONS;
+  readonly bytesMax = 0;
   count = 0;
 
   next(): Sample {
@@ -53,6 +60,7 @@ export class NumberedMessages implements Messages {
  * the seed is, so that the rows of an earlier run do not count for this one.
  */
 export class TemplateMessages implements Messages {
+  readonly bytesMax: number;
   count = 0;
   readonly #first = randomInt(1_010_000, 1_600_000) * 1_000;
   readonly #samples: readonly Sample[];
@@ -67,6 +75,7 @@ export class TemplateMessages implements Messages {
       if (problem === undefined) return sample;
       throw new RangeError(`${path === undefined ? 'the message' : `sample ${index + 1} of ${path}`} ${problem}`);
     });
+    this.bytesMax = this.#samples.reduce((most, sample) => Math.max(most, bytesOf(sample)), 0);
   }
 
   get period(): number {
@@ -108,6 +117,21 @@ export class TemplateMessages implements Messages {
       Array(Math.floor(count / (perRow.get(sampleOf(id)) as number))).fill(id),
     );
   }
+}
+
+function bytesOf({ value, key = '', headers = {} }: Sample): number {
+  const text = [value, key, ...Object.entries(headers).flat()].join('');
+  return Buffer.byteLength(
+    text.replace(PLACEHOLDER, (_, name: string) => 'x'.repeat(FILLED_BYTES[name.toLowerCase()] ?? 0)),
+  );
+}
+
+/** Returns why a topic with this `batchBytesMax` would refuse one of the messages, or undefined. */
+export function sizeProblemOf({ bytesMax }: Messages, batchBytesMax: number, owner: string): string | undefined {
+  const limit = batchBytesMax - BATCH_OVERHEAD_BYTES;
+  return bytesMax > limit
+    ? `the largest message has ${bytesMax} bytes, but ${owner} takes at most ${limit}; shorten it, or raise the topic's batchBytesMax`
+    : undefined;
 }
 
 function problemOf(

@@ -2,7 +2,7 @@
  * Reads a file of sample messages. A template with a bare `{{id}}` is not valid JSON, and JSON.parse would round large numbers,
  * so the text of each value is kept as it was written.
  */
-import { readFileSync, statSync } from 'node:fs';
+import { readLimitedFile } from '../../../cli/read-limited.ts';
 import { MIB } from '../../../model/limits.ts';
 import { decodeStrictly } from '../../../model/text-file.ts';
 
@@ -19,8 +19,7 @@ const ENVELOPE = ['key', 'headers', 'value'];
 /** @throws RangeError */
 export function readSamples(path: string): Sample[] {
   try {
-    if (statSync(path).size > FILE_BYTES_MAX) throw new Error(`it is larger than ${FILE_BYTES_MAX / MIB} MiB`);
-    return parseSamples(decodeStrictly(readFileSync(path)));
+    return parseSamples(decodeStrictly(readLimitedFile(path, FILE_BYTES_MAX)));
   } catch (error) {
     throw new RangeError(`cannot read the samples in ${path}: ${(error as Error).message}`);
   }

@@ -4,6 +4,7 @@ import type { Run } from '../parts.ts';
 import { prepareTraces, spread } from '../verdict/traces.ts';
 import type { LinkCondition } from './links.ts';
 import type { ProgramProcess } from './program.ts';
+import { terminator } from './termination.ts';
 
 const LINK_FAULTS: Readonly<
   Record<LinkScenario, LinkCondition & { readonly lengths: number; readonly resets?: true }>
@@ -112,10 +113,15 @@ async function kill(run: Run, victim: ProgramProcess, frozenAtMs: number): Promi
 
 async function terminate({ history, program, sleep, waiting }: Run, victim: ProgramProcess): Promise<void> {
   victim.endedBy = 'sigterm';
-  victim.group.signal('SIGTERM');
+  const signal = victim.group.pid === undefined ? undefined : terminator(victim.group.pid);
   waiting(`for process ${victim.number} to end`);
-  for (const deadline = performance.now() + GRACE_MS; program?.processes.has(victim) && performance.now() < deadline; )
-    await sleep(20);
+  for (
+    const deadline = performance.now() + GRACE_MS;
+    program?.processes.has(victim) && performance.now() < deadline;
+  ) {
+    signal?.();
+    await sleep(50);
+  }
   waiting('');
   if (program?.processes.has(victim))
     history.notes.add(`the program was still running ${GRACE_MS / 1_000} s after SIGTERM, and was killed`);

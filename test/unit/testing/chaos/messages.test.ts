@@ -4,10 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
-import { TemplateMessages } from '../../../../src/testing/chaos/messages/messages.ts';
+import { History } from '../../../../src/testing/chaos/history.ts';
+import { Load } from '../../../../src/testing/chaos/messages/load.ts';
+import { sizeProblemOf, TemplateMessages } from '../../../../src/testing/chaos/messages/messages.ts';
 import { parseSamples, readSamples } from '../../../../src/testing/chaos/messages/samples.ts';
 import { withDefaults } from '../../../../src/testing/chaos/options.ts';
 import { IdCounter } from '../../../../src/testing/chaos/verdict/records.ts';
+import { needs } from '../../../support/optional.ts';
+import { until } from '../../../support/until.ts';
 
 test('samples keep their text, however the file lays them out', (t) => {
   for (let seed = 1; seed <= 300; seed++) {
@@ -118,4 +122,28 @@ test('a sent id is found in any field, and a small number only in the field of t
   t.deepEqual(count(['12345678901234567891'], ['{"o":[{"id":12345678901234567891}]}']), { '12345678901234567891': 1 });
   t.deepEqual(count(['order-000001'], ['\0Horder-000001x']), { 'order-000001': 1 });
   t.deepEqual(count(['é 1'], ['{"id":"\\u00e9 1"}'], 'é 1'), { 'é 1': 1 });
+});
+
+needs('posix')('an endless file of samples is refused at the limit', (t) => {
+  t.throws(() => readSamples('/dev/zero'), { instanceOf: RangeError, message: /larger than 16 MiB/ });
+});
+
+test("a message's size counts its key, its headers and its filled placeholders, in bytes", (t) => {
+  const messages = new TemplateMessages({ message: '{{uuid}} ä', key: 'key', headers: { a: 'b' } });
+  t.is(messages.bytesMax, 36 + 3 + 3 + 2);
+  t.is(sizeProblemOf(messages, 1_000, 'the topic a'), undefined);
+  t.regex(sizeProblemOf(messages, 120, 'the topic a') ?? '', /has 44 bytes, but the topic a takes at most 24/);
+});
+
+test('a load that falls behind lets timers run, and bounds its unacknowledged bytes', async (t) => {
+  const options = withDefaults({ program: ['app'], message: `{{id}} ${'x'.repeat(2 ** 20)}`, rate: 10_000 });
+  const messages = new TemplateMessages(options);
+  const client = { producer: () => ({ send: () => new Promise(() => {}) }) };
+  const destination = { topic: { name: 'a', partitions: [0] } };
+  const load = new Load(client as never, destination as never, messages, new History(options), options);
+  t.teardown(() => load.stop());
+  load.start();
+  await until(() => messages.count >= 64);
+  await new Promise((resolve) => setTimeout(resolve, 50));
+  t.is(messages.count, 64);
 });
