@@ -164,8 +164,11 @@ class Planner {
     if (!entry.has('vhost') && this.#only === undefined) throw badRequest("'vhost' is missing");
     this.#withheld.set(key, [...(this.#withheld.get(key) ?? []), ...limited.map((action) => ({ action, exchange }))]);
     const message = `left out: rules do not depend on routing keys, so ${limited.join(' and ')} on exchange '${exchange}' is denied`;
+    // In RabbitMQ's regular expressions, a dot matches no line break.
+    const isAnchored = ['write', 'read'].some((kind) => entry.text(kind, '') === '^.*$');
+    const rest = isAnchored ? 'only routing keys with a line break' : 'nothing';
     this.notes.push(
-      limited.length > 0 ? { at, message } : { at, message: 'left out: it limits nothing', harmless: true },
+      limited.length > 0 ? { at, message } : { at, message: `left out: it limits ${rest}`, harmless: true },
     );
   }
 
