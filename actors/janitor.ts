@@ -42,6 +42,18 @@ const RESERVE_BYTES = MIB;
 /** Minimum free space for creating the reserve file. */
 const RESERVE_FROM_BYTES = 64 * MIB;
 
+/** Bytes that a file system cannot compress, from a xorshift generator. */
+function noise(bytes: number): Uint8Array {
+  const words = new Int32Array(bytes / Int32Array.BYTES_PER_ELEMENT);
+  for (let index = 0, state = 1; index < words.length; index++) {
+    state ^= state << 13;
+    state ^= state >>> 17;
+    state ^= state << 5;
+    words[index] = state;
+  }
+  return new Uint8Array(words.buffer);
+}
+
 class Janitor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #init: StorageInit;
@@ -175,7 +187,7 @@ class Janitor implements Actor<Inbox> {
   }
 
   #reserve(): void {
-    this.#context.disk.replace(RESERVE_PATH, new Uint8Array(RESERVE_BYTES), (error) =>
+    this.#context.disk.replace(RESERVE_PATH, noise(RESERVE_BYTES), (error) =>
       resume(() => {
         if (error !== null) this.#reserved = false;
       }),

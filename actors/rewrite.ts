@@ -2,6 +2,9 @@
  * Rewrites a file range and fsyncs it during recovery. After a failed fsync, data can be readable from the page cache
  * without being on disk, and another fsync would still succeed; only writing it again makes it durable. Throws on
  * errors so that the supervisor retries.
+ *
+ * A file system that copies on write needs space even for that. When it has none, a read past the cache has to prove
+ * that the disk already has the data.
  */
 import type { Context, Lease } from '../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../runtime/ports.ts';
@@ -74,10 +77,36 @@ function pieces(rewriting: Rewriting, at: number, to: number, done: () => void):
       }
       const bytes = lease.bytes.subarray(0, length);
       part.amend?.(bytes, at);
+      const next = (): void => pieces(rewriting, at + length, length < wanted ? at + length : to, done);
       context.disk.write(file, [bytes], at, (problem) =>
         resume(() => {
-          if (problem !== null) throw failure(file.path, problem);
-          pieces(rewriting, at + length, length < wanted ? at + length : to, done);
+          if (problem === null) next();
+          else if (problem.code === 'ENOSPC')
+            verify(rewriting, bytes.slice(0, Math.min(length, to - at)), at, problem, next);
+          else throw failure(file.path, problem);
+        }),
+      );
+    }),
+  );
+}
+
+/** Throws `refusal` unless a direct read finds the bytes on the disk. */
+function verify(
+  { context, lease, part }: Rewriting,
+  expected: Uint8Array,
+  at: number,
+  refusal: DiskError,
+  done: () => void,
+): void {
+  const { disk } = context;
+  disk.open(part.path, { mode: 'read', direct: true }, (error, file) =>
+    resume(() => {
+      if (file === undefined) throw failure(part.path, error);
+      disk.read(file, lease.bytes.subarray(0, ceilBlock(expected.length)), at, (_problem, count = 0) =>
+        resume(() => {
+          const isStored = count >= expected.length && expected.every((byte, index) => byte === lease.bytes[index]);
+          if (!isStored) throw failure(part.path, refusal);
+          disk.close(file, () => resume(done));
         }),
       );
     }),

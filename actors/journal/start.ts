@@ -139,8 +139,10 @@ class Start {
     const next = (): void => this.#repair(verdicts, index + 1, start);
     const makeDurable = (): void => {
       const from = verdict.unprovenFrom ?? Number.POSITIVE_INFINITY;
+      // The unused rest of the file would take new blocks on a file system that copies on write.
+      const to = verdict.file.groups.at(-1)?.end ?? 0;
       // A direct write could not cover the part of a block at which dense groups may end.
-      rewrite(this.#context, { path, direct: false, from, to: Number.POSITIVE_INFINITY }, next);
+      rewrite(this.#context, { path, direct: false, from, to }, next);
     };
     const cutAt = verdict.cutAt ?? discardedFrom(verdict);
     if (cutAt === null) makeDurable();

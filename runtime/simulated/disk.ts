@@ -29,8 +29,8 @@ export interface SimulatedDiskOptions {
   readonly trace?: (line: string) => void;
 }
 
-/** A `process` crash keeps the page cache. A `power` loss may drop unsynced data. */
-export type CrashKind = 'process' | 'power';
+/** A `process` crash keeps the page cache. A `power` loss may drop unsynced data, and so may a `remount`, without a reboot. */
+export type CrashKind = 'process' | 'power' | 'remount';
 
 type Outcome<T> = { readonly value: T; readonly error?: never } | { readonly error: DiskError; readonly value?: never };
 /** A pending operation, which a crash may apply in part. */
@@ -155,7 +155,11 @@ export class SimulatedDisk implements Disk {
       'write',
       node,
       done,
-      (injected) => this.#write(node, bytes(), position, injected),
+      (injected) => {
+        const outcome = this.#write(node, bytes(), position, injected);
+        node.inode.wasRefusedSpace ||= outcome.error?.code === 'ENOSPC';
+        return outcome;
+      },
       () => this.#writePart(node.inode, bytes(), position),
       this.device?.write(node, position, lengthOf(views)),
     );
@@ -167,7 +171,9 @@ export class SimulatedDisk implements Disk {
     if (node.direct) assertAligned([into], position);
     this.#onFile('read', node, done, ({ error, flip }) => {
       if (error !== null) return { error };
-      const count = node.inode.live.read(position, into);
+      // The cache is the harder case for recovery, so direct reads see it too, except where they stand in for a refused write.
+      const { inode } = node;
+      const count = (node.direct && inode.wasRefusedSpace ? inode.uncached() : inode.live).read(position, into);
       // Like Linux, zero the rest of the last block and leave the memory after it unchanged.
       if (node.direct) into.fill(0, count, Math.ceil(count / BLOCK_BYTES) * BLOCK_BYTES);
       if (flip && count > 0) this.#flipOne(into.subarray(0, count));

@@ -17,6 +17,8 @@ export class Inode {
   readonly kind = 'file';
   /** True while linked in a directory. Only then does the file count against the capacity. */
   named = false;
+  /** A write has been refused for lack of space. */
+  wasRefusedSpace = false;
   readonly live: SparseBytes;
   readonly #durable: SparseBytes;
   /** Unsynced changes in order. The first has sequence number `#synced`. */
@@ -85,6 +87,13 @@ export class Inode {
    */
   forget(mark: number): void {
     this.#take(mark);
+  }
+
+  /** The contents below the page cache, once the pending changes are written. Writes whose sync has failed are missing. */
+  uncached(): SparseBytes {
+    const bytes = this.#durable.copy();
+    for (const change of this.#changes) apply(change, bytes);
+    return bytes;
   }
 
   /** Returns the file as it is after a power loss. */

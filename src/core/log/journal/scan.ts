@@ -127,6 +127,7 @@ export interface GroupReport {
   readonly number: number;
   readonly durable: number;
   readonly position: number;
+  readonly end: number;
   readonly clean: boolean;
   /** Both copies of an entry are corrupt, so its partition is unknown. */
   readonly lacksEntries: boolean;
@@ -157,7 +158,8 @@ export function reportGroup(group: FoundGroup): GroupReport {
   const { header, position, clean } = group;
   const { number, durable, continued } = header;
   const lacksEntries = group.batches.length < header.count;
-  return { number, durable, position, clean, lacksEntries, continued, partitions: [...partitions.values()] };
+  const end = position + sizeOf(header);
+  return { number, durable, position, end, clean, lacksEntries, continued, partitions: [...partitions.values()] };
 }
 
 /** The recovery action for one file. */

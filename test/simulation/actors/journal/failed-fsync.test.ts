@@ -207,3 +207,26 @@ test('a clean stop reports a partition that cannot recover, and flushes the othe
   world.start();
   t.deepEqual(world.readAll(healthy), [[0, 'safe']]);
 });
+
+test('a node recovers and serves on a full disk that refuses to overwrite', (t) => {
+  const world = new StorageWorld();
+  for (const value of ['a', 'b', 'c'.repeat(10 * KIB)]) world.appended(PROMPT, batch([value]));
+  world.disk.faults.add({ operations: ['write'], effect: FULL });
+  world.restart('process');
+  t.is(world.readAll(PROMPT).length, 3);
+});
+
+test('a full disk does not turn records that are only in the cache into durable ones', (t) => {
+  const world = new StorageWorld({ settings: { durability: 'interval', flushIntervalMs: 100 } });
+  world.appended(PROMPT, batch(['a']));
+  failSync(world);
+  const full = world.disk.faults.add({ operations: ['write'], effect: FULL });
+  world.run(5);
+  world.restart('process');
+  world.run(1_000);
+  full.remove();
+  world.run(60_000);
+  const served = world.readAll(PROMPT).length;
+  world.restart('power');
+  t.is(world.readAll(PROMPT).length, served);
+});

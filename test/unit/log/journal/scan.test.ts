@@ -14,6 +14,7 @@ function file(sequence: number, groups: readonly Group[]): FileReport {
     clean,
     continued,
     position: index * 4_096,
+    end: 0,
     lacksEntries: false,
     partitions: [],
   }));
