@@ -10,10 +10,10 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { nodeCounters } from '../actors/counters.ts';
 import type { BrokerTime } from '../runtime/broker-time.ts';
-import { bootId } from '../runtime/disk/boot-id.ts';
 import {
   CLUSTER_FILE,
   type DataFolder,
+  explainDiskError,
   FolderError,
   openFolder,
   raisedIdentities,
@@ -45,9 +45,12 @@ import { followSettings } from './node/follow-settings.ts';
 import type { HttpPorts } from './node/http-ports.ts';
 import { resolvePorts } from './node/listen-ports.ts';
 import { MemoryGuard } from './node/memory-guard.ts';
+import { recordCacheId } from './node/record-cache.ts';
 import { UseSaver } from './node/save-uses.ts';
 import { keepTime } from './node/saved-time.ts';
 import type { ShardPlan } from './node/shard.ts';
+import { keepReserves, releaseReserveIfFull } from './node/start-reserves.ts';
+import { VolumeWatch } from './node/volume-watch.ts';
 import type { CreateConnectors } from './plugins/host/host.ts';
 import { PluginService } from './plugins/service.ts';
 import type { AdminHost } from './services/admin/broker.ts';
@@ -200,6 +203,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
   try {
     await plugins.load();
     security.addAuthenticator(plugins.authenticate);
+    releaseReserveIfFull(settings.data);
     const opened = await openFolder(
       settings.data,
       { nodeId: settings.node, formatMax: FOLDER_FORMAT },
@@ -207,8 +211,14 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       fence,
     );
     const saveTime = keepTime(time, opened.path, fence, isClustered(settings));
-    const folder = { ...opened, release: () => saveTime().then(releaseTime).then(opened.release) };
-    void folder.lost.then(async (error) => {
+    const volume = new VolumeWatch(opened.path, fence, logger);
+    const stopReserves = keepReserves(opened.path, fence);
+    const release = (): Promise<void> => {
+      volume.close();
+      return stopReserves().then(saveTime).then(releaseTime).then(opened.release);
+    };
+    const folder = { ...opened, volume, release };
+    void Promise.race([folder.lost, volume.failed]).then(async (error) => {
       // Writes already fail, so there is nothing to flush.
       await system.stop(0);
       failed(error);
@@ -219,7 +229,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       .catch(async (error: unknown) => {
         await system.stop(STOP_MS_MAX);
         await folder.release();
-        throw error;
+        throw volume.failure ?? error;
       });
     for (const { name, error } of node.listeners ?? [])
       if (error !== undefined) logger.warn({ listener: name, error }, 'running without a listener');
@@ -230,7 +240,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     await plugins.stop();
     await system.stop(STOP_MS_MAX);
     await security.close();
-    throw error;
+    throw explainDiskError(resolve(settings.data), error);
   }
 }
 
@@ -279,7 +289,7 @@ function unflushedError(unfinished: readonly string[]): Error | null {
 }
 
 async function runIn(
-  folder: DataFolder,
+  folder: DataFolder & { readonly volume: VolumeWatch },
   live: LiveSettings,
   system: System,
   guard: MemoryGuard,
@@ -318,13 +328,18 @@ async function runIn(
   const ending = new AbortController();
   if (tlsOf(settings) || clusterTlsOf(settings))
     (await import('./node/certificate-expiries.ts')).followExpiries(settings, plan.certificateExpiries, ending.signal);
-  const admin = await serve(plan, system, security, { ...host, searchArchive: remote?.searchArchive }, failure).catch(
-    (error: unknown) => {
-      ending.abort();
-      remote?.stop();
-      throw error;
-    },
-  );
+  const admin = await serve(
+    plan,
+    system,
+    security,
+    { ...host, searchArchive: remote?.searchArchive },
+    folder.volume,
+    failure,
+  ).catch((error: unknown) => {
+    ending.abort();
+    remote?.stop();
+    throw error;
+  });
   plugins.start(() => host.connect());
   const uses = new UseSaver(host, plan.startedAt);
   const stopGuard = guard.follow(logger);
@@ -341,7 +356,7 @@ async function runIn(
     await security.close();
     cluster?.folder.close(error === null);
     await folder.release();
-    return error;
+    return error && (folder.volume.failure ?? error);
   });
   const stop = async (): Promise<void> => {
     await Promise.all([plugins.stop(), uses.finish()]);
@@ -375,11 +390,12 @@ async function serve(
   system: System,
   security: NodeSecurity,
   host: AdminHost,
+  volume: VolumeWatch,
   failure: Promise<Error>,
 ): Promise<HttpPorts> {
   await system.start(plan);
   await Promise.race([security.start(), failure.then((error) => Promise.reject(error))]);
-  const admin = await serveAdmin(system, plan, security, host);
+  const admin = await serveAdmin(system, plan, security, host, volume);
   plan.adminPort?.fill(admin.port);
   try {
     await untilReady(system, listenersOf(plan), failure);
@@ -401,8 +417,8 @@ async function planOf(
     settings,
     version: VERSION,
     cluster: folder.identity.clusterId,
+    boot: recordCacheId(folder) ?? undefined,
     // A member's time is not set yet, and may be that of its last run.
-    boot: bootId()?.slice(0, 8),
     startedAt: id<Timestamp>(brokerNow() + (isClustered(settings) ? Math.max(0, brokerTime().skewMs) : 0)),
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,
@@ -449,10 +465,12 @@ async function serveAdmin(
   plan: ShardPlan,
   security: NodeSecurity,
   host: AdminHost,
+  volume: VolumeWatch,
 ): Promise<HttpPorts> {
   const { settings } = plan;
   const view = {
     unready: () => {
+      if (volume.problem !== null) return volume.problem;
       if (!isReady(system, listenersOf(plan))) return 'a shard is starting or stopping';
       if (security.enabled && security.lacksKey) return 'the node lacks the key of the stored secrets';
       if (isClustered(settings) && !hasJoined(system)) return whyNotInCluster(system);

@@ -9,6 +9,7 @@ import * as zlib from 'node:zlib';
 import { checkedText, readChecked } from '../../src/model/checked-text.ts';
 import type { Clock, Random } from '../ports.ts';
 import type { LockHolder } from './directory-lease.ts';
+import { isFull, isVolumeFailure } from './disk-error.ts';
 import { type FolderLock, isLockName, takeLock } from './lock.ts';
 import type { WriteFence } from './write-fence.ts';
 
@@ -58,7 +59,9 @@ export type FolderRefusal =
   | 'NOT_OURS'
   | 'UNREADABLE'
   | 'UNUSABLE'
-  | 'UNLOCKABLE';
+  | 'UNLOCKABLE'
+  | 'DISK_FULL'
+  | 'VOLUME_FAILED';
 /** The data folder cannot be opened. The message gives the cause and the remedy. */
 export class FolderError extends Error {
   override readonly name = 'FolderError';
@@ -67,6 +70,22 @@ export class FolderError extends Error {
     super(message);
     this.code = code;
   }
+}
+
+export const volumeFailed = (folder: string, cause: Error): FolderError =>
+  new FolderError(
+    'VOLUME_FAILED',
+    `the volume of ${folder} has failed (${cause.message}). Check its disk, mount it again for writing, and start the node.`,
+  );
+
+/** Gives the remedy for a failed or full volume, and returns any other error unchanged. */
+export function explainDiskError<Thrown>(folder: string, error: Thrown): Thrown | FolderError {
+  if (isVolumeFailure(error)) return volumeFailed(folder, error as Error);
+  if (!isFull(error)) return error;
+  return new FolderError(
+    'DISK_FULL',
+    `the disk of ${folder} is full (${(error as Error).message}). Free space on it; a few MiB are enough.`,
+  );
 }
 
 const IDENTITY_FILE = 'node.json';
@@ -120,6 +139,10 @@ function ensureAccessible(folder: string): void {
     // Without this check, a permission problem would be reported as a file system that does not support locking.
     fs.accessSync(folder, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK);
   } catch (error) {
+    // A new folder on a read-only file system is a wrong path, and no failure.
+    const isMisplaced =
+      (error as NodeJS.ErrnoException).code === 'EROFS' && !fs.existsSync(join(folder, IDENTITY_FILE));
+    if (isFull(error) || (isVolumeFailure(error) && !isMisplaced)) throw explainDiskError(folder, error);
     throw new FolderError(
       'UNUSABLE',
       `${folder} cannot be used (${(error as Error).message}). Choose a folder that the broker's user may read and write.`,
@@ -160,6 +183,7 @@ function rejectInaccessibleFiles(folder: string): void {
     } catch (error) {
       // Another starting node has just removed the file.
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') continue;
+      if (isVolumeFailure(error)) throw volumeFailed(folder, error as Error);
       const user = process.getuid?.() ?? 'USER';
       throw new FolderError(
         'UNUSABLE',
@@ -177,6 +201,7 @@ async function lockFolder(
   const self: LockHolder = { pid: process.pid, startedAt: new Date(clock.now()).toISOString() };
   const token = Buffer.from(random.bytes(8)).toString('hex');
   const result = await takeLock(folder, self, token, fence).catch((error: Error) => {
+    if (isFull(error) || isVolumeFailure(error)) throw explainDiskError(folder, error);
     throw new FolderError(
       'UNLOCKABLE',
       `${folder} cannot be locked (${error.message}). It needs a file system with local sockets and hard links.`,
@@ -298,7 +323,7 @@ function lastOpening(path: string): number {
   }
 }
 
-function syncFolder(folder: string): void {
+export function syncFolder(folder: string): void {
   if (process.platform === 'win32') return;
   const descriptor = fs.openSync(folder, fs.constants.O_RDONLY);
   fs.fsyncSync(descriptor);

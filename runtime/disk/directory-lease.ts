@@ -122,6 +122,7 @@ export class DirectoryLease {
       }
       // Other errors may be temporary. Writes pause if no retry succeeds before the deadline.
       if (error === null) this.#fence.extend(deadline);
+      else this.#fence.reportFailure();
       this.#scheduleRenewal();
     });
   }

@@ -28,3 +28,15 @@ export function fromErrno(error: NodeJS.ErrnoException): DiskError {
   const code = error.code === undefined ? undefined : CODE_BY_ERRNO[error.code];
   return { code: code ?? 'OTHER', message: error.message };
 }
+
+const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException | null)?.code ?? '';
+
+export const isFull = (error: unknown): boolean => CODE_BY_ERRNO[codeOf(error)] === 'ENOSPC';
+
+/** Linux's EUCLEAN, for which libuv has no name. ext4 and XFS report corruption with it. */
+const CORRUPT_ERRNO = -117;
+const VOLUME_FAILURES = new Set(['EIO', 'EROFS', 'ENODEV', 'ENXIO', 'ENOTCONN', 'ESHUTDOWN', 'EREMOTEIO']);
+
+/** The error comes from the device or the file system, and not from a lack of space, permissions or descriptors. */
+export const isVolumeFailure = (error: unknown): boolean =>
+  VOLUME_FAILURES.has(codeOf(error)) || (error as NodeJS.ErrnoException | null)?.errno === CORRUPT_ERRNO;

@@ -3,13 +3,14 @@
  * expired and fail with EIO once it is revoked. Writes and syncs are checked again on completion, so that data which a
  * new owner may not have seen is never reported as stored.
  */
-import type { Disk, DiskEntry, DiskFile, DiskSpace, Done, DoneWith, OpenOptions } from '../ports.ts';
+import type { Disk, DiskEntry, DiskError, DiskFile, DiskSpace, Done, DoneWith, OpenOptions } from '../ports.ts';
 import { Replacements } from './atomic-replace.ts';
 import { diskError } from './disk-error.ts';
 import { refuseEntry } from './disk-rules.ts';
 import type { WriteFence } from './write-fence.ts';
 
 const POLL_INTERVAL_MS = 10;
+const EXPECTED_ERRORS: readonly DiskError['code'][] = ['ENOSPC', 'ENOENT', 'EEXIST'];
 const LEASE_LOST = diskError('EIO', 'this process no longer holds the lease on the data folder');
 
 export class FencedDisk implements Disk {
@@ -27,7 +28,13 @@ export class FencedDisk implements Disk {
 
   open(path: string, options: OpenOptions, done: DoneWith<DiskFile>): void {
     if (options.mode === 'read') this.#disk.open(path, options, done);
-    else this.#guard(done, () => this.#disk.open(path, options, done));
+    else
+      this.#guard(done, () =>
+        this.#disk.open(path, options, (error, file) => {
+          this.#report(error);
+          done(error, file);
+        }),
+      );
   }
 
   /** Works without the lease, but must not overtake a paused write. */
@@ -94,8 +101,15 @@ export class FencedDisk implements Disk {
     this.#disk.space(done);
   }
 
+  #report(error: DiskError | null): void {
+    if (error !== null && !EXPECTED_ERRORS.includes(error.code)) this.#fence.reportFailure();
+  }
+
   #confirm(done: Done): Done {
-    return (error) => this.#guard(done, () => done(error));
+    return (error) => {
+      this.#report(error);
+      this.#guard(done, () => done(error));
+    };
   }
 
   /** Calls `run` as soon as the lease is valid, or `fail` (asynchronously) if it is revoked. */

@@ -1,6 +1,7 @@
 /**
  * Tells all threads whether this process may write to its data folder. The main thread extends a deadline in shared
  * memory at each lease renewal. Shards compare it with the time themselves, so they stop even if the main thread hangs.
+ * In the other direction, the threads report failed writes, so that the main thread tests the volume.
  */
 
 /** In ms on both clocks: the wall clock can be set back, and the monotonic one stops while the machine is suspended. */
@@ -9,7 +10,7 @@ export interface Deadline {
   readonly monotonic: number;
 }
 
-const [WALL, MONOTONIC, REVOKED] = [0, 1, 2];
+const [WALL, MONOTONIC, REVOKED, FAILED] = [0, 1, 2, 3];
 
 /** hrtime has the same origin in every thread. */
 const monotonicMs = (): number => Number(process.hrtime.bigint()) / 1e6;
@@ -21,7 +22,7 @@ export class WriteFence {
   readonly memory: SharedArrayBuffer;
   readonly #slots: Float64Array;
 
-  constructor(memory = new SharedArrayBuffer(3 * Float64Array.BYTES_PER_ELEMENT)) {
+  constructor(memory = new SharedArrayBuffer(4 * Float64Array.BYTES_PER_ELEMENT)) {
     this.memory = memory;
     this.#slots = new Float64Array(memory);
   }
@@ -36,6 +37,17 @@ export class WriteFence {
   extend({ wall, monotonic }: Deadline): void {
     this.#slots[WALL] = wall;
     this.#slots[MONOTONIC] = monotonic;
+  }
+
+  reportFailure(): void {
+    this.#slots[FAILED] = 1;
+  }
+
+  /** Whether a failure has been reported since the last call. */
+  takeFailure(): boolean {
+    if (this.#slots[FAILED] === 0) return false;
+    this.#slots[FAILED] = 0;
+    return true;
   }
 
   revoke(): void {

@@ -17,6 +17,8 @@ export const EXIT = {
   unclear: 6,
   /** `chaos` found no failure, but could not finish its checks. */
   noVerdict: 7,
+  /** The volume of the data folder has failed, and must be mounted again. It is EX_IOERR of sysexits.h. */
+  volumeFailed: 74,
   /** Ctrl-C or SIGTERM before the work was done. */
   interrupted: 130,
 } as const;
@@ -31,6 +33,7 @@ export const EXIT_HELP = `Exit codes:
   5  damage found (log verify, backup, mirror verify)
   6  either damage or a torn write (log verify)
   7  the run ended without a verdict (chaos)
+  74  the volume of the data folder has failed (start)
   130  interrupted`;
 
 /** An expected failure of a command. */
@@ -47,6 +50,10 @@ export class CommandError extends Error {
 }
 
 export const usage = (message: string, hint?: string): CommandError => new CommandError(EXIT.usage, message, hint);
+
+/** The exit code for an error that ends a node, or keeps it from starting. */
+export const exitCodeOf = (error: unknown): ExitCode =>
+  (error as { code?: unknown } | null)?.code === 'VOLUME_FAILED' ? EXIT.volumeFailed : EXIT.failed;
 
 export interface Failure {
   readonly exitCode: ExitCode;
@@ -66,7 +73,11 @@ export function toFailure(thrown: unknown, server: string): Failure {
     return { exitCode: EXIT.interrupted, code: 'ABORTED', message: 'interrupted' };
   if (thrown instanceof Error && 'problems' in thrown)
     return { exitCode: EXIT.usage, code: 'SETTINGS', message: thrown.message };
-  return { exitCode: EXIT.failed, code: 'FAILED', message: thrown instanceof Error ? thrown.message : String(thrown) };
+  return {
+    exitCode: exitCodeOf(thrown),
+    code: 'FAILED',
+    message: thrown instanceof Error ? thrown.message : String(thrown),
+  };
 }
 
 function connectionHint(message: string): string {

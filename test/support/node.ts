@@ -175,6 +175,10 @@ export class TestNode {
     if (pid === undefined) throw new Error('the node is not running');
     return pid;
   }
+  /** Resolves with the exit code of the running process. */
+  get exited(): Promise<number | null> {
+    return this.#exited;
+  }
   get output(): string {
     return this.#output() + this.#errors();
   }

@@ -1,5 +1,6 @@
 /** Declares tests that cannot run everywhere. A test that cannot run is reported as skipped, with the reason. */
 import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import test, { type TestFn } from 'ava';
 import { findPostgres, findProgram } from './find-program.ts';
 import { checkStageHas } from './stage.ts';
@@ -55,6 +56,11 @@ const PROBES = {
   // micromamba downloads RabbitMQ.
   rabbitmq: program('micromamba', 'REQUIRE_RABBITMQ'),
   serializers: python('confluent_kafka, fastavro, google.protobuf', 'REQUIRE_LIBRDKAFKA'),
+  volumes: installed(
+    'loop devices with mkfs.xfs and mkfs.btrfs, as root,',
+    'REQUIRE_VOLUMES',
+    () => process.getuid?.() === 0 && ['/dev/loop-control', '/sbin/mkfs.xfs', '/sbin/mkfs.btrfs'].every(existsSync),
+  ),
   weed: program('weed', 'REQUIRE_WEED'),
 };
 

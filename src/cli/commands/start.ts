@@ -4,7 +4,7 @@ import { connectableHost, formatHostPort } from '../../model/host-port.ts';
 import { formatListener, openListeners } from '../../model/listeners.ts';
 import { type CommandContext, command, print } from '../command.ts';
 import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
-import { CommandError, EXIT } from '../exit.ts';
+import { CommandError, exitCodeOf } from '../exit.ts';
 
 export function startCommand(context: CommandContext): Command {
   const start = command('start', 'Start a node and serve until Ctrl-C or SIGTERM.', [
@@ -62,12 +62,13 @@ async function serve(context: CommandContext, flags: StartFlags, json: boolean):
   const { stop, ended, ...facts } = node;
   print(context, json, { version: dependencies.version, ...facts }, () => banner(dependencies.version, node));
   const early = interrupted.aborted ? 'asked' : await Promise.race([asked, ended]);
-  if (early !== 'asked') throw new CommandError(EXIT.failed, `the node stopped unexpectedly${reason(early)}`, LOG_HINT);
+  if (early !== 'asked')
+    throw new CommandError(exitCodeOf(early), `the node stopped unexpectedly${reason(early)}`, LOG_HINT);
   if (!json) console.errors.write('Stopping: finishing in-flight requests. Press Ctrl-C again to exit immediately.\n');
   await node.stop();
   const failure = await ended;
   if (failure !== null)
-    throw new CommandError(EXIT.failed, `the node did not stop cleanly${reason(failure)}`, LOG_HINT);
+    throw new CommandError(exitCodeOf(failure), `the node did not stop cleanly${reason(failure)}`, LOG_HINT);
   if (!json) console.errors.write('Stopped.\n');
 }
 

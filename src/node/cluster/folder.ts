@@ -1,8 +1,7 @@
-/** The file `cluster.json` marks a data folder as a cluster node's, lists its starts, and shows whether its host crashed (R9). */
+/** The file `cluster.json` marks a data folder as a cluster node's, lists its starts, and shows whether it may have lost unsynced writes (R9). */
 
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { bootId } from '../../../runtime/disk/boot-id.ts';
 import {
   CLUSTER_FILE,
   type DataFolder,
@@ -10,30 +9,32 @@ import {
   raiseFormat,
   replaceFileDurably,
 } from '../../../runtime/disk/data-directory.ts';
+import { isFull } from '../../../runtime/disk/disk-error.ts';
 import { MARKS_PATH } from '../../core/log/format/marks.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../core/log/format/paths.ts';
 import { METADATA_LOG_PATH } from '../../core/raft/file-format.ts';
+import { type LastRun, LOST_RUN, mayHaveLostWrites } from '../../model/last-run.ts';
+import { recordCacheId } from '../record-cache.ts';
 
-interface ClusterFile {
+/** The file has the cache id in its field `bootId`. Up to 0.5.0 that held the boot id, which never equals a cache id. */
+interface ClusterFile extends LastRun {
   readonly migrated: boolean;
-  /** Empty where the operating system has no boot id. */
-  readonly bootId: string;
-  readonly clean: boolean;
   /** Oldest first. The first is 0 until the list has been cut to its limit. */
   readonly starts: readonly number[];
 }
 
 /** A lost or unreadable file counts as a host crash and as a restore, which are the safe assumptions. */
-const LOST: ClusterFile = { migrated: false, bootId: '', clean: false, starts: [0] };
+const LOST: ClusterFile = { migrated: false, ...LOST_RUN, starts: [0] };
 const STARTS_KEPT = 100;
 const REGISTRATION_POLL_MS = 500;
 
 export class ClusterFolder {
   readonly migrated: boolean;
+  /** The page cache may be gone, as after a power failure or a new mount of the volume. */
   readonly hostCrashed: boolean;
   readonly starts: readonly number[];
   readonly #path: string;
-  readonly #bootId = bootId() ?? '';
+  readonly #cacheId: string;
   /** The evidence of a crash stays in the file until the controller has recorded it. */
   #keepsEvidence: boolean;
   #timer: NodeJS.Timeout | undefined;
@@ -58,8 +59,9 @@ export class ClusterFolder {
         `${path} has lost ${METADATA_LOG_PATH}. Use an empty folder; the node copies its data from the others.`,
       );
     this.#path = path;
+    this.#cacheId = recordCacheId(folder) ?? '';
     this.migrated = previous?.migrated ?? hasData;
-    this.hostCrashed = previous?.clean === false && (this.#bootId === '' || previous.bootId !== this.#bootId);
+    this.hostCrashed = previous !== null && mayHaveLostWrites(previous, this.#cacheId);
     this.#keepsEvidence = this.hostCrashed;
     const starts = previous?.starts ?? [0];
     this.starts = [...starts, Math.max(folder.opening, (starts.at(-1) ?? 0) + 1)].slice(-STARTS_KEPT);
@@ -90,9 +92,16 @@ export class ClusterFolder {
   }
 
   #write(clean: boolean): void {
-    const state = this.#keepsEvidence ? { bootId: '', clean: false } : { bootId: this.#bootId, clean };
-    const file: ClusterFile = { migrated: this.migrated, ...state, starts: this.starts };
-    replaceFileDurably(this.#path, CLUSTER_FILE, `${JSON.stringify(file)}\n`);
+    const run = this.#keepsEvidence ? LOST_RUN : { cacheId: this.#cacheId, clean };
+    const text = `${JSON.stringify({ migrated: this.migrated, bootId: run.cacheId, clean: run.clean, starts: this.starts })}\n`;
+    const path = join(this.#path, CLUSTER_FILE);
+    try {
+      replaceFileDurably(this.#path, CLUSTER_FILE, text);
+    } catch (error) {
+      if (!isFull(error) || !existsSync(path)) throw error;
+      // The file's own block has room, and JSON ignores the padding. A torn write makes the file count as lost.
+      writeFileSync(path, text.padEnd(readFileSync(path).length), { flag: 'r+', flush: true });
+    }
   }
 }
 
@@ -102,7 +111,7 @@ function read(path: string): ClusterFile | null {
     const { migrated, bootId, clean, starts = [0] } = JSON.parse(readFileSync(path, 'utf8'));
     return {
       migrated: migrated === true,
-      bootId: String(bootId),
+      cacheId: String(bootId),
       clean: clean === true,
       starts: [...starts].map(Number),
     };

@@ -68,6 +68,15 @@ const FAULTS = {
     node.crash('power');
     return () => cluster.start(node);
   },
+  // The volume refuses every write, and loses its cache when it is mounted again. The host keeps running.
+  'dropped volume': (cluster, node) => {
+    const repair = PARTIAL_FAULTS['failing disk'](cluster, node);
+    return () => {
+      node.crash('remount');
+      repair();
+      cluster.start(node);
+    };
+  },
   'power cut on all hosts': (cluster) => {
     for (const node of cluster.nodes) node.crash('power');
     return () => cluster.nodes.map((node) => cluster.start(node));

@@ -20,6 +20,7 @@ import { InProcessShards } from '../../../runtime/threads/in-process.ts';
 import { FatalError } from '../../model/assert.ts';
 import { FEATURE_LEVEL } from '../../model/features.ts';
 import { id, type NodeId } from '../../model/ids.ts';
+import { type LastRun, mayHaveLostWrites } from '../../model/last-run.ts';
 import { GIB, MIB } from '../../model/limits.ts';
 import type { ListenerName } from '../../model/listeners.ts';
 import type { Outage } from '../../model/metadata/health.ts';
@@ -99,8 +100,10 @@ export class SimulatedNode {
   #starts = [0];
   #startCount = 0;
   #isStopping = false;
-  #hostCrashed = false;
-  #powerFailures = 0;
+  /** Stands for `cluster.json`, as `#starts` does. */
+  #lastRun: LastRun = { cacheId: '0.0', clean: false };
+  #boots = 0;
+  #mounts = 0;
 
   constructor(name: string, options: SimulatedNodeOptions) {
     this.id = id(1 + (options.membership?.seeds.indexOf(name) ?? 0));
@@ -168,7 +171,7 @@ export class SimulatedNode {
       this.#listeners,
       this.time.now() + (membership ? Math.max(0, this.time.skewMs) : 0),
       this.#startCount,
-      this.#powerFailures,
+      this.#cacheId,
     );
     const clusterInit = membership && { cluster: this.#config(membership) };
     const protocols = Object.fromEntries(
@@ -213,6 +216,10 @@ export class SimulatedNode {
     system.start();
   }
 
+  get #cacheId(): string {
+    return `${this.#boots}.${this.#mounts}`;
+  }
+
   #startTime(): void {
     this.time = new BrokerTime(this.#machine);
     this.time.start(this.#savedTime);
@@ -221,11 +228,9 @@ export class SimulatedNode {
 
   crash(kind: CrashKind): void {
     if (this.up && this.time.isSet) this.#savedTime = this.time.saved;
-    if (this.up && this.metadata?.registered) this.#hostCrashed = false;
-    if (kind === 'power') {
-      this.#hostCrashed = true;
-      this.#powerFailures++;
-    }
+    if (this.up && this.metadata?.registered) this.#lastRun = { cacheId: this.#cacheId, clean: false };
+    if (kind === 'power') this.#boots++;
+    if (kind === 'remount') this.#mounts++;
     for (const shard of this.shards) shard.abandon();
     this.#system = null;
     this.#options.world.crash(this.name, kind);
@@ -372,7 +377,7 @@ export class SimulatedNode {
       registration,
       seeds,
       migrated: false,
-      hostCrashed: this.#hostCrashed,
+      hostCrashed: mayHaveLostWrites(this.#lastRun, this.#cacheId),
       starts: this.#starts,
     };
   }
@@ -386,7 +391,7 @@ export function planOf(
   listeners: readonly SimulatedListener[],
   now: number,
   start: number,
-  boot = 0,
+  boot = '0',
 ): ShardPlan {
   const flags = { 'native.host': '0.0.0.0', 'kafka.enabled': false, insecure: true, ...settings };
   return {
@@ -394,7 +399,7 @@ export function planOf(
     version: '0.0.0',
     cluster: 'simulated',
     startedAt: id(now),
-    boot: String(boot),
+    boot,
     memoryEpoch: id(start),
     folder: '/data',
     securityChannel: '',

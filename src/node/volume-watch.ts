@@ -1,0 +1,142 @@
+/**
+ * Tells whether the data folder's volumes still take writes. After a fatal error, a file system refuses every write until it
+ * is mounted again, which a node cannot do and which its open files even prevent. So the node has to say so, and exit.
+ *
+ * The lease is renewed twice a second, also on an idle node. When that or a shard's write fails, the watch writes a test
+ * file, past the fence. It repeats that until the write succeeds. A slow write or a full disk is never a failure.
+ */
+import { statSync } from 'node:fs';
+import { rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type FolderError, volumeFailed } from '../../runtime/disk/data-directory.ts';
+import { isVolumeFailure } from '../../runtime/disk/disk-error.ts';
+import type { WriteFence } from '../../runtime/disk/write-fence.ts';
+import type { Logger } from '../../runtime/ports.ts';
+import { JOURNAL_FOLDER, PARTITIONS_FOLDER } from '../core/log/format/paths.ts';
+
+/** Time is counted in ticks, so that a paused process does not blame its disk. */
+const TICK_MS = 500;
+/** The volume has failed for good after this many failed tests in a row, which take 30 s. */
+const FAILED_TESTS = 60;
+/** The node is not ready once its writes have waited for the lease for this long. */
+const STALLED_TICKS = 20;
+/** Interval of the tests where no lease is renewed. */
+const UNLEASED_TICKS = 10;
+const TEST_FILE = 'write-test';
+
+export interface WatchOptions {
+  readonly tickMs?: number;
+  /** Writes durably to the folder. */
+  readonly test?: (folder: string) => Promise<void>;
+}
+
+export class VolumeWatch {
+  /** Resolves once a volume has failed for good. */
+  readonly failed: Promise<FolderError>;
+  readonly #folder: string;
+  readonly #fence: WriteFence;
+  readonly #logger: Logger;
+  readonly #write: (folder: string) => Promise<void>;
+  readonly #timer: NodeJS.Timeout;
+  /** The folders whose failure no renewal of the lease would reveal. */
+  readonly #unleased: readonly string[];
+  #onFailed: (error: FolderError) => void = () => {};
+  #failure: { readonly folder: string; readonly error: Error } | null = null;
+  #failedTests = 0;
+  #isTesting = false;
+  #ticks = 0;
+  #expiredTicks = 0;
+
+  constructor(
+    folder: string,
+    fence: WriteFence,
+    logger: Logger,
+    { tickMs = TICK_MS, test = writeTestFile }: WatchOptions = {},
+  ) {
+    this.#folder = folder;
+    this.#fence = fence;
+    this.#logger = logger;
+    this.#write = test;
+    this.#unleased = [...(process.platform === 'win32' ? [folder] : []), ...otherVolumes(folder)];
+    this.failed = new Promise((resolve) => {
+      this.#onFailed = resolve;
+    });
+    this.#timer = setInterval(() => this.#tick(), tickMs).unref();
+  }
+
+  /** Why the node cannot store a message now, or null. The health check needs no login, so this has no path. */
+  get problem(): string | null {
+    if (this.#failure !== null)
+      return `writes to the disk of the data folder fail with ${(this.#failure.error as NodeJS.ErrnoException).code}`;
+    return this.#expiredTicks >= STALLED_TICKS ? 'the disk of the data folder does not complete writes' : null;
+  }
+
+  /** The volume's present failure, which explains any other that ends the node meanwhile. */
+  get failure(): FolderError | null {
+    return this.#failure && volumeFailed(this.#failure.folder, this.#failure.error);
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  #tick(): void {
+    const { state } = this.#fence;
+    this.#expiredTicks = state === 'expired' ? this.#expiredTicks + 1 : 0;
+    if (this.#expiredTicks === STALLED_TICKS && this.#failure === null)
+      this.#logger.warn(
+        { folder: this.#folder },
+        'failed to renew the lease on the data folder; writes wait for the disk',
+      );
+    const isDue = ++this.#ticks % UNLEASED_TICKS === 0;
+    if (this.#isTesting || state === 'revoked') return;
+    if (this.#fence.takeFailure() || this.#failure !== null)
+      void this.#test(new Set([this.#folder, ...this.#unleased]));
+    else if (isDue) void this.#test(this.#unleased);
+  }
+
+  async #test(folders: Iterable<string>): Promise<void> {
+    this.#isTesting = true;
+    try {
+      for (const folder of folders) {
+        const error = await this.#write(folder).catch((thrown: Error) => thrown);
+        if (error !== undefined && isVolumeFailure(error)) return this.#fail(folder, error);
+      }
+      if (this.#failure !== null)
+        this.#logger.info({ folder: this.#failure.folder }, 'the volume accepts writes again');
+      this.#failure = null;
+      this.#failedTests = 0;
+    } finally {
+      this.#isTesting = false;
+    }
+  }
+
+  #fail(folder: string, error: Error): void {
+    const fields = { folder, error: error.message };
+    if (this.#failure === null) this.#logger.error(fields, 'writes to the volume fail; the node is not ready');
+    this.#failure = { folder, error };
+    if (++this.#failedTests < FAILED_TESTS) return;
+    this.#logger.error(fields, 'the volume has failed for good; stopping the node');
+    this.close();
+    this.#fence.revoke();
+    this.#onFailed(volumeFailed(folder, error));
+  }
+}
+
+/** The subfolders that are mount points, or links to other volumes. */
+function otherVolumes(folder: string): string[] {
+  const { dev } = statSync(folder);
+  return [JOURNAL_FOLDER, PARTITIONS_FOLDER]
+    .map((name) => join(folder, name))
+    .filter((path) => (statSync(path, { throwIfNoEntry: false })?.dev ?? dev) !== dev);
+}
+
+async function writeTestFile(folder: string): Promise<void> {
+  const path = join(folder, TEST_FILE);
+  try {
+    // Btrfs keeps a smaller file in its metadata.
+    await writeFile(path, new Uint8Array(4_096), { mode: 0o640, flush: true });
+  } finally {
+    await rm(path, { force: true });
+  }
+}
