@@ -5,14 +5,15 @@
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync, rmSync, statfsSync } from 'node:fs';
-import { rename, rm, statfs, writeFile } from 'node:fs/promises';
+import { mkdir, rename, rm, statfs, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { syncFolder } from '../../runtime/disk/data-directory.ts';
 import type { WriteFence } from '../../runtime/disk/write-fence.ts';
 import { RESERVE_PATH } from '../core/log/format/paths.ts';
 import { MIB } from '../model/limits.ts';
 
-const NAMES = ['reserve.1', 'reserve.2', 'reserve.3'];
+const FOLDER = 'reserves';
+const NAMES = [1, 2, 3].map((number) => join(FOLDER, String(number)));
 const RESERVE_BYTES = 2 * MIB;
 const FREE_BYTES_MIN = 64 * MIB;
 /** Delay of the first check, so that it does not slow the start. */
@@ -31,12 +32,15 @@ export function releaseReserveIfFull(folder: string): void {
 }
 
 /** Writes the missing reserves whenever the disk has room. Returns the function that stops this. */
-export function keepReserves(folder: string, fence: WriteFence): () => Promise<void> {
-  let writing = Promise.resolve();
-  const check = (): void => {
+export function keepReserves(folder: string, fence: WriteFence): () => Promise<unknown> {
+  let writing: Promise<unknown> = Promise.resolve();
+  const inTurn = (step: () => Promise<unknown>): void => {
     // After a failure, the next check tries again.
-    writing = writing.then(() => writeMissing(folder, fence)).catch(() => undefined);
+    writing = writing.then(step).catch(() => undefined);
   };
+  const makeFolder = (): Promise<unknown> => mkdir(join(folder, FOLDER), { recursive: true, mode: 0o750 });
+  const check = (): void => inTurn(() => makeFolder().then(() => writeMissing(folder, fence)));
+  inTurn(makeFolder);
   const timers = [setTimeout(check, FIRST_CHECK_MS).unref(), setInterval(check, CHECK_MS).unref()];
   return () => {
     for (const timer of timers) clearTimeout(timer);
@@ -45,7 +49,7 @@ export function keepReserves(folder: string, fence: WriteFence): () => Promise<v
 }
 
 async function writeMissing(folder: string, fence: WriteFence): Promise<void> {
-  const unfinished = join(folder, 'reserve.new');
+  const unfinished = join(folder, FOLDER, 'new');
   for (const path of NAMES.map((name) => join(folder, name)).filter((one) => !existsSync(one))) {
     const { bavail, bsize } = await statfs(folder);
     if (bavail * bsize < FREE_BYTES_MIN || fence.state !== 'valid') return;

@@ -117,9 +117,9 @@ function partitionsOf(files: readonly FoundFile[], journaled: readonly Partition
 function reportUnknownFiles({ files, report }: Verification): void {
   for (const { path } of files) {
     // A running or killed node has a lease file, which holds no data.
-    if (/^(lease\.[0-9a-f]+|audit\.log(\.\d)?|remote\.owner|(state-size|clock)\.json)$/.test(path)) continue;
+    if (/^(lease\.[0-9a-f]+|audit\.log(\.\d)?|remote\.owner|write-test|(state-size|clock)\.json)$/.test(path)) continue;
     if ([IDENTITY_FILE, OPENING_FILE, ...CLUSTER_FILES].includes(path)) continue;
-    if (/^(journal|pack-directories|set-aside|partitions\/\d+)\//.test(path)) continue;
+    if (/^(journal|pack-directories|reserves|set-aside|partitions\/\d+)\//.test(path)) continue;
     const [folder, name = ''] = path.split('/');
     const isOrphan = folder === PARTITIONS_FOLDER && parseOrphanName(name) !== null;
     const what = isOrphan ? 'was quarantined by the node: the partition is not in its catalog' : 'is not a log file';

@@ -11,7 +11,7 @@ import { History, unquoted } from './history.ts';
 import { createTopics, type Destination } from './messages/destination.ts';
 import { Load } from './messages/load.ts';
 import { type Messages, NumberedMessages, sizeProblemOf, TemplateMessages } from './messages/messages.ts';
-import { withDefaults } from './options.ts';
+import { type Options, withDefaults } from './options.ts';
 import type { Run, Stage } from './parts.ts';
 import { Links } from './program/links.ts';
 import { type Environment, runCommand } from './program/process-group.ts';

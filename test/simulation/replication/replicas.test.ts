@@ -333,3 +333,18 @@ test("only a follower's report of the leader's own epoch replaces the round that
   );
   t.is(roundTrips(1, epoch), 1);
 });
+
+test('a replica whose volume was mounted again does not outvote the only node that has the records', (t) => {
+  for (let seed = 1; seed <= 3; seed++) {
+    const scenario = new Scenario({ durability: 'interval', flushIntervalMs: 10_000 }, seed);
+    scenario.node(3).crash('process');
+    scenario.wait(4_000);
+    scenario.append(['a']);
+    scenario.node(1).crash('remount');
+    scenario.node(2).crash('process');
+    for (const node of [1, 3]) scenario.cluster.start(scenario.node(node));
+    scenario.wait(8_000);
+    scenario.heal();
+    t.deepEqual(scenario.keys(scenario.leader), ['a'], `seed ${seed}`);
+  }
+});

@@ -115,7 +115,7 @@ for (const [type, options, mode] of [
       mode === 'cluster' ? ['--cluster-join', `127.0.0.1:${port}`, '--cluster-port', port] : [],
     );
     const reserve = join(disk.data, 'journal/reserve');
-    await until(() => existsSync(reserve) && existsSync(join(disk.data, 'reserve.3')));
+    await until(() => existsSync(reserve) && existsSync(join(disk.data, 'reserves/3')));
     const writer = await connect(node.server);
     await writer.admin().createTopic('orders', { partitions: 1 });
     const producer = writer.producer();

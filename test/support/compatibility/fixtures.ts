@@ -52,6 +52,8 @@ export function writeArchive(archive: string, paths: readonly string[], read: (p
 export function forgetHost(data: string): void {
   for (const name of fs.readdirSync(data))
     if (name.startsWith('lease.') || name === 'remote.owner') fs.rmSync(join(data, name));
+  // Random bytes would only swell the archive.
+  fs.rmSync(join(data, 'reserves'), { recursive: true, force: true });
   const file = join(data, 'cluster.json');
   if (fs.existsSync(file))
     fs.writeFileSync(file, JSON.stringify({ ...JSON.parse(fs.readFileSync(file, 'utf8')), bootId: 'recorded' }));

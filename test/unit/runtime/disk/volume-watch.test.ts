@@ -1,5 +1,5 @@
 /** When a volume counts as failed, and which evidence lets a node trust its page cache. */
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -10,6 +10,7 @@ import { deadlineAfter, WriteFence } from '../../../../runtime/disk/write-fence.
 import { toFailure } from '../../../../src/cli/exit.ts';
 import { ClusterFolder } from '../../../../src/node/cluster/folder.ts';
 import { VolumeWatch } from '../../../../src/node/volume-watch.ts';
+import { needs } from '../../../support/optional.ts';
 import { until } from '../../../support/until.ts';
 
 function temporary(t: ExecutionContext): string {
@@ -101,4 +102,14 @@ test('after a kill, a cluster node trusts only the same folder in the same cache
   t.true(start().hostCrashed, 'killed under 0.5.0');
   asReleased(true);
   t.false(start().hostCrashed, 'stopped under 0.5.0');
+});
+
+needs('linux')('a cluster node records its start although no new file can be written', (t) => {
+  const path = temporary(t);
+  const start = (opening: number) => new ClusterFolder({ path, identity: { format: 2 }, opening } as DataFolder, true);
+  start(1).close(true);
+  symlinkSync('/dev/full', join(path, 'cluster.json.new'));
+  start(2).close(true);
+  start(3);
+  t.like(JSON.parse(readFileSync(join(path, 'cluster.json'), 'utf8')), { clean: false, starts: [0, 1, 2, 3] });
 });
