@@ -92,8 +92,11 @@ export class MetadataCopy {
   }
 
   #put(topic: Topic): TopicChange[] {
-    if (this.#topics.get(topic.id)?.version === topic.version) return [];
-    this.partitionCount += topic.partitions.length - (this.#topics.get(topic.id)?.partitions.length ?? 0);
+    const before = this.#topics.get(topic.id);
+    if (before?.version === topic.version) return [];
+    // A mirror's replacement loses its hidden name.
+    if (before !== undefined && before.name !== topic.name) this.#byName.delete(before.name);
+    this.partitionCount += topic.partitions.length - (before?.partitions.length ?? 0);
     this.#topics.set(topic.id, topic);
     if (topic.settings.eraseWithinMs === undefined) this.erased.delete(topic.id);
     else this.erased.set(topic.id, topic);

@@ -28,6 +28,8 @@ import type { RequestServices } from '../requests/request-context.ts';
 
 export interface MirrorInit extends QueueCoordinatorInit {
   readonly schedulerBudget: HeapBudget;
+  readonly freeBytesMin: number;
+  readonly freeRatioMin: number;
 }
 
 export interface MirrorTools {
@@ -139,9 +141,17 @@ export class MirrorHost {
     this.client.afterTurn();
   }
 
-  /** The local topics that the mirror writes or once wrote. */
-  topicsOf({ id }: Mirror): Topic[] {
-    return [...this.client.topics.all()].filter(({ mirror }) => mirror?.id === id);
+  /**
+   * The local topics that the mirror writes or once wrote. A replacement that follows the source has the name that it
+   * will take over, so that it is copied like any other topic. Other replacements are left out.
+   */
+  topicsOf({ id, rehearsal }: Mirror): Topic[] {
+    return [...this.client.topics.all()].flatMap((topic) => {
+      const link = topic.mirror;
+      if (link?.id !== id) return [];
+      if (link.replaces === undefined) return topic;
+      return link.state === 'copying' && rehearsal === undefined ? { ...topic, name: link.replaces.name } : [];
+    });
   }
 
   /** Returns the reason if the mirror's user may not run it now. A ban ends without any message, so callers keep asking. */

@@ -21,7 +21,7 @@ import type { Topic } from '../../src/model/topic.ts';
 import type { MirrorReply, MirrorRequest } from '../../src/requests/mirrors.ts';
 import { runTask, type Task } from '../messaging/task.ts';
 import { MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './contract.ts';
-import { attempt, MirrorError, MirrorHost, type MirrorInit, type MirrorTools } from './host.ts';
+import { attempt, MirrorError, MirrorHost, type MirrorInit, type MirrorTools, refusal } from './host.ts';
 import { Source } from './kafka/source.ts';
 import { alterMirror, checkDeletion, deleteMirror, planMirror, resumeMirror, setState } from './manager/definitions.ts';
 import { deletionImpact, reversalImpact } from './manager/impact.ts';
@@ -30,6 +30,10 @@ import { checkPlan, copiedState, previewPromotion, promote, selectTopics } from 
 import { emitMetrics, statusOf, summaryOf } from './manager/status.ts';
 import { MirrorSync } from './manager/sync.ts';
 import { isRetryable, retrying, verifyTopic } from './manager/verification.ts';
+import { promoteFrozen, rewind } from './replacement/commands.ts';
+import { checkNoRehearsal, endRehearsal, rehearsalImpact, rehearse } from './replacement/rehearsal.ts';
+import { checkReplaceable, frozenOf } from './replacement/replacements.ts';
+import { endReplacement, Reversal } from './replacement/reversal.ts';
 import { SchemaCopy } from './schemas/copy.ts';
 import { skipSchemaIds } from './schemas/promotion.ts';
 import { lossesOf } from './state/losses.ts';
@@ -94,7 +98,8 @@ class Mirrors implements Actor {
     for (const [id, sync] of this.#syncs)
       if (!mirrors.some((mirror) => mirror.id === id) && this.#syncs.delete(id)) sync.close();
     for (const mirror of mirrors) {
-      const sync = this.#syncs.get(mirror.id) ?? new MirrorSync(this.#host, mirror);
+      const sync =
+        this.#syncs.get(mirror.id) ?? new MirrorSync(this.#host, mirror, (own) => new Reversal(this.#host, own));
       this.#syncs.set(mirror.id, sync);
       sync.update(mirror);
     }
@@ -142,13 +147,40 @@ class Mirrors implements Actor {
     }
     const sync = this.#syncOf(name);
     if (action === 'verify') return yield* this.#verify(job, sync, options);
-    if (action === 'promote') return yield* (options.dryRun ? previewPromotion : promote)(host, job, sync, options);
+    if (action === 'promote') return yield* this.#promote(job, sync, options);
+    if (action === 'resume') return yield* this.#resume(job, sync, options);
     if (action === 'delete') return yield* this.#delete(job, sync, options);
     if (action === 'alter')
       yield* alterMirror(host, job, { ...sync.mirror, runAs: runAs ?? sync.mirror.runAs }, options);
-    else if (action === 'resume') yield* resumeMirror(host, sync.mirror, options);
     else yield* setState(host, sync.mirror, 'paused');
     return yield* this.#status(name);
+  }
+
+  *#promote(job: Job, sync: MirrorSync, options: MirrorOptions['promote']): Task<MirrorResults['promote']> {
+    const host = this.#host;
+    if (options.trial) return yield* sync.reversal.exclusively(rehearse(host, job, sync, options.dryRun));
+    checkNoRehearsal(sync.mirror);
+    if (options.force && !options.topics && frozenOf(host, sync.mirror).length > 0)
+      return yield* promoteFrozen(host, job, sync, options);
+    return yield* (options.dryRun ? previewPromotion : promote)(host, job, sync, options);
+  }
+
+  *#resume(job: Job, sync: MirrorSync, options: MirrorOptions['resume']): Task<MirrorStatus> {
+    const host = this.#host;
+    const { name, rehearsal } = sync.mirror;
+    if (options.rewind) {
+      checkNoRehearsal(sync.mirror);
+      const impact = yield* rewind(host, job, sync, options);
+      return { ...(yield* options.dryRun ? this.#status(name) : this.#begin(job, sync)), impact };
+    }
+    const ended = rehearsal && { impact: yield* rehearsalImpact(host, sync.mirror) };
+    if (options.dryRun) return { ...(yield* this.#status(name)), impact: NO_IMPACT, ...ended };
+    if (rehearsal !== undefined) {
+      yield* job.commit();
+      yield* sync.reversal.exclusively(retrying(host, () => endRehearsal(host, sync), isRetryable));
+    }
+    yield* resumeMirror(host, this.#syncOf(name).mirror, options);
+    return { ...(yield* this.#status(name)), ...ended };
   }
 
   /** With `discard`, it also continues a reverse that has stopped because it would destroy messages. */
@@ -162,20 +194,27 @@ class Mirrors implements Actor {
     const begun = spec.discard ? mirrorNamed(host.metadata.documents, name) : undefined;
     if (begun && host.topicsOf(begun).some(({ mirror }) => mirror?.state === 'reversing')) {
       const notes = [
-        `It continues although ${this.#syncOf(name).refusedLosses?.message ?? 'it may destroy messages'}.`,
+        `It continues although ${this.#syncOf(name).reversal.refusedLosses?.message ?? 'it may destroy messages'}.`,
       ];
       const impact = { ...NO_IMPACT, notes };
       if (dryRun) return { impact };
-      yield* alterMirror(host, job, { ...begun, runAs: runAs ?? begun.runAs }, spec);
+      const { skipSchemas: _, ...change } = spec;
+      yield* alterMirror(host, job, { ...begun, runAs: runAs ?? begun.runAs }, change);
       return { ...(yield* this.#begin(job, this.#syncOf(name))), impact };
     }
-    const { reversals, create } = yield* planMirror(host, job, name, spec, { reverses: true, runAs });
+    const { reversals, notes, create } = yield* planMirror(host, job, name, spec, { reverses: true, runAs });
+    yield* checkReplaceable(
+      host,
+      reversals.map(({ topic }) => topic),
+      'Reverse fewer topics at a time: give --topics, and widen the selection with "callboard mirror alter".',
+    );
     // Without `discard`, the plan has found that there are none.
     const losses = spec.discard ? yield* attempt(lossesOf(host, reversals)) : [];
     const impact = yield* reversalImpact(
       host,
       reversals,
       losses instanceof MirrorError ? ['unknown messages'] : losses,
+      notes,
     );
     if (dryRun) return { impact };
     yield* create();
@@ -190,28 +229,37 @@ class Mirrors implements Actor {
     const round = host.spawn(sync.round());
     while ((yield* round(FIRST_ROUND_WAIT_MS)) === undefined) if (sync.findings.has('topics')) break;
     yield* host.spawn(sync.copyState([]))(STATUS_WAIT_MS);
+    const isReplacing = sync.mirror.reverses || frozenOf(host, sync.mirror).length > 0;
+    host.spawn(sync.reversal.advance());
     for (;;) {
       const { topics, problems, name } = statusOf(host, sync);
       const topic = topics.find(({ state }) => state === 'reversing')?.topic;
       if (topic === undefined) break;
-      if (sync.refusedLosses !== null && !sync.mirror.discard) throw sync.refusedLosses;
-      job.proceed(`comparing ${topic}: ${problems.find((problem) => problem.topic === topic)?.message ?? 'running'}`);
+      if (sync.reversal.refusedLosses !== null && !sync.mirror.discard) throw sync.reversal.refusedLosses;
+      job.proceed(`replacing ${topic}: ${problems[0]?.message ?? sync.reversal.doing}`);
       yield* host.sleep(REVERSE_CHECK_MS);
       this.#syncOf(name);
     }
-    if (sync.mirror.reverses) yield* sync.round();
+    if (isReplacing && sync.mirror.state !== 'copying')
+      throw refusal('another command has stopped the mirror', 'See "callboard mirror status".');
+    if (isReplacing) yield* sync.reversal.exclusively(sync.round());
     return yield* this.#status(sync.mirror.name);
   }
 
   /** Topics that are kept get the copied state, as in a forced promotion. */
   *#delete(job: Job, sync: MirrorSync, options: MirrorOptions['delete']): Task<MirrorResults['delete']> {
+    checkNoRehearsal(sync.mirror);
+    const names = checkDeletion(this.#host, sync.mirror, options);
+    if (!options.dryRun && frozenOf(this.#host, sync.mirror).length > 0) {
+      yield* job.commit();
+      yield* endReplacement(this.#host, sync);
+    }
     const adopts = options.topics === 'keep' && !options.discard;
     const kept = adopts ? sync.copying.map(({ name }) => name) : [];
     const impact = yield* deletionImpact(this.#host, sync, options);
     if (options.dryRun) {
-      const topics = checkDeletion(this.#host, sync.mirror, options);
       if (kept.length > 0) checkPlan(yield* sync.preview(null), false, GIVE_UP);
-      return { topics, impact };
+      return { topics: names, impact };
     }
     if (options.discard || options.topics === 'delete') yield* sync.abandonPromotion();
     const unfinished = yield* sync.finishPromotion();
@@ -224,7 +272,7 @@ class Mirrors implements Actor {
       yield* sync.promote(null, plan);
     }
     const { topics } = yield* deleteMirror(this.#host, this.#syncOf(sync.mirror.name).mirror, options, sync.state);
-    const all = [...kept, ...topics];
+    const all = [...new Set([...kept, ...topics, ...(options.topics === 'keep' ? names : [])])];
     return { topics: all, ...(all.length > 0 && { impact }) };
   }
 

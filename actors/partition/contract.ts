@@ -219,6 +219,8 @@ export type PartitionResponse =
       readonly opened: Offset;
       readonly sizeBytes: number;
       readonly segments: number;
+      /** Where the last segment begins. Compaction has not read the records from there on. */
+      readonly activeFrom?: number;
       readonly expiry?: Expiry;
       readonly hasMarkers?: boolean;
       /** Reported by the leader in a cluster. */

@@ -6,6 +6,7 @@ import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, notSupported, supports } from '../../src/model/features.ts';
 import { FIRST_SCHEDULER_PARTITION, id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
+import { selectionOf } from '../../src/model/mirror/documents.ts';
 import {
   ATTACHMENTS,
   adoptionOf,
@@ -52,7 +53,17 @@ function* handle(context: RequestContext, request: MirrorSourceRequest): Handler
   if (request.action === 'read') return yield* read(context, request.log as PartitionId, request.offset);
   if (request.action === 'defer') return yield* defer(context, request.names);
   if (request.names.length > NAMES_MAX) return failed('INVALID_REQUEST', `names may have ${NAMES_MAX} entries`);
-  return ok({ topics: [...new Set(request.names)].flatMap((name) => factsOf(context, name) ?? []) });
+  const topics = [...new Set(request.names)].flatMap((name) => factsOf(context, name) ?? []);
+  return ok({ topics: withSelections(context, topics) });
+}
+
+function withSelections({ metadata }: RequestContext, topics: readonly TopicFacts[]): TopicFacts[] {
+  const shown = new Set<string>();
+  return topics.map((topic) => {
+    if (topic.mirror?.state !== 'promoted' || shown.has(topic.mirror.id)) return topic;
+    shown.add(topic.mirror.id);
+    return { ...topic, selection: selectionOf(metadata.documents, topic.mirror) };
+  });
 }
 
 function factsOf({ metadata }: RequestContext, name: string): TopicFacts | undefined {

@@ -72,12 +72,18 @@ export function listText(mirrors: readonly MirrorSummary[]): string {
   return [rows, ...stalls].join('\n');
 }
 
+const rehearsalLine = ({ name, rehearsal }: MirrorStatus): string =>
+  rehearsal === undefined
+    ? ''
+    : `A rehearsal has been running${sinceText(rehearsal.since)}. Nothing is copied, and the copy is ${Math.round(rehearsal.copyAgeSeconds)} s old. "callboard mirror resume ${name}" ends it.`;
+
 export function statusText(status: MirrorStatus): string {
   const { name, from, state, bytesPerSecond, topics, problems, problemCount, notes, setAside } = status;
   const limit = bytesPerSecond > 0 ? `, at most ${showBytes(bytesPerSecond).replace(/\d$/, '$& bytes')}/s` : '';
   return sections(
     [
       `Mirror ${name} of ${from.join()}: ${state}${sinceText(status.stalledSince)}${limit}${status.user === null ? '' : printable(`, for user ${status.user}`)}`,
+      rehearsalLine(status),
       status.stateAt ? `${STATE}: ${status.stateAgeSeconds?.toFixed(1)} s old` : '',
     ],
     [table(topics.map((one) => ({ topic: one.topic, state: one.state, partitions: one.partitions, ...lagOf(one) })))],

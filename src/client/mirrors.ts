@@ -13,8 +13,12 @@ export interface MirrorCallOptions extends CallOptions {
 }
 
 const TIMEOUT_MS = 30_000;
-/** Verifying and reversing read whole topics, so by default they take as long as they need. */
-const UNLIMITED: readonly MirrorAction[] = ['verify', 'reverse'];
+/** These actions and options read whole topics, so by default they take as long as they need. */
+const isUnlimited = (
+  action: MirrorAction,
+  { trial, rewind }: MirrorOptions['promote'] & MirrorOptions['resume'],
+): boolean => action === 'verify' || action === 'reverse' || trial === true || rewind === true;
+const NEW_FLAGS = ['dryRun', 'trial', 'rewind', 'skipSchemas'];
 /** These are repeated after a failover. */
 const REPEATABLE: readonly MirrorAction[] = ['list', 'status', 'verify', 'promote', 'pause', 'resume'];
 const RETRY_MS = 200;
@@ -45,13 +49,18 @@ export class MirrorAdmin {
 
   /** Makes this cluster follow the topics that `from` has promoted from it. Records that only it has are set aside. */
   reverse(name: string, options: Omit<MirrorOptions['reverse'], 'dryRun'> & MirrorCallOptions) {
-    return this.#run('reverse', name, options, [...SPEC_NAMES, 'discard']);
+    return this.#run('reverse', name, options, [...SPEC_NAMES, 'discard', 'skipSchemas']);
   }
 
   /** The dry run of {@link reverse}. There is no mirror yet, so it has no status. */
   async previewReverse(name: string, options: Omit<MirrorOptions['reverse'], 'dryRun'> & MirrorCallOptions) {
     const given = { ...options, dryRun: true };
-    return (await this.#run('reverse', name, given, [...SPEC_NAMES, 'discard', 'dryRun'])) as MirrorPreview;
+    return (await this.#run('reverse', name, given, [
+      ...SPEC_NAMES,
+      'discard',
+      'skipSchemas',
+      'dryRun',
+    ])) as MirrorPreview;
   }
 
   /** Replaces the given members of the mirror's definition. */
@@ -64,9 +73,9 @@ export class MirrorAdmin {
     return this.#run('pause', name, options, []);
   }
 
-  /** Also tries stopped partitions again. */
-  resume(name: string, options: MirrorOptions['resume'] & CallOptions = {}) {
-    return this.#run('resume', name, options, ['skipMissing']);
+  /** Also tries stopped partitions again, and ends a rehearsal. */
+  resume(name: string, options: MirrorOptions['resume'] & MirrorCallOptions = {}) {
+    return this.#run('resume', name, options, ['skipMissing', 'rewind', 'dryRun']);
   }
 
   /** Compares the offsets and checksums of both sides. */
@@ -76,7 +85,7 @@ export class MirrorAdmin {
 
   /** Waits until the topics have caught up with a source that no longer grows, and makes them writable. */
   promote(name: string, options: MirrorOptions['promote'] & MirrorCallOptions = {}) {
-    return this.#run('promote', name, options, ['topics', 'force', 'idleMs', 'dryRun']);
+    return this.#run('promote', name, options, ['topics', 'force', 'idleMs', 'trial', 'dryRun']);
   }
 
   /** Deletes the mirror. */
@@ -95,13 +104,15 @@ export class MirrorAdmin {
     const {
       signal,
       onProgress,
-      timeoutMs = UNLIMITED.includes(action) ? Infinity : TIMEOUT_MS,
+      timeoutMs = isUnlimited(action, Object(given)) ? Infinity : TIMEOUT_MS,
       ...options
     } = given ?? {};
     const deadline = performance.now() + timeoutMs;
     const limits = { ...(signal && { signal }), timeoutMs: Math.min(timeoutMs, TIMEOUT_MS) };
-    // A node of 0.5.0 would refuse even a `dryRun` that is false.
-    const json = JSON.stringify(options, (key, value) => (key === 'dryRun' && value === false ? undefined : value));
+    // A node of 0.5.0 would refuse even a new flag that is false.
+    const json = JSON.stringify(options, (key, value) =>
+      NEW_FLAGS.includes(key) && value === false ? undefined : value,
+    );
     const first = { call: 'mirror', action, name, options: json } as const;
     for (let job: string | undefined; ; ) {
       try {

@@ -5,7 +5,7 @@ import { CODECS, type Codec } from './batch.ts';
 import { type Fault, failed, fault, ok, type Result } from './faults.ts';
 import type { PartitionId, Timestamp, TopicId } from './ids.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, GIB, MIB, NAME_CHARS_MAX } from './limits.ts';
-import type { MirrorLink, TopicOrigin } from './mirror/link.ts';
+import type { StoredLink, TopicOrigin } from './mirror/link.ts';
 import { MQTT_PREFIX_RULE } from './mqtt/mapping.ts';
 import type { Principal } from './principal.ts';
 import { quoteShort } from './text.ts';
@@ -129,7 +129,7 @@ export interface Topic {
    */
   readonly grownAt?: Timestamp;
   /** Set if a mirror writes the topic, or once did. */
-  readonly mirror?: MirrorLink;
+  readonly mirror?: StoredLink;
   /**
    * Set on the copy of another Callboard cluster's topic. It is not sent to clients.
    * @hidden

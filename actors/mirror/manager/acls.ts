@@ -54,3 +54,15 @@ export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Tas
     host.context.log.info({ mirror: mirror.name, added: added.length, removed: removed.length }, 'copied ACL rules');
   return [...bindings.flatMap((rule) => (typeof rule === 'string' ? `not copied: ${rule}` : [])), ...notes];
 }
+
+/**
+ * Makes the local rules that the first mirror has copied to the promoted side those of its reversal, which then removes
+ * the ones that the promoted side has removed.
+ */
+export function* claimRules(host: MirrorHost, mirror: Mirror, following: readonly string[]): Task {
+  const documents = host.metadata.documents.list(AUTH_NAMESPACE).filter(({ key }) => key.startsWith('rule/'));
+  const rules = documents.map(({ json }): AclRule => JSON.parse(json));
+  const { wanted } = planRules(rules, { ...mirror, following, promoted: [], copied: [] });
+  const claimed = documents.filter(({ key }) => wanted.has(key));
+  yield* host.write(claimed.map(({ key }) => ({ key: mirrorKeys.rule(mirror.id, key), json: 'true' })));
+}

@@ -111,6 +111,50 @@ export function* compareLogs(localLog: ComparedLog, sourceLog: ComparedLog, rule
   return { records, matchedTo, difference };
 }
 
+/**
+ * Finds where the records end that two logs share, among the offsets from `begin` up to the limit. Null if they share
+ * none. Logs that have the same batch are taken to be equal before it, so it reads only a few batches: backwards from the
+ * limit in growing steps, and then by bisection.
+ */
+export function* sharedEnd(
+  local: ComparedLog,
+  source: ComparedLog,
+  begin: number,
+  rules: ComparisonRules,
+): Task<number | null> {
+  let shared: number | null = null;
+  let hasUnshared = false;
+  for (let [low, high, step] = [begin, rules.limit, 1]; low < high; step *= 2) {
+    const from: number = shared === null ? Math.max(low, high - step) : Math.floor((low + high) / 2);
+    const found = yield* firstMatch(local, source, from, { ...rules, limit: high });
+    hasUnshared ||= found.hasUnshared;
+    if (found.next === null) high = Math.min(from, found.offset);
+    else shared = low = found.next;
+  }
+  // Transaction markers may follow the last record.
+  return hasUnshared || shared === null ? shared : Math.max(shared, rules.limit);
+}
+
+/** Compares the first records from `from` on that both logs have. `next` is null unless they are equal. */
+function* firstMatch(
+  localLog: ComparedLog,
+  sourceLog: ComparedLog,
+  from: number,
+  rules: ComparisonRules,
+): Task<{ readonly offset: number; readonly next: number | null; readonly hasUnshared: boolean }> {
+  const [local, source] = [new Cursor(localLog, rules), new Cursor(sourceLog, rules)];
+  for (let hasUnshared = false; ; hasUnshared = true) {
+    const [ours, theirs] = [yield* local.peek(from), yield* source.peek(from)];
+    if (ours === null || theirs === null)
+      return { offset: from, next: null, hasUnshared: hasUnshared || ours !== theirs };
+    const isEqual = ours.offset === theirs.offset && ours.next === theirs.next && ours.checksum === theirs.checksum;
+    if (isEqual) return { offset: ours.offset, next: ours.next, hasUnshared };
+    if (ours.offset === theirs.offset || rules.digestRecords === null)
+      return { offset: Math.max(ours.offset, theirs.offset), next: null, hasUnshared: true };
+    (ours.offset < theirs.offset ? local : source).take();
+  }
+}
+
 /** Compaction may have used records beyond the compared offsets, up to the present end of the log. */
 function* dropSuperseded(side: Cursor, unmatched: Map<number, unknown>): Task {
   side.limit = Number.POSITIVE_INFINITY;

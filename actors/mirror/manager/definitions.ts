@@ -11,6 +11,7 @@ import {
   mirrorKeys,
   mirrorNamed,
   mirrorsOf,
+  selectionOf,
 } from '../../../src/model/mirror/documents.ts';
 import { isReadOnly, isStateTopic, MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import { MIRROR_MECHANISMS, MIRRORS_MAX, type MirrorOptions, type MirrorSpec } from '../../../src/model/mirror/spec.ts';
@@ -23,8 +24,10 @@ import { LoginRefused } from '../kafka/login.ts';
 import { Source, type SourceTopic } from '../kafka/source.ts';
 import { SourceRegistry } from '../schemas/source.ts';
 import { lossesOf, type Replaced } from '../state/losses.ts';
+import { claimRules } from './acls.ts';
+import { inheritedSpec } from './inheritance.ts';
 import type { Job } from './jobs.ts';
-import { planTopics, promotedFromHere, type TopicPlan } from './topics.ts';
+import { planTopics, type TopicPlan } from './topics.ts';
 
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\]):/;
 const NAMES_SHOWN = 5;
@@ -41,12 +44,16 @@ interface Validated {
   readonly mirror: Mirror;
   /** The local topics that a new mirror replaces. */
   readonly reversals: TopicPlan['reversals'];
+  /** What a reversal has taken over from the first mirror. */
+  readonly notes: readonly string[];
+  /** The first mirror copied this cluster's ACL rules. */
+  readonly hadRules: boolean;
 }
 
 export const some = (names: readonly string[], shown = NAMES_SHOWN): string =>
   names.slice(0, shown).join(', ') + (names.length > shown ? ` and ${names.length - shown} more` : '');
 
-function* contact(
+export function* contact(
   host: MirrorHost,
   from: readonly string[],
   given: MirrorSecrets,
@@ -82,7 +89,13 @@ function* contact(
 }
 
 /** Checks everything that would keep the mirror from working, and returns it as it is to be stored. */
-function* validated(host: MirrorHost, draft: Mirror, given: MirrorSecrets, isNew: boolean): Task<Validated> {
+function* validated(
+  host: MirrorHost,
+  draft: Mirror,
+  given: MirrorSecrets,
+  isNew: boolean,
+  skipSchemas = false,
+): Task<Validated> {
   const { source, described, secrets } = yield* contact(host, draft.from, given, isNew ? null : draft.cluster);
   try {
     if (source.cluster === host.cluster)
@@ -90,11 +103,12 @@ function* validated(host: MirrorHost, draft: Mirror, given: MirrorSecrets, isNew
         `${some(draft.from)} is this cluster`,
         'A mirror copies another cluster; check --from and --server.',
       );
+    const decidesSchemas = skipSchemas || secrets.schemas !== undefined;
+    const inherited =
+      isNew && draft.reverses ? yield* inheritedSpec(host, source, described, draft, decidesSchemas) : null;
     const mirror: Mirror = {
       ...draft,
-      ...(isNew &&
-        draft.reverses &&
-        !draft.topics && { topics: yield* promotedFromHere(host, source, described.keys()) }),
+      ...inherited?.spec,
       cluster: source.cluster ?? '',
       hasTls: secrets.tls !== undefined,
       mechanism: secrets.sasl?.mechanism ?? null,
@@ -110,22 +124,27 @@ function* validated(host: MirrorHost, draft: Mirror, given: MirrorSecrets, isNew
     const reached = yield* host.map([...source.brokers.keys()], (broker) => attempt(source.connection(broker)));
     if (reached.every((one) => one instanceof MirrorError))
       throw sourceError(`the source advertises brokers that cannot be reached: ${reached[0]?.message}`);
-    const reversals = isNew ? yield* checkTopics(host, source, mirror, described) : [];
+    const reversals = isNew ? yield* checkTopics(host, source, mirror, described, inherited?.required) : [];
     if (mirror.acls) yield* sourceRules(source);
     if (secrets.schemas) yield* new SourceRegistry(host, secrets.schemas).subjects();
-    return { mirror, reversals };
+    return { mirror, reversals, notes: inherited?.notes ?? [], hadRules: inherited?.hadRules ?? false };
   } finally {
     source.close();
   }
 }
 
+/** @param required if set, the conflict of another topic is left for the status to report. */
 function* checkTopics(
   host: MirrorHost,
   source: Source,
   mirror: Mirror,
   described: Contact['described'],
+  required: readonly string[] | undefined,
 ): Task<TopicPlan['reversals']> {
-  const { problems, follows, reversals } = yield* planTopics(host, source, mirror, described);
+  const { follows, reversals, ...plan } = yield* planTopics(host, source, mirror, described);
+  const problems = plan.problems.filter(
+    ({ cause, topic }) => cause !== 'conflict' || topic === undefined || (required?.includes(topic) ?? true),
+  );
   if (problems.length > 0) {
     const reasons = [...new Set(problems.map(({ message }) => message))].map((reason) => {
       const names = problems.flatMap(({ topic, message }) => (message === reason && topic) || []);
@@ -173,33 +192,40 @@ export function* planMirror(
   host: MirrorHost,
   job: Job,
   name: string,
-  spec: MirrorSpec,
+  spec: Omit<MirrorOptions['reverse'], 'dryRun'>,
   origin: Pick<Mirror, 'reverses' | 'runAs'>,
-): Task<Pick<Validated, 'reversals'> & { create(): Task }> {
+): Task<Pick<Validated, 'reversals' | 'notes'> & { create(): Task }> {
   const { documents } = host.metadata;
   if (mirrorNamed(documents, name) !== undefined)
     throw refusal(`the mirror ${name} exists`, 'Choose another name, or change it with "callboard mirror alter".');
   if (mirrorsOf(documents).length >= MIRRORS_MAX)
     throw refusal(`the limit of ${MIRRORS_MAX} mirrors is reached`, 'Delete a mirror that has been promoted.');
-  const { tls, sasl, schemas, ...plain } = spec;
+  const { tls, sasl, schemas, skipSchemas, ...plain } = spec;
   const write = storing(host, name);
   const draft: Mirror = {
     ...{ name, id: freshUuid(host.context.random), createdAt: Math.floor(host.context.now()), state: 'copying' },
     ...{ ...plain, ...origin, cluster: '', hasTls: false, mechanism: null, schemasUrl: null, secrets: '' },
   };
   job.proceed('connecting to the source');
-  const { mirror, reversals } = yield* validated(
+  const { mirror, reversals, notes, hadRules } = yield* validated(
     host,
     draft,
     { ...(tls && { tls }), ...(sasl && { sasl }), ...(schemas && { schemas }) },
     true,
+    skipSchemas,
   );
   function* create(): Task {
     yield* job.commit();
     yield* host.write([markerOf('mirrors')], FORMATS_DOCUMENTS);
+    if (mirror.acls && hadRules)
+      yield* claimRules(
+        host,
+        mirror,
+        reversals.map(({ topic }) => topic.name),
+      );
     yield* host.write([write(mirror)]);
   }
-  return { reversals, create };
+  return { reversals, notes, create };
 }
 
 export function* alterMirror(host: MirrorHost, job: Job, before: Mirror, change: Partial<MirrorSpec>): Task {
@@ -225,7 +251,7 @@ export function* setState(host: MirrorHost, mirror: Mirror, state: Mirror['state
   if (mirror.state === 'promoted' && state !== 'promoted')
     throw refusal(
       `the mirror ${mirror.name} has been promoted`,
-      'Its topics are writable, and it copies nothing any more.',
+      'Its topics are writable, and it copies nothing any more. "callboard mirror resume --rewind" takes the promotion back.',
     );
   if (mirror.state !== state) yield* host.write([storing(host, mirror.name)({ ...mirror, state })]);
 }
@@ -245,11 +271,13 @@ export function* resumeMirror(host: MirrorHost, mirror: Mirror, { skipMissing }:
 }
 
 const unpromotedOf = (host: MirrorHost, mirror: Mirror): Topic[] =>
-  host.topicsOf(mirror).filter((topic) => isReadOnly(topic.mirror) && !isStateTopic(topic.name));
+  host
+    .topicsOf(mirror)
+    .filter((topic) => isReadOnly(topic.mirror) && !isStateTopic(topic.name) && !topic.mirror.replaces);
 
 /** Returns the names of the topics that are not promoted, and throws unless the options say what becomes of them. */
 export function checkDeletion(host: MirrorHost, mirror: Mirror, options: MirrorOptions['delete']): string[] {
-  const names = unpromotedOf(host, mirror).map(({ name }) => name);
+  const names = unpromotedOf(host, mirror).flatMap((topic) => (topic.mirror?.state === 'aside' ? [] : topic.name));
   if (names.length > 0 && options.topics === undefined)
     throw refusal(
       `the mirror ${mirror.name} has topics that are not promoted: ${some(names)}`,
@@ -258,7 +286,18 @@ export function checkDeletion(host: MirrorHost, mirror: Mirror, options: MirrorO
   return names;
 }
 
-/** A topic that a reverse has frozen holds this cluster's own records, so it is never deleted. */
+/** The old source may still ask for it, in a reversal. Those of earlier mirrors go once their topics have. */
+function* keepSelection(host: MirrorHost, mirror: Mirror): Task {
+  const { documents } = host.metadata;
+  const used = new Set([...host.client.topics.all()].map((topic) => mirrorKeys.selection(topic.mirror?.id)));
+  const key = mirrorKeys.selection(mirror.id);
+  const unused = mirrorDocumentsUnder(documents, mirrorKeys.selection()).filter((one) => !used.has(one.key));
+  yield* host.write([
+    ...unused.map((one) => ({ key: one.key, json: null })),
+    ...(used.has(key) ? [{ key, json: JSON.stringify({ ...selectionOf(documents, mirror), hasEnded: true }) }] : []),
+  ]);
+}
+
 export function* deleteMirror(
   host: MirrorHost,
   mirror: Mirror,
@@ -279,6 +318,7 @@ export function* deleteMirror(
     });
   });
   yield* state.remove();
+  yield* keepSelection(host, mirror);
   const keys = mirrorDocumentsUnder(host.metadata.documents, `${mirror.id}/`).map(({ key }) => key);
   yield* host.write([...[...keys, mirrorKeys.mirror(mirror.name)].map((key) => ({ key, json: null })), ERASE_HISTORY]);
   return { topics: topics.map(({ name }) => name) };

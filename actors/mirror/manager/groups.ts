@@ -140,7 +140,7 @@ export function* hasOwnCommits(host: MirrorHost, { id: mirror }: Mirror, group: 
 
 type Answered = CoordinatorResponse & { type: 'answered' };
 
-function* askCoordinator(
+export function* askCoordinator(
   host: MirrorHost,
   coordinator: number,
   ask: CoordinatorRequest['ask'],

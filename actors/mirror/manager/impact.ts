@@ -35,7 +35,10 @@ export function promotionImpact(
 }
 
 /** The offsets that each partition has. Undefined for a partition that does not respond. */
-function* rangesOf(host: MirrorHost, { partitions }: Topic): Task<({ begin: number; end: number } | undefined)[]> {
+export function* rangesOf(
+  host: MirrorHost,
+  { partitions }: Topic,
+): Task<({ begin: number; end: number } | undefined)[]> {
   const described = yield* host.map(partitions, (log) =>
     attempt(host.partition<'described'>(log, { type: 'describe' })),
   );
@@ -46,7 +49,8 @@ const uncounted = (count: number): string[] =>
   count > 0 ? [`The counts leave out ${countText(count, 'partition')} whose offsets are unknown.`] : [];
 
 export function* deletionImpact(host: MirrorHost, sync: MirrorSync, options: MirrorOptions['delete']): Task<Impact> {
-  const { copying, mirror } = sync;
+  const { mirror } = sync;
+  const copying = sync.copying.filter((topic) => !topic.mirror?.replaces);
   if (copying.length === 0) return { deleted: 0, effects: [], notes: [] };
   if (options.topics === 'delete') {
     const ranges = (yield* host.map(copying, (topic) => rangesOf(host, topic))).flat();
@@ -76,6 +80,7 @@ export function* reversalImpact(
   host: MirrorHost,
   reversals: TopicPlan['reversals'],
   losses: readonly string[],
+  inherited: readonly string[],
 ): Task<Impact> {
   // The reverse itself compares the records. Here, the offsets at which the promoted side stopped copying must do.
   const tails = yield* host.map(reversals, function* ({ topic, copiedTo }) {
@@ -89,6 +94,7 @@ export function* reversalImpact(
   const topics = reversals.map(({ topic }) => topic);
   const notes = [
     ...(topics.length > 0 ? [`Replaces ${namesOf(topics)} with read-only copies from the promoted side.`] : []),
+    ...inherited,
     ...(setAside > 0
       ? [
           `Up to ${messagesText(setAside)} that the promoted side never got move to set-aside topics, out of their consumers' reach.`,

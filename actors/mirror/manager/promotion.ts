@@ -48,7 +48,10 @@ export function selectTopics(
   const selected = topics.filter(({ name }) => patterns === undefined || matchesAny(patterns, name));
   const reversing = selected.filter((topic) => topic.mirror?.state === 'reversing').map(({ name }) => name);
   if (reversing.length > 0)
-    throw refusal(`the reverse of ${some(reversing)} has not finished`, 'See "callboard mirror status".');
+    throw refusal(
+      `the reverse of ${some(reversing)} has not finished`,
+      'See "callboard mirror status". If the source is lost, promote all topics with --force.',
+    );
   return selected.sort((one, other) => (one.name < other.name ? -1 : 1));
 }
 

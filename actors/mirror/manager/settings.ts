@@ -49,6 +49,7 @@ export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefin
       ...copy?.origin,
       topic: facts.id,
       partitions: facts.partitions,
+      createdAt: facts.createdAt,
       firstIds: firstIdsOf(facts),
       followed,
       consumers,

@@ -3,9 +3,11 @@ import type { EmitMetric } from '../../../src/model/metrics.ts';
 import {
   mirrorDocumentsUnder,
   mirrorKeys,
+  type Rehearsal,
   readMirrorDocument,
   type Stop,
 } from '../../../src/model/mirror/documents.ts';
+import { replacementNameOf } from '../../../src/model/mirror/link.ts';
 import type {
   MirroredTopic,
   MirrorProblem,
@@ -19,6 +21,7 @@ import type { MirrorHost } from '../host.ts';
 import type { MirrorSync } from './sync.ts';
 
 export const LISTED_MAX = 200;
+const REHEARSAL_MS_MAX = 3_600_000;
 const STATE_AGE_MS_MAX = 300_000;
 
 /** Waiting does not make the two sides equal. */
@@ -27,9 +30,26 @@ export const isPermanent = ({ cause }: MirrorProblem): boolean =>
 
 const isStall = ({ cause }: MirrorProblem): boolean => cause === 'stalled';
 
+function rehearsalProblems({ context }: MirrorHost, { since }: Rehearsal, sync: MirrorSync): MirrorProblem[] {
+  const message = `a rehearsal has kept the copy from following its source for over an hour; end it with "callboard mirror resume ${sync.mirror.name}"`;
+  const isForgotten = context.now() - since > REHEARSAL_MS_MAX;
+  return [
+    ...(isForgotten ? [{ cause: 'rehearsal', message, since: since + REHEARSAL_MS_MAX } as const] : []),
+    ...(sync.findings.get('promotion')?.problems ?? []),
+    ...sync.reversal.problems,
+  ];
+}
+
+function rehearsalOf({ context }: MirrorHost, { mirror }: MirrorSync): Pick<MirrorStatus, 'rehearsal'> {
+  if (mirror.rehearsal === undefined) return {};
+  const { since, copiedAt } = mirror.rehearsal;
+  return { rehearsal: { since, copiedAt, copyAgeSeconds: Math.max(0, Math.round(context.now() - copiedAt) / 1_000) } };
+}
+
 /** A problem of the whole source or of a topic hides those of the partitions that it explains. */
 export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] {
   const { mirror } = sync;
+  if (mirror.rehearsal !== undefined) return rehearsalProblems(host, mirror.rehearsal, sync);
   if (mirror.state === 'promoted') return [...(sync.findings.get('promotion')?.problems ?? [])];
   const stops = sync.copying.flatMap(({ id, name, partitions }) =>
     partitions.flatMap((_, partition) => {
@@ -39,6 +59,7 @@ export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] 
   );
   const isUnreachable = Boolean(sync.findings.get('source')?.problems.length);
   const found = [...sync.findings.values()].flatMap(({ problems }) => problems);
+  found.push(...sync.reversal.problems);
   const explained = new Set(found.map(({ topic }) => topic));
   const ofPartitions = [
     ...stops,
@@ -67,11 +88,19 @@ export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] 
   return [...ofRights, ...found, ...ofPartitions].filter(({ topic }) => !isPromoted(topic));
 }
 
-function describeTopic(sync: MirrorSync, topic: Topic, hindrance?: 'stopped' | 'stalled'): MirroredTopic {
+function describeTopic(
+  host: MirrorHost,
+  sync: MirrorSync,
+  topic: Topic,
+  hindrance?: 'stopped' | 'stalled',
+): MirroredTopic {
   const base = { topic: topic.name, partitions: topic.partitions.length };
   const link = topic.mirror?.state;
   if (link === 'promoted') return { ...base, state: link, lagRecords: 0, lagSeconds: 0 };
-  if (link === 'reversing') return { ...base, state: link, lagRecords: null, lagSeconds: 0 };
+  if (link === 'reversing') {
+    const replacement = host.metadata.topic(replacementNameOf(topic.id));
+    return { ...base, state: link, lagRecords: null, lagSeconds: 0, ...(replacement && sync.lags.total(replacement)) };
+  }
   const state = hindrance ?? (sync.mirror.state === 'copying' ? 'copying' : 'paused');
   return { ...base, state, ...sync.lags.total(topic) };
 }
@@ -92,9 +121,10 @@ export function lastPromotionOf({ metadata }: MirrorHost, { mirror }: MirrorSync
 }
 
 function stateOf(
-  { mirror: { state } }: MirrorSync,
+  { mirror: { state, rehearsal } }: MirrorSync,
   problems: readonly MirrorProblem[],
 ): Pick<MirrorSummary, 'state' | 'stalledSince'> {
+  if (rehearsal !== undefined) return { state: 'rehearsing' };
   if (state !== 'copying' || problems.length === 0) return { state };
   return {
     state: problems.every(isStall) ? 'stalled' : 'failing',
@@ -111,8 +141,8 @@ export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problems
     isDenied || stopped.has(name) ? 'stopped' : stalled.has(name) ? 'stalled' : undefined;
   const topics = host
     .topicsOf(mirror)
-    .filter((topic) => topic.mirror?.state !== 'aside')
-    .map((topic) => describeTopic(sync, topic, hindranceOf(topic)))
+    .filter((topic) => topic.mirror?.state !== 'aside' && !topic.mirror?.replaces)
+    .map((topic) => describeTopic(host, sync, topic, hindranceOf(topic)))
     .sort((one, other) => (one.topic < other.topic ? -1 : 1));
   const lags = topics.map(({ lagRecords }) => lagRecords);
   return {
@@ -137,6 +167,7 @@ export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problems
     problems: problems.slice(0, LISTED_MAX),
     notes: [...sync.stateNotes, ...[...sync.findings.values()].flatMap(({ notes }) => notes)].slice(0, LISTED_MAX),
     ...lastPromotionOf(host, sync),
+    ...rehearsalOf(host, sync),
     setAside: mirrorDocumentsUnder(host.metadata.documents, mirrorKeys.setAside(mirror.id)).map(({ json }) =>
       JSON.parse(json),
     ),

@@ -13,22 +13,23 @@ import { MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import type { MirrorCause, MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { selectsTopic } from '../../../src/model/mirror/spec.ts';
 import { adoptionOf } from '../../../src/model/mirror/state.ts';
-import { TOPIC_SETTINGS, type Topic } from '../../../src/model/topic.ts';
-import { type Task, wait } from '../../messaging/task.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { Source, type SourceTopic } from '../kafka/source.ts';
 import { SchemaCopy } from '../schemas/copy.ts';
 import { Adopter } from '../state/adoption.ts';
 import { StateCopy } from '../state/copy.ts';
 import type { Plan } from '../state/plan.ts';
+import type { Unit } from '../state/survey.ts';
+import { Turns } from '../turns.ts';
 import { syncAcls } from './acls.ts';
-import { checkLosses, setState } from './definitions.ts';
+import { setState } from './definitions.ts';
 import { syncGroups } from './groups.ts';
 import { Lags } from './lag.ts';
 import { followLogStarts } from './log-starts.ts';
-import { setAsideTails } from './reversal.ts';
 import { copyAttachments } from './settings.ts';
-import { CopiedProgress, restoreSubscriptions, saveSubscriptions } from './subscriptions.ts';
+import { CopiedProgress, restoreSubscriptions } from './subscriptions.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
 
 const ROUND_MS = 2_000;
@@ -40,7 +41,6 @@ const REST_MS_MAX = 30_000;
 const SCHEMAS_MS = 10_000;
 /** A fetcher repeats its problems every second. */
 const FETCH_PROBLEMS_MS = 2_500;
-const REVERSALS_AT_ONCE = 4;
 
 interface Findings {
   readonly problems: readonly MirrorProblem[];
@@ -54,36 +54,34 @@ const WITHHELD = {
     'queues, delayed messages, MQTT sessions and retained values, AMQP queues, topic modes, schema bindings and settings such as keepUnconsumed and mqttPrefix are not copied while a node of either cluster runs an earlier release',
 };
 
-/** Runs tasks one after the other. */
-class Turns {
-  /** The first one has its turn. */
-  readonly #waiting: (() => void)[] = [];
-
-  *run<T>(task: Task<T>): Task<T> {
-    yield* wait((proceed) => this.#waiting.push(() => proceed()) === 1 && proceed());
-    try {
-      return yield* task;
-    } finally {
-      this.#waiting.shift();
-      this.#waiting[0]?.();
-    }
-  }
+/** Replaces the frozen topics of a reversal or rewind. */
+export interface Replacer {
+  readonly problems: readonly MirrorProblem[];
+  /** Why a reverse that has already frozen its topics needs `discard`. */
+  readonly refusedLosses: MirrorError | null;
+  /** For the progress of a command. */
+  readonly doing: string;
+  freeze(planned: TopicPlan['reversals']): Task;
+  /** Takes the replacement, or the end of a rehearsal, as far as it can go now. */
+  advance(): Task;
+  /** Runs a task that must not overlap with {@link advance}. */
+  exclusively<T>(task: Task<T>): Task<T>;
+  /** Ends the step that is running, because the mirror has changed. */
+  interrupt(): void;
 }
 
 export class MirrorSync {
   mirror: Mirror;
   readonly lags: Lags;
   readonly state: StateCopy;
+  readonly reversal: Replacer;
   readonly #adopter: Adopter;
   /** When the source last answered, in Unix ms. */
   seenAt: number | null = null;
-  /** Why a reverse that has already frozen its topics needs `discard`. */
-  refusedLosses: MirrorError | null = null;
   /** What the last run of each step has found. */
   readonly findings = new Map<string, Findings>();
   readonly #host: MirrorHost;
   readonly #fetchProblems = new Map<string, { readonly problems: readonly MirrorProblem[]; readonly at: number }>();
-  readonly #reversing = new Set<TopicId>();
   /** Rounds do not overlap, so that a group offset never replaces one that was read later. */
   readonly #rounds = new Turns();
   readonly #cuts = new Turns();
@@ -94,22 +92,21 @@ export class MirrorSync {
   #isDenied = false;
   #isClosed = false;
 
-  constructor(host: MirrorHost, mirror: Mirror) {
+  constructor(host: MirrorHost, mirror: Mirror, replacerOf: (sync: MirrorSync) => Replacer) {
     this.mirror = mirror;
     this.#host = host;
     this.#source = Source.of(host, mirror);
     this.lags = new Lags(host);
     this.state = new StateCopy(host, this);
     this.#adopter = new Adopter(host, this);
+    this.reversal = replacerOf(this);
     host.spawn(this.#repeat(ROUND_MS, () => this.round()));
+    host.spawn(this.#repeat(ROUND_MS, () => this.reversal.advance(), 0));
     host.spawn(this.#repeat(ROUND_MS, () => this.copyState()));
     host.spawn(this.#repeat(ROUND_MS, () => this.finishPromotion()));
     host.spawn(this.#repeat(SCHEMAS_MS, () => this.copySchemas()));
     const progress = new CopiedProgress(host);
-    if (mirror.reverses)
-      host.spawn(
-        this.#repeat(ROUND_MS, () => this.#promotions.run(this.#showProgress(progress)), PROGRESS_REST_FACTOR),
-      );
+    host.spawn(this.#repeat(ROUND_MS, () => this.#promotions.run(this.#showProgress(progress)), PROGRESS_REST_FACTOR));
   }
 
   get copying(): Topic[] {
@@ -130,11 +127,13 @@ export class MirrorSync {
     this.mirror = mirror;
     this.#source.close();
     this.#source = Source.of(this.#host, mirror);
+    this.reversal.interrupt();
     this.findings.clear();
   }
 
   close(): void {
     this.#isClosed = true;
+    this.reversal.interrupt();
     this.#source.close();
   }
 
@@ -239,22 +238,7 @@ export class MirrorSync {
       if (copy?.mirror?.id === mirror.id && copy.mirror.state === 'copying' && copy.origin?.topic === facts.id)
         notes.push(...(yield* copyAttachments(host, facts, copy)));
     }
-    for (const { topic, step } of reversals)
-      if (topic.mirror?.state !== 'reversing')
-        yield* host.changeTopic({
-          action: 'link',
-          topic: topic.id,
-          mirror: mirror.id,
-          link: { ...step.link, state: 'reversing' },
-        });
-    // The failure of a reversal ends with it, also if its topic was deleted or is no longer selected.
-    const planned = new Set(reversals.map(({ topic }) => `reverse ${topic.id}`));
-    for (const step of this.findings.keys())
-      if (step.startsWith('reverse ') && !planned.has(step)) this.findings.delete(step);
-    const waiting = reversals.filter(({ topic }) => !this.#reversing.has(topic.id));
-    const hasFailed = ({ topic }: (typeof waiting)[0]): number => Number(this.findings.has(`reverse ${topic.id}`));
-    host.spawn(this.#reverseAll(waiting.sort((one, other) => hasFailed(one) - hasFailed(other))));
-    yield* this.#releaseSetAside();
+    yield* this.reversal.freeze(reversals);
     if (follows.length > 0) yield* this.lags.measure(this.#source, this.copying, described);
     const known = new Set(this.findings.get('topics')?.problems.map(({ topic, cause }) => `${topic} ${cause}`));
     for (const { topic, cause, message: reason } of problems)
@@ -263,62 +247,8 @@ export class MirrorSync {
     return { problems, notes };
   }
 
-  *#reverseAll(reversals: TopicPlan['reversals']): Task {
-    const sync = this;
-    for (const { topic } of reversals) this.#reversing.add(topic.id);
-    // A message may have been scheduled between the check of the command and the freeze.
-    const topics = reversals.map(({ topic }) => topic);
-    const refused =
-      (yield* attempt(checkLosses(this.#host, this.mirror, reversals))) ||
-      (yield* attempt(saveSubscriptions(this.#host, this.mirror, topics)));
-    if (reversals.length > 0)
-      this.refusedLosses = refused instanceof MirrorError && refused.fault.code === 'INVALID_REQUEST' ? refused : null;
-    yield* this.#host.map(
-      reversals,
-      function* (reversal) {
-        const { id, name } = reversal.topic;
-        if ((yield* sync.#step(`reverse ${id}`, 'storage', sync.#reverse(reversal, refused || null), name)) === null)
-          sync.findings.delete(`reverse ${id}`);
-        sync.#reversing.delete(id);
-      },
-      REVERSALS_AT_ONCE,
-    );
-  }
-
-  *#reverse(
-    { topic: { id }, promoted, step, adoptedTo, adopted }: TopicPlan['reversals'][0],
-    refused: MirrorError | null,
-  ): Task<Partial<Findings>> {
-    if (refused !== null) throw refused;
-    const [host, source, { mirror }] = [this.#host, this.#source, this];
-    const topic = host.metadata.topic(id);
-    if (topic?.mirror?.state !== 'reversing') return {};
-    const proceed = (): void => {
-      if (this.#isClosed || source !== this.#source) throw sourceError('the mirror has changed');
-      const denial = host.denial(mirror);
-      if (denial !== null) throw denial;
-    };
-    yield* setAsideTails({ host, source, proceed }, mirror, { topic, adoptedTo, adopted }, promoted);
-    // The settings that this cluster has chosen for the topic stay.
-    const isOwn = (name: keyof Topic['settings']) =>
-      !step.origin?.hasReturned || TOPIC_SETTINGS[name].mirrored !== 'used';
-    const own = Object.fromEntries((topic.own ?? []).filter(isOwn).map((name) => [name, topic.settings[name]]));
-    yield* host.changeTopic({ ...step, settings: { ...own, ...step.settings } });
-    yield* this.#releaseSetAside();
-    return {};
-  }
-
-  /** A topic of set-aside records becomes an ordinary one once its report shows that it is complete. */
-  *#releaseSetAside(): Task {
-    const host = this.#host;
-    const { id: mirror } = this.mirror;
-    for (const { id, name, mirror: link } of host.topicsOf(this.mirror))
-      if (link?.state === 'aside' && readMirrorDocument(host.metadata.documents, mirrorKeys.setAside(mirror, name)))
-        yield* attempt(host.changeTopic({ action: 'link', topic: id, mirror, link: null }));
-  }
-
   *#restoreSubscriptions(): Task<Partial<Findings>> {
-    if (this.mirror.reverses) yield* restoreSubscriptions(this.#host, this.mirror);
+    yield* restoreSubscriptions(this.#host, this.mirror);
     return {};
   }
 
@@ -408,6 +338,7 @@ export class MirrorSync {
   }
 
   *end(): Task {
+    if (this.mirror.rehearsal !== undefined) return;
     yield* setState(
       this.#host,
       mirrorNamed(this.#host.metadata.documents, this.mirror.name) ?? this.mirror,
@@ -422,6 +353,15 @@ export class MirrorSync {
 
   promote(topics: readonly TopicId[] | null, plan: Plan | null, wasPlanned = false): Task {
     return this.#promotions.run(this.#adopter.promote(topics, plan, wasPlanned));
+  }
+
+  discardState(units: readonly Unit[]): Task {
+    return this.#promotions.run(this.#adopter.discard(units));
+  }
+
+  /** Returns once the rounds that are running have ended. */
+  *settle(): Task {
+    for (const turns of [this.#rounds, this.#cuts, this.#schemaRounds]) yield* turns.run(this.#host.sleep(1));
   }
 
   abandonPromotion(): Task {

@@ -2,7 +2,7 @@
 
 import { supports } from '../../../src/model/features.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
-import { isReadOnly, linkText, type MirrorLink, type TopicOrigin } from '../../../src/model/mirror/link.ts';
+import { isReadOnly, isRewound, type MirrorLink, type TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { MIRROR_TOPICS_MAX, matchesAny, selectsTopic } from '../../../src/model/mirror/spec.ts';
 import type { TopicFacts } from '../../../src/model/mirror/state.ts';
@@ -17,7 +17,7 @@ import { type Follow, withFacts } from './settings.ts';
 
 export interface TopicPlan {
   readonly follows: Follow[];
-  /** Local topics that the source has promoted, each with the step that replaces it. */
+  /** Local topics that the source has promoted, or that a rewind has frozen, each with the step that creates its copy. */
   readonly reversals: {
     readonly topic: Topic;
     readonly promoted: SourceTopic;
@@ -25,11 +25,21 @@ export interface TopicPlan {
     readonly adoptedTo: TopicOrigin['adoptedTo'];
     readonly adopted: TopicOrigin['adopted'];
     readonly copiedTo: TopicOrigin['copiedTo'];
+    readonly promotedAt: TopicOrigin['promotedAt'];
   }[];
   readonly facts: TopicFacts[];
   isCallboard: boolean;
   readonly problems: MirrorProblem[];
   readonly notes: string[];
+}
+
+export const REHEARSING = 'the source has promoted its copy only for a rehearsal, which "mirror resume" ends there';
+
+/** The state of the source's topic, such as `promoted`, if that is a copy of the local one. */
+export function relationOf(host: MirrorHost, topic: Topic, { link, facts }: SourceSettings): string | undefined {
+  const [state, sourceTopic] = link?.split(' ') ?? [];
+  const isRestored = facts?.origin?.topic === topic.id && facts.origin.createdAt === topic.createdAt;
+  return sourceTopic === kafkaIdOf(host.cluster, topic.id) || isRestored ? state : undefined;
 }
 
 export function* planTopics(
@@ -123,10 +133,17 @@ function planTopic(
       problem('recreated', 'the source has deleted the topic and created another of the same name');
     else if (isOutdated(topic, step))
       plan.follows.push({ ...step, partitions: Math.max(step.partitions, topic.partitions.length) });
+  } else if (state === 'reversing' && isRewound(topic.mirror)) {
+    const { copiedTo, promotedAt, hasReturned } = topic.origin ?? {};
+    // The queues and sessions of a promotion that is taken back are outdated.
+    const isOutdated = hasReturned || topic.mirror?.previous?.state === 'promoted';
+    const returned = isOutdated && step.origin && { origin: { ...step.origin, hasReturned: true } };
+    const unadopted = { adoptedTo: undefined, adopted: undefined };
+    plan.reversals.push({ topic, promoted: found, ...unadopted, copiedTo, promotedAt, step: { ...step, ...returned } });
   } else if (state === null || state === 'reversing') {
-    const sourceTopic = kafkaIdOf(host.cluster, topic.id);
-    const isPromoted = given.link === linkText({ state: 'promoted', sourceTopic });
-    const { adoptedTo, adopted, copiedTo } = facts?.origin ?? {};
+    const relation = relationOf(host, topic, given);
+    const isPromoted = relation === 'promoted';
+    const { adoptedTo, adopted, copiedTo, promotedAt } = facts?.origin ?? {};
     const returned = adoptedTo && step.origin && { origin: { ...step.origin, hasReturned: true } };
     if (isPromoted && mirror.reverses && (state !== null || !isReadOnly(topic.mirror)))
       plan.reversals.push({
@@ -135,9 +152,11 @@ function planTopic(
         adoptedTo,
         adopted,
         copiedTo,
-        step: { ...step, ...returned, replaces: topic.id },
+        promotedAt,
+        step: { ...step, ...returned },
       });
-    else if (given.link?.endsWith(sourceTopic))
+    else if (relation === 'rehearsing') problem('conflict', REHEARSING);
+    else if (relation !== undefined)
       problem(
         'conflict',
         `the source's topic is a copy of this one${isPromoted ? '; use "mirror reverse"' : ' that is not promoted'}`,
@@ -161,16 +180,3 @@ const isOutdated = (
   !hasSettings(topic, settings) ||
   namesOf(settings).some((name) => inherited?.includes(name) === false && !topic.own?.includes(name)) ||
   JSON.stringify([origin, mappedBy]) !== JSON.stringify([topic.origin, topic.mappedBy]);
-
-/** The local topics from which the source's topics of the same name were promoted. */
-export function* promotedFromHere(host: MirrorHost, source: Source, described: Iterable<string>): Task<string[]> {
-  const configs = yield* sourceSettings(
-    source,
-    [...described].filter((name) => host.metadata.topic(name) !== undefined),
-  );
-  return [...configs].flatMap(([name, given]) => {
-    const topic = host.metadata.topic(name);
-    const link = topic && linkText({ state: 'promoted', sourceTopic: kafkaIdOf(host.cluster, topic.id) });
-    return typeof given !== 'string' && given.link === link ? name : [];
-  });
-}

@@ -10,7 +10,7 @@ import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { isOutOfRange, isSameTopic, type Source, type SourcePartition } from '../kafka/source.ts';
 import { type LogRead, measure, NO_BYTES, readLocal } from '../local-log.ts';
-import { type Comparison, compareLogs } from './comparison.ts';
+import { type Comparison, type ComparisonRules, compareLogs } from './comparison.ts';
 
 export interface Inspection {
   readonly host: MirrorHost;
@@ -21,7 +21,7 @@ export interface Inspection {
 
 /** A read from another node must fit one frame of its link. */
 export const LOCAL_READ_BYTES = 512 * KIB;
-const FETCH = { waitMs: 100, bytesMax: MIB, partitionBytesMax: MIB };
+const FETCH_WAIT_MS = 100;
 const PARTITIONS_AT_ONCE = 4;
 /** Enough to outlast a failover on either side. */
 const ATTEMPTS_MAX = 20;
@@ -52,9 +52,9 @@ export class SourceLog {
     return this.#retrying(() => this.#offset(at));
   }
 
-  read(offset: number): Task<LogRead> {
+  read(offset: number, bytesMax = MIB): Task<LogRead> {
     this.#inspection.proceed(`comparing ${this.#place.topic}/${this.#place.partition} at offset ${offset}`);
-    return this.#retrying(() => this.#read(offset));
+    return this.#retrying(() => this.#read(offset, bytesMax));
   }
 
   #retrying<T>(make: () => Task<T>): Task<T> {
@@ -79,10 +79,14 @@ export class SourceLog {
     throw sourceError(`cannot read the offsets of ${this.#place.topic} at the source: ${offset}`);
   }
 
-  *#read(from: number): Task<LogRead> {
+  *#read(from: number, bytesMax: number): Task<LogRead> {
     const { host, source } = this.#inspection;
     const place = { ...this.#place, offset: from };
-    const [part] = yield* source.fetch(place.leader, [place], FETCH);
+    const [part] = yield* source.fetch(place.leader, [place], {
+      waitMs: FETCH_WAIT_MS,
+      bytesMax,
+      partitionBytesMax: bytesMax,
+    });
     const where = `${place.topic}/${place.partition} at the source`;
     if (part !== undefined && isOutOfRange(part))
       return { bytes: NO_BYTES, next: from, begin: yield* this.#offset('begin'), end: yield* this.#offset('end') };
@@ -96,7 +100,21 @@ export class SourceLog {
   }
 }
 
-export function* comparePartition(
+/** Either side may have removed records from a compacted or erased topic, so it is compared record by record. */
+export function rulesOf(host: MirrorHost, topic: Topic, limit: number): ComparisonRules {
+  const isErased = mayHaveGaps(host.metadata, topic);
+  return {
+    digestRecords:
+      isCompacted(topic.settings) || isErased
+        ? (bytes) => retrying(host, () => host.job<RecordDigests>('digestRecords', new Uint8Array(bytes)))
+        : null,
+    limit,
+    isErased,
+    isPromoted: topic.mirror?.state === 'promoted',
+  };
+}
+
+function* comparePartition(
   inspection: Inspection,
   topic: Topic,
   place: SourcePartition,
@@ -110,16 +128,7 @@ export function* comparePartition(
   };
   const { begin, end } = yield* retrying(host, () => measure(host, log), isRetryable);
   const sourceEnd = yield* source.offset('end');
-  const isErased = mayHaveGaps(host.metadata, topic);
-  const comparison = yield* compareLogs(local, source, {
-    digestRecords:
-      isCompacted(topic.settings) || isErased
-        ? (bytes) => retrying(host, () => host.job<RecordDigests>('digestRecords', new Uint8Array(bytes)))
-        : null,
-    limit: Math.min(end, sourceEnd),
-    isErased,
-    isPromoted: topic.mirror?.state === 'promoted',
-  });
+  const comparison = yield* compareLogs(local, source, rulesOf(host, topic, Math.min(end, sourceEnd)));
   return { ...comparison, begin, end, sourceEnd };
 }
 

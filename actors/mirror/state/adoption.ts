@@ -28,7 +28,7 @@ import { Plan } from './plan.ts';
 import { QueueMerge } from './queues.ts';
 import { installSchedules } from './schedules.ts';
 import { damage, Side } from './side.ts';
-import { Survey } from './survey.ts';
+import { Survey, type Unit } from './survey.ts';
 
 export interface AdoptionOwner {
   readonly mirror: Mirror;
@@ -106,9 +106,22 @@ export class Adopter {
   *resume(): Task {
     const before = this.#running;
     if (before === undefined) return;
+    if (before.discards !== undefined) return yield* this.abandon();
     const adoption = { ...before, token: freshUuid(this.#host.context.random) };
     yield* this.#store(before, adoption);
     yield* this.#owner.state.reading(this.#run(adoption));
+  }
+
+  /** Removes units of this cluster's own state. */
+  *discard(units: readonly Unit[]): Task {
+    yield* this.resume();
+    if (units.length === 0) return;
+    const logs = [...new Set(units.flatMap((unit) => [...unit.logs]))];
+    const { id: mirror } = this.#owner.mirror;
+    const discards = units.map(({ key }) => key);
+    const token = freshUuid(this.#host.context.random);
+    yield* this.#store(undefined, { mirror, topics: [], logs, token, ends: [], isInstalled: false, discards });
+    yield* this.abandon();
   }
 
   /** Gives up an interrupted promotion. The logs get this cluster's own state back. */
@@ -121,6 +134,7 @@ export class Adopter {
     const adoption = yield* this.#suspend(renewed);
     const [nothing, own] = [Side.source(host, [], undefined, []), yield* Side.own(host, new Map(adoption.ends))];
     const plan = new Plan(host, yield* Survey.of(nothing), yield* Survey.of(own), [], false);
+    plan.discard(adoption.discards ?? []);
     yield* this.#write(adoption, plan, new Entries(nothing, new Map()), own);
     yield* this.#store(adoption, null);
   }
@@ -223,6 +237,7 @@ export class Adopter {
       .filter(([log]) => !isQueueLog(log) && log !== RELOCATION_LOG)
       .map(([log, , end]) => [log, end] as const);
     const host = this.#host;
+    const promotedAt = Math.floor(host.context.now());
     yield* host.map(this.#selected(topics), function* (copy) {
       const { id: topic, partitions, mirror, origin } = copy;
       const ends = yield* host.map(origin ? partitions : [], (log) => attempt(measure(host, log)));
@@ -230,7 +245,14 @@ export class Adopter {
       const link = { ...(mirror as MirrorLink), state: 'promoted' } as const;
       const adopted = !cut?.behind?.includes(topic) && plan?.writersOf(copy);
       const promoted = origin && {
-        origin: { ...origin, copiedTo, wasPlanned, ...(adoptedTo && { adoptedTo }), ...(adopted && { adopted }) },
+        origin: {
+          ...origin,
+          copiedTo,
+          wasPlanned,
+          promotedAt,
+          ...(adoptedTo && { adoptedTo }),
+          ...(adopted && { adopted }),
+        },
       };
       yield* host.changeTopic({ action: 'link', topic, mirror: link.id, link, ...promoted });
     });

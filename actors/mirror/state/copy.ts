@@ -5,7 +5,7 @@
 import { toCopyable } from '../../../src/core/mirror/batches.ts';
 import { batchDigests } from '../../../src/core/mirror/digests.ts';
 import { FORMATS_DOCUMENTS, markerOf, supports } from '../../../src/model/features.ts';
-import type { PartitionId } from '../../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../../src/model/limits.ts';
 import {
   type Mirror,
@@ -280,6 +280,17 @@ export class StateCopy {
     for (const [log, begin] of cut.logs)
       if (this.#readers === 0 && begin > (saved?.logs.find(([known]) => known === log)?.[1] ?? 0))
         yield* trimTo(host, placeOf(topic as Topic, log), id, begin);
+  }
+
+  /** Makes what is saved about each of these topics apply to the duplicate that replaces it. */
+  *carryOver(successors: ReadonlyMap<TopicId, TopicId>): Task {
+    const { saved } = this;
+    if (saved?.behind === undefined) return;
+    const behind = saved.behind.map((topic) => successors.get(topic) ?? topic);
+    this.#pending = null;
+    yield* this.#host.write([
+      { key: mirrorKeys.cut(this.#owner.mirror.id), json: JSON.stringify({ ...saved, behind }) },
+    ]);
   }
 
   *remove(): Task {

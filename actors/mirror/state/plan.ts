@@ -72,6 +72,11 @@ export class Plan {
     return { scheduled: schedule?.counts.scheduled ?? 0, repeats, queues: queues.slice(0, WRITERS_MAX) };
   }
 
+  /** Drops this cluster's units with these keys, without adopting any in their place. */
+  discard(keys: readonly string[]): void {
+    for (const unit of keys.flatMap((key) => this.own.units.get(key) ?? [])) this.#add(this.dropped, unit);
+  }
+
   /** Whether a queue of this name goes on with parts that it had before. */
   keepsQueue(name: string): boolean {
     return this.#ownQueues.get(name)?.some(({ key }) => !this.dropped.has(key)) ?? false;

@@ -39,7 +39,7 @@ class Output extends MergedState {
 
 const amqpPlanOf = ({ adopted, dropped, own, topics }: Plan): AmqpPlan => ({
   ownSources: own.sources,
-  adopts: (vhost) => adopted.has(vhostUnit(vhost)),
+  adopts: (vhost) => adopted.has(vhostUnit(vhost)) || dropped.has(vhostUnit(vhost)),
   adds(vhost, member) {
     const unit = vhostUnit(vhost);
     const isOwn = !dropped.has(unit) && own.units.get(unit)?.members.has(member) === true;
@@ -47,7 +47,7 @@ const amqpPlanOf = ({ adopted, dropped, own, topics }: Plan): AmqpPlan => ({
   },
   keepsRouting(vhost, log, topic) {
     const unit = adopted.get(vhostUnit(vhost));
-    return unit === undefined || (unit.logs.has(log) && !topics.has(topic));
+    return unit === undefined ? !dropped.has(vhostUnit(vhost)) : unit.logs.has(log) && !topics.has(topic);
   },
 });
 

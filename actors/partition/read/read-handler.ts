@@ -528,6 +528,7 @@ export class ReadHandler {
       opened: this.#opened,
       sizeBytes,
       segments: segments.length,
+      activeFrom: segments.at(-1)?.base ?? begin,
       ...(replicas && { replicas }),
       ...(this.#transactions.hasMarkers && { hasMarkers: true }),
       ...(settings && { expiry: expiryWith(this.#log, settings, (ms) => this.#context.time.retentionTime(ms)) }),

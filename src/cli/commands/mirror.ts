@@ -83,31 +83,45 @@ export function mirrorCommand(context: CommandContext): Command {
   all.action(async () => void (await run(all, context, (mirrors, _, limits) => mirrors.list(limits), listText)));
   const status = named('status', 'Show the lag of each topic, and what has stopped.', ['old']);
   const pause = named('pause', 'Stop copying. The topics stay read-only.', ['old']);
-  const resume = named('resume', 'Continue copying, and try stopped partitions again.', ['old']).option(
-    '--skip-missing',
-    "continue at the source's start where its retention has overtaken the mirror",
-  );
   status.action(
     async () => void (await run(status, context, (mirrors, name, limits) => mirrors.status(name, limits), statusText)),
   );
   pause.action(
     async () => void (await run(pause, context, (mirrors, name, limits) => mirrors.pause(name, limits), statusText)),
   );
-  resume.action(async (_, { skipMissing }) => {
-    await run(resume, context, (mirrors, name, limits) => mirrors.resume(name, { ...limits, skipMissing }), statusText);
-  });
   const [create, reverse, alter] = definitionCommands(context) as [Command, Command, Command];
   const later = [
     verifyCommand(context),
     promoteCommand(context),
     reverse,
     pause,
-    resume,
+    resumeCommand(context),
     alter,
     deleteCommand(context),
   ];
   for (const child of [create, all, status, ...later]) parent.addCommand(child);
   return parent;
+}
+
+function resumeCommand(context: CommandContext): Command {
+  const self = named('resume', 'Continue copying, try stopped partitions again, or end a rehearsal.', [
+    'old',
+    'old --rewind',
+  ])
+    .option('--skip-missing', "continue at the source's start where its retention has overtaken the mirror")
+    .option('--rewind', 'set aside the records that the source lacks, or take a promotion back (default timeout: 24h)');
+  return withDryRun(self).action(async (name, { skipMissing, rewind, dryRun }) => {
+    if (rewind) allowLongRun(self);
+    const status = await call(self, context, (mirrors, _, limits) =>
+      mirrors.resume(name, { ...limits, skipMissing, rewind, dryRun }),
+    );
+    printChange(self, context, status, dryRun ? `Would resume the mirror ${name}.` : statusText(status));
+  });
+}
+
+/** For an option that copies whole topics. */
+function allowLongRun(self: Command): void {
+  if (self.getOptionValueSource('timeout') === 'default') self.setOptionValue('timeout', '24h');
 }
 
 function verifyCommand(context: CommandContext): Command {
@@ -121,13 +135,23 @@ function verifyCommand(context: CommandContext): Command {
 
 function promoteCommand(context: CommandContext): Command {
   const summary = "Wait until the source's producers have stopped and all is copied, then make the topics writable.";
-  const self = withTopics(named('promote', summary, ['old', 'old --topics orders', 'old --force'], '2m'));
+  const self = withTopics(
+    named('promote', summary, ['old', 'old --topics orders', 'old --force', 'old --trial'], '2m'),
+  );
   self.option('--force', 'do not wait, because the source is gone; states what is missing');
   self.option('--idle <duration>', 'how long the source must have taken no record (default: 5s)');
-  return withDryRun(self).action(async (_, { topics, force, idle, dryRun }) => {
+  self.addOption(
+    new Option('--trial', 'begin a rehearsal, which "mirror resume" undoes (default timeout: 24h)').conflicts([
+      'force',
+      'topics',
+      'idle',
+    ]),
+  );
+  return withDryRun(self).action(async (_, { topics, force, idle, trial, dryRun }) => {
+    if (trial) allowLongRun(self);
     const waiting = idle === undefined ? {} : { idleMs: parseDuration(idle) };
     const promotion = await call(self, context, (mirrors, name, limits) =>
-      mirrors.promote(name, { ...limits, ...waiting, topics, force, dryRun }),
+      mirrors.promote(name, { ...limits, ...waiting, topics, force, trial, dryRun }),
     );
     printChange(self, context, promotion, dryRun ? plannedPromotionText(promotion) : promotionText(promotion));
   });
@@ -178,7 +202,9 @@ function definitionCommands(context: CommandContext): Command[] {
       'On the old source: follow the side that was promoted. Records that only this side has are set aside.',
       ['back --from standby-1:9092'],
       '24h',
-    ).option('--discard', 'also if that destroys messages which the promoted side never got'),
+    )
+      .option('--discard', 'also if that destroys messages which the promoted side never got')
+      .option('--skip-schemas', 'do not copy schemas, although the first mirror did'),
     alter: named('alter', "Change a mirror's addresses, login, selection or rate limit, and take it over.", [
       'old --rate 50MB',
     ]),
@@ -206,7 +232,7 @@ function definitionCommands(context: CommandContext): Command[] {
 
 function withSpecOptions(self: Command, action: 'create' | 'reverse' | 'alter'): Command {
   const from = new Option('--from <host:port>', "the source's Kafka addresses, separated by commas").argParser(list);
-  const byDefault = { create: ' (default: all)', reverse: ' (default: those promoted from here)', alter: '' }[action];
+  const byDefault = { create: ' (default: all)', reverse: ' (default: as in the first mirror)', alter: '' }[action];
   self
     .addOption(from.makeOptionMandatory(action !== 'alter'))
     .option('--topics <patterns>', `topic names with * and ?, separated by commas${byDefault}`, list)
@@ -228,13 +254,13 @@ function withSpecOptions(self: Command, action: 'create' | 'reverse' | 'alter'):
         MIRROR_MECHANISMS,
       ),
     );
-  return action === 'alter' ? self.option('--no-acls', 'stop copying ACL rules') : self;
+  return action === 'create' ? self : self.option('--no-acls', 'stop copying ACL rules');
 }
 
 const readPem = (file: string | undefined): string | undefined => file && readSecret(file, decodePem);
 
 function specOf(self: Command, { console: { environment } }: CommandContext): unknown {
-  const { from, topics, exclude, groups, acls, discard, rate, ...given } = self.opts();
+  const { from, topics, exclude, groups, acls, discard, skipSchemas, rate, ...given } = self.opts();
   const loginOf = (prefix: 'source' | 'schemas') => {
     const [user, file] = [given[`${prefix}User`], given[`${prefix}PasswordFile`]];
     const variable = `CALLBOARD_${prefix.toUpperCase()}_PASSWORD`;
@@ -254,7 +280,7 @@ function specOf(self: Command, { console: { environment } }: CommandContext): un
   };
   const sasl = loginOf('source');
   return {
-    ...{ from, topics, exclude, groups, acls, discard, bytesPerSecond },
+    ...{ from, topics, exclude, groups, acls, discard, skipSchemas, bytesPerSecond },
     tls: given.sourceTls || Object.values(files).some((text) => text !== undefined) ? files : undefined,
     sasl: sasl && { ...sasl, mechanism: given.sourceMechanism },
     schemas: given.schemas && { url: given.schemas, ...loginOf('schemas') },

@@ -147,8 +147,10 @@ export class Catalog {
 
   #put(topic: Topic): void {
     const before = this.#topics.get(topic.id);
-    assert(before === undefined || before.name === topic.name, `topic ${topic.id} has changed its name`);
-    assert(before !== undefined || !this.#byName.has(topic.name), `duplicate topic name ${topic.name}`);
+    const isNewName = before?.name !== topic.name;
+    assert(!before || !isNewName || before.mirror?.replaces !== undefined, `topic ${topic.id} has changed its name`);
+    assert(!isNewName || !this.#byName.has(topic.name), `duplicate topic name ${topic.name}`);
+    if (before !== undefined && isNewName) this.#byName.delete(before.name);
     if (before !== undefined) this.#charge(before, -1);
     this.#charge(topic, 1);
     this.#topics.set(topic.id, topic);

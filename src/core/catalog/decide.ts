@@ -60,8 +60,6 @@ export type CatalogChange =
       readonly allowance?: Allowance | undefined;
       readonly mappedBy?: Principal | undefined;
       readonly onDemand: boolean;
-      /** The same decision deletes the topic that has the name. */
-      readonly replaces?: boolean;
       /** The broker creates it for itself, so it may have a reserved name. */
       readonly isOwn?: boolean;
     }
@@ -168,7 +166,7 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   if (isInternal(change.name) && !change.isOwn)
     return failed('TOPIC_INTERNAL', `topic name ${change.name} is reserved for internal use`);
   const existing = catalog.topic(change.name);
-  if (existing !== undefined && !change.replaces)
+  if (existing !== undefined)
     return change.onDemand ? ok({ records: [], topic: existing }) : failed('TOPIC_EXISTS', `${change.name} exists`);
   const preset = defaults.presets?.get(change.name);
   const settings = checkTopicSettings({ ...preset, ...withImplied(change.settings) });

@@ -1,9 +1,11 @@
 /** The catalog's decisions about mirrored topics: the changes that a mirror makes, and those that it keeps clients from. */
+import { mapSameExchange, mapsExchange } from '../../model/amqp/mapping.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { Timestamp, TopicId } from '../../model/ids.ts';
 import { nextVersion } from '../../model/mapping-starts.ts';
-import { mirrorNamed } from '../../model/mirror/documents.ts';
-import { isReadOnly, isStateTopic, type MirrorLink, type TopicOrigin } from '../../model/mirror/link.ts';
+import { type Mirror, mirrorNamed } from '../../model/mirror/documents.ts';
+import { isReadOnly, isRewound, isStateTopic, type StoredLink, type TopicOrigin } from '../../model/mirror/link.ts';
+import { prefixesOverlap } from '../../model/mqtt/mapping.ts';
 import type { Principal } from '../../model/principal.ts';
 import {
   type ConfigTextChange,
@@ -18,15 +20,14 @@ import type { Catalog } from './catalog.ts';
 import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
 
 export type MirrorStep =
-  /** Creates the copy, or updates it. With `replaces`, it takes the name of that frozen topic, which is deleted. */
+  /** Creates the copy, or updates it. */
   | {
       readonly action: 'follow';
-      readonly link: MirrorLink;
+      readonly link: StoredLink;
       readonly name: string;
       readonly partitions: number;
       readonly settings: Partial<TopicSettings>;
       readonly configText: ConfigTextChange;
-      readonly replaces?: TopicId;
       /** The source inherits these. So does the copy, where this cluster has the same default. */
       readonly inherited?: OwnSettings;
       /** A new copy gets those of these settings that this cluster can honour. */
@@ -35,15 +36,19 @@ export type MirrorStep =
       readonly mappedBy?: Principal;
       /** For a new copy. One that grows here notes that itself. */
       readonly grownAt?: Timestamp;
+      /** For the duplicate of a copy. */
+      readonly createdAt?: Timestamp;
     }
   /** Changes the state of a topic's link. Null removes the link. */
   | {
       readonly action: 'link';
       readonly topic: TopicId;
       readonly mirror: string;
-      readonly link: MirrorLink | null;
+      readonly link: StoredLink | null;
       readonly origin?: TopicOrigin;
     }
+  /** A replacement gets the name of its frozen topic, which is deleted. */
+  | { readonly action: 'takeOver'; readonly topic: TopicId; readonly mirror: string }
   | { readonly action: 'remove'; readonly topic: TopicId; readonly mirror: string };
 
 export function decideMirrorStep(
@@ -57,8 +62,9 @@ export function decideMirrorStep(
   if (before === undefined) return failed('UNKNOWN_TOPIC', `there is no topic with id ${step.topic}`);
   const { mirror: link, ...plain } = before;
   const freezes = step.action === 'link' && step.link?.state === 'reversing' && !isReadOnly(link);
-  if (freezes ? !isRunning(catalog, step.link) : link?.id !== step.mirror)
+  if (freezes ? !mayFreeze(catalog, step.link) : link?.id !== step.mirror)
     return failed('INVALID_REQUEST', `topic ${before.name} does not belong to the mirror`);
+  if (step.action === 'takeOver') return takeOver(catalog, before);
   if (step.action === 'remove') return ok({ records: [{ type: 'topicGone', id: before.id }], topic: before });
   return stored(
     nextVersion(before, {
@@ -71,27 +77,58 @@ export function decideMirrorStep(
 
 const stored = (topic: Topic): Result<CatalogDecision> => ok({ records: [{ type: 'topic', topic }], topic });
 
-function isRunning({ shared }: Catalog, { name, id }: MirrorLink): boolean {
+function mirrorOf({ shared }: Catalog, { name, id }: StoredLink): Mirror | undefined {
   const mirror = mirrorNamed(shared.documents, name);
-  return mirror?.id === id && mirror.state === 'copying';
+  return mirror?.id === id ? mirror : undefined;
+}
+
+function mayFreeze(catalog: Catalog, link: StoredLink): boolean {
+  const mirror = mirrorOf(catalog, link);
+  return (
+    mirror !== undefined && (mirror.state === 'copying' || mirror.rehearsal?.phase === 'ending' || isRewound(link))
+  );
+}
+
+function mayFollow(catalog: Catalog, link: StoredLink): boolean {
+  const mirror = mirrorOf(catalog, link);
+  return mirror?.state === 'copying' || (link.replaces !== undefined && mirror?.rehearsal?.phase === 'preparing');
+}
+
+function takeOver(catalog: Catalog, hidden: Topic): Result<CatalogDecision> {
+  const { replaces, ...link } = hidden.mirror as StoredLink;
+  if (replaces === undefined) return ok({ records: [], topic: hidden });
+  const { name, withheld } = replaces;
+  const frozen = catalog.topic(name);
+  if (frozen !== undefined && (frozen.mirror?.id !== link.id || frozen.mirror.state !== 'reversing'))
+    return failed('TOPIC_EXISTS', `a topic ${name} that the mirror has not frozen exists here`);
+  const wanted = { ...hidden.settings, ...withheld };
+  const isRival = (other: Topic): boolean =>
+    (Boolean(wanted.mqttPrefix) && prefixesOverlap(wanted.mqttPrefix ?? '', other.settings.mqttPrefix ?? '')) ||
+    (mapsExchange(wanted) && mapSameExchange(wanted, other.settings));
+  // The mirror reports a mapping that another topic has taken meanwhile when it next updates the copy.
+  const isTaken = [...catalog.topics()].some((other) => other !== frozen && isRival(other));
+  const own = [...new Set([...(hidden.own ?? []), ...namesOf(withheld)])];
+  const topic = nextVersion(hidden, { ...hidden, name, mirror: link, ...(!isTaken && { settings: wanted, own }) });
+  const gone = frozen === undefined ? [] : [{ type: 'topicGone', id: frozen.id } as const];
+  return ok({ records: [...gone, { type: 'topic', topic }], topic });
 }
 
 function follow(
   catalog: Catalog,
   {
     link,
-    replaces,
     storage = {},
     inherited = [],
     origin,
     grownAt,
+    createdAt,
     action: _,
     ...given
   }: MirrorStep & { action: 'follow' },
   defaults: TopicDefaults,
   now: number,
 ): Result<CatalogDecision> {
-  if (!isRunning(catalog, link)) return failed('INVALID_REQUEST', `the mirror ${link.name} is not copying`);
+  if (!mayFollow(catalog, link)) return failed('INVALID_REQUEST', `the mirror ${link.name} is not copying`);
   const inForce = effectiveDefaults(defaults.settings, catalog.defaults);
   const byDefault = inherited.filter((name) => given.settings[name] === inForce[name]);
   const own = namesOf(given.settings).filter((name) => !byDefault.includes(name));
@@ -102,17 +139,15 @@ function follow(
     const altered = decideChange(catalog, { type: 'alter', ...change, byDefault }, defaults, now);
     return altered.ok && origin ? stored(nextVersion(before, { ...altered.value.topic, origin })) : altered;
   }
-  const isReplaced = state === 'reversing' && before?.id === replaces;
-  if (before !== undefined && !isReplaced)
+  if (before !== undefined)
     return failed('TOPIC_EXISTS', `a topic ${change.name} that is not this mirror's copy exists here`);
   const settings = { ...honourable(catalog, storage, defaults), ...change.settings };
   const isOwn = link.state === 'aside' && isStateTopic(change.name);
-  const create = { type: 'create', onDemand: false, replaces: isReplaced, isOwn, ...change, settings } as const;
+  const create = { type: 'create', onDemand: false, isOwn, ...change, settings } as const;
   const created = decideChange(catalog, create, defaults, now);
   if (!created.ok) return created;
-  const topic = { ...created.value.topic, mirror: link, ...(origin && { origin }), ...(grownAt && { grownAt }) };
-  const gone = before === undefined ? [] : [{ type: 'topicGone', id: before.id } as const];
-  return ok({ records: [...gone, { type: 'topic', topic }], topic });
+  const times = { ...(grownAt && { grownAt }), ...(createdAt && { createdAt }) };
+  return stored({ ...created.value.topic, mirror: link, ...(origin && { origin }), ...times });
 }
 
 /** A copy is written to disk, so that it survives a restart of this cluster while the source is lost. */

@@ -20,6 +20,8 @@ export interface Mirror extends Pick<MirrorSpec, 'from' | 'topics' | 'exclude' |
   readonly reverses: boolean;
   /** It does so even if messages end with them. */
   readonly discard?: boolean;
+  /** The mirror is paused for as long as it has one. */
+  readonly rehearsal?: Rehearsal | undefined;
   /** The last user to create or alter it. Absent without authentication. */
   readonly runAs?: Principal | undefined;
   readonly hasTls: boolean;
@@ -27,6 +29,23 @@ export interface Mirror extends Pick<MirrorSpec, 'from' | 'topics' | 'exclude' |
   readonly schemasUrl: string | null;
   /** {@link MirrorSecrets} as JSON, encrypted if the nodes have a key. */
   readonly secrets: string | { readonly keyId: string; readonly encrypted: string };
+}
+
+export interface Rehearsal {
+  /** `preparing`: the copy is being duplicated. `running`: the topics are promoted. `ending`: the duplicates take over. */
+  readonly phase: 'preparing' | 'running' | 'ending';
+  /** When it began, and when the source had what the copy has, in Unix ms. */
+  readonly since: number;
+  readonly copiedAt: number;
+  /** The highest id of a topic that is older than the rehearsal. */
+  readonly lastTopic: number;
+}
+
+/** What a mirror copies, which its reversal copies too. */
+export interface Selection extends Pick<Mirror, 'topics' | 'exclude' | 'groups' | 'acls' | 'bytesPerSecond'> {
+  readonly hasSchemas: boolean;
+  /** All its topics were promoted. */
+  readonly hasEnded: boolean;
 }
 
 export type MirrorSecrets = Pick<MirrorSpec, 'tls' | 'sasl' | 'schemas'>;
@@ -63,10 +82,16 @@ export const mirrorKeys = {
   setAside: (mirror: string, topic = ''): string => `${mirror}/aside/${topic}`,
   /** A partition queue that consumed a topic before its reversal, as `TOPIC/QUEUE`. */
   subscription: (mirror: string, place = ''): string => `${mirror}/subscription/${place}`,
+  /** How far the replacement of frozen topics has come. */
+  replacement: (mirror: string): string => `${mirror}/replacement`,
+  /** A document as it was before a rehearsal, by the JSON of its namespace and key. */
+  beforeRehearsal: (mirror: string, place = ''): string => `${mirror}/before/${place}`,
+  /** The keys of this cluster's queues and virtual hosts that had no topic before a rehearsal. */
+  idleUnits: (mirror: string): string => `${mirror}/idle`,
+  /** The {@link Selection} of a deleted mirror, kept for as long as a topic was promoted from it. */
+  selection: (mirror = ''): string => `selection/${mirror}`,
   promotion: (mirror: string): string => `${mirror}/promotion`,
   subject: (mirror: string, subject = ''): string => `${mirror}/subject/${subject}`,
-  /** The registry's last id before a promotion skipped some. */
-  lastSchemaId: (mirror: string): string => `${mirror}/last-schema-id`,
   /** Marks an ACL rule as the mirror's, which it may remove again. */
   rule: (mirror: string, ruleKey = ''): string => `${mirror}/acl/${ruleKey}`,
 };
@@ -87,3 +112,19 @@ export const mirrorDocumentsUnder = (documents: Documents, prefix: string) =>
 
 export const mirrorsOf = (documents: Documents): Mirror[] =>
   mirrorDocumentsUnder(documents, MIRROR).map(({ json }) => JSON.parse(json));
+
+/** Undefined if an earlier release has deleted the mirror. */
+export function selectionOf(documents: Documents, { name, id }: Pick<Mirror, 'name' | 'id'>): Selection | undefined {
+  const mirror = mirrorNamed(documents, name);
+  if (mirror?.id !== id) return readMirrorDocument(documents, mirrorKeys.selection(id));
+  const { topics = ['*'], exclude = [], groups = ['*'], acls = false, bytesPerSecond = 0, schemasUrl, state } = mirror;
+  return {
+    topics,
+    exclude,
+    groups,
+    acls,
+    bytesPerSecond,
+    hasSchemas: schemasUrl !== null,
+    hasEnded: state === 'promoted',
+  };
+}

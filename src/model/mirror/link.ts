@@ -5,8 +5,8 @@ import type { Epoch, PartitionId, TopicId } from '../ids.ts';
 export const MIRROR_DOCUMENTS = 'mirrors';
 
 /**
- * `copying`: follows the source. `reversing`: the old source's own topic, frozen until a copy replaces it. `aside`: is
- * being filled with the records that only such a topic has. `promoted`: an ordinary topic that remembers its source.
+ * `copying`: follows the source. `reversing`: is frozen until a copy replaces it. `aside`: is being filled with records
+ * of another local topic. `promoted`: an ordinary topic that remembers its source.
  */
 export const LINK_STATES = ['copying', 'reversing', 'aside', 'promoted'] as const;
 
@@ -18,6 +18,33 @@ export interface MirrorLink {
   /** The Kafka topic id at the source, in hex. All zeros if the source has no topic ids. */
   readonly sourceTopic: string;
 }
+
+/**
+ * The link as the catalog stores it. Clients do not get these members.
+ * @hidden
+ */
+export interface StoredLink extends MirrorLink {
+  /** Marks a replacement, which has a hidden name until it takes over that of the topic that it replaces. */
+  readonly replaces?: {
+    readonly topic: TopicId;
+    readonly name: string;
+    /** The settings that take effect only with that name. */
+    readonly withheld: {
+      readonly mqttPrefix?: string;
+      readonly amqpExchange?: string;
+      readonly amqpVhost?: string;
+      readonly archive?: boolean;
+    };
+  };
+  /** Of a frozen topic: the link that it gets back if its replacement is abandoned. */
+  readonly previous?: MirrorLink;
+  /** The topic is promoted only for a rehearsal. */
+  readonly isTrial?: true;
+}
+
+/** Whether the mirror has frozen one of its own copies, promoted or not, instead of the old source's topic. */
+export const isRewound = (link: StoredLink | undefined): boolean =>
+  link?.state === 'reversing' && link.previous?.id === link.id;
 
 /**
  * The leader epoch of every copied batch. The replicas of a copy can differ only in length, so the longest log wins a
@@ -63,8 +90,11 @@ export function writeRefusal({ name, mirror }: { readonly name: string; readonly
 /** The read-only Kafka config with which a topic tells a mirror in another cluster its link: `STATE SOURCE_TOPIC`. */
 export const LINK_CONFIG = 'callboard.mirror';
 
-export const linkText = ({ state, sourceTopic }: Pick<MirrorLink, 'state' | 'sourceTopic'>): string =>
-  `${state} ${sourceTopic}`;
+export const linkText = ({
+  state,
+  sourceTopic,
+  isTrial,
+}: Pick<StoredLink, 'state' | 'sourceTopic' | 'isTrial'>): string => `${isTrial ? 'rehearsing' : state} ${sourceTopic}`;
 
 /** Stands in a committed offset's leader epoch while the offset is the source's, and no local client has replaced it. */
 export const MIRRORED_COMMIT = -2;
@@ -77,6 +107,8 @@ export interface TopicOrigin {
   /** The ids at the source. */
   readonly topic: TopicId;
   readonly partitions: readonly PartitionId[];
+  /** When the source created the topic. Unlike its Kafka topic id, that survives a restore into another cluster. */
+  readonly createdAt?: number;
   /** The id of each partition in the cluster that created it. */
   readonly firstIds: readonly PartitionId[];
   /** The settings and attachments that follow the source, beside those that always do. */
@@ -85,6 +117,8 @@ export interface TopicOrigin {
   readonly consumers?: readonly string[];
   /** Set by the promotion: where the copied records end in each partition. */
   readonly copiedTo?: readonly number[];
+  /** Set by the promotion, in Unix ms. */
+  readonly promotedAt?: number;
   /** The promotion waited until the source was idle, so no transaction is copied in part. */
   readonly wasPlanned?: boolean;
   /** It replaced a topic whose queues and sessions the source had adopted, so those that are left here are outdated. */
@@ -102,7 +136,9 @@ export interface TopicOrigin {
   };
 }
 
-/** The hidden topic in which a mirror keeps the source's state has this name, followed by the mirror's id. */
+/** The names of a mirror's hidden topics start with this. In that of the source's state, the mirror's id follows. */
 export const STATE_TOPIC = '__callboard_mirror_';
+
+export const replacementNameOf = (replaced: TopicId): string => `${STATE_TOPIC}for_${replaced}`;
 
 export const isStateTopic = (name: string): boolean => name.startsWith(STATE_TOPIC);

@@ -15,6 +15,7 @@ export type MirrorCause =
   | 'stalled'
   | 'state'
   | 'promotion'
+  | 'rehearsal'
   | 'groups'
   | 'acls'
   | 'schemas';
@@ -57,7 +58,7 @@ export interface MirrorSummary {
   readonly name: string;
   readonly from: readonly string[];
   /** `stalled`: nothing has failed, but a partition has records at the source and has not advanced for 30 s. */
-  readonly state: 'copying' | 'stalled' | 'paused' | 'failing' | 'promoted';
+  readonly state: 'copying' | 'stalled' | 'paused' | 'failing' | 'promoted' | 'rehearsing';
   /** Since when it has been `stalled` or `failing`, in Unix ms. Absent in other states, or if that is not known. */
   readonly stalledSince?: number;
   readonly topicCount: number;
@@ -92,7 +93,9 @@ export interface MirrorStatus extends MirrorSummary {
   readonly notes: readonly string[];
   readonly setAside: readonly SetAsideReport[];
   readonly lastPromotion?: PastPromotion;
-  /** Only in the result of a reverse. */
+  /** Set during a rehearsal. `copiedAt` is when the source had what the copy has. Both times are in Unix ms. */
+  readonly rehearsal?: { readonly since: number; readonly copiedAt: number; readonly copyAgeSeconds: number };
+  /** Only in the result of a reverse, a rewind or the end of a rehearsal. */
   readonly impact?: Impact;
 }
 

@@ -144,17 +144,21 @@ export interface MirrorOptions {
   readonly status: object;
   readonly create: MirrorSpec;
   /**
-   * Without `topics`, it takes those that the source has promoted from this cluster.
-   * `discard` permits it to destroy messages that the source never got.
+   * The selection, `acls` and the rate are by default those of the mirror that the source has promoted. If that copied
+   * schemas, `schemas` or `skipSchemas` is required. `discard` permits it to destroy messages that the source never got.
    */
-  readonly reverse: MirrorSpec & { readonly discard?: boolean } & DryRun;
+  readonly reverse: MirrorSpec & { readonly discard?: boolean; readonly skipSchemas?: boolean } & DryRun;
   readonly alter: Partial<MirrorSpec>;
   readonly pause: object;
-  /** With `skipMissing`, a partition that the source's retention has overtaken continues at the source's start. */
-  readonly resume: { readonly skipMissing?: boolean };
+  /**
+   * It also ends a rehearsal. With `skipMissing`, a partition that the source's retention has overtaken continues at the
+   * source's start. With `rewind`, the records that the source lacks are set aside, and a promotion is taken back.
+   */
+  readonly resume: { readonly skipMissing?: boolean; readonly rewind?: boolean } & DryRun;
   readonly verify: { readonly topics?: readonly string[] };
-  /** `idleMs` is how long the source must have taken no record: 5 s by default, and at most an hour. */
+  /** `idleMs` is how long the source must have taken no record: 5 s by default, and at most an hour. `trial` begins a rehearsal, which `resume` ends. */
   readonly promote: {
+    readonly trial?: boolean;
     readonly topics?: readonly string[];
     readonly force?: boolean;
     readonly idleMs?: number;
@@ -173,18 +177,22 @@ const OPTION_RULES: Readonly<Record<MirrorAction, Rule>> = {
   list: fields({}),
   status: fields({}),
   create: fields(SPEC_RULES, ['from']),
-  reverse: fields({ ...SPEC_RULES, discard: flag, dryRun: flag }, ['from']),
+  reverse: fields({ ...SPEC_RULES, discard: flag, skipSchemas: flag, dryRun: flag }, ['from']),
   alter: fields(SPEC_RULES),
   pause: fields({}),
-  resume: fields({ skipMissing: flag }),
+  resume: fields({ skipMissing: flag, rewind: flag, dryRun: flag }),
   verify: fields({ topics: topicNames }),
-  promote: (value, field) =>
-    fields({
-      topics: topicNames,
-      force: flag,
+  promote(value, field) {
+    const { force, trial } = Object(value) as MirrorOptions['promote'];
+    const absent = must(() => false, `absent with ${trial ? 'trial' : 'force'}`);
+    return fields({
+      topics: trial ? absent : topicNames,
+      force: trial && force ? absent : flag,
       dryRun: flag,
-      idleMs: (value as MirrorOptions['promote'] | null)?.force ? must(() => false, 'absent with force') : idleMs,
-    })(value, field),
+      idleMs: force || trial ? absent : idleMs,
+      trial: flag,
+    })(value, field);
+  },
   delete: fields({
     topics: must((value) => value === 'keep' || value === 'delete', '"keep" or "delete"'),
     discard: flag,
@@ -215,7 +223,8 @@ export function optionsWithoutSecrets(action: MirrorAction, json: string): strin
   return JSON.stringify(options.value, (name, value) => (SECRET_NAMES.includes(name) ? HIDDEN : value));
 }
 
-function checkPairs({ tls, schemas }: Partial<MirrorSpec>): string | null {
+function checkPairs({ tls, schemas, skipSchemas }: Partial<MirrorOptions['reverse']>): string | null {
+  if (schemas && skipSchemas) return 'schemas and skipSchemas cannot be given together';
   if (!tls?.cert !== !tls?.key) return 'tls.cert and tls.key must be given together';
   return !schemas?.user === !schemas?.password ? null : 'schemas.user and schemas.password must be given together';
 }

@@ -6,7 +6,7 @@ import type { Documents, MetadataDocument } from '../metadata/documents.ts';
 import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queue.ts';
 import { mirroredDocuments } from '../state-kinds.ts';
 import type { Topic } from '../topic.ts';
-import { mirrorKeys } from './documents.ts';
+import { mirrorKeys, type Selection } from './documents.ts';
 import { MIRROR_DOCUMENTS } from './link.ts';
 
 /** The logs of the queue coordinators and schedulers, and those with their payloads and pages. */
@@ -35,6 +35,8 @@ export function attachmentOf(documents: Documents, kind: Attachment, topic: stri
 export interface TopicFacts extends Topic {
   /** The groups of the plugins and connectors that read it. */
   readonly consumers?: readonly string[];
+  /** Of the mirror that it was promoted from. Only the first such topic in a response has it. */
+  readonly selection?: Selection | undefined;
   readonly attachments: Readonly<Partial<Record<Attachment, string | undefined>>>;
 }
 
@@ -82,6 +84,8 @@ export interface Adoption {
   readonly ends: readonly (readonly [PartitionId, number])[];
   readonly isInstalled: boolean;
   readonly wasPlanned?: boolean;
+  /** Set at the end of a rehearsal, which adopts nothing: the keys of the units that are removed. */
+  readonly discards?: readonly string[];
 }
 
 const parsed = new WeakMap<MetadataDocument, unknown>();

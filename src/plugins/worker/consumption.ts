@@ -89,7 +89,9 @@ export class Consumption implements TailedSource {
   /** While the same plugin reads the source of a mirrored topic, the mirror brings its offsets, store and output. */
   reads({ name, mirror, origin }: LedPartition['topic']): boolean {
     const { plan } = this.tools;
-    return plan.reads(name) && !(mirror?.state === 'copying' && origin?.consumers?.includes(plan.group));
+    const runsAtSource = mirror?.state === 'copying' && origin?.consumers?.includes(plan.group);
+    // As a member of its group, the plugin would keep the offsets of a frozen topic's replacement from being copied.
+    return plan.reads(name) && !runsAtSource && mirror?.state !== 'reversing';
   }
 
   /** Frees the stores of the partitions that have moved to another node. */

@@ -19,6 +19,7 @@ const TONES = {
   copying: 'good',
   paused: 'warn',
   reversing: 'warn',
+  rehearsing: 'warn',
   failing: 'bad',
   stalled: 'bad',
   stopped: 'bad',
@@ -95,7 +96,31 @@ async function verify(name: string): Promise<string> {
   return `Both sides are equal, as far as the copy has come.${omissions(notCopied)}`;
 }
 
-function Actions({ name, state }: MirrorStatus) {
+/** A command that needs the mirror's name as its confirmation, and shows its dry run first. */
+const Decision = (props: { name: string; label: string; action: string; body: object; children: string }) => {
+  const url = path`/mirrors/${props.name}/${props.action}`;
+  return (
+    <Action
+      label={props.label}
+      title={`${props.label}: ${props.name}`}
+      kind="danger"
+      confirm={props.name}
+      dryRun={() => dryRun('POST', url, props.body)}
+      run={() => request('POST', url, props.body)}
+    >
+      {props.children}
+    </Action>
+  );
+};
+
+function Actions({ name, state, problems }: MirrorStatus) {
+  if (state === 'rehearsing')
+    return (
+      <Decision name={name} label="End rehearsal" action="resume" body={{}}>
+        Everything that the rehearsal has written is deleted, and the topics follow the source again. Stop its clients
+        first.
+      </Decision>
+    );
   const change = (label: string) => (
     <Action
       label={label}
@@ -112,6 +137,16 @@ function Actions({ name, state }: MirrorStatus) {
       </Action>
       {(state === 'copying' || state === 'stalled' || state === 'failing') && change('Pause')}
       {(state === 'paused' || state === 'failing') && change('Resume')}
+      {(state === 'promoted' || problems.some(({ cause }) => cause === 'diverged' || cause === 'recreated')) && (
+        <Decision name={name} label="Rewind" action="resume" body={{ rewind: true }}>
+          The records that the source lacks are set aside, and the topics follow the source again.
+        </Decision>
+      )}
+      {state !== 'promoted' && (
+        <Decision name={name} label="Rehearse" action="promote" body={{ trial: true }}>
+          The topics become writable for a rehearsal. Nothing is copied until you end it.
+        </Decision>
+      )}
       {state !== 'promoted' && <Promote name={name} />}
     </>
   );
@@ -134,6 +169,7 @@ const Details = (mirror: MirrorStatus) => (
   <Facts
     of={[
       ['State', <State state={mirror.state} />],
+      ...(mirror.rehearsal ? [['Copy as of', time(mirror.rehearsal.copiedAt)] as const] : []),
       ['Source', `${mirror.from.join(', ')}${mirror.tls ? ' with TLS' : ''}`],
       ['User', mirror.user ?? 'None'],
       ['Last seen', time(mirror.sourceSeenAt)],

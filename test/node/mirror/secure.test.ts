@@ -7,7 +7,7 @@ import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
 import { STATE_TOPIC } from '../../../src/model/mirror/link.ts';
 import { caughtUp, problemOf, recordsIn, site } from '../../support/mirror/support.ts';
-import { rule, secureNode } from '../../support/secure-node.ts';
+import { PASSWORD, rule, secureNode } from '../../support/secure-node.ts';
 import { startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
@@ -56,6 +56,34 @@ test('a mirror logs in over TLS, copies ACL rules, and shows its credentials now
   const audit = JSON.stringify(await target.access.auditLog());
   t.regex(audit, /"operation":"mirror"/);
   t.false((audit + JSON.stringify(status)).includes(SECRET));
+});
+
+test('a right that the promoted side has removed stays removed after a reversal, and after moving back', async (t) => {
+  const [primary, standby] = await Promise.all([secureNode(), secureNode()]);
+  t.teardown(() => standby.stop().then(primary.stop));
+  type Site = typeof primary;
+  const mirrorsAt = ({ admin }: Site) => admin.admin().mirrors;
+  const from = ({ kafkaPort }: Site) => ({
+    from: [`127.0.0.1:${kafkaPort}`],
+    sasl: { user: 'admin', password: PASSWORD },
+  });
+  const reader = (user: string, topic = 'orders') => rule(user, `read topic ${topic}`);
+  const readersAt = async ({ access }: Site) =>
+    (await access.rules()).flatMap(({ user, type }) => (type === 'topic' ? user : [])).sort();
+  await primary.admin.producer().send({ topic: 'orders', value: 'a' });
+  await primary.access.addRules([reader('stays'), reader('revoked'), reader('unrelated', 'other')]);
+  await mirrorsAt(standby).create('standby', { ...from(primary), topics: ['orders'], acls: true });
+  await mirrorsAt(standby).promote('standby', { idleMs: 0 });
+  await standby.access.removeRules([reader('revoked')]);
+  await standby.access.addRules([reader('granted')]);
+  await mirrorsAt(primary).reverse('back', from(standby));
+  t.deepEqual(await readersAt(primary), ['granted', 'stays', 'unrelated']);
+
+  await mirrorsAt(primary).promote('back', { idleMs: 0 });
+  await primary.access.removeRules([reader('stays')]);
+  await mirrorsAt(standby).delete('standby');
+  await mirrorsAt(standby).reverse('standby', from(primary));
+  t.deepEqual(await readersAt(standby), ['granted']);
 });
 
 test("a mirror stops without its user's right, until that returns or another user takes it over", async (t) => {

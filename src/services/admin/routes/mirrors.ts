@@ -73,7 +73,16 @@ export function mirrorRoutes(api: Api): void {
   );
   api.post(
     '/mirrors/:name/resume',
-    { summary: 'Resume a mirror', access, body: { skipMissing: flag('Skip what the source has deleted.') } },
+    {
+      summary: 'Resume a mirror',
+      access,
+      body: {
+        skipMissing: flag('Skip what the source has deleted.'),
+        rewind: flag('Set aside the records that the source lacks, or take a promotion back.'),
+        ...DRY_RUN,
+        ...TIMEOUT,
+      },
+    },
     async ({ session, params, body }) => (await session.admin()).mirrors.resume(params.name, body),
   );
   api.post(
@@ -90,6 +99,7 @@ export function mirrorRoutes(api: Api): void {
       body: {
         topics: TOPICS,
         force: flag('Do not wait for the source.'),
+        trial: flag('Begin a rehearsal, which resuming the mirror undoes.'),
         idleMs: Type.Optional(Type.Integer({ description: 'How long the source must have taken no record.' })),
         ...DRY_RUN,
         ...TIMEOUT,
@@ -107,6 +117,7 @@ export function mirrorRoutes(api: Api): void {
         from: FROM,
         ...SPEC,
         discard: flag('Destroy the messages that the promoted side never got.'),
+        skipSchemas: flag('Do not copy schemas, although the first mirror did.'),
         ...DRY_RUN,
       },
     },

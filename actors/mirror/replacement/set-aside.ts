@@ -1,5 +1,5 @@
 /**
- * Prepares a frozen topic of the old source for its replacement by a copy: the records that the promoted side lacks go
+ * Prepares a frozen topic for its replacement by a copy: the records that the mirror's source lacks go
  * to a topic of their own, at the same offsets. Every step can be repeated after a crash.
  */
 
@@ -10,17 +10,19 @@ import { type Mirror, mirrorKeys, readMirrorDocument } from '../../../src/model/
 import type { SetAsideReport } from '../../../src/model/mirror/reports.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
-import { MirrorError, type MirrorHost } from '../host.ts';
+import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import type { SourceTopic } from '../kafka/source.ts';
 import { appendRange, readLocal, trimTo } from '../local-log.ts';
+import { DerivedRecords } from '../manager/derived-records.ts';
+import { type Inspection, LOCAL_READ_BYTES } from '../manager/verification.ts';
 import { AdoptedDeliveries } from '../state/deliveries.ts';
 import type { Replaced } from '../state/losses.ts';
-import { DerivedRecords } from './derived-records.ts';
-import { comparePartition, type Inspection, LOCAL_READ_BYTES } from './verification.ts';
 
 type Tail = SetAsideReport['partitions'][number];
 type Range = Omit<Tail, 'records'>;
 type Omission = (partition: number, stored: readonly Uint8Array[]) => Task<ReadonlySet<number>>;
+
+export const SET_ASIDE_PATTERN = '*.set-aside-*';
 
 const setAsideNameOf = ({ name, id }: Topic): string => `${name.slice(0, 200)}.set-aside-${id}`;
 
@@ -29,17 +31,13 @@ export function* setAsideTails(
   mirror: Mirror,
   replaced: Replaced,
   promoted: SourceTopic,
+  ranges: readonly Range[],
 ): Task {
   const { host } = inspection;
   const { topic } = replaced;
   const into = setAsideNameOf(topic);
   const key = mirrorKeys.setAside(mirror.id, into);
   if (readMirrorDocument(host.metadata.documents, key) !== undefined) return;
-  const ranges = yield* host.map(
-    [...topic.partitions.keys()],
-    (index) => tailOf(inspection, topic, promoted, index),
-    4,
-  );
   const deliveries = new AdoptedDeliveries(host, replaced);
   const derived = new DerivedRecords(inspection, replaced);
   for (const range of ranges) yield* read(host, topic, range, (_, stored) => derived.collect(stored));
@@ -76,23 +74,26 @@ export function* setAsideTails(
   const records = tails.reduce((sum, tail) => sum + tail.records, 0);
   const report: SetAsideReport = { topic: topic.name, into, records, partitions: tails };
   yield* host.write([{ key, json: JSON.stringify(report) }]);
-  host.context.log.warn({ topic: topic.name, into, records }, 'set aside the records that the promoted side lacks');
+  host.context.log.warn({ topic: topic.name, into, records }, 'set aside the records that the source lacks');
 }
 
-/** If no record is known to be shared, the tail is the whole log. */
-function* tailOf(inspection: Inspection, topic: Topic, promoted: SourceTopic, partition: number): Task<Range> {
-  const { host } = inspection;
-  const log = topic.partitions[partition] as PartitionId;
-  // The confirmation shows that the leader takes no more writes, and that no other node has taken over.
-  yield* host.partition(log, { type: 'confirm', mirror: topic.mirror?.id ?? '' });
-  const { begin, end, appended } = yield* host.partition<'described'>(log, { type: 'describe' });
-  if (end < appended)
-    throw new MirrorError(
-      fault('UNAVAILABLE', `partition ${partition} has an open transaction or write, which must end`),
-    );
-  const place = promoted.partitions[partition];
-  const shared = place && (yield* comparePartition(inspection, topic, place)).matchedTo;
-  return { partition, from: Math.max(begin, shared ?? 0), to: end };
+/** A topic of set-aside records becomes an ordinary one once it is complete, and their old topic is gone. */
+export function* releaseSetAside(host: MirrorHost, mirror: Mirror): Task {
+  for (const { id, name, mirror: link } of host.topicsOf(mirror)) {
+    if (link?.state !== 'aside') continue;
+    const report = readMirrorDocument<SetAsideReport>(host.metadata.documents, mirrorKeys.setAside(mirror.id, name));
+    const holder = report && host.metadata.topic(report.topic);
+    if (report === undefined || (holder !== undefined && setAsideNameOf(holder) === name)) continue;
+    yield* attempt(host.changeTopic({ action: 'link', topic: id, mirror: mirror.id, link: null }));
+  }
+}
+
+/** For a topic that keeps its tail after all. */
+export function* removeSetAside(host: MirrorHost, mirror: Mirror, topic: Topic): Task {
+  const aside = host.metadata.topic(setAsideNameOf(topic));
+  if (aside?.mirror?.state !== 'aside') return;
+  yield* host.write([{ key: mirrorKeys.setAside(mirror.id, aside.name), json: null }]);
+  yield* host.changeTopic({ action: 'remove', topic: aside.id, mirror: aside.mirror.id });
 }
 
 /** Returns the number of records that are not omitted. */
