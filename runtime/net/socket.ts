@@ -6,6 +6,7 @@
 
 import { writeSync, writevSync } from 'node:fs';
 import { Socket as NetSocket, type OnReadOpts, type SocketConstructorOpts } from 'node:net';
+import { UNKNOWN_ADDRESS } from '../../src/model/address-range.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { Done, Socket, SocketHandlers } from '../ports.ts';
 import { sentBytesOf } from './send-progress.ts';
@@ -199,9 +200,9 @@ export function peek(socket: NetSocket, decide: (bytes: Buffer) => { skip: numbe
 /** Dual-stack listeners add this prefix to IPv4 addresses. It is removed because the client may not support IPv6. */
 const MAPPED = /^::ffff:(?=\d+\.)/i;
 
-/** Formats `address:port`, with brackets for IPv6. Returns `unknown` for a closed socket. */
+/** Formats `address:port`, with brackets for IPv6. Returns `unknown` for a socket that is closed or reset. */
 export function formatAddress(address: string | undefined, port: number | undefined): string {
-  if (address === undefined || port === undefined) return 'unknown';
+  if (address === undefined || port === undefined) return UNKNOWN_ADDRESS;
   const plain = address.replace(MAPPED, '');
   return plain.includes(':') ? `[${plain}]:${port}` : `${plain}:${port}`;
 }

@@ -6,6 +6,9 @@ export interface AddressRange {
   readonly hostBits: bigint;
 }
 
+/** Stands for the address of a client that has reset its connection, or that its proxy has not named. */
+export const UNKNOWN_ADDRESS = 'unknown';
+
 const DOTTED = /(?<=:)(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/;
 
 /** Returns null if the text is not an IP address. */

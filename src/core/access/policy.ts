@@ -12,7 +12,7 @@ import {
   type TopicMode,
   type WildcardClients,
 } from '../../model/access.ts';
-import { type AddressRange, inRange, parseAddress, parseRange } from '../../model/address-range.ts';
+import { type AddressRange, inRange, parseAddress, parseRange, UNKNOWN_ADDRESS } from '../../model/address-range.ts';
 import { type Fault, type FaultCode, fault } from '../../model/faults.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
 import { isStateTopic } from '../../model/mirror/link.ts';
@@ -277,6 +277,8 @@ export class Policy {
     const { user, stamp, internal } = principal;
     const { enabled, superusers } = this.#options;
     const address = parseAddress(principal.address);
+    // An unknown address may be any: every ban and deny rule of an address applies to it, and no such allow rule.
+    const isUnknown = principal.address === UNKNOWN_ADDRESS;
     // An identity provider that issues the name of an administrator's account does not confer its status.
     const account = stamp === undefined && !principal.account ? undefined : this.accounts.get(user);
     const names = this.#namesOf(principal);
@@ -284,8 +286,8 @@ export class Policy {
     let banned = '';
     for (const { ban, range } of this.#bans.values()) {
       const until = ban.until ?? Number.POSITIVE_INFINITY;
-      if (until <= bannedUntil || !(ban.type === 'user' ? isNamed(principal, ban.name) : inRange(range, address)))
-        continue;
+      const applies = ban.type === 'user' ? isNamed(principal, ban.name) : isUnknown || inRange(range, address);
+      if (until <= bannedUntil || !applies) continue;
       bannedUntil = until;
       banned = ban.type === 'user' ? `user ${user}` : `address ${principal.address}`;
     }
@@ -299,7 +301,7 @@ export class Policy {
       // A team has the rules of its app, but not its bans, so that it can still look into a banned app.
       rules: this.#rulesOf([...names, ...this.teamsOf(principal)]).filter(
         (rule) =>
-          (rule.address === '*' || inRange(parseRange(rule.address), address)) &&
+          (rule.address === '*' || (isUnknown ? rule.effect === 'deny' : inRange(parseRange(rule.address), address))) &&
           !isWithheld(rule, principal, this.#options.wildcardClients),
       ),
     };

@@ -8,7 +8,7 @@ import { LoginThrottle } from '../../../src/core/access/login-throttle.ts';
 import { documentKeys, Policy } from '../../../src/core/access/policy.ts';
 import { permits } from '../../../src/core/access/rules.ts';
 import type { AclRule, Authenticator, Authorizer, Principal } from '../../../src/model/access.ts';
-import { inRange, parseAddress, parseRange } from '../../../src/model/address-range.ts';
+import { inRange, parseAddress, parseRange, UNKNOWN_ADDRESS } from '../../../src/model/address-range.ts';
 import { type DocumentChanges, Documents } from '../../../src/model/metadata/documents.ts';
 import { Refusal } from '../../../src/model/refusal.ts';
 import { Logins } from '../../../src/services/security/logins.ts';
@@ -93,6 +93,24 @@ test('bans and logins end at their time', (t) => {
   const codes = [];
   for (now of [9, 10, 20]) codes.push(policy.revoked(principal)?.code);
   t.deepEqual(codes, ['BANNED', undefined, 'AUTHENTICATION_REQUIRED']);
+});
+
+test('an unknown address meets every ban and deny rule of an address, and no such allow rule', (t) => {
+  const principal = { user: 'app', address: UNKNOWN_ADDRESS };
+  const mayRead = (...rules: Partial<AclRule>[]): boolean =>
+    policyOf(Object.fromEntries(rules.map(rule).map((one) => [documentKeys.rule(one), one]))).authorize(
+      principal,
+      'read',
+      { type: 'topic', name: 'a' },
+    ) === null;
+  t.true(mayRead({}));
+  t.false(mayRead({ address: '::/0' }));
+  t.false(mayRead({}, { effect: 'deny', address: '192.0.2.7' }));
+  const banning = (type: string, name: string) => policyOf({ 'ban/1': { type, name } });
+  t.is(banning('address', '2001:db8::1').revoked(principal)?.code, 'BANNED');
+  t.is(banning('user', 'other').revoked(principal), null);
+  // Work that the broker does for a user has no address at all.
+  t.is(banning('address', '::/0').revoked({ user: 'app', address: '' }), null);
 });
 
 test('address ranges agree with node:net', (t) => {
