@@ -1,6 +1,8 @@
 /** Brokers, leaders and replicas as Kafka clients see them. A standalone node appears as a cluster of one. */
+
 import type { NodeId, PartitionId } from '../../model/ids.ts';
 import { REPLICAS_DEFAULT, REPLICAS_MAX } from '../../model/metadata/cluster.ts';
+import { nodesAtAddress } from '../../model/metadata/endpoints.ts';
 import { isAlive, NO_NODE, type ReplicaReport, replicasOf } from '../../model/metadata/replicas.ts';
 import type { Topic } from '../../model/topic.ts';
 import { checkLeaderEpoch, LEADER_EPOCH } from './broker-constants.ts';
@@ -25,15 +27,31 @@ export function allBrokers({ node, host, port, topology }: Broker): BrokerAddres
   });
 }
 
-const visibleBrokers = (broker: Broker): BrokerAddress[] =>
-  allBrokers(broker).filter(({ nodeId }) => !broker.topology?.relays || nodeId === broker.node);
+/**
+ * The id under which clients know this node. Nodes that share an address all use the lowest of their ids. librdkafka
+ * closes its connection to a broker that a response omits, so with different ids it would reconnect for ever.
+ */
+const shownId = ({ node, topology }: Broker): number =>
+  topology?.relays ? Math.min(...nodesAtAddress(topology.metadata.cluster, node as NodeId, topology.listener)) : node;
+
+function visibleBrokers(broker: Broker): BrokerAddress[] {
+  const all = allBrokers(broker);
+  if (!broker.topology?.relays) return all;
+  const id = shownId(broker);
+  const isFenced = broker.topology.metadata.outage !== null;
+  return all.filter(({ nodeId }) => nodeId === id).map((shown) => ({ ...shown, isFenced }));
+}
 
 export const liveBrokers = (broker: Broker): BrokerAddress[] =>
   visibleBrokers(broker).filter(({ isFenced }) => !isFenced);
 
+/** Whether a request that names this broker is served here. Behind one address, it may have reached any node. */
+export const answersFor = ({ node, topology }: Broker, named: number): boolean =>
+  named === node || (topology?.relays === true && topology.metadata.cluster.members.some(({ id }) => id === named));
+
 /** The broker to which clients send the requests for a leader. */
-export const brokerFor = ({ node, topology }: Broker, leader: number): number =>
-  topology?.relays && leader !== NO_NODE ? node : leader;
+export const brokerFor = (broker: Broker, leader: number): number =>
+  broker.topology?.relays && leader !== NO_NODE ? shownId(broker) : leader;
 
 /**
  * The brokers of a Metadata response. A failed one stays briefly, because librdkafka forgets a partition's new leader
@@ -47,7 +65,7 @@ export const listedBrokers = (broker: Broker): BrokerAddress[] =>
 /** Any node forwards admin requests, so this one stands in for a controller that clients cannot use. */
 export function controllerOf(broker: Broker): number {
   const controller = broker.topology?.metadata.cluster.info.controller;
-  return liveBrokers(broker).find(({ nodeId }) => nodeId === controller)?.nodeId ?? broker.node;
+  return liveBrokers(broker).find(({ nodeId }) => nodeId === controller)?.nodeId ?? shownId(broker);
 }
 
 export const defaultReplicas = (broker: Broker): number => Math.min(REPLICAS_DEFAULT, allBrokers(broker).length);

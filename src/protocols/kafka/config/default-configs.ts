@@ -14,6 +14,7 @@ import {
 } from '../../../model/topic-defaults.ts';
 import { ask, type HandlerSteps } from '../handler-steps.ts';
 import type { Broker } from '../service.ts';
+import { answersFor } from '../topology.ts';
 import { configTypes, LONG_MAX } from './config-values.ts';
 import {
   type Config,
@@ -113,12 +114,12 @@ function synonymsOf(name: string, config: Config, { set, altered }: Defaults): S
 const isIn = (settings: Partial<TopicSettings>, { setting }: Config): boolean =>
   setting !== null && settings[setting] !== undefined;
 
-/** Parses a broker resource name: empty for the whole cluster, or this node's id. */
-export function scopeOf(resourceName: string, { node }: Broker): Result<DefaultsScope> {
+/** Parses a broker resource name: empty for the whole cluster, or the id of a node that this one answers for. */
+export function scopeOf(resourceName: string, broker: Broker): Result<DefaultsScope> {
   if (resourceName === '') return ok('all');
-  return resourceName === String(node)
+  return resourceName === String(Number(resourceName)) && answersFor(broker, Number(resourceName))
     ? ok('node')
-    : failed('INVALID_REQUEST', `broker resource name must be empty or ${node}, got ${shown(resourceName)}`);
+    : failed('INVALID_REQUEST', `broker resource name must be empty or ${broker.node}, got ${shown(resourceName)}`);
 }
 
 /**

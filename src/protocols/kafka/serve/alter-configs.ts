@@ -222,7 +222,7 @@ function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
     if (!altered.ok) return refused(altered.fault);
     const settings = settingChangesOf(given.value, isClusterWide);
     if (!settings.ok) return refused(settings.fault);
-    const throttle = throttleChangeOf(given.value, resourceName === '' ? undefined : broker.node);
+    const throttle = throttleChangeOf(given.value, resourceName === '' ? undefined : Number(resourceName));
     return throttle.ok
       ? { call: 'alterDefaults', change: altered.value, settings: settings.value, throttle: throttle.value }
       : refused(throttle.fault);

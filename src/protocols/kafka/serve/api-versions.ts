@@ -3,6 +3,7 @@ import { type ApiVersionsResponse, apiVersions } from '../calls/api-versions.ts'
 import { MIRROR_CLIENT_ID, mirrorSource } from '../calls/mirror-source.ts';
 import { errors } from '../faults.ts';
 import { immediateService, type Service } from '../service.ts';
+import { answersFor } from '../topology.ts';
 
 /** Valid client software names and versions (KIP-511). */
 const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
@@ -16,9 +17,9 @@ export function apiVersionsOf(services: () => Iterable<Pick<Service, 'call' | 'v
       const refused = (errorCode: number): ApiVersionsResponse => ({ errorCode, apiKeys: [] });
       if (version >= 3 && !(SOFTWARE.test(clientSoftwareName) && SOFTWARE.test(clientSoftwareVersion)))
         return refused(errors.INVALID_REQUEST);
-      // The expected cluster id and node id must be given together or not at all.
+      // The expected cluster id and node id must be given together or not at all (KIP-1242).
       if ((clusterId === null) !== (nodeId === -1)) return refused(errors.INVALID_REQUEST);
-      if (clusterId !== null && (clusterId !== broker.cluster || nodeId !== broker.node))
+      if (clusterId !== null && (clusterId !== broker.cluster || !answersFor(broker, nodeId)))
         return refused(errors.REBOOTSTRAP_REQUIRED);
       apiKeys ??= keysOf(services());
       const own = client === MIRROR_CLIENT_ID ? keysOf([{ call: mirrorSource, versions: mirrorSource.versions }]) : [];

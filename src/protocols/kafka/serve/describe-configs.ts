@@ -158,11 +158,13 @@ function describeOther(
       ...showSettings(values.filter(({ from }) => from === 'cluster')),
       ...showThrottles(current.throttles, undefined),
     ]);
+  // A node that answers for another one can report only its own settings.
+  const node = Number(resourceName);
   return known(defaults, (current) => [
-    ...staticBrokerConfigs(broker, current.inForce),
+    ...staticBrokerConfigs({ ...broker, node }, current.inForce),
     ...showSettings(values),
     ...showDefaults(current),
-    ...showThrottles(current.throttles, broker.node),
+    ...showThrottles(current.throttles, node),
   ]);
 }
 
