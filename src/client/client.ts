@@ -36,8 +36,10 @@ import type { JobsHost } from './jobs/host.ts';
 import { JOBS_OPTIONS, Jobs } from './jobs/jobs.ts';
 import type { JobsOptions, JobTypes, UntypedJobs } from './jobs/types.ts';
 import { DEDUPLICATION_MISTAKES, type OutgoingMessage, type Sent } from './message.ts';
+import { bareUrls } from './network/address.ts';
 import { configuredServers, followEndpoint } from './network/bootstrap.ts';
 import type { CallOptions } from './network/call.ts';
+import { withFormerPort } from './network/former-port.ts';
 import { loginOf } from './network/login.ts';
 import { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { RouteMonitor } from './network/route-monitor.ts';
@@ -117,9 +119,12 @@ export async function openClient(options: ConnectOptions, hasDeadline: boolean):
       : { servers: configured };
   const { servers } = bootstrap;
   const scheme = schemeOf(servers, Boolean(options.tls));
+  const transport =
+    options.transport ?? (await loadTransport(scheme, typeof options.tls === 'object' ? options.tls : {}));
+  const clock = options.clock ?? systemClock;
   const world: World = {
-    transport: options.transport ?? (await loadTransport(scheme, typeof options.tls === 'object' ? options.tls : {})),
-    clock: options.clock ?? systemClock,
+    transport: servers.some((server) => bareUrls.has(server)) ? withFormerPort(transport, clock) : transport,
+    clock,
     random: options.random ?? systemRandom,
   };
   const connection = new ReconnectingConnection({

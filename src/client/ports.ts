@@ -9,6 +9,8 @@ export interface ServerAddress {
   readonly port: number;
   /** Default: `tcp`, or `tls` with the option of that name. */
   readonly scheme?: 'tcp' | 'tls' | 'ws' | 'wss' | 'quic';
+  /** Only with `ws` and `wss`: the URL's path and query, such as `/broker`. Default: `/`. */
+  readonly path?: string;
 }
 
 /** PEM contents, as in node:tls. */

@@ -8,7 +8,7 @@ import { download } from './transports.ts';
 
 export interface BootstrapOptions {
   /**
-   * Comma-separated `host:port` list, or the HTTP(S) URL of such a list. Defaults to the program's `--callboard-server`
+   * Comma-separated list of `host:port` or WebSocket URLs, or the HTTP(S) URL of such a list. Defaults to the program's `--callboard-server`
    * argument, then CALLBOARD_SERVER, then 127.0.0.1:7625.
    */
   readonly server?: string | ServerAddress;
@@ -49,8 +49,12 @@ function flagValue(argv: readonly string[]): string | undefined {
 /** Accepts `{"servers": [...]}`, or addresses separated by commas, semicolons or white space. */
 export function parseServerList(text: string): ServerAddress[] {
   const list: unknown = text.trimStart().startsWith('{') ? JSON.parse(text).servers : text.match(/[^\s,;]+/g);
-  // Requiring the port keeps the words of an error page from passing as host names.
-  if (Array.isArray(list) && list.length > 0 && list.every((item) => typeof item === 'string' && /:\d+$/.test(item)))
+  // Requiring a port or a WebSocket scheme keeps the words of an error page from passing as host names.
+  if (
+    Array.isArray(list) &&
+    list.length > 0 &&
+    list.every((item) => typeof item === 'string' && /:\d+$|^wss?:\/\//i.test(item))
+  )
     return list.map(parseServer);
   throw new CallboardError('INVALID_OPTION', 'expected a list of host:port, or {"servers": [...]}');
 }

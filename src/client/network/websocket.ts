@@ -3,10 +3,10 @@ import { isIP, connect as plainConnect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type ConnectionOptions, connect as secureConnect } from 'node:tls';
 import { createWebSocketStream, WebSocket } from 'ws';
-import { formatHostPort } from '../../model/host-port.ts';
 import { withAuthorities } from '../http/authorities.ts';
 import { hostOf, isSecure, openTunnel, portOf, proxyFor } from '../http/proxy.ts';
 import type { TlsOptions, Transport } from '../ports.ts';
+import { websocketUrl } from './address.ts';
 import { SUBPROTOCOL, toMessages } from './schemes.ts';
 import { attachStream } from './tcp.ts';
 
@@ -20,8 +20,8 @@ async function connect(url: URL, tls: TlsOptions, signal: AbortSignal): Promise<
 }
 
 export const websocketTransport = (scheme: 'ws' | 'wss', tls: TlsOptions): Transport => ({
-  open({ host, port }, handlers) {
-    const url = `${scheme}://${formatHostPort(host, port)}`;
+  open(server, handlers) {
+    const url = websocketUrl(scheme, server);
     const closed = new AbortController();
     const reached = (): void => handlers.reached?.();
     const createConnection = (_: unknown, done: (error: Error | null, socket?: Duplex) => void): void =>

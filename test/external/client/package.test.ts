@@ -154,7 +154,7 @@ needs('chromium').serial('a page logs in, produces and consumes, unless its orig
   const page = await browser.newPage();
   const inPage = async (origin: string, options: source.ConnectOptions): Promise<unknown> => {
     await page.goto(origin);
-    const given = JSON.stringify([`ws://127.0.0.1:${wsPort}`, options, 'page']);
+    const given = JSON.stringify([`ws://127.0.0.1:${wsPort}/broker?from=page`, options, 'page']);
     return page.evaluate(
       `import('/browser.mjs').then((library) => (${exercise})(library, ...${given})).catch((error) => error.code ?? error.stack)`,
     );

@@ -1,6 +1,6 @@
 /** Replaces ../../network/transports.ts with the browser's WebSocket. */
-import { formatHostPort } from '../../../model/host-port.ts';
 import { CallboardError } from '../../errors.ts';
+import { websocketUrl } from '../../network/address.ts';
 import { type Scheme, SUBPROTOCOL, toMessages } from '../../network/schemes.ts';
 import type { ServerAddress, Socket, SocketHandlers, TlsOptions, Transport } from '../../ports.ts';
 
@@ -21,7 +21,7 @@ export async function loadTransport(scheme: Scheme, tls: TlsOptions): Promise<Tr
 }
 
 /** @param advice a browser does not say why a connection has failed. */
-function open(scheme: Scheme, { host, port }: ServerAddress, handlers: SocketHandlers, advice: string): Socket {
+function open(scheme: Scheme, server: ServerAddress, handlers: SocketHandlers, advice: string): Socket {
   let state: 'opening' | 'open' | 'closed' = 'opening';
   let websocket: WebSocket | undefined;
   const end = (error?: Error): void => {
@@ -32,7 +32,7 @@ function open(scheme: Scheme, { host, port }: ServerAddress, handlers: SocketHan
     setImmediate(() => handlers.closed(error));
   };
   try {
-    websocket = new WebSocket(`${scheme}://${formatHostPort(host, port)}`, SUBPROTOCOL);
+    websocket = new WebSocket(websocketUrl(scheme, server), SUBPROTOCOL);
     websocket.binaryType = 'arraybuffer';
     websocket.onopen = () => {
       state = 'open';

@@ -1,0 +1,78 @@
+/** Server addresses, and WebSocket URLs with and without a port. */
+import test from 'ava';
+import { parseServers } from '../../../../src/cli/parse.ts';
+import { connect } from '../../../../src/client/index.ts';
+import { checkServer, parseServer } from '../../../../src/client/network/address.ts';
+import { parseServerList } from '../../../../src/client/network/bootstrap.ts';
+import type { ServerAddress, Transport } from '../../../../src/client/ports.ts';
+import { systemClock } from '../../../../src/client/system.ts';
+import { FakeNode } from '../../../support/client/fake-node.ts';
+
+test('a WebSocket URL has the standard port and may have a path, in the client, the CLI and a list of servers', (t) => {
+  for (const [text, server] of [
+    ['wss://a.test', { scheme: 'wss', host: 'a.test', port: 443 }],
+    ['ws://a.test/', { scheme: 'ws', host: 'a.test', port: 80 }],
+    ['ws://a.test:7626/', { scheme: 'ws', host: 'a.test', port: 7626 }],
+    ['WSS://[::1]/a/b%20c/?x=:1', { scheme: 'wss', host: '::1', port: 443, path: '/a/b%20c/?x=:1' }],
+    ['ws://a.test:1?x', { scheme: 'ws', host: 'a.test', port: 1, path: '/?x' }],
+  ] as const) {
+    t.deepEqual(parseServer(text), server);
+    t.deepEqual(parseServers(`${text}, ${text}`).map(parseServer), [server, server]);
+    t.deepEqual(parseServerList(text), [server]);
+  }
+  t.deepEqual(parseServer('tls://a.test/'), { scheme: 'tls', host: 'a.test', port: 7625 });
+});
+
+test('a path that cannot be used is refused', (t) => {
+  for (const text of ['tls://a:1/b', 'ws://a/b#c', 'ws://a/b c', 'ws:///b', 'ws://a:0/b', 'ws://a/\r\nb']) {
+    t.throws(() => parseServer(text), { code: 'INVALID_OPTION' }, text);
+    t.throws(() => parseServers(text), { message: /not a valid server/ }, text);
+  }
+  t.throws(() => checkServer({ host: 'a', port: 1, path: '/b' }), { message: /the scheme ws or wss/ });
+  t.throws(() => checkServer({ host: 'a', port: 1, scheme: 'ws', path: 'b' }), { message: /begins with \// });
+});
+
+/** A node at one port. The other ports refuse connections, or with `drops`, never respond. */
+function listeningAt(port: number, drops = false) {
+  const node = new FakeNode(systemClock);
+  const dialled: ServerAddress[] = [];
+  const transport: Transport = {
+    open(server, handlers) {
+      dialled.push(server);
+      if (server.port === port) return node.open(server, handlers);
+      const close = () => void setImmediate(() => handlers.closed(new Error(`port ${server.port} refused`)));
+      if (!drops) close();
+      return { write: () => true, close: drops ? close : () => {} };
+    },
+  };
+  return { node, transport, dialled };
+}
+
+for (const [url, port, drops, ports] of [
+  ['wss://a.test', 443, false, [443, 443]],
+  ['wss://a.test', 7625, false, [443, 7625, 7625]],
+  ['ws://a.test', 7625, true, [80, 7625, 7625]],
+  ['wss://a.test/broker', 443, false, [443, 443]],
+] as const)
+  test(`${url} connects and reconnects to port ${port}${drops ? ' behind a firewall' : ''}`, async (t) => {
+    const { node, transport, dialled } = listeningAt(port, drops);
+    await using client = await connect(url, { transport });
+    node.disconnect();
+    await client.producer().send({ topic: 'a' });
+    t.deepEqual(
+      dialled.map((server) => server.port),
+      [...ports],
+    );
+    t.true(dialled.every(({ path }) => path === parseServer(url).path));
+  });
+
+test('the error is that of the standard port, and a URL with a port or path has no second port', async (t) => {
+  const options = { connectTimeoutMs: 200 };
+  await t.throwsAsync(connect('wss://a.test', { ...options, transport: listeningAt(1).transport }), {
+    message: /443 refused/,
+  });
+  for (const url of ['wss://a.test:443', 'wss://a.test/broker'])
+    await t.throwsAsync(connect(url, { ...options, transport: listeningAt(7625).transport }), {
+      message: /443 refused/,
+    });
+});
