@@ -152,10 +152,18 @@ export interface ClientTls {
 }
 
 export interface ProxyOptions {
-  /** The addresses and CIDR ranges from which a PROXY header is accepted. */
+  /** The addresses and CIDR ranges of the trusted proxies. The other options apply only to their connections. */
   readonly addresses: readonly string[];
-  /** A connection from one of them is closed if it has no header. */
+  /** Those addresses have no clients of their own, so each of their connections must name its client. */
   readonly required: boolean;
+  /** Connections begin with a PROXY header. */
+  readonly proxyProtocol: boolean;
+  /** The name of a verified client certificate in a PROXY header counts. */
+  readonly certificates: boolean;
+  /** The forwarding headers that the proxies set in HTTP requests, in lower case. */
+  readonly httpHeaders: readonly string[];
+  /** Every client has reached the proxies over TLS. */
+  readonly terminatesTls: boolean;
 }
 
 export interface WebSocketOptions {

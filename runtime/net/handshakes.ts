@@ -1,28 +1,18 @@
 /** Runs the PROXY, TLS and WebSocket handshakes of accepted TCP connections, limited in number and time. */
+import type { IncomingMessage } from 'node:http';
 import type { Server, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { createServer, TLSSocket } from 'node:tls';
+import { createServer } from 'node:tls';
 import type { ListenOptions } from '../ports.ts';
-import { proxiedEndsOf, proxyReader } from './proxy.ts';
-import { connectionKey, formatAddress, peek } from './socket.ts';
+import { directEndpoints, TrustedProxies } from './proxy.ts';
+import { connectionKey, peek } from './socket.ts';
 import { type Accept, acceptStream, type Endpoints, HANDSHAKE_MS_MAX } from './stream-socket.ts';
-import { certificateName, tlsOptions, watchCertificates } from './tls.ts';
+import { tlsOptions, watchCertificates } from './tls.ts';
 
 /** Per listener and shard. At the limit the oldest is dropped, so that silent peers cannot keep others out. */
 const HANDSHAKES_MAX = 2_048;
 /** The first byte of a TLS connection. */
 const TLS_HANDSHAKE = 0x16;
-
-function endpointsOf(socket: Socket): Endpoints {
-  const proxied = proxiedEndsOf(socket);
-  const { remoteAddress, remotePort, localAddress, localPort } = proxied ?? socket;
-  return {
-    remote: formatAddress(remoteAddress, remotePort),
-    local: formatAddress(localAddress, localPort),
-    encrypted: socket instanceof TLSSocket || proxied?.encrypted === true,
-    certificate: certificateName(socket),
-  };
-}
 
 /** RocketMQ's Java client uses TLS by default, and accepts any certificate. */
 async function madeUpCertificate(): Promise<{ cert: string; key: string }> {
@@ -45,14 +35,18 @@ export async function serveHandshakes(
     clearTimeout(entry?.timer);
     return entry?.socket;
   };
-  const finish = (socket: Socket, stream: Duplex = socket): Socket | undefined => {
+  const proxies = proxy && new TrustedProxies(proxy, warn);
+  const endpointsOf = (socket: Socket, request?: IncomingMessage): Endpoints =>
+    proxies?.endpointsOf(socket, request) ?? directEndpoints(socket);
+  const finish = (socket: Socket, stream: Duplex = socket, endpoints = endpointsOf(socket)): Socket | undefined => {
     const tcp = forget(connectionKey(socket));
     // A gRPC stream counts its own progress.
-    acceptStream(stream, endpointsOf(socket), accept, grpc ? undefined : tcp);
+    acceptStream(stream, endpoints, accept, grpc ? undefined : tcp);
     return tcp;
   };
   let upgrade: (socket: Socket) => void = finish;
-  if (websocket !== undefined) upgrade = (await import('./websocket.ts')).websocketUpgrader(websocket, finish);
+  if (websocket !== undefined)
+    upgrade = (await import('./websocket.ts')).websocketUpgrader(websocket, endpointsOf, finish);
   if (grpc !== undefined) upgrade = (await import('./grpc.ts')).grpcUpgrader(grpc, finish);
   // With `ALPNProtocols`, each socket would keep a copy of the list, and with it a whole slab of Node's buffer pool.
   const chooseHttp2 = ({ protocols }: { protocols: string[] }) => protocols.find((name) => name === 'h2');
@@ -65,7 +59,6 @@ export async function serveHandshakes(
       upgrade(socket);
     });
   const stopReloading = tls && watchCertificates(tls, (options) => secure?.setSecureContext(options), warn);
-  const readProxyHeader = proxy && proxyReader(proxy, warn);
   const start = (socket: Socket, usesTls: boolean): void => {
     if (usesTls) secure?.emit('connection', socket);
     else upgrade(socket);
@@ -81,7 +74,7 @@ export async function serveHandshakes(
     if (pending.size >= HANDSHAKES_MAX) forget(pending.keys().next().value as string)?.destroy();
     pending.set(key, { socket, timer: setTimeout(() => forget(key)?.destroy(), HANDSHAKE_MS_MAX) });
     socket.on('error', () => socket.destroy());
-    if (readProxyHeader) readProxyHeader(socket, () => detect(socket));
+    if (proxies) proxies.readHeader(socket, () => detect(socket));
     else detect(socket);
   });
   return () => {

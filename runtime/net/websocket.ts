@@ -2,10 +2,10 @@
 import { createServer, type IncomingMessage } from 'node:http';
 import { isIP, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
-import { TLSSocket } from 'node:tls';
 import { type WebSocket, WebSocketServer } from 'ws';
-import { PROGRESS_BYTES_MIN, WEBSOCKET_MESSAGE_BYTES } from '../../src/model/limits.ts';
+import { HTTP_HEADER_BYTES_MAX, PROGRESS_BYTES_MIN, WEBSOCKET_MESSAGE_BYTES } from '../../src/model/limits.ts';
 import type { WebSocketOptions } from '../ports.ts';
+import type { Endpoints } from './stream-socket.ts';
 
 /** A message is buffered whole before the protocol sees it, so input is limited until the node has first responded. */
 const UNANSWERED_BYTES_MAX = 256 * 1024;
@@ -13,13 +13,18 @@ const UNSUPPORTED_DATA = 1003;
 const LOCAL_PAGE = /^https?:\/\/(localhost|127\.0\.0\.1|\[::1\])(:\d+)?$/;
 
 /** Any web page can open a WebSocket to a visitor's machine, so browsers are admitted only by their origin. */
-function isAllowed(request: IncomingMessage, origin: string | undefined, origins: readonly string[]): boolean {
+function isAllowed(
+  request: IncomingMessage,
+  origin: string | undefined,
+  origins: readonly string[],
+  encrypted: boolean,
+): boolean {
   if (origin === undefined || LOCAL_PAGE.test(origin) || origins.includes('*') || origins.includes(origin)) return true;
   // Clients such as paho send the broker's own address. So does a page whose name was rebound to the broker, but it cannot
   // have an IP address for its name, pass the browser's certificate check, or omit the User-Agent.
   const host = hostOf(origin.replace(/^\w+:\/\//, ''));
   const isPage = !isIP(host.replace(/^\[|\]?(:\d+)?$/g, '')) && request.headers['user-agent'] !== undefined;
-  return host === hostOf(request.headers.host ?? '') && (!isPage || request.socket instanceof TLSSocket);
+  return host === hostOf(request.headers.host ?? '') && (!isPage || encrypted);
 }
 
 const hostOf = (authority: string): string => authority.toLowerCase().replace(/:(80|443)$/, '');
@@ -27,7 +32,8 @@ const hostOf = (authority: string): string => authority.toLowerCase().replace(/:
 /** Returns a function that performs the HTTP upgrade on a connection. */
 export function websocketUpgrader(
   { protocols, origins, messageBytesMax }: WebSocketOptions,
-  upgraded: (socket: Socket, stream: Duplex) => void,
+  endpointsOf: (socket: Socket, request?: IncomingMessage) => Endpoints,
+  upgraded: (socket: Socket, stream: Duplex, endpoints: Endpoints) => void,
 ): (socket: Socket) => void {
   const server = new WebSocketServer({
     noServer: true,
@@ -36,14 +42,22 @@ export function websocketUpgrader(
     autoPong: false,
     maxPayload: messageBytesMax,
     handleProtocols: (offered) => protocols.find((protocol) => offered.has(protocol)) ?? false,
-    verifyClient: ({ req, origin }, done) =>
-      done(isAllowed(req, origin, origins), 403, 'This origin is not in the wsOrigins setting.'),
+    verifyClient({ req, origin }, done) {
+      const { encrypted = false } = endpointsOf(req.socket, req);
+      // The rules of a port with TLS, such as mqtt.clientCertificates, apply only to encrypted connections.
+      if (!encrypted && endpointsOf(req.socket).encrypted) done(false, 403, 'This port serves only wss:// clients.');
+      else done(isAllowed(req, origin, origins, encrypted), 403, 'This origin is not in the wsOrigins setting.');
+    },
   });
-  const http = createServer((_request, response) => {
+  const http = createServer({ maxHeaderSize: HTTP_HEADER_BYTES_MAX }, (_request, response) => {
     response.writeHead(426, { upgrade: 'websocket', connection: 'close' }).end('This port serves WebSocket clients.\n');
   });
+  // Node would drop the last of many headers, which are those of the proxy.
+  http.maxHeadersCount = 0;
   http.on('upgrade', (request, socket: Socket, head) => {
-    server.handleUpgrade(request, socket, head, (websocket) => upgraded(socket, streamOf(websocket, socket)));
+    server.handleUpgrade(request, socket, head, (websocket) =>
+      upgraded(socket, streamOf(websocket, socket), endpointsOf(socket, request)),
+    );
   });
   return (socket) => {
     http.emit('connection', socket);

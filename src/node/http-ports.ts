@@ -40,10 +40,10 @@ export async function openHttpPorts(
   const tls = tlsOf(settings, 'admin');
   const proxy = proxyOf(settings, 'admin');
   const warn = (reason: string): void => logger.warn({ reason }, 'the admin port could not accept');
-  const proxies = proxy && (await import('../../runtime/net/proxy.ts'));
+  const proxies = proxy && new (await import('../../runtime/net/proxy.ts')).TrustedProxies(proxy, warn);
   const services = new AdminServices(host);
   const shared: Omit<Parameters<typeof startAdmin>[0], 'port'> = {
-    behindProxy: proxy && ((server) => proxies?.readProxyHeaders(server, proxy, warn)),
+    behindProxy: proxies && ((server) => proxies.serve(server)),
     secure: tls && (await import('../../runtime/net/https.ts')).httpsServers(tls),
     host: settings['admin.host'],
     view: isClustered(settings) ? { ...view, outOfSync: inSyncCheckOf(host) } : view,

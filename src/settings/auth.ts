@@ -149,13 +149,20 @@ export const isSafeUrl = (url: string, allowsCleartext: boolean): boolean =>
   URL.canParse(url) &&
   isConfidential({ address: new URL(url).hostname, encrypted: allowsCleartext || url.startsWith('https:') });
 
-export function checkAuth(settings: AuthSettings, refuse: (key: keyof AuthSettings, message: string) => void): void {
+export function checkAuth(
+  settings: AuthSettings & { readonly 'proxy.certificateListeners': string },
+  refuse: (key: keyof AuthSettings, message: string) => void,
+): void {
   const { 'auth.jwtKeys': keys, 'auth.jwtSecret': secret } = settings;
   if ((settings['tls.cert'] === '') !== (settings['tls.key'] === ''))
     refuse('tls.key', 'must be set together with tls.cert');
   if (settings['tls.ca'] !== '' && settings['tls.cert'] === '') refuse('tls.ca', 'needs tls.cert and tls.key');
-  if (settings['mqtt.clientCertificates'] !== 'optional' && (settings['tls.ca'] === '' || !settings['auth.enabled']))
-    refuse('mqtt.clientCertificates', 'needs tls.ca and auth.enabled');
+  const seesCertificates = settings['tls.ca'] !== '' || settings['proxy.certificateListeners'].includes('mqtt');
+  if (settings['mqtt.clientCertificates'] !== 'optional' && !(seesCertificates && settings['auth.enabled']))
+    refuse(
+      'mqtt.clientCertificates',
+      'needs tls.ca and auth.enabled; behind a proxy, proxy.certificateListeners can replace tls.ca',
+    );
   if (secret !== '' && secret.length < JWT_SECRET_CHARS_MIN)
     refuse('auth.jwtSecret', `must have at least ${JWT_SECRET_CHARS_MIN} characters`);
   if (secret !== '' && keys !== '') refuse('auth.jwtSecret', 'cannot be combined with auth.jwtKeys');

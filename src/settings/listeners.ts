@@ -21,6 +21,17 @@ const ROCKETMQ_PORT = 9876;
 /** RocketMQ's tools derive it from the broker's port. */
 const VIP_PORT = ROCKETMQ_PORT - 2;
 const PROXIED = [...LISTENERS.map(({ name }) => name as string).filter((name) => !usesQuic(name)), 'admin'];
+const OVER_HTTP = [...LISTENERS.filter(({ port }) => /\.wss?Port$/.test(port)).map(({ name }) => name), 'admin'];
+const FORWARDING_HEADERS = ['x-forwarded-for', 'x-forwarded-proto', 'forwarded'];
+/** The address comes from one header only, because a proxy passes on the one that it does not set. */
+const HEADER_CHOICES = ['forwarded', 'x-forwarded-for', 'x-forwarded-for,x-forwarded-proto'];
+const PROXY_LISTS = [
+  'proxy.listeners',
+  'proxy.httpListeners',
+  'proxy.tlsListeners',
+  'proxy.certificateListeners',
+] as const;
+const listOf = (names: readonly string[]) => list(names.join(', '), (name) => names.includes(name));
 const port = integer(0, 65_535);
 
 export const listenerRules = {
@@ -37,12 +48,32 @@ export const listenerRules = {
   },
   'proxy.listeners': setting(
     'Listeners behind a proxy that sends the PROXY protocol, version 1 or 2.',
-    list(PROXIED.join(', '), (name) => PROXIED.includes(name)),
+    listOf(PROXIED),
     '',
   ),
   'proxy.addresses': setting(
-    "The proxies' addresses. Other peers connect directly, and cannot send a PROXY header.",
+    "The proxies' addresses. Other peers connect directly, and their PROXY and forwarding headers never count.",
     list('IP addresses and CIDR ranges', (range) => parseRange(range) !== null && !range.includes('%')),
+    '',
+  ),
+  'proxy.httpListeners': setting(
+    'Listeners behind an HTTP proxy that names each client in proxy.headers.',
+    listOf(OVER_HTTP),
+    '',
+  ),
+  'proxy.headers': setting(
+    'The forwarding headers that the HTTP proxy sets in every request. All others are ignored.',
+    list(FORWARDING_HEADERS.join(', '), (name) => FORWARDING_HEADERS.includes(name.toLowerCase())),
+    '',
+  ),
+  'proxy.tlsListeners': setting(
+    'Listeners whose proxy accepts only TLS, so that its connections count as encrypted.',
+    listOf(PROXIED),
+    '',
+  ),
+  'proxy.certificateListeners': setting(
+    "Those of proxy.listeners that take the name in a client's certificate from the proxy that has verified it.",
+    listOf(PROXIED),
     '',
   ),
 };
@@ -56,11 +87,30 @@ export function checkListeners(
   const enabled = enabledListeners(settings);
   for (const { name, port } of enabled)
     if (PLAIN_TWINS[name] && settings['tls.cert'] === '') refuse(port as 'mqtt.tlsPort', 'needs tls.cert and tls.key');
-  if ((settings['proxy.listeners'] === '') !== (settings['proxy.addresses'] === ''))
-    refuse('proxy.addresses', 'must be set together with proxy.listeners');
-  for (const proxied of splitList(settings['proxy.listeners']))
-    if (proxied !== 'admin' && !enabled.some(({ name }) => name === proxied))
-      refuse('proxy.listeners', `names ${proxied}, which is not turned on`);
+  checkProxies(settings, refuse);
+}
+
+function checkProxies(
+  settings: ListenerSettings,
+  refuse: (key: keyof typeof listenerRules, message: string) => void,
+): void {
+  const open = [...enabledListeners(settings).map(({ name }) => name), 'admin'];
+  if (PROXY_LISTS.every((key) => settings[key] === '') !== (settings['proxy.addresses'] === ''))
+    refuse('proxy.addresses', 'must be set together with proxy.listeners, proxy.httpListeners or proxy.tlsListeners');
+  for (const key of PROXY_LISTS)
+    for (const name of splitList(settings[key]))
+      if (!open.includes(name)) refuse(key, `names ${name}, which is not turned on`);
+  for (const name of splitList(settings['proxy.certificateListeners']))
+    if (!splitList(settings['proxy.listeners']).includes(name))
+      refuse('proxy.certificateListeners', `names ${name}, which is not in proxy.listeners`);
+  const headers = splitList(settings['proxy.headers'].toLowerCase()).sort().join();
+  if ((settings['proxy.httpListeners'] === '') !== (headers === ''))
+    refuse('proxy.headers', 'must be set together with proxy.httpListeners');
+  else if (headers !== '' && !HEADER_CHOICES.includes(headers))
+    refuse(
+      'proxy.headers',
+      `must be forwarded, or x-forwarded-for with or without x-forwarded-proto; it is ${headers}`,
+    );
 }
 
 export const isOptional = (settings: Values, { protocol, port }: Listener): boolean =>

@@ -4,11 +4,17 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import type { ExecutionContext } from 'ava';
 import type { ProxiedEnds } from '../../runtime/net/proxy-header.ts';
 
-/** A version 2 header for IPv4. With `usedTls`, a field says so after another one. */
-export function binaryHeader(ends: Omit<ProxiedEnds, 'encrypted'>, usedTls = false): Buffer {
-  const word = (value: number) => [value >> 8, value & 255];
+const word = (value: number) => [value >> 8, value & 255];
+const field = (type: number, value: readonly number[]) => [type, ...word(value.length), ...value];
+
+/** The field of a version 2 header about TLS, with a version before the certificate's common name. */
+export const sslField = (flags: number, verification: number, name: string | Uint8Array): number[] =>
+  field(0x20, [flags, 0, 0, 0, verification, ...field(0x21, [49]), ...field(0x22, [...Buffer.from(name)])]);
+
+/** A version 2 header for IPv4. With `tls`, a field about TLS follows another one. */
+export function binaryHeader(ends: Omit<ProxiedEnds, 'encrypted'>, tls: boolean | number[] = false): Buffer {
   const addresses = [ends.remoteAddress, ends.localAddress].flatMap((address) => address.split('.').map(Number));
-  const fields = usedTls ? [1, 0, 2, 104, 50, 0x20, 0, 5, 1, 0, 0, 0, 0] : [];
+  const fields = tls ? [...field(1, [104, 50]), ...(tls === true ? field(0x20, [1, 0, 0, 0, 0]) : tls)] : [];
   const body = [...addresses, ...word(ends.remotePort), ...word(ends.localPort), ...fields];
   return Buffer.concat([Buffer.from('\r\n\r\n\0\r\nQUIT\n!\x11'), Buffer.from([...word(body.length), ...body])]);
 }

@@ -2,7 +2,7 @@
 
 import { type FastifyInstance, fastify } from 'fastify';
 import { JSON_DEPTH_MAX, jsonErrorLine, nestsTooDeep, parseExact } from '../../model/json.ts';
-import { MIB } from '../../model/limits.ts';
+import { HTTP_HEADER_BYTES_MAX, MIB } from '../../model/limits.ts';
 import { decodeTextFile, lineAt, UNDECODED } from '../../model/text-file.ts';
 import type { Core } from './core.ts';
 import { invalid, toApiError } from './errors.ts';
@@ -22,7 +22,7 @@ export function baseApp(core: Core, answerTo: (error: Error) => { status: number
   const { settings, logger } = core.broker.host;
   const app = fastify({
     bodyLimit: BODY_BYTES_MAX,
-    routerOptions: { maxParamLength: 1_024, ignoreTrailingSlash: true },
+    routerOptions: { maxParamLength: HTTP_HEADER_BYTES_MAX, ignoreTrailingSlash: true },
   });
   app.addHook('onRequest', async (request, reply) => {
     reply.headers(HEADERS);

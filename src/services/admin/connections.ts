@@ -29,11 +29,12 @@ export class Connections {
   /** The least recently used first. */
   readonly #open = new Map<string, Connection>();
 
-  accept(socket: Socket): void {
+  /** @param socket has `proxiedAddress` if a PROXY header has named its client. */
+  accept(socket: Socket & { proxiedAddress?: string }): void {
     if (this.#open.size >= CONNECTIONS_MAX) this.#makeRoom();
     const key = keyOf(socket);
     this.#open.get(key)?.socket.destroy();
-    this.#open.set(key, { socket, address: socket.remoteAddress, requests: new Map() });
+    this.#open.set(key, { socket, address: socket.proxiedAddress ?? socket.remoteAddress, requests: new Map() });
     socket.once('close', () => this.#open.get(key)?.socket === socket && this.#open.delete(key));
   }
 

@@ -4,7 +4,14 @@ import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
-import type { Credentials, Origin, Principal, ServiceSecurity } from '../../model/access.ts';
+import {
+  type Credentials,
+  type Origin,
+  originOf as originOfSocket,
+  type Principal,
+  type ServiceSecurity,
+} from '../../model/access.ts';
+import { UNKNOWN_ADDRESS } from '../../model/address-range.ts';
 import type { Lazy } from './lazy.ts';
 import type { SingleSignOn } from './oidc/single-sign-on.ts';
 
@@ -132,11 +139,13 @@ function credentialsOf({ headers }: IncomingMessage): Credentials {
   return { type: 'password', user, password: password.join(':') };
 }
 
-export function originOf(request: IncomingMessage): Origin {
+/** @param request has `proxied` if the admin port is behind a proxy. */
+export function originOf(request: IncomingMessage & { proxied?: Parameters<typeof originOfSocket>[0] }): Origin {
+  if (request.proxied !== undefined) return originOfSocket(request.proxied);
   const socket = request.socket as TLSSocket;
   const name = socket.authorized ? socket.getPeerCertificate().subject?.CN : undefined;
   return {
-    address: socket.remoteAddress ?? '',
+    address: socket.remoteAddress ?? UNKNOWN_ADDRESS,
     encrypted: socket.encrypted === true,
     certificate: typeof name === 'string' ? name : undefined,
   };

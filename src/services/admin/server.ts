@@ -3,6 +3,7 @@
 import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo, Socket } from 'node:net';
+import { HTTP_HEADER_BYTES_MAX } from '../../model/limits.ts';
 import { Connections, REQUESTS_MAX, type RequestKind } from './connections.ts';
 import { type Metric, shardMetrics } from './metrics.ts';
 import { PROMETHEUS_TYPE } from './prometheus-text.ts';
@@ -32,7 +33,7 @@ export interface AdminOptions {
   readonly services?: Services;
   /** Creates an HTTPS server to use instead of an HTTP server. */
   readonly secure?: ((options: ServerOptions) => Server) | undefined;
-  /** Puts the PROXY protocol in front of the server's connection handlers. */
+  /** Puts the reading of PROXY and forwarding headers in front of the server's handlers. */
   readonly behindProxy?: ((server: Server) => void) | undefined;
 }
 export interface Admin {
@@ -42,8 +43,7 @@ export interface Admin {
   close(): Promise<void>;
 }
 
-/** Limit on request headers. These routes need only a few hundred bytes. */
-const HEADER_BYTES_MAX = 8 * 1024;
+const HEADERS_MAX = 1_000;
 const HEADER_MS_MAX = 5_000;
 /** Time in which a request's body must advance, and the timeout for a client that does not read its response. */
 const REQUEST_MS_MAX = 10_000;
@@ -54,6 +54,11 @@ const BODY_MS_MAX = 3_600_000;
 const PIECE_BYTES = 1024;
 /** API requests may wait for messages or for a failover. */
 const API_MS_MAX = 60_000;
+/**
+ * Longer than load balancers keep an idle connection, which is commonly 60 s and sometimes 10 min. Otherwise a request
+ * can meet the close, and its client gets a 502. At the limit of connections, an idle one is closed sooner.
+ */
+const IDLE_MS_MAX = 620_000;
 const CLOSE_MS_MAX = 1_000;
 
 interface HttpResponse {
@@ -122,18 +127,22 @@ export async function startAdmin(options: AdminOptions): Promise<Admin> {
     return { status: 200, type: PROMETHEUS_TYPE, body: shardMetrics(view.metrics()) + labelled };
   };
   const server = (secure ?? createServer)({
-    maxHeaderSize: HEADER_BYTES_MAX,
+    maxHeaderSize: HTTP_HEADER_BYTES_MAX,
     headersTimeout: HEADER_MS_MAX,
     requestTimeout: BODY_MS_MAX,
     connectionsCheckingInterval: 1_000,
-    keepAliveTimeout: REQUEST_MS_MAX,
+    keepAliveTimeout: IDLE_MS_MAX,
   });
+  // Node would silently drop the last of many headers, which are those of the proxy.
+  server.maxHeadersCount = 0;
   server.setTimeout(REQUEST_MS_MAX);
   const connections = new Connections();
   server.on('connection', (socket: Socket) => connections.accept(socket));
   server.on(secure ? 'secureConnection' : 'connection', readInPieces);
   behindProxy?.(server);
   server.on('request', (request, response) => {
+    if (request.rawHeaders.length > 2 * HEADERS_MAX)
+      return rejectMalformed({ code: 'HPE_HEADER_OVERFLOW' }, request.socket);
     if (hasBody(request)) watchBody(request);
     const app = services?.serves(request) ? services : undefined;
     const kind = kindOf(request, app !== undefined);
@@ -209,9 +218,11 @@ async function respond(
   const [path = ''] = url.split('?', 1);
   const route = routes.get(path);
   if (!route) return send(request, response, text(404, 'no such path'));
-  if (method !== 'GET' && method !== 'HEAD') {
-    response.setHeader('allow', 'GET, HEAD');
-    return send(request, response, text(405, 'only GET and HEAD are allowed'));
+  // HAProxy's health checks use OPTIONS by default.
+  const methods = path.startsWith('/health/') ? ['GET', 'HEAD', 'OPTIONS'] : ['GET', 'HEAD'];
+  if (!methods.includes(method)) {
+    response.setHeader('allow', methods.join(', '));
+    return send(request, response, text(405, `only ${methods.join(' and ')} are allowed`));
   }
   if (hasBody(request)) return send(request, response, text(413, 'requests must not have a body'));
   send(request, response, await route.answer(view, scrape, url.slice(path.length)));

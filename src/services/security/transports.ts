@@ -17,10 +17,21 @@ const NATIVE_MESSAGE_BYTES_MAX = 128 * KIB;
 /** The node's own services, its command line and health probes use these directly, perhaps from a proxy's address. */
 const ALSO_DIRECT = ['native', 'admin'];
 
-export const proxyOf = (settings: Settings, name: string): ProxyOptions | undefined =>
-  splitList(settings['proxy.listeners']).includes(name)
-    ? { addresses: splitList(settings['proxy.addresses']), required: !ALSO_DIRECT.includes(name) }
-    : undefined;
+export function proxyOf(settings: Settings, name: string): ProxyOptions | undefined {
+  const isIn = (listeners: string): boolean => splitList(listeners).includes(name);
+  const proxyProtocol = isIn(settings['proxy.listeners']);
+  const httpHeaders = isIn(settings['proxy.httpListeners']) ? splitList(settings['proxy.headers'].toLowerCase()) : [];
+  const terminatesTls = isIn(settings['proxy.tlsListeners']);
+  if (!proxyProtocol && httpHeaders.length === 0 && !terminatesTls) return undefined;
+  return {
+    addresses: splitList(settings['proxy.addresses']),
+    required: !ALSO_DIRECT.includes(name),
+    proxyProtocol,
+    certificates: isIn(settings['proxy.certificateListeners']),
+    httpHeaders,
+    terminatesTls,
+  };
+}
 
 function certificateOf(settings: Settings, name: string, protocol: string): ListenOptions['tls'] {
   if (PLAIN_TWINS[name]) return tlsOf(settings);

@@ -1,6 +1,8 @@
 /** The PROXY protocol on every TCP listener of a real node, WebSocket origins, and the gRPC port's detection of TLS. */
 import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
+import { connect } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import test from 'ava';
 import { WebSocket } from 'ws';
 import { resolveSettings } from '../../../src/settings/config.ts';
@@ -41,6 +43,40 @@ for (const [index, name] of TCP.entries())
     t.true((await remotes()).includes(`192.0.2.7:${index}`));
     peer.destroy();
   });
+
+onLinux.serial('health checks of every listener leave no log line and no error', async (t) => {
+  const { node } = target;
+  const troubles = async () =>
+    (await apiClient(target.adminUrl).metrics()).match(/^\w*(error|refus|fail|reject)\w*\S* [1-9].*/gm);
+  const [logged, counted] = [node.log.length, await troubles()];
+  const own = binaryHeader(ends(1)).fill(0x20, 12, 13);
+  const ports = [...TCP.map(target.portOf), Number(new URL(target.adminUrl).port)];
+  const check = async (port: number, header: Buffer | string, resets: boolean): Promise<void> => {
+    const socket = connect({ host: '127.0.0.1', port, localAddress: '127.0.0.2' }).on('error', () => {});
+    await new Promise((resolve) => socket.write(header, resolve));
+    if (resets) await once(socket.resetAndDestroy(), 'close');
+    else socket.end().resume().unref();
+  };
+  // A paused node finds each connection already reset when it accepts it.
+  for (const isPaused of [true, false]) {
+    if (isPaused) node.pause();
+    for (const port of ports)
+      for (const header of ['', own, 'PROXY UNKNOWN\r\n', 'PROXY TCP4 127.0.0.2 127.0.0.1 1 1\r\n'])
+        for (const resets of [true, false]) await check(port, header, resets);
+    node.resume();
+  }
+  for (const name of ['outside', 'mqtt_tls', 'mqtt_wss', 'amqp_tls', 'rocketmq_grpc'] as const) {
+    const socket = connect(target.portOf(name), '127.0.0.1').on('error', () => {});
+    await once(
+      connectTls({ socket, rejectUnauthorized: false }).on('error', () => {}),
+      'secureConnect',
+    );
+    socket.resetAndDestroy();
+  }
+  for (const name of TCP) (await greeted(target, name)).peer.destroy();
+  t.is(node.log.slice(logged), '');
+  t.deepEqual(await troubles(), counted);
+});
 
 onLinux.serial('a header from another address, a missing one and a malformed one close the connection', async (t) => {
   for (const [header, from] of [[binaryHeader(ends(1)), '127.0.0.4'], [''], ['PROXY TCP4 nowhere\r\n']] as const) {
@@ -94,12 +130,20 @@ test.serial('the gRPC port takes TLS beside plain text', async (t) => {
 
 test('listener settings that cannot be honoured are refused', (t) => {
   const machine = { cores: 2, memoryBytes: 2 ** 32, terminal: false };
+  const behindHttp = { 'proxy.httpListeners': 'admin', 'proxy.addresses': '::1' };
   for (const [flags, message] of [
     [{ 'mqtt.tlsPort': 8883 }, /mqtt.tlsPort.*needs tls.cert/],
     [{ 'proxy.listeners': 'mqtt' }, /must be set together with proxy.listeners/],
     [{ 'proxy.listeners': 'mqtt_ws', 'proxy.addresses': '::1' }, /names mqtt_ws, which is not turned on/],
     [{ 'proxy.listeners': 'mqtt_quic', 'proxy.addresses': '::1' }, /must be a comma-separated list of native,/],
     [{ 'proxy.listeners': 'mqtt', 'proxy.addresses': 'proxy.example' }, /IP addresses and CIDR ranges/],
+    [{ 'proxy.addresses': '::1' }, /must be set together with proxy.listeners/],
+    [{ 'proxy.tlsListeners': 'amqp_tls', 'proxy.addresses': '::1' }, /names amqp_tls, which is not turned on/],
+    [{ 'proxy.certificateListeners': 'mqtt', 'proxy.addresses': '::1' }, /which is not in proxy.listeners/],
+    [{ ...behindHttp, 'proxy.httpListeners': 'kafka' }, /must be a comma-separated list of native_ws,/],
+    [behindHttp, /proxy.headers.*must be set together with proxy.httpListeners/],
+    [{ ...behindHttp, 'proxy.headers': 'forwarded,x-forwarded-for' }, /must be forwarded, or x-forwarded-for/],
+    [{ ...behindHttp, 'proxy.headers': 'x-forwarded-proto' }, /must be forwarded, or x-forwarded-for/],
   ] as const)
     t.throws(() => resolveSettings({ machine, flags }), { message });
   const vipPortWith = (flags: object) => resolveSettings({ machine, flags: { ...flags } }).settings['rocketmq.vipPort'];

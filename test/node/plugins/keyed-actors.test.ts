@@ -115,6 +115,9 @@ test('the command line and the HTTP API show a state and an alarm', async (t) =>
   const { alarmAt } = (await (await get('c%2Fd')).json()) as { alarmAt: number };
   t.true(alarmAt >= before + 3_600_000 && alarmAt <= Date.now() + 3_600_000);
   t.is((await get('none')).status, 404);
+  const longest = '界'.repeat(1_024);
+  await ask(longest, 'hi');
+  t.like(await (await get(longest)).json(), { state: 'hi' });
 });
 
 test('asking needs rights on the inbox and a reply topic, and a reply goes to no other topic', async (t) => {

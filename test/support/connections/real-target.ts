@@ -46,6 +46,7 @@ export async function realTarget(settings: Readonly<Record<string, string>> = {}
   const addresses = new Map<Peer, string>();
   const portOf = (listener: ListenerName): number => first + available.findIndex(({ name }) => name === listener);
   const target = {
+    node,
     portOf,
     adminUrl: node.adminUrl,
     lateMs: 20_000,

@@ -56,6 +56,15 @@ test('liveness always succeeds, and a failed readiness check gives the reason', 
   t.is((await fetch(`${node.url}/health/live`)).status, 200);
 });
 
+test("HAProxy's default check gets the state of the node, and an idle connection outlasts a balancer's", async (t) => {
+  const node = await bench(t);
+  t.regex(await raw(node.admin.port, 'OPTIONS /health/ready HTTP/1.0\r\n\r\n'), /^HTTP\/1\.1 200 /);
+  node.reason = 'stopping';
+  for (const method of ['OPTIONS', 'HEAD'])
+    t.regex(await raw(node.admin.port, `${method} /health/ready HTTP/1.0\r\n\r\n`), /^HTTP\/1\.1 503 /);
+  t.is((await fetch(`${node.url}/health/live`)).headers.get('keep-alive'), 'timeout=620');
+});
+
 test('metrics are refreshed on each scrape and labelled by shard', async (t) => {
   const node = await bench(t);
   const appended = { name: 'partition.bytes-appended', kind: 'counter', help: 'Bytes.' } as const;
@@ -110,7 +119,8 @@ test('request bodies, oversized headers and garbage get an error status and clos
   const line = 'GET /metrics HTTP/1.1\r\nhost: x\r\n';
   t.regex(await raw(admin.port, `${line}content-length: 1000000\r\n\r\nxx`), /^HTTP\/1\.1 413 /);
   t.regex(await raw(admin.port, `${line}transfer-encoding: chunked\r\n\r\n1\r\nx\r\n`), /^HTTP\/1\.1 413 /);
-  t.regex(await raw(admin.port, `${line}x: ${'y'.repeat(20_000)}\r\n\r\n`), /^HTTP\/1\.1 431 /);
+  t.regex(await raw(admin.port, `${line}x: ${'y'.repeat(70_000)}\r\n\r\n`), /^HTTP\/1\.1 431 /);
+  t.regex(await raw(admin.port, `${line}${'a: b\r\n'.repeat(1_000)}\r\n`), /^HTTP\/1\.1 431 /);
   t.regex(await raw(admin.port, '\0\0\0\x10binary nonsense\r\n\r\n'), /^HTTP\/1\.1 400 /);
   t.regex(await raw(admin.port, `${line}connection: close\r\n\r\n`), /^HTTP\/1\.1 200 /);
 });

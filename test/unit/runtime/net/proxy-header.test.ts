@@ -2,7 +2,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { parseProxyHeader } from '../../../../runtime/net/proxy-header.ts';
-import { binaryHeader } from '../../../support/proxy.ts';
+import { binaryHeader, sslField } from '../../../support/proxy.ts';
 
 const parse = (text: string) => parseProxyHeader(Buffer.from(text, 'latin1'));
 const ENDS = { remoteAddress: '192.0.2.1', remotePort: 56324, localAddress: '192.0.2.11', localPort: 443 };
@@ -69,6 +69,33 @@ test('a damaged header never throws or reaches past its bytes', (t) => {
     for (const [at, value] of changes) bytes[at] = value;
     const header = parseProxyHeader(bytes);
     t.true(typeof header === 'string' || header.length <= bytes.length);
+  });
+  fc.assert(check, SEED);
+});
+
+test('a binary header has a name only for a certificate that was presented and verified', (t) => {
+  const names = fc.oneof(fc.string({ unit: 'grapheme', maxLength: 64 }), fc.constant('admin\0.example'));
+  const check = fc.property(fc.nat(7), fc.constantFrom(0, 0, 1, 21), names, (flags, verification, name) => {
+    const header = parseProxyHeader(binaryHeader(ENDS, sslField(flags, verification, name)));
+    const counts = [3, 5, 7].includes(flags) && verification === 0 && name !== '' && !name.includes('\0');
+    t.like(header, { ends: { encrypted: flags % 2 === 1, certificate: counts ? name : undefined } });
+  });
+  fc.assert(check, SEED);
+  t.like(parseProxyHeader(binaryHeader(ENDS, sslField(7, 0, Uint8Array.of(0xff)))), {
+    ends: { certificate: undefined },
+  });
+});
+
+test('a truncated or damaged field about TLS never throws or gives a part of the name', (t) => {
+  const whole = sslField(7, 0, 'administrator');
+  for (let length = 0; length < whole.length; length++) {
+    t.like(parseProxyHeader(binaryHeader(ENDS, whole.slice(0, length))), { ends: { certificate: undefined } });
+    t.like(parseProxyHeader(binaryHeader(ENDS, whole.with(2, Math.max(0, length - 3)))), {
+      ends: { certificate: undefined },
+    });
+  }
+  const check = fc.property(fc.nat(whole.length - 1), fc.nat(255), (at, value) => {
+    t.like(parseProxyHeader(binaryHeader(ENDS, whole.with(at, value))), { ends: ENDS });
   });
   fc.assert(check, SEED);
 });
