@@ -30,6 +30,9 @@ const python = (modules: string, variable: string) =>
 const canLoad = (name: string): boolean =>
   spawnSync(process.execPath, ['-e', `import('${name}')`], { cwd: import.meta.dirname }).status === 0;
 
+/** The flags with which `unshare` works for the present user. */
+export const AS_ROOT = process.getuid?.() === 0 ? [] : ['--map-root-user'];
+
 const PROBES = {
   linux: given(process.platform === 'linux', 'needs Linux'),
   posix: given(process.platform !== 'win32', 'does not run on Windows'),
@@ -42,12 +45,19 @@ const PROBES = {
   aioquic: python('aioquic', 'REQUIRE_AIOQUIC'),
   chromium: program('chromium', 'REQUIRE_CHROMIUM'),
   duckdb: python('duckdb', 'REQUIRE_DUCKDB'),
+  haproxy: program('haproxy', 'REQUIRE_PROXIES'),
   helm: program('helm', 'REQUIRE_HELM'),
   java: program('mvn', 'REQUIRE_JAVA'),
   librdkafka: python('confluent_kafka', 'REQUIRE_LIBRDKAFKA'),
   paho: python('paho.mqtt', 'REQUIRE_PAHO'),
   mosquitto: program('mosquitto', 'REQUIRE_MOSQUITTO'),
+  namespaces: installed(
+    'support for namespaces',
+    'REQUIRE_HOSTS',
+    () => spawnSync('unshare', [...AS_ROOT, '--net', '--pid', '--fork', '--mount-proc', 'true']).status === 0,
+  ),
   nats: program('nats-server', 'REQUIRE_NATS'),
+  nginx: program('nginx', 'REQUIRE_PROXIES'),
   openssl: program('openssl', 'REQUIRE_OPENSSL'),
   pgbouncer: program('pgbouncer', 'REQUIRE_PGBOUNCER'),
   postgres: installed('PostgreSQL', 'REQUIRE_POSTGRES', findPostgres),

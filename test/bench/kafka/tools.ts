@@ -69,6 +69,13 @@ export function installClients(folder: string, say: (text: string) => void, vers
   return join(folder, name, '*');
 }
 
+/** @returns the class path of the newest Java client, which may have no tools yet. */
+export function installNewestClient(folder: string, say: (text: string) => void): string {
+  const name = `client-${KAFKA}`;
+  once(folder, name, say, (target) => maven(target, pom(dependency(APACHE, 'kafka-clients', KAFKA), '')));
+  return join(folder, name, '*');
+}
+
 /** @returns the class path of MirrorMaker 2. */
 export function installMirrorMaker(folder: string, say: (text: string) => void): string {
   const parts = ['connect-mirror', 'connect-runtime', 'connect-json'].map((name) =>

@@ -35,7 +35,7 @@ export async function mqtt(options: ClientOptions): Promise<StockClient> {
     });
     acknowledge();
   };
-  client.on('connect', () => (client.stream as Socket).setNoDelay());
+  client.on('connect', () => (client.stream as Partial<Socket>).setNoDelay?.());
   client.on('close', () => client.disconnecting || client.emit('error', new Error('the connection was closed')));
   await new Promise((resolve, reject) => client.once('connect', resolve).once('error', reject)).catch((error) => {
     client.end(true);
