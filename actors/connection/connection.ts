@@ -8,9 +8,10 @@
 import type { Actor, Context, Down, Drain, Lease, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
 import { originOf, type Principal } from '../../src/model/access.ts';
-import type { UseProtocol } from '../../src/model/activity/use.ts';
+import { HTTP_CLIENT_ID, type UseProtocol } from '../../src/model/activity/use.ts';
 import { assert } from '../../src/model/assert.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
+import { formatHostPort } from '../../src/model/host-port.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, LOGIN_MS_MAX, WRITE_MS_MAX } from '../../src/model/limits.ts';
 import { OUTAGES } from '../../src/model/metadata/health.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
@@ -261,10 +262,12 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   }
 
   inspect(): unknown {
+    const httpCaller = this.#session.client === HTTP_CLIENT_ID && this.#login.restrictedPrincipal?.address;
+    const isRelayed = httpCaller && httpCaller !== originOf(this.#socket).address;
     return {
       protocol: this.#services.meter?.protocol,
       openedAt: this.#openedAt,
-      remote: this.#socket.remote,
+      remote: isRelayed ? formatHostPort(httpCaller, 0) : this.#socket.remote,
       client: this.#session.client,
       ...(this.#login.enabled ? { user: this.#login.user } : {}),
       state: this.#state,

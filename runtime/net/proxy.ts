@@ -58,11 +58,13 @@ export class TrustedProxies {
     // The header of a closed connection is forgotten, and the proxy's own address must not take its place.
     const header = this.#headers.get(connectionKey(socket)) ?? (socket.destroyed ? {} : undefined);
     const { remoteAddress: peer, remotePort } = header ?? socket;
+    // If the proxy has terminated the client's TLS, a certificate on this connection is the proxy's own.
+    const presented = terminatesTls ? undefined : direct.certificate;
     const connection = {
       remote: formatAddress(peer, remotePort),
       local: header?.localAddress ? formatAddress(header.localAddress, header.localPort) : direct.local,
       encrypted: terminatesTls || direct.encrypted === true || header?.encrypted === true,
-      certificate: certificates && header?.encrypted ? header.certificate : direct.certificate,
+      certificate: certificates && header?.encrypted ? header.certificate : presented,
     };
     if (request === undefined || httpHeaders.length === 0 || !this.#isTrusted(peer)) return connection;
     const client = forwardedClient(request.headers, httpHeaders, peer as string, this.#isTrusted);

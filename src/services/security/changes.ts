@@ -14,7 +14,7 @@ import {
 } from '../../core/access/policy.ts';
 import { checkRule, isUserName, USER_NAME_RULE } from '../../core/access/rules.ts';
 import { type AclRule, type Ban, CLUSTER, type Principal, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
-import { inRange, parseAddress, parseRange } from '../../model/address-range.ts';
+import { inRange, parseAddress, parseRange, UNKNOWN_ADDRESS } from '../../model/address-range.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
 import {
   formatScramHash,
@@ -220,7 +220,7 @@ export function alterBan(policy: Policy, ban: Ban, caller: Principal | undefined
   const hitsCaller =
     type === 'user'
       ? caller !== undefined && isNamed(caller, name)
-      : inRange(range, parseAddress(caller?.address ?? ''));
+      : caller?.address === UNKNOWN_ADDRESS || inRange(range, parseAddress(caller?.address ?? ''));
   if (hitsCaller && isActive(ban)) throw invalid(`banning ${name} would lock out the client that asks for it`);
   const existing = policy.bans;
   if (!isActive(ban) && !existing.some((one) => one.type === type && one.name === name))

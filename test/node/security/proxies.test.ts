@@ -86,6 +86,7 @@ test.serial('each request on a connection of the proxy has its own address and s
   t.is(await ask(agent, from('[2001:db8::7]:1'), 'POST', { name: 'audited' }), 'ok');
   const api = apiClient(node.adminUrl, basic(LOGIN.user, PASSWORD));
   await until(async () => JSON.stringify(await api('GET /audit')).includes('"address":"2001:db8::7"'));
+  t.regex(JSON.stringify(await api('GET /clients')), /"remote":"\[2001:db8::7\]:0"/);
 });
 
 test.serial('the headers of any other peer are ignored', async (t) => {

@@ -29,8 +29,8 @@ async function callApi({ ca }: Site, method: string, path: string, body?: object
 
 async function checkAddresses(site: Site): Promise<void> {
   const { items } = (await callApi(site, 'GET', '/clients?limit=500')).body;
-  const protocols = (items as { protocol: string; remote: string }[])
-    .filter(({ remote }) => remote.startsWith(`${PUBLIC}:`))
+  const protocols = (items as { protocol: string; remote: string; client: string }[])
+    .filter(({ remote, client }) => client !== 'callboard-admin' && remote.startsWith(`${PUBLIC}:`))
     .map(({ protocol }) => protocol);
   assert.deepEqual(new Set(protocols), new Set(['native', 'native_ws', 'kafka', 'mqtt', 'mqtt_ws', 'amqp']));
   assert.equal((await callApi(site, 'POST', '/topics', { name: 'audited' })).status, 201);
