@@ -132,5 +132,8 @@ export const SLOW_WRITE_MS = 2;
 /** The flush interval of a state log's batch whose fsync will follow at once. It is too short for writing in bulk. */
 export const BRIEF_FLUSH_MS = 20;
 
-/** The URL and headers of a request to the admin port or a WebSocket port. Login proxies add large cookies. */
-export const HTTP_HEADER_BYTES_MAX = 64 * KIB;
+/**
+ * The URL and headers of a request to the admin port or a WebSocket port. Login proxies add large cookies, and the
+ * longest key of a lookup takes 36 KiB in a URL.
+ */
+export const HTTP_HEADER_BYTES_MAX = 38 * KIB;

@@ -79,7 +79,7 @@ test.serial('each request on a connection of the proxy has its own address and s
     [{ ...from(BANNED), forwarded: `for=${CLIENT}` }, 'BANNED'],
     [from('unknown'), 'BANNED'],
     [from(`127.0.0.1, ${CLIENT}`, 'http'), 'AUTHENTICATION_FAILED'],
-    [{ ...from(`${BANNED}, ${CLIENT}`), cookie: 'x'.repeat(40_000) }, 'ok'],
+    [{ ...from(`${BANNED}, ${CLIENT}`), cookie: 'x'.repeat(32 * 1024) }, 'ok'],
     [{}, 'ok'],
   ] as const)
     t.is(await ask(agent, headers), expected, JSON.stringify(headers).slice(0, 200));

@@ -119,7 +119,7 @@ test('request bodies, oversized headers and garbage get an error status and clos
   const line = 'GET /metrics HTTP/1.1\r\nhost: x\r\n';
   t.regex(await raw(admin.port, `${line}content-length: 1000000\r\n\r\nxx`), /^HTTP\/1\.1 413 /);
   t.regex(await raw(admin.port, `${line}transfer-encoding: chunked\r\n\r\n1\r\nx\r\n`), /^HTTP\/1\.1 413 /);
-  t.regex(await raw(admin.port, `${line}x: ${'y'.repeat(70_000)}\r\n\r\n`), /^HTTP\/1\.1 431 /);
+  t.regex(await raw(admin.port, `${line}x: ${'y'.repeat(40_000)}\r\n\r\n`), /^HTTP\/1\.1 431 /);
   t.regex(await raw(admin.port, `${line}${'a: b\r\n'.repeat(1_000)}\r\n`), /^HTTP\/1\.1 431 /);
   t.regex(await raw(admin.port, '\0\0\0\x10binary nonsense\r\n\r\n'), /^HTTP\/1\.1 400 /);
   t.regex(await raw(admin.port, `${line}connection: close\r\n\r\n`), /^HTTP\/1\.1 200 /);
