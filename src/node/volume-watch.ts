@@ -22,6 +22,9 @@ const FAILED_TESTS = 60;
 const STALLED_TICKS = 20;
 /** Interval of the tests where no lease is renewed. */
 const UNLEASED_TICKS = 10;
+const SUBFOLDERS = [JOURNAL_FOLDER, PARTITIONS_FOLDER];
+/** These make the node unready, but do not end it, because a new mount would not help. */
+const DENIALS: readonly unknown[] = ['EACCES', 'EPERM'];
 const TEST_FILE = 'write-test';
 
 export interface WatchOptions {
@@ -73,7 +76,7 @@ export class VolumeWatch {
 
   /** The volume's present failure, which explains any other that ends the node meanwhile. */
   get failure(): FolderError | null {
-    return this.#failure && volumeFailed(this.#failure.folder, this.#failure.error);
+    return this.#failure && this.#failedTests > 0 ? volumeFailed(this.#failure.folder, this.#failure.error) : null;
   }
 
   close(): void {
@@ -91,16 +94,17 @@ export class VolumeWatch {
     const isDue = ++this.#ticks % UNLEASED_TICKS === 0;
     if (this.#isTesting || state === 'revoked') return;
     if (this.#fence.takeFailure() || this.#failure !== null)
-      void this.#test(new Set([this.#folder, ...this.#unleased]));
+      void this.#test([this.#folder, ...SUBFOLDERS.map((name) => join(this.#folder, name))]);
     else if (isDue) void this.#test(this.#unleased);
   }
 
-  async #test(folders: Iterable<string>): Promise<void> {
+  async #test(folders: readonly string[]): Promise<void> {
     this.#isTesting = true;
     try {
       for (const folder of folders) {
-        const error = await this.#write(folder).catch((thrown: Error) => thrown);
-        if (error !== undefined && isVolumeFailure(error)) return this.#fail(folder, error);
+        const error = await this.#write(folder).catch((thrown: NodeJS.ErrnoException) => thrown);
+        if (error !== undefined && (isVolumeFailure(error) || DENIALS.includes(error.code)))
+          return this.#fail(folder, error);
       }
       if (this.#failure !== null)
         this.#logger.info({ folder: this.#failure.folder }, 'the volume accepts writes again');
@@ -115,7 +119,8 @@ export class VolumeWatch {
     const fields = { folder, error: error.message };
     if (this.#failure === null) this.#logger.error(fields, 'writes to the volume fail; the node is not ready');
     this.#failure = { folder, error };
-    if (++this.#failedTests < FAILED_TESTS) return;
+    this.#failedTests = isVolumeFailure(error) ? this.#failedTests + 1 : 0;
+    if (this.#failedTests < FAILED_TESTS) return;
     this.#logger.error(fields, 'the volume has failed for good; stopping the node');
     this.close();
     this.#fence.revoke();
@@ -125,10 +130,14 @@ export class VolumeWatch {
 
 /** The subfolders that are mount points, or links to other volumes. */
 function otherVolumes(folder: string): string[] {
-  const { dev } = statSync(folder);
-  return [JOURNAL_FOLDER, PARTITIONS_FOLDER]
-    .map((name) => join(folder, name))
-    .filter((path) => (statSync(path, { throwIfNoEntry: false })?.dev ?? dev) !== dev);
+  const isElsewhere = (path: string): boolean => {
+    try {
+      return statSync(path).dev !== statSync(folder).dev;
+    } catch (error) {
+      return isVolumeFailure(error);
+    }
+  };
+  return SUBFOLDERS.map((name) => join(folder, name)).filter(isElsewhere);
 }
 
 async function writeTestFile(folder: string): Promise<void> {

@@ -47,10 +47,10 @@ for (const code of ['EIO', 'EROFS', 'ENOTCONN'])
   });
 
 test('errors that pass do not add up', async (t) => {
-  const { volume, fence, tests } = watch(t, (count) => (count % 50 === 0 ? undefined : 'EIO'));
-  await until(() => tests.count === 50 && volume.problem === null);
+  const { volume, fence, tests } = watch(t, (count) => (count % 53 > 0 && count % 53 <= 50 ? 'EIO' : undefined));
+  await until(() => tests.count === 53 && volume.problem === null);
   fence.reportFailure();
-  await until(() => tests.count === 100 && volume.problem === null);
+  await until(() => tests.count === 106 && volume.problem === null);
   t.is(fence.state, 'valid');
 });
 
@@ -61,6 +61,14 @@ for (const code of ['ENOSPC', 'EDQUOT', 'EMFILE'])
     t.is(volume.problem, null);
     t.deepEqual(lines, []);
   });
+
+test('a folder without permissions makes the node unready, but does not end it', async (t) => {
+  const { volume, fence, tests } = watch(t, () => 'EACCES');
+  await until(() => tests.count > 100);
+  t.regex(volume.problem ?? '', /EACCES/);
+  t.is(volume.failure, null);
+  t.is(fence.state, 'valid');
+});
 
 test('a disk that hangs makes the node unready until it continues, but does not end it', async (t) => {
   const { volume, fence } = watch(t, () => new Promise(() => {}));
