@@ -114,3 +114,15 @@ test('throttled replica lists support APPEND and SUBTRACT', async (t) => {
   t.is(await alter(wire, TOPIC, topic, [name, APPEND, 'x']), errors.INVALID_CONFIG);
   t.like(await configValues(wire, TOPIC, topic), { [name]: '1:1' });
 });
+
+test('the engine is read-only, so that MirrorMaker does not pass it on to Kafka', async (t) => {
+  const wire = await fixture.wire(t);
+  const name = newName();
+  const configs = [{ name: 'callboard.engine', value: 'local' }];
+  const topics = [{ name, numPartitions: 1, replicationFactor: 1, assignments: [], configs }];
+  const created = await wire.request(createTopics, 7, { topics, timeoutMs: 60_000, validateOnly: false });
+  for (const shown of [created?.topics[0]?.configs, await described(wire, TOPIC, name)])
+    t.deepEqual(Array.isArray(shown) && shown.filter((one) => one.readOnly).map((one) => one.name), [
+      'callboard.engine',
+    ]);
+});

@@ -67,7 +67,9 @@ export function showConfigs(
     const ofNode = synonymsOf(config.broker ?? name, config, defaults);
     const isGiven = config.setting === null ? name in configText : own.includes(config.setting);
     const isDefault = !isGiven && value === config.show({ ...set, ...altered.all, ...altered.node });
-    return show(name, config, isDefault ? ofNode : [{ name, value, source: configSources.topic }, ...ofNode]);
+    const shown = show(name, config, isDefault ? ofNode : [{ name, value, source: configSources.topic }, ...ofNode]);
+    // It is fixed at the topic's creation. MirrorMaker would otherwise pass it on to Kafka, which refuses the topic.
+    return config.setting === 'engine' ? { ...shown, readOnly: true } : shown;
   });
 }
 

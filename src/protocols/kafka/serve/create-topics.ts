@@ -136,10 +136,10 @@ function created(topic: Topic, validateOnly: boolean, defaults: Defaults, { topi
     errorCode: errors.NONE,
     numPartitions: partitions.length,
     replicationFactor: (broker.topology && topic.settings.replicas) || defaultReplicas(broker),
-    configs: showConfigs(topic, defaults).map(({ name: config, value, source }) => ({
+    configs: showConfigs(topic, defaults).map(({ name: config, value, source, readOnly = false }) => ({
       name: config,
       value,
-      readOnly: false,
+      readOnly,
       configSource: source,
       isSensitive: false,
     })),
