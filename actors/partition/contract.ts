@@ -20,6 +20,11 @@ import type { ProducerReport } from '../../src/requests/transactions.ts';
 /** Reads stop at the last stable offset, or at the high watermark if `uncommitted` is set. */
 interface Isolation {
   readonly uncommitted?: boolean;
+  /**
+   * A `read` or `watch` of committed records also stops where a power failure could cut off an `interval` topic. The
+   * next fsync does not end such a watch, so its reader must poll.
+   */
+  readonly flushed?: boolean;
   /** Lets a follower serve a `read` or `watch`, up to its own high watermark (KIP-392). */
   readonly follower?: boolean;
 }

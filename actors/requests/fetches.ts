@@ -51,6 +51,8 @@ class OpenSession {
   rightsVersion: number | undefined = undefined;
   /** The version of the cluster's metadata at that time. */
   clusterVersion = 0;
+  /** See {@link FetchRequest.flushed}. */
+  flushed = false;
   /** A native client has named this node's rack. */
   isNearby = false;
   /** When its topics were last reported as polled, in monotonic ms. */
@@ -158,6 +160,7 @@ export class Fetches {
     const opened = new OpenSession(++this.#lastSession, this.#context);
     if (filter !== '') opened.filter = new FetchFilter(this.#context, filter, compiled.value.readsValue === true);
     opened.reservedBytes = filterBytes(filter);
+    opened.flushed = request.flushed === true;
     opened.isNearby = rack !== undefined && rack === this.#context.metadata.cluster.nodes.get(this.#context.node)?.rack;
     this.#sessions.set(opened.number, opened);
     return opened;
@@ -291,6 +294,7 @@ export class Fetches {
           offset,
           bytesMax,
           uncommitted,
+          flushed: session.flushed,
           follower,
           leaderEpoch: of.leaderEpoch,
         } as const;
@@ -329,7 +333,15 @@ export class Fetches {
     of.watch = this.#context.tracker.ask<PartitionRequest, Ready>(
       this.#address(of),
       (request) => {
-        const watch = { type: 'watch', request, offset, uncommitted, follower: of.atFollower, leaderEpoch } as const;
+        const watch = {
+          type: 'watch',
+          request,
+          offset,
+          uncommitted,
+          flushed: session.flushed,
+          follower: of.atFollower,
+          leaderEpoch,
+        } as const;
         return end === undefined ? watch : { ...watch, end };
       },
       (response) => {

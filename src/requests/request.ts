@@ -136,6 +136,8 @@ export interface FetchRequest {
   readonly strictLimits?: boolean;
   /** An SQL92 condition, read when the session opens. Batches keep their offset range but only the matching records. */
   readonly filter?: string;
+  /** For a mirror, which must not have records that a power failure can take away here. Read when the session opens. */
+  readonly flushed?: boolean;
   /** The client's rack, read when the session opens. A node in that rack reads its own in-sync replicas. */
   readonly rack?: string;
   /** Closes the session and returns an empty reply. */

@@ -105,8 +105,11 @@ export class ReadHandler {
   }
 
   /** The exclusive read limit for an isolation level. */
-  #readLimit({ uncommitted = false }: { readonly uncommitted?: boolean }): Offset {
-    return uncommitted ? this.#log.highWatermark : this.#stable;
+  #readLimit({ uncommitted, flushed }: { readonly uncommitted?: boolean; readonly flushed?: boolean }): Offset {
+    const log = this.#log;
+    if (uncommitted) return log.highWatermark;
+    if (!flushed || log.settings.durability !== 'interval') return this.#stable;
+    return Math.max(Math.min(this.#stable, log.durable), log.logStartOffset) as Offset;
   }
 
   #reply(to: Address, response: PartitionResponse): void {
@@ -313,9 +316,11 @@ export class ReadHandler {
     const { highWatermark: committed } = this.#log;
     const stable = this.#stable;
     let kept = 0;
-    for (const watcher of this.#watchers)
-      if (watcher.offset >= (watcher.message.uncommitted ? committed : stable) || this.#fire(watcher))
-        this.#watchers[kept++] = watcher;
+    for (const watcher of this.#watchers) {
+      const { message } = watcher;
+      const limit = message.flushed ? this.#readLimit(message) : message.uncommitted ? committed : stable;
+      if (watcher.offset >= limit || this.#fire(watcher)) this.#watchers[kept++] = watcher;
+    }
     // Unlike a new length, this keeps the array's storage for the next watch.
     while (this.#watchers.length > kept) this.#watchers.pop();
     if (stable < committed && !this.#isNewEndDue && this.#watchers.some(({ message }) => this.#hasOldEnd(message)))

@@ -129,7 +129,10 @@ export class KafkaFetchSession {
   }
 
   /** Builds the internal fetch, which also syncs the internal session with the client's positions. */
-  request(fetch: Pick<FetchRequest, 'bytesMin' | 'bytesMax' | 'waitMs' | 'uncommitted'>, whole: boolean): FetchRequest {
+  request(
+    fetch: Pick<FetchRequest, 'bytesMin' | 'bytesMax' | 'waitMs' | 'uncommitted' | 'flushed'>,
+    whole: boolean,
+  ): FetchRequest {
     const add: FetchRequest['add'][number][] = [];
     for (const entry of this.#dirty) {
       const place = entry.inSync ? undefined : entry.place;

@@ -8,6 +8,7 @@ import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
 import type { FetchReply } from '../../../requests/request.ts';
 import { checkLeaderEpoch } from '../broker-constants.ts';
 import { type FetchRequest, type FetchResponse, fetch } from '../calls/fetch.ts';
+import { MIRROR_CLIENT_ID } from '../calls/mirror-source.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { type KafkaFetchSession, labelOf, type SessionPartition } from '../fetch-session.ts';
 import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
@@ -42,7 +43,11 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
   // A request that closes a session has no partitions but the usual max wait. Respond at once: Java's close() blocks on
   // it.
   const limits = limitsOf(request, refused.size + diverged.size + redirected.size > 0 || session.isEmpty);
-  const [reply] = yield [session.request({ ...limits, uncommitted: request.isolationLevel !== READ_COMMITTED }, whole)];
+  const isolation = {
+    uncommitted: request.isolationLevel !== READ_COMMITTED,
+    flushed: peer.client === MIRROR_CLIENT_ID,
+  };
+  const [reply] = yield [session.request({ ...limits, ...isolation }, whole)];
   const fetched = resultOf<'fetch'>('fetch', reply);
   if (!fetched.ok) {
     const close = session.reset();

@@ -13,7 +13,7 @@ import { anyString, faultShape, flag, integer, list, natural, optional, type Sha
 const SESSION_MAX = 2 ** 31 - 1;
 const bytesMax = integer(1, FETCH_BYTES_MAX);
 
-const requestFields = struct<Omit<FetchRequest, 'call' | 'ends' | 'uncommitted' | 'strictLimits'>>({
+const requestFields = struct<Omit<FetchRequest, 'call' | 'ends' | 'uncommitted' | 'flushed' | 'strictLimits'>>({
   session: integer(0, SESSION_MAX),
   add: parts(
     struct<Omit<FetchRequest['add'][number], 'leaderEpoch'>>({ ...partitionFields, offset: natural(), bytesMax }),
