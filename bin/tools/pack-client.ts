@@ -3,10 +3,10 @@
  * arguments go to `npm pack`, such as `--pack-destination DIR`.
  */
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, sep } from 'node:path';
 import { type BuildOptions, build, type Plugin } from 'rolldown';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -63,6 +63,9 @@ function licenseOf(path: string): string {
   return `${name} ${version} (${license})\n\n${file === undefined ? '' : read(path, file)}`;
 }
 
+/** The path in such an import, without its extension. */
+const RELATIVE_IMPORT = /(?<=(?:from |import\()['"])(\.[^'"]*)(?=\.[jt]s['"])/g;
+
 /** Emits the declarations of everything that the entry imports, and keeps those that its own declarations reach. */
 function writeTypes(): void {
   const all = join(folder, 'all-types');
@@ -79,13 +82,19 @@ function writeTypes(): void {
   );
   const compiler = join(require.resolve('typescript/package.json'), '..', 'bin', 'tsc');
   execFileSync(process.execPath, [compiler, '-p', folder], { stdio: 'inherit' });
-  const reached = new Set([join('client', 'index.d.ts')]);
-  for (const file of reached) {
-    cpSync(join(all, file), join(folder, 'types', file));
-    for (const [, path] of read(all, file).matchAll(/(?:from |import\()['"](\.[^'"]*)\.[jt]s['"]/g))
-      reached.add(join(file, '..', `${path}.d.ts`));
+  // Each folder would take a block of the disk, so all files are in one, with their paths as names.
+  const flat = (path: string): string => path.split(sep).join('.');
+  const reached = new Set([join('client', 'index')]);
+  mkdirSync(join(folder, 'types'));
+  for (const module of reached) {
+    const text = read(all, `${module}.d.ts`).replace(RELATIVE_IMPORT, (_, path: string) => {
+      const imported = join(module, '..', path);
+      reached.add(imported);
+      return `./${flat(imported)}`;
+    });
+    write(join('types', `${flat(module)}.d.ts`), text);
   }
-  write('index.d.mts', "export * from './types/client/index.js';\n");
+  write('index.d.mts', "export * from './types/client.index.js';\n");
 }
 
 try {
@@ -154,7 +163,7 @@ try {
     read(root, 'docs', 'guides', 'client-package.md').replace(/\[([^\]]+)\]\((?!https?:|#)[^)]+\)/g, '$1'),
   );
   const ranges = { ...manifest.devDependencies, ...manifest.dependencies, ...manifest.optionalDependencies };
-  const types = './types/client/index.d.ts';
+  const types = './types/client.index.d.ts';
   const packed = {
     name: 'callboard-client',
     version: manifest.version,
