@@ -17,12 +17,18 @@ export type MirrorsRequest =
       readonly ask: MirrorRequest;
       readonly runAs?: Principal | undefined;
     }
+  /** From a fetcher that has had a new connection for `ageMs`, and waits to use it. → `sourceChecked` or `refused` */
+  | { readonly type: 'checkSource'; readonly request: number; readonly mirror: string; readonly ageMs: number }
   /** From a fetcher, repeated for as long as they last. No reply. */
   | { readonly type: 'fetchProblems'; readonly mirror: string; readonly problems: readonly MirrorProblem[] };
 
 export type MirrorsResponse =
   | { readonly type: 'mirrored'; readonly request: number; readonly reply: MirrorReply }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
+
+export type CheckResponse =
+  | { readonly type: 'sourceChecked'; readonly request: number }
+  | (MirrorsResponse & { readonly type: 'refused' });
 
 export const mirrorsAddress = (node: Address['node']): Address<MirrorsRequest> => ({
   node,

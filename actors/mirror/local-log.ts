@@ -1,6 +1,7 @@
 /** Reads and appends to a local partition on behalf of a mirror. */
 
-import { toCopyable, withoutRecords } from '../../src/core/mirror/batches.ts';
+import { type Anchor, lastAnchorIn, toCopyable, withoutRecords } from '../../src/core/mirror/batches.ts';
+import { readBaseOffset } from '../../src/model/batch.ts';
 import type { BatchRange } from '../../src/model/batch-range.ts';
 import { committedIn } from '../../src/model/committed-batches.ts';
 import { fault } from '../../src/model/faults.ts';
@@ -17,6 +18,8 @@ export interface LogRead {
 }
 
 export const NO_BYTES = new Uint8Array(0);
+/** How many empty batches the search for the last one with records passes. */
+const ANCHOR_STEPS_MAX = 64;
 const STALL_MS = 10;
 const STALLS_MAX = 500;
 
@@ -47,6 +50,22 @@ export function* readLocal(
   if (obstacle !== null) throw new MirrorError(fault('DATA_DAMAGED', obstacle.message));
   const kept = omitted?.size ? withoutRecords(bytes, omitted, host.crc32c) : bytes;
   return { bytes: kept, next: Math.max(next, read.next), begin: read.begin, end: read.stable };
+}
+
+/** The log's bounds, and its last batch with records. */
+export function* lastAnchorOf(
+  host: MirrorHost,
+  log: PartitionId,
+): Task<{ begin: number; end: number; anchor: Anchor | null }> {
+  const { begin, end } = yield* measure(host, log);
+  let anchor: Anchor | null = null;
+  for (let offset = end - 1, step = 0; anchor === null && offset >= begin && step < ANCHOR_STEPS_MAX; step++) {
+    const { bytes } = yield* readLocal(host, log, offset, 1);
+    if (bytes.length === 0) break;
+    anchor = lastAnchorIn(bytes);
+    offset = readBaseOffset(bytes) - 1;
+  }
+  return { begin, end, anchor };
 }
 
 /** A partition may take part of a range at a time. What it already has is skipped. */

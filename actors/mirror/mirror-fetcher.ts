@@ -4,7 +4,7 @@
  * Lives on: every shard. View: the shard's metadata.
  */
 import type { ActorFactory } from '../../runtime/actor.ts';
-import { mirrorsOf } from '../../src/model/mirror/documents.ts';
+import { holdOf, mirrorsOf } from '../../src/model/mirror/documents.ts';
 import { Copier } from './fetcher/copier.ts';
 import { MirrorHost, type MirrorInit, type MirrorTools } from './host.ts';
 
@@ -14,7 +14,8 @@ export const mirrorFetcherWith =
     /** By the mirror's definition, so that any change of it starts a new copier. */
     const copiers = new Map<string, Copier>();
     const host: MirrorHost = new MirrorHost(context, init, toolsOf(init), () => {
-      const copying = mirrorsOf(host.metadata.documents).filter(({ state }) => state === 'copying');
+      const { documents } = host.metadata;
+      const copying = mirrorsOf(documents).filter(({ id, state }) => state === 'copying' && !holdOf(documents, id));
       const wanted = new Map(copying.map((mirror) => [JSON.stringify(mirror), mirror]));
       for (const [definition, copier] of copiers)
         if (!wanted.has(definition) && copiers.delete(definition)) copier.close();

@@ -5,7 +5,7 @@
  */
 
 import type { Actor, ActorFactory, Address, Context, Message } from '../../runtime/actor.ts';
-import { fault } from '../../src/model/faults.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
 import { NO_IMPACT } from '../../src/model/impact.ts';
 import type { EmitMetric } from '../../src/model/metrics.ts';
 import { mirrorNamed, mirrorsOf } from '../../src/model/mirror/documents.ts';
@@ -17,24 +17,22 @@ import {
   parseMirrorOptions,
 } from '../../src/model/mirror/spec.ts';
 import type { Principal } from '../../src/model/principal.ts';
-import type { Topic } from '../../src/model/topic.ts';
 import type { MirrorReply, MirrorRequest } from '../../src/requests/mirrors.ts';
 import { runTask, type Task } from '../messaging/task.ts';
-import { MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './contract.ts';
+import { type CheckResponse, MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './contract.ts';
 import { attempt, MirrorError, MirrorHost, type MirrorInit, type MirrorTools, refusal } from './host.ts';
-import { Source } from './kafka/source.ts';
 import { alterMirror, checkDeletion, deleteMirror, planMirror, resumeMirror, setState } from './manager/definitions.ts';
 import { deletionImpact, reversalImpact } from './manager/impact.ts';
 import { type Job, Jobs } from './manager/jobs.ts';
-import { checkPlan, copiedState, previewPromotion, promote, selectTopics } from './manager/promotion.ts';
+import { checkPlan, previewPromotion, promote } from './manager/promotion.ts';
 import { emitMetrics, statusOf, summaryOf } from './manager/status.ts';
 import { MirrorSync } from './manager/sync.ts';
-import { isRetryable, retrying, verifyTopic } from './manager/verification.ts';
+import { isRetryable, retrying } from './manager/verification.ts';
+import { verifyMirror } from './manager/verify-mirror.ts';
 import { promoteFrozen, rewind } from './replacement/commands.ts';
 import { checkNoRehearsal, endRehearsal, rehearsalImpact, rehearse } from './replacement/rehearsal.ts';
 import { checkReplaceable, frozenOf } from './replacement/replacements.ts';
 import { endReplacement, Reversal } from './replacement/reversal.ts';
-import { SchemaCopy } from './schemas/copy.ts';
 import { skipSchemaIds } from './schemas/promotion.ts';
 import { lossesOf } from './state/losses.ts';
 
@@ -64,6 +62,7 @@ class Mirrors implements Actor {
     const message = received as MirrorsRequest;
     if (message.type === 'fetchProblems')
       this.#syncs.get(message.mirror)?.noteFetchProblems(`${from.node} ${from.name}`, message.problems);
+    else if (message.type === 'checkSource') this.#checkSource(message, from);
     else if (message.type !== 'mirror') this.#host.receive(received);
     else
       runTask(attempt(this.#serve(message.ask, message.runAs)), (reply) => {
@@ -74,6 +73,22 @@ class Mirrors implements Actor {
             : { type: 'mirrored', request, reply };
         this.#host.context.reply(from, response);
       });
+  }
+
+  #checkSource({ request, mirror, ageMs }: MirrorsRequest & { type: 'checkSource' }, from: Address): void {
+    const { context } = this.#host;
+    const sync = this.#syncs.get(mirror);
+    const respond = (refused: Fault | null): void => {
+      const response: CheckResponse = refused
+        ? { type: 'refused', request, fault: refused }
+        : { type: 'sourceChecked', request };
+      context.reply(from, response);
+    };
+    if (sync === undefined) respond(fault('UNAVAILABLE', 'no node manages the mirror at the moment'));
+    else
+      runTask(attempt(sync.timeline.confirm(context.monotonic() - ageMs)), (failure) =>
+        respond(failure instanceof MirrorError ? failure.fault : null),
+      );
   }
 
   afterTurn(): void {
@@ -146,7 +161,7 @@ class Mirrors implements Actor {
       return yield* this.#begin(job, this.#syncOf(name));
     }
     const sync = this.#syncOf(name);
-    if (action === 'verify') return yield* this.#verify(job, sync, options);
+    if (action === 'verify') return yield* verifyMirror(host, job, sync, options);
     if (action === 'promote') return yield* this.#promote(job, sync, options);
     if (action === 'resume') return yield* this.#resume(job, sync, options);
     if (action === 'delete') return yield* this.#delete(job, sync, options);
@@ -228,7 +243,7 @@ class Mirrors implements Actor {
     yield* sync.copySchemas();
     const round = host.spawn(sync.round());
     while ((yield* round(FIRST_ROUND_WAIT_MS)) === undefined) if (sync.findings.has('topics')) break;
-    yield* host.spawn(sync.copyState([]))(STATUS_WAIT_MS);
+    yield* host.spawn(sync.copyState())(STATUS_WAIT_MS);
     const isReplacing = sync.mirror.reverses || frozenOf(host, sync.mirror).length > 0;
     host.spawn(sync.reversal.advance());
     for (;;) {
@@ -274,41 +289,6 @@ class Mirrors implements Actor {
     const { topics } = yield* deleteMirror(this.#host, this.#syncOf(sync.mirror.name).mirror, options, sync.state);
     const all = [...new Set([...kept, ...topics, ...(options.topics === 'keep' ? names : [])])];
     return { topics: all, ...(all.length > 0 && { impact }) };
-  }
-
-  /** Brings the settings and the state up to date first. As with records, lag is no difference. */
-  *#compareState(sync: MirrorSync, source: Source, topics: readonly Topic[]): Task<string[]> {
-    const { state, findings } = sync;
-    yield* sync.round();
-    yield* sync.copyState(topics);
-    yield* sync.copySchemas(true);
-    const schemas = SchemaCopy.of(this.#host, sync.mirror);
-    const logs = state.withheld ? [] : yield* retrying(this.#host, () => state.reading(state.differences(source)));
-    const refused = findings
-      .get('topics')
-      ?.problems.filter(({ cause, topic }) => cause === 'conflict' && topics.some(({ name }) => name === topic));
-    return [
-      ...logs.map((log) => `state log ${log} has other records than at the source`),
-      ...(refused ?? []).map(({ topic, message }) => `the settings of topic ${topic}: ${message}`),
-      ...(schemas === null ? [] : yield* schemas.differences()),
-    ];
-  }
-
-  *#verify({ proceed }: Job, sync: MirrorSync, options: MirrorOptions['verify']): Task<MirrorResults['verify']> {
-    const host = this.#host;
-    const selected = selectTopics(host, sync, options.topics);
-    const source = Source.of(host, sync.mirror);
-    try {
-      const topics = yield* host.map(selected, (topic) => verifyTopic({ host, source, proceed }, topic), 2);
-      const copying = selected.filter(({ mirror }) => mirror?.state === 'copying');
-      const stateDifferences = copying.length > 0 ? yield* this.#compareState(sync, source, copying) : [];
-      const ids = options.topics ? copying.map(({ id }) => id) : null;
-      const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids), isRetryable) : null;
-      const equal = stateDifferences.length === 0 && topics.every(({ differences }) => differences.length === 0);
-      return { equal, topics, stateDifferences, ...copiedState(sync, plan, copying) };
-    } finally {
-      source.close();
-    }
   }
 }
 

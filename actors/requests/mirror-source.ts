@@ -1,11 +1,13 @@
 /** Shows the mirror of another cluster what Kafka's protocol does not: whole topics, and the state of queues and schedulers. */
 
+import { AUTH_NAMESPACE } from '../../src/core/access/policy.ts';
 import { isStateLog, restoreRefusal } from '../../src/model/backup.ts';
 import { componentsOf } from '../../src/model/components.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, notSupported, supports } from '../../src/model/features.ts';
 import { FIRST_SCHEDULER_PARTITION, id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
+import { SCHEMAS_NAMESPACE } from '../../src/model/metadata/schemas.ts';
 import { selectionOf } from '../../src/model/mirror/documents.ts';
 import {
   ATTACHMENTS,
@@ -120,7 +122,9 @@ function* cut(context: RequestContext, known: string): Handler {
     ),
   ];
   const markers = documents.list(FORMATS_DOCUMENTS).map(({ key }) => key);
-  return ok({ cut: { logs: logs.value, markers, version, ...(definitions && { definitions }) } });
+  const counted = [AUTH_NAMESPACE, SCHEMAS_NAMESPACE, ...kinds.map(([, [namespace]]) => namespace)];
+  const counters = Object.fromEntries(counted.map((namespace) => [namespace, documents.version(namespace)]));
+  return ok({ cut: { logs: logs.value, markers, version, counters, ...(definitions && { definitions }) } });
 }
 
 /** As in a backup's cut, the state logs are held together. The payloads that they refer to were written before. */

@@ -8,6 +8,7 @@ import type {
   MirrorSummary,
   MirrorVerification,
   PastPromotion,
+  PromotedTimes,
 } from '../model/mirror/reports.ts';
 import { missingOffsets } from '../model/mirror/reports.ts';
 import { printable } from '../model/printable.ts';
@@ -56,6 +57,26 @@ function stateLines({ stateAt, copied = [], notCopied = [] }: CopiedState): stri
   ];
 }
 
+/** What a forced promotion would cost now. */
+function ageLines(status: MirrorStatus): string[] {
+  const line = (subject: string, seconds: number | null | undefined, heldBy: readonly string[] = []): string => {
+    const more = heldBy.length > PLACES_SHOWN ? ` and ${heldBy.length - PLACES_SHOWN} more` : '';
+    const reason =
+      heldBy.length > 0 ? `, waiting for records of ${heldBy.slice(0, PLACES_SHOWN).join(', ')}${more}` : '';
+    return typeof seconds === 'number' ? printable(`${subject}: ${seconds.toFixed(1)} s old${reason}`) : '';
+  };
+  return [
+    line('Records', status.lagSeconds),
+    line('Group offsets', status.offsetsAgeSeconds, status.offsetsHeldBy),
+    line(STATE, status.stateAgeSeconds, status.stateHeldBy),
+  ];
+}
+
+const timeLines = ({ recordsAt, offsetsAt }: PromotedTimes): string[] => [
+  recordsAt ? `Records as of ${timeOf(recordsAt)}` : '',
+  offsetsAt ? `Group offsets as of ${timeOf(offsetsAt)}` : '',
+];
+
 export function listText(mirrors: readonly MirrorSummary[]): string {
   if (mirrors.length === 0) return 'No mirrors. Start one with "callboard mirror create NAME --from HOST:PORT".';
   const rows = table(
@@ -84,7 +105,7 @@ export function statusText(status: MirrorStatus): string {
     [
       `Mirror ${name} of ${from.join()}: ${state}${sinceText(status.stalledSince)}${limit}${status.user === null ? '' : printable(`, for user ${status.user}`)}`,
       rehearsalLine(status),
-      status.stateAt ? `${STATE}: ${status.stateAgeSeconds?.toFixed(1)} s old` : '',
+      ...(state === 'promoted' ? [] : ageLines(status)),
     ],
     [table(topics.map((one) => ({ topic: one.topic, state: one.state, partitions: one.partitions, ...lagOf(one) })))],
     [
@@ -102,14 +123,20 @@ export function statusText(status: MirrorStatus): string {
   );
 }
 
-export function verificationText({ equal, topics, stateDifferences = [], ...state }: MirrorVerification): string {
+export function verificationText(verification: MirrorVerification): string {
+  const { equal, topics, stateDifferences = [], behind: lags = [], notCompared = [], ...state } = verification;
   const rows = topics.map(({ topic, records, behind, differences }) => ({
     topic,
-    result: differences.length > 0 ? 'differs' : 'equal',
+    result: differences.length > 0 ? 'differs' : behind > 0 ? 'behind' : 'equal',
     'equal records': records,
     'not copied': behind,
   }));
-  const isBehind = topics.some(({ behind }) => behind > 0);
+  const isBehind = lags.length > 0 || topics.some(({ behind }) => behind > 0);
+  const differs = stateDifferences.length > 0 || topics.some(({ differences }) => differences.length > 0);
+  const apart = state.notCopied?.length ? ', apart from what is not copied' : '';
+  const match = isBehind
+    ? `The copy is behind the source, and matches it as far as it has come${apart}.`
+    : `Both sides are equal${apart}.`;
   return sections(
     [table(rows)],
     topics.flatMap(({ topic, differences }) =>
@@ -117,12 +144,13 @@ export function verificationText({ equal, topics, stateDifferences = [], ...stat
         printable(`${topic}/${partition} at offset ${offset}: ${message}`),
       ),
     ),
-    [...stateLines(state), ...stateDifferences.map((one) => printable(`Differs: ${one}`))],
     [
-      equal
-        ? `Both sides are equal${isBehind ? ' as far as the copy has come' : ''}${state.notCopied?.length ? ', apart from what is not copied' : ''}.`
-        : 'The two sides differ.',
+      ...stateLines(state),
+      ...stateDifferences.map((one) => printable(`Differs: ${one}`)),
+      ...lags.map((one) => printable(`Behind: ${one}`)),
+      ...notCompared.map((one) => printable(`Not compared: ${one}`)),
     ],
+    [equal ? match : differs ? 'The two sides differ.' : 'The two sides could not be compared in full.'],
   );
 }
 
@@ -131,7 +159,7 @@ export function promotionText({ topics, lastPromotion, ...rest }: MirrorPromotio
   return sections(
     [`Promoted, and now writable: ${topics.map(({ topic }) => topic).join(', ')}`],
     missingLines(missingOffsets(topics), rest, 'The source did not answer for every partition'),
-    stateLines(rest),
+    [...timeLines(rest), ...stateLines(rest)],
     noteLines(rest.notes),
   );
 }
@@ -141,7 +169,7 @@ export function plannedPromotionText({ topics, notes, ...state }: MirrorPromotio
   return sections(
     [`Would promote, and make writable: ${topics.map(({ topic }) => topic).join(', ')}`],
     missingOffsets(topics).map((one) => `Not copied in ${one}`),
-    stateLines(state),
+    [...timeLines(state), ...stateLines(state)],
     noteLines(notes),
   );
 }
@@ -152,6 +180,7 @@ function pastLines(past: PastPromotion | undefined): string[] {
   return [
     `Last promotion: ${timeOf(at)}${stateAt ? `, with the state of ${timeOf(stateAt)}` : ''}`,
     ...missingLines(missing, past, 'The source was not checked afterwards'),
+    ...timeLines(past),
     ...stateLines({ notCopied }),
     ...noteLines(notes),
   ];

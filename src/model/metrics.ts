@@ -83,6 +83,8 @@ export const METRICS = {
   backup_age_seconds: gauge([], 'Time since the last backup was finished. Absent before the first.'),
   mirror_lag_messages: gauge(['mirror', 'topic'], 'Offsets of the source that are not copied.'),
   mirror_lag_seconds: gauge(['mirror', 'topic'], "Time since the source's log ended where the copy ends."),
+  mirror_offsets_age_seconds: gauge(['mirror'], 'Age of the oldest group offsets that a forced promotion would use.'),
+  mirror_state_age_seconds: gauge(['mirror'], 'Age of the oldest state that a forced promotion would use.'),
   mirror_problems: gauge(['mirror', 'topic', 'cause'], 'Stopped partitions and other failures of the mirror.'),
   partitions_under_replicated: gauge([], 'Partitions with a replica that is missing or out of sync.'),
   partitions_unavailable: gauge([], 'Partitions without a leader or a quorum.'),

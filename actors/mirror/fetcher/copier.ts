@@ -2,6 +2,7 @@
  * Copies the partitions of one mirror that a shard leads. Each source broker has one fetch in flight for all its
  * partitions, while the previous response is appended, so a broker takes the memory of two responses.
  */
+import { supports } from '../../../src/model/features.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
@@ -15,6 +16,7 @@ import { PartitionCopy } from './partition-copy.ts';
 
 const TICK_MS = 200;
 const REPORT_MS = 1_000;
+const CHECK_MS_MAX = 120_000;
 const PROBLEMS_MAX = 20;
 const FETCH_WAIT_MS = 500;
 const FETCH_BYTES_MAX = 4 * MIB;
@@ -46,7 +48,7 @@ export class Copier {
   constructor(host: MirrorHost, mirror: Mirror) {
     this.mirror = mirror;
     this.#host = host;
-    this.#source = Source.of(host, mirror);
+    this.#source = Source.of(host, mirror, (openedAt) => this.#checkSource(openedAt));
     host.spawn(this.#run());
   }
 
@@ -79,6 +81,19 @@ export class Copier {
     }
     for (const log of this.#copies.keys()) if (!wanted.has(log) && this.#copies.delete(log)) this.#epochs.delete(log);
     this.#rate = ((this.mirror.bytesPerSecond ?? 0) * wanted.size) / Math.max(1, total);
+  }
+
+  /** Has the manager check that the source has not gone back in time. Over a slow link that outlasts a request. */
+  *#checkSource(openedAt: number): Task {
+    const host = this.#host;
+    while (supports(host.metadata.cluster, 'sourceChecks') && !this.#isClosed) {
+      const ageMs = host.context.monotonic() - openedAt;
+      const manager = leaderAddress(host.metadata, MIRRORS_HOME, mirrorsAddress);
+      const failure = yield* attempt(host.ask(manager, { type: 'checkSource', mirror: this.mirror.id, ageMs }));
+      if (!(failure instanceof MirrorError)) return;
+      if (failure.fault.code === 'INVALID_REQUEST' || ageMs > CHECK_MS_MAX) throw failure;
+      yield* host.sleep(TICK_MS);
+    }
   }
 
   /** No partition is copied while the mirror's user lacks its right. */

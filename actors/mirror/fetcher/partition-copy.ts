@@ -2,25 +2,21 @@
 
 import { type Anchor, hasDiverged, lastAnchorIn, toCopyable } from '../../../src/core/mirror/batches.ts';
 import { assert } from '../../../src/model/assert.ts';
-import { readBaseOffset } from '../../../src/model/batch.ts';
 import { type BatchRange, checkContinuation, RANGE_OFFSETS_MAX } from '../../../src/model/batch-range.ts';
 import { mayHaveGaps } from '../../../src/model/erasure.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
 import type { MirrorCause, MirrorProblem, Skipped } from '../../../src/model/mirror/reports.ts';
-import { trimsAfterCut } from '../../../src/model/mirror/state.ts';
 import { STALL_MS } from '../../../src/model/stalls.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { type Fetched, isOutOfRange, type Source, type SourcePartition } from '../kafka/source.ts';
-import { appendRange, measure, readLocal, trimTo } from '../local-log.ts';
+import { appendRange, lastAnchorOf, trimTo } from '../local-log.ts';
 
 const RETRY_MS = [100, 2_000] as const;
 /** A failure is reported once it has lasted this long, which a failover does not. */
 const REPORT_AFTER_MS = 5_000;
-/** How many empty batches the search for the last one with records passes. */
-const ANCHOR_STEPS_MAX = 64;
 
 export class PartitionCopy {
   topic: Topic;
@@ -107,15 +103,7 @@ export class PartitionCopy {
   }
 
   *#locate(): Task {
-    const { begin, end } = yield* measure(this.#host, this.log);
-    let anchor: Anchor | null = null;
-    for (let offset = end - 1, step = 0; anchor === null && offset >= begin && step < ANCHOR_STEPS_MAX; step++) {
-      const { bytes } = yield* readLocal(this.#host, this.log, offset, 1);
-      if (bytes.length === 0) break;
-      anchor = lastAnchorIn(bytes);
-      offset = readBaseOffset(bytes) - 1;
-    }
-    this.#local = { begin, end, anchor };
+    this.#local = yield* lastAnchorOf(this.#host, this.log);
     this.#skipTo = 0;
   }
 
@@ -144,7 +132,7 @@ export class PartitionCopy {
     return this.#exclusively(isOutOfRange(fetched) ? this.#outOfRange(source) : this.#take(fetched, schemas));
   }
 
-  *#take({ error, begin, aborted, bytes: raw }: Fetched, schemas: Task<MirrorError | null>): Task {
+  *#take({ error, aborted, bytes: raw }: Fetched, schemas: Task<MirrorError | null>): Task {
     const local = this.#local;
     if (error !== null) return this.fail('source', `the source refuses the fetch: ${error}`);
     if (local === null) return;
@@ -168,10 +156,9 @@ export class PartitionCopy {
       yield* appendRange(this.#host, this.log, this.#mirror, range);
       if (this.#maySkip) yield* this.#host.write([{ key: this.#stopKey, json: null }]);
     }
-    const { metadata, client } = this.#host;
-    const waits = begin > local.begin && trimsAfterCut(metadata.documents, client.topics.ownerOf(this.log)?.topic);
-    const start = Math.min(Math.max(waits ? 0 : begin, this.#skipTo), local.end);
-    if (start > local.begin && (this.#isChecked || local.anchor === null)) {
+    // The manager follows the source's other deletions, because it knows which records a promotion would need.
+    const start = this.#skipTo > range.start ? Math.min(this.#skipTo, local.end) : 0;
+    if (start > local.begin) {
       yield* trimTo(this.#host, this.log, this.#mirror, start);
       local.begin = start;
     }

@@ -11,6 +11,7 @@ import { describeAcls } from '../../../src/protocols/kafka/calls/describe-acls.t
 import { describeConfigs } from '../../../src/protocols/kafka/calls/describe-configs.ts';
 import { findCoordinator } from '../../../src/protocols/kafka/calls/find-coordinator.ts';
 import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
+import { listTransactions } from '../../../src/protocols/kafka/calls/list-transactions.ts';
 import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
 import { configSources, settingsOf, shown, topicConfigs } from '../../../src/protocols/kafka/config/configs.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
@@ -126,6 +127,18 @@ export function* groupsAt(
     isShared: protocolType === 'share',
     hasOffsets: protocolType !== 'share' && checkGroup(name) === null,
   }));
+}
+
+/** The producers with an open transaction, among those that the login may see. */
+export function* ongoingProducers(source: Source): Task<Set<number>> {
+  const producers = new Set<number>();
+  for (const broker of source.brokers.keys()) {
+    const connection = yield* source.connection(broker);
+    const request = { stateFilters: ['Ongoing'], producerIdFilters: [] };
+    const { transactionStates } = yield* connection.call(listTransactions, request);
+    for (const { producerId } of transactionStates) producers.add(Number(producerId));
+  }
+  return producers;
 }
 
 /** @param requireStable fails while a transaction has pending offsets. */

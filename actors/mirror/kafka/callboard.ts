@@ -57,10 +57,11 @@ const isTopic = ({
   [...own, ...consumers, settings.engine].every(isText) &&
   Object.values(attachments).every((json) => isJson(json));
 
-const isCut = ({ logs, markers, version, definitions = [] }: StateCut): boolean =>
+const isCut = ({ logs, markers, version, counters = {}, definitions = [] }: StateCut): boolean =>
   logs.every(([log, begin, end]) => COPIED_LOGS.includes(log) && isCount(begin) && isCount(end - begin)) &&
   markers.every(isText) &&
   isText(version) &&
+  Object.values(counters).every(isCount) &&
   definitions.every(([key, json]) => isText(key) && isJson(json));
 
 /** Null if the source cannot show them. */

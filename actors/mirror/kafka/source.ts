@@ -45,13 +45,26 @@ export interface Fetched {
   readonly bytes: Uint8Array;
 }
 
+interface Found {
+  readonly offset: number;
+  readonly timestamp: number;
+}
+
 export interface FetchLimits {
   readonly waitMs: number;
   readonly bytesMax: number;
   readonly partitionBytesMax: number;
+  /** Reads up to the high watermark. */
+  readonly isUncommitted?: boolean;
 }
 
-const READ_COMMITTED = 1;
+/** Decides whether a new connection may be used, and throws if not. It gets the time on the monotonic clock. */
+export type Guard = (openedAt: number) => Task;
+
+/** An address of the source belongs to another cluster. */
+export class ForeignCluster extends MirrorError {}
+
+const [READ_UNCOMMITTED, READ_COMMITTED] = [0, 1];
 /** The first version of Fetch that names topics by id, and so cannot read a topic that was recreated. */
 const FETCH_BY_ID = 13;
 const TIMESTAMPS = { begin: -2, end: -1 };
@@ -73,10 +86,14 @@ export class Source {
   readonly #connections = new Map<number, KafkaConnection>();
   /** The tasks that wait for each connection that is being opened. */
   readonly #opening = new Map<number, ((outcome: KafkaConnection | MirrorError) => void)[]>();
+  #guard: Guard | undefined;
   #isClosed = false;
 
-  static of(host: MirrorHost, mirror: Mirror): Source {
-    return new Source(host, mirror.from, () => host.secretsOf(mirror), mirror.cluster);
+  /** @param guard is needed if the responses may change the copy. */
+  static of(host: MirrorHost, mirror: Mirror, guard?: Guard): Source {
+    const source = new Source(host, mirror.from, () => host.secretsOf(mirror), mirror.cluster);
+    source.#guard = guard;
+    return source;
   }
 
   constructor(host: MirrorHost, from: readonly string[], secrets: () => MirrorSecrets, cluster: string | null) {
@@ -124,11 +141,23 @@ export class Source {
     const own = this.brokers.get(broker);
     if (broker !== ANY_BROKER && own === undefined) throw sourceError(`the source has no live broker ${broker}`);
     const connection = yield* this.#first(own ? [own] : [...this.#bootstrap, ...this.brokers.values()], tls);
-    const failure =
-      sasl?.mechanism && (yield* attempt(logIn(this.#host, connection, { ...sasl, mechanism: sasl.mechanism })));
+    const failure = yield* attempt(this.#admit(connection, sasl));
     if (!failure && !this.#isClosed) return connection;
     connection.close();
     throw failure || sourceError('the mirror has changed');
+  }
+
+  /** Any connection may lead to another cluster than the one before, so each is asked for its cluster's id. */
+  *#admit(connection: KafkaConnection, sasl: MirrorSecrets['sasl']): Task {
+    if (sasl?.mechanism) yield* logIn(this.#host, connection, { ...sasl, mechanism: sasl.mechanism });
+    const { clusterId } = yield* connection.call(metadata, { topics: [], allowAutoTopicCreation: false }, 4, 12);
+    const cluster = clusterId ?? '';
+    this.cluster ??= cluster;
+    if (cluster !== this.cluster) {
+      const message = `${connection.name} belongs to the cluster ${cluster}, and the mirror's source is ${this.cluster}`;
+      throw new ForeignCluster(sourceError(message).fault);
+    }
+    if (this.#guard) yield* this.#guard(this.#host.context.monotonic());
   }
 
   /** Tries all addresses at once, so that dead hosts cost one timeout. */
@@ -156,17 +185,11 @@ export class Source {
   }
 
   /** Describes the named topics, or all that the login may see. */
-  *topics(names: readonly string[] | null): Task<Map<string, SourceTopic>> {
-    const connection = yield* this.connection();
+  *topics(names: readonly string[] | null, broker = ANY_BROKER): Task<Map<string, SourceTopic>> {
+    const connection = yield* this.connection(broker);
     const topics = names?.map((name) => ({ name, topicId: NO_UUID })) ?? null;
     const response = yield* connection.call(metadata, { topics, allowAutoTopicCreation: false }, 4, 12);
-    const cluster = response.clusterId ?? '';
-    this.cluster ??= cluster;
-    if (cluster !== this.cluster || response.brokers.length === 0) connection.close();
-    if (cluster !== this.cluster)
-      throw sourceError(
-        `${connection.name} belongs to the cluster ${cluster}, and the mirror's source is ${this.cluster}`,
-      );
+    if (response.brokers.length === 0) connection.close();
     if (response.brokers.length === 0) throw sourceError(`${connection.name} knows no live broker`);
     this.brokers = new Map(response.brokers.map(({ nodeId, host, port }) => [nodeId, { host, port }]));
     const described = response.topics.map(({ name, topicId, errorCode, partitions }): SourceTopic => {
@@ -190,22 +213,32 @@ export class Source {
 
   /** The log start offset or high watermark of each partition, or the reason why it is unknown. */
   *offsets(places: readonly SourcePartition[], at: keyof typeof TIMESTAMPS): Task<(number | string)[]> {
-    const found = new Map<string, number | string>();
+    const found = yield* this.find(places, () => TIMESTAMPS[at]);
+    return found.map((one) => (typeof one === 'string' ? one : one.offset));
+  }
+
+  /** The first record of each partition that is not older than a timestamp, or the reason why there is none. */
+  *find(places: readonly SourcePartition[], timestampOf: (index: number) => number): Task<(Found | string)[]> {
+    const found = new Map<string, Found | string>();
+    const asked = places.map((place, index) => ({ ...place, timestamp: timestampOf(index) }));
     const keyOf = (topic: string, partition: number): string => `${topic} ${partition}`;
     const source = this;
-    function* askLeader(leader: number, led: readonly SourcePartition[]): Task {
+    function* askLeader(leader: number, led: typeof asked): Task {
       if (leader < 0) throw sourceError('the partition has no leader at the source');
       const topics = [...groupBy(led, ({ topic }) => topic)].map(([name, all]) => ({
         name,
-        partitions: all.map(({ partition }) => ({ partitionIndex: partition, timestamp: TIMESTAMPS[at] })),
+        partitions: all.map(({ partition, timestamp }) => ({ partitionIndex: partition, timestamp })),
       }));
       const connection = yield* source.connection(leader);
       const response = yield* connection.call(listOffsets, { replicaId: -1, isolationLevel: 0, topics }, 2, 7);
       for (const { name, partitions } of response.topics)
-        for (const { partitionIndex, errorCode, offset } of partitions)
-          found.set(keyOf(name, partitionIndex), errorCode === 0 && offset >= 0 ? offset : errorName(errorCode));
+        for (const { partitionIndex, errorCode, offset, timestamp } of partitions)
+          found.set(
+            keyOf(name, partitionIndex),
+            errorCode === 0 && offset >= 0 ? { offset, timestamp } : errorName(errorCode),
+          );
     }
-    yield* this.#host.map([...groupBy(places, ({ leader }) => leader)], function* ([leader, led]) {
+    yield* this.#host.map([...groupBy(asked, ({ leader }) => leader)], function* ([leader, led]) {
       const failure = yield* attempt(askLeader(leader, led));
       if (failure instanceof MirrorError)
         for (const { topic, partition } of led) found.set(keyOf(topic, partition), failure.message);
@@ -233,7 +266,7 @@ export class Source {
       maxWaitMs: limits.waitMs,
       minBytes: 1,
       maxBytes: limits.bytesMax,
-      isolationLevel: READ_COMMITTED,
+      isolationLevel: limits.isUncommitted ? READ_UNCOMMITTED : READ_COMMITTED,
     };
     const response = yield* connection.call(fetch, { ...request, topics }, version, version);
     if (response.errorCode !== 0)

@@ -23,8 +23,8 @@ function carrierOf({ init: { mqtt, amqp }, client }: MirrorHost, { type, name }:
   return '';
 }
 
-/** Returns notes on the rules that have no equivalent here. */
-export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Task<string[]> {
+/** The rules to add, the keys of those to remove, and notes on the rules that have no equivalent here. */
+function* changesOf(host: MirrorHost, source: Source, mirror: Mirror) {
   const bindings = yield* sourceRules(source);
   const all = yield* allRules(source);
   const found = bindings.filter((rule) => typeof rule !== 'string');
@@ -44,6 +44,26 @@ export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Tas
   // Deny rules come first and go last, because a large change is not atomic.
   const isDenial = (key: string): number => Number(stored(key)?.effect === 'deny');
   const removed = marked.filter((key) => !wanted.has(key)).sort((one, other) => isDenial(one) - isDenial(other));
+  const uncopied = bindings.flatMap((rule) => (typeof rule === 'string' ? `not copied: ${rule}` : []));
+  return { added, removed, notes: [...uncopied, ...notes] };
+}
+
+/** Describes the rules that only one side has. */
+export function* aclDifferences(host: MirrorHost, source: Source, mirror: Mirror): Task<string[]> {
+  const { added, removed } = yield* changesOf(host, source, mirror);
+  const textOf = ({ effect, user, action, type, name }: AclRule): string =>
+    `the ACL rule "${effect} ${user} ${action} ${type} ${name}"`;
+  const own = removed.flatMap((key) => host.metadata.documents.get(AUTH_NAMESPACE, key)?.json ?? []);
+  return [
+    ...added.map(([, rule]) => `only the source has ${textOf(rule)}`),
+    ...own.map((json) => `the source no longer has ${textOf(JSON.parse(json))}`),
+  ];
+}
+
+/** Returns notes on the rules that have no equivalent here. */
+export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Task<string[]> {
+  const { added, removed, notes } = yield* changesOf(host, source, mirror);
+  const prefix = mirrorKeys.rule(mirror.id);
   // A rule is marked before it is added and after it is removed, so that a crash leaves none that the mirror has forgotten.
   yield* host.write(added.map(([key]) => ({ key: prefix + key, json: 'true' })));
   const denialsFirst = added.toSorted(([, one], [, other]) => other.effect.localeCompare(one.effect));
@@ -52,7 +72,7 @@ export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Tas
   yield* host.write(removed.map((key) => ({ key: prefix + key, json: null })));
   if (added.length + removed.length > 0)
     host.context.log.info({ mirror: mirror.name, added: added.length, removed: removed.length }, 'copied ACL rules');
-  return [...bindings.flatMap((rule) => (typeof rule === 'string' ? `not copied: ${rule}` : [])), ...notes];
+  return notes;
 }
 
 /**

@@ -1,7 +1,7 @@
-/** Copies the committed offsets of the source's groups, and removes those that it has deleted. */
+/** Reads the committed offsets of the source's groups, stores them here, and removes those that it has deleted. */
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import type { KafkaCommit } from '../../../src/model/group.ts';
-import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
+import { GROUP_PARTITIONS, id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { matchesAny } from '../../../src/model/mirror/spec.ts';
 import { quoteShort } from '../../../src/model/text.ts';
@@ -10,7 +10,7 @@ import { type CoordinatorRequest, type CoordinatorResponse, coordinatorAddress }
 import { leaderAddress } from '../../messaging/leaders.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
-import { groupsAt, offsetsOf } from '../kafka/administration.ts';
+import { groupsAt, offsetsOf, type SourceOffset } from '../kafka/administration.ts';
 import { isSameTopic, type Source } from '../kafka/source.ts';
 
 export interface GroupSync {
@@ -29,43 +29,78 @@ export interface GroupSync {
 
 const OFFSETS_PER_COMMIT = 500;
 
-/** Returns notes on the groups that are left alone. If one group fails, the others are still copied. */
-export function* syncGroups(sync: GroupSync): Task<string[]> {
-  const { host, source, mirror } = sync;
-  const { groups: patterns = ['*'] } = mirror;
-  const notes: string[] = [];
-  let failure: MirrorError | undefined;
-  function* orNote<T>(task: Task<T>): Task<T | undefined> {
-    const outcome = yield* attempt(task);
-    if (!(outcome instanceof MirrorError)) return outcome;
-    failure ??= outcome;
-    return undefined;
-  }
-  if (patterns.length === 0 || sync.topics.size === 0) return notes;
-  const counts = new Map<string, number>();
-  yield* host.map([...source.brokers.keys()], function* (broker) {
-    const groups = ((yield* orNote(groupsAt(source, broker))) ?? []).filter(({ name }) => matchesAny(patterns, name));
-    yield* host.map(groups, function* ({ name, hasOffsets, isShared }) {
-      const reason = hasOffsets
-        ? yield* orNote(syncGroup(sync, broker, name, counts))
-        : !(isShared && sync.copiesQueues) && 'it is a share group or has an invalid name';
-      if (reason) notes.push(`group ${quoteShort(name)}: its offsets are not copied, because ${reason}`);
-    });
-  });
-  if (failure !== undefined) throw failure;
-  const coordinators = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1);
-  yield* host.map(coordinators, function* (coordinator) {
-    const reply = yield* orNote(askCoordinator(host, coordinator, { call: 'groups', mirror: mirror.id }));
-    for (const [name, count] of (reply?.call === 'groups' && reply.mirrored) || [])
-      if (count > (counts.get(name) ?? 0) && matchesAny(patterns, name)) yield* orNote(dropDeleted(sync, name));
-  });
-  if (failure !== undefined) throw failure;
-  return notes.sort();
+export interface LocalOffset {
+  readonly offset: number;
+  readonly metadata: string;
 }
 
-/** Returns the reason if some offsets are deliberately not stored. Enters their number in `counts`. */
-function* syncGroup(sync: GroupSync, broker: number, group: string, counts: Map<string, number>): Task<string | null> {
-  const committed = yield* offsetsOf(sync.source, broker, group, sync.isFinal);
+/** If one group fails, the others are still read. The notes are on the groups that have no offsets to copy. */
+export function* readGroups({ host, source, mirror, topics, isFinal, copiesQueues }: GroupSync) {
+  const { groups: patterns = ['*'] } = mirror;
+  const groups = new Map<string, SourceOffset[]>();
+  const notes: string[] = [];
+  const failures: MirrorError[] = [];
+  function* read(broker: number, name: string): Task {
+    const offsets = yield* attempt(offsetsOf(source, broker, name, isFinal));
+    if (offsets instanceof MirrorError) failures.push(offsets);
+    else groups.set(name, offsets);
+  }
+  if (patterns.length === 0 || topics.size === 0) return { groups, notes, failures };
+  if (source.brokers.size === 0) yield* source.topics([]);
+  yield* host.map([...source.brokers.keys()], function* (broker) {
+    const listed = yield* attempt(groupsAt(source, broker));
+    if (listed instanceof MirrorError) return void failures.push(listed);
+    const selected = listed.filter(({ name }) => matchesAny(patterns, name));
+    yield* host.map(selected, function* ({ name, hasOffsets, isShared }) {
+      if (hasOffsets) yield* read(broker, name);
+      else if (!(isShared && copiesQueues))
+        notes.push(
+          `group ${quoteShort(name)}: its offsets are not copied, because it is a share group or has an invalid name`,
+        );
+    });
+  });
+  return { groups, notes, failures };
+}
+
+/** The selected groups that have only copied offsets in the mirror's topics, each with their number. */
+export function* mirroredGroups({ host, mirror }: GroupSync): Task<Map<string, number>> {
+  const coordinators = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1);
+  const replies = yield* host.map(coordinators, (one) =>
+    askCoordinator(host, one, { call: 'groups', mirror: mirror.id }),
+  );
+  const all = replies.flatMap((reply) => (reply.call === 'groups' && reply.mirrored) || []);
+  return new Map(all.filter(([name, count]) => count > 0 && matchesAny(mirror.groups ?? ['*'], name)));
+}
+
+/** @param counts how many offsets each group has at the source. */
+export function* dropDeletedOffsets(sync: GroupSync, counts: ReadonlyMap<string, number>): Task {
+  if (sync.topics.size === 0) return;
+  const larger = [...(yield* mirroredGroups(sync))].filter(([name, count]) => count > (counts.get(name) ?? 0));
+  yield* sync.host.map(larger, ([name]) => dropDeleted(sync, name));
+}
+
+function sourceNameOf({ metadata }: MirrorHost, id: TopicId): string {
+  const topic = metadata.topic(id);
+  return topic?.mirror?.replaces?.name ?? topic?.name ?? '';
+}
+
+/** A group's offsets in the topics, by `TOPIC PARTITION`. */
+export function* localOffsets({ host, topics }: GroupSync, group: string): Task<Map<string, LocalOffset>> {
+  const reply = yield* askCoordinator(host, coordinatorOf(group), { call: 'committed', group });
+  const offsets = new Map<string, LocalOffset>();
+  for (const part of reply.call === 'committed' ? reply.parts : []) {
+    const name = sourceNameOf(host, part.topic);
+    if (topics.get(name)?.id === part.topic && part.offset >= 0) offsets.set(`${name} ${part.partition}`, part);
+  }
+  return offsets;
+}
+
+/** Returns the number of offsets in the copies, and the reason if some are deliberately not stored. */
+export function* storeOffsets(
+  sync: GroupSync,
+  group: string,
+  committed: readonly SourceOffset[],
+): Task<{ readonly count: number; readonly reason: string | null }> {
   const offsets = committed.flatMap(({ topic: name, partition, offset, metadata }): KafkaCommit['offsets'] => {
     const topic = sync.topics.get(name);
     const log = topic?.partitions[partition];
@@ -83,7 +118,6 @@ function* syncGroup(sync: GroupSync, broker: number, group: string, counts: Map<
       },
     ];
   });
-  counts.set(group, offsets.length);
   let reason: string | null = null;
   for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
     const faults = yield* commit(sync, group, offsets.slice(at, at + OFFSETS_PER_COMMIT));
@@ -95,7 +129,7 @@ function* syncGroup(sync: GroupSync, broker: number, group: string, counts: Map<
     if (faults.length > 0)
       reason = faults[0]?.code === 'GROUP_NOT_EMPTY' ? 'it has members here' : 'it has commits of its own here';
   }
-  return reason;
+  return { count: offsets.length, reason };
 }
 
 function* commit({ host, mirror }: GroupSync, group: string, offsets: KafkaCommit['offsets']) {

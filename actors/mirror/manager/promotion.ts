@@ -99,14 +99,15 @@ export function* previewPromotion(
     }
   }
   const ids = options.topics ? copying.map(({ id }) => id) : null;
-  const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids), isRetryable) : null;
+  const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids, !options.force), isRetryable) : null;
   checkPlan(plan, options.force);
   const { topics } = yield* report(host, sync, copying);
   return {
     topics,
     complete: false,
     sourceSeenAt: sync.seenAt,
-    notes: plan?.notes.slice(0, LISTED_MAX) ?? [],
+    notes: [...(plan?.notes.slice(0, LISTED_MAX) ?? []), ...(options.force ? forcedNotes(sync, copying) : [])],
+    ...timesOf(host, sync, copying),
     ...copiedState(sync, plan, options.topics && copying),
     impact: promotionImpact(sync.mirror.name, topics, options, !options.force),
   };
@@ -126,7 +127,7 @@ function* switchOver(
   const notes: string[] = [];
   if (hasWork && options.force) {
     job.proceed('asking the source for its last offsets');
-    const failure = (yield* host.spawn(finalRound(host, sync, copying))(FORCED_WAIT_MS)) ?? {
+    const failure = (yield* host.spawn(finalRound(host, sync, copying, false))(FORCED_WAIT_MS)) ?? {
       outcome: new Error('it did not answer in time'),
     };
     if (failure.outcome !== null || sync.mirror.state === 'paused')
@@ -141,9 +142,9 @@ function* switchOver(
     const [before, changedAt, seenAt]: [Plan | null, number, number] = [
       plan,
       sync.state.saved?.at ?? 0,
-      sync.state.at ?? 0,
+      sync.state.latestAt ?? 0,
     ];
-    plan = yield* retrying(host, () => sync.preview(ids), isRetryable);
+    plan = yield* retrying(host, () => sync.preview(ids, !options.force), isRetryable);
     checkPlan(plan, options.force);
     if (!plan?.adopted.size || seenAt - changedAt >= idleMs) break;
     if (before !== null) used = plan.usedSince(before);
@@ -159,7 +160,8 @@ function* switchOver(
   notes.push(...(sync.findings.get('groups')?.notes ?? []), ...(plan?.notes.slice(0, LISTED_MAX) ?? []));
   const sealed = topics.filter(({ name }) => attachmentOf(host.metadata.documents, 'mode', name) === '"read-only"');
   if (sealed.length > 0) notes.push(`the mode of ${some(sealed.map(({ name }) => name))} is still read-only`);
-  const rest = { sourceSeenAt: sync.seenAt, notes, ...state };
+  if (options.force) notes.push(...forcedNotes(sync, topics));
+  const rest = { sourceSeenAt: sync.seenAt, notes, ...state, ...timesOf(host, sync, topics) };
   // A promotion that finishes after a crash has no client to report to.
   yield* record(host, sync, topics, { ...(yield* report(host, sync, topics)), ...rest });
   if (hasWork && options.force) yield* skipSchemaIds(host, sync.mirror);
@@ -169,6 +171,27 @@ function* switchOver(
   const promotion = { ...(yield* report(host, sync, topics, asking)), ...rest };
   yield* record(host, sync, topics, promotion);
   return promotion;
+}
+
+function timesOf(host: MirrorHost, { lags, offsets }: MirrorSync, topics: readonly Topic[]) {
+  const seconds = topics.reduce((most, topic) => Math.max(most, lags.total(topic).lagSeconds), 0);
+  return { recordsAt: Math.round(host.context.now() - 1_000 * seconds), offsetsAt: offsets.at };
+}
+
+/** What a forced promotion repeats beyond the last few seconds. */
+function forcedNotes({ offsets, state }: MirrorSync, topics: readonly Topic[]): string[] {
+  const { held } = offsets;
+  const lagging = [...new Set(held.flatMap(([, names]) => names))];
+  const stores = topics.filter(({ name }) => /^plugin\.[\w-]+\.state(\.|$)/.test(name)).map(({ name }) => name);
+  const oldest = state.cuts.at(-1);
+  const early = topics.filter(({ id }) => oldest?.behind?.includes(id)).map(({ name }) => name);
+  return [
+    held.length > 0 &&
+      `the groups ${some(held.map(([name]) => name))} continue at earlier offsets, because records of ${some(lagging)} are not copied`,
+    stores.length > 0 && `the stores in ${some(stores)} may already have the effect of records that are handled again`,
+    early.length > 0 &&
+      `the copies of ${some(early)} have never caught up, so messages that the state has moved there may be missing`,
+  ].filter((note) => note !== false);
 }
 
 const listed = (all: readonly string[]): string[] =>
@@ -182,11 +205,20 @@ function* record(
   promotion: MirrorPromotion,
 ): Task {
   if (topic === undefined) return;
-  const { topics, complete, sourceSeenAt, stateAt = null, notCopied = [], notes } = promotion;
+  const {
+    topics,
+    complete,
+    sourceSeenAt,
+    stateAt = null,
+    recordsAt = null,
+    offsetsAt = null,
+    notCopied = [],
+    notes,
+  } = promotion;
   const lists = { missing: listed(missingOffsets(topics)), notCopied, notes: listed(notes) };
   const stored: StoredPromotion = {
     topic: topic.id,
-    report: { at: Math.floor(host.context.now()), complete, sourceSeenAt, stateAt, ...lists },
+    report: { at: Math.floor(host.context.now()), complete, sourceSeenAt, stateAt, recordsAt, offsetsAt, ...lists },
   };
   host.context.log.info({ mirror: mirror.name, ...stored.report }, 'promoting a mirror');
   yield* attempt(host.write([{ key: mirrorKeys.promotion(mirror.id), json: JSON.stringify(stored) }]));
@@ -211,20 +243,27 @@ export function copiedState(sync: MirrorSync, plan: Plan | null, topics: readonl
   };
 }
 
-function* finalRound(host: MirrorHost, sync: MirrorSync, topics: () => Topic[]): Task<MirrorError | null> {
-  const failure = yield* sync.round(true);
+function* finalRound(
+  host: MirrorHost,
+  sync: MirrorSync,
+  topics: () => Topic[],
+  isPlanned: boolean,
+): Task<MirrorError | null> {
+  const round = () => sync.round(true, isPlanned ? topics() : undefined);
+  const failure = yield* round();
   yield* host.sleep(CHECKPOINT_MS);
-  const stateFailure = yield* sync.copyState(topics());
+  const stateFailure = yield* sync.copyState(isPlanned ? topics() : []);
   const version = host.metadata.documents.version(SCHEMAS_NAMESPACE);
   const first = failure ?? stateFailure ?? (yield* sync.copySchemas(true));
   // A topic's binding may have waited for a new subject.
-  return first ?? (host.metadata.documents.version(SCHEMAS_NAMESPACE) === version ? null : yield* sync.round(true));
+  return first ?? (host.metadata.documents.version(SCHEMAS_NAMESPACE) === version ? null : yield* round());
 }
 
 const unreachableSource = ({ message }: Error): MirrorError =>
   refusal(`the source cannot be reached: ${message}`, FORCE);
 
-function checkCopying(host: MirrorHost, { mirror }: MirrorSync): void {
+function checkCopying(host: MirrorHost, { mirror, hold }: MirrorSync): void {
+  if (hold !== undefined) throw refusal(`the mirror ${mirror.name} is held: ${hold.message}`, FORCE);
   if (mirror.state === 'paused') throw refusal(`the mirror ${mirror.name} is paused`, `Resume it first. ${FORCE}`);
   const denial = host.denial(mirror);
   if (denial !== null) throw refusal(denial.message, `${denial.fault.hint} ${FORCE}`);
@@ -269,7 +308,7 @@ function* catchUp(
     if (isCurrent && !isGrowing) {
       job.proceed('copying the last group offsets');
       const failure =
-        (yield* finalRound(host, sync, copying)) ??
+        (yield* finalRound(host, sync, copying, true)) ??
         sync.findings.get('topics')?.problems.find(({ topic }) => isSelected(topic)) ??
         (lags.every(({ isFresh }) => isFresh) ? null : { message: 'a partition has no leader' });
       hasFinalRound = failure === null;

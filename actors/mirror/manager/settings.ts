@@ -48,6 +48,7 @@ export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefin
     origin: {
       ...copy?.origin,
       topic: facts.id,
+      version: facts.version,
       partitions: facts.partitions,
       createdAt: facts.createdAt,
       firstIds: firstIdsOf(facts),

@@ -57,6 +57,8 @@ export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] 
       return stop === undefined || stop.cause === 'skip' ? [] : { ...stop, topic: name, partition };
     }),
   );
+  const { hold } = sync;
+  if (hold !== undefined) return [{ cause: hold.cause, message: hold.message, since: hold.since }, ...stops];
   const isUnreachable = Boolean(sync.findings.get('source')?.problems.length);
   const found = [...sync.findings.values()].flatMap(({ problems }) => problems);
   found.push(...sync.reversal.problems);
@@ -78,7 +80,7 @@ export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] 
   const ofRights: MirrorProblem[] = denial
     ? [{ cause: 'rights', message: `${denial.message}. ${denial.fault.hint}` }]
     : [];
-  const ageMs = host.context.now() - (sync.state.at ?? Number.POSITIVE_INFINITY);
+  const ageMs = host.context.now() - (sync.state.latestAt ?? Number.POSITIVE_INFINITY);
   if (ageMs > STATE_AGE_MS_MAX && mirror.state === 'copying' && !denial && found.length === 0)
     found.push({
       cause: 'state',
@@ -105,8 +107,21 @@ function describeTopic(
   return { ...base, state, ...sync.lags.total(topic) };
 }
 
-function stateAgeOf({ context }: MirrorHost, { mirror, state: { at } }: MirrorSync): number | null {
-  return at === null || mirror.state === 'promoted' ? null : Math.max(0, Math.round(context.now() - at) / 1_000);
+/** What a forced promotion would cost beside the records. */
+function agesOf({ context }: MirrorHost, { mirror, state, offsets }: MirrorSync) {
+  const isActive = mirror.state !== 'promoted';
+  const [stateAt, offsetsAt] = isActive ? [state.at, offsets.at] : [null, null];
+  const ageOf = (at: number | null) => (at === null ? null : Math.max(0, Math.round(context.now() - at) / 1_000));
+  const listed = (names: readonly string[]): string[] =>
+    isActive ? [...new Set(names)].sort().slice(0, LISTED_MAX) : [];
+  return {
+    stateAt,
+    stateAgeSeconds: ageOf(stateAt),
+    stateHeldBy: listed(state.held.flatMap(({ topic, isGone }) => (isGone ? [] : topic.name))),
+    offsetsAt,
+    offsetsAgeSeconds: ageOf(offsetsAt),
+    offsetsHeldBy: listed(offsets.held.flatMap(([, topics]) => topics)),
+  };
 }
 
 /** Part of the data format. `topic` is one of the promoted topics, and shows whether the promotion has taken effect. */
@@ -135,10 +150,10 @@ function stateOf(
 export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problemsOf(host, sync)): MirrorStatus {
   const { mirror } = sync;
   const stopped = new Set(problems.filter(isPermanent).map(({ topic }) => topic));
-  const isDenied = problems.some(({ cause }) => cause === 'rights');
+  const isHalted = sync.hold !== undefined || problems.some(({ cause }) => cause === 'rights');
   const stalled = new Set(problems.filter(isStall).map(({ topic }) => topic));
   const hindranceOf = ({ name }: Topic) =>
-    isDenied || stopped.has(name) ? 'stopped' : stalled.has(name) ? 'stalled' : undefined;
+    isHalted || stopped.has(name) ? 'stopped' : stalled.has(name) ? 'stalled' : undefined;
   const topics = host
     .topicsOf(mirror)
     .filter((topic) => topic.mirror?.state !== 'aside' && !topic.mirror?.replaces)
@@ -161,8 +176,7 @@ export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problems
     schemasUrl: mirror.schemasUrl,
     bytesPerSecond: mirror.bytesPerSecond ?? 0,
     sourceSeenAt: sync.seenAt,
-    stateAt: mirror.state === 'promoted' ? null : sync.state.at,
-    stateAgeSeconds: stateAgeOf(host, sync),
+    ...agesOf(host, sync),
     topics,
     problems: problems.slice(0, LISTED_MAX),
     notes: [...sync.stateNotes, ...[...sync.findings.values()].flatMap(({ notes }) => notes)].slice(0, LISTED_MAX),
@@ -181,7 +195,9 @@ export function summaryOf(host: MirrorHost, sync: MirrorSync): MirrorSummary {
 
 export function emitMetrics(host: MirrorHost, sync: MirrorSync, emit: EmitMetric): void {
   const problems = problemsOf(host, sync);
-  const { name, topics } = statusOf(host, sync, problems);
+  const { name, topics, stateAgeSeconds, offsetsAgeSeconds } = statusOf(host, sync, problems);
+  if (stateAgeSeconds !== null) emit('mirror_state_age_seconds', [name], stateAgeSeconds);
+  if (typeof offsetsAgeSeconds === 'number') emit('mirror_offsets_age_seconds', [name], offsetsAgeSeconds);
   for (const { topic, state, lagRecords, lagSeconds } of topics) {
     if (state === 'promoted') continue;
     if (lagRecords !== null) emit('mirror_lag_messages', [name, topic], lagRecords);

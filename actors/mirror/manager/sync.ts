@@ -3,6 +3,7 @@
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
 import {
+  type Hold,
   holdOf,
   type Mirror,
   mirrorKeys,
@@ -15,8 +16,12 @@ import { selectsTopic } from '../../../src/model/mirror/spec.ts';
 import { adoptionOf } from '../../../src/model/mirror/state.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
+import { Goals } from '../consistency/goals.ts';
+import { OffsetsCopy } from '../consistency/offsets.ts';
+import { Timeline } from '../consistency/timeline.ts';
+import { placeHold } from '../hold.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
-import { Source, type SourceTopic } from '../kafka/source.ts';
+import { ForeignCluster, isSameTopic, Source, type SourceTopic } from '../kafka/source.ts';
 import { SchemaCopy } from '../schemas/copy.ts';
 import { Adopter } from '../state/adoption.ts';
 import { StateCopy } from '../state/copy.ts';
@@ -25,7 +30,6 @@ import type { Unit } from '../state/survey.ts';
 import { Turns } from '../turns.ts';
 import { syncAcls } from './acls.ts';
 import { setState } from './definitions.ts';
-import { syncGroups } from './groups.ts';
 import { Lags } from './lag.ts';
 import { followLogStarts } from './log-starts.ts';
 import { copyAttachments } from './settings.ts';
@@ -35,6 +39,8 @@ import { planTopics, type TopicPlan } from './topics.ts';
 const ROUND_MS = 2_000;
 /** A large source gets longer pauses, of this many times the duration of a round. */
 const REST_FACTOR = 4;
+/** The age of the offsets and of the state is what a disaster costs, so their rounds take up to two thirds of the time. */
+const URGENT_REST_FACTOR = 0.5;
 /** The progress of queues is only for display, and takes a replay of their logs. */
 const PROGRESS_REST_FACTOR = 20;
 const REST_MS_MAX = 30_000;
@@ -75,6 +81,8 @@ export class MirrorSync {
   readonly lags: Lags;
   readonly state: StateCopy;
   readonly reversal: Replacer;
+  readonly offsets: OffsetsCopy;
+  readonly timeline: Timeline;
   readonly #adopter: Adopter;
   /** When the source last answered, in Unix ms. */
   seenAt: number | null = null;
@@ -82,27 +90,32 @@ export class MirrorSync {
   readonly findings = new Map<string, Findings>();
   readonly #host: MirrorHost;
   readonly #fetchProblems = new Map<string, { readonly problems: readonly MirrorProblem[]; readonly at: number }>();
-  /** Rounds do not overlap, so that a group offset never replaces one that was read later. */
   readonly #rounds = new Turns();
+  /** They do not overlap, so that a group offset never replaces one that was read later. */
+  readonly #offsetRounds = new Turns();
   readonly #cuts = new Turns();
   readonly #promotions = new Turns();
   readonly #schemaRounds = new Turns();
   #isCallboard = false;
   #source: Source;
   #isDenied = false;
+  #wasHeld = false;
   #isClosed = false;
 
   constructor(host: MirrorHost, mirror: Mirror, replacerOf: (sync: MirrorSync) => Replacer) {
     this.mirror = mirror;
     this.#host = host;
-    this.#source = Source.of(host, mirror);
+    this.#source = this.#connect();
+    this.timeline = new Timeline(host, this);
+    this.offsets = new OffsetsCopy(host, this);
     this.lags = new Lags(host);
     this.state = new StateCopy(host, this);
     this.#adopter = new Adopter(host, this);
     this.reversal = replacerOf(this);
-    host.spawn(this.#repeat(ROUND_MS, () => this.round()));
     host.spawn(this.#repeat(ROUND_MS, () => this.reversal.advance(), 0));
-    host.spawn(this.#repeat(ROUND_MS, () => this.copyState()));
+    host.spawn(this.#repeat(ROUND_MS, () => this.#rounds.run(this.#round())));
+    host.spawn(this.#repeat(ROUND_MS, () => this.#copyOffsets(), URGENT_REST_FACTOR));
+    host.spawn(this.#repeat(ROUND_MS, () => this.copyState(), URGENT_REST_FACTOR));
     host.spawn(this.#repeat(ROUND_MS, () => this.finishPromotion()));
     host.spawn(this.#repeat(SCHEMAS_MS, () => this.copySchemas()));
     const progress = new CopiedProgress(host);
@@ -111,6 +124,18 @@ export class MirrorSync {
 
   get copying(): Topic[] {
     return this.#host.topicsOf(this.mirror).filter(({ mirror }) => mirror?.state === 'copying');
+  }
+
+  get hold(): Hold | undefined {
+    return holdOf(this.#host.metadata.documents, this.mirror.id);
+  }
+
+  get #mayCopy(): boolean {
+    return this.mirror.state === 'copying' && this.hold === undefined && this.#host.denial(this.mirror) === null;
+  }
+
+  #connect(): Source {
+    return Source.of(this.#host, this.mirror, (openedAt) => this.timeline.confirm(openedAt));
   }
 
   get fetchProblems(): MirrorProblem[] {
@@ -123,10 +148,13 @@ export class MirrorSync {
   }
 
   update(mirror: Mirror): void {
-    if (JSON.stringify(mirror) === JSON.stringify(this.mirror)) return;
+    const isHeld = this.hold !== undefined && !this.hold.isForeign;
+    if (JSON.stringify(mirror) === JSON.stringify(this.mirror) && isHeld === this.#wasHeld) return;
+    // A hold ends the connections that the rounds in flight would use.
+    this.#wasHeld = isHeld;
     this.mirror = mirror;
     this.#source.close();
-    this.#source = Source.of(this.#host, mirror);
+    this.#source = this.#connect();
     this.reversal.interrupt();
     this.findings.clear();
   }
@@ -137,14 +165,18 @@ export class MirrorSync {
     this.#source.close();
   }
 
+  /** Only a source that is slow twice in a row gets a longer pause. One long round, or a failed one, is a hung link. */
   *#repeat(everyMs: number, make: () => Task<unknown>, restFactor = REST_FACTOR): Task {
     const { context } = this.#host;
-    for (yield* this.#host.sleep(1); !this.#isClosed; ) {
+    yield* this.#host.sleep(1);
+    for (let beforeMs = 0; !this.#isClosed; ) {
       const startedAt = context.monotonic();
-      yield* attempt(make());
-      const isReachable = !this.findings.get('source')?.problems.length;
-      const restMs = isReachable ? Math.min(REST_MS_MAX, restFactor * (context.monotonic() - startedAt)) : 0;
-      yield* this.#host.sleep(Math.max(everyMs, restMs));
+      const outcome = yield* attempt(make());
+      const tookMs = context.monotonic() - startedAt;
+      const usualMs = outcome instanceof MirrorError ? 0 : tookMs;
+      const restMs = Math.min(REST_MS_MAX, restFactor * Math.min(beforeMs, usualMs));
+      beforeMs = usualMs;
+      yield* this.#host.sleep(Math.max(everyMs - tookMs, everyMs / 10, restMs));
     }
   }
 
@@ -172,6 +204,8 @@ export class MirrorSync {
     const source = this.#source;
     const described = yield* attempt(source.topics(null));
     const isFailure = described instanceof MirrorError;
+    if (described instanceof ForeignCluster && this.mirror.state !== 'promoted')
+      yield* attempt(placeHold(this.#host, this.mirror, described.message, true));
     if (!isFailure) this.seenAt = this.#host.context.now();
     const problems = isFailure ? [{ cause: 'source', message: described.message } as const] : [];
     if (source === this.#source) this.#keep('source', { problems });
@@ -179,16 +213,25 @@ export class MirrorSync {
     return described;
   }
 
-  /** Copies topics, ACL rules and group offsets once. Returns the first failure. */
-  round(isFinal = false): Task<MirrorError | null> {
-    return this.#rounds.run(this.#round(isFinal));
+  /**
+   * Copies topics, ACL rules and group offsets once. Returns the first failure.
+   * @param planned the topics of a planned promotion.
+   */
+  *round(isFinal = false, planned?: readonly Topic[]): Task<MirrorError | null> {
+    const failure = yield* this.#rounds.run(this.#round(planned));
+    const isReachable = !this.findings.get('source')?.problems.length;
+    const ofOffsets = isReachable ? yield* this.#copyOffsets(isFinal, planned) : null;
+    return failure ?? ofOffsets;
   }
 
-  *#round(isFinal: boolean): Task<MirrorError | null> {
+  *#round(planned?: readonly Topic[]): Task<MirrorError | null> {
     yield* attempt(this.#reseal());
     if (this.mirror.state === 'promoted') return null;
+    if (this.timeline.isOpen || this.hold?.isForeign)
+      yield* attempt(this.timeline.confirm(this.#host.context.monotonic()));
     const described = yield* this.measure();
     if (described instanceof MirrorError) return described;
+    if (this.hold !== undefined) return sourceError(this.hold.message);
     if (this.mirror.state === 'paused') return null;
     const denial = this.#host.denial(this.mirror);
     if (denial !== null && !this.#isDenied) this.#host.context.log.warn({ mirror: this.mirror.name }, denial.message);
@@ -196,10 +239,9 @@ export class MirrorSync {
     if (denial !== null) return denial;
     const failures = [
       yield* this.#step('topics', 'source', this.#copyTopics(described)),
-      yield* this.#step('starts', 'source', followLogStarts(this.#host, this.#source, this, described, isFinal)),
+      yield* this.#step('starts', 'source', followLogStarts(this.#host, this.#source, this, described, planned)),
       yield* this.#step('subscriptions', 'storage', this.#restoreSubscriptions()),
       this.mirror.acls ? yield* this.#step('acls', 'acls', this.#copyAcls()) : null,
-      yield* this.#step('groups', 'groups', this.#copyGroups(isFinal)),
     ];
     return failures.find((failure) => failure !== null) ?? null;
   }
@@ -263,26 +305,71 @@ export class MirrorSync {
     return { notes: yield* syncAcls(this.#host, this.#source, this.mirror) };
   }
 
-  /** The offsets of a partition whose source is another log by now would be meaningless here. */
-  *#copyGroups(isFinal: boolean): Task<Partial<Findings>> {
-    const { mirror, lags } = this;
-    const { documents } = this.#host.metadata;
-    const topics = this.copying;
-    const diverged = new Set(
-      topics.flatMap(({ id, partitions }) =>
-        partitions.filter(
-          (_, index) =>
-            readMirrorDocument<MirrorProblem>(documents, mirrorKeys.stop(mirror.id, id, index))?.cause === 'diverged',
-        ),
-      ),
+  /** Returns its failure, if any. */
+  *#copyOffsets(isFinal = false, planned?: readonly Topic[]): Task<MirrorError | null> {
+    function* advance(sync: MirrorSync): Task<Partial<Findings>> {
+      const round = { source: sync.#source, isFinal, planned, copiesQueues: sync.state.withheld === null };
+      return sync.#mayCopy ? { notes: yield* sync.offsets.advance(round) } : (sync.findings.get('groups') ?? {});
+    }
+    return yield* this.#explained(
+      'groups',
+      yield* this.#offsetRounds.run(this.#step('groups', 'groups', advance(this))),
     );
-    const notes = yield* syncGroups({
-      ...{ host: this.#host, source: this.#source, mirror, isFinal },
-      copiesQueues: this.state.withheld === null,
-      topics: new Map(topics.map((topic) => [topic.name, topic])),
-      endOf: (log) => (lags.of(log).isFresh && !diverged.has(log) ? lags.of(log).end : null),
+  }
+
+  /** The round reports an unreachable source, so a step does not. */
+  *#explained(step: string, failure: MirrorError | null): Task<MirrorError | null> {
+    if (failure !== null && (yield* this.measure()) instanceof MirrorError) this.findings.delete(step);
+    return failure;
+  }
+
+  /** The offsets of a partition whose source is another log by now would be meaningless here. */
+  endOf(log: PartitionId): number | null {
+    const { topic } = this.#host.client.topics.ownerOf(log) ?? {};
+    const key = topic && mirrorKeys.stop(this.mirror.id, topic.id, topic.partitions.indexOf(log));
+    const stop = key && readMirrorDocument<MirrorProblem>(this.#host.metadata.documents, key);
+    const { isFresh, end } = this.lags.of(log);
+    return isFresh && !(stop && stop.cause === 'diverged') ? end : null;
+  }
+
+  /** Where the source's log of each local partition ends. */
+  *sourceEnds(): Task<Map<PartitionId, number>> {
+    const described = yield* this.measure();
+    if (described instanceof MirrorError) throw described;
+    const logs = this.copying.flatMap(({ partitions }) => partitions);
+    return new Map(logs.map((log) => [log, this.lags.of(log).sourceEnd ?? 0]));
+  }
+
+  *readGoals(): Task<Goals> {
+    const source = this.#source;
+    let described = yield* this.measure();
+    const problems = (): Set<string | undefined> =>
+      new Set(this.findings.get('topics')?.problems.map(({ topic }) => topic));
+    if (!(described instanceof MirrorError) && this.#unfollowed(described).some((name) => !problems().has(name))) {
+      yield* this.#rounds.run(this.#round());
+      described = yield* this.measure();
+    }
+    if (described instanceof MirrorError) throw described;
+    const goals = new Goals(this.#host, this.lags, this.copying, described, this.#unfollowed(described));
+    yield* goals.approach(source);
+    return goals;
+  }
+
+  /** The selected topics that lack the copy of a partition. One that cannot be created here is not mirrored. */
+  #unfollowed(described: ReadonlyMap<string, SourceTopic>): string[] {
+    const conflicts = this.findings.get('topics')?.problems.filter(({ cause }) => cause === 'conflict') ?? [];
+    const isOverLimit = conflicts.some(({ topic }) => topic === undefined);
+    const copies = new Map(this.copying.map((topic) => [topic.name, topic]));
+    const refused = new Set(conflicts.map(({ topic }) => topic));
+    return [...described.values()].flatMap(({ name, id, partitions }) => {
+      const copy = copies.get(name) ?? this.#host.metadata.topic(name);
+      if (copy?.mirror?.id !== this.mirror.id)
+        return partitions.length > 0 && selectsTopic(this.mirror, name) && !refused.has(name) && !isOverLimit
+          ? name
+          : [];
+      const isWhole = isSameTopic(id, copy.mirror.sourceTopic) && copy.partitions.length >= partitions.length;
+      return copy.mirror.state === 'promoted' || (copy.mirror.state === 'copying' && isWhole) ? [] : name;
     });
-    return { notes };
   }
 
   // ---- queues, schedulers and sessions
@@ -300,41 +387,17 @@ export class MirrorSync {
 
   /**
    * Returns its failure, if any.
-   * @param topics asks for the present state, and fails unless these topics have the records that it refers to.
+   * @param topics it fails unless these have the records that the present state refers to.
    */
   *copyState(topics?: readonly Topic[]): Task<MirrorError | null> {
-    if (this.mirror.state !== 'copying' || this.#host.denial(this.mirror) !== null) return null;
+    if (!this.#mayCopy) return null;
     let isSaved = true;
     function* advance(sync: MirrorSync): Task<Partial<Findings>> {
       isSaved = yield* sync.state.advance(sync.#source, topics);
       return {};
     }
-    const failure = yield* this.#cuts.run(this.#step('state', 'state', advance(this)));
-    // The round reports an unreachable source.
-    if (failure !== null && (yield* this.measure()) instanceof MirrorError) this.findings.delete('state');
+    const failure = yield* this.#explained('state', yield* this.#cuts.run(this.#step('state', 'state', advance(this))));
     return failure ?? (isSaved ? null : sourceError('the state refers to records that are not copied yet'));
-  }
-
-  *sourceEnds(): Task<Map<PartitionId, number>> {
-    const described = yield* this.measure();
-    if (described instanceof MirrorError) throw described;
-    const isFollowed = ({ name, partitions }: SourceTopic): boolean => {
-      const { mirror, origin } = this.#host.metadata.topic(name) ?? {};
-      if (mirror?.id !== this.mirror.id) return !selectsTopic(this.mirror, name);
-      return mirror.state === 'promoted' || origin?.partitions.length === partitions.length;
-    };
-    if (![...described.values()].every(isFollowed)) yield* this.round();
-    const logs = this.copying.flatMap(({ partitions }) => partitions);
-    return new Map(logs.map((log) => [log, this.lags.of(log).sourceEnd ?? 0]));
-  }
-
-  stoppedTopics(): Set<string | undefined> {
-    const { documents } = this.#host.metadata;
-    const stopped = this.copying.filter(({ id, partitions }) =>
-      partitions.some((_, index) => documents.get(MIRROR_DOCUMENTS, mirrorKeys.stop(this.mirror.id, id, index))),
-    );
-    const unfollowed = this.findings.get('topics')?.problems ?? [];
-    return new Set([...stopped.map(({ name }) => name), ...unfollowed.map(({ topic }) => topic)]);
   }
 
   *end(): Task {
@@ -347,8 +410,8 @@ export class MirrorSync {
   }
 
   /** Here and below, null stands for all topics. */
-  preview(topics: readonly TopicId[] | null): Task<Plan | null> {
-    return this.#promotions.run(this.#adopter.preview(topics));
+  preview(topics: readonly TopicId[] | null, isPlanned = false): Task<Plan | null> {
+    return this.#promotions.run(this.#adopter.preview(topics, isPlanned));
   }
 
   promote(topics: readonly TopicId[] | null, plan: Plan | null, wasPlanned = false): Task {
@@ -361,7 +424,8 @@ export class MirrorSync {
 
   /** Returns once the rounds that are running have ended. */
   *settle(): Task {
-    for (const turns of [this.#rounds, this.#cuts, this.#schemaRounds]) yield* turns.run(this.#host.sleep(1));
+    for (const turns of [this.#rounds, this.#offsetRounds, this.#cuts, this.#schemaRounds])
+      yield* turns.run(this.#host.sleep(1));
   }
 
   abandonPromotion(): Task {

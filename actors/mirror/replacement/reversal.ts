@@ -205,6 +205,8 @@ export class Reversal implements Replacer {
     const { problems = [], notes = [] } = sync.findings.get('groups') ?? {};
     const occupied = notes.find((note) => note.endsWith('it has members here'));
     if (occupied ?? problems[0]) return occupied ?? problems[0]?.message ?? null;
+    const awaited = sync.offsets.held.some(([, names]) => replacements.some(({ name }) => names.includes(name)));
+    if (awaited && (sync.offsets.at ?? 0) < since) return 'waiting for the group offsets';
     const isWithheld = sync.state.withheld !== null && sync.state.saved === undefined;
     return isWithheld || hasState(sync, { topics, since }) ? null : 'waiting for the state of queues and sessions';
   }
@@ -214,7 +216,7 @@ const replacementOf = ({ metadata }: MirrorHost, { id }: Topic): Topic | undefin
   metadata.topic(replacementNameOf(id));
 
 const hasState = ({ state }: MirrorSync, { topics, since }: Progress): boolean =>
-  (state.at ?? 0) >= since && !state.saved?.behind?.some((topic) => topics.includes(topic));
+  (state.latestAt ?? 0) >= since && !state.held.some(({ topic, at }) => topics.includes(topic.id) && at < since);
 
 /** Every part of it can be repeated after a crash. */
 function* prepare(inspection: Inspection, mirror: Mirror, planned: Planned): Task {

@@ -8,7 +8,7 @@ import { assert } from '../../../src/model/assert.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, markedBy } from '../../../src/model/features.ts';
 import { FIRST_SCHEDULER_PARTITION, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
-import type { Mirror } from '../../../src/model/mirror/documents.ts';
+import { type Mirror, rewindOf } from '../../../src/model/mirror/documents.ts';
 import { MIRROR_DOCUMENTS, type MirrorLink } from '../../../src/model/mirror/link.ts';
 import { ADOPTION, type Adoption, adoptionOf, type SavedCut } from '../../../src/model/mirror/state.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
@@ -28,6 +28,7 @@ import { Plan } from './plan.ts';
 import { QueueMerge } from './queues.ts';
 import { installSchedules } from './schedules.ts';
 import { damage, Side } from './side.ts';
+import { stagesOf } from './stages.ts';
 import { Survey, type Unit } from './survey.ts';
 
 export interface AdoptionOwner {
@@ -65,18 +66,55 @@ export class Adopter {
   }
 
   /** What a promotion of the topics, or of all, would do now. Null if no state is copied. */
-  *preview(topics: readonly TopicId[] | null): Task<Plan | null> {
+  *preview(topics: readonly TopicId[] | null, isPlanned: boolean): Task<Plan | null> {
     const { state } = this.#owner;
     if (state.saved === undefined) return null;
     const own = yield* Side.own(this.#host);
-    return state.saved ? yield* state.reading(this.#plan(state.saved, own, topics)) : null;
+    return state.saved ? yield* state.reading(this.#preview(state.cuts, own, topics, isPlanned)) : null;
+  }
+
+  *#preview(cuts: readonly SavedCut[], own: Side, topics: Adoption['topics'], isPlanned: boolean): Task<Plan> {
+    const host = this.#host;
+    const [latest] = cuts as [SavedCut];
+    const selected = this.#selected(topics);
+    const whole = yield* this.#plan(latest, own, topics);
+    const surveys = new Map([[latest, whole.theirs]]);
+    const adopter = this;
+    function* survey(cut: SavedCut): Task<Survey> {
+      if (!surveys.has(cut)) surveys.set(cut, yield* adopter.#survey(cut));
+      return surveys.get(cut) as Survey;
+    }
+    const earlier = (yield* stagesOf(host, cuts, { topics: selected, isPlanned }, survey)).slice(0, -1);
+    if (earlier.length === 0 || whole.splits.length > 0) return whole;
+    const held = new Set(earlier.flatMap((stage) => stage.topics).filter((topic) => !latest.gone?.includes(topic)));
+    const plan = new Plan(
+      host,
+      whole.theirs,
+      whole.own,
+      selected.filter(({ id }) => !held.has(id)),
+      topics === null,
+    );
+    for (const stage of earlier)
+      plan.addEarlier(
+        new Plan(host, yield* survey(stage.cut), whole.own, this.#selected(stage.topics), false),
+        stage.cut.at,
+      );
+    return plan;
+  }
+
+  #survey(cut: SavedCut): Task<Survey> {
+    const { state, mirror } = this.#owner;
+    return Survey.of(Side.source(this.#host, cut.logs, state.topicOf(cut), this.#host.topicsOf(mirror)));
   }
 
   *#plan(cut: SavedCut, own: Side, topics: Adoption['topics']): Task<Plan> {
-    const host = this.#host;
-    const { state, mirror } = this.#owner;
-    const theirs = yield* Survey.of(Side.source(host, cut.logs, state.topic, host.topicsOf(mirror)));
-    return new Plan(host, theirs, yield* Survey.of(own), this.#selected(topics), topics === null);
+    return new Plan(
+      this.#host,
+      yield* this.#survey(cut),
+      yield* Survey.of(own),
+      this.#selected(topics),
+      topics === null,
+    );
   }
 
   /** Makes the topics, or all, writable. Calls of this and of {@link resume} must not overlap. */
@@ -151,14 +189,28 @@ export class Adopter {
       throw failure.fault.code === 'VERSION_CONFLICT' ? interrupted(failure.message) : failure;
   }
 
-  *#run(adoption: Adoption): Task {
-    const { topics, isInstalled } = adoption;
+  /** The logs stay suspended from one stage to the next, which takes the state of the one before as this cluster's own. */
+  *#run(begun: Adoption): Task {
+    const adoption = begun.cut === undefined && !begun.isInstalled ? yield* this.#chooseStages(begun) : begun;
+    const { topics, isInstalled, cut = this.#owner.state.saved, later: [next, ...later] = [] } = adoption;
     if (topics === null) yield* this.#owner.end();
-    const cut = this.#owner.state.saved;
-    if (cut === undefined && !isInstalled) throw damage('the copied state was deleted');
     const plan = cut !== undefined && !isInstalled ? yield* this.#install(adoption, cut) : undefined;
     yield* this.#makeWritable(adoption, cut, plan);
-    yield* this.#store(adoption, null);
+    if (next === undefined) return yield* this.#store(adoption, null);
+    const following = { ...adoption, ...next, later, ends: [], isInstalled: false };
+    yield* this.#store(adoption, following);
+    yield* this.#run(following);
+  }
+
+  *#chooseStages(adoption: Adoption): Task<Adoption> {
+    const { cuts } = this.#owner.state;
+    if (cuts.length === 0) throw damage('the copied state was deleted');
+    const selection = { topics: this.#selected(adoption.topics), isPlanned: adoption.wasPlanned ?? false };
+    const stages = yield* stagesOf(this.#host, cuts, selection, (cut) => this.#survey(cut));
+    const [first, ...later] = [...stages.slice(0, -1), { cut: cuts[0] as SavedCut, topics: adoption.topics }];
+    const staged = { ...adoption, ...first, later };
+    yield* this.#store(adoption, staged);
+    return staged;
   }
 
   /** Waits until the logs refuse every other writer, and records their ends. */
@@ -201,20 +253,24 @@ export class Adopter {
     yield* host.write(marks(cut.markers).filter(markedBy), FORMATS_DOCUMENTS);
     const topics = this.#selected(adoption.topics);
     const used = new Set([...plan.adopted.values()].flatMap((unit) => [...unit.topics]));
+    const rewind = rewindOf(host.metadata.documents, mirror.id);
+    const limits = new Map(rewind !== undefined && rewind.at >= cut.at ? rewind.ends : []);
     const ends = yield* host.map(
-      topics.flatMap(({ id, partitions }) => (used.has(id) ? partitions : [])),
-      function* (log) {
+      topics.flatMap(({ id, name, partitions }) =>
+        used.has(id) ? partitions.map((log, index) => ({ log, limit: limits.get(name)?.[index] })) : [],
+      ),
+      function* ({ log, limit = Number.POSITIVE_INFINITY }) {
         const { offset } = yield* host.partition<'found'>(log, { type: 'confirm' });
-        return [log, offset] as const;
+        return [log, Math.min(offset, limit)] as const;
       },
     );
     yield* this.#write(
       adoption,
       plan,
-      new Entries(Side.source(host, cut.logs, state.topic, topics), new Map(ends)),
+      new Entries(Side.source(host, cut.logs, state.topicOf(cut), topics), new Map(ends)),
       own,
     );
-    yield* installDefinitions(host, mirror, plan, state.definitions);
+    yield* installDefinitions(host, mirror, plan, state.definitionsOf(cut));
     const reached = topics.filter(({ id }) => !cut.behind?.includes(id));
     yield* installPositions(host, reached, state.definitions);
     yield* this.#store(adoption, { ...adoption, isInstalled: true });

@@ -53,6 +53,23 @@ export class Plan {
     return [...new Set([...this.adopted.values()].map(titleOf))].filter(Boolean).sort();
   }
 
+  /** For a report: adds the plan of the topics that take their state from an earlier cut, which is promoted first. */
+  addEarlier(earlier: Plan, at: number): void {
+    const names = this.#topicsOf(earlier.topics).map(({ name }) => name);
+    // A queue that has lost its topics since does not replace the one that the earlier stage adopts.
+    for (const [key, unit] of earlier.adopted) if (!this.adopted.get(key)?.topics.size) this.#add(this.adopted, unit);
+    this.splits.length = 0;
+    this.conflicts.push(...earlier.conflicts);
+    this.notCopied.push(
+      ...earlier.notCopied,
+      ...earlier.splits.map((split) => `the progress in ${names.join()}, which may be repeated: ${split}`),
+    );
+    this.notes.push(
+      ...earlier.notes,
+      `the queues and delayed messages of ${names.join(', ')} are ${Math.round((this.#host.context.now() - at) / 1_000)} s old, because the source has deleted a topic that they use, or later state needs records that are not copied`,
+    );
+  }
+
   /** The adopted units in which the source's clients have finished or scheduled messages since an earlier plan. */
   usedSince({ adopted }: Plan): string[] {
     const useOf = (unit?: Unit): number => (unit?.counts.finished ?? 0) + (unit?.counts.scheduled ?? 0);

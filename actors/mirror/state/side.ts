@@ -19,7 +19,7 @@ import { SCHEDULERS } from '../../scheduler/contract.ts';
 import { Replay, type Replayed } from '../../state/record.ts';
 import { MirrorError, type MirrorHost } from '../host.ts';
 import { readLocal } from '../local-log.ts';
-import { placeOf } from './copy.ts';
+import { placeOf } from './logs.ts';
 
 export const BATCH_BYTES = 256 * KIB;
 /** In place of the offset of a record that was not copied. */

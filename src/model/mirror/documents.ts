@@ -59,6 +59,16 @@ export interface Hold {
   readonly message: string;
   /** Unix ms. */
   readonly since: number;
+  /** Another cluster answers at the source's address. Such a hold ends when the source is back. */
+  readonly isForeign?: boolean;
+}
+
+/** The last time that an operator has ended a hold. */
+export interface Rewind {
+  /** Unix ms. */
+  readonly at: number;
+  /** Where each partition of each copy ended. Older offsets and state mean other records from there on. */
+  readonly ends: readonly (readonly [topic: string, ends: readonly number[]])[];
 }
 
 /** What a mirror has copied of a subject. Only that follows the source's later changes. */
@@ -75,10 +85,13 @@ export const mirrorKeys = {
   stop: (mirror: string, topic: TopicId, partition: number): string => `${mirror}/stop/${topic}/${partition}`,
   skipped: (mirror: string, topic: TopicId, partition: number): string => `${mirror}/skipped/${topic}/${partition}`,
   hold: (mirror: string): string => `${mirror}/hold`,
-  /** Exists from the end of a hold until the saved state, which the source no longer has, is replaced. */
   rewound: (mirror: string): string => `${mirror}/rewound`,
   cut: (mirror: string): string => `${mirror}/state`,
   definition: (mirror: string, key = ''): string => `${mirror}/state/${key}`,
+  /** A definition that the source has deleted, and that an earlier cut may need. */
+  former: (mirror: string, key = ''): string => `${mirror}/state-former/${key}`,
+  /** A time, in Unix ms, from which all groups have their offsets. */
+  offsets: (mirror: string): string => `${mirror}/offsets`,
   setAside: (mirror: string, topic = ''): string => `${mirror}/aside/${topic}`,
   /** A partition queue that consumed a topic before its reversal, as `TOPIC/QUEUE`. */
   subscription: (mirror: string, place = ''): string => `${mirror}/subscription/${place}`,
@@ -103,6 +116,9 @@ export function readMirrorDocument<T>(documents: Documents, key: string): T | un
 
 export const holdOf = (documents: Documents, mirror: string): Hold | undefined =>
   readMirrorDocument(documents, mirrorKeys.hold(mirror));
+
+export const rewindOf = (documents: Documents, mirror: string): Rewind | undefined =>
+  readMirrorDocument(documents, mirrorKeys.rewound(mirror));
 
 export const mirrorNamed = (documents: Documents, name: string): Mirror | undefined =>
   readMirrorDocument(documents, mirrorKeys.mirror(name));

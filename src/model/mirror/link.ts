@@ -109,6 +109,8 @@ export interface TopicOrigin {
   readonly partitions: readonly PartitionId[];
   /** When the source created the topic. Unlike its Kafka topic id, that survives a restore into another cluster. */
   readonly createdAt?: number;
+  /** The source's version of the topic, as last copied. */
+  readonly version?: number;
   /** The id of each partition in the cluster that created it. */
   readonly firstIds: readonly PartitionId[];
   /** The settings and attachments that follow the source, beside those that always do. */

@@ -83,9 +83,16 @@ export interface MirrorStatus extends MirrorSummary {
   readonly bytesPerSecond: number;
   /** Unix ms. Null if the source has not been seen since a restart. */
   readonly sourceSeenAt: number | null;
-  /** When the source had the copied state of its queues, schedulers and sessions, in Unix ms. Null if none is copied. */
+  /** When the source had the oldest state that a promotion would use, in Unix ms. Null if none is copied. */
   readonly stateAt: number | null;
   readonly stateAgeSeconds: number | null;
+  /** The topics whose missing records keep the state that uses them at `stateAt`. Other state is younger. */
+  readonly stateHeldBy?: readonly string[];
+  /** When the source had the oldest group offsets that are in effect here, in Unix ms. Null if that is not known. */
+  readonly offsetsAt?: number | null;
+  readonly offsetsAgeSeconds?: number | null;
+  /** The topics whose missing records keep later offsets from taking effect. */
+  readonly offsetsHeldBy?: readonly string[];
   readonly topics: readonly MirroredTopic[];
   /** At most 200 problems and notes are listed. */
   readonly problems: readonly MirrorProblem[];
@@ -99,8 +106,14 @@ export interface MirrorStatus extends MirrorSummary {
   readonly impact?: Impact;
 }
 
+/** When the source had no more than was promoted, in Unix ms. A node of an earlier release reports neither. */
+export interface PromotedTimes {
+  readonly recordsAt?: number | null;
+  readonly offsetsAt?: number | null;
+}
+
 /** What a promotion has left behind. It is stored before the topics become writable, so it survives an interruption. */
-export interface PastPromotion {
+export interface PastPromotion extends PromotedTimes {
   /** Unix ms. */
   readonly at: number;
   /** False if the source was not asked at the end, so that more may be missing. */
@@ -133,8 +146,13 @@ export interface CopiedState {
 }
 
 export interface MirrorVerification extends CopiedState {
-  /** How the copied state differs from the source's. */
+  /** How the state, group offsets, topic settings, ACL rules and schemas differ from the source's. */
   readonly stateDifferences?: readonly string[];
+  /** The group offsets and the state that lag behind the source's. */
+  readonly behind?: readonly string[];
+  /** What could not be compared, and why. */
+  readonly notCompared?: readonly string[];
+  /** All was compared, and nothing differs but by lag. */
   readonly equal: boolean;
   readonly topics: readonly VerifiedTopic[];
 }
@@ -175,7 +193,7 @@ export interface MirrorPreview {
   readonly impact: Impact;
 }
 
-export interface MirrorPromotion extends CopiedState, Partial<MirrorPreview> {
+export interface MirrorPromotion extends CopiedState, PromotedTimes, Partial<MirrorPreview> {
   /** Set if no topic was left to promote. */
   readonly lastPromotion?: PastPromotion;
   readonly topics: readonly PromotedTopic[];

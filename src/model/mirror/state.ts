@@ -6,7 +6,7 @@ import type { Documents, MetadataDocument } from '../metadata/documents.ts';
 import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queue.ts';
 import { mirroredDocuments } from '../state-kinds.ts';
 import type { Topic } from '../topic.ts';
-import { mirrorKeys, type Selection } from './documents.ts';
+import type { Selection } from './documents.ts';
 import { MIRROR_DOCUMENTS } from './link.ts';
 
 /** The logs of the queue coordinators and schedulers, and those with their payloads and pages. */
@@ -50,6 +50,8 @@ export interface StateCut {
   readonly markers: readonly string[];
   /** Changes whenever the definitions do. */
   readonly version: string;
+  /** The versions of some namespaces of metadata, which only rise. Absent if the source is older than 0.6.0. */
+  readonly counters?: Readonly<Record<string, number>>;
   /** JSON by `KIND/NAME`. Absent if the mirror has this version. */
   readonly definitions?: readonly (readonly [string, string])[];
 }
@@ -60,14 +62,19 @@ export interface SavedCut extends Omit<StateCut, 'definitions'> {
   readonly at: number;
   /** The topic that has the logs. Null if there are none. */
   readonly topic: TopicId | null;
-  /** The copies that lacked records from before the cut when it was saved. */
+  /** The copies that lack records from before the cut, or are `gone`. */
   readonly behind?: readonly TopicId[];
+  /** The copies whose topic the source had deleted. */
+  readonly gone?: readonly TopicId[];
+  /** In the document of the latest cut: those that are kept for the topics that are behind it, the latest first. */
+  readonly earlier?: readonly SavedCut[];
 }
 
-/** The source relocates waiting messages before it deletes their records, so such a copy needs a later cut first. */
-export const trimsAfterCut = (documents: Documents, topic: Topic | undefined): boolean =>
-  topic?.settings.keepUnconsumed === true &&
-  documents.get(MIRROR_DOCUMENTS, mirrorKeys.cut(topic.mirror?.id ?? '')) !== undefined;
+/** The topics that a promotion takes with the state of one cut. Null stands for all that are left. */
+export interface Stage {
+  readonly topics: readonly TopicId[] | null;
+  readonly cut: SavedCut;
+}
 
 /** The key of the {@link Adoption}. A cluster runs one at a time. */
 export const ADOPTION = 'adoption';
@@ -86,6 +93,9 @@ export interface Adoption {
   readonly wasPlanned?: boolean;
   /** Set at the end of a rehearsal, which adopts nothing: the keys of the units that are removed. */
   readonly discards?: readonly string[];
+  /** Both are set once the stages are chosen. `topics` then has only those of the present stage. */
+  readonly cut?: SavedCut;
+  readonly later?: readonly Stage[];
 }
 
 const parsed = new WeakMap<MetadataDocument, unknown>();

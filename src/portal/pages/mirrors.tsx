@@ -86,6 +86,8 @@ async function verify(name: string): Promise<string> {
     topics,
     notCopied,
     stateDifferences = [],
+    behind = [],
+    notCompared = [],
   } = await request<MirrorVerification>('POST', path`/mirrors/${name}/verify`);
   for (const {
     topic,
@@ -93,7 +95,12 @@ async function verify(name: string): Promise<string> {
   } of topics)
     if (first) throw new Error(`${topic}/${first.partition} at offset ${first.offset}: ${first.message}`);
   if (stateDifferences.length > 0) throw new Error(stateDifferences.join('; '));
-  return `Both sides are equal, as far as the copy has come.${omissions(notCopied)}`;
+  if (notCompared.length > 0) throw new Error(`Not compared: ${notCompared.join('; ')}`);
+  const isBehind = behind.length > 0 || topics.some((topic) => topic.behind > 0);
+  const verdict = isBehind
+    ? 'The copy is behind the source, and matches it as far as it has come.'
+    : 'Both sides are equal.';
+  return `${verdict}${omissions(notCopied)}`;
 }
 
 /** A command that needs the mirror's name as its confirmation, and shows its dry run first. */
@@ -165,6 +172,11 @@ const Problems = ({ problems }: MirrorStatus) => (
   />
 );
 
+function ageOf(seconds: number | null | undefined, heldBy: readonly string[] = []): string {
+  if (typeof seconds !== 'number') return 'Not copied';
+  return duration(1_000 * seconds) + (heldBy.length > 0 ? `, waiting for records of ${heldBy.join(', ')}` : '');
+}
+
 const Details = (mirror: MirrorStatus) => (
   <Facts
     of={[
@@ -173,7 +185,9 @@ const Details = (mirror: MirrorStatus) => (
       ['Source', `${mirror.from.join(', ')}${mirror.tls ? ' with TLS' : ''}`],
       ['User', mirror.user ?? 'None'],
       ['Last seen', time(mirror.sourceSeenAt)],
-      ['Queues and sessions as of', mirror.stateAt ? time(mirror.stateAt) : 'Not copied'],
+      ['Age of the records', duration(1_000 * mirror.lagSeconds)],
+      ['Age of the group offsets', ageOf(mirror.offsetsAgeSeconds, mirror.offsetsHeldBy)],
+      ['Age of queues and sessions', ageOf(mirror.stateAgeSeconds, mirror.stateHeldBy)],
       ['Rate limit', mirror.bytesPerSecond > 0 ? `${bytes(mirror.bytesPerSecond)}/s` : 'None'],
       ...mirror.setAside.map(
         ({ into, records }) =>

@@ -1,0 +1,155 @@
+/** The command `verify`: compares all that a mirror copies with its source. */
+import type { MirrorVerification } from '../../../src/model/mirror/reports.ts';
+import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
+import { ATTACHMENTS, type Attachment, attachmentOf } from '../../../src/model/mirror/state.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
+import { Source } from '../kafka/source.ts';
+import { SchemaCopy } from '../schemas/copy.ts';
+import { aclDifferences } from './acls.ts';
+import type { Job } from './jobs.ts';
+import { copiedState, selectTopics } from './promotion.ts';
+import { LISTED_MAX } from './status.ts';
+import type { MirrorSync } from './sync.ts';
+import { planTopics } from './topics.ts';
+import { isRetryable, retrying, verifyTopic } from './verification.ts';
+
+interface Found {
+  readonly differences?: readonly string[];
+  /** What the source has, and the copy has yet to get. */
+  readonly behind?: readonly string[];
+}
+
+/** Outlasts a failover, and a change at the source that the next round copies. */
+const ATTEMPTS_MAX = 4;
+const RETRY_MS = 1_000;
+
+class Comparison {
+  readonly #host: MirrorHost;
+  readonly #sync: MirrorSync;
+  readonly #source: Source;
+  readonly #topics: readonly Topic[];
+  /** All topics are compared, so one that only the source has counts too. */
+  readonly #isWhole: boolean;
+
+  constructor(host: MirrorHost, sync: MirrorSync, source: Source, topics: readonly Topic[], isWhole: boolean) {
+    this.#host = host;
+    this.#sync = sync;
+    this.#source = source;
+    this.#topics = topics;
+    this.#isWhole = isWhole;
+  }
+
+  /** Brings the copy up to date first, as far as the mirror's state permits. */
+  *run(): Task<Required<Found> & { readonly notCompared: string[] }> {
+    const [host, sync] = [this.#host, this.#sync];
+    const parts = {
+      'the topic settings': () => this.#settings(),
+      'the group offsets': () => sync.offsets.compare(this.#source, this.#topics),
+      'the state': () => this.#state(),
+      'the ACL rules': () => this.#acls(),
+      'the schemas': () => this.#schemas(),
+    };
+    for (let attempts = 1; ; attempts++) {
+      yield* sync.round();
+      yield* sync.copyState();
+      yield* sync.copySchemas(true);
+      const found: Found[] = [];
+      const notCompared: string[] = [];
+      for (const [subject, compare] of Object.entries(parts)) {
+        const outcome = yield* attempt<Found>(compare());
+        if (outcome instanceof MirrorError) notCompared.push(`${subject}: ${outcome.message}`);
+        else found.push(outcome);
+      }
+      const differences = found.flatMap((one) => one.differences ?? []);
+      const mayPass = notCompared.length > 0 || (differences.length > 0 && attempts === 1);
+      if (!mayPass || attempts === ATTEMPTS_MAX)
+        return { differences, behind: found.flatMap(({ behind = [] }) => behind), notCompared };
+      if (notCompared.length > 0) yield* host.sleep(RETRY_MS);
+    }
+  }
+
+  *#settings(): Task<Found> {
+    const { metadata } = this.#host;
+    const described = yield* this.#source.topics(null);
+    const { follows, facts, problems } = yield* planTopics(this.#host, this.#source, this.#sync.mirror, described);
+    const isCompared = (name = ''): boolean => this.#topics.some((topic) => topic.name === name);
+    const unread = problems.find(({ cause, topic }) => cause === 'source' && isCompared(topic));
+    if (unread !== undefined) throw sourceError(`topic ${unread.topic}: ${unread.message}`);
+    const settings = follows.flatMap(({ name, settings: theirs }) => {
+      const own: Record<string, unknown> = { ...metadata.topic(name)?.settings };
+      return Object.entries(isCompared(name) ? theirs : {}).flatMap(([key, value]) =>
+        own[key] === value
+          ? []
+          : `the settings of topic ${name}: ${key} is ${own[key]} here, and ${value} at the source`,
+      );
+    });
+    const attachments = facts.flatMap(({ name, attachments: theirs }) => {
+      const isFollowed = (kind: Attachment) =>
+        theirs[kind] !== undefined || metadata.topic(name)?.origin?.followed.includes(kind);
+      return ATTACHMENTS.filter(
+        (kind) => isCompared(name) && isFollowed(kind) && attachmentOf(metadata.documents, kind, name) !== theirs[kind],
+      ).map((kind) => `the settings of topic ${name}: its ${kind} is another at the source`);
+    });
+    const uncopied = [
+      ...follows.flatMap(({ name }) => (metadata.topic(name) ? [] : `topic ${name} has no copy`)),
+      ...problems.flatMap(({ cause, topic, message }) =>
+        cause === 'conflict' && topic ? `topic ${topic} has no copy: ${message}` : [],
+      ),
+    ];
+    return { differences: [...settings, ...attachments, ...(this.#isWhole ? uncopied : [])] };
+  }
+
+  *#state(): Task<Found> {
+    const { state } = this.#sync;
+    if (state.withheld !== null && state.saved === undefined) return {};
+    const { logs, isBehind } = yield* state.reading(state.differences(this.#source));
+    const held = state.held.filter(({ topic }) => this.#topics.some(({ id }) => id === topic.id));
+    return {
+      differences: logs.map((log) => `state log ${log} has other records than at the source`),
+      behind: [
+        ...(isBehind ? ['the state has changed at the source since it was copied'] : []),
+        ...held.map(({ topic }) => `the state of topic ${topic.name} waits for its records`),
+      ],
+    };
+  }
+
+  *#acls(): Task<Found> {
+    const { mirror } = this.#sync;
+    return mirror.acls ? { differences: yield* aclDifferences(this.#host, this.#source, mirror) } : {};
+  }
+
+  *#schemas(): Task<Found> {
+    const schemas = SchemaCopy.of(this.#host, this.#sync.mirror);
+    return schemas === null ? {} : { differences: yield* schemas.differences() };
+  }
+}
+
+export function* verifyMirror(
+  host: MirrorHost,
+  { proceed }: Job,
+  sync: MirrorSync,
+  options: MirrorOptions['verify'],
+): Task<MirrorVerification> {
+  const selected = selectTopics(host, sync, options.topics);
+  const source = Source.of(host, sync.mirror);
+  try {
+    const topics = yield* host.map(selected, (topic) => verifyTopic({ host, source, proceed }, topic), 2);
+    const copying = selected.filter(({ mirror }) => mirror?.state === 'copying');
+    const isFollowing =
+      copying.length > 0 || (!options.topics && sync.mirror.state !== 'promoted' && !sync.mirror.rehearsal);
+    const comparison = new Comparison(host, sync, source, copying, !options.topics);
+    const { differences = [], behind = [], notCompared = [] } = isFollowing ? yield* comparison.run() : {};
+    const ids = options.topics ? copying.map(({ id }) => id) : null;
+    const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids), isRetryable) : null;
+    const { hold } = sync;
+    const stateDifferences = [...(hold ? [hold.message] : []), ...differences].slice(0, LISTED_MAX);
+    const equal =
+      stateDifferences.length + notCompared.length === 0 && topics.every((one) => one.differences.length === 0);
+    const rest = { stateDifferences, behind: behind.slice(0, LISTED_MAX), notCompared };
+    return { equal, topics, ...rest, ...copiedState(sync, plan, copying) };
+  } finally {
+    source.close();
+  }
+}

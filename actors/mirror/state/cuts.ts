@@ -1,0 +1,64 @@
+/** Decides which cuts a mirror keeps, and from which of them a promotion takes the state of each topic. */
+import type { TopicId } from '../../../src/model/ids.ts';
+import type { SavedCut } from '../../../src/model/mirror/state.ts';
+
+/** Each may come to need a copy of the whole state on disk. */
+export const CUTS_MAX = 8;
+
+/**
+ * The latest cut that the topic has reached. If there is none, the oldest, whose state is the least ahead of the copy.
+ * @param cuts the latest first, here and below.
+ */
+export const cutOf = (cuts: readonly SavedCut[], topic: TopicId): SavedCut | undefined =>
+  cuts.find(({ behind }) => !behind?.includes(topic)) ?? cuts.at(-1);
+
+/** Beyond the limit, some topics fall back to an older cut, which repeats more work but skips none. */
+export function neededCuts(cuts: readonly SavedCut[], copying: ReadonlySet<TopicId>): SavedCut[] {
+  const [latest] = cuts;
+  if (latest === undefined) return [];
+  /** A cut with a lower rank is given up later. */
+  const ranks = new Map<SavedCut, number>();
+  const need = (cut: SavedCut | undefined, rank: number): void => {
+    if (cut !== undefined) ranks.set(cut, Math.min(rank, ranks.get(cut) ?? rank));
+  };
+  const gone = new Set(latest.gone);
+  const behind = cuts.map((cut) => new Set(cut.behind));
+  for (const topic of (latest.behind ?? []).filter((one) => copying.has(one))) {
+    const reached = behind.findIndex((topics) => !topics.has(topic));
+    if (gone.has(topic)) need(cuts[reached], 2);
+    else if (reached < 0) need(cuts.at(-1), 1);
+    else {
+      need(cuts[reached], 1);
+      need(cuts[reached - 1], 3);
+    }
+  }
+  need(
+    cuts.findLast((cut) => ranks.has(cut)),
+    0,
+  );
+  need(latest, 0);
+  const needed = cuts.filter((cut) => ranks.has(cut));
+  const kept = needed.toSorted((one, other) => (ranks.get(one) ?? 0) - (ranks.get(other) ?? 0)).slice(0, CUTS_MAX);
+  return needed.filter((cut) => kept.includes(cut));
+}
+
+/** What a unit of the state rests on. */
+export interface Dependencies {
+  /** The topics that it needs from one cut. */
+  readonly topics: readonly TopicId[];
+  /** The topic into which it has moved messages. */
+  readonly deadLetters: TopicId | undefined;
+}
+
+/** Adds the topics whose state rests on one of the `lagging` ones, directly or through another unit. */
+export function withDependents(lagging: Iterable<TopicId>, units: readonly Dependencies[]): Set<TopicId> {
+  const held = new Set(lagging);
+  const users = new Map<TopicId, Dependencies[]>();
+  for (const unit of units)
+    for (const topic of unit.deadLetters === undefined ? unit.topics : [...unit.topics, unit.deadLetters])
+      if (users.has(topic)) users.get(topic)?.push(unit);
+      else users.set(topic, [unit]);
+  // The iteration also visits what it adds.
+  for (const topic of held) for (const unit of users.get(topic) ?? []) for (const other of unit.topics) held.add(other);
+  return held;
+}

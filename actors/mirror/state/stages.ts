@@ -1,0 +1,52 @@
+/** Divides the topics of a promotion among the saved cuts, so that no adopted state rests on a record that is missing. */
+import type { TopicId } from '../../../src/model/ids.ts';
+import type { SavedCut, Stage } from '../../../src/model/mirror/state.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
+import type { MirrorHost } from '../host.ts';
+import { type Dependencies, withDependents } from './cuts.ts';
+import { movesUnit, type Survey } from './survey.ts';
+
+export interface Selection {
+  readonly topics: readonly Topic[];
+  /** The source is alive, so the topics that are not selected will catch up. */
+  readonly isPlanned: boolean;
+}
+
+function dependenciesIn({ metadata }: MirrorHost, { units }: Survey, gone: readonly TopicId[]): Dependencies[] {
+  const idsOf = (names: readonly string[]): TopicId[] => names.flatMap((name) => metadata.topic(name)?.id ?? []);
+  return [...units.values()].map((unit) => {
+    const [deadLetters] = idsOf(unit.deadLetterTopic ? [unit.deadLetterTopic] : []);
+    // A message that is on its way there takes its value from the queue's topic.
+    const isMoving = deadLetters !== undefined && units.has(movesUnit(deadLetters));
+    const topics = [...unit.topics, ...idsOf(unit.outcomes), ...(isMoving ? [deadLetters] : [])];
+    return { topics: topics.filter((topic) => !gone.includes(topic)), deadLetters };
+  });
+}
+
+/**
+ * The oldest stage comes first. The last one has the latest cut, even if no topic is left for it.
+ * @param cuts the latest first.
+ */
+export function* stagesOf(
+  host: MirrorHost,
+  cuts: readonly SavedCut[],
+  { topics, isPlanned }: Selection,
+  survey: (cut: SavedCut) => Task<Survey>,
+): Task<(Stage & { readonly topics: readonly TopicId[] })[]> {
+  const selected = new Set(topics.map(({ id }) => id));
+  const stages = [];
+  let left = [...selected];
+  for (const cut of cuts) {
+    const { behind = [], gone = [] } = cut;
+    const isLast = cut === cuts.at(-1);
+    const lagging = behind.filter((topic) => !isLast && !gone.includes(topic) && (!isPlanned || selected.has(topic)));
+    const held = withDependents(lagging, lagging.length > 0 ? dependenciesIn(host, yield* survey(cut), gone) : []);
+    for (const topic of isLast ? [] : gone) held.add(topic);
+    const taken = left.filter((topic) => !held.has(topic));
+    if (taken.length > 0 || stages.length === 0) stages.unshift({ cut, topics: taken });
+    left = left.filter((topic) => held.has(topic));
+    if (left.length === 0) break;
+  }
+  return stages;
+}
