@@ -54,7 +54,8 @@ function obstacleOf(listener: Listener): string | null {
 /** Mosquitto 2.1 checks TLS and certificates in the proxy's header (`src/proxy_v2.c`), and never starts TLS itself. */
 function proxyObstacleOf(listener: Listener): string | null {
   const check = ['require_certificate', 'proxy_protocol_v2_require_tls'].find((name) => isOn(listener, name));
-  if (check) return `${check} relies on the proxy's header, and the file does not say which proxy to trust`;
+  if (check)
+    return `${check} relies on the proxy's header, and the file does not say which proxy to trust; set proxy.addresses, proxy.listeners and, for certificates, proxy.certificateListeners and mqtt.clientCertificates`;
   return listener.options.has('certfile') ? 'certfile cannot be combined with enable_proxy_protocol' : null;
 }
 
