@@ -1,6 +1,7 @@
 /**
  * Compares a mirror with MirrorMaker 2. They take turns to copy from one Kafka into a fresh Callboard node: first a
  * backlog, and then a steady load. Usage: `npm run bench -- mirror [--records N] [--rounds N] [--seconds N] [--only NAME]`.
+ * With `--ages`, it measures how old a standby's offsets and state are instead, which needs no Kafka.
  */
 import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -14,6 +15,7 @@ import { Wire } from '../support/kafka/wire.ts';
 import { freePort } from '../support/node.ts';
 import { Broker, JAVA_FLAGS } from './kafka/broker.ts';
 import { install, installMirrorMaker } from './kafka/tools.ts';
+import { measureAges } from './mirror-ages.ts';
 import { ServerProcess } from './server-process.ts';
 import { atShare, spread } from './stats.ts';
 
@@ -22,10 +24,16 @@ const { values: options } = parseArgs({
     records: { type: 'string', default: '1500000' },
     rounds: { type: 'string', default: '2' },
     seconds: { type: 'string', default: '5' },
+    ages: { type: 'boolean', default: false },
     only: { type: 'string' },
     'node-flags': { type: 'string' },
   },
 });
+if (options.ages) {
+  await measureAges(Number(options.seconds));
+  process.exit(0);
+}
+
 const TOPIC = 'copied';
 const PARTITIONS = 8;
 const RECORD_BYTES = 512;

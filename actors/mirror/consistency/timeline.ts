@@ -43,9 +43,12 @@ const UNKNOWN_MS_MAX = 10_000;
 const NAMES_PER_REQUEST = 200;
 const ONE_BATCH = { waitMs: 0, bytesMax: 1, partitionBytesMax: 1 };
 
-/** Such a topic may lose its last records in an ordinary restart. That stops its partition, and not the mirror. */
-const isVolatile = (facts: TopicFacts | undefined): boolean =>
-  facts !== undefined && (facts.settings.engine === 'memory' || facts.settings.durability !== 'fsync');
+/**
+ * Such a topic may lose copied records in an ordinary restart. That stops its partition, and not the mirror.
+ * @param sendsFlushed the source sends only records that all replicas have on disk.
+ */
+const isVolatile = ({ settings }: TopicFacts, sendsFlushed: boolean): boolean =>
+  settings.engine === 'memory' || (settings.durability !== 'fsync' && !sendsFlushed);
 
 export class Timeline {
   readonly #host: MirrorHost;
@@ -137,8 +140,13 @@ export class Timeline {
     const reverted = topics.filter(
       ({ name, origin }) => (facts.get(name)?.version ?? Number.POSITIVE_INFINITY) < (origin?.version ?? 0),
     );
+    // The release that added the counters also withholds what its leader has not flushed.
+    const sendsFlushed = source.brokers.size === 1 && this.#owner.state.saved?.counters !== undefined;
+    const volatile = new Set(
+      [...facts.values()].filter((one) => isVolatile(one, sendsFlushed)).map(({ name }) => name),
+    );
     const places = topics
-      .filter(({ name }) => !isVolatile(facts.get(name)))
+      .filter(({ name }) => !volatile.has(name))
       .flatMap((topic) =>
         (described.get(topic.name)?.partitions ?? [])
           .slice(0, topic.partitions.length)

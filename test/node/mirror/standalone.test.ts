@@ -217,6 +217,25 @@ test("a promotion waits while members here keep their group's offsets from being
   t.is(offsets?.topics.find(({ name }) => name === 'held')?.partitions[0]?.committedOffset, 2);
 });
 
+test('verify reports offsets that lag as lag, and other offsets and settings as differences', async (t) => {
+  await old.send('compared', 'a', 'b', 'c');
+  await commit(old.kafkaPort, 'compared', 'compared', 1);
+  await mirror('compared');
+  t.regex((await own.run('status', 'compared')).text, /Records: [\d.]+ s old\nGroup offsets: [\d.]+ s old/);
+  t.regex(await (await fetch(`${own.url}/metrics`)).text(), /mirror_offsets_age_seconds\{mirror="compared"\}/);
+  await own.mirrors.pause('compared');
+  await commit(old.kafkaPort, 'compared', 'compared', 2);
+  const lagging = await own.run('verify', 'compared');
+  t.is(lagging.code, 0);
+  t.regex(lagging.text, /Behind: group "compared" is at 1 in compared\/0, and at 2 .*The copy is behind the source/s);
+  await commit(old.kafkaPort, 'compared', 'compared', 0);
+  await old.admin.alterTopic('compared', { settings: { retentionMs: -1 } });
+  const { equal, stateDifferences } = await own.mirrors.verify('compared');
+  t.false(equal);
+  t.regex(String(stateDifferences), /retentionMs is \d+ here, and -1 at the source,group "compared" is at 1/);
+  t.regex((await own.run('promote', 'compared', '--force')).text, /Records as of .*\nGroup offsets as of /);
+});
+
 test('the status has one line for all places with the same problem', async (t) => {
   const status = await own.mirrors.create('lines', { from: old.from, topics: ['none'] });
   const problems = [6, 5, 4, 3, 2, 1, 0].map(

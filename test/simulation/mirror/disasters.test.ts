@@ -192,6 +192,42 @@ for (const [how, comeBack] of Object.entries(RETURNS))
       t.is(yield* sites.committed('orders'), 7);
     }));
 
+for (const afterMs of [0, 150, 10_000])
+  test(`no work is skipped if the source is lost ${afterMs} ms into a rewind`, (t) =>
+    simulate(t, function* (sites) {
+      const { source, primary, cluster, run } = sites;
+      const orders = yield* source.ensureTopic('orders');
+      const queue = yield* sites.declare(orders);
+      const shared = yield* source.publish(orders, 5);
+      yield* cluster.sleep(2_000);
+      const restore = primary.backUp();
+      const lost = yield* source.publish(orders, 5);
+      const finished = yield* sites.settle(queue, 10);
+      yield* sites.commit(orders, 10);
+      yield* sites.schedule(orders, 2);
+      yield* sites.mirror();
+      yield* RETURNS['from a snapshot']?.(sites, restore) ?? [];
+      const written = yield* source.publish(orders, 8);
+      yield* sites.commit(orders, 1);
+      yield* cluster.sleep(5_000);
+      const options = JSON.stringify({ rewind: true });
+      cluster.client('operator').call({ call: 'mirror', action: 'resume', name: 'old', options }, 30_000, () => {});
+      yield* cluster.sleep(afterMs);
+      if (afterMs > 5_000) t.like(yield* mirrorCommand(run, 'status', {}), { state: 'copying', problemCount: 0 });
+      const { copied } = yield* sites.promote();
+      const records = yield* sites.records('orders');
+      const isRewound = !records.includes(lost[0] as string);
+      t.deepEqual(records, [...shared, ...(isRewound ? written : lost)]);
+      t.true(isRewound || afterMs < 5_000);
+      t.is(String(copied).includes('2 delayed messages'), !isRewound);
+      const waiting = yield* sites.waiting(queue);
+      t.deepEqual(
+        records.filter((value) => !waiting.includes(value) && (isRewound || !finished.includes(value))),
+        [],
+      );
+      t.true((yield* sites.committed('orders')) <= (isRewound ? 5 : 10));
+    }));
+
 const LOST_CHANGES: Record<string, (sites: Sites, topic: Topic) => Task<unknown>> = {
   'a delayed message': (sites, topic) => sites.schedule(topic, 1),
   'a setting': (sites) => sites.atSource({ call: 'alterTopic', name: 'orders', settings: { retentionMs: -1 } }),
