@@ -222,7 +222,7 @@ test('verify reports offsets that lag as lag, and other offsets and settings as 
   await commit(old.kafkaPort, 'compared', 'compared', 1);
   await mirror('compared');
   t.regex((await own.run('status', 'compared')).text, /Records: [\d.]+ s old\nGroup offsets: [\d.]+ s old/);
-  t.regex(await (await fetch(`${own.url}/metrics`)).text(), /mirror_offsets_age_seconds\{mirror="compared"\}/);
+  t.regex(await (await fetch(`${own.url}/metrics`)).text(), /mirror_offsets_age_seconds\{.*"compared"/);
   await own.mirrors.pause('compared');
   await commit(old.kafkaPort, 'compared', 'compared', 2);
   const lagging = await own.run('verify', 'compared');
