@@ -179,8 +179,8 @@ function pastLines(past: PastPromotion | undefined): string[] {
   const { at, stateAt, missing, notCopied, notes } = past;
   return [
     `Last promotion: ${timeOf(at)}${stateAt ? `, with the state of ${timeOf(stateAt)}` : ''}`,
-    ...missingLines(missing, past, 'The source was not checked afterwards'),
     ...timeLines(past),
+    ...missingLines(missing, past, 'The source was not checked afterwards'),
     ...stateLines({ notCopied }),
     ...noteLines(notes),
   ];

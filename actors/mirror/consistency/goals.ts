@@ -16,6 +16,7 @@ import type { Lags } from '../manager/lag.ts';
 
 const WAIT_MS = 1_000;
 const POLL_MS = 100;
+const FLOWING_MS = 5_000;
 /** Stands for the partitions of a topic that have no copy. */
 const NO_COPY = -1 as PartitionId;
 const UNKNOWN = Number.POSITIVE_INFINITY;
@@ -69,6 +70,13 @@ export class Goals {
     return [...this.#ends.keys()];
   }
 
+  /** Those of them that are only slow, and neither stalled nor stopped. */
+  get flowing(): string[] {
+    const since = this.#host.context.monotonic() - FLOWING_MS;
+    const isFlowing = (log: PartitionId): boolean => log !== NO_COPY && (this.#lags.of(log).gainedAt ?? since) > since;
+    return [...this.#ends].flatMap(([name, ends]) => ([...ends.keys()].some(isFlowing) ? name : []));
+  }
+
   /** Gives the copies a moment, which under normal load is enough. */
   *approach(source: Source): Task {
     const { context } = this.#host;
@@ -92,6 +100,7 @@ export class Goals {
       const lag = goals.#lags.of(log);
       if (measured.end > (lag.end ?? 0)) {
         lag.end = measured.end;
+        if (measured.end < end) lag.gainedAt = goals.#host.context.monotonic();
         goals.#idle.delete(log);
       }
       if (measured.end >= end) goals.#reach(name, log);

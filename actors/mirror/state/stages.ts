@@ -4,7 +4,7 @@ import type { SavedCut, Stage } from '../../../src/model/mirror/state.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
-import { type Dependencies, withDependents } from './cuts.ts';
+import { cutOf, withDependents } from './cuts.ts';
 import { movesUnit, type Survey } from './survey.ts';
 
 export interface Selection {
@@ -13,15 +13,25 @@ export interface Selection {
   readonly isPlanned: boolean;
 }
 
-function dependenciesIn({ metadata }: MirrorHost, { units }: Survey, gone: readonly TopicId[]): Dependencies[] {
+function dependenciesIn({ metadata }: MirrorHost, { units }: Survey, gone: readonly TopicId[]) {
   const idsOf = (names: readonly string[]): TopicId[] => names.flatMap((name) => metadata.topic(name)?.id ?? []);
   return [...units.values()].map((unit) => {
     const [deadLetters] = idsOf(unit.deadLetterTopic ? [unit.deadLetterTopic] : []);
     // A message that is on its way there takes its value from the queue's topic.
     const isMoving = deadLetters !== undefined && units.has(movesUnit(deadLetters));
     const topics = [...unit.topics, ...idsOf(unit.outcomes), ...(isMoving ? [deadLetters] : [])];
-    return { topics: topics.filter((topic) => !gone.includes(topic)), deadLetters };
+    return {
+      topics: topics.filter((topic) => !gone.includes(topic)),
+      deadLetters,
+      hasWorkers: unit.kind !== 'schedule' && unit.kind !== 'moves',
+    };
   });
+}
+
+/** False during the first copy of a topic, which may take hours. */
+function hasCaughtUp({ metadata }: MirrorHost, cuts: readonly SavedCut[], topic: TopicId): boolean {
+  const { behind = [], at = 0 } = cutOf(cuts, topic) ?? {};
+  return !behind.includes(topic) && at >= (metadata.topic(topic)?.createdAt ?? 0);
 }
 
 /**
@@ -41,7 +51,10 @@ export function* stagesOf(
     const { behind = [], gone = [] } = cut;
     const isLast = cut === cuts.at(-1);
     const lagging = behind.filter((topic) => !isLast && !gone.includes(topic) && (!isPlanned || selected.has(topic)));
-    const held = withDependents(lagging, lagging.length > 0 ? dependenciesIn(host, yield* survey(cut), gone) : []);
+    const units = lagging.length > 0 ? dependenciesIn(host, yield* survey(cut), gone) : [];
+    const isSlow = lagging.some((topic) => cut.flowing?.includes(topic) && hasCaughtUp(host, cuts, topic));
+    const consumed = isSlow ? units.flatMap((unit) => (unit.hasWorkers ? unit.topics : [])) : [];
+    const held = withDependents([...lagging, ...consumed], units);
     for (const topic of isLast ? [] : gone) held.add(topic);
     const taken = left.filter((topic) => !held.has(topic));
     if (taken.length > 0 || stages.length === 0) stages.unshift({ cut, topics: taken });

@@ -64,6 +64,8 @@ export interface SavedCut extends Omit<StateCut, 'definitions'> {
   readonly topic: TopicId | null;
   /** The copies that lack records from before the cut, or are `gone`. */
   readonly behind?: readonly TopicId[];
+  /** The copies that were only slow when the cut was taken. Queues wait for these, as their workers may write there. */
+  readonly flowing?: readonly TopicId[];
   /** The copies whose topic the source had deleted. */
   readonly gone?: readonly TopicId[];
   /** In the document of the latest cut: those that are kept for the topics that are behind it, the latest first. */

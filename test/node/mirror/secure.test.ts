@@ -73,6 +73,14 @@ test('a right that the promoted side has removed stays removed after a reversal,
   await primary.admin.producer().send({ topic: 'orders', value: 'a' });
   await primary.access.addRules([reader('stays'), reader('revoked'), reader('unrelated', 'other')]);
   await mirrorsAt(standby).create('standby', { ...from(primary), topics: ['orders'], acls: true });
+  await mirrorsAt(standby).pause('standby');
+  await primary.access.addRules([reader('late')]);
+  t.like(await mirrorsAt(standby).verify('standby'), {
+    equal: false,
+    stateDifferences: ['only the source has the ACL rule "allow late read topic orders"'],
+  });
+  await primary.access.removeRules([reader('late')]);
+  await mirrorsAt(standby).resume('standby');
   await mirrorsAt(standby).promote('standby', { idleMs: 0 });
   await standby.access.removeRules([reader('revoked')]);
   await standby.access.addRules([reader('granted')]);

@@ -323,6 +323,32 @@ test('an open transaction holds back nothing until records wait behind it, and t
     t.is((yield* sites.waiting(sent)).length, 2);
   }));
 
+test('a queue waits for a topic that is only slow, because its workers may write there', (t) =>
+  simulate(t, function* (sites) {
+    const { source, cluster, run } = sites;
+    const [tasks, results] = [yield* source.ensureTopic('tasks'), yield* source.ensureTopic('results')];
+    const reminders = yield* source.ensureTopic('reminders');
+    const queue = yield* sites.declare(tasks);
+    const all = yield* source.publish(tasks, 60);
+    yield* sites.mirror();
+    yield* mirrorCommand(run, 'alter', { bytesPerSecond: 8_192 });
+    for (const _ of all) {
+      const key = Buffer.alloc(4_000);
+      for (const task of yield* sites.settle(queue, 1))
+        yield* source.send([{ topic: results.id, key, value: Buffer.from(task), headers: [] }]);
+      yield* cluster.sleep(100);
+    }
+    yield* sites.schedule(reminders, 2);
+    yield* cluster.sleep(12_000);
+    t.regex(String((yield* sites.promote()).copied), /reminders \(2 delayed messages/);
+    const [done, waiting] = [yield* sites.records('results'), yield* sites.waiting(queue)];
+    t.true(done.length < all.length && waiting.length < all.length);
+    t.deepEqual(
+      all.filter((task) => !done.includes(task) && !waiting.includes(task)),
+      [],
+    );
+  }));
+
 test('a deleted topic keeps its last state, and holds back no other', (t) =>
   simulate(t, function* (sites) {
     const { source, cluster } = sites;

@@ -72,7 +72,7 @@ test.serial('a standby takes over, and the old primary follows it without the re
   t.deepEqual(await contentsOf(await west.open(), 'orders'), await contentsOf(returned, 'orders'));
 });
 
-test.serial('a source that was rolled back and has grown again stops the partition', async (t) => {
+test.serial('a source that was rolled back and has grown again holds the mirror', async (t) => {
   const [east, west] = await Promise.all([siteOf(t, 1), siteOf(t, 1)]);
   const standby = await west.open();
   await (await east.open()).admin().createTopic('orders', { partitions: 3 });
@@ -86,7 +86,7 @@ test.serial('a source that was rolled back and has grown again stops the partiti
   await east.cluster.heal();
   for (const prefix of ['other', 'more']) await write(await east.open(), prefix, 3);
   await west.mirror('resume', 'standby');
-  t.like(await problemOf(standby, 'standby'), { cause: 'diverged', topic: 'orders' });
+  t.like(await problemOf(standby, 'standby'), { cause: 'diverged', topic: undefined });
   t.like(await standby.admin().mirrors.verify('standby'), { equal: false });
   t.is((await contentsOf(standby, 'orders')).length, 6);
 });
