@@ -1,7 +1,7 @@
 /** Copies the source's state logs, unchanged, into a hidden topic, and compares the two. */
 import { toCopyable } from '../../../src/core/mirror/batches.ts';
 import { batchDigests } from '../../../src/core/mirror/digests.ts';
-import type { PartitionId } from '../../../src/model/ids.ts';
+import { holdsPayloads, type PartitionId } from '../../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../../src/model/limits.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { COPIED_LOGS, type LogSpan } from '../../../src/model/mirror/state.ts';
@@ -11,6 +11,7 @@ import { MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { sourceBatches } from '../kafka/callboard.ts';
 import type { Source } from '../kafka/source.ts';
 import { appendRange, measure, NO_BYTES, readLocal } from '../local-log.ts';
+import { copySchemasOf } from '../schemas/records.ts';
 
 /** A sign that the source has gone back in time: it has other records or fewer than the copy, or it cannot tell. */
 export interface Evidence {
@@ -70,7 +71,8 @@ export class StateLogs {
   }
 
   /** It starts with the last batch that it has, and returns false if the source has another one there. */
-  *copy({ id, bytesPerSecond }: Mirror, [log, begin, end]: LogSpan): Task<boolean> {
+  *copy(mirror: Mirror, [log, begin, end]: LogSpan): Task<boolean> {
+    const { id, bytesPerSecond } = mirror;
     const host = this.#host;
     const place = placeOf(this.#topic, log);
     let start: number = (yield* measure(host, place)).end;
@@ -85,6 +87,8 @@ export class StateLogs {
     for (; start < end; read = undefined) {
       if (read === undefined || read.next <= start)
         read = begin === end ? { bytes: NO_BYTES, next: end } : yield* this.#fetch(log, Math.max(start, begin));
+      // Delayed messages of all topics share a log, so a registry that is down must not hold it back.
+      if (holdsPayloads(log)) yield* copySchemasOf(host, mirror, [read.bytes])(0);
       yield* appendRange(host, place, id, { start, end: read.next, bytes: read.bytes });
       start = read.next;
       if (bytesPerSecond) yield* host.sleep((1_000 * read.bytes.length) / bytesPerSecond);

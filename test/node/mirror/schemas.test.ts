@@ -69,6 +69,14 @@ test.serial('a record is copied after its schema and the schemas that it referen
   t.is(await nameOf(standby, key), 'Key');
 });
 
+test.serial('a delayed message is copied after its schema', async (t) => {
+  const id = await register(primary, 'delayed-value', 'Delayed');
+  await primary.client.schedule({ topic: 'events', value: framed(id) }, { delayMs: '1d' });
+  const scheduledAt = Date.now();
+  await until(async () => Number((await standby.mirrors.status('standby')).stateAt) > scheduledAt);
+  t.is(await nameOf(standby, id), 'Delayed');
+});
+
 test.serial('binary numbers that look like ids are copied, and cost the registry few requests', async (t) => {
   front.paths.length = 0;
   const records = Array.from({ length: 200 }, (_, index) => ({ topic: 'keyed', value: framed(1_000 + index) }));
