@@ -4,6 +4,9 @@ import type { NodeInit } from '../../../actors/node.ts';
 import { partitionAddress } from '../../../actors/partition/contract.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import type { Documents } from '../../../src/model/metadata/documents.ts';
+import { mirrorKeys, mirrorsOf, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
+import type { SavedCut } from '../../../src/model/mirror/state.ts';
 import type { QueueRef } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedClient } from '../../../src/testing/simulation/client.ts';
@@ -349,10 +352,11 @@ test('a queue waits for a topic that is only slow, because its workers may write
     );
   }));
 
-test('a deleted topic keeps its last state, and holds back no other', (t) =>
+test('a deleted topic keeps its last state, and keeps no other from being copied or trimmed', (t) =>
   simulate(t, function* (sites) {
     const { source, cluster } = sites;
     const [orders, busy] = [yield* source.ensureTopic('orders'), yield* source.ensureTopic('busy')];
+    const bulky = yield* source.ensureTopic('bulky');
     const [queue, other] = [yield* sites.declare(orders), yield* sites.declare(busy)];
     const all = yield* source.publish(orders, 10);
     yield* sites.settle(queue, 6);
@@ -362,8 +366,14 @@ test('a deleted topic keeps its last state, and holds back no other', (t) =>
     for (let count = 0; count < 8; count++) {
       yield* source.publish(busy, 2);
       yield* sites.settle(other, 1);
-      yield* cluster.sleep(5_000);
+      const value = Buffer.alloc(MIB - 1_000);
+      for (let sent = 0; sent < 2; sent++)
+        yield* source.send([{ topic: bulky.id, key: null, value, headers: [], deliverAt: sites.run.now + 500 }]);
+      yield* cluster.sleep(45_000);
     }
+    const documents = sites.standby.metadata?.documents as Documents;
+    const cut = readMirrorDocument<SavedCut>(documents, mirrorKeys.cut(mirrorsOf(documents)[0]?.id ?? ''));
+    t.is(new Set([cut, ...(cut?.earlier ?? [])].map((one) => one?.topic)).size, 2);
     t.true(Number((yield* sites.status()).stateAgeSeconds) < 4);
     const { copied } = yield* sites.promote();
     t.deepEqual(copied, [
