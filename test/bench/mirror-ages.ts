@@ -55,8 +55,8 @@ export async function measureAges(seconds: number): Promise<void> {
         const sorted = samples.sort((one, other) => one - other);
         return {
           copied,
-          'median age s': atShare(sorted, 0.5),
-          'p99 age s': atShare(sorted, 0.99),
+          'median age s': Number(atShare(sorted, 0.5).toFixed(2)),
+          'p99 age s': Number(atShare(sorted, 0.99).toFixed(2)),
           'oldest s': sorted.at(-1),
         };
       }),
