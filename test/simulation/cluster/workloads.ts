@@ -7,6 +7,7 @@ import { erasure } from '../erasure/workload.ts';
 import { fetches } from '../fetches/workload.ts';
 import { fullDisks } from '../full-disks/workload.ts';
 import { jobs } from '../jobs/workload.ts';
+import { replacement } from '../mirror/replacement.ts';
 import { standby } from '../mirror/standby.ts';
 import { mirror } from '../mirror/workload.ts';
 import { mqtt } from '../mqtt/workload.ts';
@@ -35,5 +36,6 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   backup,
   mirror,
   standby,
+  replacement,
   rollingRestart,
 ];

@@ -16,12 +16,16 @@ await Promise.all([LAZY_KINDS.mirrors.load?.(), LAZY_KINDS.mirrorFetcher.load?.(
 export const SOURCE = 'source';
 export const FROM = [`${SOURCE}:${KAFKA_PORT}`];
 
-export function startSource({ cluster }: Run, adjustInit = (init: NodeInit): NodeInit => init): SimulatedNode {
+export function startSource(
+  { cluster }: Run,
+  adjustInit = (init: NodeInit): NodeInit => init,
+  name = SOURCE,
+): SimulatedNode {
   const { world, violate } = cluster;
   const network = new PeerNetwork(world.clock, world.random.fork());
-  const node = new SimulatedNode(SOURCE, {
+  const node = new SimulatedNode(name, {
     ...{ world, violate, adjustInit, settings: {} },
-    membership: cluster.standalone ? null : { network, seeds: [SOURCE], rack: '' },
+    membership: cluster.standalone ? null : { network, seeds: [name], rack: '' },
     listeners: [{ name: 'kafka', port: KAFKA_PORT, setup: () => kafkaSessionFactory }],
   });
   cluster.start(node);
