@@ -10,7 +10,7 @@ async function sites(t: { teardown(run: () => Promise<void>): void }, options = 
   return { old, own };
 }
 
-needs('chromium').serial("the portal shows a mirror's lag and problems, and promotes a topic", async (t) => {
+needs('chromium').serial("the portal shows a mirror's lag and problems, rehearses, and promotes a topic", async (t) => {
   buildPortal();
   const { old, own } = await sites(t);
   for (const topic of ['orders', 'gone']) await old.send(topic, 'a');
@@ -23,6 +23,12 @@ needs('chromium').serial("the portal shows a mirror's lag and problems, and prom
   await page.goto('/#/mirrors');
   await page.getByRole('link', { name: 'old' }).click();
   await page.getByText('the source no longer shows the topic').waitFor();
+  for (const name of ['Rehearse', 'End rehearsal']) {
+    await page.getByRole('button', { name, exact: true }).click();
+    await page.getByRole('dialog').getByRole('textbox').fill('old');
+    await page.getByRole('dialog').getByRole('button', { name }).click();
+  }
+  await page.getByRole('button', { name: 'Rehearse' }).waitFor();
   await page
     .getByRole('row', { name: /^orders/ })
     .getByRole('button', { name: 'Promote' })

@@ -26,7 +26,7 @@ export const replacement: ClusterWorkload = {
   listeners: [{ name: 'kafka', port: KAFKA_PORT, setup: () => kafkaSessionFactory }],
   actors: /^(mirrors|mirror-fetcher\/|queue-coordinator\/|coordinator\/)/,
   crashPoints: { 'amqp.sources': 0.1 },
-  marks: ['replacement: rehearsal', 'replacement: abandoned', 'replacement: complete'],
+  marks: ['replacement: rehearsal', 'replacement: reversal'],
   *start(run) {
     const [primary, other] = [startSource(run), startSource(run, undefined, OTHER)];
     const [source, standby] = [new Site(run, 'drill', primary), new Site(run, 'drill')];
@@ -258,4 +258,5 @@ function* reverse(old: Site, promoted: Site, shared: Filled): Task {
     return yield* old.hasMirror();
   });
   yield* old.checkReplaced(shared, tail, theirs, isLost);
+  run.mark('replacement: reversal');
 }
