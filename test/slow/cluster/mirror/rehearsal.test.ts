@@ -44,8 +44,8 @@ test.serial(
     const [east, west] = [folderFor(t), folderFor(t)];
     for (const folder of [east, west]) deploy(folder);
     const connectors = { ledger: { from: { topic: 'payments' }, map: 'amount', to: { topic: 'ledger' } } };
-    const primary = await site({ pluginFolder: east, connectors });
-    const standby = await site({ pluginFolder: west, connectors });
+    const primary = await site({ 'plugin.folder': east, connectors });
+    const standby = await site({ 'plugin.folder': west, connectors });
     t.teardown(() => standby.stop().then(primary.stop));
     async function pay(at: Site, amount: number, ledger: string, balances: string) {
       await at.client.producer().send({ topic: 'payments', key: 'ada', value: JSON.stringify({ amount }) });
