@@ -10,8 +10,9 @@ import { partitionKey, topicOf } from '../../src/core/group/partition-sets.ts';
 import { alterSettings } from '../../src/core/group/settings.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { componentsOf } from '../../src/model/components.ts';
-import { fault, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { GroupTime } from '../../src/model/group-settings.ts';
+import { mirrorNamed } from '../../src/model/mirror/documents.ts';
 import type { InspectGroupRequest } from '../../src/requests/classic.ts';
 import type {
   AlteredGroupsRequest,
@@ -168,10 +169,24 @@ export class GroupAdministration {
 
   #delete(incoming: Incoming<DeleteGroupRequest>): void {
     const group = emptyGroup(this.#state.groups, incoming.ask.group);
-    let refused = group.ok ? null : group.fault;
+    let refused = group.ok ? this.#rehearsalRefusal(group.value) : group.fault;
     if (!incoming.ask.validateOnly) refused ??= this.#log.propose([{ group: incoming.ask.group, type: 'deleted' }]);
     if (refused !== null) this.#log.refuse(incoming, refused);
     else this.#log.respond(incoming, { call: 'deleteGroup', group: incoming.ask.group });
+  }
+
+  /** A mirror keeps the offsets from before its rehearsal in the group, under hidden topics. */
+  #rehearsalRefusal({ name, offsets }: Group): Fault | null {
+    const { metadata } = this.#state;
+    for (const key of offsets.keys()) {
+      const link = metadata.topic(topicOf(key))?.mirror;
+      if (link?.replaces !== undefined && mirrorNamed(metadata.documents, link.name)?.rehearsal !== undefined)
+        return fault(
+          'GROUP_NOT_EMPTY',
+          `group ${name} cannot be deleted during the rehearsal of the mirror ${link.name}`,
+        );
+    }
+    return null;
   }
 
   /** Also works for unknown groups, because settings can be made before a group exists. */

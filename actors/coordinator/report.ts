@@ -13,6 +13,7 @@ import type { Group } from '../../src/core/group/group.ts';
 import { fromTopicPartitions, type PartitionKey, partitionKey } from '../../src/core/group/partition-sets.ts';
 import type { Lag } from '../../src/model/group.ts';
 import { id } from '../../src/model/ids.ts';
+import { isStateTopic } from '../../src/model/mirror/link.ts';
 import type { DescribeGroupReply, DescribeGroupRequest } from '../../src/requests/groups.ts';
 import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
@@ -42,8 +43,8 @@ export function describeGroup(
   for (const { topic, partition, key } of placesOf(group, [...owners.keys(), ...starts.keys()])) {
     const partitionId = topics.partition(topic, partition);
     const topicName = topics.byId(topic)?.name;
-    // Skip a topic that was just deleted.
-    if (partitionId === undefined || topicName === undefined) continue;
+    // Skip a topic that was just deleted, and the hidden replacement that a mirror keeps for a topic.
+    if (partitionId === undefined || topicName === undefined || isStateTopic(topicName)) continue;
     const committed = Math.max(committedAt(group, key), starts.get(key) ?? -1);
     rows.push({ topic, partition, topicName, committed, member: owners.get(key) ?? '' });
     const offset = id<never>(Math.max(0, committed));

@@ -103,6 +103,10 @@ export class Source {
     this.cluster = cluster;
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
   close(): void {
     this.#isClosed = true;
     for (const connection of this.#connections.values()) connection.close();

@@ -60,11 +60,13 @@ export class SourceLog {
   #retrying<T>(make: () => Task<T>): Task<T> {
     let isRetry = false;
     const log = this;
-    return retrying(this.#inspection.host, function* () {
+    const { host, source } = this.#inspection;
+    function* again(): Task<T> {
       if (isRetry) yield* log.#findLeader();
       isRetry = true;
       return yield* make();
-    });
+    }
+    return retrying(host, again, () => !source.isClosed);
   }
 
   *#findLeader(): Task {

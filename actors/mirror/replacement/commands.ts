@@ -17,7 +17,7 @@ import { promote } from '../manager/promotion.ts';
 import type { MirrorSync } from '../manager/sync.ts';
 import type { Inspection } from '../manager/verification.ts';
 import { checkReplaceable, freeze, frozenOf } from './replacements.ts';
-import { endReplacement, isPastReturn } from './reversal.ts';
+import { endReplacement, isComplete } from './reversal.ts';
 import { type Tail, tailsOf } from './shared-records.ts';
 
 interface Compared {
@@ -138,7 +138,7 @@ export function* promoteFrozen(
       ? [`${namesOf(topics)} had not been replaced yet, and keep the records, offsets and state that they had before.`]
       : [];
   if (options.dryRun) {
-    const impact = { ...NO_IMPACT, notes: noteOn(isPastReturn(host, sync) ? [] : frozen) };
+    const impact = { ...NO_IMPACT, notes: noteOn(isComplete(host, sync.mirror) ? [] : frozen) };
     return { topics: yield* asTheyAre(host, frozen), complete: false, sourceSeenAt: sync.seenAt, notes: [], impact };
   }
   yield* job.commit();

@@ -18,9 +18,10 @@ import {
 } from '../../../src/model/mirror/documents.ts';
 import { isReadOnly, type StoredLink } from '../../../src/model/mirror/link.ts';
 import type { MirrorPromotion } from '../../../src/model/mirror/reports.ts';
-import { selectsTopic } from '../../../src/model/mirror/spec.ts';
+import { matchesGlob, selectsTopic } from '../../../src/model/mirror/spec.ts';
 import { DEFINITIONS, TOPIC_ATTACHMENTS } from '../../../src/model/mirror/state.ts';
 import type { DocumentNamespace } from '../../../src/model/state-kinds.ts';
+import { quoteShort } from '../../../src/model/text.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { namesOf } from '../../../src/model/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -33,8 +34,8 @@ import type { Follow } from '../manager/settings.ts';
 import type { MirrorSync } from '../manager/sync.ts';
 import { Side } from '../state/side.ts';
 import { Survey, type Unit } from '../state/survey.ts';
+import { duplicateOffsets } from './offsets.ts';
 import {
-  carryOffsets,
   checkReplaceable,
   createReplacement,
   finishFilling,
@@ -45,6 +46,7 @@ import {
   takeOver,
   updateAttachment,
 } from './replacements.ts';
+import { SET_ASIDE_PATTERN } from './set-aside.ts';
 import { duplicateRecords } from './shared-records.ts';
 
 const TOPICS_AT_ONCE = 4;
@@ -111,13 +113,14 @@ function* prepare(host: MirrorHost, job: Job, sync: MirrorSync): Task {
   function* duplicate(topic: Topic) {
     const replacement = yield* createReplacement(host, topic, duplicateOf(topic));
     yield* duplicateRecords(host, topic, replacement, job.proceed);
-    return [topic.id, { topic: yield* finishFilling(host, replacement) }] as const;
+    yield* finishFilling(host, replacement);
+    return [topic.id, replacement.id] as const;
   }
-  const successors = new Map(yield* host.map(copying, duplicate, TOPICS_AT_ONCE));
-  const occupied = yield* carryOffsets(host, mirror, successors, true);
+  const duplicates = new Map(yield* host.map(copying, duplicate, TOPICS_AT_ONCE));
+  const occupied = yield* duplicateOffsets(host, mirror, duplicates);
   if (occupied.length > 0)
     throw refusal(
-      `the groups ${some(occupied)} have members here, so their offsets in the copies cannot be saved`,
+      `the groups ${some(occupied.map((group) => quoteShort(group)))} have members here, so their offsets in the copies cannot be saved`,
       'Nothing was changed. Stop these consumers, or pause these connectors, until the rehearsal has begun.',
     );
   const idle = (yield* ownUnits(host)).filter((unit) => topicsOf(host, unit).length === 0).map(({ key }) => key);
@@ -156,9 +159,11 @@ function duplicateOf({ name, partitions, settings, own = [], configText = {}, mi
 function rehearsedTopics(host: MirrorHost, mirror: Mirror): Topic[] {
   const { phase, lastTopic = Number.POSITIVE_INFINITY } = mirror.rehearsal ?? {};
   if (phase === 'preparing') return [];
+  // Another mirror may have set records aside meanwhile.
+  const isSelected = (name: string): boolean => selectsTopic(mirror, name) && !matchesGlob(SET_ASIDE_PATTERN, name);
   const names = new Set(replacementsOf(host, mirror).map((topic) => topic.mirror?.replaces?.name));
   return [...host.client.topics.all()].filter(({ id, name, mirror: link }) => {
-    if (link === undefined) return id > lastTopic && (names.has(name) || selectsTopic(mirror, name));
+    if (link === undefined) return id > lastTopic && (names.has(name) || isSelected(name));
     return link.id === mirror.id && (names.has(name) || link.isTrial || link.state === 'reversing');
   });
 }

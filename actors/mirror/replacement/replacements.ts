@@ -4,26 +4,16 @@
  * queue positions and delayed messages. Until then the old topic is intact, so a replacement can always be abandoned.
  */
 import type { DiskSpace } from '../../../runtime/ports.ts';
-import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import { FORMATS_DOCUMENTS, markerOf, notSupported, supports } from '../../../src/model/features.ts';
-import { GROUP_PARTITIONS, id, type Offset, type TopicId } from '../../../src/model/ids.ts';
 import { type Mirror, mirrorDocumentsUnder } from '../../../src/model/mirror/documents.ts';
 import { replacementNameOf, type StoredLink } from '../../../src/model/mirror/link.ts';
 import { attachmentOf, TOPIC_ATTACHMENTS } from '../../../src/model/mirror/state.ts';
-import { quoteShort } from '../../../src/model/text.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { showBytes } from '../../../src/model/units.ts';
 import { resume } from '../../messaging/continuation.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { MirrorError, type MirrorHost, refusal } from '../host.ts';
-import { askCoordinator } from '../manager/groups.ts';
 import type { Follow } from '../manager/settings.ts';
-
-/** By the id of a replaced topic: its replacement, and up to which offset each partition has the same records. */
-export type Successors = ReadonlyMap<TopicId, { readonly topic: Topic; readonly sharedTo?: readonly number[] }>;
-
-const OFFSETS_PER_COMMIT = 500;
-const COORDINATORS = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1);
 
 export const frozenOf = (host: MirrorHost, mirror: Mirror): Topic[] =>
   host.topicsOf(mirror).filter((topic) => topic.mirror?.state === 'reversing');
@@ -85,52 +75,6 @@ export function* createReplacement(host: MirrorHost, replaced: Topic, step: Foll
 export function* finishFilling(host: MirrorHost, { id: topic, mirror }: Topic): Task<Topic> {
   const link = { ...(mirror as StoredLink), state: 'copying' } as const;
   return yield* host.changeTopic({ action: 'link', topic, mirror: link.id, link });
-}
-
-/**
- * Gives the replacements the group offsets of their topics. Returns the groups that have members, and so keep none.
- * @param keepsOwn an offset that a local client has committed stays one that the source's does not replace.
- */
-export function* carryOffsets(
-  host: MirrorHost,
-  mirror: Mirror,
-  successors: Successors,
-  keepsOwn: boolean,
-): Task<string[]> {
-  const occupied: string[] = [];
-  yield* host.map(COORDINATORS, function* (coordinator) {
-    const all = yield* askCoordinator(host, coordinator, { call: 'groups' });
-    const listed = yield* askCoordinator(host, coordinator, { call: 'groups', mirror: mirror.id });
-    const following = new Set((listed.call === 'groups' ? (listed.mirrored ?? []) : []).map(([group]) => group));
-    for (const { group } of all.call === 'groups' ? all.groups : []) {
-      const as = keepsOwn && !following.has(group) ? {} : { mirror: mirror.id };
-      if (!(yield* carryGroup(host, group, successors, as))) occupied.push(quoteShort(group));
-    }
-  });
-  return occupied;
-}
-
-function* carryGroup(host: MirrorHost, group: string, successors: Successors, as: { mirror?: string }): Task<boolean> {
-  const coordinator = coordinatorOf(group);
-  const reply = yield* askCoordinator(host, coordinator, { call: 'committed', group, reportsVacancy: true });
-  if (reply.call !== 'committed') return true;
-  const offsets = reply.parts.flatMap(({ topic, partition, offset, metadata }) => {
-    const successor = successors.get(topic);
-    if (successor?.topic.partitions[partition] === undefined || offset < 0) return [];
-    const shared = Math.min(offset, successor.sharedTo ? (successor.sharedTo[partition] ?? 0) : offset);
-    const text = shared < offset ? '' : metadata;
-    return { topic: successor.topic.id, partition, offset: id<Offset>(shared), metadata: text, leaderEpoch: -1 };
-  });
-  if (offsets.length > 0 && !reply.isVacant) return false;
-  for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
-    const some = offsets.slice(at, at + OFFSETS_PER_COMMIT);
-    const ask = { call: 'commitOffsets', group, member: '', generation: -1, offsets: some, ...as } as const;
-    const committed = yield* askCoordinator(host, coordinator, ask);
-    const faults = committed.call === 'commitOffsets' ? committed.parts.flatMap((part) => part.fault ?? []) : [];
-    const failure = faults.find(({ code }) => code !== 'VERSION_CONFLICT');
-    if (failure !== undefined) throw new MirrorError(failure);
-  }
-  return true;
 }
 
 /** Gives each replacement the name of its topic, which must be frozen. */

@@ -28,7 +28,6 @@ import type { Inspection } from '../manager/verification.ts';
 import { Turns } from '../turns.ts';
 import { endRehearsal } from './rehearsal.ts';
 import {
-  carryOffsets,
   checkReplaceable,
   createReplacement,
   finishFilling,
@@ -215,8 +214,11 @@ export class Reversal implements Replacer {
 const replacementOf = ({ metadata }: MirrorHost, { id }: Topic): Topic | undefined =>
   metadata.topic(replacementNameOf(id));
 
-const hasState = ({ state }: MirrorSync, { topics, since }: Progress): boolean =>
-  (state.latestAt ?? 0) >= since && !state.held.some(({ topic, at }) => topics.includes(topic.id) && at < since);
+/** Each replacement has reached a cut that the source had after it began to follow. */
+function hasState({ state: { cuts, latestAt } }: MirrorSync, { topics, since }: Progress): boolean {
+  const recent = cuts.filter(({ at }, index) => (index === 0 ? (latestAt ?? at) : at) >= since);
+  return topics.every((topic) => recent.some(({ behind }) => !behind?.includes(topic)));
+}
 
 /** Every part of it can be repeated after a crash. */
 function* prepare(inspection: Inspection, mirror: Mirror, planned: Planned): Task {
@@ -239,10 +241,7 @@ function* prepare(inspection: Inspection, mirror: Mirror, planned: Planned): Tas
   const { tombstoneRetentionMs } = replacement.settings;
   if (!isCompacted(replacement.settings) || ageMs <= tombstoneRetentionMs)
     yield* copySharedRecords(inspection, planned, replacement, tails, mirror.bytesPerSecond);
-  const filled = yield* finishFilling(host, replacement);
-  const sharedTo = tails.map(({ from, begin }) => (from > begin ? from : 0));
-  // The source's offsets follow, and the replacement waits for them. Until then, a rewound copy must not be without any.
-  if (wasCopy) yield* carryOffsets(host, mirror, new Map([[topic.id, { topic: filled, sharedTo }]]), false);
+  yield* finishFilling(host, replacement);
 }
 
 /** The confirmation shows that the leader takes no more writes, and that no other node has taken over. */
@@ -282,16 +281,9 @@ function* carryOut(host: MirrorHost, mirror: Mirror): Task {
   yield* host.write([{ key: mirrorKeys.replacement(mirror.id), json: null }]);
 }
 
-/**
- * Whether a promotion takes the replacements instead of the frozen topics. A rewound copy is useless once the saved state
- * is the source's new one, which describes other records at the offsets of its tail.
- */
-export function isPastReturn(host: MirrorHost, sync: MirrorSync): boolean {
-  const progress = progressOf(host, sync.mirror);
-  if (progress === undefined || progress.outcome !== undefined) return progress?.outcome === 'complete';
-  const hasCopies = frozenOf(host, sync.mirror).some(({ mirror }) => mirror?.previous?.state === 'copying');
-  return hasCopies && (sync.state.at ?? 0) >= progress.since;
-}
+/** Whether the replacements take over, whatever happens to the source. */
+export const isComplete = (host: MirrorHost, mirror: Mirror): boolean =>
+  progressOf(host, mirror)?.outcome === 'complete';
 
 /** Pauses the mirror, and leaves no topic frozen. It does not need the source. */
 export function* endReplacement(host: MirrorHost, sync: MirrorSync): Task {
@@ -304,7 +296,7 @@ export function* endReplacement(host: MirrorHost, sync: MirrorSync): Task {
       yield* storingProgress(
         host,
         mirror,
-      )({ topics, since, outcome: isPastReturn(host, sync) ? 'complete' : 'abandoned' });
+      )({ topics, since, outcome: isComplete(host, mirror) ? 'complete' : 'abandoned' });
       yield* carryOut(host, mirror);
     }
   }

@@ -250,6 +250,8 @@ test.serial('nothing of a rehearsal survives, even if the primary is lost during
     /rehearsing\nA rehearsal has been running .* the copy is \d+ s old/,
   );
   await t.throwsAsync(primary.mirrors.reverse('back', { from: standby.from }), { message: /only for a rehearsal/ });
+  await t.throwsAsync(standby.admin.deleteGroup('drill'), { message: /during the rehearsal/ });
+  t.is((await standby.admin.describeGroup('drill')).partitions.length, 1);
   t.regex((await standby.run('resume', 'drill', '--dry-run')).text, /created during the rehearsal: drill-new\./);
   t.like(await standby.mirrors.resume('drill'), { state: 'copying', rehearsal: undefined });
   t.deepEqual([await queuesOf(standby), await sessionsOf(standby)], [[], []]);

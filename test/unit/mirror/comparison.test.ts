@@ -3,7 +3,7 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
 import { runTask, wait } from '../../../actors/messaging/task.ts';
-import { type Comparison, compareLogs } from '../../../actors/mirror/manager/comparison.ts';
+import { type Comparison, compareLogs, sharedEnd } from '../../../actors/mirror/manager/comparison.ts';
 import { decompress } from '../../../src/compression/compression.ts';
 import { digestsOf } from '../../../src/core/mirror/digests.ts';
 import { stampBatch } from '../../../src/model/batch.ts';
@@ -96,4 +96,28 @@ test('logs that are compacted to different offsets are equal', (t) => {
     },
   );
   fc.assert(property, { seed: 1, numRuns: 300 });
+});
+
+test('the shared end is where two logs part, and is found with few reads', (t) => {
+  const lengths = fc.tuple(fc.nat(5_000), fc.nat(300), fc.nat(300), fc.boolean());
+  fc.assert(
+    fc.property(lengths, ([shared, ours, theirs, isCompacted]) => {
+      const logOf = (own: number, value: string) =>
+        Array.from({ length: shared + own }, (_, offset) => `k${offset}=${offset < shared ? 'both' : value}`);
+      const source = side('there', logOf(theirs, 'theirs'), 0);
+      let reads = 0;
+      const counted = {
+        ...source,
+        read(offset: number) {
+          reads++;
+          return source.read(offset);
+        },
+      };
+      const digestRecords = isCompacted ? (bytes: Uint8Array) => now(digestsOf(bytes, decompress, crc32c)) : null;
+      const rules = { digestRecords, isPromoted: false, limit: shared + Math.min(ours, theirs) };
+      runTask(sharedEnd(side('here', logOf(ours, 'ours'), 0), counted, 0, rules), (end) => t.is(end, shared || null));
+      t.true(reads <= 20, `${reads} reads`);
+    }),
+    { numRuns: 50 },
+  );
 });

@@ -48,7 +48,9 @@ test.serial(
     const standby = await site({ 'plugin.folder': west, connectors });
     t.teardown(() => standby.stop().then(primary.stop));
     async function pay(at: Site, amount: number, ledger: string, balances: string) {
-      await at.client.producer().send({ topic: 'payments', key: 'ada', value: JSON.stringify({ amount }) });
+      t.like(await runCli(['pub', 'payments', '--key', 'ada', JSON.stringify({ amount }), '--server', at.server]), {
+        code: 0,
+      });
       const valuesIn = async (topic: string) => (await contentsOf(at.client, topic)).map(({ value }) => value).join();
       const both = async () => [await valuesIn('ledger'), await valuesIn('balances')];
       const isLongEnough = (found: string[]) =>
