@@ -32,6 +32,7 @@ import type { Job } from '../manager/jobs.ts';
 import { previewPromotion, promote } from '../manager/promotion.ts';
 import type { Follow } from '../manager/settings.ts';
 import type { MirrorSync } from '../manager/sync.ts';
+import { restoreRegistry } from '../schemas/local.ts';
 import { Side } from '../state/side.ts';
 import { Survey, type Unit } from '../state/survey.ts';
 import { duplicateOffsets } from './offsets.ts';
@@ -240,11 +241,9 @@ function topicsOf({ init: { mqtt, amqp }, metadata }: MirrorHost, { kind, name, 
 
 /** The documents that a promotion or the clients of a rehearsal may change, by the JSON of their namespace and key. */
 function documentsOf({ metadata }: MirrorHost, mirror: Mirror): Map<string, string> {
-  const prefixes = new Map<string, string>([
-    ...Object.values(DEFINITIONS),
-    ...Object.values(TOPIC_ATTACHMENTS),
-    [SCHEMAS_NAMESPACE, ''],
-  ]);
+  const prefixes = new Map<string, string>([...Object.values(DEFINITIONS), ...Object.values(TOPIC_ATTACHMENTS)]);
+  // Otherwise the registry is this cluster's own, and its new ids must not be issued a second time.
+  if (mirror.schemasUrl !== null) prefixes.set(SCHEMAS_NAMESPACE, '');
   const found = new Map<string, string>();
   for (const { namespace, written } of metadata.documents.snapshot()) {
     const isOfPlugin = ['plugin-state/', `plugin-start/${groupOfPlugin('')}`].some((start) =>
@@ -279,11 +278,10 @@ function* restoreDocuments(host: MirrorHost, mirror: Mirror, kept: readonly Unit
       const [namespace, key] = JSON.parse(place) as [DocumentNamespace, string];
       return { namespace, write: { key, json: before.get(place) ?? null } };
     });
-  for (const [namespace, all] of groupBy(changes, (change) => change.namespace))
-    yield* host.write(
-      all.map(({ write }) => write),
-      namespace,
-    );
+  for (const [namespace, all] of groupBy(changes, (change) => change.namespace)) {
+    const writes = all.map(({ write }) => write);
+    yield* namespace === SCHEMAS_NAMESPACE ? restoreRegistry(host, writes) : host.write(writes, namespace);
+  }
 }
 
 function* forgetSaved(host: MirrorHost, { id }: Mirror): Task {

@@ -52,3 +52,10 @@ export function* changeRegistry<Change extends RegistryChange>(host: MirrorHost,
     yield* host.sleep(attempts * RETRY_MS);
   }
 }
+
+/** Puts saved documents back. `lastId` must be written with every change, so it goes back to 0 instead of being deleted. */
+export function* restoreRegistry(host: MirrorHost, all: readonly DocumentWrite[]): Task {
+  const last = all.find(({ key }) => key === schemaDocumentKey('lastId', ''));
+  for (const write of all) if (write !== last) yield* changeRegistry(host, () => ({ writes: [write] }));
+  if (last !== undefined) yield* changeRegistry(host, () => ({ writes: [], lastId: Number(last.json) }));
+}

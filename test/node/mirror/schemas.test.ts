@@ -54,6 +54,16 @@ test.serial.before(async () => {
   await standby.mirrors.create('standby', { from: primary.from, schemas });
 });
 
+test.serial('the registry takes changes again after a rehearsal that began while it was empty', async (t) => {
+  for (const name of ['First', 'Second']) {
+    await standby.mirrors.promote('standby', { trial: true });
+    const id = await register(standby, 'rehearsed', name);
+    t.true(id > 1_000);
+    await standby.mirrors.resume('standby');
+    t.deepEqual([await registry(standby, 'GET', '/subjects?deleted=true'), await nameOf(standby, id)], [[], undefined]);
+  }
+});
+
 test.serial('a record is copied after its schema and the schemas that it references', async (t) => {
   const producer = primary.client.producer({ lingerMs: 0, compression: 'gzip' });
   const part = await register(primary, 'part', 'Part');
