@@ -116,6 +116,10 @@ export class OffsetsCopy {
     const { mirror, copying } = this.#owner;
     const at = Math.floor(host.context.now());
     const { groups, notes, failures } = yield* readGroups(this.#syncOf(round));
+    // What was read before a rewind means other records.
+    const rewoundAt = rewindOf(host.metadata.documents, mirror.id)?.at ?? -1;
+    if (this.#triedAt <= rewoundAt)
+      for (const group of this.#groups.values()) Object.assign(group, { text: '', waiting: null });
     const names = new Set(copying.map(({ name }) => name));
     const readings = [...groups].flatMap(([name, all]) => {
       const offsets = all.filter(({ topic }) => names.has(topic) || selectsTopic(mirror, topic));

@@ -68,6 +68,11 @@ export class Timeline {
     return this.#since.size > 0;
   }
 
+  /** The source seems to have lost something, so the connections that are already open must wait too. */
+  get isInDoubt(): boolean {
+    return this.#since.has('shorter');
+  }
+
   /** Throws unless the source has passed a check that began after `openedAt`, on the monotonic clock. */
   confirm(openedAt: number): Task {
     return this.#turns.run(this.#confirm(openedAt));

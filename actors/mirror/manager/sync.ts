@@ -131,7 +131,8 @@ export class MirrorSync {
   }
 
   get #mayCopy(): boolean {
-    return this.mirror.state === 'copying' && this.hold === undefined && this.#host.denial(this.mirror) === null;
+    const isTrusted = this.hold === undefined && !this.timeline.isInDoubt;
+    return this.mirror.state === 'copying' && isTrusted && this.#host.denial(this.mirror) === null;
   }
 
   #connect(): Source {
@@ -232,6 +233,7 @@ export class MirrorSync {
     const described = yield* this.measure();
     if (described instanceof MirrorError) return described;
     if (this.hold !== undefined) return sourceError(this.hold.message);
+    if (this.timeline.isInDoubt) return sourceError('the source may have gone back in time');
     if (this.mirror.state === 'paused') return null;
     const denial = this.#host.denial(this.mirror);
     if (denial !== null && !this.#isDenied) this.#host.context.log.warn({ mirror: this.mirror.name }, denial.message);

@@ -129,11 +129,14 @@ export class StateCopy {
     return new Map(documents.map(({ key, json }) => [key.slice(prefix.length), json]));
   }
 
+  get #rewoundAt(): number {
+    return rewindOf(this.#host.metadata.documents, this.#owner.mirror.id)?.at ?? -1;
+  }
+
   /** The latest cut, unless it is from before a rewind. */
   get #current(): SavedCut | undefined {
     const { saved } = this;
-    const rewoundAt = rewindOf(this.#host.metadata.documents, this.#owner.mirror.id)?.at ?? -1;
-    return saved !== undefined && saved.at > rewoundAt ? saved : undefined;
+    return saved !== undefined && saved.at > this.#rewoundAt ? saved : undefined;
   }
 
   /** Keeps the logs of the saved cuts while the task runs. */
@@ -148,6 +151,8 @@ export class StateCopy {
 
   /** Takes a cut. Calls must not overlap. Returns false if one of the `wanted` topics has not reached that cut. */
   *advance(source: Source, wanted: readonly Topic[] = []): Task<boolean> {
+    // The records that a cut from before a rewind lacks will never come.
+    for (const at of this.#goals.keys()) if (at <= this.#rewoundAt) this.#goals.delete(at);
     for (const goals of this.#goals.values()) yield* goals.refresh();
     let failure = yield* attempt(this.#take(source));
     for (let attempts = 1; isOvertaken(failure) && attempts < OVERTAKEN_MAX; attempts++)
@@ -191,7 +196,7 @@ export class StateCopy {
     const latest = yield* this.#owner.readGoals();
     for (const { at, behind = [], gone = [] } of this.cuts)
       if (this.#goals.has(at)) this.#goals.get(at)?.learnFrom(latest);
-      else if (behind.length > gone.length) this.#goals.set(at, latest);
+      else if (behind.length > gone.length && at > this.#rewoundAt) this.#goals.set(at, latest);
     return latest;
   }
 

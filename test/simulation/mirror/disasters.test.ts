@@ -85,7 +85,8 @@ class Sites {
 
   *trim({ partitions: [log] }: Topic, offset: number): Task {
     const leader = partitionAddress(this.primary.id, log as PartitionId);
-    yield (resume) => this.primary.ask(leader, { type: 'trim', request: 0, offset: id(offset) }, () => resume());
+    yield (resume) =>
+      this.primary.ask(leader, { type: 'trim', request: 0, offset: id<Offset>(offset) }, () => resume());
   }
 
   schedule(topic: Topic, count: number, inMs = 86_400_000) {
