@@ -95,6 +95,8 @@ export class Registry {
   #shows: (subject: string, version: number) => boolean = () => true;
   /** The version of the documents' namespace. */
   version = 0;
+  /** The version of `lastId`, which guards every change. It is lower if a mirror of 0.5.0 has copied a binding since. */
+  guardVersion = 0;
   /** Total length of the documents. */
   chars = 0;
 
@@ -115,10 +117,12 @@ export class Registry {
       this.#documents.clear();
       this.#linked.clear();
       this.chars = 0;
+      this.guardVersion = 0;
     }
     for (const key of deleted ?? []) this.#remove(...splitKey(key));
-    for (const { key, json } of documents) {
+    for (const { key, json, version: written } of documents) {
       const [kind, name] = splitKey(key);
+      if (kind === 'lastId') this.guardVersion = written;
       this.#remove(kind, name);
       const document = { value: JSON.parse(json), chars: DOCUMENT_OVERHEAD_CHARS + key.length + json.length };
       this.#documents.set(kind, (this.#documents.get(kind) ?? new Map()).set(name, document));

@@ -15,6 +15,7 @@ import { TOPIC_DEFAULTS, TOPIC_SETTING_NAMES, TOPIC_SETTINGS, type Topic } from 
 import { namesOf, picked } from '../../../src/model/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
+import { changeRegistry } from '../schemas/local.ts';
 
 export type Follow = MirrorStep & { readonly action: 'follow' };
 
@@ -78,8 +79,10 @@ export function* copyAttachments(host: MirrorHost, facts: TopicFacts, copy: Topi
       .find((subject) => documents.get(SCHEMAS_NAMESPACE, schemaDocumentKey('subject', subject)) === undefined);
     if (missing !== undefined)
       notes.push(`the schema binding is not copied while the subject ${missing} is missing here; see --schemas`);
-    else if (json !== attachmentOf(documents, kind, copy.name))
-      yield* host.write([{ key: prefix + copy.name, json: json ?? null }], namespace);
+    else if (json !== attachmentOf(documents, kind, copy.name)) {
+      const writes = [{ key: prefix + copy.name, json: json ?? null }];
+      yield* kind === 'schema' ? changeRegistry(host, () => ({ writes })) : host.write(writes, namespace);
+    }
   }
   return notes.map((note) => `topic ${copy.name}: ${note}`);
 }

@@ -44,7 +44,7 @@ export function* changeRegistry<Change extends RegistryChange>(host: MirrorHost,
     if (writes.length === 0 && lastId === lastIdOf(host)) return change;
     const guard = {
       ...schemaWrite('lastId', '', lastId),
-      ifVersion: host.metadata.documents.version(SCHEMAS_NAMESPACE),
+      ifVersion: host.metadata.documents.get(SCHEMAS_NAMESPACE, schemaDocumentKey('lastId', ''))?.version ?? 0,
     };
     const failure = yield* attempt(host.writeAtomically([guard, ...writes], SCHEMAS_NAMESPACE));
     if (!(failure instanceof MirrorError)) return change;

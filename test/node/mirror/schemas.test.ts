@@ -135,6 +135,15 @@ test.serial('a level that was set here stays, and verify does not call it equal'
   t.like(await verify(), { equal: true });
 });
 
+test.serial('the registry takes changes after a binding was copied', async (t) => {
+  await primary.admin.createTopic('bound');
+  const headers = { 'content-type': 'application/json' };
+  const body = JSON.stringify({ value: ['reused'] });
+  t.true((await fetch(`${primary.url}/api/v1/topics/bound/schema`, { method: 'PUT', headers, body })).ok);
+  await until(async () => (await fetch(`${standby.url}/api/v1/topics/bound/schema`)).ok);
+  t.like(await setLevel(standby, 'late-value', 'FULL'), { compatibility: 'FULL' });
+});
+
 test.serial('after a forced promotion, no id is issued that the source may have issued', async (t) => {
   front.isDown = true;
   const uncopied = await register(primary, 'events-value-2', 'Uncopied');

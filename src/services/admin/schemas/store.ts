@@ -50,7 +50,8 @@ export class RegistryStore {
   async change<T>(caller: Principal, decide: (workspace: Workspace) => Change<T> | Promise<Change<T>>): Promise<T> {
     const propose = async () => {
       const workspace = await this.workspaceOf(caller);
-      return { version: workspace.registry.version, ...(await decide(workspace)) };
+      const { version, guardVersion } = workspace.registry;
+      return { version, guardVersion, ...(await decide(workspace)) };
     };
     // The costly first attempt does not hold up other changes. Later ones find the results of its jobs in the cache.
     let change = await propose();
@@ -74,14 +75,14 @@ export class RegistryStore {
   /** Returns false if the registry no longer has the version that the change was decided on. */
   async #write(
     caller: Principal,
-    { writes, version, isRemoval, stored }: Change<unknown> & { version: number },
+    { writes, guardVersion, isRemoval, stored }: Change<unknown> & { guardVersion: number },
   ): Promise<boolean> {
     if (!isRemoval && this.#registry.chars >= REGISTRY_CHARS_MAX)
       throw new RegistryError(
         'notPermitted',
         `The registry is full (${REGISTRY_CHARS_MAX} characters); delete subjects permanently`,
       );
-    const guard = { ...documentWrite('lastId', '', this.#registry.lastId), ifVersion: version };
+    const guard = { ...documentWrite('lastId', '', this.#registry.lastId), ifVersion: guardVersion };
     const own = this.#broker.host.security.allowance(caller);
     // A soft deletion is never refused, but what it leaves still counts against the user.
     const allowance = own && isRemoval ? { ...own, share: 1 } : own;
