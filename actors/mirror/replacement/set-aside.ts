@@ -48,7 +48,7 @@ export function* setAsideTails(
   const tails: Tail[] = [];
   for (const range of ranges) {
     const records = yield* read(host, topic, range, omit);
-    if (records > 0) tails.push({ ...range, records });
+    if (records > 0) tails.push({ partition: range.partition, from: range.from, to: range.to, records });
   }
   if (tails.length === 0) return;
   const aside = yield* host.changeTopic({
