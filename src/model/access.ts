@@ -80,6 +80,8 @@ export interface Origin {
   /** For MQTT: the client id, and the user name in the CONNECT packet, which may come without a password. */
   readonly clientId?: string | undefined;
   readonly username?: string | undefined;
+  /** For MQTT: the listener's proxy terminates TLS, though this client may have bypassed it. */
+  readonly expectsTls?: true;
 }
 
 /** @param socket has `remote` in the form `address:port`. */
@@ -158,6 +160,8 @@ export type Authenticator = (credentials: Credentials, origin: Origin) => Promis
 /** The hooks for async code on the main thread. */
 export interface ServiceSecurity extends Authorizer {
   authenticate(credentials: Credentials, origin: Origin): Promise<Result<Principal>>;
+  /** Resolves once the checks use the newest accounts, rules and bans that this node has. */
+  refresh(): Promise<void>;
   /** The effects of the rules for exactly this name. Being in `auth.superusers` counts as `allow`. */
   effectsOn(name: string): LoginRule['effect'][];
   /** The apps whose team the principal is a member of. */

@@ -202,7 +202,7 @@ export const STATE_KINDS = {
   },
   /** With it, a reader of a backup could log in to the cluster as anyone. */
   secret: { title: 'The secret with which nodes log in to each other', documents: [['auth', 'secret']], ...LOCAL },
-  login: { title: 'Logins through single sign-on', documents: [['logins', '']], ...LOCAL },
+  login: { title: 'Logins to the portal', documents: [['logins', '']], ...LOCAL },
   remote: {
     title: 'Archives, and where tiered records are in the object store',
     documents: [

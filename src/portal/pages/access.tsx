@@ -94,10 +94,7 @@ const Logins = () => (
         ['Expires', ({ expiresAt }) => time(expiresAt), '', 'expiresAt'],
       ]}
     />
-    <p class="muted">
-      These are the cluster's logins through single sign-on, and this node's logins to the portal with a password. The
-      connections of programs are under Clients.
-    </p>
+    <p class="muted">These are the cluster's logins to the portal. The connections of programs are under Clients.</p>
   </>
 );
 

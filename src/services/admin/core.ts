@@ -8,14 +8,18 @@ import { Lazy } from './lazy.ts';
 import { Logins } from './logins.ts';
 import { labelledMetrics } from './monitoring/exposition.ts';
 import { Sampler } from './monitoring/sampler.ts';
+import { SharedLogins } from './shared-logins.ts';
 
 export type Core = ReturnType<typeof createCore>;
 
-export function createCore(host: AdminHost) {
+export function createCore(host: AdminHost, stopping: AbortSignal) {
   const broker = new Broker(host);
   const sampler = new Sampler(broker);
-  const singleSignOn = new Lazy(async () => new (await import('./oidc/single-sign-on.ts')).SingleSignOn(broker));
-  const logins = new Logins(host.security, host.settings['oidc.issuer'] === '' ? undefined : singleSignOn);
+  const shared = new SharedLogins(broker, stopping);
+  const singleSignOn = new Lazy(
+    async () => new (await import('./oidc/single-sign-on.ts')).SingleSignOn(broker, shared),
+  );
+  const logins = new Logins(host.security, shared, host.settings['oidc.issuer'] === '' ? undefined : singleSignOn);
   let scraping: Promise<string | null> | null = null;
 
   async function refusalOf(request: IncomingMessage): Promise<string | null> {

@@ -5,6 +5,7 @@ import type { TLSSocket } from 'node:tls';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
 import {
+  CLUSTER,
   type Credentials,
   type Origin,
   originOf as originOfSocket,
@@ -14,10 +15,9 @@ import {
 import { UNKNOWN_ADDRESS } from '../../model/address-range.ts';
 import type { Lazy } from './lazy.ts';
 import type { SingleSignOn } from './oidc/single-sign-on.ts';
+import type { SharedLogins } from './shared-logins.ts';
 
-const TOKEN_PREFIX = 'login.';
 const LOGIN_MS = 12 * 3_600_000;
-const LOGINS_MAX = 1_000;
 /** A principal must fit a service token. Beyond this, a ban of such a group ends the login, but not what it has left behind. */
 const OTHER_GROUPS_CHARS_MAX = 2_100;
 
@@ -33,24 +33,24 @@ export class Logins {
   /** Undefined without `oidc.issuer`. */
   readonly singleSignOn: Lazy<SingleSignOn> | undefined;
   readonly #security: ServiceSecurity;
-  readonly #principals = new Map<string, Principal>();
+  readonly #shared: SharedLogins;
 
-  constructor(security: ServiceSecurity, singleSignOn?: Lazy<SingleSignOn>) {
+  constructor(security: ServiceSecurity, shared: SharedLogins, singleSignOn?: Lazy<SingleSignOn>) {
     this.singleSignOn = singleSignOn;
     this.#security = security;
+    this.#shared = shared;
   }
 
   /** @throws CallboardError if the caller is not authenticated. */
   async identify(request: IncomingMessage): Promise<Principal> {
-    const credentials = credentialsOf(request);
-    const token = credentials.type === 'token' ? credentials.token : '';
-    const shared = await this.#issuerOf(token);
-    if (!this.#security.enabled || (shared === undefined && !token.startsWith(TOKEN_PREFIX)))
-      return this.#authenticate(credentials, request);
-    const known = shared === undefined ? this.#principals.get(token) : await shared.find(token);
+    const token = this.#tokenOf(request);
+    if (token === undefined) return this.#authenticate(credentialsOf(request), request);
+    const known = await this.#shared.find(token);
     if (known === undefined) throw new CallboardError('AUTHENTICATION_REQUIRED', 'the login has ended');
     // Rules and bans apply to the address of this request.
     const principal: Principal = { ...known, address: originOf(request).address };
+    // A node that has just started, or has just missed a new password, must not take the account for deleted or changed.
+    if (this.#security.revoked(principal) !== null) await this.#security.refresh();
     const revoked = this.#security.revoked(principal);
     if (revoked !== null) throw CallboardError.from(revoked);
     const { otherGroups = '', ...portable } = principal;
@@ -59,35 +59,33 @@ export class Logins {
 
   /** Whether the request has the token of a login. A logout ends that without a change of the rules. */
   hasLogin(request: IncomingMessage): boolean {
-    const credentials = credentialsOf(request);
-    const token = credentials.type === 'token' ? credentials.token : '';
-    return this.#security.enabled && (token.startsWith(TOKEN_PREFIX) || this.#issuerOf(token) !== undefined);
+    return this.#tokenOf(request) !== undefined;
   }
 
-  /** Returns a bearer token for this node, so that a browser need not keep the password. */
+  /** Returns a bearer token for all nodes, so that a browser need not keep the password. */
   async open(user: string, password: string, request: IncomingMessage): Promise<{ token: string; expiresAt: number }> {
-    const principal = await this.#authenticate({ type: 'password', user, password }, request);
-    const expiresAt = Math.min(brokerNow() + LOGIN_MS, principal.expiresAt ?? Number.POSITIVE_INFINITY);
-    const token = TOKEN_PREFIX + Buffer.from(crypto.getRandomValues(new Uint8Array(32))).toString('base64url');
-    if (this.#principals.size >= LOGINS_MAX) this.#makeRoom();
-    this.#principals.set(token, { ...principal, expiresAt });
-    return { token, expiresAt };
+    const { address: _, ...identity } = await this.#authenticate({ type: 'password', user, password }, request);
+    const expiresAt = Math.min(brokerNow() + LOGIN_MS, identity.expiresAt ?? Number.POSITIVE_INFINITY);
+    // Without authentication no password was checked, so the token must not count once it is turned on.
+    if (!this.#security.enabled) return { token: 'login.0.unchecked', expiresAt };
+    return { token: await this.#shared.add('login', { ...identity, expiresAt }), expiresAt };
   }
 
   async close(request: IncomingMessage, principal: Principal): Promise<void> {
-    const credentials = credentialsOf(request);
-    if (credentials.type !== 'token') return;
-    this.#principals.delete(credentials.token);
-    await (await this.#issuerOf(credentials.token))?.logOut(credentials.token, principal);
+    const token = this.#tokenOf(request);
+    if (token === undefined) return;
+    if (token.startsWith('sso.')) this.#security.audit(principal, { operation: 'logout', resource: CLUSTER });
+    await this.#shared.delete(token);
   }
 
   /** The logins that are still valid, by user. */
   async list(): Promise<ListedLogin[]> {
-    const shared = (await (await this.singleSignOn?.get())?.list()) ?? [];
-    return [...this.#principals.values(), ...shared.map((login) => ({ ...login, address: '' }))]
+    return (await this.#shared.list())
+      .filter(({ groups }) => groups === undefined || this.singleSignOn !== undefined)
+      .map((login) => ({ ...login, address: '' }))
       .filter((principal) => this.#security.revoked(principal) === null)
       .map(
-        ({ user, groups, expiresAt = 0 }): ListedLogin => ({
+        ({ user, groups, expiresAt }): ListedLogin => ({
           user,
           type: groups === undefined ? 'password' : 'single sign-on',
           groups: groups ?? [],
@@ -97,24 +95,12 @@ export class Logins {
       .sort((a, b) => a.user.localeCompare(b.user));
   }
 
-  #issuerOf(token: string): Promise<SingleSignOn> | undefined {
-    return token.startsWith('sso.') ? this.singleSignOn?.get() : undefined;
-  }
-
-  /** Ends a login that is no longer valid, or else the oldest login of the user who has the most. */
-  #makeRoom(): void {
-    const tokensByUser = new Map<string, string[]>();
-    let most: string[] = [];
-    for (const [token, principal] of this.#principals) {
-      if (this.#security.revoked(principal)?.code === 'AUTHENTICATION_REQUIRED') {
-        this.#principals.delete(token);
-        return;
-      }
-      const tokens = tokensByUser.get(principal.user) ?? [];
-      tokensByUser.set(principal.user, tokens);
-      if (tokens.push(token) > most.length) most = tokens;
-    }
-    this.#principals.delete(most[0] as string);
+  /** Returns the request's bearer token if it is that of a login. */
+  #tokenOf(request: IncomingMessage): string | undefined {
+    const credentials = credentialsOf(request);
+    if (!this.#security.enabled || credentials.type !== 'token') return undefined;
+    const { token } = credentials;
+    return token.startsWith('login.') || (token.startsWith('sso.') && this.singleSignOn) ? token : undefined;
   }
 
   async #authenticate(credentials: Credentials, request: IncomingMessage): Promise<Principal> {

@@ -16,7 +16,7 @@ export class AdminServices {
   readonly #stopping = new AbortController();
   #timer: NodeJS.Timeout | undefined;
   #appsTimer: NodeJS.Timeout | undefined;
-  readonly #core = new Lazy(async () => (await import('./core.ts')).createCore(this.#host));
+  readonly #core = new Lazy(async () => (await import('./core.ts')).createCore(this.#host, this.#stopping.signal));
   readonly #app = new Lazy(async () => (await import('./app.ts')).createApp(await this.#core.get()));
 
   constructor(host: AdminHost) {

@@ -113,6 +113,10 @@ export class NodeSecurity implements ServiceSecurity {
     return this.#run(({ logins }) => logins.authenticate(credentials, origin));
   }
 
+  async refresh(): Promise<void> {
+    await this.#store.read();
+  }
+
   authorize(principal: Principal, action: Action, resource: Resource, implied?: boolean): Fault | null {
     return this.#store.policy.authorize(principal, action, resource, implied);
   }

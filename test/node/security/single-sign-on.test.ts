@@ -6,13 +6,7 @@ import type { DocumentWrite } from '../../../src/model/metadata/documents.ts';
 import type { Broker } from '../../../src/services/admin/broker.ts';
 import { type Claims, claimAt, userOf } from '../../../src/services/admin/oidc/claims.ts';
 import { PROVIDER_WAITS_MAX } from '../../../src/services/admin/oidc/provider.ts';
-import {
-  SharedLogins,
-  SSO_LOGINS_CHARS_MAX,
-  SSO_LOGINS_MAX,
-  surplusOf,
-} from '../../../src/services/admin/oidc/shared-logins.ts';
-import { SingleSignOn } from '../../../src/services/admin/oidc/single-sign-on.ts';
+import { markFirstUse, SingleSignOn } from '../../../src/services/admin/oidc/single-sign-on.ts';
 import { apiClient, basic } from '../../support/http.ts';
 import { type Faults, newKey, startProvider } from '../../support/oidc-provider.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../../support/secure-node.ts';
@@ -235,7 +229,10 @@ test('the client secret can go in a header', async (t) => {
 });
 
 test('a login from another machine needs TLS', async (t) => {
-  const sso = new SingleSignOn({ settings, host: { settings, security: { audit: () => null } } } as unknown as Broker);
+  const sso = new SingleSignOn(
+    { settings, host: { settings, security: { audit: () => null } } } as unknown as Broker,
+    {} as never,
+  );
   const origin = { address: '192.0.2.7', encrypted: false };
   await t.throwsAsync(sso.begin(returnTo, false, origin), { message: /need TLS/ });
   await t.throwsAsync(sso.finish(returnTo, '', origin), { message: /need TLS/ });
@@ -309,38 +306,17 @@ test('a nested claim is found whichever of its names have dots', (t) => {
   );
 });
 
-test('expired logins make room first, and then the oldest of the user who has the most', (t) => {
-  const stored = (count: number, chars = 0) =>
-    Array.from({ length: count }, (_, version) => ({
-      key: String(version),
-      version,
-      json: JSON.stringify({ user: version === 0 ? 'calm' : 'busy', expiresAt: version === 5 ? 1 : 9 }).padEnd(chars),
-    })).reverse();
-  t.deepEqual(surplusOf(stored(SSO_LOGINS_MAX - 1), 0), []);
-  t.deepEqual(surplusOf(stored(SSO_LOGINS_MAX), 1), ['5']);
-  t.deepEqual(surplusOf(stored(SSO_LOGINS_MAX + 1), 0), ['1', '2']);
-  t.deepEqual(surplusOf(stored(128, SSO_LOGINS_CHARS_MAX / 128), 0), ['1']);
-});
-
-test('a login needs upgraded nodes, is stored without its token, and is awaited by a node that lags', async (t) => {
+test('the first login needs upgraded nodes', async (t) => {
   const documents: DocumentWrite[] = [];
   let isRaised = false;
-  const logins = new SharedLogins({
-    settings,
+  const broker = {
     readDocuments: async () => [],
     writeDocuments: async (_: string, writes: DocumentWrite[]) => documents.push(...writes),
-    ask: async (_: string, { waitMs }: { waitMs: number }) => ({
-      version: waitMs && documents.length,
-      documents,
-      isRaised,
-    }),
-  } as unknown as Broker);
-  const login = { user: 'sso:u', groups: [], expiresAt: 1 };
-  await t.throwsAsync(logins.add(login), { message: /upgrade all nodes/ });
+    ask: async () => ({ isRaised }),
+  } as unknown as Broker;
+  await t.throwsAsync(markFirstUse(broker), { message: /upgrade all nodes/ });
   t.is(documents.length, 0);
   isRaised = true;
-  const token = await logins.add(login);
+  await markFirstUse(broker);
   t.like(documents, [{ key: '7/single-sign-on' }]);
-  t.false(JSON.stringify(documents).includes(token.slice(-20)));
-  t.deepEqual(await logins.find(token), login);
 });

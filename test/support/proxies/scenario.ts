@@ -49,24 +49,20 @@ async function checkCertificates({ ca, devices }: Site): Promise<void> {
 async function openPortal() {
   const browser = await launchChromium();
   const page = await browser.newPage({ ignoreHTTPSErrors: true, extraHTTPHeaders: FORGED });
-  const shows = (text: string): Promise<boolean> => page.getByText(text).first().isVisible();
-  /** Logs in whenever the portal asks for it, since a password's login ends with its node. */
+  await page.goto(`https://${NAME}/`);
+  await page.getByLabel('User').fill(LOGIN.user);
+  await page.getByLabel('Password').fill(LOGIN.password);
+  await page.keyboard.press('Enter');
+  await page.getByLabel('Password').waitFor({ state: 'detached' });
+  /** Loads the portal again, with the one login from above. */
   const waitFor = (text: string) =>
     until(
       `the portal to show "${text}"`,
       async () => {
         await page.goto('about:blank');
         await page.goto(`https://${NAME}/#/topics`);
-        await page.getByLabel('Password').or(page.getByText(text)).first().waitFor({ timeout: 10_000 });
-        if (await shows(text)) return true;
-        await page.getByLabel('User').fill(LOGIN.user);
-        await page.getByLabel('Password').fill(LOGIN.password);
-        await page.keyboard.press('Enter');
-        return page
-          .getByText(text)
-          .first()
-          .waitFor({ timeout: 10_000 })
-          .then(() => true);
+        await page.getByText(text).first().waitFor({ timeout: 10_000 });
+        return true;
       },
       { retryErrors: true },
     );
@@ -101,6 +97,7 @@ async function check(site: Site, traffic: Traffic[]): Promise<void> {
     await portal?.waitFor('audited');
     say(`every client works without node ${node.id}`);
     await node.start();
+    await portal?.waitFor('audited');
     await node.inSync();
   }
   await roundTrips();

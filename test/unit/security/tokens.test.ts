@@ -1,8 +1,8 @@
-/** Token logins: key sources and their outages, clock skew and throttling. Also the places of portal logins. */
+/** Token logins: key sources and their outages, clock skew and throttling. */
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer, type IncomingMessage } from 'node:http';
+import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,10 +10,8 @@ import test, { type ExecutionContext } from 'ava';
 import { SignJWT } from 'jose';
 import { createBrokerTime, useBrokerTime } from '../../../runtime/platform/broker-now.ts';
 import { Policy } from '../../../src/core/access/policy.ts';
-import type { Authenticator, Credentials, ServiceSecurity } from '../../../src/model/access.ts';
-import { ok } from '../../../src/model/faults.ts';
+import type { Authenticator } from '../../../src/model/access.ts';
 import { Refusal } from '../../../src/model/refusal.ts';
-import { Logins as PortalLogins } from '../../../src/services/admin/logins.ts';
 import { jwtVerifier } from '../../../src/services/security/jwt.ts';
 import { JwtKeys } from '../../../src/services/security/jwt-keys.ts';
 import { Logins } from '../../../src/services/security/logins.ts';
@@ -182,21 +180,6 @@ test("guessing a plugin's tokens is throttled, and a plugin's outage is not a wr
   await login('guess');
   t.is(await Array.from({ length: 100 }, (_, index) => login(`guess${index}`)).at(-1), 'TOO_MANY_REQUESTS');
   t.is(await loginWith(t, () => Promise.reject(new Refusal('UNAVAILABLE', 'down')))('any'), 'UNAVAILABLE');
-});
-
-test("one user's portal logins end only its own", async (t) => {
-  const logins = new PortalLogins({
-    enabled: true,
-    revoked: () => null,
-    authenticate: async (given: Credentials) => ok({ user: 'user' in given ? given.user : '', address: '' }),
-  } as unknown as ServiceSecurity);
-  const request = (token = '') => ({ socket: {}, headers: { authorization: `Bearer ${token}` } }) as IncomingMessage;
-  const open = async (user: string) => request((await logins.open(user, '', request())).token);
-  const [calm, oldest] = [await open('calm'), await open('busy')];
-  for (let count = 0; count < 1_100; count++) await open('busy');
-  t.like(await logins.identify(calm), { user: 'calm' });
-  t.like(await logins.identify(await open('busy')), { user: 'busy' });
-  await t.throwsAsync(logins.identify(oldest), { message: /has ended/ });
 });
 
 for (const hours of [8, -8])

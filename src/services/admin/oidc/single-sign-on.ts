@@ -4,26 +4,40 @@ import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { digestsOf } from '../../../core/access/bans.ts';
 import { ANONYMOUS, CLUSTER, type Origin, type Principal } from '../../../model/access.ts';
+import { FORMATS_DOCUMENTS, markerOf, notSupported } from '../../../model/features.ts';
 import { KIB } from '../../../model/limits.ts';
 import { acceptsSecrets } from '../../../settings/auth.ts';
 import type { AdminHost, Broker } from '../broker.ts';
 import { toApiError } from '../errors.ts';
+import type { SharedLogin, SharedLogins } from '../shared-logins.ts';
 import { type ProviderUser, refusal } from './claims.ts';
 import { Provider } from './provider.ts';
-import { type SharedLogin, SharedLogins } from './shared-logins.ts';
 
 /** The groups are stored with each object that records the user, and must fit a service token. */
 const SSO_GROUPS_BYTES_MAX = 12 * KIB;
 
+/** @throws CallboardError in a cluster with an earlier release. */
+export async function markFirstUse(broker: Broker): Promise<void> {
+  const feature = 'singleSignOn';
+  const marker = markerOf(feature);
+  if ((await broker.readDocuments(FORMATS_DOCUMENTS)).some(({ key }) => key === marker.key)) return;
+  // This node must decide, because a controller of an earlier release accepts a marker that it does not know.
+  const { isRaised } = await broker.ask<{ isRaised: boolean }>('metadata-cache/0', { type: 'requireFormat', feature });
+  if (!isRaised) throw CallboardError.from(notSupported(feature, 'UNAVAILABLE'));
+  await broker.writeDocuments(FORMATS_DOCUMENTS, [marker]);
+}
+
 export class SingleSignOn {
+  readonly #broker: Broker;
   readonly #host: AdminHost;
   readonly #provider: Provider;
   readonly #logins: SharedLogins;
 
-  constructor(broker: Broker) {
+  constructor(broker: Broker, logins: SharedLogins) {
+    this.#broker = broker;
     this.#host = broker.host;
     this.#provider = new Provider(broker.settings, broker.host.logger);
-    this.#logins = new SharedLogins(broker);
+    this.#logins = logins;
   }
 
   async begin(returnTo: string, reauthenticate: boolean, origin: Origin): Promise<{ url: string; secret: string }> {
@@ -41,7 +55,8 @@ export class SingleSignOn {
       const { subject, ...vouched } = await this.#provider.finish(url, secret);
       user = vouched.user;
       const login = this.#admit(vouched, address);
-      const token = await this.#logins.add(login);
+      await markFirstUse(this.#broker);
+      const token = await this.#logins.add('sso', login);
       security.audit({ user, address }, { ...event, details: { subject, groups: login.groups } });
       return { token, expiresAt: login.expiresAt };
     } catch (error) {
@@ -49,19 +64,6 @@ export class SingleSignOn {
       security.audit({ user, address }, { ...event, details: { reason: message }, error: code });
       throw error;
     }
-  }
-
-  find(token: string): Promise<SharedLogin | undefined> {
-    return this.#logins.find(token);
-  }
-
-  list(): Promise<SharedLogin[]> {
-    return this.#logins.list();
-  }
-
-  async logOut(token: string, principal: Principal): Promise<void> {
-    await this.#logins.delete(token);
-    this.#host.security.audit(principal, { operation: 'logout', resource: CLUSTER });
   }
 
   #admit({ user, groups: all }: ProviderUser, address: string): SharedLogin {

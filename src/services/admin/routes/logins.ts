@@ -15,7 +15,7 @@ export function loginRoutes(api: Api): void {
   api.post(
     '/login',
     {
-      summary: 'Exchange a password for a bearer token of this node',
+      summary: 'Exchange a password for a bearer token of the cluster',
       access: 'public',
       body: { user: Type.String(), password: Type.String() },
     },
@@ -39,7 +39,7 @@ export function loginRoutes(api: Api): void {
 
   api.get(
     '/logins',
-    { summary: "List the cluster's logins through single sign-on, and this node's with a password", query: PAGE },
+    { summary: "List the cluster's logins to the portal", query: PAGE },
     async ({ query }): Promise<Page<ListedLogin>> => page(await logins.list(), query, ({ user }) => user),
   );
 
