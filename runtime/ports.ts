@@ -112,6 +112,8 @@ export interface Socket {
   readonly encrypted?: boolean;
   /** Common name of the peer's verified certificate. */
   readonly certificate?: string | undefined;
+  /** The listener's proxy terminates TLS, so the rules of a port with TLS apply even to a connection without it. */
+  readonly expectsTls?: boolean;
   /** A count of bytes that grows during a write to a slow peer, where that is known. */
   readonly sentBytes?: number | undefined;
   /** Writes the views in order. They must not change until `done`, when the OS has accepted the bytes. */

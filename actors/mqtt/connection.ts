@@ -324,7 +324,12 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     encoder.explainsAcks = connect.properties.requestProblemInformation !== 0;
     const terms = negotiate(connect, encoder.version, this.#options, () => `auto-${freshUuid(context.random)}`);
     this.client = terms.command.clientId;
-    const origin = { ...originOf(socket), clientId: this.client, username: connect.username || undefined };
+    const origin = {
+      ...originOf(socket),
+      ...(socket.expectsTls && { expectsTls: true as const }),
+      clientId: this.client,
+      username: connect.username || undefined,
+    };
     const method = connect.properties.authenticationMethod;
     if (method === undefined) {
       context.when<Result<Principal>>(

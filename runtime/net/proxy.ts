@@ -52,6 +52,11 @@ export class TrustedProxies {
 
   /** @param request one connection of an HTTP proxy carries the requests of many clients. */
   endpointsOf(socket: Socket, request?: IncomingMessage): Endpoints {
+    const { certificates, terminatesTls } = this.#options;
+    return { ...this.#clientOf(socket, request), ...((certificates || terminatesTls) && { expectsTls: true }) };
+  }
+
+  #clientOf(socket: Socket, request?: IncomingMessage): Endpoints {
     const direct = directEndpoints(socket);
     if (!this.#isTrusted(socket.remoteAddress)) return direct;
     const { certificates, httpHeaders, required, terminatesTls } = this.#options;

@@ -6,7 +6,7 @@ import type { Socket, SocketHandlers } from '../ports.ts';
 import { sentBytesOf } from './send-progress.ts';
 import { owning, TcpSocket } from './socket.ts';
 
-export type Endpoints = Pick<Socket, 'remote' | 'local' | 'encrypted' | 'certificate'>;
+export type Endpoints = Pick<Socket, 'remote' | 'local' | 'encrypted' | 'certificate' | 'expectsTls'>;
 export type Accept = (socket: Socket) => SocketHandlers;
 
 /** Time from the first packet until the transport must be ready for the protocol. */
@@ -31,6 +31,10 @@ class StreamSocket extends TcpSocket {
 
   override get remote(): string {
     return this.#endpoints.remote;
+  }
+
+  get expectsTls(): boolean {
+    return this.#endpoints.expectsTls === true;
   }
 
   override get sentBytes(): number | undefined {

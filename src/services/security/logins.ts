@@ -132,8 +132,9 @@ export class Logins {
   }
 
   /** Returns what `mqtt.clientCertificates` means for this connection, and refuses it if it lacks a needed certificate. */
-  #checkCertificate({ clientId, encrypted, certificate }: Origin): AuthSettings['mqtt.clientCertificates'] {
-    const mode = clientId !== undefined && encrypted ? this.#options.settings['mqtt.clientCertificates'] : 'optional';
+  #checkCertificate({ clientId, encrypted, expectsTls, certificate }: Origin): AuthSettings['mqtt.clientCertificates'] {
+    const applies = clientId !== undefined && (encrypted || expectsTls);
+    const mode = applies ? this.#options.settings['mqtt.clientCertificates'] : 'optional';
     if (mode !== 'optional' && certificate === undefined)
       throw loginFailure('this port needs a client certificate with a common name, signed by a trusted authority');
     return mode;

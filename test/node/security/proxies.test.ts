@@ -167,6 +167,33 @@ test.serial(
   },
 );
 
+test.serial('a required certificate binds a client that has none, whether or not it bypasses the proxy', async (t) => {
+  const first = await freePorts(PORTS.length);
+  const strict = new TestNode(1, {
+    ...node.settings,
+    ...Object.fromEntries(PORTS.map((name, index) => [name, first + index])),
+    data: mkdtempSync(join(data, 'strict-')),
+    'mqtt.clientCertificates': 'required',
+    'mqtt.allowAnonymous': true,
+    'auth.allowCleartext': true,
+    'proxy.tlsListeners': 'mqtt',
+  });
+  t.teardown(() => strict.kill());
+  await strict.start();
+  await strict.ready();
+  const [port, wsPort] = [strict.settings['mqtt.port'], strict.settings['mqtt.wsPort']] as [number, number];
+  const through = (tls: boolean | number[]) => startProxy(t, wsPort, binaryHeader(ENDS, tls));
+  t.is(await logInOverWebSocket(await through(sslField(7, 0, 'sensor')), {}), 'ok');
+  for (const other of [wsPort, await through(false), await through(true)])
+    for (const login of [undefined, {}]) t.is(await logInOverWebSocket(other, {}, login), 'Bad User Name or Password');
+  const plain = connectAsync(
+    `mqtt://127.0.0.1:${port}`,
+    { username: 'admin', password: PASSWORD, reconnectPeriod: 0 },
+    false,
+  );
+  await t.throwsAsync(plain, { message: /Bad username/ });
+});
+
 test.serial('a local client that resets its connection before the node accepts it is not local', async (t) => {
   const publish = Buffer.concat([
     generate({ cmd: 'connect', clientId: 'reset', username: 'admin', password: Buffer.from(PASSWORD) }),
