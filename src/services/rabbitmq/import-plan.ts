@@ -29,11 +29,20 @@ export interface PlannedChange {
   readonly change: AmqpChange;
 }
 
+/** Names the rights that RabbitMQ limited to some routing keys, which may be none. */
+export interface TopicPermission {
+  readonly user: string;
+  readonly vhost: string;
+  readonly exchange: string;
+  readonly limited: readonly ('read' | 'write')[];
+}
+
 export interface DefinitionsPlan {
   readonly clusterName: string | undefined;
   readonly vhosts: ReadonlyMap<string, Partial<VhostRecord>>;
   readonly users: readonly UserChange[];
   readonly permissions: readonly Permission[];
+  readonly topicPermissions: readonly TopicPermission[];
   /** Policies, exchanges, queues and bindings. */
   readonly changes: readonly PlannedChange[];
   readonly notes: readonly Note[];
@@ -46,6 +55,9 @@ const ONLY_FOR = new Map<string, Policy['applyTo']>([
   ['initial-cluster-size', 'streams'],
 ]);
 
+/** Not `^.*$`, which refuses a routing key with a line break. */
+const ANY_KEY = /^(\^?\.\*|\.\*\$)$/;
+
 /** RabbitMQ's way to lock a user or a virtual host. */
 const isLocked = (limits: unknown): boolean =>
   ['max-connections', 'max-channels'].some((limit) => [0, '0'].includes(Object(limits)[limit]));
@@ -55,13 +67,13 @@ class Planner {
   readonly vhosts = new Map<string, Partial<VhostRecord>>();
   readonly users: UserChange[] = [];
   readonly permissions: Permission[] = [];
+  readonly topicPermissions: TopicPermission[] = [];
   readonly changes: PlannedChange[] = [];
   readonly notes: Note[] = [];
   readonly #file: Fields;
   readonly #only: string | undefined;
   /** What is left out, so that what depends on it is too. */
   readonly #dropped = new Set<string>();
-  readonly #withheld = new Map<string, NonNullable<Permission['withheld']>>();
   readonly #lockedVhosts = new Set<string>();
 
   constructor(file: Fields, only: string | undefined) {
@@ -132,9 +144,11 @@ class Planner {
     if (limits.length > 0) this.notes.push({ at, message: `its limits are left out: ${limits.join(', ')}` });
   }
 
-  #vhost(entry: Fields): void {
+  #vhost(entry: Fields, at: string): void {
     if (!isVhostName(entry.text('name'))) throw badRequest(VHOST_RULE);
     this.vhosts.set(entry.text('name'), vhostOf(entry));
+    if (String(entry.table('metadata').protected_from_deletion) === 'true')
+      this.notes.push({ at, message: 'its protection from deletion is left out, so an administrator can delete it' });
   }
 
   #user(entry: Fields, at: string): void {
@@ -158,17 +172,18 @@ class Planner {
 
   /** Rules cannot tell routing keys apart, so a user who is limited to some loses the right on that exchange. */
   #topicPermission(entry: Fields, at: string): void {
-    const limited = (['write', 'read'] as const).filter((kind) => !/^\^?\.\*\$?$/.test(entry.text(kind, '')));
-    const key = this.#named('permission of', 'user', entry);
+    const limited = (['write', 'read'] as const).filter((kind) => !ANY_KEY.test(entry.text(kind, '')));
     const exchange = entry.text('exchange');
     if (!entry.has('vhost') && this.#only === undefined) throw badRequest("'vhost' is missing");
-    this.#withheld.set(key, [...(this.#withheld.get(key) ?? []), ...limited.map((action) => ({ action, exchange }))]);
-    const message = `left out: rules do not depend on routing keys, so ${limited.join(' and ')} on exchange '${exchange}' is denied`;
-    // In RabbitMQ's regular expressions, a dot matches no line break.
-    const isAnchored = ['write', 'read'].some((kind) => entry.text(kind, '') === '^.*$');
-    const rest = isAnchored ? 'only routing keys with a line break' : 'nothing';
+    // One from another virtual host is left out with its permission, and must not lift a denial in this one.
+    const isForeign = entry.text('vhost', this.#only) !== this.#vhostOf(entry);
+    if (!isForeign || limited.length > 0)
+      this.topicPermissions.push({ user: entry.text('user'), vhost: this.#vhostOf(entry), exchange, limited });
+    const isNearlyAny = limited.some((kind) => entry.text(kind, '') === '^.*$');
+    const hint = isNearlyAny ? "; '^.*$' refuses keys with a line break, so write '.*' to allow every key" : '';
+    const message = `left out: rules do not depend on routing keys, so ${limited.join(' and ')} on exchange '${exchange}' is denied${hint}`;
     this.notes.push(
-      limited.length > 0 ? { at, message } : { at, message: `left out: it limits ${rest}`, harmless: true },
+      limited.length > 0 ? { at, message } : { at, message: 'left out: it limits nothing', harmless: true },
     );
   }
 
@@ -179,8 +194,7 @@ class Planner {
     if (this.#lockedVhosts.has(permission.vhost)) throw badRequest('a limit of 0 locks the vhost');
     this.#needs(`user '${permission.user}'`);
     this.#needs(`vhost '${permission.vhost}'`);
-    const withheld = this.#withheld.get(at) ?? [];
-    this.permissions.push({ ...permission, ...(withheld.length > 0 && { withheld }) });
+    this.permissions.push(permission);
     for (const message of narrowings(permission)) this.notes.push({ at, message });
   }
 

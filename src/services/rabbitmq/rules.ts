@@ -5,12 +5,17 @@ import { type NameSet, translate } from './patterns.ts';
 
 export const PERMISSION_KINDS = ['configure', 'write', 'read'] as const;
 
+interface WithheldRight {
+  readonly action: 'read' | 'write';
+  readonly exchange: string;
+}
+
 /** Part of the storage format. */
 export interface Permission extends Readonly<Record<(typeof PERMISSION_KINDS)[number], string>> {
   readonly user: string;
   readonly vhost: string;
   /** The rights that a topic permission limited to some routing keys. */
-  readonly withheld?: readonly { readonly action: 'read' | 'write'; readonly exchange: string }[];
+  readonly withheld?: readonly WithheldRight[];
 }
 
 const ACTIONS_OF: Readonly<Record<(typeof PERMISSION_KINDS)[number], readonly Action[]>> = {
@@ -39,16 +44,16 @@ export const policyRule = (user: string, vhost: string): AclRule => ({
   ...policyScope(vhost),
 });
 
+export const denialOf = (user: string, vhost: string, { action, exchange }: WithheldRight): AclRule => ({
+  ...clusterRule(user, action),
+  effect: 'deny',
+  type: 'exchange',
+  name: vhostPrefix(vhost) + exchange,
+});
+
 export function rulesOf(permission: Permission): AclRule[] {
   const { user, vhost, withheld = [] } = permission;
-  const denials = withheld.map(
-    ({ action, exchange }): AclRule => ({
-      ...clusterRule(user, action),
-      effect: 'deny',
-      type: 'exchange',
-      name: vhostPrefix(vhost) + exchange,
-    }),
-  );
+  const denials = withheld.map((right) => denialOf(user, vhost, right));
   const translated = PERMISSION_KINDS.flatMap((kind) => {
     const { allowed, excepted } = translate(permission[kind]);
     const rules = (effect: AclRule['effect'], sets: readonly NameSet[]): AclRule[] =>

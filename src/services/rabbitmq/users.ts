@@ -7,7 +7,16 @@ import type { VhostListing } from '../../model/amqp/management.ts';
 import type { UserDescription } from '../../requests/access.ts';
 import { missing } from './errors.ts';
 import { chunks, type Management } from './management.ts';
-import { clusterRule, isInVhost, type Permission, policyRule, ruleKey, rulesOf, TAG_ACTIONS } from './rules.ts';
+import {
+  clusterRule,
+  denialOf,
+  isInVhost,
+  type Permission,
+  policyRule,
+  ruleKey,
+  rulesOf,
+  TAG_ACTIONS,
+} from './rules.ts';
 
 export interface User {
   readonly name: string;
@@ -90,6 +99,16 @@ export class Users {
   isNative(name: string): boolean {
     const account = this.#accounts.get(name);
     return account !== undefined && (account.admin || !!account.hasSigningKey || !!account.mechanisms?.length);
+  }
+
+  hasAccount(name: string): boolean {
+    return this.#accounts.has(name);
+  }
+
+  /** The denials for topic permissions that are still in force, even if other rules of the permission have changed. */
+  withheld(user: string, vhost: string): NonNullable<Permission['withheld']> {
+    const stored = this.#documents.get(permissionKey(user, vhost)) as Permission | undefined;
+    return stored?.withheld?.filter((right) => this.#has(denialOf(user, vhost, right))) ?? [];
   }
 
   permission(user: string, vhost: string): Permission | undefined {

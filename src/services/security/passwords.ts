@@ -99,6 +99,8 @@ export class Passwords {
   /** Takes as long for a missing account as for a wrong password, unless the account has an imported hash. */
   async verify(account: Secrets | undefined, password: string, user = '', queue: Queue = 'other'): Promise<boolean> {
     if (password.length > SECRET_CHARS_MAX) return false;
+    // RabbitMQ refuses an empty password even if the hash matches.
+    if (password === '' && account?.passwordHash?.startsWith('$rabbitmq-')) return false;
     const fingerprint = this.#fingerprint(password);
     if (account !== undefined && this.#knows(account, fingerprint)) return true;
     const key = `${queue} ${fingerprint} ${account?.stamp} ${user}`;

@@ -11,6 +11,7 @@ import { planDefinitions } from '../../../src/services/rabbitmq/import-plan.ts';
 import { drain, send } from '../../support/amqp/harness.ts';
 import { ALL, managedNode, PASSWORD } from '../../support/amqp/management-harness.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
+import { apiClient, basic } from '../../support/http.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'callboard-definitions-'));
 const { node, api, call, login, server } = await managedNode();
@@ -96,6 +97,44 @@ test.serial('an import can be repeated, keeps passwords, and grants no more than
   t.like(exported, { ...WHOLE, users: [{ name: 'admin', password_hash: '' }, ...users.slice(0, 3)], permissions });
   await api('POST /definitions?partial=true', exported);
   t.deepEqual(await api('GET /definitions'), exported);
+});
+
+test.serial('a topic permission binds until another one replaces it, and an export keeps it', async (t) => {
+  const exchange = 'amq.topic';
+  const permissions = [{ user: 'keyed', vhost: '/', ...ALL }];
+  const limit = (write: string) => ({
+    topic_permissions: [{ user: 'keyed', vhost: '/', exchange, write, read: '.*' }],
+  });
+  const mayPublishAfter = async (definitions: object): Promise<boolean> => {
+    await api('POST /definitions?partial=true', definitions);
+    const { channel } = await login(t, '/', 'keyed', 'keyed-sécret');
+    return send(channel, 'a\nb', 'a', {}, exchange).then(
+      () => true,
+      () => false,
+    );
+  };
+  t.true(await mayPublishAfter({ users: [user('keyed')], permissions }));
+  t.false(await mayPublishAfter({ users: [], ...limit('^.*$') }));
+  t.false(await mayPublishAfter({ permissions }));
+  const { topic_permissions } = await api('GET /definitions');
+  t.true(await mayPublishAfter({ permissions, ...limit('.*') }));
+  t.false(await mayPublishAfter({ permissions, topic_permissions }));
+});
+
+test.serial('a password that RabbitMQ refuses does not log in', async (t) => {
+  const password_hash = Buffer.concat([Buffer.from('salt'), createHash('sha256').update('salt').digest()]);
+  const users = [{ ...user('blank'), password_hash: password_hash.toString('base64') }, user('cleared')];
+  const statusOf = async (name: string, password: string) =>
+    (await apiClient(`http://127.0.0.1:${node.admin.port}`, basic(name, password)).attempt('GET /login')).status;
+  await api('POST /definitions', { users });
+  t.deepEqual([await statusOf('blank', ''), await statusOf('cleared', 'cleared-sécret')], [401, 200]);
+  await api('POST /definitions', { users: [{ ...user('cleared'), password_hash: '' }] });
+  t.is(await statusOf('cleared', 'cleared-sécret'), 401);
+});
+
+test("the loss of a virtual host's protection is reported", (t) => {
+  const { notes } = planDefinitions({ vhosts: [{ name: 'a', metadata: { protected_from_deletion: true } }] });
+  t.regex(notes[0]?.message ?? '', /protection from deletion is left out/);
 });
 
 test.serial('a conflict fails the command, and the rest is imported', async (t) => {

@@ -1,9 +1,11 @@
 /** Exports and imports definitions. */
+import { groupBy } from '../../../model/collections.ts';
 import { MIB } from '../../../model/limits.ts';
 import { badRequest } from '../../rabbitmq/errors.ts';
 import { applyDefinitions } from '../../rabbitmq/import.ts';
 import { type Note, planDefinitions } from '../../rabbitmq/import-plan.ts';
 import type { Management } from '../../rabbitmq/management.ts';
+import type { Permission } from '../../rabbitmq/rules.ts';
 import { Users } from '../../rabbitmq/users.ts';
 import { listVhosts } from '../../rabbitmq/vhosts.ts';
 import { storedClusterName, versionsOf } from './overview.ts';
@@ -41,6 +43,15 @@ async function contentsOf(management: Management, vhost: string) {
   };
 }
 
+/** Without these, an import of the export would grant what an earlier import has denied. */
+function topicPermissionsOf({ user, vhost, withheld = [] }: Permission): object[] {
+  return [...groupBy(withheld, ({ exchange }) => exchange)].map(([exchange, rights]) => {
+    // The first pattern matches no key, not even the empty one.
+    const patternOf = (kind: string): string => (rights.some(({ action }) => action === kind) ? '(?!)' : '.*');
+    return { user, vhost, exchange, write: patternOf('write'), read: patternOf('read') };
+  });
+}
+
 async function exportAll({ broker, management }: Call): Promise<object> {
   const [users, vhosts, clusterName] = await Promise.all([
     Users.load(management),
@@ -55,7 +66,7 @@ async function exportAll({ broker, management }: Call): Promise<object> {
     users: await userViews(broker, users.all),
     vhosts: vhosts.map(vhostDefinition),
     permissions: users.permissions.map(permissionView),
-    topic_permissions: [],
+    topic_permissions: users.permissions.flatMap(topicPermissionsOf),
     global_parameters: clusterName === undefined ? [] : [{ name: 'cluster_name', value: clusterName }],
     ...Object.fromEntries(sections.map((section) => [section, contents.flatMap((one): object[] => one[section])])),
   };

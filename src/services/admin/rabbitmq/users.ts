@@ -99,8 +99,8 @@ export function permissionRoutes(router: Router): void {
     const [narrowing] = narrowings(permission);
     if (narrowing !== undefined) throw badRequest(`${narrowing}. Write it like ^(orders|billing\\..*)$`);
     const users = await Users.load(call.management);
-    const withheld = users.permission(user, vhost)?.withheld;
-    return created(call, await users.permit(user, vhost, { ...permission, ...(withheld && { withheld }) }));
+    const withheld = users.withheld(user, vhost);
+    return created(call, await users.permit(user, vhost, { ...permission, ...(withheld.length > 0 && { withheld }) }));
   });
 
   router.delete('/permissions/:vhost/:user', 'admin', async ({ management, params: { vhost, user } }) => {
