@@ -170,7 +170,8 @@ export class Api {
             if (ended !== null) throw ended;
           };
           const result = await handler(input as never).catch(async (error: unknown) => {
-            await requireLogin();
+            // A logout that fails has ended the login on this node, and must still report that others may accept it.
+            if (path !== '/login') await requireLogin();
             throw error;
           });
           // A read may have waited, whereas a change that has happened must be reported.
