@@ -120,6 +120,7 @@ class Reader {
   readonly #limits = new Map<string, Record<string, number>>();
   /** The first line that loads a plugin. */
   plugin: Directive | undefined;
+  hasRetainCheckLine = false;
   readonly #path: string;
   readonly #report: Report;
   readonly #sections: Listener[] = [];
@@ -229,6 +230,7 @@ class Reader {
     if (this.#hasBridge && (OF_BRIDGE.has(name) || /^(bridge|remote|local)_/.test(name))) return;
     if (this.plugin && /^(auth|plugin)_opt_/.test(name)) return;
     this.#hasBridge ||= name === 'connection';
+    this.hasRetainCheckLine ||= name === 'check_retain_source';
     if (name === 'connection') this.#report(at, `skipped the bridge ${value}: define it under connectors`);
     else if (UNENFORCED.has(name))
       this.#report(at, `skipped ${name}: it has no equivalent, and ${UNENFORCED.get(name)}`);
@@ -246,5 +248,9 @@ class Reader {
 export function readConfiguration(path: string, report: Report) {
   const reader = new Reader(path, report);
   reader.read(path);
-  return { listeners: reader.listeners(), limits: reader.limits(), plugin: reader.plugin };
+  const listeners = reader.listeners();
+  const acl = listeners.find(({ options }) => options.has('acl_file'))?.options.get('acl_file');
+  if (acl && !reader.hasRetainCheckLine)
+    report(acl.at, `check_retain_source is on by default, but ${UNENFORCED.get('check_retain_source')}`);
+  return { listeners, limits: reader.limits(), plugin: reader.plugin };
 }

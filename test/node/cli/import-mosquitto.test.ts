@@ -71,7 +71,11 @@ test('listeners and limits become settings, also from files that Windows has sav
       'mqtt.onDenied': 'drop',
       'auth.allowCleartext': true,
     });
-    t.deepEqual([users.map(({ name }) => name), notes], [['lamp'], '']);
+    t.deepEqual(
+      users.map(({ name }) => name),
+      ['lamp'],
+    );
+    t.regex(notes, /^\S+ check_retain_source is on by default.*$/);
   }
 });
 
@@ -93,6 +97,22 @@ test('no listener is opened wider than it was', (t) => {
   t.like(plan('listener 1883\nallow_anonymous true').settings, { insecure: true });
 });
 
+test('an option that limited clients is reported with what a node allows instead', (t) => {
+  const lines = [
+    'max_qos 0',
+    'retain_available false',
+    'accept_protocol_versions 5',
+    'allow_zero_length_clientid false',
+    'check_retain_source true',
+  ];
+  for (const line of lines)
+    t.regex(
+      plan(`listener 1883\n${SECURED}\n${line}`, { passwd: '', acl: '' }).notes,
+      /^mosquitto.conf:4 skipped .*, and a node /,
+      line,
+    );
+});
+
 test('what cannot be taken is reported by line, without secrets', (t) => {
   const { notes, users } = plan(
     `listener 1883\n${SECURED}\nconnection cloud\nremote_password hunter2\ntopic # both\nmax_qos 1\nmax_queued_messages 0\nplugin /x.so\nplugin_opt_key hunter2`,
@@ -103,7 +123,7 @@ test('what cannot be taken is reported by line, without secrets', (t) => {
   );
   t.deepEqual(
     notes.match(/^\S+/gm),
-    ['4', '7', '8', '9']
+    ['4', '7', '8', '3', '9']
       .map((line) => `mosquitto.conf:${line}`)
       .concat('passwd:1', 'passwd:2', 'passwd:4', 'passwd:5', 'acl:2', 'acl:3', 'acl:4'),
   );
