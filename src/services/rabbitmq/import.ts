@@ -1,5 +1,4 @@
 /** Applies a plan of definitions. It adds and replaces, never deletes, and can be repeated. */
-import { randomBytes } from 'node:crypto';
 import { CallboardError } from '../../client/errors.ts';
 import type { AmqpChange } from '../../model/amqp/management.ts';
 import { groupBy } from '../../model/collections.ts';
@@ -22,7 +21,9 @@ export interface ImportOutcome {
 }
 
 /** No password has this hash. Unlike a random password, it leaves the account to later imports. */
-const unknownSecret = () => ({ passwordHash: `$rabbitmq-sha256$${randomBytes(36).toString('base64')}` });
+const unknownSecret = () => ({
+  passwordHash: `$rabbitmq-sha256$${btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(36))))}`,
+});
 
 /** As in RabbitMQ, a topic permission lasts until another one for its exchange replaces it. */
 function withDenials(
