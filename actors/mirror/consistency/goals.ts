@@ -16,7 +16,6 @@ import type { Lags } from '../manager/lag.ts';
 
 const WAIT_MS = 1_000;
 const POLL_MS = 100;
-const FLOWING_MS = 5_000;
 /** Stands for the partitions of a topic that have no copy. */
 const NO_COPY = -1 as PartitionId;
 const UNKNOWN = Number.POSITIVE_INFINITY;
@@ -47,12 +46,14 @@ export class Goals {
   ) {
     this.#host = host;
     this.#lags = lags;
-    for (const { name, partitions, mirror } of copies) {
+    for (const { name, partitions, mirror, origin } of copies) {
       const found = described.get(name);
       if (found === undefined || !isSameTopic(found.id, mirror?.sourceTopic ?? '')) {
         this.gone.add(name);
         continue;
       }
+      // Every restart of the source stops such a copy, and would otherwise hold back all offsets and queues.
+      if (origin?.isInMemory) continue;
       const ends = new Map<PartitionId, number>();
       for (const [index, log] of partitions.entries()) {
         const [{ isFresh, end, sourceEnd }, place] = [lags.of(log), found.partitions[index]];
@@ -68,13 +69,6 @@ export class Goals {
   /** The names of the topics that lack records. */
   get lagging(): string[] {
     return [...this.#ends.keys()];
-  }
-
-  /** Those of them that are only slow, and neither stalled nor stopped. */
-  get flowing(): string[] {
-    const since = this.#host.context.monotonic() - FLOWING_MS;
-    const isFlowing = (log: PartitionId): boolean => log !== NO_COPY && (this.#lags.of(log).gainedAt ?? since) > since;
-    return [...this.#ends].flatMap(([name, ends]) => ([...ends.keys()].some(isFlowing) ? name : []));
   }
 
   /** Gives the copies a moment, which under normal load is enough. */
@@ -100,7 +94,6 @@ export class Goals {
       const lag = goals.#lags.of(log);
       if (measured.end > (lag.end ?? 0)) {
         lag.end = measured.end;
-        if (measured.end < end) lag.gainedAt = goals.#host.context.monotonic();
         goals.#idle.delete(log);
       }
       if (measured.end >= end) goals.#reach(name, log);

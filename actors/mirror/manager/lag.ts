@@ -15,8 +15,6 @@ export interface PartitionLag {
   begin: number;
   /** When `sourceEnd` was first seen, on the monotonic clock. */
   grewAt: number;
-  /** When the copy was last found to have grown without catching up, on the monotonic clock. */
-  gainedAt?: number;
   /** Both ends were read by the last measurement. */
   isFresh: boolean;
   /** The latest time at which the source is known to have had no more than the copy has, in Unix ms. */
@@ -119,8 +117,6 @@ export class Lags {
     if (typeof sourceEnd === 'number' && sourceEnd !== lag.sourceEnd)
       [lag.sourceEnd, lag.grewAt] = [sourceEnd, this.#host.context.monotonic()];
     if (!(reading instanceof MirrorError)) {
-      if (reading.end > (before ?? reading.end) && reading.end < (lag.sourceEnd ?? 0))
-        lag.gainedAt = this.#host.context.monotonic();
       lag.begin = reading.begin;
       lag.end = reading.end;
       if (lag.goal !== null && reading.end >= lag.goal.end)

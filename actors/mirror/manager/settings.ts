@@ -55,6 +55,7 @@ export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefin
       firstIds: firstIdsOf(facts),
       followed,
       consumers,
+      ...(settings.engine === 'memory' && { isInMemory: true }),
     },
     ...(mappedBy && { mappedBy }),
     ...(grownAt && { grownAt }),

@@ -94,11 +94,12 @@ export class Adopter {
       selected.filter(({ id }) => !held.has(id)),
       topics === null,
     );
-    for (const stage of earlier)
-      plan.addEarlier(
-        new Plan(host, yield* survey(stage.cut), whole.own, this.#selected(stage.topics), false),
-        stage.cut.at,
-      );
+    for (const stage of earlier) {
+      const topics = this.#selected(stage.topics);
+      const older = new Plan(host, yield* survey(stage.cut), whole.own, topics, false);
+      older.takeSchedules(new Plan(host, yield* survey(stage.scheduleCut), whole.own, topics, false));
+      plan.addEarlier(older, stage);
+    }
     return plan;
   }
 
@@ -193,9 +194,10 @@ export class Adopter {
   *#run(begun: Adoption): Task {
     const adoption = begun.cut === undefined && !begun.isInstalled ? yield* this.#chooseStages(begun) : begun;
     const { topics, isInstalled, cut = this.#owner.state.saved, later: [next, ...later] = [] } = adoption;
+    const { scheduleCut = cut } = adoption;
     if (topics === null) yield* this.#owner.end();
-    const plan = cut !== undefined && !isInstalled ? yield* this.#install(adoption, cut) : undefined;
-    yield* this.#makeWritable(adoption, cut, plan);
+    const plan = cut && scheduleCut && !isInstalled ? yield* this.#install(adoption, cut, scheduleCut) : undefined;
+    yield* this.#makeWritable(adoption, scheduleCut, plan);
     if (next === undefined) return yield* this.#store(adoption, null);
     const following = { ...adoption, ...next, later, ends: [], isInstalled: false };
     yield* this.#store(adoption, following);
@@ -207,7 +209,9 @@ export class Adopter {
     if (cuts.length === 0) throw damage('the copied state was deleted');
     const selection = { topics: this.#selected(adoption.topics), isPlanned: adoption.wasPlanned ?? false };
     const stages = yield* stagesOf(this.#host, cuts, selection, (cut) => this.#survey(cut));
-    const [first, ...later] = [...stages.slice(0, -1), { cut: cuts[0] as SavedCut, topics: adoption.topics }];
+    const [first, ...later] = stages.map((stage) =>
+      stage === stages.at(-1) ? { ...stage, topics: adoption.topics } : stage,
+    );
     const staged = { ...adoption, ...first, later };
     yield* this.#store(adoption, staged);
     return staged;
@@ -233,16 +237,17 @@ export class Adopter {
     return { ...adoption, ends };
   }
 
-  *#install(begun: Adoption, cut: SavedCut): Task<Plan> {
+  *#install(begun: Adoption, cut: SavedCut, scheduleCut: SavedCut): Task<Plan> {
     const host = this.#host;
     const { state, mirror } = this.#owner;
     const adoption = yield* this.#suspend(begun);
     const own = yield* Side.own(host, new Map(adoption.ends));
     const plan = yield* this.#plan(cut, own, adoption.topics);
+    if (scheduleCut.at !== cut.at) plan.takeSchedules(yield* this.#plan(scheduleCut, own, adoption.topics));
     const logs = [...new Set([...adoption.logs, ...plan.logs])];
     if (logs.length > adoption.logs.length) {
       yield* this.#store(adoption, { ...adoption, logs });
-      return yield* this.#install({ ...adoption, logs }, cut);
+      return yield* this.#install({ ...adoption, logs }, cut, scheduleCut);
     }
     // A coordinator that is in use and does not answer keeps retention from deleting anything.
     const owners = logs.map((log) =>
@@ -250,7 +255,7 @@ export class Adopter {
     );
     const marks = (keys: readonly string[]) => keys.map((key) => ({ key, json: 'true' }));
     yield* host.write(marks(owners.map(({ name }) => name)), IN_USE_DOCUMENTS);
-    yield* host.write(marks(cut.markers).filter(markedBy), FORMATS_DOCUMENTS);
+    yield* host.write(marks(scheduleCut.markers).filter(markedBy), FORMATS_DOCUMENTS);
     const topics = this.#selected(adoption.topics);
     const used = new Set([...plan.adopted.values()].flatMap((unit) => [...unit.topics]));
     const rewind = rewindOf(host.metadata.documents, mirror.id);
@@ -264,12 +269,8 @@ export class Adopter {
         return [log, Math.min(offset, limit)] as const;
       },
     );
-    yield* this.#write(
-      adoption,
-      plan,
-      new Entries(Side.source(host, cut.logs, state.topicOf(cut), topics), new Map(ends)),
-      own,
-    );
+    const sideOf = (one: SavedCut): Side => Side.source(host, one.logs, state.topicOf(one), topics);
+    yield* this.#write(adoption, plan, new Entries(sideOf(cut), new Map(ends)), own, sideOf(scheduleCut));
     yield* installDefinitions(host, mirror, plan, state.definitionsOf(cut));
     const reached = topics.filter(({ id }) => !cut.behind?.includes(id));
     yield* installPositions(host, reached, state.definitions);
@@ -277,11 +278,11 @@ export class Adopter {
     return plan;
   }
 
-  *#write({ logs, ends, token }: Adoption, plan: Plan, source: Entries, own: Side): Task {
+  *#write({ logs, ends, token }: Adoption, plan: Plan, source: Entries, own: Side, schedules = source.side): Task {
     assert(ends.length === logs.length, 'a state log must be suspended before its state is replaced');
     const schedulers = logs.filter((log) => !isQueueLog(log));
     yield* new QueueMerge(plan, source, new Entries(own, new Map()), logs.filter(isQueueLog), token).install();
-    yield* installSchedules(source.side, own, schedulers, token);
+    yield* installSchedules(schedules, own, schedulers, token);
   }
 
   *#makeWritable(

@@ -240,7 +240,7 @@ export class StateCopy {
     const isStill = (topic: TopicId): boolean => before?.has(topic) ?? true;
     const gone = [...new Set([...(cut.gone ?? []), ...idsOf(goals.gone).filter(isStill)])];
     const lagging = [...idsOf(goals.lagging), ...this.#frozen].filter(isStill);
-    return { ...cut, behind: [...new Set([...gone, ...lagging])], gone, flowing: cut.flowing ?? idsOf(goals.flowing) };
+    return { ...cut, behind: [...new Set([...gone, ...lagging])], gone };
   }
 
   /** @param all the latest first. */
@@ -347,7 +347,6 @@ export class StateCopy {
       ...cut,
       behind: follow(cut.behind),
       gone: follow(cut.gone),
-      flowing: follow(cut.flowing),
     }));
     this.#goals.clear();
     if (latest !== undefined)

@@ -5,6 +5,7 @@ import { groupBy } from '../../../src/model/collections.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
+import type { Stage } from '../../../src/model/mirror/state.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { MirrorHost } from '../host.ts';
 import { counted, MQTT_UNIT, type Survey, scheduleUnit, titleOf, type Unit } from './survey.ts';
@@ -53,8 +54,16 @@ export class Plan {
     return [...new Set([...this.adopted.values()].map(titleOf))].filter(Boolean).sort();
   }
 
+  /** Adopts the delayed messages of the same topics from the plan of a later cut instead. */
+  takeSchedules(later: Plan): void {
+    for (const [key, { kind }] of this.adopted) if (kind === 'schedule') this.adopted.delete(key);
+    for (const unit of later.adopted.values()) if (unit.kind === 'schedule') this.#add(this.adopted, unit);
+    for (const log of later.logs) this.logs.add(log);
+    this.conflicts.push(...later.conflicts.filter((conflict) => !this.conflicts.includes(conflict)));
+  }
+
   /** For a report: adds the plan of the topics that take their state from an earlier cut, which is promoted first. */
-  addEarlier(earlier: Plan, at: number): void {
+  addEarlier(earlier: Plan, { cut: { at }, scheduleCut }: Stage): void {
     const names = this.#topicsOf(earlier.topics).map(({ name }) => name);
     // A queue that has lost its topics since does not replace the one that the earlier stage adopts.
     for (const [key, unit] of earlier.adopted) if (!this.adopted.get(key)?.topics.size) this.#add(this.adopted, unit);
@@ -66,7 +75,7 @@ export class Plan {
     );
     this.notes.push(
       ...earlier.notes,
-      `the queues and delayed messages of ${names.join(', ')} are ${Math.round((this.#host.context.now() - at) / 1_000)} s old, because the source has deleted a topic that they use, or later state needs records that are not copied`,
+      `the queues${scheduleCut.at === at ? ' and delayed messages' : ''} of ${names.join(', ')} are ${Math.round((this.#host.context.now() - at) / 1_000)} s old, because the source has deleted a topic that they use, or later state needs records that are not copied`,
     );
   }
 

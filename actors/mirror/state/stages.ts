@@ -1,10 +1,11 @@
 /** Divides the topics of a promotion among the saved cuts, so that no adopted state rests on a record that is missing. */
+import { groupBy } from '../../../src/model/collections.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { SavedCut, Stage } from '../../../src/model/mirror/state.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
-import { cutOf, withDependents } from './cuts.ts';
+import { withDependents } from './cuts.ts';
 import { movesUnit, type Survey } from './survey.ts';
 
 export interface Selection {
@@ -28,14 +29,9 @@ function dependenciesIn({ metadata }: MirrorHost, { units }: Survey, gone: reado
   });
 }
 
-/** False during the first copy of a topic, which may take hours. */
-function hasCaughtUp({ metadata }: MirrorHost, cuts: readonly SavedCut[], topic: TopicId): boolean {
-  const { behind = [], at = 0 } = cutOf(cuts, topic) ?? {};
-  return !behind.includes(topic) && at >= (metadata.topic(topic)?.createdAt ?? 0);
-}
-
 /**
- * The oldest stage comes first. The last one has the latest cut, even if no topic is left for it.
+ * Queues and sessions wait for every topic, because their workers may have written to any. Delayed messages wait only for
+ * what they rest on themselves. The oldest stage comes first. The last one has the latest cut, even if no topic is left for it.
  * @param cuts the latest first.
  */
 export function* stagesOf(
@@ -45,19 +41,24 @@ export function* stagesOf(
   survey: (cut: SavedCut) => Task<Survey>,
 ): Task<(Stage & { readonly topics: readonly TopicId[] })[]> {
   const selected = new Set(topics.map(({ id }) => id));
-  const stages = [];
+  const stages: (Stage & { readonly topics: readonly TopicId[] })[] = [];
+  const scheduleCuts = new Map<TopicId, SavedCut>();
   let left = [...selected];
   for (const cut of cuts) {
     const { behind = [], gone = [] } = cut;
     const isLast = cut === cuts.at(-1);
     const lagging = behind.filter((topic) => !isLast && !gone.includes(topic) && (!isPlanned || selected.has(topic)));
     const units = lagging.length > 0 ? dependenciesIn(host, yield* survey(cut), gone) : [];
-    const isSlow = lagging.some((topic) => cut.flowing?.includes(topic) && hasCaughtUp(host, cuts, topic));
-    const consumed = isSlow ? units.flatMap((unit) => (unit.hasWorkers ? unit.topics : [])) : [];
-    const held = withDependents([...lagging, ...consumed], units);
-    for (const topic of isLast ? [] : gone) held.add(topic);
-    const taken = left.filter((topic) => !held.has(topic));
-    if (taken.length > 0 || stages.length === 0) stages.unshift({ cut, topics: taken });
+    const heldBy = (topics: readonly TopicId[]) => new Set([...withDependents(topics, units), ...(isLast ? [] : gone)]);
+    const unready = heldBy(lagging);
+    const held = heldBy([...lagging, ...units.flatMap((unit) => (unit.hasWorkers ? unit.topics : []))]);
+    for (const topic of left) if (!unready.has(topic) && !scheduleCuts.has(topic)) scheduleCuts.set(topic, cut);
+    const taken = groupBy(
+      left.filter((topic) => !held.has(topic)),
+      (topic) => scheduleCuts.get(topic) ?? cut,
+    );
+    for (const [scheduleCut, topics] of taken) stages.unshift({ cut, scheduleCut, topics });
+    if (stages.length === 0) stages.push({ cut, scheduleCut: cut, topics: [] });
     left = left.filter((topic) => held.has(topic));
     if (left.length === 0) break;
   }

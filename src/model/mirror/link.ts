@@ -117,6 +117,8 @@ export interface TopicOrigin {
   readonly followed: readonly string[];
   /** The groups of the source's plugins that read the topic. The same plugins here wait for the promotion. */
   readonly consumers?: readonly string[];
+  /** The source keeps the topic only in memory, so nothing durable rests on its records. */
+  readonly isInMemory?: boolean;
   /** Set by the promotion: where the copied records end in each partition. */
   readonly copiedTo?: readonly number[];
   /** Set by the promotion, in Unix ms. */

@@ -64,8 +64,6 @@ export interface SavedCut extends Omit<StateCut, 'definitions'> {
   readonly topic: TopicId | null;
   /** The copies that lack records from before the cut, or are `gone`. */
   readonly behind?: readonly TopicId[];
-  /** The copies that were only slow when the cut was taken. Queues wait for these, as their workers may write there. */
-  readonly flowing?: readonly TopicId[];
   /** The copies whose topic the source had deleted. */
   readonly gone?: readonly TopicId[];
   /** In the document of the latest cut: those that are kept for the topics that are behind it, the latest first. */
@@ -76,6 +74,8 @@ export interface SavedCut extends Omit<StateCut, 'definitions'> {
 export interface Stage {
   readonly topics: readonly TopicId[] | null;
   readonly cut: SavedCut;
+  /** The cut with the topics' delayed messages. It is a later one if only the workers of queues hold the topics back. */
+  readonly scheduleCut: SavedCut;
 }
 
 /** The key of the {@link Adoption}. A cluster runs one at a time. */
@@ -95,8 +95,9 @@ export interface Adoption {
   readonly wasPlanned?: boolean;
   /** Set at the end of a rehearsal, which adopts nothing: the keys of the units that are removed. */
   readonly discards?: readonly string[];
-  /** Both are set once the stages are chosen. `topics` then has only those of the present stage. */
+  /** These are set once the stages are chosen. `topics` then has only those of the present stage. */
   readonly cut?: SavedCut;
+  readonly scheduleCut?: SavedCut;
   readonly later?: readonly Stage[];
 }
 

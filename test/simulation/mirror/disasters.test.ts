@@ -306,7 +306,7 @@ test('an open transaction holds back nothing until records wait behind it, and t
     yield* sites.trim(orders, 10);
     yield* sites.settle(rejected, 2, 'reject');
     yield* sites.settle(sent, 3);
-    yield* sites.schedule(mails, 4);
+    yield* sites.schedule(mails, 4, 100_000);
     yield* cluster.sleep(45_000);
     const status = yield* sites.status();
     t.deepEqual([status.offsetsHeldBy, status.stateHeldBy], [['invoices'], ['invoices']]);
@@ -318,13 +318,16 @@ test('an open transaction holds back nothing until records wait behind it, and t
     const { copied, notes } = yield* sites.promote();
     t.deepEqual(copied, [
       'queue failing (2 waiting messages)',
-      'queue mails (2 waiting messages)',
+      'queue mails (5 waiting messages)',
       'topic mails (4 delayed messages)',
     ]);
     t.regex(String(notes), /of (invoices, failing|failing, invoices) are \d+ s old.*continue at earlier offsets/);
     t.deepEqual([yield* sites.committed('orders'), yield* sites.committed('orders', 'new')], [2, 0]);
     t.deepEqual([yield* sites.records('orders'), yield* sites.waiting(rejected)], [all, letters]);
-    t.is((yield* sites.waiting(sent)).length, 2);
+    // Its workers may have written the invoices that are missing.
+    t.is((yield* sites.waiting(sent)).length, 5);
+    yield* cluster.sleep(70_000);
+    t.is((yield* sites.records('mails')).length, 9, 'each delayed message arrives once');
   }));
 
 test('a queue waits for a topic that is only slow, because its workers may write there', (t) =>
@@ -351,6 +354,31 @@ test('a queue waits for a topic that is only slow, because its workers may write
       all.filter((task) => !done.includes(task) && !waiting.includes(task)),
       [],
     );
+  }));
+
+test('the stopped copy of a topic in memory holds back neither offsets nor queues', (t) =>
+  simulate(t, function* (sites) {
+    const { source, cluster, primary } = sites;
+    const [tasks, cache] = [
+      yield* source.ensureTopic('tasks'),
+      yield* source.ensureTopic('cache', { engine: 'memory' }),
+    ];
+    const queue = yield* sites.declare(tasks);
+    yield* source.publish(tasks, 5);
+    yield* sites.mirror();
+    yield* source.publish(cache, 5);
+    yield* cluster.sleep(3_000);
+    yield* source.publish(cache, 5);
+    primary.crash('process');
+    cluster.start(primary);
+    yield* cluster.sleep(10_000);
+    yield* source.publish(cache, 20);
+    yield* sites.settle(queue, 3);
+    yield* sites.commit(tasks, 4);
+    yield* cluster.sleep(15_000);
+    t.like(yield* sites.status(), { problems: [{ topic: 'cache' }], offsetsHeldBy: [], stateHeldBy: [] });
+    yield* sites.promote();
+    t.deepEqual([yield* sites.committed('tasks'), (yield* sites.waiting(queue)).length], [4, 2]);
   }));
 
 test('a deleted topic keeps its last state, and keeps no other from being copied or trimmed', (t) =>
