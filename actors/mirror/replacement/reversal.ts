@@ -169,6 +169,14 @@ export class Reversal implements Replacer {
       yield* store({ ...progress, outcome: 'complete' });
       return yield* carryOut(host, mirror);
     }
+    const occupied = this.#occupied;
+    if (occupied !== undefined)
+      problems.push({ cause: 'groups', message: `the old topics cannot be replaced: ${occupied}; stop its consumers` });
+  }
+
+  /** The note on a group whose members keep its offsets from being copied. */
+  get #occupied(): string | undefined {
+    return this.#sync.findings.get('groups')?.notes.find((note) => note.endsWith('it has members here'));
   }
 
   /** A message may have been scheduled between the check of the command and the freeze. */
@@ -201,9 +209,8 @@ export class Reversal implements Replacer {
     if (failure !== null && !hasState(sync, { topics, since })) return failure.message;
     if (replacements.some(({ partitions }) => partitions.some((log) => !sync.lags.of(log).isFresh)))
       return 'waiting for partitions that have no leader';
-    const { problems = [], notes = [] } = sync.findings.get('groups') ?? {};
-    const occupied = notes.find((note) => note.endsWith('it has members here'));
-    if (occupied ?? problems[0]) return occupied ?? problems[0]?.message ?? null;
+    const uncopied = this.#occupied ?? sync.findings.get('groups')?.problems[0]?.message;
+    if (uncopied !== undefined) return uncopied;
     const awaited = sync.offsets.held.some(([, names]) => replacements.some(({ name }) => names.includes(name)));
     if (awaited && (sync.offsets.at ?? 0) < since) return 'waiting for the group offsets';
     const isWithheld = sync.state.withheld !== null && sync.state.saved === undefined;

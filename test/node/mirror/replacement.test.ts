@@ -5,7 +5,7 @@ import test from 'ava';
 import { connectAsync } from 'mqtt';
 import type { QueueMessage } from '../../../src/client/index.ts';
 import { linkedSite } from '../../support/mirror/counting-link.ts';
-import { caughtUp, recordsIn } from '../../support/mirror/support.ts';
+import { caughtUp, problemOf, recordsIn } from '../../support/mirror/support.ts';
 import { until } from '../../support/until.ts';
 
 const PORTS = { 'mqtt.port': 0, 'amqp.port': 0 };
@@ -265,4 +265,19 @@ test.serial('nothing of a rehearsal survives, even if the primary is lost during
   await standby.mirrors.resume('drill');
   await standby.mirrors.promote('drill', { force: true });
   await useEverything();
+});
+
+test.serial('a consumer that keeps a reversal from finishing is a problem, until it stops', async (t) => {
+  await primary.send('left', 'a');
+  await consume(primary, 'left', 1);
+  await mirror('left');
+  await standby.mirrors.promote('left', { force: true });
+  const consumer = primary.client.consumer({ topics: 'left', group: 'left', onError() {} });
+  const running = consumer.run(() => {});
+  await until(async () => (await primary.admin.describeGroup('left')).members.length);
+  const reversing = primary.mirrors.reverse('back', { from: standby.from, timeoutMs: 120_000 });
+  const problem = await until(() => problemOf(primary.client, 'back'), { retryErrors: true });
+  t.regex(problem.message, /cannot be replaced: group "left".* stop its consumers/);
+  await Promise.all([consumer.close(), running]);
+  t.like(await reversing, { topics: [{ topic: 'left', state: 'copying' }] });
 });
