@@ -30,10 +30,11 @@ export const writeFixture = (name: string, value: unknown): void =>
 /** `bytes` omits the trailing zeros of a preallocated file. */
 type ArchivedFile = [path: string, size: number, bytes: Uint8Array];
 
+/** Leaves out the reserves of disk space, which are random bytes. */
 export function archiveFolder(folder: string, archive = RELEASE_ARCHIVE): void {
   const paths = fs
     .readdirSync(folder, { recursive: true, encoding: 'utf8' })
-    .filter((path) => fs.lstatSync(join(folder, path)).isFile());
+    .filter((path) => fs.lstatSync(join(folder, path)).isFile() && !path.includes('reserve'));
   writeArchive(archive, paths, (path) => fs.readFileSync(join(folder, path)));
 }
 
