@@ -19,6 +19,7 @@ import { assert } from '../../src/model/assert.ts';
 import { CATALOG_PARTITION } from '../../src/model/ids.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
 import { MarkWriter, PendingMarks, readMark } from '../partition/replication/marks.ts';
+import { withReserves } from '../reserves.ts';
 import type { StateCodec } from '../state/record.ts';
 
 export interface StoredRaft {
@@ -94,12 +95,25 @@ export class RaftStorage {
     };
     this.#position = position + record.length;
     if (position > 0) {
-      assert(this.#file !== undefined, 'the first write creates the file');
-      disk.write(this.#file, [record], position, (error) => unlessFailed(error, written));
+      const file = this.#file;
+      assert(file !== undefined, 'the first write creates the file');
+      this.#store((ended) => disk.write(file, [record], position, ended), written);
       return;
     }
     if (this.#file !== undefined) disk.close(this.#file, IGNORE_RESULT);
-    disk.replace(METADATA_LOG_PATH, record, (error) => unlessFailed(error, () => this.#open(written)));
+    this.#store(
+      (ended) => disk.replace(METADATA_LOG_PATH, record, ended),
+      () => this.#open(written),
+    );
+  }
+
+  /** Any entry may be a deletion, or precede one, so all may use the reserves of a full disk. */
+  #store(write: (ended: (error: DiskError | null) => Continuation) => void, next: () => void): void {
+    withReserves(
+      this.#context,
+      (done) => write((error) => resume(() => done(error))),
+      (error) => unlessFailed(error, next).run(),
+    );
   }
 
   #open(done: () => void): void {

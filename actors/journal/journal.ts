@@ -13,11 +13,12 @@ import { GROUP_BYTES_MAX, Journal } from '../../src/core/log/journal/journal.ts'
 import { partitionsIn } from '../../src/core/log/journal/pack-set.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { fault } from '../../src/model/faults.ts';
-import type { Offset, PartitionId } from '../../src/model/ids.ts';
+import { CATALOG_PARTITION, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { type FormatRequired, metadataCacheAddress } from '../metadata-cache/contract.ts';
+import { type ReserveShare, withReserves } from '../reserves.ts';
 import {
   type JournalRequest,
   type JournalResponse,
@@ -61,6 +62,9 @@ class JournalActor implements Actor<Inbox> {
   readonly #wake: FirstDeadline;
   #hasAskedForFormat = false;
   #isStopping = false;
+  /** A batch of the catalog waits to be written. It may be a deletion, so it may use the reserves of a full disk. */
+  #hasCatalogBatch = false;
+  readonly #reserveShare = (): ReserveShare => (this.#hasCatalogBatch ? 'all' : 'none');
   /** Small batches were waiting when the last synchronous write ended. */
   #isContended = false;
   #draining = false;
@@ -312,6 +316,7 @@ class JournalActor implements Actor<Inbox> {
       this.#context.reply(from, { type: 'storeFailed', era, fault: reason } as JournalResponse);
       return;
     }
+    this.#hasCatalogBatch ||= message.partition === CATALOG_PARTITION;
     this.#journal.store(message);
   }
 
@@ -364,10 +369,12 @@ class JournalActor implements Actor<Inbox> {
         break;
       case 'stored': {
         const { era, upTo, durable } = effect;
+        if (effect.partition === CATALOG_PARTITION) this.#hasCatalogBatch = false;
         this.#context.callBack(effect.client, { type: 'stored', era, upTo, durable } as JournalResponse);
         break;
       }
       case 'failed':
+        if (effect.partition === CATALOG_PARTITION) this.#hasCatalogBatch = false;
         this.#context.reply(effect.client, {
           type: 'storeFailed',
           era: effect.era,
@@ -392,10 +399,14 @@ class JournalActor implements Actor<Inbox> {
   /** Preallocation takes long on any disk, and runs in the background, so it is not timed. */
   #prepare(journal: Journal<Address>, effect: JournalEffect<Address> & { kind: 'prepare' }): void {
     const startedAt = effect.fillBytes === 0 ? this.#timer.begin() : null;
-    this.#file.prepare(effect, (error) => {
+    const prepared = (error: DiskError | null): void => {
       if (startedAt !== null) this.#timer.end(startedAt, false);
       journal.prepared(this.#reportError(error));
-    });
+    };
+    // A failed attempt deletes a recycled file, and no reserve suffices for a preallocated one.
+    const share = (): ReserveShare =>
+      effect.recycle === null && effect.fillBytes === 0 ? this.#reserveShare() : 'none';
+    withReserves(this.#context, (done) => this.#file.prepare(effect, done), prepared, share);
   }
 
   /** While partitions wait to replay their batches, the others keep no cache. */
@@ -414,11 +425,17 @@ class JournalActor implements Actor<Inbox> {
     this.#context.count('journal_bytes', bytes.length);
     if (durable) this.#context.count('journal_syncs', 1);
     const startedAt = this.#timer.begin();
-    this.#file.write(bytes, position, durable, (error) => {
+    const written = (error: DiskError | null): void => {
       this.#timer.end(startedAt, durable);
       this.#isContended = durable && journal.hasSmallQueue;
       journal.written(this.#reportError(error), number);
-    });
+    };
+    withReserves(
+      this.#context,
+      (done) => this.#file.write(bytes, position, durable, done),
+      written,
+      this.#reserveShare,
+    );
   }
 
   #syncNow(journal: Journal<Address>): void {

@@ -16,13 +16,15 @@ import type { FlushPace } from '../../../src/core/log/partition/flush-pace.ts';
 import type { FlushSlots } from '../../../src/core/log/partition/flush-slots.ts';
 import type { Flushing, Work } from '../../../src/core/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
+import { awaitsSeal } from '../../../src/core/log/partition/retention.ts';
 import { isSealed, type Segment } from '../../../src/core/log/partition/segment.ts';
 import type { Producers } from '../../../src/core/log/producers/producers.ts';
-import { FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../src/model/ids.ts';
+import { CATALOG_PARTITION, FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { gather } from '../../messaging/gather.ts';
+import { type ReserveShare, withReserves } from '../../reserves.ts';
 import { ProducersFile } from './producers-file.ts';
 import { SpareSegment } from './spare-segment.ts';
 
@@ -284,6 +286,21 @@ export class PartitionWriter {
   }
 
   #write(segment: Segment, kind: FileKind, views: readonly Uint8Array[], position: number, done: OnDisk): void {
+    const write = (ended: OnDisk): void => this.#writeOnce(segment, kind, views, position, ended);
+    withReserves(this.#context, write, done, () => this.#reserveShare());
+  }
+
+  /**
+   * A flush may use the reserves of a full disk if a deletion waits for it: retention deletes only sealed segments, and the
+   * catalog refuses changes for a while after a failed write.
+   */
+  #reserveShare(): ReserveShare {
+    const log = this.#log;
+    if (log.partition === CATALOG_PARTITION || this.#flushing.hasRemovals) return 'flush';
+    return awaitsSeal(log, this.#context.now()) ? 'flush' : 'none';
+  }
+
+  #writeOnce(segment: Segment, kind: FileKind, views: readonly Uint8Array[], position: number, done: OnDisk): void {
     this.#open(segment, kind, (error, file) => {
       if (error !== null || file === null) {
         done(error);
@@ -386,8 +403,9 @@ export class PartitionWriter {
    * retention from freeing space.
    */
   #writeManifest(work: Work & { kind: 'manifest' }, done: OnDisk): void {
-    if (work.remove.length > 0) this.snapshot(() => this.#replaceManifest(work, done));
-    else this.#replaceManifest(work, done);
+    const replace = (ended: OnDisk): void => this.#replaceManifest(work, ended);
+    if (work.remove.length > 0) this.snapshot(() => withReserves(this.#context, replace, done));
+    else withReserves(this.#context, replace, done, () => this.#reserveShare());
   }
 
   #replaceManifest(work: Work & { kind: 'manifest' }, done: OnDisk): void {

@@ -1,12 +1,23 @@
 /** Real file systems on loop devices that fill up, shut down, or are mounted again. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { cacheId } from '../../../runtime/disk/cache-id.ts';
 import { connect } from '../../../src/client/index.ts';
+import { DELETION_RESERVES } from '../../../src/core/log/format/paths.ts';
 import { callboard, freePort, TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
@@ -137,3 +148,42 @@ for (const [type, options, mode] of [
     await client.admin().deleteTopic('orders');
     t.false((await client.admin().listTopics()).some(({ name }) => name === 'orders'));
   });
+
+const bytesIn = (folder: string): number =>
+  readdirSync(folder, { recursive: true, encoding: 'utf8' }).reduce(
+    (sum, name) => sum + (statSync(join(folder, name), { throwIfNoEntry: false })?.size ?? 0),
+    0,
+  );
+
+for (const type of ['ext4', 'xfs', 'btrfs'])
+  for (const mode of ['standalone', 'cluster'])
+    test(`${type}: a running ${mode} node frees space each time that the disk is filled`, async (t) => {
+      const disk = volume(t, type);
+      const port = String(await freePort());
+      const flags = mode === 'cluster' ? ['--cluster-join', `127.0.0.1:${port}`, '--cluster-port', port] : [];
+      const node = await start(t, disk.data, flags);
+      const client = await connect(node.server);
+      t.teardown(() => client.close());
+      const [admin, producer] = [client.admin(), client.producer()];
+      const deletions = {
+        deleted: () => admin.deleteTopic('deleted'),
+        shortened: () => admin.alterTopic('shortened', { settings: { retentionMs: 1_000 } }),
+      };
+      for (const topic of Object.keys(deletions)) {
+        await admin.createTopic(topic, { partitions: 3 });
+        for (let index = 0; index < 60; index++)
+          await producer.send({ topic, partition: index % 3, value: randomBytes(index % 2 ? 10_000 : 500_000) });
+      }
+      for (const [topic, free] of Object.entries(deletions)) {
+        await until(() => DELETION_RESERVES.every((name) => existsSync(join(disk.data, name))));
+        disk.fill();
+        await until(() => !existsSync(join(disk.data, 'journal/reserve')));
+        disk.fill();
+        const before = bytesIn(join(disk.data, 'partitions'));
+        await free();
+        const isFreed = () => bytesIn(join(disk.data, 'partitions')) < before - 12 * 2 ** 20;
+        const freed = await until(isFreed, { retryErrors: true }).catch(() => false);
+        t.true(freed, `${topic}: ${node.output}`);
+        run('sh', '-c', `rm ${disk.path}/other-*; sync -f ${disk.path}`);
+      }
+    });

@@ -28,6 +28,9 @@ export const sparePath = (partition: PartitionId): string => `${partitionFolder(
 export const journalPath = (shard: number, sequence: number): string => `${JOURNAL_FOLDER}/${shard}-${sequence}`;
 /** A placeholder that is deleted to free space on a full disk; see actors/janitor.ts. */
 export const RESERVE_PATH = `${JOURNAL_FOLDER}/reserve`;
+export const RESERVES_FOLDER = 'reserves';
+/** Placeholders that make room for recording a deletion; see actors/reserves.ts. */
+export const DELETION_RESERVES = Array.from({ length: 16 }, (_, index) => `${RESERVES_FOLDER}/deletion-${index + 1}`);
 
 /** Generation 0, a segment that was never compacted, has no suffix. */
 function stem(base: Offset, generation: number): string {

@@ -384,6 +384,11 @@ export class Flushing {
     return { ...record, ...indexed, bytes: this.#positionOf(segment, segment.indexedTo), sealed: true };
   }
 
+  /** Whether segments wait for a manifest write that lets their files be deleted. */
+  get hasRemovals(): boolean {
+    return this.#removed.length > 0;
+  }
+
   /** Reschedules a failed manifest write and its deletions. */
   manifestFailed(work: Work & { kind: 'manifest' }): void {
     this.#manifestDue = true;

@@ -39,6 +39,13 @@ export function expiredBefore(log: PartitionLog, clock: AgeClock): Offset {
   return expired(log, clock, true).at(-1)?.end ?? log.logStartOffset;
 }
 
+/** Whether the oldest segment is due for deletion, but has yet to be flushed and sealed. */
+export function awaitsSeal(log: PartitionLog, now: number): boolean {
+  const [first] = log.segments;
+  if (first === undefined || !first.rolled || isSealed(first)) return false;
+  return expiryWith(log, log.settings, () => now).segmentEnds.length > 0;
+}
+
 /** What retention would delete now, if a log had other settings. */
 export interface Expiry {
   /** The end offsets of the expired segments, in ascending order. */

@@ -1,24 +1,28 @@
 /**
- * Space for starting on a full disk. XFS then refuses the lock's files, and Btrfs every write. The journal's reserve does
- * not suffice: a running node releases it, and the program that has filled the disk takes that space too. So each start
+ * Keeps space for deleting (see actors/reserves.ts) and for starting on a full disk.
+ *
+ * On such a disk, XFS refuses the lock's files, and Btrfs every write. The journal's reserve does not
+ * suffice: a running node releases it, and the program that has filled the disk takes that space too. So each start
  * on a full disk releases one more reserve. They are separate files, because Btrfs frees no part of an extent.
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync, rmSync, statfsSync } from 'node:fs';
-import { mkdir, rename, rm, statfs, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { mkdir, readdir, rename, rm, statfs, writeFile } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
 import { syncFolder } from '../../runtime/disk/data-directory.ts';
 import type { WriteFence } from '../../runtime/disk/write-fence.ts';
-import { RESERVE_PATH } from '../core/log/format/paths.ts';
-import { MIB } from '../model/limits.ts';
+import { DELETION_RESERVES, RESERVES_FOLDER as FOLDER, RESERVE_PATH } from '../core/log/format/paths.ts';
+import { KIB, MIB } from '../model/limits.ts';
 
-const FOLDER = 'reserves';
 const NAMES = [1, 2, 3].map((number) => join(FOLDER, String(number)));
 const RESERVE_BYTES = 2 * MIB;
-const FREE_BYTES_MIN = 64 * MIB;
-/** Delay of the first check, so that it does not slow the start. */
-const FIRST_CHECK_MS = 5_000;
-const CHECK_MS = 60_000;
+/** A reserve is written only while `freeBytesMin` are free. A small deletion frees enough to prepare for the next one. */
+const RESERVES = [
+  ...DELETION_RESERVES.map((name) => ({ name, bytes: 256 * KIB, freeBytesMin: 4 * MIB })),
+  ...NAMES.map((name) => ({ name, bytes: RESERVE_BYTES, freeBytesMin: 64 * MIB })),
+];
+/** The first check waits too, so that it does not slow the start. */
+const CHECK_MS = 3_000;
 
 /** Runs before the folder is locked. If another node holds it, that node only has to write the reserve again. */
 export function releaseReserveIfFull(folder: string): void {
@@ -34,29 +38,35 @@ export function releaseReserveIfFull(folder: string): void {
 /** Writes the missing reserves whenever the disk has room. Returns the function that stops this. */
 export function keepReserves(folder: string, fence: WriteFence): () => Promise<unknown> {
   let writing: Promise<unknown> = Promise.resolve();
+  let isWriting = false;
   const inTurn = (step: () => Promise<unknown>): void => {
+    if (isWriting) return;
+    isWriting = true;
     // After a failure, the next check tries again.
-    writing = writing.then(step).catch(() => undefined);
+    writing = Promise.allSettled([step()]).then(() => {
+      isWriting = false;
+    });
   };
   const makeFolder = (): Promise<unknown> => mkdir(join(folder, FOLDER), { recursive: true, mode: 0o750 });
   const check = (): void => inTurn(() => makeFolder().then(() => writeMissing(folder, fence)));
   inTurn(makeFolder);
-  const timers = [setTimeout(check, FIRST_CHECK_MS).unref(), setInterval(check, CHECK_MS).unref()];
+  const timer = setInterval(check, CHECK_MS).unref();
   return () => {
-    for (const timer of timers) clearTimeout(timer);
+    clearInterval(timer);
     return writing;
   };
 }
 
 async function writeMissing(folder: string, fence: WriteFence): Promise<void> {
   const unfinished = join(folder, FOLDER, 'new');
-  for (const path of NAMES.map((name) => join(folder, name)).filter((one) => !existsSync(one))) {
+  const present = new Set(await readdir(join(folder, FOLDER)));
+  for (const { name, bytes, freeBytesMin } of RESERVES.filter((one) => !present.has(basename(one.name)))) {
     const { bavail, bsize } = await statfs(folder);
-    if (bavail * bsize < FREE_BYTES_MIN || fence.state !== 'valid') return;
+    if (bavail * bsize < freeBytesMin || fence.state !== 'valid') return;
     try {
       // Random bytes take their full size on a file system that compresses.
-      await writeFile(unfinished, randomBytes(RESERVE_BYTES), { mode: 0o640, flush: true });
-      await rename(unfinished, path);
+      await writeFile(unfinished, randomBytes(bytes), { mode: 0o640, flush: true });
+      await rename(unfinished, join(folder, name));
     } finally {
       await rm(unfinished, { force: true });
     }
