@@ -4,6 +4,7 @@ import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
 import { issue } from '../../../runtime/net/certificates.ts';
+import { resolveSettings } from '../../../src/settings/config.ts';
 import { TestNode } from '../../../src/testing/test-node.ts';
 import { root } from '../source.ts';
 import type { Scenario } from './run.ts';
@@ -66,7 +67,15 @@ function settingsOf(proxy: Scenario['proxy']): object {
   );
 }
 
+/** The site's nodes have one shard and other cluster ports, so they would hide a collision with the default ports. */
+function checkWithDefaults(proxy: Scenario['proxy']): void {
+  const cluster = { 'cluster.join': '127.0.0.1:7626', shards: 16 };
+  const flags = { ...settingsOf(proxy), ...cluster, 'mqtt.enabled': true, 'amqp.enabled': true, 'auth.enabled': true };
+  resolveSettings({ flags, environment: {}, machine: { cores: 16, memoryBytes: 2 ** 36, terminal: false } });
+}
+
 export async function startSite({ proxy, full }: Scenario, folder: string) {
+  checkWithDefaults(proxy);
   createNetwork(folder);
   const certificates = createCertificates(folder);
   const ids = full ? [1, 2, 3] : [1];
