@@ -12,7 +12,8 @@ const words = (text: string): ReadonlySet<string> => new Set(text.split(/\s+/));
 export const SECURITY = words('password_file acl_file allow_anonymous');
 const OF_LISTENER = words(`protocol socket_domain certfile keyfile cafile capath crlfile require_certificate
   use_identity_as_username use_subject_as_username use_username_as_clientid mount_point psk_hint bind_interface
-  tls_version ciphers ciphers_tls1.3 max_connections enable_proxy_protocol proxy_protocol_v2_require_tls`);
+  tls_version ciphers ciphers_tls1.3 max_connections enable_proxy_protocol proxy_protocol_v2_require_tls
+  listener_allow_anonymous`);
 const OF_DEFAULT = words('port bind_address');
 const PLUGINS = words('plugin auth_plugin global_plugin plugin_load plugin_use');
 const OF_BRIDGE = words(`address addresses topic cleansession clientid keepalive_interval idle_timeout notifications
@@ -39,6 +40,7 @@ const UNENFORCED = new Map([
 const BOOLEAN = ['true', 'false', '1', '0'];
 const CHOICES = new Map([
   ['allow_anonymous', BOOLEAN],
+  ['listener_allow_anonymous', BOOLEAN],
   ['per_listener_settings', BOOLEAN],
   ['proxy_protocol_v2_require_tls', BOOLEAN],
   ['require_certificate', BOOLEAN],
@@ -166,7 +168,7 @@ class Reader {
 
   listeners(): Listener[] {
     const all = [...this.#defaultListener(), ...this.#sections];
-    return all.map((one) => ({ ...one, options: new Map([...one.options, ...this.#shared]) }));
+    return all.map((one) => ({ ...one, options: new Map([...this.#shared, ...one.options]) }));
   }
 
   #defaultListener(): Listener[] {
@@ -178,7 +180,14 @@ class Reader {
     if (this.#sections.length === 0) {
       // Without any listener, Mosquitto 2 serves anonymous clients on loopback.
       const anonymous = directiveOf({ at, text: 'allow_anonymous true' });
-      return [{ at, port: 1883, host: 'localhost', options: new Map([[anonymous.name, anonymous], ...options]) }];
+      return [
+        {
+          at,
+          port: 1883,
+          host: 'localhost',
+          options: new Map([[anonymous.name, anonymous], ...this.#shared, ...options]),
+        },
+      ];
     }
     for (const { at, name } of options.values())
       this.#report(at, `skipped ${name}: no listener line precedes it in its file, so it applies to none of them`);
@@ -209,6 +218,7 @@ class Reader {
       );
     this.#hasSecurity ||= SECURITY.has(name);
     if (SECURITY.has(name)) setOption(this.#isPerListener ? options : this.#shared, directive);
+    else if (name === 'listener_allow_anonymous') this.#setAnonymous(directive, options);
     else if (OF_LISTENER.has(name)) setOption(options, directive);
     else if (OF_DEFAULT.has(name)) setOption(this.#ofDefault, directive);
     else if (name === 'clientid_prefixes' || name === 'global_max_connections') setOption(this.#shared, directive);
@@ -216,6 +226,13 @@ class Reader {
     else if (PLUGINS.has(name)) this.plugin ??= directive;
     else if (Object.hasOwn(LIMITS, name)) this.#limits.set(name, limitOf(directive, this.#report));
     else this.#skip(directive);
+  }
+
+  /** Overrides the shared `allow_anonymous` (`src/plugin_basic_auth.c`). */
+  #setAnonymous(directive: Directive, options: Options): void {
+    if (options === this.#ofDefault)
+      throw usage(`${directive.at}: ${directive.name} needs a listener line before it in its file`);
+    options.set('allow_anonymous', { ...directive, value: parseValue(directive) });
   }
 
   #setPerListener(directive: Directive): void {

@@ -45,6 +45,20 @@ function plan(...files: Parameters<typeof write>) {
 const SECURED = 'password_file /mosquitto/config/passwd\nacl_file /mosquitto/config/acl';
 const TLS = 'certfile /absent/cert.pem\nkeyfile /absent/key.pem';
 
+test('listener_allow_anonymous overrides allow_anonymous for its listener only', (t) => {
+  const planOf = (text: string) => plan(`${text}\npassword_file /absent/passwd`, { passwd: entry('lamp') });
+  const admits = (text: string): boolean => 'mqtt.allowAnonymous' in planOf(text).settings;
+  t.true(admits('listener 1883\nlistener_allow_anonymous true\nallow_anonymous false'));
+  t.false(admits('listener 1883\nlistener_allow_anonymous false\nallow_anonymous true'));
+  t.false(admits('per_listener_settings true\nlistener 1883\nlistener_allow_anonymous true\nallow_anonymous false'));
+  const { settings, notes } = planOf(
+    'listener 1883 127.0.0.1\nlistener_allow_anonymous true\nlistener 9001\nprotocol websockets',
+  );
+  t.false('mqtt.wsPort' in settings);
+  t.regex(notes, /skipped the listener on port 9001/);
+  t.throws(() => planOf('listener_allow_anonymous true\nlistener 1883'), { message: /needs a listener line/ });
+});
+
 test('listeners and limits become settings, also from files that Windows has saved', (t) => {
   const text = `listener 1883\nlistener 8883\n${TLS}\nlistener\t9001\nprotocol websockets\n${SECURED}\ninclude_dir /absent/conf.d\nlog_dest stdout`;
   const others = {
@@ -160,7 +174,7 @@ test('a restriction without an equivalent closes the listener, withholds the rig
   t.notRegex(String(plan(`${open}protocol websockets`).settings['tls.except']), /mqtt/);
   for (const name of ['plugin', 'auth_plugin', 'plugin_use'])
     t.deepEqual(plan(`${open}acl_file acl\n${name} x`, { acl: 'pattern #' }).rules, []);
-  for (const line of ['clientid_prefixes a', 'use_username_as_clientid 1', 'listener_allow_anonymous false', 'hunter2'])
+  for (const line of ['clientid_prefixes a', 'use_username_as_clientid 1', 'websockets_origin a', 'hunter2'])
     t.throws(() => plan(open + line), { message: /^mosquitto.conf:5: (?!.*hunter2)/ });
   t.throws(() => plan('listener 1883\n# off\rallow_anonymous true'), { message: /line 2 .* carriage return/ });
   t.throws(() => plan(`${open}include_dir more\n${certified}`, { 'more/a.conf': 'listener 1' }), {
