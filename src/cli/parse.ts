@@ -1,6 +1,7 @@
 /** Parsers for command-line arguments. Each throws a usage error that describes the accepted forms. */
 
-import { parseServer } from '../client/network/address.ts';
+import { parseServer, splitServers } from '../client/network/address.ts';
+import { hideUrlSecrets } from '../model/printable.ts';
 import { TOPIC_SETTING_NAMES } from '../model/topic.ts';
 import { readTopicSetting } from '../model/topic-setting-text.ts';
 import { parseQuantity, TIME_UNITS } from '../model/units.ts';
@@ -48,22 +49,27 @@ export function parseTopicSettings(pairs: readonly string[]): Record<string, unk
 /** Parses a comma-separated list of `host[:port]` and WebSocket URLs. IPv6 addresses go in brackets. */
 export function parseServers(text: string): string[] {
   if (/^https?:\/\//.test(text) && URL.canParse(text)) return [text];
-  return text.split(',').map((one) => {
-    if (/^wss?:\/\//i.test(one.trim())) return checkWebSocketUrl(one.trim());
+  return asUsage(() => splitServers(text)).map((one) => {
+    if (/^wss?:\/\//i.test(one)) {
+      asUsage(() => parseServer(one));
+      return one;
+    }
     const [, scheme = '', host, port] =
-      /^((?:tcp|tls|quic):\/\/)?(\[[0-9a-fA-F:.]+\]|[^\s:,[\]]+)(?::(\d+))?$/.exec(one.trim()) ?? [];
+      /^((?:tcp|tls|quic):\/\/)?(\[[0-9a-fA-F:.]+\]|[^\s:,[\]]+)(?::(\d+))?$/.exec(one) ?? [];
     if (host === undefined || Number(port ?? 1) < 1 || Number(port ?? 1) > 65_535)
-      throw usage(`"${one}" is not a valid server address`, `Write it as host:port, for example ${DEFAULT_SERVER}.`);
+      throw usage(
+        `"${hideUrlSecrets(one)}" is not a valid server address`,
+        `Write it as host:port, for example ${DEFAULT_SERVER}.`,
+      );
     return `${scheme}${host}:${port ?? DEFAULT_SERVER.split(':')[1]}`;
   });
 }
 
-function checkWebSocketUrl(url: string): string {
+function asUsage<T>(parse: () => T): T {
   try {
-    parseServer(url);
-    return url;
-  } catch {
-    throw usage(`"${url}" is not a valid server address`, 'Write it as ws://host:port or wss://host/path.');
+    return parse();
+  } catch (error) {
+    throw usage((error as Error).message);
   }
 }
 

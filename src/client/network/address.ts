@@ -1,5 +1,6 @@
 /** Parses and validates server addresses. */
 import { formatHostPort } from '../../model/host-port.ts';
+import { hideUrlSecrets } from '../../model/printable.ts';
 import { CallboardError } from '../errors.ts';
 import type { ServerAddress } from '../ports.ts';
 
@@ -7,6 +8,9 @@ export const PORT_DEFAULT = 7625;
 /** RFC 6455, section 3. */
 const WEBSOCKET_PORTS: Readonly<Record<string, number>> = { ws: 80, wss: 443 };
 const PATH = /^\/[^\s#]*$/;
+/** A server of a list that has a user name or a password before its host. */
+const LOGIN = /(^|,)\s*\w+:\/\/[^/?#]*@/;
+const NO_LOGIN = 'it must not contain a user or password; give them as options';
 
 /** The results of {@link parseServer} for WebSocket URLs that have neither a port nor a path. */
 export const bareUrls = new WeakSet<ServerAddress>();
@@ -23,14 +27,32 @@ export function parseServer(text: string): ServerAddress {
   const host = bracketed ?? name;
   const port = Number(digits ?? WEBSOCKET_PORTS[scheme ?? ''] ?? PORT_DEFAULT);
   const server = { host, port, ...(scheme && { scheme }), ...(path && { path }) } as ServerAddress;
-  if (host === undefined || !isPort(port) || !hasValidPath(server))
-    throw new CallboardError(
-      'INVALID_OPTION',
-      `server ${JSON.stringify(text)} is not host:port, or a ws:// or wss:// URL without a fragment`,
-    );
+  if (address.includes('@')) throw invalid(text, NO_LOGIN);
+  if (host === undefined) throw invalid(text, 'expected host:port, or a ws:// or wss:// URL');
+  if (!isPort(port)) throw invalid(text, 'the port must be from 1 to 65535');
+  if (path !== undefined && !isWebSocket(server)) throw invalid(text, 'only ws:// and wss:// URLs can have a path');
+  if (path?.includes('#')) throw invalid(text, 'it must not have a fragment; write # as %23');
+  if (!hasValidPath(server)) throw invalid(text, 'it must not contain white space; write a space as %20');
   if (isWebSocket(server) && digits === undefined && path === undefined) bareUrls.add(server);
   return server;
 }
+
+/** Splits a list of servers at its commas. A comma within a password or a URL is reported as such. */
+export function splitServers(text: string): string[] {
+  if (LOGIN.test(text)) throw invalid(text, NO_LOGIN);
+  const servers = text.split(',').map((one) => one.trim());
+  const isCut = (one: string, index: number): boolean =>
+    /^wss?:\/\/[^/?]*[/?]/i.test(servers[index - 1] ?? '') && !/^\w+:\/\//.test(one);
+  if (servers.some(isCut))
+    throw invalid(text, 'a comma separates servers, so write it as %2C within a URL, and give each server its scheme');
+  return servers;
+}
+
+const invalid = (text: string, reason: string): CallboardError =>
+  new CallboardError(
+    'INVALID_OPTION',
+    `${JSON.stringify(hideUrlSecrets(text))} is not a valid server address: ${reason}`,
+  );
 
 /** Validates an address up front. Otherwise a bad fallback address would only throw during failover, inside a timer. */
 export function checkServer(server: ServerAddress): ServerAddress {

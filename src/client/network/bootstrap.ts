@@ -3,7 +3,7 @@ import { KIB } from '../../model/limits.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
 import type { ServerAddress } from '../ports.ts';
 import { ignore } from '../wait.ts';
-import { checkServer, parseServer } from './address.ts';
+import { checkServer, parseServer, splitServers } from './address.ts';
 import { download } from './transports.ts';
 
 export interface BootstrapOptions {
@@ -11,9 +11,9 @@ export interface BootstrapOptions {
    * Comma-separated list of `host:port` or WebSocket URLs, or the HTTP(S) URL of such a list. Defaults to the program's `--callboard-server`
    * argument, then CALLBOARD_SERVER, then 127.0.0.1:7625.
    */
-  readonly server?: string | ServerAddress;
+  readonly server?: string | URL | ServerAddress;
   /** Addresses to try in order. Takes precedence over `server`. */
-  readonly servers?: readonly (string | ServerAddress)[];
+  readonly servers?: readonly (string | URL | ServerAddress)[];
 }
 
 const FLAG = '--callboard-server';
@@ -26,15 +26,15 @@ export function configuredServers(
   { argv, env }: Pick<NodeJS.Process, 'argv' | 'env'> = process,
 ): ServerAddress[] | URL {
   // Treat an empty variable as unset: Compose files expand unset variables to empty strings.
-  const given = [
-    options.servers ?? options.server ?? flagValue(argv) ?? (env.CALLBOARD_SERVER || '127.0.0.1:7625'),
-  ].flat();
+  const given = [options.servers ?? options.server ?? flagValue(argv) ?? (env.CALLBOARD_SERVER || '127.0.0.1:7625')]
+    .flat()
+    .map((server) => (server instanceof URL ? server.href : server));
   const [first] = given;
   if (first === undefined) throw new CallboardError('INVALID_OPTION', 'servers is empty');
   if (given.length === 1 && typeof first === 'string' && /^https?:\/\//.test(first) && URL.canParse(first))
     return new URL(first);
   return given.flatMap((server) =>
-    typeof server === 'string' ? server.split(',').map((one) => parseServer(one.trim())) : [checkServer(server)],
+    typeof server === 'string' ? splitServers(server).map(parseServer) : [checkServer(server)],
   );
 }
 

@@ -3,7 +3,7 @@ import test from 'ava';
 import { parseServers } from '../../../../src/cli/parse.ts';
 import { connect } from '../../../../src/client/index.ts';
 import { checkServer, parseServer } from '../../../../src/client/network/address.ts';
-import { parseServerList } from '../../../../src/client/network/bootstrap.ts';
+import { configuredServers, parseServerList } from '../../../../src/client/network/bootstrap.ts';
 import type { ServerAddress, Transport } from '../../../../src/client/ports.ts';
 import { systemClock } from '../../../../src/client/system.ts';
 import { FakeNode } from '../../../support/client/fake-node.ts';
@@ -30,6 +30,27 @@ test('a path that cannot be used is refused', (t) => {
   }
   t.throws(() => checkServer({ host: 'a', port: 1, path: '/b' }), { message: /the scheme ws or wss/ });
   t.throws(() => checkServer({ host: 'a', port: 1, scheme: 'ws', path: 'b' }), { message: /begins with \// });
+});
+
+test('an error names what is wrong with a URL, and shows no password', (t) => {
+  for (const [text, cause] of [
+    ['ws://u:hunter2@a:1/p', /user or password/],
+    ['wss://hunter2@a', /user or password/],
+    ['tls://a:1, tls://u:hunter2,hunter2@b:1', /user or password/],
+    ['ws://u:hunter2/@a', /expected host:port/],
+    ['ws://a/b c?token=hunter2', /white space/],
+    ['ws://a/b#hunter2', /fragment/],
+    ['ws://a:65536/b', /port must be/],
+    ['ws://a/p?a=1,hunter2', /%2C/],
+  ] as const)
+    for (const parse of [() => configuredServers({ servers: [text] }), () => parseServers(text)])
+      t.notRegex(t.throws(parse, { message: cause }, text).message, /hunter2/);
+});
+
+test('a server may be a URL object', (t) => {
+  const url = new URL('wss://a.test:8443/b?c');
+  for (const options of [{ server: url }, { servers: [url] }])
+    t.deepEqual(configuredServers(options), [{ scheme: 'wss', host: 'a.test', port: 8443, path: '/b?c' }]);
 });
 
 /** A node at one port. The other ports refuse connections, or with `drops`, never respond. */
