@@ -17,6 +17,7 @@ import { parseDuration } from './parse.ts';
 import { optionsOf } from './profiles.ts';
 
 const DEFAULT_PORT = 7680;
+const TLS_ADDRESS = /^(tls|wss|quic|https):\/\//i;
 
 export const withAdminUrl = (target: Command, timeout?: string): Command =>
   withTimeout(target, timeout).option(
@@ -52,7 +53,24 @@ export function baseUrl(self: Command, context: CommandContext): Promise<string>
   const flags = self.optsWithGlobals();
   if (flags.admin?.startsWith('http:') && (flags.ca ?? flags.clientCert) !== undefined)
     throw usage(`--ca and --client-cert need an https URL in --admin; it is ${hideUrlSecrets(admin)}`);
+  const { username, password } = new URL(admin);
+  if (username || password) checkSecretMayGoTo(admin, self, context);
   return admin.replace(/\/$/, '');
+}
+
+function isExposed(url: string): boolean {
+  const { protocol, hostname } = new URL(url);
+  return !isConfidential({ address: hostname.replace(/^\[|\]$/g, ''), encrypted: protocol === 'https:' });
+}
+
+/** A command that was given a TLS address sends no secret without TLS, except to loopback. */
+function checkSecretMayGoTo(url: string, self: Command, context: CommandContext): void {
+  const server = isExposed(url) && globalsOf(self, context).servers.find((one) => TLS_ADDRESS.test(one));
+  if (server)
+    throw usage(
+      `the server ${hideUrlSecrets(server)} uses TLS, but the admin port at ${hideUrlSecrets(url)} has none, so the request was not sent`,
+      'Give an https URL with --admin. To use plain HTTP, give its URL with --admin, and no TLS address as the server.',
+    );
 }
 
 /** A port that a node has reported is reached as that node was, without a proxy. */
@@ -78,7 +96,7 @@ async function discover(self: Command, context: CommandContext): Promise<string>
   const ask = async (server: string, index: number): Promise<string> => {
     if (index > 0) await pause(systemClock, index * shareMs, signal);
     const url = new URL(server.includes('://') ? server : `tcp://${server}`);
-    const isSecure = /^(tls|wss|quic|https):/.test(url.protocol) || !!credentials.tls;
+    const isSecure = TLS_ADDRESS.test(server) || !!credentials.tls;
     const connectTimeoutMs = (servers.length - index) * shareMs;
     const client = await openClient(
       { ...credentials, server, clientId: 'callboard-cli', discover: false, connectTimeoutMs, signal },
@@ -107,10 +125,10 @@ export async function callAdmin<T>(
   fields: object,
 ): Promise<T> {
   const url = await baseUrl(self, context);
-  const [base, { protocol, hostname, username }] = [hideUrlSecrets(url), new URL(url)];
+  const [base, { username }] = [hideUrlSecrets(url), new URL(url)];
   const { user, password, token, tls } = credentialsOf(self, context.console);
   const bearer = typeof token === 'function' ? await token() : token;
-  if (tls && !isConfidential({ address: hostname.replace(/^\[|\]$/g, ''), encrypted: protocol === 'https:' }))
+  if (tls && isExposed(url))
     throw usage(
       `the command was told to use TLS, but the admin port at ${base} has none`,
       'Give an https URL with --admin. To use plain HTTP, give its URL with --admin, and no authority or certificate.',
@@ -118,6 +136,8 @@ export async function callAdmin<T>(
   if (username && (user || bearer)) throw usage('--admin has a login, which cannot be combined with a user or token');
   const login = bearer ? `Bearer ${bearer}` : user && `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
   const hasBody = method === 'POST' || method === 'PATCH';
+  // A body can have secrets too, such as a connector's password.
+  if (login || hasBody) checkSecretMayGoTo(url, self, context);
   const query = new URLSearchParams(hasBody ? [] : Object.entries(fields).filter(([, value]) => value !== undefined));
   const request = {
     method,

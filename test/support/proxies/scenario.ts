@@ -1,5 +1,6 @@
 /** The program that run.ts starts: real clients use nodes behind a real proxy. It exits with 1 if a check fails. */
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +12,7 @@ import { HttpClient } from '../../../src/client/http/http-client.ts';
 import { connect } from '../../../src/client/index.ts';
 import { basic } from '../http.ts';
 import { launchChromium } from '../portal/browser.ts';
+import { root } from '../source.ts';
 import { until } from '../until.ts';
 import { clientsOf, FORGED, Traffic } from './clients.ts';
 import type { Scenario } from './run.ts';
@@ -37,6 +39,16 @@ async function checkAddresses(site: Site): Promise<void> {
   const isAudited = (entry: object): boolean => JSON.stringify(entry).includes('audited');
   const entry = await until(async () => (await callApi(site, 'GET', '/audit')).body.items.find(isAudited));
   assert.equal(entry.address, PUBLIC);
+}
+
+/** TLS ends at the proxy, so the node reports an admin port without TLS. */
+function checkCommand({ caFile }: Site): void {
+  const login = { CALLBOARD_USER: LOGIN.user, CALLBOARD_PASSWORD: LOGIN.password };
+  const env = { ...process.env, ...login, NODE_EXTRA_CA_CERTS: caFile };
+  const listApps = (...flags: string[]) =>
+    spawnSync(process.execPath, [join(root, 'bin/callboard.js'), 'app', 'list', ...flags], { env, encoding: 'utf8' });
+  assert.match(listApps('--server', `wss://${NAME}/broker`).stderr, /uses TLS, but the admin port/);
+  assert.equal(listApps('--server', `tls://${NAME}:7625`, '--admin', `https://${NAME}`).status, 0);
 }
 
 async function checkCertificates({ ca, devices }: Site): Promise<void> {
@@ -77,6 +89,7 @@ async function check(site: Site, traffic: Traffic[]): Promise<void> {
     await operator.admin().createTopic(name, { partitions: 3 });
   await operator.access().addRules([{ user: 'sensor', action: 'all', type: 'mqttClient', name: 'sensor' }]);
   await until(async () => (await callApi(site, 'GET', '/topics')).status === 200, { retryErrors: true });
+  checkCommand(site);
   for (const [name, open] of Object.entries(clientsOf(scenario, site))) {
     const one = new Traffic(name);
     traffic.push(one);
