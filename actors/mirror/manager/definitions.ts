@@ -22,7 +22,7 @@ import { attempt, MirrorError, type MirrorHost, refusal, sourceError } from '../
 import { sourceRules } from '../kafka/administration.ts';
 import { LoginRefused } from '../kafka/login.ts';
 import { Source, type SourceTopic } from '../kafka/source.ts';
-import { SourceRegistry } from '../schemas/source.ts';
+import { SchemaCopy } from '../schemas/copy.ts';
 import { lossesOf, type Replaced } from '../state/losses.ts';
 import { claimRules } from './acls.ts';
 import { inheritedSpec } from './inheritance.ts';
@@ -126,7 +126,8 @@ function* validated(
       throw sourceError(`the source advertises brokers that cannot be reached: ${reached[0]?.message}`);
     const reversals = isNew ? yield* checkTopics(host, source, mirror, described, inherited?.required) : [];
     if (mirror.acls) yield* sourceRules(source);
-    if (secrets.schemas) yield* new SourceRegistry(host, secrets.schemas).subjects();
+    const schemas = secrets.schemas && new SchemaCopy(host, mirror, secrets.schemas);
+    if (schemas) yield* reversals.length > 0 ? schemas.checkIds() : schemas.source.subjects();
     return { mirror, reversals, notes: inherited?.notes ?? [], hadRules: inherited?.hadRules ?? false };
   } finally {
     source.close();

@@ -314,7 +314,7 @@ function* catchUp(
       hasFinalRound = failure === null;
       if (failure === null) continue;
       job.proceed(`waiting for a last complete copy of offsets, queues, rules and schemas: ${failure.message}`);
-    } else job.proceed(obstacle(described, lags, isGrowing));
+    } else job.proceed(obstacle(described, lags, isGrowing, sync.fetchProblems));
     yield* host.sleep(CHECK_MS);
   }
 }
@@ -323,10 +323,13 @@ function obstacle(
   described: unknown,
   lags: readonly ReturnType<MirrorSync['lags']['of']>[],
   isGrowing: boolean,
+  problems: MirrorSync['fetchProblems'],
 ): string {
   if (described instanceof MirrorError) return `waiting for the source: ${described.message}`;
   if (lags.some(({ isFresh }) => !isFresh)) return 'waiting for partitions that have no leader';
   const behind = lags.reduce((sum, { end, sourceEnd }) => sum + Math.max(0, (sourceEnd ?? 0) - (end ?? 0)), 0);
+  const problem = problems.find(({ cause }) => cause !== 'stalled');
+  if (problem !== undefined) return `waiting for topic ${problem.topic}: ${problem.message}`;
   return isGrowing
     ? `waiting until the source's producers have stopped; ${behind} offsets are not copied`
     : `waiting for ${behind} offsets; those of an open transaction are copied when it ends`;

@@ -16,6 +16,7 @@ import type { Job } from '../manager/jobs.ts';
 import { promote } from '../manager/promotion.ts';
 import type { MirrorSync } from '../manager/sync.ts';
 import type { Inspection } from '../manager/verification.ts';
+import { SchemaCopy } from '../schemas/copy.ts';
 import { checkReplaceable, freeze, frozenOf } from './replacements.ts';
 import { endReplacement, isComplete } from './reversal.ts';
 import { type Tail, tailsOf } from './shared-records.ts';
@@ -49,6 +50,8 @@ export function* rewind(host: MirrorHost, job: Job, sync: MirrorSync, options: M
     source.close();
   }
   const topics = rewound.map(({ topic }) => topic);
+  const schemas = SchemaCopy.of(host, mirror);
+  if (schemas !== null) yield* schemas.checkIds();
   yield* checkReplaceable(host, topics, 'Free disk space first.');
   const impact = rewindImpact(host, mirror, rewound);
   if (options.dryRun) return impact;

@@ -17,7 +17,7 @@ import {
 import { quoteShort } from '../../../src/model/text.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';
-import { changeRegistry, lastIdOf, localSchemas, schemaWrite } from './local.ts';
+import { changeRegistry, lastIdOf, localSchemas, localUsesOf, schemaWrite } from './local.ts';
 import { type RegistryLogin, SourceRegistry } from './source.ts';
 
 /** What the source has of a subject. The subject with the empty name has only the default level. */
@@ -41,8 +41,12 @@ interface Update {
 const SUBJECTS_AT_ONCE = 4;
 const FAILURES_MAX = 10;
 
-const conflict = (message: string): MirrorError =>
-  refusal(message, 'Delete the local subject permanently, or stop copying schemas.');
+/** A problem shows only the message, so that has the remedy too. */
+const conflict = (message: string, remedy: string): MirrorError =>
+  refusal(
+    `${message}; ${remedy}`,
+    'Records that were written with the local schema can no longer be decoded after that.',
+  );
 
 const nameOf = (subject: string): string => (subject === '' ? 'the registry' : `subject ${quoteShort(subject)}`);
 const isEqual = (one: unknown, other: unknown): boolean => JSON.stringify(one) === JSON.stringify(other);
@@ -99,6 +103,16 @@ export class SchemaCopy {
       SUBJECTS_AT_ONCE,
     );
     return all.flatMap((found) => this.#differences(found));
+  }
+
+  /** Refuses if an id has different schemas on the two sides, so that copied records would be decoded wrongly. */
+  *checkIds(): Task {
+    const all = yield* this.#host.map(
+      yield* this.#subjects(),
+      (subject) => this.#read(subject, true),
+      SUBJECTS_AT_ONCE,
+    );
+    for (const { subject, schemas } of all) for (const [id, schema] of schemas) this.#hasSchema(subject, id, schema);
   }
 
   #differences(found: Found): readonly string[] {
@@ -184,7 +198,11 @@ export class SchemaCopy {
     const stored = localSchemas(this.#host, 'schema', id);
     if (stored === undefined) return false;
     if (stored.schema.trim() === schema.schema.trim() && stored.schemaType === schema.schemaType) return true;
-    throw conflict(`schema id ${id} of ${nameOf(subject)} belongs to another schema here`);
+    const uses = localUsesOf(this.#host, id).map((use) => `version ${use.version} of ${nameOf(use.subject)}`);
+    throw conflict(
+      `schema id ${id} of ${nameOf(subject)} belongs to another schema here`,
+      `delete ${uses.join(' and ') || 'that schema'} here, first softly and then permanently`,
+    );
   }
 
   #update(found: Found): Update {
@@ -217,7 +235,10 @@ export class SchemaCopy {
         kept.push({ version, id, ...(follows && { deleted: true }) });
         if (!follows) notes.push(`version ${version} of ${nameOf(subject)} exists only here`);
       } else if (theirs.id !== id && !follows)
-        throw conflict(`version ${version} of ${nameOf(subject)} has id ${id} here, and ${theirs.id} at the source`);
+        throw conflict(
+          `version ${version} of ${nameOf(subject)} has id ${id} here, and ${theirs.id} at the source`,
+          'delete that version here, first softly and then permanently',
+        );
       else if (theirs.id !== id && !aside.some((one) => one.id === id))
         aside.push({ version: (aside.at(-1)?.version ?? 0) + 1, id, deleted: true });
     }

@@ -18,6 +18,16 @@ export function localSchemas<K extends Kind>(
   return document && JSON.parse(document.json);
 }
 
+export function localUsesOf({ metadata }: MirrorHost, id: number): { subject: string; version: number }[] {
+  const prefix = schemaDocumentKey('subject', '');
+  return metadata.documents.list(SCHEMAS_NAMESPACE).flatMap(({ key, json }) => {
+    const versions: SchemaDocuments['subject'] = key.startsWith(prefix) ? JSON.parse(json) : [];
+    return versions.flatMap((one) =>
+      one.id === id ? { subject: key.slice(prefix.length), version: one.version } : [],
+    );
+  });
+}
+
 /** Undefined deletes the document. */
 export const schemaWrite = <K extends Kind>(
   kind: K,

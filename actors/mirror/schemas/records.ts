@@ -1,5 +1,11 @@
 /** Copies the schemas that fetched records use, before the records are stored. */
-import { holdOf, type Mirror } from '../../../src/model/mirror/documents.ts';
+import {
+  type CopiedSubject,
+  holdOf,
+  type Mirror,
+  mirrorDocumentsUnder,
+  mirrorKeys,
+} from '../../../src/model/mirror/documents.ts';
 import type { Task } from '../../messaging/task.ts';
 import { MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { SchemaCopy } from './copy.ts';
@@ -12,6 +18,21 @@ const MISSES_MAX = 3;
 
 /** Longer than any search or request takes. */
 const WAIT_MS = 60_000;
+
+/** Spares each fetcher a search of the mirror's documents for every response. */
+const copiedIds = new WeakMap<Mirror, Set<number>>();
+
+/** A schema that was registered here may have the same id, and does not count. */
+function isCopied(host: MirrorHost, mirror: Mirror, id: number): boolean {
+  if (localSchemas(host, 'schema', id) === undefined) return false;
+  if (copiedIds.get(mirror)?.has(id)) return true;
+  const subjects = mirrorDocumentsUnder(host.metadata.documents, mirrorKeys.subject(mirror.id));
+  const ids = new Set(
+    subjects.flatMap(({ json }) => (JSON.parse(json) as CopiedSubject).versions.map((one) => one.id)),
+  );
+  copiedIds.set(mirror, ids);
+  return ids.has(id);
+}
 
 function* outcomeOf<T>(spawned: (ms: number) => Task<{ outcome: T | MirrorError } | undefined>): Task<T | MirrorError> {
   const finished = yield* spawned(WAIT_MS);
@@ -31,7 +52,7 @@ export function copySchemasOf(
   const isNeeded = mirror.schemasUrl !== null && runs.some(({ length }) => length > 0);
   const search = isNeeded && { runs: runs.map((bytes) => new Uint8Array(bytes)), idMax: lastId + IDS_AHEAD_MAX };
   const searching = search && host.spawn(host.job<number[][]>('findSchemaIds', search));
-  const isUnknown = (id: number): boolean => localSchemas(host, 'schema', id) === undefined;
+  const isUnknown = (id: number): boolean => !isCopied(host, mirror, id);
   const nearestFirst = (one: number, other: number): number => Math.abs(one - lastId) - Math.abs(other - lastId);
   let copying: ReturnType<typeof host.spawn<void>> | undefined;
   return function* (run) {
@@ -57,7 +78,7 @@ function* copyIds(host: MirrorHost, mirror: Mirror, ids: readonly number[]): Tas
   }
   let misses = 0;
   for (const id of ids) {
-    if (localSchemas(host, 'schema', id) !== undefined) continue;
+    if (isCopied(host, mirror, id)) continue;
     const subjects = yield* copy.source.subjectsWith(id);
     for (const subject of subjects) yield* copyWithReferences(copy, subject);
     if (subjects.length === 0 && ++misses === MISSES_MAX) return;

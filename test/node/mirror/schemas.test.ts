@@ -144,6 +144,20 @@ test.serial('the registry takes changes after a binding was copied', async (t) =
   t.like(await setLevel(standby, 'late-value', 'FULL'), { compatibility: 'FULL' });
 });
 
+test.serial('a record waits while its id has another schema here, until that is deleted', async (t) => {
+  const id = await register(standby, 'local', 'Local');
+  t.is(await register(primary, 'clashing', 'Clashing'), id);
+  const before = await countOf('events');
+  await primary.client.producer().send({ topic: 'events', value: framed(id) });
+  t.regex(String((await verify()).stateDifferences), /delete version 1 of subject "local" here/);
+  await primary.send('plain', 'later');
+  await until(async () => (await countOf('plain')) === 2);
+  t.is(await countOf('events'), before);
+  await erase(standby, 'local');
+  await until(async () => (await countOf('events')) > before);
+  t.is(await nameOf(standby, id), 'Clashing');
+});
+
 test.serial('after a forced promotion, no id is issued that the source may have issued', async (t) => {
   front.isDown = true;
   const uncopied = await register(primary, 'events-value-2', 'Uncopied');
@@ -158,5 +172,11 @@ test.serial('after a forced promotion, no id is issued that the source may have 
   t.like(await primary.mirrors.verify('back'), { equal: true, stateDifferences: [] });
   t.deepEqual([await nameOf(primary, uncopied), await nameOf(primary, issued)], ['Uncopied', 'Issued']);
   t.is(await levelOf(primary, 'late-value'), 'NONE');
-  await primary.mirrors.pause('back');
+  await primary.mirrors.promote('back', { idleMs: 0 });
+  t.is(await register(primary, 'ours', 'Ours'), await register(standby, 'theirs', 'Theirs'));
+  await standby.mirrors.delete('standby');
+  const again = { from: primary.from, schemas: { url: `${primary.url}/registry` } };
+  await t.throwsAsync(standby.mirrors.reverse('again', again), {
+    message: /delete version 1 of subject "theirs" here/,
+  });
 });
