@@ -11,6 +11,7 @@ import {
   type TopicFacts,
 } from '../../../src/model/mirror/state.ts';
 import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
+import { STORE_SOURCE } from '../../../src/model/plugins.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_NAMES, TOPIC_SETTINGS, type Topic } from '../../../src/model/topic.ts';
 import { namesOf, picked } from '../../../src/model/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -27,6 +28,7 @@ const STORAGE = namesThatAre('initially');
 /** A setting follows the source from the time that the source uses it. Until then, it may be set here. */
 export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefined): Follow {
   const { settings, attachments, mappedBy, grownAt, own = [], consumers = [] } = facts;
+  const storeSource = facts.configText?.[STORE_SOURCE];
   const wasFollowed = (name: string): boolean => copy?.origin?.followed.includes(name) ?? false;
   // A mapping implies keepUnconsumed, unless that is given too.
   const isMapped = isPrefix(settings.mqttPrefix ?? '') || mapsExchange(settings);
@@ -46,6 +48,8 @@ export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefin
       (name) => facts.own?.includes(name) === false && !(isMapped && name === 'keepUnconsumed'),
     ),
     storage: picked(settings, ownStorageOf(facts)),
+    // It keeps the store's source from gaining partitions, also before the plugin has run here.
+    configText: { ...step.configText, ...(storeSource && { [STORE_SOURCE]: storeSource }) },
     origin: {
       ...copy?.origin,
       topic: facts.id,

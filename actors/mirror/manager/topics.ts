@@ -6,6 +6,7 @@ import { isReadOnly, isRewound, type MirrorLink, type TopicOrigin } from '../../
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { MIRROR_TOPICS_MAX, matchesAny, selectsTopic } from '../../../src/model/mirror/spec.ts';
 import type { TopicFacts } from '../../../src/model/mirror/state.ts';
+import { STORE_SOURCE } from '../../../src/model/plugins.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import { namesOf } from '../../../src/model/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -174,9 +175,10 @@ const hasSettings = (topic: Topic, settings: Partial<TopicSettings>): boolean =>
 
 const isOutdated = (
   topic: Topic,
-  { partitions, settings, inherited, origin = topic.origin, mappedBy = topic.mappedBy }: Follow,
+  { partitions, settings, configText, inherited, origin = topic.origin, mappedBy = topic.mappedBy }: Follow,
 ): boolean =>
   partitions > topic.partitions.length ||
   !hasSettings(topic, settings) ||
+  (configText[STORE_SOURCE] ?? topic.configText?.[STORE_SOURCE]) !== topic.configText?.[STORE_SOURCE] ||
   namesOf(settings).some((name) => inherited?.includes(name) === false && !topic.own?.includes(name)) ||
   JSON.stringify([origin, mappedBy]) !== JSON.stringify([topic.origin, topic.mappedBy]);
