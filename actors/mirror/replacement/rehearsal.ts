@@ -216,6 +216,9 @@ function* undo(host: MirrorHost, sync: MirrorSync): Task {
   yield* sync.discardState(units.filter(isRehearsed));
   const replacements = replacementsOf(host, mirror);
   yield* sync.state.carryOver(new Map(replacements.map(({ id, mirror: link }) => [link?.replaces?.topic ?? id, id])));
+  for (const { partitions, mirror: link } of replacements)
+    for (const [index, old] of host.metadata.topic(link?.replaces?.topic ?? '')?.partitions.entries() ?? [])
+      if (partitions[index] !== undefined) sync.lags.of(partitions[index]).currentAt = sync.lags.of(old).currentAt;
   yield* takeOver(host, mirror, replacements);
   yield* removeTopics(host, mirror, frozenOf(host, mirror));
   yield* restoreDocuments(host, mirror, kept);

@@ -281,3 +281,17 @@ test.serial('a consumer that keeps a reversal from finishing is a problem, until
   await Promise.all([consumer.close(), running]);
   t.like(await reversing, { topics: [{ topic: 'left', state: 'copying' }] });
 });
+
+test.serial(
+  'the age of a quiet topic counts from the start of a rehearsal, and not from its last record',
+  async (t) => {
+    await primary.client.producer().send({ topic: 'quiet', value: 'old', timestamp: Date.now() - 3_600_000 });
+    await mirror('quiet');
+    const caughtUpAt = Date.now();
+    await standby.mirrors.status('quiet');
+    await standby.mirrors.promote('quiet', { trial: true });
+    primary.link.shut();
+    const { lagSeconds } = await standby.mirrors.resume('quiet');
+    t.true(lagSeconds <= (Date.now() - caughtUpAt) / 1_000, `the copy is ${lagSeconds} s old`);
+  },
+);
