@@ -192,7 +192,9 @@ class Mirrors implements Actor {
     if (options.dryRun) return { ...(yield* this.#status(name)), impact: NO_IMPACT, ...ended };
     if (rehearsal !== undefined) {
       yield* job.commit();
-      yield* sync.reversal.exclusively(retrying(host, () => endRehearsal(host, sync), isRetryable));
+      // After a restart, the topics that the interrupted attempt has replaced may still be on their way out.
+      const mayRetry = (error: MirrorError): boolean => isRetryable(error) || error.fault.code === 'UNKNOWN_PARTITION';
+      yield* sync.reversal.exclusively(retrying(host, () => endRehearsal(host, sync), mayRetry));
     }
     yield* resumeMirror(host, this.#syncOf(name).mirror, options);
     return { ...(yield* this.#status(name)), ...ended };
