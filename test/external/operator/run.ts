@@ -1,7 +1,7 @@
 /** Runs seeds of the operator's test: `npm run test:operator -- --seeds N --from S`. See docs/contributing/testing.md. */
 import { createRequire } from 'node:module';
 import { parseArgs } from 'node:util';
-import { plan, type Step } from '../../support/operator/plan.ts';
+import { plan, planWithStandby, type Step } from '../../support/operator/plan.ts';
 import { describeFailure, type Result, runScenario } from '../../support/operator/scenario.ts';
 import { shrink } from '../../support/operator/shrink.ts';
 import { startTargets } from '../../support/operator/targets.ts';
@@ -10,9 +10,10 @@ const HELP = `Usage: npm run test:operator -- [options]
 Issues an operator's commands at random on real nodes. Needs PostgreSQL and Mosquitto.
   --seeds N           how many seeds to run (default: 1)
   --from S            the first seed (default: 1)
-  --steps K           the steps of each seed (default: 20)
+  --steps K           the steps of each seed (default: 20, or 9 with --standby)
   --only 3,7          runs only these steps
   --cluster           three nodes with accounts, instead of one without
+  --standby           adds a second site with a mirror, and steps that lose and switch sites
   --shards N          the shards of each node (default: 1)
   --parallel P        how many seeds run at once (default: 4, or 2 with --cluster)
   --no-shrink         does not look for a shorter sequence after a failure
@@ -23,7 +24,7 @@ const [text, flag] = [{ type: 'string' }, { type: 'boolean', default: false }] a
 const { values } = parseArgs({
   options: {
     ...{ seeds: text, from: text, steps: text, only: text, shards: text, parallel: text, 'shrink-seconds': text },
-    ...{ cluster: flag, 'no-shrink': flag, verbose: flag, help: flag },
+    ...{ cluster: flag, standby: flag, 'no-shrink': flag, verbose: flag, help: flag },
   },
 });
 if (values.help) {
@@ -41,10 +42,10 @@ function count(name: string, given: string | undefined, byDefault: number): numb
 const [seeds, from, length] = [
   count('seeds', values.seeds, 1),
   count('from', values.from, 1),
-  count('steps', values.steps, 20),
+  count('steps', values.steps, values.standby ? 9 : 20),
 ];
 const only = values.only?.split(',').map((one) => count('only', one, 0));
-const layout = { isCluster: values.cluster, shards: count('shards', values.shards, 1) };
+const layout = { isCluster: values.cluster, hasStandby: values.standby, shards: count('shards', values.shards, 1) };
 const parallel = count('parallel', values.parallel, layout.isCluster ? 2 : 4);
 const shrinkMs = 1_000 * count('shrink-seconds', values['shrink-seconds'], 300);
 
@@ -64,6 +65,7 @@ function replayCommand(seed: number, steps: readonly Step[]): string {
     `--from ${seed} --steps ${length}`,
     steps.length < length && steps.length > 0 && `--only ${steps.map(({ number }) => number)}`,
     layout.isCluster && '--cluster',
+    layout.hasStandby && '--standby',
     layout.shards > 1 && `--shards ${layout.shards}`,
   ];
   return `npm run test:operator -- ${flags.filter(Boolean).join(' ')} --no-shrink`;
@@ -89,7 +91,8 @@ const known = new Map<string, number[]>();
 
 async function runSeed(seed: number): Promise<void> {
   const began = performance.now();
-  const steps = plan(seed, length, layout.isCluster).filter(({ number }) => only?.includes(number) ?? true);
+  const drawn = (layout.hasStandby ? planWithStandby : plan)(seed, length, layout.isCluster);
+  const steps = drawn.filter(({ number }) => only?.includes(number) ?? true);
   const result = await runScenario(targets, layout, steps);
   for (const { description } of result.known) known.set(description, [...(known.get(description) ?? []), seed]);
   const verdict = result.violations.map(({ kind, subject }) => `${kind}: ${subject}`).join(', ');

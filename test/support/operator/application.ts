@@ -21,7 +21,7 @@ import {
   TOPICS,
 } from './consumers.ts';
 import { Ledger, type Sent } from './ledger.ts';
-import type { Site } from './site.ts';
+import { type Layout, Site } from './site.ts';
 import { Link, type Targets } from './targets.ts';
 import type { Violation } from './violations.ts';
 
@@ -42,6 +42,8 @@ export interface Condition {
   isDetached: boolean;
   /** The operator has changed or deleted its stored state. */
   mayLoseState: boolean;
+  /** A forced promotion may have made it count a message twice, but must not make it omit one. */
+  mayMiscount: boolean;
   /** The operator has left it in a state in which it may refuse to run, if its status says so. */
   mayRefuseToRun: boolean;
   /** It fails on the special messages from this id on. */
@@ -63,7 +65,10 @@ const persist = (what: string, start: () => Promise<unknown>) =>
   until(what, start, { accept: () => true, retryErrors: true, timeoutMs: 120_000 });
 
 export class Application {
-  readonly site: Site;
+  /** The site that the application uses. */
+  site: Site;
+  /** The second site, if there is one. It has the mirror, except during a switch. */
+  standby: Site | undefined;
   readonly ledger = new Ledger();
   readonly violations: Violation[] = [];
   readonly links = new Map<string, Link>();
@@ -86,8 +91,9 @@ export class Application {
   #reading: Promise<void> | undefined;
   #load: NodeJS.Timeout | undefined;
 
-  constructor(site: Site, targets: Targets) {
-    this.site = site;
+  constructor(layout: Layout, targets: Targets) {
+    this.site = new Site(layout);
+    this.standby = layout.hasStandby ? new Site(layout, 'B') : undefined;
     this.#targets = targets;
     for (const { name, sources } of CONSUMERS) {
       const doubts = { mayLackOffsets: false, isDetached: false, mayLoseState: false, mayRefuseToRun: false };
@@ -97,16 +103,16 @@ export class Application {
         absentSince: null,
         heldFrom: 0,
         failsFrom: 0,
+        mayMiscount: false,
         ...doubts,
       });
     }
   }
 
   async start(): Promise<void> {
-    await Promise.all([this.site.start(), this.#startTargets()]);
-    this.client = await connectTo(this.site);
-    this.#cleanups.push(() => this.client.close({ signal: AbortSignal.timeout(100) }));
-    this.#producer = this.client.producer({ onError: ignore });
+    await Promise.all([this.site.start(), this.standby?.start(), this.#startTargets()]);
+    await this.#connect();
+    this.#cleanups.push(() => this.#disconnect());
     const admin = this.client.admin();
     await Promise.all([
       admin.createTopic('effects', { partitions: 1 }),
@@ -116,21 +122,55 @@ export class Application {
     ]);
     await this.refreshTopics();
     this.#readEffects().catch(ignore);
-    this.writeConnectors();
+    await Promise.all([this.installComponents(this.site), this.reconnect()]);
+  }
+
+  /** Gives the site the plugins and connectors that it lacks. */
+  async installComponents(site: Site): Promise<void> {
+    await using client = await connectTo(site);
+    const admin = client.admin();
+    this.writeConnectors(site);
     const addPlugin = async ({ name }: Consumer) =>
       (await admin.listPlugins()).some((one) => one.name === name) || admin.addPlugin(`${name}.ts`);
     await Promise.all([
       persist('the connectors', () => admin.reloadConnectors()),
       ...CONSUMERS.filter(isPlugin).map((one) => persist(`the plugin ${one.name}`, () => addPlugin(one))),
-      this.reconnect(),
     ]);
+  }
+
+  async #connect(): Promise<void> {
+    this.client = await connectTo(this.site);
+    this.#producer = this.client.producer({ onError: ignore });
+    this.#jobs = undefined;
+  }
+
+  #disconnect(): Promise<void> {
+    return this.client.close({ signal: AbortSignal.timeout(100) }).catch(ignore);
+  }
+
+  /** Stops the load and all clients. If their site is down, they do not wait for it. */
+  async leave(): Promise<void> {
+    const paused = this.pauseLoad();
+    if (!this.site.isDown) await paused;
+    await Promise.all(CONSUMERS.map((consumer) => this.stopClient(consumer)));
+    await Promise.all([this.#disconnect(), paused]);
+  }
+
+  /** After {@link leave}. What the plugins have done counts only if this site has their reports. */
+  async enter(site: Site): Promise<void> {
+    if (site !== this.site) this.standby = this.site;
+    this.site = site;
+    await this.#connect();
+    await this.refreshTopics();
+    for (const plugin of CONSUMERS.filter(isPlugin)) this.ledger.startOver(plugin);
+    this.#readEffects().catch(ignore);
   }
 
   async stop(): Promise<void> {
     clearInterval(this.#load);
     await Promise.all([...this.#clients.values()].map((client) => patiently(client.close(), CLOSE_MS_MAX)));
     await Promise.allSettled(this.#cleanups.map(async (cleanup) => cleanup()));
-    await this.site.stop();
+    await Promise.all([this.site.stop(), this.standby?.stop()]);
   }
 
   conditionOf({ name }: Consumer): Condition {
@@ -191,7 +231,7 @@ export class Application {
   }
 
   /** Writes the definitions of the connectors to the nodes' settings file. */
-  writeConnectors(): void {
+  writeConnectors(site = this.site): void {
     const address = (name: string) => `127.0.0.1:${this.links.get(name)?.port}`;
     const url = this.#targets.postgres.url.replace(/127\.0\.0\.1:\d+/, address('db'));
     const targets: Record<string, object> = {
@@ -204,11 +244,11 @@ export class Application {
       one.name,
       { from: { topic: this.conditionOf(one).sources }, to: targets[one.name], backoff: '100ms..500ms' },
     ]);
-    this.site.writeConnectors(Object.fromEntries(definitions));
+    site.writeConnectors(Object.fromEntries(definitions));
   }
 
   async stopClient(consumer: Consumer): Promise<void> {
-    await patiently(this.#clients.get(consumer.name)?.close(), CLOSE_MS_MAX);
+    await patiently(this.#clients.get(consumer.name)?.close(), this.site.isDown ? CLOSE_MS_MAX / 10 : CLOSE_MS_MAX);
     this.#clients.delete(consumer.name);
   }
 
@@ -272,12 +312,17 @@ export class Application {
 
   /** Enters what the plugins report, and checks that their state counts each payment that they handle. */
   async #readEffects(): Promise<void> {
-    const counts = new Map<string, number>();
+    const [counts, distinct] = [new Map<string, number>(), new Map<string, number>()];
     for await (const message of this.client.reader({ topic: 'effects', from: 'begin' })) {
       const { consumer: name, id, key, count } = JSON.parse(String(message.text()));
       const [consumer, before] = [consumerNamed(name), counts.get(`${name} ${key}`) ?? 0];
       counts.set(`${name} ${key}`, count);
-      if (count !== before + 1 && !this.conditionOf(consumer).mayLoseState)
+      const { mayLoseState, mayMiscount } = this.conditionOf(consumer);
+      const entry = this.ledger.entry(consumer, id);
+      const isNew = entry?.handled === 0 && entry.message.isStored;
+      const least = (distinct.get(`${name} ${key}`) ?? 0) + Number(isNew);
+      distinct.set(`${name} ${key}`, least);
+      if (!mayLoseState && (mayMiscount ? isNew && count < least : count !== before + 1))
         this.report('wrong state', name, `the count of key ${key} went from ${before} to ${count}`);
       this.ledger.handle(consumer, id);
     }

@@ -50,7 +50,8 @@ async function startNative(site: Site, { name, kind, sources }: Consumer, handle
       await client.admin().queues.declare(name, { topics, settings: QUEUE_SETTINGS });
       client.queue({ queue: name, topics, onError }).run(handleMessage).catch(ignore);
     } else client.consumer({ group: name, topics, from: 'begin', onError }).run(handleMessage).catch(ignore);
-    return client;
+    // A client that waited for its lost site would go on once the site is back.
+    return { close: () => client.close(site.isDown ? { signal: AbortSignal.timeout(100) } : {}) };
   } catch (error) {
     await client.close();
     throw error;

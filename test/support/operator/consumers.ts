@@ -10,6 +10,7 @@ export const TOPICS: Readonly<Record<string, Readonly<Record<string, string | bo
   readings: { keepUnconsumed: true },
   events: { keepUnconsumed: true, mqttPrefix: 'events', amqpExchange: 'events' },
 };
+export const ALL_TOPICS = Object.keys(TOPICS);
 export const PARTITIONS = 2;
 
 export const keepsUnconsumed = (topic: string): boolean => TOPICS[topic]?.keepUnconsumed === true;

@@ -22,11 +22,6 @@ export const EXEMPT: Readonly<Record<string, readonly string[]>> = {
   "They publish or consume as an application does, which the test's load and consumers cover.": [
     ...['actor ask', 'bench', 'sub', 'POST /amqp/exchange/publish', 'POST /groups/{}/commit', 'POST /scheduled'],
   ],
-  'They need a second cluster, and the test has no standby yet.': [
-    ...['alter', 'create', 'delete', 'pause', 'promote', 'resume', 'reverse'].map((verb) => `mirror ${verb}`),
-    ...['pause', 'promote', 'resume', 'reverse'].map((verb) => `POST /mirrors/{}/${verb}`),
-    ...['POST /mirrors', 'PATCH /mirrors/{}', 'DELETE /mirrors/{}'],
-  ],
   'They need a fourth node, since each of the three has a replica of every partition.': [
     ...['node drain', 'node remove', 'POST /cluster/nodes/{}/drain', 'DELETE /cluster/nodes/{}'],
     ...['cluster throttle', 'PUT /cluster/throttle', 'DELETE /cluster/throttle'],

@@ -128,6 +128,24 @@ export class Ledger {
     }
   }
 
+  /** The consumer's deliveries are about to be entered again, from another site's record of them. */
+  startOver(consumer: Consumer): void {
+    for (const entry of this.entries(consumer)) {
+      entry.permittedRepeats += Math.max(0, entry.handled - 1 - entry.forbiddenRepeats);
+      entry.handled = 0;
+      entry.isCommitted = false;
+    }
+  }
+
+  /** A switch of sites has lost these messages. Their consumers owe nothing, but may have handled them. */
+  lose(messages: readonly Sent[]): void {
+    for (const message of messages) {
+      message.isStored = false;
+      for (const consumer of readersOf(message.topic))
+        Object.assign(this.entry(consumer, message.id) ?? {}, { due: 0 });
+    }
+  }
+
   /** Notes that the topic may have lost the messages that were sent so far. */
   forget(topic: string): void {
     for (const message of this.messagesOf(topic)) message.isStored = false;

@@ -6,7 +6,7 @@ import { CONSUMERS, type Consumer, isConnector, readersOf } from './consumers.ts
 import { checkDeleted, checkDropped, checkReplayed, type Report } from './impact.ts';
 import { ALL, inTopic, type Selection } from './ledger.ts';
 import { configurationOf } from './observe.ts';
-import { OFFSET_RETENTION_MS, type Response } from './site.ts';
+import { OFFSET_RETENTION_MS, type Response, type Site } from './site.ts';
 
 /** The forms of one command. A step uses one of those that are given. */
 export interface Forms {
@@ -18,6 +18,8 @@ export interface Forms {
   readonly kafka?: readonly [typed: string, call: (admin: Admin) => Promise<unknown>];
   /** Its CLI form has `--dry-run`. */
   readonly hasPreview?: boolean;
+  /** Default: the site that the application uses. */
+  readonly site?: Site;
 }
 
 /** How the operator goes about a step. */
@@ -65,6 +67,11 @@ export class Operator {
     return new Operator(this.app, PLAIN, this.#transcript);
   }
 
+  /** For commands whose sites change meanwhile. It keeps the form, but neither previews nor compares. */
+  get hastily(): Operator {
+    return new Operator(this.app, { ...PLAIN, form: this.#manner.form }, this.#transcript);
+  }
+
   /** Adds what is not a command to the transcript. */
   note(text: string): void {
     this.#transcript.push(`# ${text}`);
@@ -89,16 +96,21 @@ export class Operator {
 
   /** Pauses or resumes a connector, or disables or enables a plugin. */
   async setPaused(consumer: Consumer, isPaused: boolean): Promise<boolean> {
+    const isDone = await this.setPausedAt(this.app.site, consumer, isPaused);
+    if (isDone) this.setHold(consumer, 'paused', isPaused);
+    return isDone;
+  }
+
+  setPausedAt(site: Site, consumer: Consumer, isPaused: boolean): Promise<boolean> {
     const [noun, verbs] = isConnector(consumer)
       ? ['connector', ['resume', 'pause']]
       : ['plugin', ['enable', 'disable']];
     const verb = verbs[Number(isPaused)];
-    const isDone = await this.run({
+    return this.run({
       cli: `${noun} ${verb} ${consumer.name} --timeout 2min`,
       api: ['POST', `/${noun}s/${consumer.name}/${verb}`, {}],
+      site,
     });
-    if (isDone) this.setHold(consumer, 'paused', isPaused);
-    return isDone;
   }
 
   setHold(consumer: Consumer, hold: Hold, isHeld: boolean): void {
@@ -169,7 +181,8 @@ export class Operator {
   /** Repeats a command whose result is unknown. If it is then refused, an earlier attempt may have taken effect. */
   async #issue(forms: Forms, form: 'cli' | 'api' | 'kafka'): Promise<Response> {
     const [typed, send] = this.#prepare(forms, form);
-    const line = this.#transcript.push(typed) - 1;
+    const { name, layout } = forms.site ?? this.app.site;
+    const line = this.#transcript.push(layout.hasStandby ? `[${name}] ${typed}` : typed) - 1;
     let response = await send();
     let attempts = 1;
     for (; response.status === 'unknown' && attempts < ATTEMPTS_MAX; attempts++)
@@ -179,8 +192,8 @@ export class Operator {
     return attempts > 1 && response.status === 'refused' ? { ...response, status: 'unknown' } : response;
   }
 
-  #prepare({ cli = '', input, api, kafka }: Forms, form: string): [typed: string, send: () => Promise<Response>] {
-    const { site } = this.app;
+  #prepare(forms: Forms, form: string): [typed: string, send: () => Promise<Response>] {
+    const { cli = '', input, api, kafka, site = this.app.site } = forms;
     if (form === 'kafka' && kafka) return [kafka[0], () => site.kafka(kafka[1])];
     if (form === 'api' && api) {
       const body = api[2] ? ` --json '${JSON.stringify(api[2])}'` : '';

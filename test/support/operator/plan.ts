@@ -10,6 +10,7 @@ import { COMPONENT_ACTIONS } from './steps/components.ts';
 import { EVENT_ACTIONS, WEEK } from './steps/events.ts';
 import { GROUP_ACTIONS } from './steps/groups.ts';
 import { QUEUE_ACTIONS } from './steps/queues.ts';
+import { BESIDE_STANDBY, STANDBY_ACTIONS, SWITCHES } from './steps/standby.ts';
 import { TOPIC_ACTIONS } from './steps/topics.ts';
 
 export const ACTIONS: readonly Action[] = [
@@ -18,6 +19,7 @@ export const ACTIONS: readonly Action[] = [
   ...QUEUE_ACTIONS,
   ...COMPONENT_ACTIONS,
   ...EVENT_ACTIONS,
+  ...STANDBY_ACTIONS,
 ];
 
 export interface Step {
@@ -69,7 +71,7 @@ export function plan(seed: number, length: number, isCluster: boolean): Step[] {
   // Components have more ways to fail than clients.
   const candidates = [...CONSUMERS, ...CONSUMERS.filter(isComponent)];
   const subjects = Array.from({ length: random.between(2, 3) }, () => pickFrom(random, candidates));
-  const possible = ACTIONS.filter(({ needsCluster }) => isCluster || !needsCluster);
+  const possible = ACTIONS.filter((one) => (isCluster || !one.needsCluster) && !STANDBY_ACTIONS.includes(one));
   const chosen = possible.filter(({ weight = 1 }) => random.chance(weight > 1 ? 0.7 : 0.4));
   const steps: Step[] = [];
   for (let consumer = pickFrom(random, subjects); steps.length < length; ) {
@@ -84,6 +86,20 @@ export function plan(seed: number, length: number, isCluster: boolean): Step[] {
   }
   if (length > NEGLECT_STEPS && random.chance(0.5)) addNeglect(random, steps);
   return steps;
+}
+
+/** Every third step concerns the standby. The last is a switch, which shows what the standby was worth. */
+export function planWithStandby(seed: number, length: number, isCluster: boolean): Step[] {
+  const random = new SeededRandom(seed);
+  const beside = ACTIONS.filter(
+    ({ name, needsCluster }) => BESIDE_STANDBY.includes(name) && (isCluster || !needsCluster),
+  );
+  return Array.from({ length }, (_, index) => {
+    const consumer = pickFrom(random, CONSUMERS);
+    const ordinary = beside.filter((action) => action.fits?.(consumer) ?? true);
+    const actions = index === length - 1 ? SWITCHES : index % 3 === 2 ? STANDBY_ACTIONS : ordinary;
+    return stepOf(random, index + 1, pickAction(random, actions) as Action, consumer);
+  });
 }
 
 export function drawOf({ consumer, seed }: Step): Draw {

@@ -1,12 +1,13 @@
 /** Runs one sequence of steps on new nodes, then resumes and drains everything, and compares the result with the ledger. */
 import { Application, IDLE_KEY } from './application.ts';
-import { CONSUMERS, type Consumer, consumerNamed, isComponent, isQueue, TOPICS } from './consumers.ts';
+import { ALL_TOPICS, CONSUMERS, type Consumer, consumerNamed, isComponent, isQueue } from './consumers.ts';
 import { previewDeletions } from './impact.ts';
 import { type Entry, isOwed, isUntouched } from './ledger.ts';
 import { compareActor, hasNoBacklog, settle, statusOf, whileProgressing } from './observe.ts';
 import { Operator, PLAIN } from './operator.ts';
 import { drawOf, type Step } from './plan.ts';
-import { type Layout, Site } from './site.ts';
+import type { Layout } from './site.ts';
+import { createMirror } from './standby.ts';
 import { setRemoved, setSources } from './steps/components.ts';
 import { setStopped, setUnreachable } from './steps/events.ts';
 import { redrive, setQueuePaused } from './steps/queues.ts';
@@ -29,7 +30,6 @@ export interface Result {
 /** How long the test waits without any delivery: for a verdict, between two steps, and for the last stragglers. */
 const PATIENCE_MS = { verdict: 30_000, step: 4_000, grace: 2_000 };
 const FRESH_KEYS = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5'];
-const ALL_TOPICS = Object.keys(TOPICS);
 
 function idsOf(entries: readonly Entry[]): string {
   const ids = entries.map(({ message }) => `${message.topic} ${message.id}`);
@@ -171,11 +171,12 @@ async function finish(app: Application, transcript: string[]): Promise<void> {
 }
 
 export async function runScenario(targets: Targets, layout: Layout, steps: readonly Step[]): Promise<Result> {
-  const app = new Application(new Site(layout), targets);
+  const app = new Application(layout, targets);
   const transcript: string[] = [];
   try {
     await app.start();
     await warmUp(app);
+    if (layout.hasStandby) await createMirror(new Operator(app, PLAIN, transcript));
     await runSteps(app, steps, transcript);
     await finish(app, transcript);
   } catch (error) {
@@ -189,7 +190,7 @@ export async function runScenario(targets: Targets, layout: Layout, steps: reado
     known: [...new Set(app.violations.flatMap((one) => faultOf(one) ?? []))],
     transcript,
     summary: `${app.ledger.size} messages, ${app.comparisons} reported numbers`,
-    log: app.site.nodes.map(({ output }) => output).join('\n'),
+    log: [...app.site.nodes, ...(app.standby?.nodes ?? [])].map(({ output }) => output).join('\n'),
   };
 }
 

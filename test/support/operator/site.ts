@@ -1,7 +1,8 @@
 /** The nodes of one seed, and the three ways in which an operator reaches them: the CLI, the admin API and Kafka's protocol. */
-import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, lstatSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Admin } from '@platformatic/kafka';
 import { EXIT } from '../../../src/cli/exit.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
@@ -12,6 +13,8 @@ export interface Layout {
   /** Three nodes with accounts, instead of one without. */
   readonly isCluster: boolean;
   readonly shards: number;
+  /** A second site of the same kind mirrors the first. */
+  readonly hasStandby?: boolean;
 }
 
 export interface Response {
@@ -42,15 +45,25 @@ const causesOf = (error: Error & { errors?: Error[] }): Error[] => [
   ...[...(error.errors ?? []), ...(error.cause instanceof Error ? [error.cause] : [])].flatMap(causesOf),
 ];
 
+/** Leaves out the socket with which a node locks its folder. */
+function copyFolder(from: string, to: string): void {
+  rmSync(to, { recursive: true, force: true });
+  cpSync(from, to, { recursive: true, filter: (path) => !lstatSync(path).isSocket() });
+}
+
 export class Site {
   readonly nodes: TestNode[] = [];
   readonly folder = mkdtempSync(join(tmpdir(), 'callboard-operator-'));
   readonly login: { readonly user: string; readonly password: string } | undefined;
   readonly addresses = { mqtt: [] as string[], amqp: [] as string[] };
   readonly layout: Layout;
+  /** As the transcript calls it. */
+  readonly name: string;
+  isDown = false;
   readonly #settingsFile = join(this.folder, 'callboard.yaml');
 
-  constructor(layout: Layout) {
+  constructor(layout: Layout, name = 'A') {
+    this.name = name;
     this.layout = layout;
     this.login = layout.isCluster ? { user: 'admin', password: PASSWORD } : undefined;
   }
@@ -73,6 +86,32 @@ export class Site {
     for (const result of await Promise.allSettled(starts)) if (result.status === 'rejected') throw result.reason;
   }
 
+  async kill(): Promise<void> {
+    this.isDown = true;
+    await Promise.all(this.nodes.map((node) => node.kill()));
+  }
+
+  /** Copies the disks of all nodes at one moment. */
+  async takeSnapshot(): Promise<void> {
+    this.signal('SIGSTOP');
+    // The signal takes a moment to reach every thread.
+    await sleep(200);
+    for (const [index, { data }] of this.nodes.entries()) copyFolder(data, join(this.folder, `snapshot-${index}`));
+    this.signal('SIGCONT');
+  }
+
+  signal(name: NodeJS.Signals): void {
+    for (const { pid } of this.nodes) process.kill(pid, name);
+  }
+
+  async startAgain(disks: 'intact' | 'empty' | 'snapshot' = 'intact'): Promise<void> {
+    for (const [index, { data }] of this.nodes.entries())
+      if (disks === 'snapshot') copyFolder(join(this.folder, `snapshot-${index}`), data);
+      else if (disks === 'empty') rmSync(data, { recursive: true, force: true });
+    await Promise.all(this.nodes.map((node) => node.startAgain()));
+    this.isDown = false;
+  }
+
   /** Replaces the connectors in the settings file that all nodes share. */
   writeConnectors(connectors: object): void {
     const settings = {
@@ -86,7 +125,8 @@ export class Site {
         'auth.enabled': true,
         'admin.password': PASSWORD,
       }),
-      'groups.offsetRetentionMs': OFFSET_RETENTION_MS,
+      // A switch of sites leaves the groups without members for a while.
+      ...(!this.layout.hasStandby && { 'groups.offsetRetentionMs': OFFSET_RETENTION_MS }),
       'groups.initialRebalanceMs': 0,
       'topics.autoCreate': false,
       'topics.partitions': 2,
@@ -108,8 +148,9 @@ export class Site {
 
   async cli(args: readonly string[], input = ''): Promise<Response> {
     const env = {
-      CALLBOARD_ADMIN: this.#adminUrl,
+      CALLBOARD_ADMIN: this.adminUrl,
       ...(this.login && { CALLBOARD_USER: this.login.user, CALLBOARD_PASSWORD: this.login.password }),
+      ...(this.login && { CALLBOARD_SOURCE_PASSWORD: PASSWORD, CALLBOARD_SCHEMAS_PASSWORD: PASSWORD }),
     };
     const options = { server: this.servers.join(), env, input, isInProcess: true };
     const { code, stdout, stderr } = await callboard(args, options);
@@ -126,7 +167,7 @@ export class Site {
     };
     try {
       const request = { method, headers, ...(body && { body: JSON.stringify(body) }) };
-      const response = await fetch(`${this.#adminUrl}/api/v1${path}`, request);
+      const response = await fetch(`${this.adminUrl}/api/v1${path}`, request);
       const text = await response.text();
       if (response.ok) return { status: 'done', text, json: lastJson(text) };
       return { status: response.status < 500 ? 'refused' : 'unknown', text };
@@ -163,7 +204,7 @@ export class Site {
     rmSync(this.folder, { recursive: true, force: true });
   }
 
-  get #adminUrl(): string {
+  get adminUrl(): string {
     return `http://127.0.0.1:${this.nodes[0]?.adminPort}`;
   }
 }

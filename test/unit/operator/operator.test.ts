@@ -5,7 +5,7 @@ import { routeSurface } from '../../../bin/tools/surface/routes.ts';
 import { consumerNamed } from '../../support/operator/consumers.ts';
 import { EXEMPT, READ_ONLY } from '../../support/operator/coverage.ts';
 import { isOwed, Ledger } from '../../support/operator/ledger.ts';
-import { ACTIONS, plan } from '../../support/operator/plan.ts';
+import { ACTIONS, plan, planWithStandby } from '../../support/operator/plan.ts';
 import { shrink } from '../../support/operator/shrink.ts';
 
 type Command = Awaited<ReturnType<typeof fullCommandTree>>;
@@ -37,7 +37,9 @@ test('every command and route is a step, is read-only, or is exempt with a reaso
 test('a seed always draws the same steps, and 200 seeds draw every action', (t) => {
   t.deepEqual(plan(7, 20, true), plan(7, 20, true));
   const drawn = new Set(
-    Array.from({ length: 200 }, (_, seed) => plan(seed, 20, true).map(({ action }) => action)).flat(),
+    Array.from({ length: 200 }, (_, seed) =>
+      [...plan(seed, 20, true), ...planWithStandby(seed, 9, true)].map(({ action }) => action),
+    ).flat(),
   );
   t.deepEqual(
     ACTIONS.filter((action) => !drawn.has(action)).map(({ name }) => name),

@@ -4,6 +4,7 @@ import { defineActors } from 'callboard/plugin';
 export default defineActors({
   name: 'accounts',
   partitions: 2,
+  acceptForcedPromotion: 'standby',
   from: { topics: 'payments' },
   initial: () => ({ count: 0 }),
   receive(message, self) {
