@@ -294,6 +294,10 @@ export class Application {
     return isSpecial && id >= this.conditionOf(consumer).failsFrom;
   }
 
+  async deleteDatabaseOffsets(): Promise<void> {
+    await this.#database.query(`DELETE FROM ${this.#space}.callboard_offsets`);
+  }
+
   /** Enters the rows that the connector `db` has written since the last call. */
   readTables(): Promise<void> {
     this.#reading ??= this.#readTables().finally(() => {

@@ -60,6 +60,8 @@ export class Site {
   /** As the transcript calls it. */
   readonly name: string;
   isDown = false;
+  /** It has topics from a backup or snapshot, which no reversal has replaced yet. */
+  isRestored = false;
   readonly #settingsFile = join(this.folder, 'callboard.yaml');
 
   constructor(layout: Layout, name = 'A') {

@@ -89,6 +89,7 @@ export async function reachRecoveryPoint(app: Application): Promise<RecoveryPoin
 
 export async function verifyMirror(operator: Operator): Promise<void> {
   await reachRecoveryPoint(operator.app);
+  standbyOf(operator.app).isRestored = false;
   await insist(operator, { api: ['POST', `/mirrors/${MIRROR}/verify`, {}], site: standbyOf(operator.app) });
   const { equal, topics, stateDifferences = [] } = operator.response.json as MirrorVerification;
   const differences = [...topics.filter((one) => one.differences.length > 0), ...stateDifferences];
@@ -113,6 +114,10 @@ export async function accountForLoss(operator: Operator, site: Site, point: Reco
   app.ledger.lose(
     ALL_TOPICS.flatMap((topic) => app.ledger.messagesOf(topic)).filter((one) => isLate(one) && !ids.has(one.id)),
   );
+  if (site.isRestored) {
+    operator.note('the offsets of db are deleted in PostgreSQL, as the manual says for a restored site');
+    await app.deleteDatabaseOffsets();
+  }
   for (const consumer of CONSUMERS) {
     operator.mayRepeat(consumer, (entry) => !point.finished.has(entry), 2);
     app.conditionOf(consumer).mayMiscount ||= isPlugin(consumer);

@@ -58,6 +58,7 @@ async function lose(operator: Operator, site: Site): Promise<void> {
 async function bringBack(operator: Operator, site: Site, how: Return): Promise<void> {
   operator.note(`site ${site.name} comes back ${how}, without connectors`);
   site.writeConnectors({});
+  site.isRestored = how.startsWith('from');
   await site.startAgain(how === 'intact' ? how : how === 'from a snapshot' ? 'snapshot' : 'empty');
   if (how === 'from a backup') await insist(operator, { cli: ['backup', 'restore', '--from', backupsOf(site)], site });
 }
