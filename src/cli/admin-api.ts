@@ -53,8 +53,6 @@ export function baseUrl(self: Command, context: CommandContext): Promise<string>
   const flags = self.optsWithGlobals();
   if (flags.admin?.startsWith('http:') && (flags.ca ?? flags.clientCert) !== undefined)
     throw usage(`--ca and --client-cert need an https URL in --admin; it is ${hideUrlSecrets(admin)}`);
-  const { username, password } = new URL(admin);
-  if (username || password) checkSecretMayGoTo(admin, self, context);
   return admin.replace(/\/$/, '');
 }
 
@@ -63,13 +61,14 @@ function isExposed(url: string): boolean {
   return !isConfidential({ address: hostname.replace(/^\[|\]$/g, ''), encrypted: protocol === 'https:' });
 }
 
-/** A command that was given a TLS address sends no secret without TLS, except to loopback. */
+/** A command that was given a TLS address sends no secret without TLS, except to loopback or to a URL that it was given. */
 function checkSecretMayGoTo(url: string, self: Command, context: CommandContext): void {
-  const server = isExposed(url) && globalsOf(self, context).servers.find((one) => TLS_ADDRESS.test(one));
+  const server =
+    discovered.has(self) && isExposed(url) && globalsOf(self, context).servers.find((one) => TLS_ADDRESS.test(one));
   if (server)
     throw usage(
       `the server ${hideUrlSecrets(server)} uses TLS, but the admin port at ${hideUrlSecrets(url)} has none, so the request was not sent`,
-      'Give an https URL with --admin. To use plain HTTP, give its URL with --admin, and no TLS address as the server.',
+      'Give an https URL with --admin. To use plain HTTP, give its URL with --admin.',
     );
 }
 

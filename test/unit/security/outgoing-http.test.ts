@@ -250,16 +250,6 @@ const REFUSED: [option: string, use: () => unknown, error: RegExp][] = [
     () => command([...ADMIN, 'http://admin.localhost:1'], { CALLBOARD_CA: CA_FILE }),
     /told to use TLS/,
   ],
-  ...['tls://127.0.0.1:1', 'WSS://127.0.0.1:1/a', 'quic://127.0.0.1:1'].map((server): (typeof REFUSED)[number] => [
-    `a token for a plain remote admin port beside ${server}`,
-    () => command([...ADMIN, 'http://admin.localhost:1'], { CALLBOARD_SERVER: server, CALLBOARD_TOKEN: 'hunter2' }),
-    /uses TLS, but the admin port/,
-  ]),
-  [
-    'a login in a plain health URL beside a TLS server',
-    () => command(['health', '--admin', 'http://a:hunter2@admin.localhost:1', '--server', 'tls://127.0.0.1:1']),
-    /uses TLS, but the admin port/,
-  ],
   ['a query in an admin URL', () => command([...ADMIN, 'http://127.0.0.1:1?token=hunter2']), /without a query/],
   [
     'two logins for the admin port',
