@@ -52,14 +52,19 @@ export function* readLocal(
   return { bytes: kept, next: Math.max(next, read.next), begin: read.begin, end: read.stable };
 }
 
-/** The log's bounds, and its last batch with records. */
+/** The log's bounds, and its last batch with records before an offset. */
 export function* lastAnchorOf(
   host: MirrorHost,
   log: PartitionId,
+  before = Number.POSITIVE_INFINITY,
 ): Task<{ begin: number; end: number; anchor: Anchor | null }> {
   const { begin, end } = yield* measure(host, log);
   let anchor: Anchor | null = null;
-  for (let offset = end - 1, step = 0; anchor === null && offset >= begin && step < ANCHOR_STEPS_MAX; step++) {
+  for (
+    let offset = Math.min(end, before) - 1, step = 0;
+    anchor === null && offset >= begin && step < ANCHOR_STEPS_MAX;
+    step++
+  ) {
     const { bytes } = yield* readLocal(host, log, offset, 1);
     if (bytes.length === 0) break;
     anchor = lastAnchorIn(bytes);

@@ -113,10 +113,13 @@ export function statusText(status: MirrorStatus): string {
       problemCount > problems.length ? `${problemCount - problems.length} more problems.` : '',
     ],
     setAside.flatMap(({ topic, into, records, partitions }) => [
-      `Set aside ${records} records that were never copied in ${topic}. They are in the topic ${into}:`,
-      ...partitions.map(
-        (one) => `  partition ${one.partition}: ${one.records} records at offsets ${one.from} to ${one.to - 1}`,
-      ),
+      `Set aside ${records} records that only this cluster had in ${topic}. They are in the topic ${into}:`,
+      ...partitions.flatMap(({ partition, records: count, from: first, to, uncertainTo }) => [
+        `  partition ${partition}: ${count} records at offsets ${first} to ${to - 1}`,
+        uncertainTo === undefined
+          ? ''
+          : `    The source may have had those before offset ${uncertainTo}, and compacted or deleted them. Check them before you publish them again.`,
+      ]),
     ]),
     noteLines(notes),
     pastLines(status.lastPromotion),

@@ -26,6 +26,8 @@ export interface TopicPlan {
     readonly adoptedTo: TopicOrigin['adoptedTo'];
     readonly adopted: TopicOrigin['adopted'];
     readonly copiedTo: TopicOrigin['copiedTo'];
+    /** Absent in a rewind, where the promotion was this side's and so says nothing about the source's records. */
+    readonly lastChecksums?: TopicOrigin['lastChecksums'];
     readonly promotedAt: TopicOrigin['promotedAt'];
   }[];
   readonly facts: TopicFacts[];
@@ -144,7 +146,7 @@ function planTopic(
   } else if (state === null || state === 'reversing') {
     const relation = relationOf(host, topic, given);
     const isPromoted = relation === 'promoted';
-    const { adoptedTo, adopted, copiedTo, promotedAt } = facts?.origin ?? {};
+    const { adoptedTo, adopted, copiedTo, lastChecksums, promotedAt } = facts?.origin ?? {};
     const returned = adoptedTo && step.origin && { origin: { ...step.origin, hasReturned: true } };
     if (isPromoted && mirror.reverses && (state !== null || !isReadOnly(topic.mirror)))
       plan.reversals.push({
@@ -153,6 +155,7 @@ function planTopic(
         adoptedTo,
         adopted,
         copiedTo,
+        lastChecksums,
         promotedAt,
         step: { ...step, ...returned },
       });

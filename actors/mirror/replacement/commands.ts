@@ -95,7 +95,7 @@ function* topicsToRewind(
     );
   function* compare(topic: Topic): Task<Compared> {
     const found = described.get(topic.name) as SourceTopic;
-    return { topic, found, tails: yield* tailsOf(inspection, topic, found, topic.origin?.copiedTo) };
+    return { topic, found, tails: yield* tailsOf(inspection, topic, found, { copiedTo: topic.origin?.copiedTo }) };
   }
   const compared = yield* host.map(topics, compare, TOPICS_AT_ONCE);
   const isBegun = frozenOf(host, mirror).length > 0;

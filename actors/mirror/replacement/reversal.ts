@@ -230,7 +230,7 @@ function hasState({ state: { cuts, latestAt } }: MirrorSync, { topics, since }: 
 /** Every part of it can be repeated after a crash. */
 function* prepare(inspection: Inspection, mirror: Mirror, planned: Planned): Task {
   const { host } = inspection;
-  const { topic, promoted, step, copiedTo, promotedAt } = planned;
+  const { topic, promoted, step, promotedAt } = planned;
   // The settings that this cluster has chosen for the topic stay.
   const isOwn = (name: keyof Topic['settings']): boolean =>
     !step.origin?.hasReturned || TOPIC_SETTINGS[name].mirrored !== 'used';
@@ -239,7 +239,7 @@ function* prepare(inspection: Inspection, mirror: Mirror, planned: Planned): Tas
   if (replacementOf(host, topic)?.mirror?.state === 'copying')
     return void (yield* createReplacement(host, topic, follow));
   yield* host.map([...topic.partitions.entries()], ([index, log]) => confirmFrozen(host, mirror, index, log));
-  const tails = yield* tailsOf(inspection, topic, promoted, copiedTo);
+  const tails = yield* tailsOf(inspection, topic, promoted, planned);
   yield* setAsideTails(inspection, mirror, planned, promoted, tails);
   const replacement = yield* createReplacement(host, topic, follow);
   const wasCopy = topic.mirror?.previous?.state === 'copying';

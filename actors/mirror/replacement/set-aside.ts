@@ -48,7 +48,8 @@ export function* setAsideTails(
   const tails: Tail[] = [];
   for (const range of ranges) {
     const records = yield* read(host, topic, range, omit);
-    if (records > 0) tails.push({ partition: range.partition, from: range.from, to: range.to, records });
+    const { partition, from, to, uncertainTo } = range;
+    if (records > 0) tails.push({ partition, from, to, records, ...(uncertainTo && { uncertainTo }) });
   }
   if (tails.length === 0) return;
   const aside = yield* host.changeTopic({

@@ -4,11 +4,12 @@ import { batchesIn, readNextOffset } from '../../../src/model/batch.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import type { SourcePartition, SourceTopic } from '../kafka/source.ts';
-import { appendRange, type LogRead, measure, NO_BYTES, readLocal, trimTo } from '../local-log.ts';
+import { appendRange, type LogRead, lastAnchorOf, measure, NO_BYTES, readLocal, trimTo } from '../local-log.ts';
 import { sharedEnd } from '../manager/comparison.ts';
 import {
   type Inspection,
@@ -24,6 +25,10 @@ export interface Tail {
   readonly partition: number;
   readonly from: number;
   readonly to: number;
+  /** The replacement takes the local records before this. It is below `from` if the source has removed copied records. */
+  readonly sharedTo: number;
+  /** The source may have had the tail's records before this offset, and removed them. */
+  readonly uncertainTo?: number;
   /** Where the local log and the source's begin. */
   readonly begin: number;
   readonly sourceBegin: number;
@@ -33,27 +38,38 @@ const PARTITIONS_AT_ONCE = 4;
 /** A read of this size returns one batch. */
 const ONE_BATCH = 1;
 
-/** @param copiedTo where a promotion has ended the copying, if that is known. */
+/** The last argument says where a promotion has ended the copying, if that is known. */
 export function tailsOf(
   inspection: Inspection,
   topic: Topic,
   { partitions: places }: SourceTopic,
-  copiedTo?: readonly number[],
+  { copiedTo, lastChecksums }: Pick<TopicOrigin, 'copiedTo' | 'lastChecksums'>,
 ): Task<Tail[]> {
   const { host } = inspection;
   function* tailOf([partition, log]: [number, PartitionId]): Task<Tail> {
     const { begin, end } = yield* retrying(host, () => measure(host, log), isRetryable);
     const place = places[partition];
-    if (place === undefined || begin === end) return { partition, from: begin, to: end, begin, sourceBegin: 0 };
+    if (place === undefined || begin === end)
+      return { partition, from: begin, to: end, sharedTo: begin, begin, sourceBegin: 0 };
     const theirs = new SourceLog(inspection, place);
     const sourceBegin = yield* theirs.offset('begin');
     // A promotion records 0 for a partition that did not respond.
-    const limit = Math.min(end, yield* theirs.offset('end'), copiedTo?.[partition] || end);
+    const copied = copiedTo?.[partition] || undefined;
+    const limit = Math.min(end, yield* theirs.offset('end'), copied ?? end);
+    const rules = rulesOf(host, topic, limit);
+    const { anchor } = yield* retrying(host, () => lastAnchorOf(host, log, limit), isRetryable);
+    // This log still has the last batch that was copied, so it has not gone back in time.
+    const wasCopied = limit === copied && anchor !== null && anchor.crc === lastChecksums?.[partition];
+    const bounds = { partition, to: end, begin, sourceBegin };
+    // The source has later values for the keys that it has compacted. Erased records must not return with the replacement.
+    if (wasCopied && isCompacted(topic.settings) && !rules.isErased) return { ...bounds, from: limit, sharedTo: limit };
     const read = (offset: number) => retrying(host, () => readLocal(host, log, offset, ONE_BATCH), isRetryable);
     const source = { name: theirs.name, read: (offset: number) => theirs.read(offset, ONE_BATCH) };
-    const rules = rulesOf(host, topic, limit);
     const shared = yield* sharedEnd({ name: 'this cluster', read }, source, Math.max(begin, sourceBegin), rules);
-    return { partition, from: shared ?? begin, to: end, begin, sourceBegin };
+    const sharedTo = shared ?? begin;
+    const from = wasCopied ? limit : sharedTo;
+    const removedTo = Math.min(end, copied ?? end, rules.digestRecords === null ? sourceBegin : limit);
+    return { ...bounds, from, sharedTo, ...(from < removedTo && { uncertainTo: removedTo }) };
   }
   return host.map([...topic.partitions.entries()], tailOf, PARTITIONS_AT_ONCE);
 }
@@ -119,8 +135,8 @@ export function* copySharedRecords(
 ): Task {
   const { host } = inspection;
   function* copy(tail: Tail): Task {
-    const { partition, begin, sourceBegin, from: sharedTo } = tail;
-    if (sharedTo === begin) return;
+    const { partition, begin, sourceBegin, sharedTo } = tail;
+    if (sharedTo <= Math.max(begin, sourceBegin)) return;
     const log = topic.partitions[partition] as PartitionId;
     const theirs = new SourceLog(inspection, promoted.partitions[partition] as SourcePartition);
     yield* fill(host, replacement, partition, [sourceBegin, sharedTo], function* (offset) {

@@ -20,7 +20,7 @@ import { schedulerAddress } from '../../scheduler/contract.ts';
 import { freshUuid } from '../../uuid.ts';
 import { MIRRORS_HOME } from '../contract.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
-import { measure } from '../local-log.ts';
+import { lastAnchorOf, measure } from '../local-log.ts';
 import type { StateCopy } from './copy.ts';
 import { installDefinitions, installPositions } from './definitions.ts';
 import { Entries } from './entries.ts';
@@ -299,12 +299,17 @@ export class Adopter {
       const { id: topic, partitions, mirror, origin } = copy;
       const ends = yield* host.map(origin ? partitions : [], (log) => attempt(measure(host, log)));
       const copiedTo = ends.map((found) => (found instanceof MirrorError ? 0 : found.end));
+      const lasts = yield* host.map([...copiedTo.entries()], ([index, end]) =>
+        attempt(lastAnchorOf(host, partitions[index] as PartitionId, end)),
+      );
+      const lastChecksums = lasts.map((last) => (last instanceof MirrorError ? -1 : (last.anchor?.crc ?? -1)));
       const link = { ...(mirror as MirrorLink), state: 'promoted' } as const;
       const adopted = !cut?.behind?.includes(topic) && plan?.writersOf(copy);
       const promoted = origin && {
         origin: {
           ...origin,
           copiedTo,
+          lastChecksums,
           wasPlanned,
           promotedAt,
           ...(adoptedTo && { adoptedTo }),

@@ -121,6 +121,8 @@ export interface TopicOrigin {
   readonly isInMemory?: boolean;
   /** Set by the promotion: where the copied records end in each partition. */
   readonly copiedTo?: readonly number[];
+  /** Set with it: the checksum of each partition's last copied batch with records, or -1 if it has none. */
+  readonly lastChecksums?: readonly number[];
   /** Set by the promotion, in Unix ms. */
   readonly promotedAt?: number;
   /** The promotion waited until the source was idle, so no transaction is copied in part. */

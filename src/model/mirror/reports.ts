@@ -51,6 +51,8 @@ export interface SetAsideReport {
     /** Exclusive. */
     readonly to: number;
     readonly records: number;
+    /** The source may have had the records before this offset, and removed them by compaction, retention or erasure. */
+    readonly uncertainTo?: number;
   }[];
 }
 

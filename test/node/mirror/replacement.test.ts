@@ -100,6 +100,38 @@ test.serial('after 1 % of new data, a rehearsal and a reversal each transfer les
   t.like(await primary.mirrors.verify('back'), { equal: true, topics: [{ records: 510 }] });
 });
 
+test.serial('a reversal does not set aside copied records that the promoted side has removed', async (t) => {
+  await primary.admin.createTopic('gone-keys', { settings: { cleanup: 'compact' } });
+  const put = async ({ client }: Site, value: string) => {
+    await using producer = client.producer({ lingerMs: 0 });
+    await producer.sendBatch(['a', 'b'].map((key) => ({ topic: 'gone-keys', key, value })));
+  };
+  await Promise.all([put(primary, 'old'), primary.send('gone', 'a', 'b'), primary.send('gone-unknown', 'a')]);
+  await mirror('gone');
+  await standby.mirrors.promote('gone', { force: true });
+  await Promise.all([put(standby, 'new'), standby.send('gone', 'c'), primary.send('gone', 'own')]);
+  await standby.send('gone', 'd');
+  await Promise.all([standby.trim('gone', 3), standby.trim('gone-unknown', 1)]);
+  await standby.admin.alterTopic('gone-keys', { settings: { segmentMs: 1_000, dirtyRatioMin: 0 } });
+  await until('the compaction', async () => {
+    await put(standby, 'new');
+    return !(await recordsIn(standby.client, 'gone-keys')).join().includes('old');
+  });
+  const { setAside } = await primary.mirrors.reverse('back', { from: standby.from });
+  t.like(setAside, [{ topic: 'gone', partitions: [{ from: 2, to: 3, uncertainTo: undefined }] }]);
+  t.is(setAside.length, 1);
+  t.like(await primary.mirrors.verify('back'), { equal: true });
+
+  // A rewind has no evidence of what the source once had.
+  await primary.mirrors.promote('back', { force: true });
+  await standby.trim('gone', 4);
+  await primary.mirrors.resume('back', { rewind: true });
+  t.regex(
+    (await primary.run('status', 'back')).text,
+    /offsets 3 to 3\n +The source may have had those before offset 4/,
+  );
+});
+
 for (const way of ['promote', 'delete'] as const)
   test.serial(`if the other side fails during a reversal, ${way} brings back all that this side had`, async (t) => {
     const topic = `kept-${way}`;
