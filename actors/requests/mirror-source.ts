@@ -1,11 +1,18 @@
 /** Shows the mirror of another cluster what Kafka's protocol does not: whole topics, and the state of queues and schedulers. */
 
 import { AUTH_NAMESPACE } from '../../src/core/access/policy.ts';
+import { anchorOf, toCopyable } from '../../src/core/mirror/batches.ts';
 import { isStateLog, restoreRefusal } from '../../src/model/backup.ts';
 import { componentsOf } from '../../src/model/components.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, notSupported, supports } from '../../src/model/features.ts';
-import { FIRST_SCHEDULER_PARTITION, id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
+import {
+  FIRST_SCHEDULER_PARTITION,
+  id,
+  type Offset,
+  type PartitionId,
+  SCHEDULER_PARTITIONS,
+} from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { SCHEMAS_NAMESPACE } from '../../src/model/metadata/schemas.ts';
 import { selectionOf } from '../../src/model/mirror/documents.ts';
@@ -53,6 +60,7 @@ function* handle(context: RequestContext, request: MirrorSourceRequest): Handler
   if (refusal !== null) return { ok: false, fault: refusal };
   if (request.action === 'cut') return yield* cut(context, request.version);
   if (request.action === 'read') return yield* read(context, request.log as PartitionId, request.offset);
+  if (request.action === 'batch') return yield* batch(context, request.names[0] ?? '', request.log, request.offset);
   if (request.action === 'defer') return yield* defer(context, request.names);
   if (request.names.length > NAMES_MAX) return failed('INVALID_REQUEST', `names may have ${NAMES_MAX} entries`);
   const topics = [...new Set(request.names)].flatMap((name) => factsOf(context, name) ?? []);
@@ -96,6 +104,23 @@ function* read(context: RequestContext, log: PartitionId, offset: number): Handl
   const bytes = new Uint8Array(found.value.bytes);
   found.value.lease?.release();
   return ok({ bytes });
+}
+
+function* batch(context: RequestContext, name: string, partition: number, from: number): Handler {
+  const topic = context.metadata.topic(name);
+  const log = topic?.partitions[partition];
+  if (topic === undefined || log === undefined || !Number.isSafeInteger(from) || from < 0)
+    return failed('INVALID_REQUEST', 'names and log must name a partition, and offset must be at least 0');
+  const request = { type: 'read', offset: id<Offset>(from), bytesMax: 1 } as const;
+  const found = yield* askLog<'records'>(context, { topic: topic.id, log }, request);
+  if (!found.ok) return found;
+  const stored = new Uint8Array(found.value.bytes);
+  found.value.lease?.release();
+  const limits = { from, batchBytesMax: Number.POSITIVE_INFINITY };
+  const { bytes } = toCopyable(stored, found.value.aborted ?? [], limits, context.crc32c);
+  if (bytes.length === 0) return failed('OFFSET_OUT_OF_RANGE', `there is no batch at offset ${from}`);
+  const { base, next, count, crc } = anchorOf(bytes);
+  return ok({ batch: { topic: topic.id, base, next, count, crc } });
 }
 
 function* cut(context: RequestContext, known: string): Handler {

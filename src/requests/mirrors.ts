@@ -1,6 +1,6 @@
 /** The request that manages mirrors. An action that outlasts its request is continued with `wait`. */
 import type { MirrorAction } from '../model/mirror/spec.ts';
-import type { StateCut, TopicFacts } from '../model/mirror/state.ts';
+import type { BatchSummary, StateCut, TopicFacts } from '../model/mirror/state.ts';
 
 export interface MirrorRequest {
   readonly call: 'mirror';
@@ -33,11 +33,14 @@ export type MirrorSourceRequest = { readonly call: 'mirrorSource' } & (
   /** `version` is that of the definitions which the mirror has. */
   | { readonly action: 'cut'; readonly version: string }
   | { readonly action: 'read'; readonly log: number; readonly offset: number }
+  /** Describes the batch at `offset` in the partition with the index `log`, of the one topic in `names`. */
+  | { readonly action: 'batch'; readonly names: readonly string[]; readonly log: number; readonly offset: number }
 );
 
 export interface MirrorSourceReply {
   readonly call: 'mirrorSource';
   readonly topics: readonly TopicFacts[];
   readonly cut?: StateCut;
+  readonly batch?: BatchSummary;
   readonly bytes?: Uint8Array;
 }

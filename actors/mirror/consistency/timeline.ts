@@ -20,6 +20,7 @@ import { lastAnchorOf, measure } from '../local-log.ts';
 import type { StateCopy } from '../state/copy.ts';
 import type { Evidence } from '../state/logs.ts';
 import { Turns } from '../turns.ts';
+import { hasAnchor } from './anchors.ts';
 
 interface TimelineOwner {
   readonly mirror: Mirror;
@@ -208,7 +209,7 @@ export class Timeline {
   *#differs(source: Source, { topic, place }: Witness): Task<boolean> {
     const host = this.#host;
     const { anchor, end } = yield* lastAnchorOf(host, topic.partitions[place.partition] as PartitionId);
-    if (anchor === null) return false;
+    if (anchor === null || (yield* hasAnchor(source, place, anchor, end))) return false;
     const [part] = yield* source.fetch(place.leader, [{ ...place, offset: anchor.base }], ONE_BATCH);
     // The source has deleted the batch.
     if (part !== undefined && isOutOfRange(part)) return false;

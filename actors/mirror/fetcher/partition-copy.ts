@@ -10,6 +10,7 @@ import type { MirrorCause, MirrorProblem, Skipped } from '../../../src/model/mir
 import { STALL_MS } from '../../../src/model/stalls.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
+import { hasAnchor } from '../consistency/anchors.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { type Fetched, isOutOfRange, type Source, type SourcePartition } from '../kafka/source.ts';
 import { appendRange, lastAnchorOf, trimTo } from '../local-log.ts';
@@ -32,6 +33,8 @@ export class PartitionCopy {
   #local: { begin: number; end: number; anchor: Anchor | null } | null = null;
   /** The source has shown the anchor since its last error, which every change of its leader causes. */
   #isChecked = false;
+  /** The source has been asked for the anchor's checksum since then. */
+  #isAsked = false;
   /** The source's start offset, if the copy is to continue there. */
   #skipTo = 0;
   #failure: { readonly since: number; readonly cause: MirrorCause; readonly message: string } | null = null;
@@ -78,6 +81,7 @@ export class PartitionCopy {
     this.#notBefore = now + this.#retryMs;
     this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS[1]);
     this.#isChecked = false;
+    this.#isAsked = false;
     if (cause === 'source') this.place = null;
     else this.#local = null;
   }
@@ -105,6 +109,19 @@ export class PartitionCopy {
   *#locate(): Task {
     this.#local = yield* lastAnchorOf(this.#host, this.log);
     this.#skipTo = 0;
+  }
+
+  /** The next fetch would begin with the anchor, and {@link checkAnchor} may avoid that. */
+  get needsCheck(): boolean {
+    return !this.#isChecked && !this.#isAsked && this.busySince === null && Boolean(this.#local?.anchor);
+  }
+
+  *checkAnchor(source: Source): Task {
+    const [local, place] = [this.#local, this.place];
+    this.#isAsked = true;
+    if (!local?.anchor || place === null) return;
+    const isFound = yield* hasAnchor(source, place, local.anchor, local.end);
+    if (isFound && this.#local === local && this.place === place) this.#isChecked = true;
   }
 
   /**

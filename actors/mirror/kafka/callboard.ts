@@ -2,19 +2,23 @@
 
 import type { AclRule } from '../../../src/model/access.ts';
 import { fault } from '../../../src/model/faults.ts';
-import { COPIED_LOGS, type StateCut, type TopicFacts } from '../../../src/model/mirror/state.ts';
+import { type BatchSummary, COPIED_LOGS, type StateCut, type TopicFacts } from '../../../src/model/mirror/state.ts';
 import { mirrorSource } from '../../../src/protocols/kafka/calls/mirror-source.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import type { Task } from '../../messaging/task.ts';
 import { MirrorError, sourceError } from '../host.ts';
 import type { Sent } from './connection.ts';
-import type { Source } from './source.ts';
+import type { Source, SourcePartition } from './source.ts';
 
 /** `unsupported`: the source is Kafka, or has a node of an earlier release. */
 export type Withheld = 'unsupported' | 'denied';
 
-function* ask(source: Source, fields: Partial<Sent<typeof mirrorSource>>): Task<Uint8Array | Withheld> {
-  const connection = yield* source.connection();
+function* ask(
+  source: Source,
+  fields: Partial<Sent<typeof mirrorSource>>,
+  broker?: number,
+): Task<Uint8Array | Withheld> {
+  const connection = yield* source.connection(broker);
   if (!connection.supports(mirrorSource)) return 'unsupported';
   const request = { action: '', names: [], version: '', log: 0, offset: 0, ...fields };
   const { errorCode, errorMessage, body } = yield* connection.call(mirrorSource, request);
@@ -79,6 +83,18 @@ export function* sourceBatches(source: Source, log: number, offset: number): Tas
   const body = yield* ask(source, { action: 'read', log, offset });
   if (typeof body === 'string') throw sourceError('the source no longer shows its state');
   return body;
+}
+
+/** Asks on the connection that a fetch would use. Null if the source cannot show it. An earlier release refuses the action. */
+export function* batchSummary(source: Source, place: SourcePartition, offset: number): Task<BatchSummary | null> {
+  const body = yield* ask(
+    source,
+    { action: 'batch', names: [place.topic], log: place.partition, offset },
+    place.leader,
+  );
+  const isSound = ({ topic, base, next, count }: BatchSummary): boolean =>
+    [topic, base, next - base - 1, count].every(isCount);
+  return typeof body === 'string' ? null : parse(body, isSound);
 }
 
 export function* deferDueMessages(source: Source, names: string[]): Task {

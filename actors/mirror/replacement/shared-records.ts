@@ -7,6 +7,7 @@ import { MIB } from '../../../src/model/limits.ts';
 import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
+import { hasAnchor } from '../consistency/anchors.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import type { SourcePartition, SourceTopic } from '../kafka/source.ts';
 import { appendRange, type LogRead, lastAnchorOf, measure, NO_BYTES, readLocal, trimTo } from '../local-log.ts';
@@ -63,6 +64,8 @@ export function tailsOf(
     const bounds = { partition, to: end, begin, sourceBegin };
     // The source has later values for the keys that it has compacted. Erased records must not return with the replacement.
     if (wasCopied && isCompacted(topic.settings) && !rules.isErased) return { ...bounds, from: limit, sharedTo: limit };
+    if (anchor !== null && (yield* hasAnchor(inspection.source, place, anchor, limit)))
+      return { ...bounds, from: limit, sharedTo: limit };
     const read = (offset: number) => retrying(host, () => readLocal(host, log, offset, ONE_BATCH), isRetryable);
     const source = { name: theirs.name, read: (offset: number) => theirs.read(offset, ONE_BATCH) };
     const shared = yield* sharedEnd({ name: 'this cluster', read }, source, Math.max(begin, sourceBegin), rules);

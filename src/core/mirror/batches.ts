@@ -161,15 +161,17 @@ export interface Anchor {
   readonly next: number;
   readonly count: number;
   readonly crc: number;
+  readonly bytes: number;
   /** Compaction has given it a delete horizon, which changes the checksum. */
   readonly isRewritten: boolean;
 }
 
-const anchorOf = (batch: Uint8Array): Anchor => ({
+export const anchorOf = (batch: Uint8Array): Anchor => ({
   base: readBaseOffset(batch),
   next: readNextOffset(batch),
   count: readRecordCount(batch),
   crc: readCrc(batch),
+  bytes: batchEnd(batch, 0),
   isRewritten: (readAttributes(batch) & DELETE_HORIZON_FLAG) !== 0,
 });
 

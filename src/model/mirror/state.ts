@@ -145,3 +145,12 @@ export function firstIdOf(topics: LogOwners, log: PartitionId): PartitionId {
 
 export const firstIdsOf = ({ partitions, origin }: Topic): PartitionId[] =>
   partitions.map((log, index) => origin?.firstIds[index] ?? log);
+
+/** A batch of the source, as a copy would store it. `count` is 0 for an aborted batch or a transaction marker. */
+export interface BatchSummary {
+  readonly topic: TopicId;
+  readonly base: number;
+  readonly next: number;
+  readonly count: number;
+  readonly crc: number;
+}

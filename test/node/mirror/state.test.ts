@@ -204,7 +204,15 @@ test('the source shows no other log, and refuses malformed requests', async (t) 
   t.is(await codeOf({}), errors.NONE);
   t.is(await codeOf({ offset: 2 ** 50 }), errors.OFFSET_OUT_OF_RANGE);
   const tooMany = { action: 'topics', names: Array(201).fill('a') };
-  for (const change of [{ log: 0 }, { log: 64 }, { log: -1 }, { offset: -1 }, { action: 'write' }, tooMany])
+  for (const change of [
+    { log: 0 },
+    { log: 64 },
+    { log: -1 },
+    { offset: -1 },
+    { action: 'write' },
+    { action: 'batch' },
+    tooMany,
+  ])
     t.is(await codeOf(change), errors.INVALID_REQUEST);
 });
 

@@ -23,10 +23,10 @@ export const serveMirrorSource = service(mirrorSource, function* ({ action, offs
     const listed = yield* ask<'acls'>({ call: 'acls' });
     return listed.ok ? served(encode(listed.value.rules)) : faulted(listed.fault);
   }
-  if (action !== 'defer' && action !== 'topics' && action !== 'cut' && action !== 'read')
-    return refused(errors.INVALID_REQUEST, 'action must be topics, rules, cut, read or defer');
+  if (action !== 'defer' && action !== 'topics' && action !== 'cut' && action !== 'read' && action !== 'batch')
+    return refused(errors.INVALID_REQUEST, 'action must be topics, rules, cut, read, batch or defer');
   const reply = yield* ask<'mirrorSource'>({ call: 'mirrorSource', action, offset: Number(offset), ...fields });
   if (!reply.ok) return faulted(reply.fault);
-  const { bytes, cut, topics } = reply.value;
-  return served(bytes ?? encode(cut ?? topics));
+  const { bytes, batch, cut, topics } = reply.value;
+  return served(bytes ?? encode(batch ?? cut ?? topics));
 });
