@@ -157,7 +157,15 @@ export function verificationText(verification: MirrorVerification): string {
   );
 }
 
-export function promotionText({ topics, lastPromotion, ...rest }: MirrorPromotion): string {
+export function promotionText({ topics, lastPromotion, abandoned = [], ...rest }: MirrorPromotion): string {
+  if (abandoned.length > 0) {
+    const others = topics.filter(({ topic }) => !abandoned.includes(topic));
+    const lines = [
+      `The reversal was abandoned. Writable again: ${abandoned.join(', ')}`,
+      'These topics have the records, group offsets, queues, sessions and delayed messages that they had before it.',
+    ];
+    return sections(lines, others.length > 0 ? [promotionText({ ...rest, topics: others })] : []);
+  }
   if (topics.length === 0) return sections(['No topic was left to promote.'], pastLines(lastPromotion));
   return sections(
     [`Promoted, and now writable: ${topics.map(({ topic }) => topic).join(', ')}`],
@@ -171,11 +179,14 @@ export function plannedPromotionText({ topics, notes, ...state }: MirrorPromotio
   if (topics.length === 0) return 'No topic is left to promote.';
   return sections(
     [`Would promote, and make writable: ${topics.map(({ topic }) => topic).join(', ')}`],
-    missingOffsets(topics).map((one) => `Not copied in ${one}`),
+    [...missingOffsets(topics).map((one) => `Not copied in ${one}`), state.diverged ? DIVERGED : ''],
     [...timeLines(state), ...stateLines(state)],
     noteLines(notes),
   );
 }
+
+const DIVERGED =
+  'The source has gone back in time. All that it has taken since is missing, also at offsets where this copy has other records. Those offsets are not listed.';
 
 function pastLines(past: PastPromotion | undefined): string[] {
   if (past === undefined) return [];
@@ -192,9 +203,10 @@ function pastLines(past: PastPromotion | undefined): string[] {
 /** @param doubt explains a report that is not complete. */
 function missingLines(
   missing: readonly string[],
-  { complete, sourceSeenAt, notCopied }: Omit<MirrorPromotion, 'topics'>,
+  { complete, diverged, sourceSeenAt, notCopied }: Omit<MirrorPromotion, 'topics'>,
   doubt: string,
 ): string[] {
+  if (diverged) return [...missing.map((one) => `Missing in ${one}`), DIVERGED];
   const seen =
     sourceSeenAt === null ? 'It has not been seen since a restart' : `It was last seen at ${timeOf(sourceSeenAt)}`;
   const verdict = complete

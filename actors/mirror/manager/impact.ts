@@ -2,7 +2,7 @@
 
 import type { Impact } from '../../../src/model/impact.ts';
 import { countText, messagesText } from '../../../src/model/impact-text.ts';
-import type { PromotedTopic } from '../../../src/model/mirror/reports.ts';
+import type { MirrorPromotion } from '../../../src/model/mirror/reports.ts';
 import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -19,7 +19,7 @@ const REPEATS = 'Consumers repeat what they have finished at the source since th
 /** @param waits for the dry run of a planned promotion, which would first copy what it lacks now. */
 export function promotionImpact(
   mirror: string,
-  topics: readonly PromotedTopic[],
+  { topics, diverged }: Pick<MirrorPromotion, 'topics' | 'diverged'>,
   { force = false }: MirrorOptions['promote'],
   waits = false,
 ): Impact {
@@ -29,9 +29,11 @@ export function promotionImpact(
   const dropped = waits ? skipped : missing;
   const notes = [
     ...(missing > dropped ? [`It first waits for ${messagesText(missing - dropped)} to be copied.`] : []),
+    ...(diverged ? ['More may be dropped than is counted, because the source has gone back in time.'] : []),
     ...(force ? ['Whatever the source has taken since it was last seen is dropped too.', REPEATS] : []),
   ];
-  return { deleted: 0, effects: [{ kind: 'mirror', name: mirror, dropped, repeated: 0 }], notes };
+  const isCounted = dropped > 0 || !diverged;
+  return { deleted: 0, effects: isCounted ? [{ kind: 'mirror', name: mirror, dropped, repeated: 0 }] : [], notes };
 }
 
 /** The offsets that each partition has. Undefined for a partition that does not respond. */

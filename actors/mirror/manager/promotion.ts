@@ -1,7 +1,7 @@
 /** Makes mirrored topics writable. */
 
 import { SCHEMAS_NAMESPACE } from '../../../src/model/metadata/schemas.ts';
-import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
+import { mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
 import type { CopiedState, MirrorPromotion, PromotedTopic, Skipped } from '../../../src/model/mirror/reports.ts';
 import { missingOffsets } from '../../../src/model/mirror/reports.ts';
 import { type MirrorOptions, matchesAny, matchesGlob } from '../../../src/model/mirror/spec.ts';
@@ -73,7 +73,7 @@ export function* promote(
   host.spawn(keepDeferring());
   try {
     const promotion = yield* switchOver(host, job, sync, options);
-    return { ...promotion, impact: promotionImpact(sync.mirror.name, promotion.topics, options) };
+    return { ...promotion, impact: promotionImpact(sync.mirror.name, promotion, options) };
   } finally {
     isRunning = false;
     source.close();
@@ -101,15 +101,18 @@ export function* previewPromotion(
   const ids = options.topics ? copying.map(({ id }) => id) : null;
   const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids, !options.force), isRetryable) : null;
   checkPlan(plan, options.force);
-  const { topics } = yield* report(host, sync, copying);
+  const reported = {
+    ...(yield* report(host, sync, copying)),
+    ...(hasDiverged(host, sync, copying) && { diverged: true }),
+  };
   return {
-    topics,
+    ...reported,
     complete: false,
     sourceSeenAt: sync.seenAt,
     notes: [...(plan?.notes.slice(0, LISTED_MAX) ?? []), ...(options.force ? forcedNotes(sync, copying) : [])],
     ...timesOf(host, sync, copying),
     ...copiedState(sync, plan, options.topics && copying),
-    impact: promotionImpact(sync.mirror.name, topics, options, !options.force),
+    impact: promotionImpact(sync.mirror.name, reported, options, !options.force),
   };
 }
 
@@ -161,7 +164,9 @@ function* switchOver(
   const sealed = topics.filter(({ name }) => attachmentOf(host.metadata.documents, 'mode', name) === '"read-only"');
   if (sealed.length > 0) notes.push(`the mode of ${some(sealed.map(({ name }) => name))} is still read-only`);
   if (options.force) notes.push(...forcedNotes(sync, topics));
-  const rest = { sourceSeenAt: sync.seenAt, notes, ...state, ...timesOf(host, sync, topics) };
+  // The promotion removes the evidence of a divergence.
+  const doubt = hasDiverged(host, sync, topics) && { complete: false, diverged: true };
+  const rest = { sourceSeenAt: sync.seenAt, notes, ...state, ...timesOf(host, sync, topics), ...doubt };
   // A promotion that finishes after a crash has no client to report to.
   yield* record(host, sync, topics, { ...(yield* report(host, sync, topics)), ...rest });
   if (hasWork && options.force) yield* skipSchemaIds(host, sync.mirror);
@@ -171,6 +176,20 @@ function* switchOver(
   const promotion = { ...(yield* report(host, sync, topics, asking)), ...rest };
   yield* record(host, sync, topics, promotion);
   return promotion;
+}
+
+/** The source may have other records than the copies at the same offsets, so their ends do not show what is missing. */
+function hasDiverged(
+  { metadata }: MirrorHost,
+  { mirror, hold, timeline }: MirrorSync,
+  topics: readonly Topic[],
+): boolean {
+  const isStopped = ({ id, partitions }: Topic): boolean =>
+    partitions.some(
+      (_, index) =>
+        readMirrorDocument<Stop>(metadata.documents, mirrorKeys.stop(mirror.id, id, index))?.cause === 'diverged',
+    );
+  return topics.length > 0 && ((hold !== undefined && !hold.isForeign) || timeline.isInDoubt || topics.some(isStopped));
 }
 
 function timesOf(host: MirrorHost, { lags, offsets }: MirrorSync, topics: readonly Topic[]) {
@@ -208,6 +227,7 @@ function* record(
   const {
     topics,
     complete,
+    diverged,
     sourceSeenAt,
     stateAt = null,
     recordsAt = null,
@@ -218,7 +238,16 @@ function* record(
   const lists = { missing: listed(missingOffsets(topics)), notCopied, notes: listed(notes) };
   const stored: StoredPromotion = {
     topic: topic.id,
-    report: { at: Math.floor(host.context.now()), complete, sourceSeenAt, stateAt, recordsAt, offsetsAt, ...lists },
+    report: {
+      at: Math.floor(host.context.now()),
+      complete,
+      diverged,
+      sourceSeenAt,
+      stateAt,
+      recordsAt,
+      offsetsAt,
+      ...lists,
+    },
   };
   host.context.log.info({ mirror: mirror.name, ...stored.report }, 'promoting a mirror');
   yield* attempt(host.write([{ key: mirrorKeys.promotion(mirror.id), json: JSON.stringify(stored) }]));

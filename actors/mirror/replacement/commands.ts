@@ -2,6 +2,7 @@
 import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
 import { messagesText } from '../../../src/model/impact-text.ts';
 import { holdOf, type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
+import { isRewound } from '../../../src/model/mirror/link.ts';
 import type { MirrorPromotion, PromotedTopic } from '../../../src/model/mirror/reports.ts';
 import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
 import type { Topic } from '../../../src/model/topic.ts';
@@ -29,6 +30,8 @@ interface Compared {
 
 const TOPICS_AT_ONCE = 4;
 const PROMOTE = 'Nothing was changed. If the source has lost its data, promote this copy with --force.';
+const LACKS =
+  'This cluster lacks all that the other side has written to the kept topics: records, offsets and state. That is not counted.';
 
 const namesOf = (topics: readonly Topic[]): string => some(topics.map(({ name }) => name));
 
@@ -141,7 +144,9 @@ export function* promoteFrozen(
       ? [`${namesOf(topics)} had not been replaced yet, and keep the records, offsets and state that they had before.`]
       : [];
   if (options.dryRun) {
-    const impact = { ...NO_IMPACT, notes: noteOn(isComplete(host, sync.mirror) ? [] : frozen) };
+    const kept = isComplete(host, sync.mirror) ? [] : frozen;
+    const reversed = kept.filter(({ mirror }) => !isRewound(mirror));
+    const impact = { ...NO_IMPACT, notes: [...noteOn(kept), ...(reversed.length > 0 ? [LACKS] : [])] };
     return { topics: yield* asTheyAre(host, frozen), complete: false, sourceSeenAt: sync.seenAt, notes: [], impact };
   }
   yield* job.commit();
@@ -149,11 +154,17 @@ export function* promoteFrozen(
   const kept = frozen.filter(({ id }) => host.metadata.topic(id) !== undefined);
   const promotion = yield* promote(host, job, sync, options);
   const writable = kept.filter(({ name }) => !promotion.topics.some(({ topic }) => topic === name));
+  const copies = kept.filter((topic) => !writable.includes(topic));
+  if (writable.length === 0) return { ...promotion, notes: [...noteOn(copies), ...promotion.notes] };
+  // If no copy was promoted, the promotion's report describes only the discarded replacements.
+  const rest = promotion.topics.length > 0 ? promotion : { sourceSeenAt: sync.seenAt, notes: [], impact: NO_IMPACT };
   return {
-    ...promotion,
+    ...rest,
     topics: [...promotion.topics, ...(yield* asTheyAre(host, writable))],
-    complete: promotion.complete && writable.length === 0,
-    notes: [...noteOn(kept), ...promotion.notes],
+    abandoned: writable.map(({ name }) => name),
+    complete: false,
+    notes: [...noteOn(copies), ...rest.notes],
+    impact: { ...NO_IMPACT, notes: [LACKS, ...(rest.impact?.notes ?? [])] },
   };
 }
 

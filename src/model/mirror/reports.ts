@@ -118,8 +118,10 @@ export interface PromotedTimes {
 export interface PastPromotion extends PromotedTimes {
   /** Unix ms. */
   readonly at: number;
-  /** False if the source was not asked at the end, so that more may be missing. */
+  /** False if the source was not asked at the end, or had diverged, so that more may be missing. */
   readonly complete: boolean;
+  /** The source may have had other records at copied offsets, which `missing` does not list. */
+  readonly diverged?: boolean;
   readonly sourceSeenAt: number | null;
   readonly stateAt: number | null;
   /** Descriptions of offsets and of state; at most 200 in each list. */
@@ -199,8 +201,12 @@ export interface MirrorPromotion extends CopiedState, PromotedTimes, Partial<Mir
   /** Set if no topic was left to promote. */
   readonly lastPromotion?: PastPromotion;
   readonly topics: readonly PromotedTopic[];
-  /** False if the source could not be asked at the end, so that more may be missing. */
+  /** The topics whose reversal is abandoned. They keep what they had, so the times and the state do not describe them. */
+  readonly abandoned?: readonly string[];
+  /** False if the source could not be asked at the end, or has diverged, so that more may be missing. */
   readonly complete: boolean;
+  /** The source may have other records at copied offsets. Those are missing too, but are not listed or counted. */
+  readonly diverged?: boolean;
   readonly sourceSeenAt: number | null;
   readonly notes: readonly string[];
 }

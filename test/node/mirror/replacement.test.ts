@@ -157,7 +157,12 @@ for (const way of ['promote', 'delete'] as const)
     standby.link.shut();
     if (way === 'promote') {
       await t.throwsAsync(primary.mirrors.promote('back'), { message: /has not finished/ });
-      t.like(await primary.mirrors.promote('back', { force: true }), { topics: [{ topic }], complete: false });
+      const { text } = await primary.run('promote', 'back', '--force');
+      t.regex(
+        text,
+        /reversal was abandoned. Writable again: kept-promote\n.*had before it.*lacks all that the other side/s,
+      );
+      t.notRegex(text, /as of|dropped or repeated|Not copied|earlier offsets/);
     } else t.deepEqual((await primary.mirrors.delete('back', { topics: 'keep' })).topics, [topic]);
     await reversing;
     await primary.send(topic, 'new');

@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import type { NodeInit } from '../../../actors/node.ts';
 import { partitionAddress } from '../../../actors/partition/contract.ts';
+import { promotionText } from '../../../src/cli/mirror-text.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
@@ -250,6 +251,23 @@ for (const [what, change] of Object.entries(LOST_CHANGES))
       yield* sites.cluster.sleep(10_000);
       t.regex((yield* sites.status()).problems[0]?.message ?? '', /has gone back in time/);
     }));
+
+test('a forced promotion does not count what a source that went back in time has taken as complete', (t) =>
+  simulate(t, function* (sites) {
+    const orders = yield* sites.source.ensureTopic('orders');
+    yield* sites.mirror();
+    const restore = sites.primary.backUp();
+    yield* sites.source.publish(orders, 3);
+    yield* sites.cluster.sleep(5_000);
+    yield* RETURNS['from a snapshot']?.(sites, restore) ?? [];
+    yield* sites.cluster.sleep(10_000);
+    yield* sites.source.publish(orders, 5);
+    const promotion = yield* mirrorCommand(sites.run, 'promote', { force: true });
+    t.like(promotion, { complete: false, diverged: true, topics: [{ missing: 2 }] });
+    t.regex(promotionText(promotion), /offsets 3 to 4\nThe source has gone back in time.*not listed/);
+    t.regex(promotion.impact?.notes.join() ?? '', /More may be dropped than is counted/);
+    t.like((yield* sites.status()).lastPromotion, { complete: false, diverged: true });
+  }));
 
 test('the mirror continues after restarts of the source, a hung link, and a stranger at its address', (t) =>
   simulate(t, function* (sites) {
