@@ -241,7 +241,7 @@ function* record(
     report: {
       at: Math.floor(host.context.now()),
       complete,
-      diverged,
+      ...(diverged && { diverged }),
       sourceSeenAt,
       stateAt,
       recordsAt,

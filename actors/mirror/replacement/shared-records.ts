@@ -4,7 +4,6 @@ import { batchesIn, readNextOffset } from '../../../src/model/batch.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { hasAnchor } from '../consistency/anchors.ts';
@@ -12,6 +11,7 @@ import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import type { SourcePartition, SourceTopic } from '../kafka/source.ts';
 import { appendRange, type LogRead, lastAnchorOf, measure, NO_BYTES, readLocal, trimTo } from '../local-log.ts';
 import { sharedEnd } from '../manager/comparison.ts';
+import type { TopicPlan } from '../manager/topics.ts';
 import {
   type Inspection,
   isRetryable,
@@ -44,7 +44,7 @@ export function tailsOf(
   inspection: Inspection,
   topic: Topic,
   { partitions: places }: SourceTopic,
-  { copiedTo, lastChecksums }: Pick<TopicOrigin, 'copiedTo' | 'lastChecksums'>,
+  { copiedTo, lastChecksums }: Pick<TopicPlan['reversals'][number], 'copiedTo' | 'lastChecksums'>,
 ): Task<Tail[]> {
   const { host } = inspection;
   function* tailOf([partition, log]: [number, PartitionId]): Task<Tail> {
