@@ -156,9 +156,13 @@ export class Copier {
     for (;;) {
       const waitMs = this.#paidAt - host.context.monotonic();
       if (waitMs > 0) yield* host.sleep(waitMs);
-      const unchecked = this.#readyAt(leader).filter(({ needsCheck }) => needsCheck);
-      if (unchecked.length > 0) yield* host.map(unchecked, (copy) => copy.checkAnchor(this.#source));
       const ready = this.#readyAt(leader);
+      const unchecked = ready.filter(({ needsCheck }) => needsCheck);
+      if (unchecked.length > 0) {
+        yield* host.map(unchecked, (copy) => copy.checkAnchor(this.#source));
+        // More partitions may have become ready meanwhile.
+        continue;
+      }
       const copies = ready.slice(0, this.#partitionsMax);
       if (copies.length === 0) break;
       const places = copies.map(({ place, fetchOffset }) => ({ ...(place as SourcePartition), offset: fetchOffset }));

@@ -52,6 +52,8 @@ interface Progress {
 
 const TOPICS_AT_ONCE = 4;
 const CHECK_MS = 200;
+/** A round transfers the settings of every topic, so not every check runs one. */
+const ROUND_MS = 2_000;
 /** After this many checks, it looks at the source's topics again. */
 const CHECKS_MAX = 25;
 const MAKE_ROOM = 'Free disk space. To keep the old topics instead, run "callboard mirror delete --keep-topics".';
@@ -77,6 +79,8 @@ export class Reversal implements Replacer {
   #source: Source | null = null;
   /** The source's ends from after the replacements began to follow it. */
   #goals: { readonly since: number; readonly ends: ReadonlyMap<PartitionId, number> } | null = null;
+  /** The last round since the replacements reached those ends. `at` is on the monotonic clock. */
+  #round: { readonly since: number; readonly at: number; readonly failure: MirrorError | null } | null = null;
 
   constructor(host: MirrorHost, sync: MirrorSync) {
     this.#host = host;
@@ -205,7 +209,11 @@ export class Reversal implements Replacer {
     );
     const offsets = lacking.reduce((sum, count) => sum + count, 0);
     if (offsets > 0) return `waiting for ${offsets} offsets`;
-    const failure = (yield* sync.copySchemas()) ?? (yield* sync.round()) ?? (yield* sync.copyState());
+    if (this.#round?.since !== since || host.context.monotonic() - this.#round.at >= ROUND_MS) {
+      const failure = (yield* sync.copySchemas()) ?? (yield* sync.round()) ?? (yield* sync.copyState());
+      this.#round = { since, at: host.context.monotonic(), failure };
+    }
+    const { failure } = this.#round;
     if (failure !== null && !hasState(sync, { topics, since })) return failure.message;
     if (replacements.some(({ partitions }) => partitions.some((log) => !sync.lags.of(log).isFresh)))
       return 'waiting for partitions that have no leader';

@@ -79,32 +79,38 @@ async function sendBatches(at: Site, topic: string, count: number) {
 
 test.serial('after 1 % of new data, a rehearsal and a reversal each transfer less than 5 % of the whole', async (t) => {
   const [partitions, batches, records] = [12, 4, 30];
-  const whole = partitions * batches * records * 10_000;
+  const others = 12;
+  const whole = (partitions * batches + others) * records * 10_000;
   await primary.admin.createTopic('bulk', { partitions });
   await using producer = primary.client.producer({ lingerMs: 0, batchBytes: 500_000 });
-  // One last batch of each partition is a quarter of the whole.
+  // One last batch of each partition is far more than the limit.
   for (let batch = 0; batch < partitions * batches; batch++) {
     const record = () => ({ topic: 'bulk', partition: batch % partitions, value: randomBytes(10_000) });
+    await producer.sendBatch(Array.from({ length: records }, record));
+  }
+  // The replacements of several topics begin to fetch at different times.
+  for (let other = 0; other < others; other++) {
+    const record = () => ({ topic: `bulk-${other}`, value: randomBytes(10_000) });
     await producer.sendBatch(Array.from({ length: records }, record));
   }
   await finish(primary, 'bulk', 10);
   await mirror('bulk');
   primary.link.bytes = 0;
   await standby.mirrors.promote('bulk', { trial: true });
-  await Promise.all([sendBatches(primary, 'bulk', 15), sendBatches(standby, 'bulk', 15)]);
+  await Promise.all([sendBatches(primary, 'bulk', 18), sendBatches(standby, 'bulk', 18)]);
   await standby.mirrors.resume('bulk');
-  await until(async () => (await recordsIn(standby.client, 'bulk')).length === 1_455);
+  await until(async () => (await recordsIn(standby.client, 'bulk')).length === 1_458);
   t.log(`the rehearsal took ${primary.link.bytes} of ${whole} bytes`);
   t.true(primary.link.bytes < 0.05 * whole);
 
   await standby.mirrors.promote('bulk', { force: true });
-  await Promise.all([sendBatches(primary, 'bulk', 2), sendBatches(standby, 'bulk', 15)]);
+  await Promise.all([sendBatches(primary, 'bulk', 2), sendBatches(standby, 'bulk', 18)]);
   standby.link.bytes = 0;
-  const { setAside } = await primary.mirrors.reverse('back', { from: standby.from, topics: ['bulk'] });
+  const { setAside } = await primary.mirrors.reverse('back', { from: standby.from, topics: ['bulk*'] });
   t.log(`the reversal took ${standby.link.bytes} of ${whole} bytes`);
   t.true(standby.link.bytes < 0.05 * whole);
-  t.like(setAside, [{ records: 2, partitions: [{ from: 135, to: 137 }] }]);
-  t.like(await primary.mirrors.verify('back'), { equal: true, topics: [{ records: 1_470 }] });
+  t.like(setAside, [{ records: 2, partitions: [{ from: 138, to: 140 }] }]);
+  t.like(await primary.mirrors.verify('back'), { equal: true, topics: [{ records: 1_476 }] });
 });
 
 test.serial('a reversal does not set aside copied records that the promoted side has removed', async (t) => {
