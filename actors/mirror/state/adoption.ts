@@ -98,7 +98,11 @@ export class Adopter {
       const topics = this.#selected(stage.topics);
       const older = new Plan(host, yield* survey(stage.cut), whole.own, topics, false);
       older.takeSchedules(new Plan(host, yield* survey(stage.scheduleCut), whole.own, topics, false));
-      plan.addEarlier(older, stage);
+      plan.addEarlier(
+        older,
+        stage,
+        stage.topics.some((topic) => latest.gone?.includes(topic)),
+      );
     }
     return plan;
   }

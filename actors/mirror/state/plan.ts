@@ -63,8 +63,11 @@ export class Plan {
   }
 
   /** For a report: adds the plan of the topics that take their state from an earlier cut, which is promoted first. */
-  addEarlier(earlier: Plan, { cut: { at }, scheduleCut }: Stage): void {
+  addEarlier(earlier: Plan, { cut: { at }, scheduleCut }: Stage, hasDeletedTopic: boolean): void {
     const names = this.#topicsOf(earlier.topics).map(({ name }) => name);
+    const reason = hasDeletedTopic
+      ? 'the source has deleted a topic that they use'
+      : 'later state may rest on records that are not copied';
     // A queue that has lost its topics since does not replace the one that the earlier stage adopts.
     for (const [key, unit] of earlier.adopted) if (!this.adopted.get(key)?.topics.size) this.#add(this.adopted, unit);
     this.splits.length = 0;
@@ -75,7 +78,7 @@ export class Plan {
     );
     this.notes.push(
       ...earlier.notes,
-      `the queues${scheduleCut.at === at ? ' and delayed messages' : ''} of ${names.join(', ')} are ${Math.round((this.#host.context.now() - at) / 1_000)} s old, because the source has deleted a topic that they use, or later state needs records that are not copied`,
+      `the queues${scheduleCut.at === at ? ' and delayed messages' : ''} of ${names.join(', ')} are ${Math.round((this.#host.context.now() - at) / 1_000)} s old, because ${reason}`,
     );
   }
 
