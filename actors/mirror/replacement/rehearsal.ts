@@ -19,7 +19,7 @@ import {
 import { isReadOnly, type StoredLink } from '../../../src/model/mirror/link.ts';
 import type { MirrorPromotion } from '../../../src/model/mirror/reports.ts';
 import { matchesGlob, selectsTopic } from '../../../src/model/mirror/spec.ts';
-import { DEFINITIONS, TOPIC_ATTACHMENTS } from '../../../src/model/mirror/state.ts';
+import { adoptionOf, DEFINITIONS, TOPIC_ATTACHMENTS } from '../../../src/model/mirror/state.ts';
 import type { DocumentNamespace } from '../../../src/model/state-kinds.ts';
 import { quoteShort } from '../../../src/model/text.ts';
 import type { Topic } from '../../../src/model/topic.ts';
@@ -68,7 +68,14 @@ function* update(host: MirrorHost, sync: MirrorSync, change: Pick<Mirror, 'state
 
 // ---- the beginning
 
-/** A command that was interrupted continues when it is repeated. */
+/** The mirror is paused for a rehearsal, but its topics are not writable, and no promotion will make them so. */
+export function isHalfBegun(host: MirrorHost, mirror: Mirror): boolean {
+  if (mirror.rehearsal === undefined || adoptionOf(host.metadata.documents)?.mirror === mirror.id) return false;
+  const isUnpromoted = ({ mirror: link }: Topic): boolean => link?.state === 'copying' && link.replaces === undefined;
+  return mirror.rehearsal.phase === 'preparing' || host.topicsOf(mirror).some(isUnpromoted);
+}
+
+/** A rehearsal whose beginning a crash has interrupted is ended, so that the mirror copies again. */
 export function* rehearse(host: MirrorHost, job: Job, sync: MirrorSync, dryRun = false): Task<MirrorPromotion> {
   const { name, state, rehearsal } = sync.mirror;
   if (rehearsal?.phase === 'ending') checkNoRehearsal(sync.mirror);

@@ -26,7 +26,7 @@ import type { MirrorSync, Replacer } from '../manager/sync.ts';
 import { planTopics, type TopicPlan } from '../manager/topics.ts';
 import type { Inspection } from '../manager/verification.ts';
 import { Turns } from '../turns.ts';
-import { endRehearsal } from './rehearsal.ts';
+import { endRehearsal, isHalfBegun } from './rehearsal.ts';
 import {
   checkReplaceable,
   createReplacement,
@@ -75,6 +75,8 @@ export class Reversal implements Replacer {
   readonly #host: MirrorHost;
   readonly #sync: MirrorSync;
   readonly #turns = new Turns();
+  /** A command that was running before the restart or failover has ended with it. */
+  #hasJustStarted = true;
   /** Null unless a step is running. */
   #source: Source | null = null;
   /** The source's ends from after the replacements began to follow it. */
@@ -111,7 +113,9 @@ export class Reversal implements Replacer {
 
   *#advance(problems: MirrorProblem[]): Task {
     const [host, { mirror }] = [this.#host, this.#sync];
-    if (mirror.rehearsal?.phase === 'ending') yield* endRehearsal(host, this.#sync);
+    const isInterrupted = this.#hasJustStarted && isHalfBegun(host, mirror);
+    if (isInterrupted || mirror.rehearsal?.phase === 'ending') yield* endRehearsal(host, this.#sync);
+    this.#hasJustStarted = false;
     if (mirror.rehearsal !== undefined) return;
     if (progressOf(host, mirror)?.outcome !== undefined) return yield* carryOut(host, mirror);
     if (mirror.state !== 'copying' || host.denial(mirror) !== null) return;

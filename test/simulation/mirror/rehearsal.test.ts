@@ -56,3 +56,32 @@ test('a rehearsal is refused without room for the duplicates, and becomes a prob
   cluster.runUntil(cluster.spawn(steps()), 4_000_000, 'the steps');
   t.deepEqual(cluster.violations, []);
 });
+
+test('after a crash at any moment of its beginning, a rehearsal runs or the mirror copies again', (t) => {
+  const cluster = new SimulatedCluster({ seed: 1, standalone: true, shards: () => 1 });
+  const run = new Run(cluster);
+  const outcomes = new Set<string>();
+  function* steps(): Task {
+    const source = new Broker(run, startSource(run));
+    const topic = yield* source.ensureTopic('orders');
+    yield* source.publish(topic, 3, { deliverAt: run.now + 86_400_000 });
+    yield* mirrorCommand(run, 'create', { from: FROM });
+    const node = cluster.nodes[0] as SimulatedNode;
+    for (let afterMs = 5; afterMs < 3_000; afterMs = Math.ceil(1.6 * afterMs)) {
+      yield* cluster.sleep(5_000);
+      const ask = { call: 'mirror', action: 'promote', name: 'old', options: '{"trial":true}' } as const;
+      cluster.client('operator').call(ask, 10_000, () => {});
+      yield* cluster.sleep(afterMs);
+      node.crash('process');
+      cluster.start(node);
+      yield* cluster.sleep(10_000);
+      const { state, topics } = yield* mirrorCommand(run, 'status', {});
+      outcomes.add(`${state}, with its topic ${topics[0]?.state}`);
+      if (state === 'rehearsing') yield* mirrorCommand(run, 'resume', {});
+    }
+  }
+  cluster.runUntil(() => cluster.problems.length === 0, 60_000, 'the node to start');
+  cluster.runUntil(cluster.spawn(steps()), 4_000_000, 'the steps');
+  t.deepEqual([...outcomes], ['copying, with its topic copying', 'rehearsing, with its topic promoted']);
+  t.deepEqual(cluster.violations, []);
+});
