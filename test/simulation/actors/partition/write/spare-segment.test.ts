@@ -83,19 +83,24 @@ test('oversized files are not recycled after the segment size is lowered', (t) =
   t.true(more < 4 * MIB, `disk overhead grew by ${more} bytes`);
 });
 
-test('a segment whose first write hit a full disk keeps later writes', (t) => {
-  const world = new StorageWorld({ settings: SETTINGS });
-  fill(world, 0, 40);
-  const path = (name: string): boolean => name.endsWith('.log');
-  world.disk.faults.add({ operations: ['write'], path, times: 1, effect: { kind: 'error', code: 'ENOSPC' } });
-  t.throws(() => fill(world, 40, 41), { message: 'refused' });
-  world.run(2_000);
-  fill(world, 40, 42);
-  world.run(IDLE_MS);
-  world.restart('power');
-  t.deepEqual(numbers(world, 40), [40, 41]);
-  t.deepEqual(world.described(P).damaged, []);
-});
+for (const isRelieved of [false, true])
+  test(`a segment whose first write hit a full disk keeps later writes${isRelieved ? ', also if a reserve makes room' : ''}`, (t) => {
+    const world = new StorageWorld({ settings: SETTINGS });
+    fill(world, 0, 40);
+    let isFull = true;
+    const path = (name: string): boolean => isFull && name.endsWith('.log');
+    const times = isRelieved ? 1 : Number.POSITIVE_INFINITY;
+    world.disk.faults.add({ operations: ['write'], path, times, effect: { kind: 'error', code: 'ENOSPC' } });
+    if (isRelieved) fill(world, 40, 41);
+    else t.throws(() => fill(world, 40, 41), { message: 'refused' });
+    isFull = false;
+    world.run(2_000);
+    fill(world, isRelieved ? 41 : 40, 42);
+    world.run(IDLE_MS);
+    world.restart('power');
+    t.deepEqual(numbers(world, 40), [40, 41]);
+    t.deepEqual(world.described(P).damaged, []);
+  });
 
 for (const seed of [1, 2, 3, 4])
   test(`the spare never replaces a file whose directory entry is already durable: seed ${seed}`, (t) => {
