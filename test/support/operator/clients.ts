@@ -49,7 +49,14 @@ async function startNative(site: Site, { name, kind, sources }: Consumer, handle
     } else if (kind === 'queue') {
       await client.admin().queues.declare(name, { topics, settings: QUEUE_SETTINGS });
       client.queue({ queue: name, topics, onError }).run(handleMessage).catch(ignore);
-    } else client.consumer({ group: name, topics, from: 'begin', onError }).run(handleMessage).catch(ignore);
+    } else {
+      // A member whose site was lost could not leave, and keeps its partitions for this long once the site is back.
+      const session = site.layout.hasStandby ? { sessionMs: 10_000 } : {};
+      client
+        .consumer({ group: name, topics, from: 'begin', onError, ...session })
+        .run(handleMessage)
+        .catch(ignore);
+    }
     // A client that waited for its lost site would go on once the site is back.
     return { close: () => client.close(site.isDown ? { signal: AbortSignal.timeout(100) } : {}) };
   } catch (error) {

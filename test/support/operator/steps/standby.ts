@@ -38,6 +38,7 @@ export const BESIDE_STANDBY: readonly string[] = [
 const LAGGING = ['effects', 'orders', 'payments', 'reminders', 'events', 'shipping.dlq', 'plugin.connector-hook.dlq'];
 /** Longer than two rounds of a mirror. */
 const ROUNDS_MS = 5_000;
+const STRAYS = 100;
 
 /** With what a lost site comes back. A backup makes it another cluster, whereas a snapshot takes it back in time. */
 type Return = 'intact' | 'empty' | 'from a backup' | 'from a snapshot';
@@ -88,13 +89,15 @@ async function interrupted(operator: Operator, { cli, site }: Forms, afterMs: nu
 /** Writes that the application never makes, and that must not reach its consumers or change the other site's copy. */
 async function writeStrays(operator: Operator, site: Site): Promise<void> {
   operator.note(`another program writes to site ${site.name}`);
+  // They stay if the application has to return to this site.
+  operator.app.ledger.strangers += STRAYS + 1;
   await using client = await connectTo(site);
   for (const topic of ['orders', 'payments', 'reminders']) {
     if (!(await client.admin().listTopics()).some(({ name }) => name === topic))
       await client.admin().createTopic(topic);
     await client
       .producer()
-      .sendBatch(Array.from({ length: 100 }, (_, index) => ({ topic, key: `stray-${index % 4}`, value: '{}' })));
+      .sendBatch(Array.from({ length: STRAYS }, (_, index) => ({ topic, key: `stray-${index % 4}`, value: '{}' })));
   }
   await client.schedule({ topic: 'reminders', value: '{}' }, { delayMs: '1d' });
 }
