@@ -5,6 +5,7 @@ import type { CatalogChange } from '../../src/core/catalog/decide.ts';
 import type { MirrorStep } from '../../src/core/catalog/mirrors.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
 import type { PortableRecord } from '../../src/core/catalog/restore-checks.ts';
+import type { UndoStep } from '../../src/core/catalog/undo.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import type { RestoredTopic } from '../../src/model/backup.ts';
 import type { Fault } from '../../src/model/faults.ts';
@@ -44,6 +45,8 @@ export type CatalogRequest =
   | { readonly type: 'snapshot'; readonly request: number; readonly namespace: DocumentNamespace }
   /** → `changed` */
   | { readonly type: 'mirror'; readonly request: number; readonly step: MirrorStep }
+  /** → `documentsWritten` */
+  | { readonly type: 'undo'; readonly request: number; readonly step: UndoStep }
   /** → `restored` */
   | { readonly type: 'restore'; readonly request: number; readonly step: RestoreStep; readonly validateOnly: boolean }
   /** → `clusterChanged`. A standalone node refuses it. */

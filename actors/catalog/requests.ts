@@ -14,12 +14,14 @@ import { checkClientChange, decideMirrorStep } from '../../src/core/catalog/mirr
 import { checkOwnedChange } from '../../src/core/catalog/owned-topics.ts';
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import { decideRestore, portableRecords } from '../../src/core/catalog/restore.ts';
+import { decideUndoStep, markIfNew } from '../../src/core/catalog/undo.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { restoreRefusal } from '../../src/model/backup.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import type { HeapRoom } from '../../src/model/metadata/heap-size.ts';
 import type { Topic } from '../../src/model/topic.ts';
+import { UNDO_DOCUMENTS } from '../../src/model/undo.ts';
 import type { CatalogRequest, CatalogResponse } from './contract.ts';
 import type { Publisher } from './publisher.ts';
 
@@ -102,6 +104,15 @@ export function decideMutation(
         version: documents.version(namespace),
       }));
     }
+    case 'undo': {
+      const records = decideUndoStep(catalog, message.step);
+      if (!records.ok) return records;
+      const version = (): number => catalog.shared.documents.version(UNDO_DOCUMENTS);
+      return ok({
+        records: records.value,
+        response: () => ({ type: 'documentsWritten', request, version: version() }),
+      });
+    }
     case 'restore': {
       const decision = decideRestore(catalog, message.step, defaults, now);
       if (!decision.ok) return decision;
@@ -125,7 +136,7 @@ export function decideMutation(
             checkAppChange(catalog, message, topic));
       if (refusal !== null) return { ok: false, fault: refusal };
       return ok({
-        records: change.value.records,
+        records: markIfNew(catalog, change.value.records),
         response: () => ({ type: 'changed', request, topic }),
       });
     }

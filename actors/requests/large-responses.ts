@@ -26,6 +26,8 @@ export function hasLargeResponse(request: Request): boolean {
     case 'describeGroup':
     case 'transactions':
       return true;
+    case 'undo':
+      return request.action === 'list' && request.id === undefined;
     case 'resolve':
       // A topic may have very many partitions.
       return request.names.length + (request.ids?.length ?? 0) > 1;

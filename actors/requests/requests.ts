@@ -53,6 +53,7 @@ import { schedulingCall } from './scheduling.ts';
 import { settingsCall } from './settings.ts';
 import { Topics } from './topics.ts';
 import { transactionCall } from './transactions.ts';
+import { undoCall } from './undo/undo.ts';
 
 type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
 /** Replies that carry a request number. */
@@ -79,6 +80,7 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   previewDeleteTopics: previewCall,
   previewAlterTopic: previewCall,
   previewAlterSettings: previewCall,
+  undo: undoCall,
   resolve,
   createTopic: changeTopic,
   alterTopic: changeTopic,

@@ -74,6 +74,8 @@ const kinds = {
   },
   // mirrors
   UNKNOWN_MIRROR: { retryable: false, hint: 'List the mirrors to check the name.' },
+  // undo
+  UNKNOWN_UNDO: { retryable: false, hint: 'Run "callboard undo list" to see what can be undone.' },
   // producers
   UNKNOWN_PRODUCER: { retryable: false, hint: 'Request a new producer id.' },
   PRODUCER_FENCED: { retryable: false, hint: 'A newer instance of this producer is running; stop this one.' },

@@ -81,6 +81,7 @@ export const FEATURES = {
   previews: { title: 'a dry run of this command', level: 10 },
   /** An earlier release cannot replay the record in which a topic takes over a name. */
   replacements: { title: 'reversals, rewinds and rehearsals', level: 10, format: 10, marker: '10/replacements' },
+  undo: { title: 'undo', level: 10, format: 10, marker: '10/undo' },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

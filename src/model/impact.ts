@@ -34,6 +34,8 @@ export interface Impact {
   readonly effects: readonly Effect[];
   /** Consequences that no count expresses, and what could not be counted. Each is a sentence. */
   readonly notes: readonly string[];
+  /** The id by which the command can be taken back, and until when, in ms since 1970. Absent if nothing is kept. */
+  readonly undo?: { readonly id: string; readonly until: number };
 }
 
 export const NO_IMPACT: Impact = { deleted: 0, effects: [], notes: [] };

@@ -29,6 +29,7 @@ export const AT_ONCE = [
   'groups.heartbeatMsMin',
   'groups.heartbeatMsMax',
   'groups.offsetRetentionMs',
+  'undo.keepMs',
   'transactions.timeoutMsMax',
   'transactions.idRetentionMs',
   'scheduler.delayMsMax',
@@ -102,4 +103,6 @@ export interface NodeSettings {
   plan(changes: readonly SettingChange[]): Result<SettingsPlan>;
   /** The present value of `scheduler.delayMsMax`. */
   delayMsMax(): number;
+  /** The present value of `undo.keepMs`. */
+  undoKeepMs(): number | 'auto';
 }

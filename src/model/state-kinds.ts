@@ -186,10 +186,11 @@ export const STATE_KINDS = {
   position: { title: 'Positions of shovels in streams', ...PROMOTED, ...UNDECLARED },
   mirror: { title: 'Mirrors and their credentials', documents: [['mirrors', '']], ...OF_SITE, ...UNDECLARED },
   use: {
-    title: "The broker's marks of the formats and coordinators in use",
+    title: "The broker's marks of the formats and coordinators in use, and of the default of `undo.keepMs`",
     documents: [
       ['formats', ''],
       ['actors-in-use', ''],
+      ['undo-default', ''],
     ],
     ...OF_SITE,
     ...UNDECLARED,
@@ -212,6 +213,7 @@ export const STATE_KINDS = {
     ...LOCAL,
     prune: 'with its topic',
   },
+  undo: { title: 'What is kept for undo', documents: [['undo', '']], ...LOCAL },
   lastUse: { title: 'The last uses of topics', documents: [['last-uses', '']], ...LOCAL, prune: 'with its topic' },
   condition: {
     title: "Firing alerts, running backups, and RocketMQ's statistics",

@@ -172,6 +172,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
       partitions: current['topics.partitions'],
       settings: topicDefaults(settings),
       hasRemoteStore: Boolean(plan.remoteChannel),
+      undoKeepMs: current['undo.keepMs'],
       presets: protocols.presets,
     })),
     raisedIdentities: plan.raisedIdentities,

@@ -62,6 +62,7 @@ import type { SchedulingReply, SchedulingRequest } from './scheduling.ts';
 import type { AlterSettingsReply, AlterSettingsRequest, SettingsReply, SettingsRequest } from './settings.ts';
 import type { OffsetAt, PartitionInEpoch, TopicIdPartition } from './topic-id-partition.ts';
 import type { TransactionReply, TransactionRequest } from './transactions.ts';
+import type { UndoReply, UndoRequest } from './undo.ts';
 
 export type * from './administration.ts';
 export type * from './groups.ts';
@@ -425,6 +426,7 @@ export type Request =
   | DescribeTopicRequest
   | DependentsRequest
   | PreviewRequest
+  | UndoRequest
   | ProducerRequest
   | AdministrationRequest
   | FreshIdRequest
@@ -462,6 +464,7 @@ export type Reply =
   | DescribeTopicReply
   | DependentsReply
   | PreviewReply
+  | UndoReply
   | ProducerReply
   | AdministrationReply
   | FreshIdReply

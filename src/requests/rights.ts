@@ -100,6 +100,8 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   previewDeleteTopics: { needs: (r) => r.names.map((name) => need('delete', 'topic', name)) },
   previewAlterTopic: { needs: toAlterTopic },
   previewAlterSettings: { needs: onCluster('alterConfigs') },
+  // The handler checks the rights that each entry needs.
+  undo: { needs: loginOnly, audit: (r) => (r.action === 'apply' || r.action === 'forget') && !r.validateOnly },
   // groups
   heartbeat: {
     needs: (r) => [need('read', 'group', r.group), ...(r.topics ?? []).map((name) => need('describe', 'topic', name))],

@@ -73,6 +73,10 @@ export class LiveSettings implements NodeSettings {
     return this.current['scheduler.delayMsMax'];
   }
 
+  undoKeepMs(): number | 'auto' {
+    return this.current['undo.keepMs'];
+  }
+
   follow(documents: Pick<Documents, 'version' | 'list'>): readonly string[] {
     const version = documents.version(SETTINGS_DOCUMENTS);
     if (version === this.#version) return [];

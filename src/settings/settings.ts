@@ -71,6 +71,7 @@ function normalize(given: unknown, like: unknown): unknown {
 
 /** Accepted range of consumer session timeouts. */
 const SESSION_MS = time(1_000, 1_800_000);
+const KEEP_MS = time(0, 30 * 86_400_000);
 const HEARTBEAT_MS = time(100, 1_800_000);
 
 /** All settings. The key `native.port` gives the variable CALLBOARD_NATIVE_PORT and the flag --native-port. */
@@ -187,6 +188,11 @@ export const rules = {
     'How long committed offsets are kept once their group is empty or no longer subscribes to the topic.',
     time(1_000, Number.MAX_SAFE_INTEGER),
     604_800_000,
+  ),
+  'undo.keepMs': setting<number | 'auto'>(
+    'How long a deletion, a purge, a reset or a shortened retention can be undone; 0 makes them final. With auto it is a day in a new cluster, and 0 in one that was upgraded from 0.5.0 or earlier.',
+    { allowed: `auto, or ${KEEP_MS.allowed}`, parse: (given) => (given === 'auto' ? given : KEEP_MS.parse(given)) },
+    'auto',
   ),
   'transactions.timeoutMsMax': setting(
     'Maximum transaction timeout that a producer may request.',

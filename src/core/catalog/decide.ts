@@ -45,6 +45,8 @@ export interface TopicDefaults {
   readonly partitions: number;
   readonly settings: TopicSettings;
   readonly hasRemoteStore?: boolean;
+  /** The setting `undo.keepMs`. */
+  readonly undoKeepMs?: number | 'auto';
   /** The topics of the queue protocols. They get one partition and these settings, whichever client creates them. */
   readonly presets?: ReadonlyMap<string, Partial<TopicSettings>>;
 }

@@ -26,6 +26,7 @@ const POOLS = {
   'last uses': 4 * MIB,
   schemas: 8 * MIB,
   mirrors: 8 * MIB,
+  undo: 8 * MIB,
   'queues and groups': DOCUMENTS_CHARS_MAX,
 } as const;
 type Pool = keyof typeof POOLS;
@@ -96,10 +97,13 @@ function poolOf(namespace: string, key: string): Pool {
     return key.startsWith('topic/') ? 'topic modes' : 'accounts';
   }
   if (namespace === 'last-uses') return 'last uses';
-  if (namespace === 'schemas' || namespace === 'mirrors' || namespace === 'logins') return namespace;
+  if (namespace === 'schemas' || namespace === 'mirrors' || namespace === 'logins' || namespace === 'undo')
+    return namespace;
   if (namespace.startsWith('remote-')) return 'remote logs';
   if (namespace.startsWith('plugin-')) return 'plugin state';
-  return ['actors-in-use', 'disabled-plugins', 'alerts', 'backups', 'formats', 'apps'].includes(namespace)
+  return ['actors-in-use', 'disabled-plugins', 'alerts', 'backups', 'formats', 'apps', 'undo-default'].includes(
+    namespace,
+  )
     ? 'node state'
     : 'queues and groups';
 }
@@ -119,6 +123,10 @@ export class Documents {
 
   get chars(): number {
     return [...this.#pools.values()].reduce((sum, { size }) => sum + size, 0);
+  }
+
+  charsOfPool(pool: Pool): number {
+    return this.#pools.get(pool)?.size ?? 0;
   }
 
   charsOf(user: string | undefined): number {

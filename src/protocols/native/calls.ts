@@ -37,6 +37,7 @@ import { schedulingCalls } from './calls/scheduling.ts';
 import { settingsCalls } from './calls/settings.ts';
 import { topics } from './calls/topics.ts';
 import { transactionCalls } from './calls/transactions.ts';
+import { undoCalls } from './calls/undo.ts';
 
 export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...accessCalls,
@@ -53,6 +54,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   deleteTopic,
   describeTopic,
   ...dependentsCalls,
+  ...undoCalls,
   producer,
   heartbeat,
   commit,

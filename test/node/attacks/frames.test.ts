@@ -136,7 +136,7 @@ test.serial(
       client.send(frame(calls[call].kind, 1, {}));
       t.regex(await client.finalErrorCode(), /^(HELLO_REQUIRED|INVALID_REQUEST)$/, call);
     }
-    for (const kind of [0x80, 0xff, 23, 127]) {
+    for (const kind of [0x80, 0xff, 126, 127]) {
       const client = new RawClient(port);
       client.send(frame(kind, 1, {}));
       t.is(await client.finalErrorCode(), 'UNKNOWN_CALL', `kind ${kind}`);

@@ -195,6 +195,7 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     previewDeleteTopics: [['delete topic t', { names: ['t'] }]],
     previewAlterTopic: [['alterConfigs topic t', { name: 't', settings: { retentionMs: 60_000 } }]],
     previewAlterSettings: [['alterConfigs cluster', { changes: [{ key: 'topics.retentionMs', value: '1d' }] }]],
+    undo: [['', { action: 'list' }]],
     heartbeat: [
       [`${MEMBER}, ${DESCRIBE}`, { group: 'g', member: crypto.randomUUID(), epoch: 5, topics: ['t'], waitMs: 0 }],
     ],

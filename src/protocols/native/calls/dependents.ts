@@ -14,7 +14,7 @@ const ENTRIES_MAX = 10_000;
 
 const consumer = { kind: oneOf(...CONSUMER_KINDS), name: anyString, consumers: optional(natural()) };
 const notes = list(anyString, ENTRIES_MAX);
-const impact = struct<Impact>({
+export const impact = struct<Omit<Impact, 'undo'>>({
   deleted: natural(),
   effects: list(struct<Effect>({ ...consumer, dropped: natural(), repeated: natural() }), ENTRIES_MAX),
   notes,

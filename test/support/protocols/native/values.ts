@@ -139,6 +139,11 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
   previewAlterSettings: call('previewAlterSettings', {
     changes: fc.array(record({ key: words, value: fc.option(words) }), { maxLength: 3 }),
   }),
+  undo: call(
+    'undo',
+    { action: fc.constantFrom('offer', 'list', 'apply', 'forget'), id: topicOrGroup.map((id) => id.slice(0, 8)) },
+    ['id'],
+  ),
   producer: call('producer', {}),
   heartbeat: call(
     'heartbeat',
@@ -209,6 +214,17 @@ export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   previewDeleteTopics: call('previewDeleteTopics', { impact }),
   previewAlterTopic: call('previewAlterTopic', { impact }),
   previewAlterSettings: call('previewAlterSettings', { impact }),
+  undo: call(
+    'undo',
+    {
+      keepMs: safe,
+      entries: fc.array(
+        record({ id: words, action: words, subject: words, at: safe, until: safe, messages: safe, bytes: safe }),
+      ),
+      impact,
+    },
+    ['impact'],
+  ),
   describeTopic: call('describeTopic', {
     topic,
     partitions: fc.array(

@@ -145,7 +145,7 @@ test('only features that both sides support are enabled', (t) => {
 });
 
 test('an unknown call gets an error and leaves the connection open', (t) => {
-  for (const kind of [23, 0x7f, 0x81, 0xff])
+  for (const kind of [0x7e, 0x7f, 0x81, 0xff])
     t.like(faultOf(action(establishedSession(), frame(kind, encode({})))), {
       code: 'UNKNOWN_CALL',
       ends: false,

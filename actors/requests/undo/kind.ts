@@ -1,0 +1,22 @@
+/** What each kind of undo entry provides, and the calls that the kinds share. */
+import type { UndoStep } from '../../../src/core/catalog/undo.ts';
+import type { Fault, Result } from '../../../src/model/faults.ts';
+import type { Impact } from '../../../src/model/impact.ts';
+import { type UndoEntry, undoKeepMs } from '../../../src/model/undo.ts';
+import { askCatalog } from '../../messaging/ask-catalog.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import { RESPONSE_MS_MAX, type RequestContext } from '../request-context.ts';
+
+export interface UndoKind<Entry extends UndoEntry> {
+  /** Why the user may not undo the action. Such a user neither sees the entry nor can forget it. */
+  refusal(context: RequestContext, entry: Entry): Fault | null;
+  /** Takes the action back, and then deletes the entry. It may be repeated at any point, and may run twice at once. */
+  apply(context: RequestContext, entry: Entry, validateOnly: boolean): Task<Result<Impact>>;
+}
+
+export const keepMsOf = ({ metadata, settings }: Pick<RequestContext, 'metadata' | 'settings'>): number =>
+  undoKeepMs(metadata, settings?.undoKeepMs());
+
+/** Stores, replaces or gives up entries. Every shard knows the change when this returns. */
+export const changeEntries = (context: RequestContext, step: UndoStep): Task<Result<unknown>> =>
+  wait((resume) => askCatalog(context, { type: 'undo', step }, context.monotonic() + RESPONSE_MS_MAX, resume));

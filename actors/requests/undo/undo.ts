@@ -1,0 +1,67 @@
+/** Lists, applies and forgets the entries of what can be undone. */
+import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
+import { quoteShort } from '../../../src/model/text.ts';
+import { lifetimeOf, newUndoId, type UndoEntry, undoEntries, undoEntry } from '../../../src/model/undo.ts';
+import type { Undoable, UndoReply, UndoRequest } from '../../../src/requests/undo.ts';
+import { runTask, type Task } from '../../messaging/task.ts';
+import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import { changeEntries, keepMsOf, type UndoKind } from './kind.ts';
+
+const KINDS: { readonly [Kind in UndoEntry['kind']]?: UndoKind<Extract<UndoEntry, { kind: Kind }>> } = {
+  // topic
+  // retention
+  // queue, offsets
+};
+
+const kindOf = ({ kind }: UndoEntry) => KINDS[kind] as UndoKind<UndoEntry> | undefined;
+
+export function undoCall(context: RequestContext, request: UndoRequest, done: Done): void {
+  const keepMs = keepMsOf(context);
+  runTask(serve(context, request, keepMs), (result) =>
+    result.ok ? done({ call: 'undo', keepMs, entries: [], ...result.value }, NO_HOLDS) : refuse(done, result.fault),
+  );
+}
+
+function* serve(context: RequestContext, request: UndoRequest, keepMs: number): Task<Result<Partial<UndoReply>>> {
+  const { documents } = context.metadata;
+  const { action, id, validateOnly = false } = request;
+  if (action === 'offer') return ok(keepMs > 0 ? { offered: newUndoId(context.freshId()) } : {});
+  const selected = id === undefined ? [...undoEntries(documents).values()] : [undoEntry(documents, id) ?? []].flat();
+  const allowed = selected.filter((entry) => kindOf(entry)?.refusal(context, entry) === null);
+  const entries = allowed.map((entry) => describe(entry, keepMs)).reverse();
+  if (action === 'list') return ok({ entries });
+
+  if (id === undefined) return failed('INVALID_REQUEST', `undo ${action} needs an id`);
+  const [entry] = selected;
+  const kind = entry && kindOf(entry);
+  if (entry === undefined || kind === undefined) return { ok: false, fault: unknownEntry(id) };
+  const refusal = kind.refusal(context, entry);
+  if (refusal !== null) return { ok: false, fault: refusal };
+  if (action === 'apply') {
+    const impact = yield* kind.apply(context, entry, validateOnly);
+    return impact.ok ? ok({ entries, impact: impact.value }) : impact;
+  }
+  if (entry.isApplying)
+    return failed('INVALID_REQUEST', `the undo of ${id} has begun; finish it with "callboard undo apply ${id}"`);
+  const forgotten = validateOnly ? ok(null) : yield* changeEntries(context, { action: 'forget', ids: [id] });
+  return forgotten.ok ? ok({ entries, impact: { deleted: entry.messages, effects: [], notes: [] } }) : forgotten;
+}
+
+const unknownEntry = (id: string): Fault =>
+  fault('UNKNOWN_UNDO', `nothing is kept under the id ${quoteShort(id)}; it was undone, forgotten or given up`);
+
+function describe(entry: UndoEntry, keepMs: number): Undoable {
+  const { id, action, subject, user, isApplying } = entry;
+  const at = Math.floor(entry.at);
+  return {
+    id,
+    action,
+    subject,
+    at,
+    until: at + Math.floor(lifetimeOf(entry, keepMs)),
+    ...(user !== undefined && { user }),
+    messages: Math.round(entry.messages),
+    bytes: Math.round(entry.bytes),
+    ...(isApplying && { isApplying }),
+  };
+}

@@ -1,0 +1,34 @@
+/** Lets an operator's action be taken back. */
+import type { Impact } from '../../model/impact.ts';
+import type { Client } from '../client.ts';
+import { CallboardError } from '../errors.ts';
+import { type Run, tryRead } from './operation.ts';
+
+/** Spread it into the action's requests. It is empty if the cluster keeps nothing, because a node of 0.5.0 would refuse the field. */
+export type UndoField = { readonly undo?: string };
+
+/** Runs an action, and adds to its impact how it is taken back. */
+export async function withUndo<T extends Impact | { readonly impact: Impact }>(
+  client: Pick<Client, 'call'>,
+  run: Run,
+  action: (field: UndoField) => Promise<T>,
+): Promise<T> {
+  const id = await offeredId(client, run);
+  const result = await action(id === undefined ? {} : { undo: id });
+  if (id === undefined || run.dryRun) return result;
+  const listed = await tryRead(run, (limits) => client.call({ call: 'undo', action: 'list', id }, limits));
+  const [entry] = listed instanceof CallboardError ? [] : listed.entries;
+  if (entry === undefined) return result;
+  const undo = { id, until: entry.until };
+  return 'impact' in result ? { ...result, impact: { ...result.impact, undo } } : { ...result, undo };
+}
+
+/** Any other failure stops the action, which would otherwise be final without notice. */
+async function offeredId(client: Pick<Client, 'call'>, { limits }: Run): Promise<string | undefined> {
+  try {
+    return (await client.call({ call: 'undo', action: 'offer' }, limits)).offered;
+  } catch (error) {
+    if (error instanceof CallboardError && error.code === 'UNKNOWN_CALL') return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,106 @@
+/** Decides the catalog records that store and give up the entries of what can be undone. */
+import { failed, ok, type Result } from '../../model/faults.ts';
+import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports } from '../../model/features.ts';
+import { MIB } from '../../model/limits.ts';
+import type { DocumentWrite } from '../../model/metadata/documents.ts';
+import {
+  NEW_CLUSTER_MARK,
+  UNDO_DOCUMENTS,
+  UNDO_ENTRIES_MAX,
+  type UndoEntry,
+  undoEntries,
+  undoEntry,
+} from '../../model/undo.ts';
+import type { Catalog } from './catalog.ts';
+import type { CatalogRecord } from './record.ts';
+
+/** Half of the entries' pool, so that the pool never refuses an entry that fits a document. */
+const ENTRIES_CHARS_MAX = 4 * MIB;
+
+export type UndoStep =
+  /** Stores an entry. A repeat leaves the stored one as it is. */
+  | { readonly action: 'keep'; readonly entry: UndoEntry }
+  /** Replaces an entry, and fails with UNKNOWN_UNDO if it has been given up. */
+  | { readonly action: 'update'; readonly entry: UndoEntry }
+  /** Gives entries up, and ignores unknown ids. Only `force` removes one that is being applied. */
+  | { readonly action: 'forget'; readonly ids: readonly string[]; readonly force?: boolean };
+
+export function decideUndoStep(catalog: Catalog, step: UndoStep): Result<CatalogRecord[]> {
+  const { documents } = catalog.shared;
+  if (step.action === 'forget') {
+    const ids = step.ids.filter((id) => step.force || !undoEntry(documents, id)?.isApplying);
+    return ok(giveUp(catalog, ids));
+  }
+  const isStored = undoEntry(documents, step.entry.id) !== undefined;
+  if (step.action === 'keep') return isStored ? ok([]) : keepForUndo(catalog, step.entry);
+  return isStored ? keepForUndo(catalog, step.entry) : failed('UNKNOWN_UNDO', `${step.entry.id} is no longer kept`);
+}
+
+/**
+ * The records that store an entry, and that give up `alsoGivenUp` and the entries beyond the bounds. A decision may have
+ * only one record of the namespace, so do not combine them with those of {@link giveUp}.
+ */
+export function keepForUndo(
+  catalog: Catalog,
+  entry: UndoEntry,
+  alsoGivenUp: readonly string[] = [],
+): Result<CatalogRecord[]> {
+  const { cluster, documents } = catalog.shared;
+  if (!supports(cluster, 'undo')) return { ok: false, fault: notSupported('undo') };
+  const json = JSON.stringify(entry);
+  const ids = [...new Set([...alsoGivenUp, ...beyondBounds(catalog, entry.id, json.length)])];
+  const stored = documents.decide(UNDO_DOCUMENTS, [...ids.map(deletionOf), { key: entry.id, json }]);
+  if (!stored.ok) return stored;
+  const marker = isInUse(documents, FEATURES.undo) ? null : documents.decide(FORMATS_DOCUMENTS, [markerOf('undo')]);
+  if (marker?.ok === false) return marker;
+  return ok([...(marker ? [marker.value] : []), stored.value, ...releasesOf(catalog, ids)]);
+}
+
+/** The records that delete entries, and release what the catalog keeps for them. */
+export function giveUp(catalog: Catalog, ids: readonly string[]): CatalogRecord[] {
+  const { documents } = catalog.shared;
+  const stored = [...new Set(ids)].filter((id) => undoEntry(documents, id) !== undefined);
+  const deleted = documents.decide(UNDO_DOCUMENTS, stored.map(deletionOf));
+  return stored.length > 0 && deleted.ok ? [deleted.value, ...releasesOf(catalog, stored)] : [];
+}
+
+const deletionOf = (key: string): DocumentWrite => ({ key, json: null });
+
+function releasesOf(_catalog: Catalog, _ids: readonly string[]): CatalogRecord[] {
+  return [];
+}
+
+/** The user with the most entries loses the oldest, so that one user's test suite does not push out those of others. */
+function beyondBounds({ shared: { documents } }: Catalog, id: string, chars: number): string[] {
+  const entries = undoEntries(documents);
+  const charsOf = (key: string): number => documents.get(UNDO_DOCUMENTS, key)?.json.length ?? 0;
+  let count = entries.size + (entries.has(id) ? 0 : 1);
+  let size = documents.charsOfPool('undo') + chars - charsOf(id);
+  const isBeyond = (): boolean => count > UNDO_ENTRIES_MAX || size > ENTRIES_CHARS_MAX;
+  if (!isBeyond()) return [];
+  const idsByUser = new Map<string | undefined, string[]>();
+  for (const entry of entries.values()) {
+    if (entry.isApplying || entry.id === id) continue;
+    const ids = idsByUser.get(entry.user);
+    if (ids === undefined) idsByUser.set(entry.user, [entry.id]);
+    else ids.push(entry.id);
+  }
+  const given: string[] = [];
+  while (isBeyond()) {
+    const oldest = [...idsByUser.values()].reduce((most, ids) => (ids.length > most.length ? ids : most), []).shift();
+    if (oldest === undefined) break;
+    given.push(oldest);
+    count--;
+    size -= charsOf(oldest);
+  }
+  return given;
+}
+
+/** With its first topic, a cluster is marked as new, which turns undo on by default. */
+export function markIfNew(catalog: Catalog, records: readonly CatalogRecord[]): readonly CatalogRecord[] {
+  const { cluster, documents } = catalog.shared;
+  if (catalog.nextTopic > 1 || !supports(cluster, 'undo') || !records.some(({ type }) => type === 'topic'))
+    return records;
+  const mark = documents.decide(NEW_CLUSTER_MARK.namespace, [{ key: NEW_CLUSTER_MARK.key, json: 'true' }]);
+  return mark.ok ? [mark.value, ...records] : records;
+}

@@ -1,0 +1,90 @@
+/**
+ * The entries of what can be undone. An entry is a metadata document, and the only reason to keep a deleted topic, old
+ * records or a purged queue. Whatever keeps such a thing releases it once the entry is gone.
+ */
+import { supports } from './features.ts';
+import type { Documents } from './metadata/documents.ts';
+
+export const UNDO_DOCUMENTS = 'undo';
+/** Exists in a cluster whose first topic was created by a release that has undo. */
+export const NEW_CLUSTER_MARK = { namespace: 'undo-default', key: 'new-cluster' } as const;
+export const UNDO_ENTRIES_MAX = 1_000;
+const NEW_CLUSTER_KEEP_MS = 86_400_000;
+
+/** The setting `undo.keepMs`. */
+export type KeepSetting = number | 'auto';
+
+export interface UndoBase {
+  readonly id: string;
+  /** The command that is taken back, such as `topic delete`, whichever protocol has carried it out. */
+  readonly action: string;
+  /** The name of the topic, queue, group or setting. */
+  readonly subject: string;
+  /** The broker's time of the action. */
+  readonly at: number;
+  readonly user?: string;
+  /** How many messages an undo brings back. */
+  readonly messages: number;
+  /** An estimate of the disk space that giving the entry up would free, for one replica. */
+  readonly bytes: number;
+  /** Keeps the entry for less than `undo.keepMs`, as `eraseWithinMs` demands. */
+  readonly keepMsMax?: number;
+  /** An undo has begun that must be finished, so the entry is never given up. */
+  readonly isApplying?: true;
+}
+
+export interface TopicUndo extends UndoBase {
+  readonly kind: 'topic';
+}
+
+export interface RetentionUndo extends UndoBase {
+  readonly kind: 'retention';
+}
+
+export interface QueueUndo extends UndoBase {
+  readonly kind: 'queue';
+}
+
+export interface OffsetsUndo extends UndoBase {
+  readonly kind: 'offsets';
+}
+
+export type UndoEntry = TopicUndo | RetentionUndo | QueueUndo | OffsetsUndo;
+
+/** Eight hexadecimal digits of a random UUID. */
+export const newUndoId = (uuid: string): string => uuid.replaceAll('-', '').slice(0, 8);
+
+interface Parsed {
+  readonly version: number;
+  readonly byId: ReadonlyMap<string, UndoEntry>;
+}
+
+const parsedByStore = new WeakMap<Documents, Parsed>();
+
+/** All entries by id, oldest first. The map is valid until the documents change. */
+export function undoEntries(documents: Documents): ReadonlyMap<string, UndoEntry> {
+  const version = documents.version(UNDO_DOCUMENTS);
+  const known = parsedByStore.get(documents);
+  if (known?.version === version) return known.byId;
+  const changes = known && documents.changesSince(UNDO_DOCUMENTS, known.version);
+  const byId = changes ? (known.byId as Map<string, UndoEntry>) : new Map<string, UndoEntry>();
+  for (const key of changes?.deleted ?? []) byId.delete(key);
+  for (const { key, json } of changes?.written ?? documents.list(UNDO_DOCUMENTS)) byId.set(key, JSON.parse(json));
+  parsedByStore.set(documents, { version, byId });
+  return byId;
+}
+
+export const undoEntry = (documents: Documents, id: string): UndoEntry | undefined => undoEntries(documents).get(id);
+
+/** How long the cluster keeps things for undo. With 0 it keeps nothing. */
+export function undoKeepMs(
+  { cluster, documents }: { readonly cluster: { readonly featureLevel: number }; readonly documents: Documents },
+  setting: KeepSetting = 0,
+): number {
+  if (!supports(cluster, 'undo')) return 0;
+  if (setting !== 'auto') return setting;
+  return documents.get(NEW_CLUSTER_MARK.namespace, NEW_CLUSTER_MARK.key) === undefined ? 0 : NEW_CLUSTER_KEEP_MS;
+}
+
+/** For how long after its action an entry is kept. */
+export const lifetimeOf = ({ keepMsMax }: UndoEntry, keepMs: number): number => Math.min(keepMs, keepMsMax ?? keepMs);
