@@ -12,10 +12,12 @@ import { unreachable } from '../src/model/assert.ts';
 import { fault } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
+import { undoEntries } from '../src/model/undo.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from './messaging/continuation.ts';
 import { type PartitionResponse, partitionAddress, type Reclaim } from './partition/contract.ts';
 import { shardStatusAddress } from './shard-status.ts';
+import { holdsFiles, undoKeeperAddress } from './undo-keeper.ts';
 
 type Inbox = PartitionResponse | Down | Drain | Continuation;
 
@@ -42,6 +44,11 @@ const RESERVE_BYTES = MIB;
 /** Minimum free space for creating the reserve file. */
 const RESERVE_FROM_BYTES = 64 * MIB;
 
+/** How long the files that were kept for undo may take to be deleted. */
+const RELEASE_MS_MAX = 8_000;
+/** Below this free space, writes are refused even if such files are about to be deleted. */
+const OVERDRAWN_BYTES_MIN = 16 * MIB;
+
 /** Bytes that a file system cannot compress, from a xorshift generator. */
 function noise(bytes: number): Uint8Array {
   const words = new Int32Array(bytes / Int32Array.BYTES_PER_ELEMENT);
@@ -60,6 +67,9 @@ class Janitor implements Actor<Inbox> {
   readonly #space: FreeSpace;
   /** Whether the reserve file is assumed to exist; rechecked every round. */
   #reserved = true;
+  #lastFreeBytes = 0;
+  /** The free space once all that is kept for undo has been deleted, and how long that may take. */
+  #expected = { freeBytes: 0, until: 0 };
   /** Partitions remaining in this round; the first is being scrubbed. */
   #round: PartitionId[] = [];
   /** Running partitions that have yet to be asked to free space. */
@@ -130,7 +140,7 @@ class Janitor implements Actor<Inbox> {
     const margin = HYSTERESIS * Math.max(0, Math.min(least, totalBytes - least));
     const wanted = this.#space.refusal === null ? least : least + margin;
     const refusing =
-      freeBytes >= wanted
+      freeBytes + this.#askForKept(freeBytes, least + margin) >= wanted
         ? null
         : fault('DISK_FULL', `${freeBytes} bytes are free; at least ${Math.ceil(least + margin)} are required`);
     const changed = (refusing === null) !== (this.#space.refusal === null);
@@ -138,10 +148,30 @@ class Janitor implements Actor<Inbox> {
     this.#space.measured(refusing, freeBytes, shards);
     this.#context.send(shardStatusAddress(node, shard), { type: 'writes', refused: refusing !== null });
     if (shard === 0) this.#keepReserve(freeBytes);
-    if (this.#toReclaim.length === 0 && (refusing !== null || this.#hasFullPeer)) this.#beginReclaim();
+    if (this.#toReclaim.length === 0 && (freeBytes < wanted || this.#hasFullPeer)) this.#beginReclaim();
     if (!changed) return;
     if (refusing === null) this.#context.log.info({ freeBytes }, 'the disk has room again: writes are accepted');
     else this.#context.log.error({ freeBytes, least }, 'the disk is nearly full: writes are refused');
+  }
+
+  /**
+   * Has what is kept for undo given up before the free space falls below `wantedBytes`.
+   * @returns the space that this is about to free. Writes go on meanwhile, unless the disk is all but full.
+   */
+  #askForKept(freeBytes: number, wantedBytes: number): number {
+    const context = this.#context;
+    const growth = Math.max(0, this.#lastFreeBytes - freeBytes);
+    this.#lastFreeBytes = freeBytes;
+    const kept = [...undoEntries(this.#init.metadata.documents).values()].filter(holdsFiles);
+    const missingBytes = wantedBytes + Math.min(wantedBytes, 2 * growth) - freeBytes;
+    if (kept.length > 0 && missingBytes > 0) {
+      if (context.shard === 0)
+        context.send(undoKeeperAddress(context.node), { type: 'short', of: 'disk space', missingBytes });
+      const keptBytes = kept.reduce((sum, entry) => sum + entry.bytes, 0);
+      this.#expected = { freeBytes: freeBytes + keptBytes, until: context.monotonic() + RELEASE_MS_MAX };
+    }
+    const isExpected = context.monotonic() < this.#expected.until && freeBytes >= OVERDRAWN_BYTES_MIN;
+    return isExpected ? Math.max(0, this.#expected.freeBytes - freeBytes) : 0;
   }
 
   /** A follower deletes only what its leader has deleted. */

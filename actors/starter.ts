@@ -1,14 +1,16 @@
 /**
  * Keeps the queue coordinators and schedulers that are in use running on the leaders of their state logs, and the
- * actors of mirrors on every node. Kind `starter`, started with the node.
+ * actors of mirrors and of undo on every node. Kind `starter`, started with the node.
  * Lives on: shard 0. View: the actors that it watches.
  */
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import { MIRROR_DOCUMENTS } from '../src/model/mirror/link.ts';
+import { undoEntries } from '../src/model/undo.ts';
 import { actorsInUse } from './delivery/in-use.ts';
 import type { WithMetadata } from './messaging/leaders.ts';
 import { type MetadataChanged, metadataCacheAddress } from './metadata-cache/contract.ts';
 import { mirrorActors } from './mirror/contract.ts';
+import { undoKeeperAddress } from './undo-keeper.ts';
 
 type Inbox = MetadataChanged | Down | Drain | { readonly type: 'retry'; readonly name: string };
 
@@ -27,7 +29,8 @@ export function makeStarter(context: Context<Inbox>, _key: string, init: WithMet
     }
     const owners = actorsInUse(metadata).flatMap(({ name, log }) => (metadata.leads(log) ? name : []));
     const mirrors = metadata.documents.list(MIRROR_DOCUMENTS).length > 0 ? mirrorActors(context.shards) : [];
-    for (const name of [...owners, ...mirrors]) {
+    const keeper = undoEntries(metadata.documents).size > 0 ? [undoKeeperAddress(context.node).name] : [];
+    for (const name of [...owners, ...mirrors, ...keeper]) {
       if (watched.has(name)) continue;
       watched.add(name);
       // Watching starts an on-demand actor.

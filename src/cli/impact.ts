@@ -1,7 +1,7 @@
 /** `--dry-run`, and the output of the commands that delete, purge, reset, restore or promote. */
 import type { Command } from 'commander';
 import type { Impact } from '../model/impact.ts';
-import { impactLines } from '../model/impact-text.ts';
+import { impactLines, undoLines } from '../model/impact-text.ts';
 import { type CommandContext, globalsOf, print } from './command.ts';
 
 export interface DryRunOption {
@@ -28,7 +28,7 @@ export interface Outcome {
 export function printOutcome(context: CommandContext, invoked: Command, outcome: Outcome): void {
   const { result, json, done, planned, impact } = outcome;
   const { dryRun = false } = invoked.opts<DryRunOption>();
-  const lines = (outcome.isSelfExplanatory ? [] : impactLines(impact)).map((line) => `  ${line}`);
+  const lines = (outcome.isSelfExplanatory ? undoLines(impact) : impactLines(impact)).map((line) => `  ${line}`);
   print(context, globalsOf(invoked, context).json, json ?? { ...result, impact, ...(dryRun && { dryRun }) }, () =>
     (dryRun ? [planned, ...lines, 'Nothing was changed: this was a dry run.'] : [done, ...lines]).join('\n'),
   );

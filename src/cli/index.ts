@@ -134,6 +134,7 @@ const commands: Readonly<Record<string, Load>> = {
   dlq: async () => (await import('./commands/dlq.ts')).dlqCommand,
   scheduled: async () => (await import('./commands/scheduled.ts')).scheduledCommand,
   repeat: async () => (await import('./commands/repeat.ts')).repeatCommand,
+  undo: async () => (await import('./commands/undo.ts')).undoCommand,
   mqtt: async () => (await import('./commands/mqtt.ts')).mqttCommand,
   cluster: async () => (await import('./commands/cluster.ts')).clusterCommand,
   node: async () => (await import('./commands/node.ts')).nodeCommand,

@@ -36,6 +36,7 @@ import { RepeatAdmin } from './queue/repeats.ts';
 import { ScheduledAdmin } from './queue/scheduled-admin.ts';
 import { type WithUnits, withoutUnits } from './settings.ts';
 import type { Topics } from './topics.ts';
+import { UndoAdmin } from './undo.ts';
 
 /** The result of an offset lookup. */
 export interface PartitionOffset extends TopicPartition {
@@ -114,6 +115,7 @@ export class Admin {
   readonly scheduled: ScheduledAdmin;
   readonly repeats: RepeatAdmin;
   readonly mirrors: MirrorAdmin;
+  readonly undo: UndoAdmin;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
 
@@ -125,6 +127,7 @@ export class Admin {
     this.deadLetters = new DeadLetters(connection, topics);
     this.scheduled = new ScheduledAdmin(connection);
     this.mirrors = new MirrorAdmin(connection);
+    this.undo = new UndoAdmin(connection);
     this.repeats = new RepeatAdmin(connection, topics);
   }
 

@@ -31,6 +31,7 @@ export type {
   PartitionGroupStatus,
 } from '../requests/cluster.ts';
 export type { Acks, GroupSummary, Lag } from '../requests/request.ts';
+export type { Undoable } from '../requests/undo.ts';
 export { Access, type DelegationSelection, type Delegations, type RuleOptions, type UserOptions } from './access.ts';
 export { type ActorAskOptions, type ActorSendOptions, Actors } from './actors.ts';
 export {
@@ -143,3 +144,4 @@ export { type Serializer, serializers, type Typed, type TypedTopic, typedTopic }
 export type { QueueSettingsChange, WithUnits } from './settings.ts';
 export { Table, type TableOptions, type TableWatcher } from './table/table.ts';
 export { type OpenTelemetryApi, tracing } from './tracing.ts';
+export { UndoAdmin, type UndoResult } from './undo.ts';

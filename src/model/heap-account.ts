@@ -77,6 +77,8 @@ const STANDING_IN_WEIGHT = 1.2;
 /** While other kinds fill the account, a kind that does not yield keeps room for the larger of these parts of its reserve and of its use. */
 const HEADROOM = { ofReserve: 1 / 4, ofUse: 1 / 12 };
 
+const NEARLY_FULL = 0.9;
+
 const mibOf = (bytes: number): number => Number((bytes / MIB).toFixed(1));
 
 /** A budget's place in its account. */
@@ -286,6 +288,14 @@ export class HeapAccount {
   /** From 1 on, only the reserves are left for new things. */
   get usedRatio(): number {
     return this.#takenFrom(0) / this.#sizeBytes;
+  }
+
+  /** Whether the account, or the budget of a stored kind, is about to refuse new things. */
+  get isNearlyFull(): boolean {
+    return (
+      this.usedRatio > NEARLY_FULL ||
+      this.#members.some(({ budget, isStored }) => isStored && budget.bytes > NEARLY_FULL * budget.limit)
+    );
   }
 
   /** What a restart would load again. */

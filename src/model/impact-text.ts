@@ -39,7 +39,16 @@ function effectLine(effect: Effect): string {
   return `For ${consumerText(effect)}: ${counts.join(', ') || 'no messages dropped or repeated'}.`;
 }
 
-export function impactLines({ deleted, effects, notes }: Impact): string[] {
+/** Such as `2027-01-05 09:12 UTC`. */
+export const minuteText = (at: number): string =>
+  `${new Intl.DateTimeFormat('sv', { timeZone: 'UTC', dateStyle: 'short', timeStyle: 'short' }).format(at)} UTC`;
+
+/** The line that takes a command back, if it can be. */
+export const undoLines = ({ undo }: Pick<Impact, 'undo'>): string[] =>
+  undo === undefined ? [] : [`To take it back before ${minuteText(undo.until)}: callboard undo apply ${undo.id}`];
+
+export function impactLines(impact: Impact): string[] {
+  const { deleted, effects, notes } = impact;
   const lines = [...(deleted > 0 ? [`Deletes ${messagesText(deleted)}.`] : []), ...effects.map(effectLine), ...notes];
-  return lines.length > 0 ? lines : ['No messages are dropped or repeated.'];
+  return [...(lines.length > 0 ? lines : ['No messages are dropped or repeated.']), ...undoLines(impact)];
 }

@@ -19,6 +19,13 @@ const changes = new EventTarget();
 /** Reloads all data on the page. */
 export const refresh = (): void => void changes.dispatchEvent(new Event('change'));
 
+/** Calls `listener` after each request that can be undone, until the returned function is called. */
+export function onUndoable(listener: (id: string) => void): () => void {
+  const handle = (event: Event): void => listener((event as CustomEvent<string>).detail);
+  changes.addEventListener('undoable', handle);
+  return () => changes.removeEventListener('undoable', handle);
+}
+
 /** A template tag that escapes the values as path segments. */
 export const path = (parts: TemplateStringsArray, ...values: (string | number)[]): string =>
   String.raw(parts, ...values.map(encodeURIComponent));
@@ -42,6 +49,8 @@ export async function request<T>(method: string, url: string, body?: unknown, si
   }).catch(() => {
     throw new RequestError(0, { message: 'The node cannot be reached.' });
   });
+  const undo = response.headers.get('callboard-undo');
+  if (undo !== null) changes.dispatchEvent(new CustomEvent('undoable', { detail: undo }));
   if (response.ok) return response.status === 204 ? (undefined as T) : response.json();
   if (response.status === 401 && token !== null && token === sessionStorage.getItem('token')) {
     sessionStorage.removeItem('token');

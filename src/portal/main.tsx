@@ -7,6 +7,7 @@ import { Icon } from './components/icon.tsx';
 import { Badge, Empty, Pending, Problem } from './components/layout.tsx';
 import { plural } from './format.ts';
 import { LoginPage } from './pages/login.tsx';
+import { UndoOffer } from './pages/undo.tsx';
 import { menuOf, SECTIONS } from './routes.ts';
 import { completeLogin, isBackFromProvider, noteLogout } from './single-sign-on.ts';
 import { splitHash } from './url-state.ts';
@@ -88,9 +89,9 @@ function CurrentPage({ path, segments }: { path: string; segments: string[] }) {
   return name !== '' && route.detail ? <route.detail name={name} tab={tab} /> : <route.page tab={name} />;
 }
 
-function Main(props: Parameters<typeof CurrentPage>[0]) {
+function GuardedPage(props: Parameters<typeof CurrentPage>[0]) {
   const [error] = useErrorBoundary();
-  return <main tabIndex={-1}>{error ? <Problem error={error} /> : <CurrentPage {...props} />}</main>;
+  return error ? <Problem error={error} /> : <CurrentPage {...props} />;
 }
 
 function App({ refusal }: { refusal?: Error }) {
@@ -110,7 +111,10 @@ function App({ refusal }: { refusal?: Error }) {
         Skip to content
       </button>
       <Sidebar caller={caller} current={path} />
-      <Main key={`${path}/${segments[0]}`} path={path} segments={segments} />
+      <main tabIndex={-1}>
+        <UndoOffer />
+        <GuardedPage key={`${path}/${segments[0]}`} path={path} segments={segments} />
+      </main>
     </CallerContext.Provider>
   );
 }

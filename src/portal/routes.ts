@@ -23,6 +23,7 @@ import { SchemasPage, SubjectPage } from './pages/schemas.tsx';
 import { SettingsPage } from './pages/settings.tsx';
 import { TopicPage } from './pages/topic.tsx';
 import { TopicsPage } from './pages/topics.tsx';
+import { UndoPage } from './pages/undo.tsx';
 import { UsagePage } from './pages/usage.tsx';
 
 interface Route {
@@ -56,6 +57,7 @@ export const SECTIONS: Readonly<Record<string, readonly Route[]>> = {
     { path: 'apps', title: 'Apps', icon: 'grid', page: AppsPage, detail: userPageIn('Apps') },
     { path: 'usage', title: 'Usage', icon: 'bars', page: UsagePage, detail: userPageIn('Usage') },
     { path: 'clients', title: 'Clients', icon: 'screen', page: ClientsPage },
+    { path: 'undo', title: 'Undo', icon: 'undo', page: UndoPage },
     { path: 'cluster', title: 'Cluster', icon: 'servers', page: ClusterPage, isFor: seesCluster },
     { path: 'mirrors', title: 'Mirrors', icon: 'copy', page: MirrorsPage, detail: MirrorPage, isFor: seesCluster },
     { path: 'actors', title: 'Supervision tree', icon: 'tree', page: ActorsPage, isFor: seesCluster },

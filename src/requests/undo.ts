@@ -14,7 +14,7 @@ export interface UndoRequest {
 
 /** A deletion, purge, reset or shortened retention that can be taken back. */
 export interface Undoable {
-  /** The argument of `undo` and `forgetUndo`. */
+  /** The argument of `apply` and `forget`. */
   readonly id: string;
   /** The command that would be taken back, such as `topic delete` or `queue purge`. */
   readonly action: string;

@@ -9,7 +9,7 @@ const SUBJECTS: Readonly<Record<string, readonly string[]>> = {
   Cluster: ['node', 'cluster'],
   Security: ['insecure', 'auth', 'audit', 'tls', 'proxy'],
   'Single sign-on': ['oidc'],
-  'Requests and disk space': ['limits', 'disk'],
+  'Requests and disk space': ['limits', 'disk', 'undo'],
   'Portal, metrics, alerts and the log': ['admin', 'metrics', 'alerts', 'log'],
   'Native protocol': ['native'],
   Kafka: ['kafka'],

@@ -7,6 +7,8 @@ import { type Run, tryRead } from './operation.ts';
 /** Spread it into the action's requests. It is empty if the cluster keeps nothing, because a node of 0.5.0 would refuse the field. */
 export type UndoField = { readonly undo?: string };
 
+const NO_OFFER = 'No undo is offered. An administrator can check with "callboard undo list" whether anything was kept.';
+
 /** Runs an action, and adds to its impact how it is taken back. */
 export async function withUndo<T extends Impact | { readonly impact: Impact }>(
   client: Pick<Client, 'call'>,
@@ -18,9 +20,12 @@ export async function withUndo<T extends Impact | { readonly impact: Impact }>(
   if (id === undefined || run.dryRun) return result;
   const listed = await tryRead(run, (limits) => client.call({ call: 'undo', action: 'list', id }, limits));
   const [entry] = listed instanceof CallboardError ? [] : listed.entries;
-  if (entry === undefined) return result;
-  const undo = { id, until: entry.until };
-  return 'impact' in result ? { ...result, impact: { ...result.impact, undo } } : { ...result, undo };
+  const amend = (impact: Impact): Impact => {
+    if (entry !== undefined) return { ...impact, undo: { id, until: entry.until } };
+    const hasLoss = impact.deleted > 0 || impact.effects.some(({ dropped }) => dropped > 0);
+    return hasLoss ? { ...impact, notes: [...impact.notes, NO_OFFER] } : impact;
+  };
+  return ('impact' in result ? { ...result, impact: amend(result.impact) } : amend(result)) as T;
 }
 
 /** Any other failure stops the action, which would otherwise be final without notice. */

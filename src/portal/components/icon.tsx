@@ -17,6 +17,7 @@ const PATHS = {
   shield: 'M10 2l7 3c0 6-2 10-7 13-5-3-7-7-7-13zM7 9.5l2 2 4-4',
   sliders: 'M3 5h14M3 10h14M3 15h14M7 3v4M13 8v4M8 13v4',
   copy: 'M7 7h10v10H7zM13 7V3H3v10h4',
+  undo: 'M7 3L3 7l4 4M3 7h9a5 5 0 010 10H7',
   moon: 'M8 3a7 7 0 109 9 7 7 0 01-9-9',
   exit: 'M8 3H3v14h5M8 10h10M14 6l4 4-4 4',
   chevron: 'M8 5l5 5-5 5',

@@ -8,6 +8,7 @@ import { Ajv } from 'ajv';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CallboardError } from '../../client/errors.ts';
 import { CLUSTER } from '../../model/access.ts';
+import type { Impact } from '../../model/impact.ts';
 import type { Broker } from './broker.ts';
 import type { Core } from './core.ts';
 import { schemaError } from './errors.ts';
@@ -176,6 +177,9 @@ export class Api {
           });
           // A read may have waited, whereas a change that has happened must be reported.
           if (method === 'get') await requireLogin();
+          // A header, because many such requests have no body in their response.
+          const undo = (result as { impact?: Impact } | null | undefined)?.impact?.undo;
+          if (undo !== undefined) reply.header('callboard-undo', undo.id);
           if (respondsToDryRun && (result as { dryRun?: boolean }).dryRun !== true) return reply.code(204).send();
           return reply.code(status ?? (result === undefined ? 204 : 200)).send(result);
         },

@@ -8,7 +8,7 @@ export const READ_ONLY: readonly string[] = [
   ...['dlq show', 'export', 'find', 'group describe', 'group list', 'health', 'log dump', 'log verify', 'mirror list'],
   ...['mirror status', 'mirror verify', 'mqtt retained list', 'mqtt session describe', 'mqtt session list'],
   ...['plugin list', 'queue counts', 'queue describe', 'queue list', 'queue messages', 'queue show', 'repeat list'],
-  ...['scheduled list', 'status', 'topic describe', 'topic list', 'trace', 'user list'],
+  ...['scheduled list', 'status', 'topic describe', 'topic list', 'trace', 'undo list', 'user list'],
   ...['POST /connectors/{}/test', 'POST /mirrors/{}/verify', 'POST /schemas/decode'],
   ...['POST /registry/compatibility/subjects/{}/versions/{}?', 'POST /registry/subjects/{}'],
 ];
@@ -44,6 +44,12 @@ export const EXEMPT: Readonly<Record<string, readonly string[]>> = {
     ...['PUT /topics/{}/schema', 'DELETE /topics/{}/schema', 'POST /registry/subjects/{}/versions'],
     ...['PUT /registry/config/{}?', 'DELETE /registry/config/{}?'],
     ...['DELETE /registry/subjects/{}', 'DELETE /registry/subjects/{}/versions/{}'],
+  ],
+  'They follow with the actions that they take back.': [
+    'undo apply',
+    'undo forget',
+    'POST /undo/{}/apply',
+    'DELETE /undo/{}',
   ],
   'They change only alerts.': ['PUT /alerts/rules/{}', 'DELETE /alerts/rules/{}'],
 };

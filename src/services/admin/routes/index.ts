@@ -33,6 +33,7 @@ import { schemaRoutes } from './schemas.ts';
 import { settingRoutes } from './settings.ts';
 import { topicRoutes } from './topics.ts';
 import { traceRoutes } from './trace.ts';
+import { undoRoutes } from './undo.ts';
 import { usageRoutes } from './usage.ts';
 
 export const ROUTES: readonly ((api: Api) => void)[] = [
@@ -50,6 +51,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   deadLetterRoutes,
   scheduledRoutes,
   repeatRoutes,
+  undoRoutes,
   archiveRoutes,
   clientRoutes,
   usageRoutes,

@@ -1,0 +1,62 @@
+/** `callboard undo`: lists, takes back and forgets deletions, purges, resets and shortened retentions. */
+
+import { Command } from 'commander';
+import { minuteText } from '../../model/impact-text.ts';
+import { printable } from '../../model/printable.ts';
+import { showBytes, showTime } from '../../model/units.ts';
+import type { Undoable } from '../../requests/undo.ts';
+import { withTimedClient, withTimeout } from '../client.ts';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type OperationWork, operationAction } from '../operation-action.ts';
+import { type Row, table } from '../output.ts';
+
+export function undoCommand(context: CommandContext): Command {
+  const apply = command('apply', 'Take an action back.', [
+    'callboard undo apply 7f3a90c1 --dry-run',
+    'callboard undo apply 7f3a90c1',
+  ]);
+  const forget = command('forget', 'Make an action final, and free its space now.', ['callboard undo forget 7f3a90c1']);
+  return new Command('undo')
+    .description('Take back a deletion, a purge, a reset or a shortened retention.')
+    .addCommand(list(context))
+    .addCommand(operationAction(context, apply.argument('<id>'), changing('apply', 'Took back', 'Would take back')))
+    .addCommand(
+      operationAction(context, forget.argument('<id>'), changing('forget', 'Made final', 'Would make final')),
+    );
+}
+
+function list(context: CommandContext): Command {
+  const self = command('list', 'List what can be undone, newest first.', ['callboard undo list']);
+  return withTimeout(self).action(async () => {
+    const { entries, keepMs } = await withTimedClient(self, context, (client, limits) =>
+      client.call({ call: 'undo', action: 'list' }, limits),
+    );
+    if (globalsOf(self, context).json) for (const entry of entries) print(context, true, entry, String);
+    else print(context, false, null, () => (entries.length > 0 ? table(entries.map(rowOf)) : emptyText(keepMs)));
+  });
+}
+
+const emptyText = (keepMs: number): string =>
+  keepMs > 0
+    ? `There is nothing that you can undo. An action is kept for ${showTime(keepMs)}.`
+    : 'Undo is off, so every action is final. Once all nodes are upgraded, "callboard config set undo.keepMs 1d" turns it on.';
+
+const rowOf = ({ id, action, subject, user, messages, bytes, at, until, isApplying }: Undoable): Row => ({
+  id,
+  action,
+  subject,
+  user: user ?? '',
+  messages,
+  size: showBytes(bytes),
+  at: minuteText(at),
+  until: isApplying ? 'being undone' : minuteText(until),
+});
+
+const changing =
+  (action: 'apply' | 'forget', done: string, planned: string) =>
+  (id: string): OperationWork =>
+  async (client, { dryRun = false, limits }) => {
+    const { entry, impact } = await client.admin().undo[action](id.trim().toLowerCase(), { dryRun, ...limits });
+    const what = `"${entry.action} ${printable(entry.subject)}" of ${minuteText(entry.at)}.`;
+    return { result: entry, done: `${done} ${what}`, planned: `${planned} ${what}`, impact };
+  };

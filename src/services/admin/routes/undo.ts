@@ -1,0 +1,36 @@
+/** Lists, takes back and forgets deletions, purges, resets and shortened retentions. */
+
+import type { Api } from '../api.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
+import { PAGE, page } from '../lists.ts';
+
+export function undoRoutes(api: Api): void {
+  const access = 'delegated';
+
+  api.get(
+    '/undo',
+    { summary: 'List what the caller can undo, newest first', access, query: PAGE },
+    async ({ session, query }) => {
+      const { entries, keepMs } = await session.call({ call: 'undo', action: 'list' });
+      return { ...page(entries, query), keepMs };
+    },
+  );
+
+  api.post(
+    '/undo/:id/apply',
+    { summary: 'Take an action back', access, body: DRY_RUN },
+    async ({ session, params, body }) => {
+      const { entry, impact } = await (await session.admin()).undo.apply(params.id, body);
+      return { ...entry, ...reporting(impact, body) };
+    },
+  );
+
+  api.delete(
+    '/undo/:id',
+    { summary: 'Make an action final, and free its space', access, query: DRY_RUN },
+    async ({ session, params, query }) => {
+      const { entry, impact } = await (await session.admin()).undo.forget(params.id, query);
+      return { ...entry, ...reporting(impact, query) };
+    },
+  );
+}
