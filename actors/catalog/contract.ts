@@ -84,6 +84,8 @@ export type CatalogRequest =
       readonly type: 'alterDefaults';
       readonly request: number;
       readonly change: DefaultsChange;
+      /** The sender has found that the change deletes no record of a protected topic. */
+      readonly isHarmless?: boolean;
       readonly validateOnly: boolean;
     }
   /** From a metadata cache → a full `copy`, followed by a stream of `change` and `gone`. */

@@ -12,6 +12,7 @@ import {
 } from '../../src/core/catalog/decide.ts';
 import { checkClientChange, decideMirrorStep } from '../../src/core/catalog/mirrors.ts';
 import { checkOwnedChange } from '../../src/core/catalog/owned-topics.ts';
+import { checkProtectedChange, checkProtectedDefaults, markIfProtected } from '../../src/core/catalog/protection.ts';
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import { decideRestore, portableRecords } from '../../src/core/catalog/restore.ts';
 import { decideUndoStep, markIfNew } from '../../src/core/catalog/undo.ts';
@@ -69,7 +70,14 @@ export function answerQuery(catalog: Catalog, message: Query, monotonic: number)
   }
 }
 
-export function decideMutation(
+export function decideMutation(...request: Parameters<typeof decideUnmarked>): Result<Decision> {
+  const decision = decideUnmarked(...request);
+  if (!decision.ok) return decision;
+  const records = markIfProtected(request[0], decision.value.records);
+  return records.ok ? ok({ ...decision.value, records: records.value }) : records;
+}
+
+function decideUnmarked(
   catalog: Catalog,
   message: Exclude<Mutation, { readonly type: 'cluster' | 'describeQuorum' }>,
   defaults: TopicDefaults,
@@ -93,6 +101,8 @@ export function decideMutation(
     case 'alterDefaults': {
       const record = decideDefaults(catalog, message.change, defaults);
       const changed = (record.ok && record.value.type === 'defaults' && record.value.changed) || {};
+      const refusal = message.isHarmless ? null : checkProtectedDefaults(catalog, changed);
+      if (refusal !== null) return { ok: false, fault: refusal };
       return single(record, () => ({ type: 'defaults', request, altered: catalog.defaults, changed }));
     }
     case 'writeDocuments': {
@@ -133,6 +143,7 @@ export function decideMutation(
           ? null
           : (checkClientChange(catalog, message, topic) ??
             checkOwnedChange(catalog, message, topic) ??
+            checkProtectedChange(catalog, message, topic) ??
             checkAppChange(catalog, message, topic));
       if (refusal !== null) return { ok: false, fault: refusal };
       return ok({

@@ -13,6 +13,7 @@ import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { resultsTopicOf } from '../../src/model/job.ts';
 import { keepSettingIn } from '../../src/model/kept-jobs.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
+import { queueProtection } from '../../src/model/protection.ts';
 import {
   type PartitionQueueRef,
   QUEUE_DEFAULTS,
@@ -390,6 +391,10 @@ export class QueueCalls {
       if (!start.ok) return respond(start.fault);
       this.#catchUp(queue, caller, (end) => {
         const [log, next] = start.value;
+        const skips = advances === undefined && unfinished === undefined && next > this.#report(queue, end).start;
+        const { documents } = engine.client.metadata;
+        const refusal = skips ? queueProtection(documents, ref.name, 'no reset may skip its messages') : null;
+        if (refusal !== null) return respond(refusal);
         if (validateOnly || (advances !== undefined && (advances !== queue.id || queue.advance(next))))
           return commit({ call: 'resetQueue', report: this.#report(queue, end) });
         if (engine.full) return respond(engine.init.queueBudget.refusal('QUEUE_FULL'));

@@ -36,6 +36,7 @@ import {
   refuse,
 } from './request-context.ts';
 import { denyAfterWait } from './request-guard.ts';
+import { changeSettings } from './retention-changes.ts';
 
 type ChangeRequest = CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest;
 
@@ -136,7 +137,9 @@ function submit(context: RequestContext, request: ChangeRequest, done: Done, end
   }
   const change = { ...changeOf(request), ...users.value, ...(ends && { ends }) };
   // The cast is needed because each reply type has its own literal `call`.
-  askCatalogOrRefuse<'changed'>(context, change, done, ({ topic }) => done({ call, topic } as Reply, NO_HOLDS));
+  const respond = ({ topic }: { topic: Topic }): void => done({ call, topic } as Reply, NO_HOLDS);
+  if (change.type === 'alter') changeSettings<'changed'>(context, change, done, respond);
+  else askCatalogOrRefuse<'changed'>(context, change, done, respond);
 }
 
 /** Checks a new mapping, and returns the users that the topic records. */
@@ -180,6 +183,6 @@ export function defaultsCall(context: RequestContext, asked: DefaultsRequest | A
     );
   else {
     const alter = { type: 'alterDefaults', change: asked.change, validateOnly: asked.validateOnly } as const;
-    askCatalogOrRefuse(context, alter, done, () => done({ call: 'alterDefaults' }, NO_HOLDS));
+    changeSettings(context, alter, done, () => done({ call: 'alterDefaults' }, NO_HOLDS));
   }
 }

@@ -1,8 +1,9 @@
 /** Sends queue requests to the leaders of their coordinators. */
 
-import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { stateRefusal, unreadRefusal } from '../../src/model/ownership.ts';
+import { queueProtection } from '../../src/model/protection.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
 import type { QueueReply, QueueRequest, SettleRequest } from '../../src/requests/queues.ts';
@@ -28,7 +29,10 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
   const rightsVersion = context.security.version;
   const target = request.call === 'removeMessages' ? request.moveTo : undefined;
   const { documents } = context.metadata;
-  const refusal = target === undefined ? null : (unreadRefusal(documents, target) ?? stateRefusal(documents, target));
+  const refusal =
+    target === undefined
+      ? protectionOf(context, request)
+      : (unreadRefusal(documents, target) ?? stateRefusal(documents, target));
   if (refusal !== null) refuse(done, refusal);
   else if (request.call === 'listQueues') list(context, request, done);
   else if (request.call === 'queueCommand' && request.extension === TRACE_COMMAND) trace(context, request, done);
@@ -48,6 +52,12 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
       withOrigin(context, request),
       respond,
     );
+}
+
+function protectionOf({ metadata }: RequestContext, request: QueueRequest): Fault | null {
+  if ((request.call !== 'purgeQueue' && request.call !== 'deleteQueue') || 'extension' in request.queue) return null;
+  const consequence = `it cannot be ${request.call === 'purgeQueue' ? 'purged' : 'deleted'}`;
+  return queueProtection(metadata.documents, request.queue.name, consequence);
 }
 
 /** The client does not wait for it, so it is not repeated after a move either. */

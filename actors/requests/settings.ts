@@ -1,4 +1,5 @@
 /** Reads the node's settings, and stores changes of the live ones in the metadata log. */
+
 import { fault } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/live-settings.ts';
@@ -6,6 +7,7 @@ import { namesOf } from '../../src/model/topic-defaults.ts';
 import type { AlterSettingsRequest, SettingsRequest } from '../../src/requests/settings.ts';
 import type { CatalogReply } from '../messaging/ask-catalog.ts';
 import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { changeSettings } from './retention-changes.ts';
 
 type Defaults = CatalogReply<'defaults'>;
 
@@ -37,7 +39,7 @@ function alterDefaults(
   then: () => void,
 ): void {
   const alter = (scope: 'all' | 'node', changed: typeof settings, next: (response: Defaults) => void): void =>
-    askCatalogOrRefuse<'defaults'>(
+    changeSettings<'defaults'>(
       context,
       { type: 'alterDefaults', change: { scope, settings: changed }, validateOnly },
       done,

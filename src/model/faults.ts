@@ -194,6 +194,8 @@ export interface Fault {
   readonly overShare?: true;
   /** Set on QUEUE_FULL if the topic's app has reached its limit on stored bytes. */
   readonly overAppLimit?: true;
+  /** Set on INVALID_REQUEST if the setting `protected` has refused the request. */
+  readonly isProtected?: true;
   /** Set on NOT_LEADER if the node that leads the partition is known. */
   readonly leader?: number;
   /** Set if the request has had no effect, and can be sent to the successor of its coordinator. */

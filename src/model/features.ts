@@ -82,6 +82,8 @@ export const FEATURES = {
   /** An earlier release cannot replay the record in which a topic takes over a name. */
   replacements: { title: 'reversals, rewinds and rehearsals', level: 10, format: 10, marker: '10/replacements' },
   undo: { title: 'undo', level: 10, format: 10, marker: '10/undo' },
+  /** An earlier release would ignore the setting. */
+  protection: { title: 'the setting protected', level: 10, format: 10, marker: '10/protection' },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

@@ -94,8 +94,8 @@ export const needsIndex = (settings: Partial<QueueSettings>): boolean =>
   startsAtEnd(settings) || wholeQueueSettingIn(settings) !== undefined;
 
 const DECLARED_DEFAULTS = Object.fromEntries(
-  Object.entries(QUEUE_DEFAULTS).filter(([name]) => !(name in WHOLE_QUEUE_DEFAULTS)),
-) as Omit<QueueSettings, keyof typeof WHOLE_QUEUE_DEFAULTS>;
+  Object.entries(QUEUE_DEFAULTS).filter(([name]) => !(name in WHOLE_QUEUE_DEFAULTS) && name !== 'protected'),
+) as Omit<QueueSettings, keyof typeof WHOLE_QUEUE_DEFAULTS | 'protected'>;
 
 /** The settings to send to a coordinator, which may run 0.2.0. Of its unknown ones, they name only those that the queue has had. */
 export const declaredSettings = ({ settings }: QueueDefinition) => ({ ...DECLARED_DEFAULTS, ...settings });

@@ -59,6 +59,7 @@ const RULES: Record<keyof QueueSettings, Rule> = {
   ordered: choice('none', 'key', 'all'),
   poison: choice('dead-letter', 'park', 'block'),
   paused: choice(true, false),
+  protected: choice(true, false),
   messagesPerSecondMax: rate,
   bytesPerSecondMax: rate,
   singleActiveConsumer: choice(true, false),

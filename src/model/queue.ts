@@ -61,6 +61,8 @@ export interface QueueSettings {
   /** `park` keeps a poison message, and so holds back its key. `block` also stops the queue. See `queues.unpark`. */
   readonly poison: 'dead-letter' | 'park' | 'block';
   readonly paused: boolean;
+  /** Refuses a deletion, a purge, a reset that skips messages, and a lower limit that would drop some. */
+  readonly protected: boolean;
   readonly messagesPerSecondMax: number;
   readonly bytesPerSecondMax: number;
   /** Only the longest-standing consumer receives messages. */
@@ -123,6 +125,7 @@ export const QUEUE_DEFAULTS: QueueSettings = {
   ordered: 'none',
   poison: 'dead-letter',
   paused: false,
+  protected: false,
   messagesPerSecondMax: -1,
   bytesPerSecondMax: -1,
   singleActiveConsumer: false,

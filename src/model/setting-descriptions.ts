@@ -14,6 +14,7 @@ export const QUEUE_SETTING_ABOUT: Readonly<Record<keyof QueueSettings, string>> 
   poison:
     'After the last delivery: dead-letter moves the message, park keeps it for an operator, and block also stops the queue.',
   paused: 'A paused queue collects messages and delivers none.',
+  protected: 'Refuses a deletion, a purge, a reset that skips messages, and a lower limit that would drop some.',
   messagesPerSecondMax: 'Limit on deliveries per second; -1 means no limit.',
   bytesPerSecondMax: 'Limit on delivered bytes per second; -1 means no limit.',
   singleActiveConsumer:

@@ -68,6 +68,8 @@ export interface TopicSettings {
    * It also covers the topics of this name with `.retry`, `.results` and `.dlq`.
    */
   readonly eraseWithinMs?: number;
+  /** Refuses the deletion of the topic or its records, and a change of its settings that would delete records. */
+  readonly protected?: boolean;
   /** Records are copied to the remote store, where `retentionMs` and `retentionBytes` apply. Cannot be switched off. */
   readonly tiered?: boolean;
   /** Retention of a tiered topic's uploaded segments on local disk. Negative values follow the topic's retention. */
@@ -334,6 +336,13 @@ const TABLE = {
       'Time within which a record leaves every disk once its queues have finished it, or it has expired or was deleted. It also covers the topics NAME.retry, NAME.results and NAME.dlq.',
     ...integer(ERASE_WITHIN_MS_MIN),
     mirrored: 'used',
+  },
+  protected: {
+    about: 'Refuses the deletion of the topic or its records, and a change of its settings that would delete records.',
+    ...flag(),
+    default: false,
+    mirrored: 'used',
+    kafka: { name: 'callboard.protected' },
   },
   tiered: {
     about:

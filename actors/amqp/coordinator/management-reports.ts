@@ -44,8 +44,15 @@ const governed = (governors: Governors) => ({
 /** Of earlier releases and very long tables, only the arguments that the broker uses are known. */
 function declared({ name, durable, autoDelete, args, declaredArgs }: ExchangeDefinition | QueueDefinition) {
   const ageMs = 'x-max-age' in args ? args['x-max-age'] : undefined;
+  // A later declaration may have changed it.
+  const protection = 'x-protected' in args && { 'x-protected': args['x-protected'] };
   const known = { ...args, ...(ageMs !== undefined && { 'x-max-age': `${ageMs / 1_000}s` }) };
-  return { name, durable, autoDelete, arguments: { ...known, ...JSON.parse(declaredArgs ?? '{}') } as Arguments };
+  return {
+    name,
+    durable,
+    autoDelete,
+    arguments: { ...known, ...JSON.parse(declaredArgs ?? '{}'), ...protection } as Arguments,
+  };
 }
 
 function queueRow(
@@ -65,6 +72,7 @@ function queueRow(
     ...statistics,
     type,
     exclusive: definition.owner !== null,
+    ...(args['x-protected'] && { protected: true }),
     node: environment.metadata.leaderOf(remote?.at ?? vhost.primary) ?? 0,
     ...(group && { members: group.members, online: group.inSync }),
     ready,

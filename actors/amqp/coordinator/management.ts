@@ -23,10 +23,11 @@ import { type Answer, REPLY_TO, type SettledRange, STATUS, type TopologyMethod }
 import { Client } from './client.ts';
 import { inSteps } from './in-steps.ts';
 import { bindingKeyOf, report } from './management-reports.ts';
+import { checkUnprotected, withProtection } from './protection.ts';
 import type { Role } from './role.ts';
 import { Session, unlessFailed } from './session.ts';
 import { askPeer, type ManageCommand } from './sync.ts';
-import { checkRemoval } from './topology.ts';
+import { checkRemoval, requireUpgraded } from './topology.ts';
 
 type Respond<T = unknown> = (result: Result<T>) => void;
 type Action<Name> = ManagementAction & { readonly action: Name };
@@ -68,10 +69,13 @@ export function manage(role: Role, command: ManageCommand, from: Address, respon
     role.whenReady(unlessFailed(finish, () => finish(ok(action.changes.map((one) => validate(session.client, one))))));
   else if (action.action === 'change')
     role.whenReady(unlessFailed(finish, () => changeAll(session, action.changes, finish)));
-  else
-    inSteps(role.environment.host, role.vhost.clear(), () =>
-      role.whenSettled(unlessFailed(finish, () => finish(ok({})))),
-    );
+  else attempt(() => clear(role, finish))();
+}
+
+function clear(role: Role, finish: Respond): void {
+  const { vhost, environment } = role;
+  for (const queue of vhost.queues.values()) checkUnprotected(vhost, queue, 'its vhost cannot be emptied');
+  inSteps(environment.host, vhost.clear(), () => role.whenSettled(unlessFailed(finish, () => finish(ok({})))));
 }
 
 function changeAll(session: Session, changes: readonly AmqpChange[], respond: Respond<ChangeOutcome[]>): void {
@@ -134,7 +138,9 @@ function changePolicy(client: Client, change: AmqpChange & { change: 'policy' | 
   const existed = vhost.policies.get(name, operator) !== undefined;
   const { change: kind, ...policy } = change;
   if (kind === 'policy') checkPolicy(policy as AmqpChange & { change: 'policy' });
-  const stored = 'pattern' in policy ? { ...policy, ...(runAs && { runAs }) } : null;
+  const given = 'pattern' in policy ? { ...policy, ...(runAs && { runAs }) } : null;
+  if (given !== null && 'protected' in given.definition) requireUpgraded(client, 'protection');
+  const stored = withProtection(vhost, name, operator, given);
   if (stored !== null) requireTargets(client, stored);
   if (stored !== null || existed) vhost.setPolicy(name, operator, stored, client.targetOf(null).topicName);
   return existed;

@@ -286,7 +286,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   whenSettled(then: Done): void {
     const { version } = this.#history;
     const { host } = this.environment;
-    host.features.whenIdle(['hashExchanges', 'heldMessages'], () =>
+    host.features.whenIdle(['hashExchanges', 'heldMessages', 'protection'], () =>
       host.whenCommitted(() => this.until(() => this.#peers.every((peer) => peer.has(version)), then)),
     );
   }

@@ -22,6 +22,7 @@ import type { Method } from '../../../src/protocols/amqp/methods.ts';
 import { type Overtaken, REPLY_TO, type Sent, type TopologyCommand, type TopologyMethod } from '../contract.ts';
 import type { Client } from './client.ts';
 import { queuesByKey } from './destinations.ts';
+import { checkUnprotected } from './protection.ts';
 import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
 import type { QueueAction } from './sync.ts';
 import type { QueueCounts } from './traffic.ts';
@@ -88,7 +89,7 @@ export function bindingOf(method: BindMethod): Binding {
 }
 
 /** A node of an earlier release would ignore the feature. */
-function requireUpgraded({ environment }: Client, feature: Feature): void {
+export function requireUpgraded({ environment }: Client, feature: Feature): void {
   if (!supports(environment.metadata.cluster, feature))
     throw new AmqpError('PRECONDITION_FAILED', notSupported(feature).message);
 }
@@ -173,11 +174,13 @@ export function checkRemoval(client: Client, method: TopologyMethod): void {
   } else if (method.name === 'queue.delete') {
     client.require('delete', 'queue', method.queue);
     // This throws for the exclusive queue of another connection.
-    if (client.vhost.queues.has(method.queue)) client.queue(method.queue);
+    if (client.vhost.queues.has(method.queue))
+      checkUnprotected(client.vhost, client.queue(method.queue), 'it cannot be deleted');
   } else if (method.name === 'queue.purge') {
     client.require('read', 'queue', method.queue);
     if (client.queue(method.queue).isStream)
       throw new AmqpError('NOT_IMPLEMENTED', 'queue.purge not supported by stream queues');
+    checkUnprotected(client.vhost, client.queue(method.queue), 'it cannot be purged');
   }
 }
 
@@ -283,6 +286,12 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
     defaultTypeOf(client, existing, durable && !autoDelete && !serverNamed),
   );
   const definition = { name, durable, autoDelete, args, owner: exclusive ? client.connection : null };
+  if (args['x-protected'] !== undefined) requireUpgraded(client, 'protection');
+  if (args['x-protected'] && (!durable || autoDelete || 'x-expires' in args))
+    throw new AmqpError(
+      'PRECONDITION_FAILED',
+      `protected ${subject} must be durable, and not exclusive, auto-delete or expiring`,
+    );
   if (existing !== undefined) return redeclareQueue(client, existing, definition);
   if (keepsDeadLetters(args)) requireUpgraded(client, 'heldMessages');
   checkSupported(method.args, subject);
@@ -310,13 +319,18 @@ function redeclareQueue(client: Client, existing: AmqpQueue, definition: QueueDe
     ...Object.fromEntries(OPTIONAL_ON_REDECLARE.filter((key) => key in other).map((key) => [key, other[key]])),
     ...own,
   });
-  const merged = completed(current.args, args);
+  // The protection changes only by name.
+  const isProtected = args['x-protected'] ?? current.args['x-protected'];
+  const protection = isProtected !== undefined && { 'x-protected': isProtected };
+  const merged = { ...completed(current.args, args), ...protection };
+  if (existing.args['x-protected'] && isProtected === false) client.require('delete', 'queue', name);
   checkEquivalent(
     vhost.describe('queue', name),
-    comparable({ ...definition, args: completed(args, current.args) }),
+    comparable({ ...definition, args: { ...completed(args, current.args), ...protection } }),
     comparable({ ...current, args: merged }),
   );
-  if (OPTIONAL_ON_REDECLARE.some((key) => merged[key] !== current.args[key]))
+  if (isProtected !== current.args['x-protected']) client.audit('queue.declare', 'queue', name);
+  if ([...OPTIONAL_ON_REDECLARE, 'x-protected' as const].some((key) => merged[key] !== current.args[key]))
     vhost.redefineQueue(existing, merged, client.targetOf(null).topicName);
   const exchange = args['x-dead-letter-exchange'];
   const rights = exchange === undefined ? [] : deadLetterRights(client.targetOf(exchange), name, args);

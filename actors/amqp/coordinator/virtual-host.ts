@@ -284,8 +284,17 @@ export class VirtualHost {
   }
 
   /** The one place where a queue's arguments in effect are decided. */
-  argumentsOf({ name, args }: QueueDefinition, policies = this.policies): QueueArguments {
-    return name.startsWith(REPLY_TO) ? args : withPolicies(args, policies.of(args['x-queue-type'] ?? 'classic', name));
+  argumentsOf({ name, args, durable, autoDelete }: QueueDefinition, policies = this.policies): QueueArguments {
+    if (name.startsWith(REPLY_TO)) return args;
+    const type = args['x-queue-type'] ?? 'classic';
+    const merged = withPolicies(args, policies.of(type, name));
+    const isProtected = args['x-protected'] ?? policies.protectionOf(type, name);
+    if (isProtected === undefined) return merged;
+    // A temporary queue is never protected, and a protected one never expires.
+    const { 'x-expires': _, ...lasting } = merged;
+    return isProtected && durable && !autoDelete
+      ? { ...lasting, 'x-protected': true }
+      : { ...merged, 'x-protected': false };
   }
 
   governorsOfExchange(name: string): Governors {
@@ -535,6 +544,7 @@ export class VirtualHost {
     if (remainingMs === undefined || queue.consumers.size > 0) return;
     const timer = this.#host.after(Math.min(TIMER_MS_MAX, remainingMs), () => {
       if (queue.expiry !== timer || queue.consumers.size > 0 || !this.queuesById.has(queue.handle.id)) return;
+      if (queue.args['x-protected']) return;
       if (remainingMs > TIMER_MS_MAX) this.touch(queue, remainingMs - TIMER_MS_MAX);
       else this.#owner.discard(queue);
     });
@@ -620,6 +630,7 @@ export class VirtualHost {
     const args = this.argumentsOf(queue.definition);
     queue.args = args;
     if (keepsDeadLetters(args)) this.#host.features.enable('heldMessages');
+    if (args['x-protected']) this.#host.features.enable('protection');
     if (!isLocal(queue)) return;
     queue.handle.traits = {
       unackedUpToMemory: true,

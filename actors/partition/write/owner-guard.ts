@@ -10,6 +10,7 @@ import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.
 import { isCopy, isReadOnly, writeRefusal } from '../../../src/model/mirror/link.ts';
 import { adoptionOf, adoptionTokenOf } from '../../../src/model/mirror/state.ts';
 import { stateRefusal } from '../../../src/model/ownership.ts';
+import { topicProtection } from '../../../src/model/protection.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 
@@ -58,13 +59,18 @@ export class OwnerGuard {
     return name === undefined ? null : stateRefusal(this.#metadata.documents, name, transaction);
   }
 
+  get #protection(): Fault | null {
+    const topic = this.#topic;
+    return topic ? topicProtection(this.#metadata.documents, topic, 'its records cannot be deleted') : null;
+  }
+
   refusal(message: PartitionRequest): Fault | null {
     if (this.#identity === null) return this.#stateLogRefusal(message);
     if (message.type === 'append') return this.#componentRefusal(message.transaction?.id);
     if (message.type !== 'appendAt' && message.type !== 'trim' && message.type !== 'confirm') return null;
     if (message.mirror === undefined)
       return message.type === 'trim' && !isRestoring(this.#metadata.documents)
-        ? (this.writeRefusal ?? this.#componentRefusal())
+        ? (this.writeRefusal ?? this.#componentRefusal() ?? this.#protection)
         : null;
     // Later records would repeat the delayed messages and dead letters that the adopted state still has to deliver.
     const adoption = adoptionOf(this.#metadata.documents);

@@ -25,11 +25,9 @@ import { askCatalog, type CatalogCall, type CatalogReply } from '../../messaging
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import { changeTopic } from '../catalog.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from '../request-context.ts';
+import { submitSettings, type TopicChange } from '../retention-changes.ts';
 import { allTopics } from './dependents.ts';
 import { lengthOf, type Measured, Survey } from './survey.ts';
-
-/** A topic as it is, and the settings that it would have. */
-type TopicChange = readonly [topic: Topic, after: TopicSettings];
 
 const EXPIRING_OFFSETS =
   'Groups that have been without members for longer than groups.offsetRetentionMs lose their offsets, and then repeat or drop messages. They are not counted; see "callboard group list".';
@@ -122,7 +120,7 @@ function* ofDefaults(context: RequestContext, changes: readonly SettingChange[])
   const notes = changes.some(({ key }) => key === 'groups.offsetRetentionMs') ? [EXPIRING_OFFSETS] : [];
   if (Object.keys(settings).length === 0) return ok({ ...NO_IMPACT, notes });
   const change = { scope: 'all', settings } as const;
-  const validated = yield* validate<'defaults'>(context, { type: 'alterDefaults', change, validateOnly: true });
+  const validated = yield* submitSettings<'defaults'>(context, { type: 'alterDefaults', change, validateOnly: true });
   if (!validated.ok) return validated;
   const topics = yield* allTopics(context);
   if (!topics.ok) return topics;

@@ -5,7 +5,7 @@ import { redefine } from '../../../src/core/delivery/definition.ts';
 import { findApp, takenByApp } from '../../../src/model/app.ts';
 import { unreachable } from '../../../src/model/assert.ts';
 import { failed, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { notSupported, supports } from '../../../src/model/features.ts';
+import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports } from '../../../src/model/features.ts';
 import { needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
 import {
   GROUP_LIMIT_DOCUMENTS,
@@ -29,10 +29,19 @@ import {
   WHOLE_BACKLOG,
 } from '../../../src/model/named-queue.ts';
 import { groupLimitRefusal, stateRefusal } from '../../../src/model/ownership.ts';
+import { protectedQueue } from '../../../src/model/protection.ts';
 import { type QueueRef, wholeQueueSettingIn } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
-import { allowanceOf, type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import {
+  allowanceOf,
+  askCatalogOrRefuse,
+  type Done,
+  gatherWhole,
+  NO_HOLDS,
+  type RequestContext,
+  refuse,
+} from '../request-context.ts';
 import { askQueues, sourcesOf, updateDocument } from './parts.ts';
 import { receive } from './receive.ts';
 import { shareSession } from './share-session.ts';
@@ -56,7 +65,9 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       const change = filter ? { ...request, settings: { ...request.settings, filter: unmarkFilter(filter) } } : request;
       const settle = gatherWhole<Topic>(topics.length, done, (found) =>
         checkStart(context, change, done, () =>
-          withSources(context, change, done, (sources) => define(context, change, found, sources, done)),
+          markProtection(context, change, done, () =>
+            withSources(context, change, done, (sources) => define(context, change, found, sources, done)),
+          ),
         ),
       );
       for (const [index, topic] of topics.entries()) context.topics.lookUp(topic, (found) => settle(index, found));
@@ -79,7 +90,9 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       break;
     }
     case 'dropQueue':
-      if (request.validateOnly) checkDrop(context, request.name, done);
+      if (definitionOf(documents, request.name).settings.protected)
+        refuse(done, protectedQueue(request.name, 'it cannot be deleted'));
+      else if (request.validateOnly) checkDrop(context, request.name, done);
       else drop(context, request.name, done);
       break;
     case 'limitGroup':
@@ -102,6 +115,14 @@ function checkStart(context: RequestContext, change: DefineQueueRequest, done: D
     askQueues(context, [{ call: 'listQueues', name: change.name }], done, ([list]) =>
       addsTopic(list?.queues ?? [], change.topics) ? refuse(done, notSupported('indexedStart')) : then(),
     );
+}
+
+/** The first protected queue keeps the nodes of earlier releases out of the cluster. */
+function markProtection(context: RequestContext, change: DefineQueueRequest, done: Done, then: () => void): void {
+  const writes = [markerOf('protection')];
+  if (!change.settings?.protected || change.validateOnly || isInUse(context.metadata.documents, FEATURES.protection))
+    then();
+  else askCatalogOrRefuse(context, { type: 'writeDocuments', namespace: FORMATS_DOCUMENTS, writes }, done, then);
 }
 
 type Sources = readonly (string | undefined)[];
@@ -149,6 +170,8 @@ function define(
       return { ok: false, fault: notSupported('queueLimits') };
     if (keepSettingIn(settings) && !supports(context.metadata.cluster, 'ownedJobs'))
       return { ok: false, fault: notSupported('ownedJobs') };
+    if ('protected' in settings && !supports(context.metadata.cluster, 'protection'))
+      return { ok: false, fault: notSupported('protection') };
     const taken = takenOutcomeName(context.metadata.documents, next.value);
     if (taken !== undefined)
       return failed('INVALID_SETTING', `a queue named ${taken} cannot exist while that topic's jobs have a keep limit`);

@@ -28,7 +28,11 @@ export async function withTemporaryTopic(
   const name = `callboard-bench-${randomUUID()}`;
   const remove = async (): Promise<void> => {
     try {
-      await client.admin().deleteTopic(name, { timeoutMs: options.timeoutMs });
+      const limits = { timeoutMs: options.timeoutMs };
+      const { topic } = await client.admin().describeTopic(name, limits);
+      if (topic.settings.protected)
+        await client.admin().alterTopic(name, { ...limits, settings: { protected: false } });
+      await client.admin().deleteTopic(name, limits);
     } catch (error) {
       if (error instanceof CallboardError && error.code === 'UNKNOWN_TOPIC') return;
       context.console.errors.write(

@@ -10,6 +10,7 @@ import type { PartitionIndex } from '../../model/ids.ts';
 import { ownIdOf } from '../../model/job.ts';
 import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
+import { protectedQueue } from '../../model/protection.ts';
 import type { Delivery, PartitionQueueRef } from '../../model/queue.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { TopicPartition } from '../message.ts';
@@ -111,6 +112,9 @@ export class DeadLetters {
   /** Marks dead letters as resolved and returns their number. The topic keeps them until its retention ends. */
   async delete(name: string, options: DeadLetterSelection = {}): Promise<number> {
     checkOptions(this.#connection.reporter, 'deadLetters.delete()', options, DELETE_OPTIONS);
+    const { definitions } = await this.#connection.call({ call: 'queueDefinitions', name }, options);
+    if (options.ids === undefined && definitions[0]?.settings.protected)
+      throw CallboardError.from(protectedQueue(name, 'its dead letters can be deleted only by id'));
     let count = 0;
     for await (const { queue, letters } of this.#pages(name, options))
       count += (

@@ -3,6 +3,7 @@
 import { isJobId, JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX, parseAddress, RESULT_PARTITIONS } from '../../model/job.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
+import { protectedQueue } from '../../model/protection.ts';
 import { MESSAGE_STATES, type MessageState, type QueueRef, REMOVABLE_STATES } from '../../model/queue.ts';
 import { parseHandle, type ScheduleHandle } from '../../model/schedule.ts';
 import { CallboardError, toError } from '../errors.ts';
@@ -302,6 +303,8 @@ export class QueueMessages {
   /** Removes the messages of any state but `running`, and returns their number. After an error, some may be removed. */
   async clean(queue: string, state: CleanState, options: CleanOptions = {}): Promise<number> {
     const { view, ageMs, before, isOld } = await this.#select('clean()', queue, state, options);
+    if (view.definition.settings.protected && state !== 'completed' && state !== 'cancelled')
+      throw CallboardError.from(protectedQueue(queue, `its ${state} messages cannot be cleaned`));
     if (state === 'completed' || state === 'cancelled') {
       const topic = await resultsOf(view, state);
       if (topic === undefined || (ageMs > 0 && before <= 0)) return 0;

@@ -54,7 +54,7 @@ export function reportChanges(
       () => `this process changed the settings of queue ${name} for all its users: ${changes}`,
     );
   const unnamed = differing(after, defaultsOf(name, after))
-    .filter((key) => settings[key] === undefined && key !== 'jobs' && key !== 'paused' && key !== 'filter')
+    .filter((key) => settings[key] === undefined && !['jobs', 'paused', 'protected', 'filter'].includes(key))
     .map((key) => `${key} ${show(key, after[key])}`);
   if (unnamed.length > 0)
     reporter.status('info', `queue ${name} also has ${unnamed.join(', ')}; set a setting to null to reset it`);

@@ -78,6 +78,8 @@ export type CatalogChange =
       readonly byDefault?: OwnSettings;
       /** The plugin or connector that owns the topic makes the change. */
       readonly byOwner?: true;
+      /** The sender has found that the change deletes no record of a protected topic. */
+      readonly isHarmless?: boolean;
     }
   | { readonly type: 'remove'; readonly name: string };
 

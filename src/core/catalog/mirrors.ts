@@ -174,8 +174,9 @@ export function checkClientChange(catalog: Catalog, change: CatalogChange, after
     ...fault('INVALID_REQUEST', `topic ${before.name} follows the mirror ${link.name}, so ${what}`),
     hint: remedy,
   });
+  const isCopying = mirrorNamed(catalog.shared.documents, link.name)?.state === 'copying';
   if (change.type === 'remove')
-    return mirrorNamed(catalog.shared.documents, link.name)?.state === 'copying'
+    return isCopying
       ? refusal('it cannot be deleted', `Pause the mirror first: "callboard mirror pause ${link.name}".`)
       : null;
   const changed =
@@ -184,6 +185,7 @@ export function checkClientChange(catalog: Catalog, change: CatalogChange, after
       : TOPIC_SETTING_NAMES.find(
           (name) =>
             (TOPIC_SETTINGS[name].mirrored === 'always' || before.origin?.followed.includes(name)) &&
+            (name !== 'protected' || isCopying) &&
             after.settings[name] !== before.settings[name],
         );
   return changed ? refusal(`${changed} cannot be changed`, 'Change it at the source, or promote the topic.') : null;

@@ -1,9 +1,12 @@
 /** Decides changes to the definition of a named queue. */
+
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { jobQueueNameProblem } from '../../model/job.ts';
 import { keepSettingIn } from '../../model/kept-jobs.ts';
 import { deadLetterTopicOf, nativeSettings, needsIndex, type QueueDefinition } from '../../model/named-queue.ts';
+import { protectedQueue } from '../../model/protection.ts';
 import { QUEUE_DEFAULTS, type QueueSettings, WHOLE_QUEUE_NAMES, wholeQueueSettingIn } from '../../model/queue.ts';
+import { queueLosses } from '../../model/queue-losses.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 
 export interface DefinitionChange extends Partial<Pick<QueueDefinition, 'settings' | 'share'>> {
@@ -22,6 +25,7 @@ export function redefine(current: QueueDefinition, change: DefinitionChange): Re
   // A node of 0.2.0 would pass these on to a coordinator that refuses them.
   for (const limit of WHOLE_QUEUE_NAMES)
     if (settings[limit] === QUEUE_DEFAULTS[limit] && !(limit in current.settings)) delete settings[limit];
+  if (settings.protected === false && !('protected' in current.settings)) delete settings.protected;
   const share = without({ ...initial.share, ...current.share, ...change.share }, change.unset);
   const kind = isNew ? (needsIndex(settings) ? 'indexed' : 'partition') : current.kind;
   if (current.kind !== 'unused' && settings.jobs && !current.settings.jobs)
@@ -43,6 +47,8 @@ export function redefine(current: QueueDefinition, change: DefinitionChange): Re
     return failed('INVALID_SETTING', `queue ${name} is ordered, so share.isolation.level must be read_committed`);
   const before = current.kind === 'unused' ? undefined : { ...QUEUE_DEFAULTS, ...current.settings };
   const checked = mergeQueueSettings(before, settings, kind !== 'partition');
+  const [loss] = before?.protected && checked.ok ? queueLosses(before, checked.value) : [];
+  if (loss !== undefined) return { ok: false, fault: protectedQueue(name, `no change may drop ${loss}`) };
   // The backlog of one key would make the queue drop the messages of the others.
   if (checked.ok && checked.value.keyConcurrencyMax > 0 && dropsExcess(checked.value))
     return failed(

@@ -128,6 +128,7 @@ export interface ReportRows {
     QueueStatistics & {
       readonly type: string;
       readonly exclusive: boolean;
+      readonly protected?: true;
       /** The node of its coordinator. */
       readonly node: number;
       /** The nodes that store the coordinator's state, and those of them that are in sync. */

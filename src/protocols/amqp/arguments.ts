@@ -86,6 +86,7 @@ const QUEUE_RULES = {
   'x-single-active-consumer': BOOLEAN,
   'x-dead-letter-strategy': choice('at-most-once', 'at-least-once'),
   'x-consumer-timeout': TIMEOUT,
+  'x-protected': BOOLEAN,
 };
 
 export type QueueArguments = Parsed<typeof QUEUE_RULES>;
@@ -93,7 +94,8 @@ export type QueueArguments = Parsed<typeof QUEUE_RULES>;
 const APPLIES = {
   classic: (name: string) => !['x-max-age', 'x-delivery-limit', 'x-dead-letter-strategy'].includes(name),
   quorum: (name: string) => !['x-max-age', 'x-queue-mode', 'x-max-priority'].includes(name),
-  stream: (name: string) => ['x-queue-type', 'x-max-age', 'x-max-length-bytes', 'x-consumer-timeout'].includes(name),
+  stream: (name: string) =>
+    ['x-queue-type', 'x-max-age', 'x-max-length-bytes', 'x-consumer-timeout', 'x-protected'].includes(name),
 };
 
 /** Earlier releases did not store these, so a repeated declaration may add or omit them. */

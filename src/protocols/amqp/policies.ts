@@ -21,6 +21,7 @@ const OTHERS = [
   'dead-letter-routing-key',
   'dead-letter-strategy',
   'consumer-timeout',
+  'protected',
 ];
 /** They tune RabbitMQ's storage or placement, and promise nothing. */
 const HINT =
@@ -142,6 +143,13 @@ export class Policies {
     return new Policies(
       all.sort(({ policy: a }, { policy: b }) => b.priority - a.priority || (a.name < b.name ? -1 : 1)),
     );
+  }
+
+  /** Unlike other keys, `protected` is not hidden by a policy of a higher priority that does not name it. */
+  protectionOf(kind: string, name: string): boolean | undefined {
+    return this.#all.find(
+      ({ args, kinds, pattern }) => 'x-protected' in args && kinds.includes(kind) && pattern.test(name),
+    )?.args['x-protected'];
   }
 
   /** @param kind `exchange`, or the type of a queue. */

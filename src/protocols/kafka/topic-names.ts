@@ -161,6 +161,7 @@ export class TopicNames {
 
   /** Maps a topic's fault to an error code, and evicts the name if the topic no longer exists. */
   errorOf(cause: Fault, { name }: TopicRef, byId: boolean): ErrorCode {
+    if (cause.isProtected) return errors.POLICY_VIOLATION;
     if (cause.code !== 'UNKNOWN_TOPIC') return errorOf(cause.code);
     if (byId) return errors.UNKNOWN_TOPIC_ID;
     this.forget(name);

@@ -86,6 +86,7 @@ const settings = struct<TopicSettings>({
   unconsumedBytesMax: optional(offsetOrNone),
   unconsumedOverflow: optional(oneOf('refuse', 'drop-oldest')),
   eraseWithinMs: optional(natural()),
+  protected: optional(flag),
   tiered: optional(flag),
   localRetentionMs: optional(integer(-2, Number.MAX_SAFE_INTEGER)),
   localRetentionBytes: optional(integer(-2, Number.MAX_SAFE_INTEGER)),

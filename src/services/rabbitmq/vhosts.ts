@@ -1,5 +1,7 @@
 /** Lists, creates and deletes virtual hosts. */
+
 import { PLAIN_VHOST, type VhostListing, type VhostRecord } from '../../model/amqp/management.ts';
+import { protectedAmqpQueue, protectedTopic } from '../../model/protection.ts';
 import { badRequest, missing } from './errors.ts';
 import type { Management } from './management.ts';
 import { Users } from './users.ts';
@@ -35,6 +37,17 @@ export async function putVhost(management: Management, name: string, given: Part
   return before !== undefined;
 }
 
+/** Comes before a deletion's first step, so that a refusal changes nothing. */
+export async function checkVhostUnprotected(management: Management, name: string, topic: string): Promise<void> {
+  const consequence = 'its vhost cannot be deleted';
+  const { topics } = await management.client.call({ call: 'topics' });
+  if (topics.some((one) => one.name === topic && one.settings.protected))
+    throw badRequest(protectedTopic(topic, consequence).message);
+  const queue = (await management.rows(name, 'queues')).find((row) => row.protected);
+  if (queue !== undefined)
+    throw badRequest(protectedAmqpQueue(`queue '${queue.name}' in vhost '${name}'`, consequence));
+}
+
 /**
  * Also deletes its messages and the rules for its names. Repeating it finishes a deletion that was interrupted.
  * @param disconnect ends the connections to the virtual host.
@@ -50,6 +63,7 @@ export async function deleteVhost(
   if (found === undefined) throw missing(`vhost '${name}'`);
   if (listing.configured.includes(name))
     throw badRequest(`vhost '${name}' is in the setting amqp.vhosts; remove it there first`);
+  if (!found.deleting) await checkVhostUnprotected(management, name, listing.topics[name] as string);
   const { description, tags, defaultQueueType } = found;
   await management.write(keyOf(name), { description, tags, defaultQueueType, deleting: true });
   await disconnect();

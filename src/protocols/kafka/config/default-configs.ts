@@ -61,15 +61,18 @@ export function showConfigs(
 ): DescribedConfig[] {
   const { own = [], configText = {} } = topic;
   const { set, altered } = defaults;
-  const visible = [...topicConfigs].filter(([name]) => !name.startsWith('internal.') || name in configText);
+  // MirrorMaker deletes the configs that are at their default, which would end the protection of its target.
+  const visible = [...topicConfigs].filter(([name, { setting }]) =>
+    setting === 'protected' ? topic.settings.protected : !name.startsWith('internal.') || name in configText,
+  );
   return visible.map(([name, config]) => {
     const value = configValue(topic, name);
     const ofNode = synonymsOf(config.broker ?? name, config, defaults);
     const isGiven = config.setting === null ? name in configText : own.includes(config.setting);
     const isDefault = !isGiven && value === config.show({ ...set, ...altered.all, ...altered.node });
     const shown = show(name, config, isDefault ? ofNode : [{ name, value, source: configSources.topic }, ...ofNode]);
-    // It is fixed at the topic's creation. MirrorMaker would otherwise pass it on to Kafka, which refuses the topic.
-    return config.setting === 'engine' ? { ...shown, readOnly: true } : shown;
+    // MirrorMaker would otherwise pass these on to Kafka, which refuses the topic.
+    return name.startsWith('callboard.') ? { ...shown, readOnly: true } : shown;
   });
 }
 

@@ -42,8 +42,8 @@ const LISTS: readonly string[] = [
   'leader.replication.throttled.replicas',
   'follower.replication.throttled.replicas',
 ];
-/** Fixed at topic creation, so AlterConfigs does not reset it. */
-const ENGINE = 'callboard.engine';
+/** AlterConfigs does not reset these: the engine is fixed, and the protection changes only by name. */
+const NEVER_RESET = ['callboard.engine', 'callboard.protected'];
 
 interface Change {
   readonly resourceType: number;
@@ -61,7 +61,7 @@ interface ResponseEntry {
 export const serveAlterConfigs = service(alterConfigs, function* ({ resources, validateOnly }, peer) {
   const changes = resources.map(({ resourceType, resourceName, configs }) => {
     const named = new Set(configs.map(({ name }) => name));
-    const others = namesOf(resourceType).filter((name) => !named.has(name) && name !== ENGINE);
+    const others = namesOf(resourceType).filter((name) => !named.has(name) && !NEVER_RESET.includes(name));
     const given = [...configs, ...others.map((name) => ({ name, value: null }))];
     return { resourceType, resourceName, given: checkOnce(configs) ?? checkValues(configs) ?? ok(given) };
   });
@@ -254,6 +254,7 @@ type ValidChange =
     };
 
 function codeOf(one: ValidChange, cause: Fault): number {
+  if (cause.isProtected) return errors.POLICY_VIOLATION;
   if (one.call === 'alterGroup') return coordinatorErrorOf(cause.code);
   if (one.call === 'alterTopic') return errorOfNamed(cause, one.name);
   return cause.code === 'INVALID_SETTING' && one.call === 'alterDefaults'

@@ -67,7 +67,10 @@ function response(
   deleted: Result<{ readonly topic: Topic }>,
   { topics }: Peer,
 ): ResponseEntry {
-  if (!deleted.ok) return refused(requested, controllerErrorOf(deleted.fault.code), deleted.fault.message);
+  if (!deleted.ok) {
+    const { isProtected, code, message } = deleted.fault;
+    return refused(requested, isProtected ? errors.TOPIC_DELETION_DISABLED : controllerErrorOf(code), message);
+  }
   topics.forget(name);
   return { name, topicId: topics.ids.uuidOf(deleted.value.topic.id), errorCode: errors.NONE };
 }

@@ -39,7 +39,7 @@ import type { Broker } from '../broker.ts';
 import { ApiError, invalid, notFound } from '../errors.ts';
 import type { Session } from '../session.ts';
 import { presentUses, rulesOfOthers } from './affected.ts';
-import { deleteData, removeRules } from './deletion.ts';
+import { checkDataUnprotected, deleteData, removeRules } from './deletion.ts';
 import { grantsIn, isAppRule, ownRules } from './rules.ts';
 import { readApps, type StoredApp } from './storage.ts';
 
@@ -244,6 +244,7 @@ export class Apps {
   async delete(name: string, what: { readonly account: boolean; readonly data: boolean }): Promise<void> {
     const [broker, session] = [this.#broker, this.#session];
     this.#refuseOwnDeletion(name);
+    if (what.data) await checkDataUnprotected(this.#api, name);
     await this.#update(name, (latest) => ({ ...latest, state: 'deleting' }));
     await this.setTeam(name, null);
     await removeRules(session, this.#rulesOf(name).filter(isAppRule));

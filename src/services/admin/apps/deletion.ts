@@ -1,9 +1,13 @@
 /** Deletes what an app has stored. Every step can be repeated. */
+
 import type { Client } from '../../../client/client.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import type { AclRule } from '../../../model/access.ts';
+import type { VhostRecord } from '../../../model/amqp/management.ts';
 import { appNameOf } from '../../../model/app.ts';
+import { protectedQueue, protectedTopic } from '../../../model/protection.ts';
 import { chunks, Management } from '../../rabbitmq/management.ts';
+import { checkVhostUnprotected } from '../../rabbitmq/vhosts.ts';
 import type { Api } from '../api.ts';
 import { mapConcurrently } from '../broker.ts';
 import { removeVhost } from '../rabbitmq/vhosts.ts';
@@ -33,6 +37,26 @@ async function deleteMqttState(client: Client, app: string): Promise<void> {
     more = items.length > 0;
   }
   for (let more = true; more; ) ({ more } = await client.call({ call: 'deleteMqttRetained', filter: `${app}/#` }));
+}
+
+/** Comes before a deletion's first step, so that a refusal changes nothing. */
+export async function checkDataUnprotected({ broker }: Api, app: string): Promise<void> {
+  const client = await broker.host.connect();
+  try {
+    const isGuarded = ({ name, settings }: { name: string; settings: { protected?: boolean } }) =>
+      settings.protected && appNameOf(name) === app;
+    const consequence = `the data of app ${app} cannot be deleted`;
+    const topic = (await client.call({ call: 'topics' })).topics.find(isGuarded);
+    if (topic !== undefined) throw CallboardError.from(protectedTopic(topic.name, consequence));
+    const queue = (await client.call({ call: 'queueDefinitions' })).definitions.find(isGuarded);
+    if (queue !== undefined) throw CallboardError.from(protectedQueue(queue.name, consequence));
+    const management = new Management(client);
+    const { topics, documents } = await management.listing();
+    const isDeleting = (documents[`vhost/${app}`] as Partial<VhostRecord> | undefined)?.deleting;
+    if (Object.hasOwn(topics, app) && !isDeleting) await checkVhostUnprotected(management, app, topics[app] as string);
+  } finally {
+    await client.close();
+  }
 }
 
 export async function deleteData({ broker, schemas }: Api, session: Session, app: string): Promise<void> {

@@ -10,6 +10,7 @@ import {
   type ReportRows,
   VHOST_RULE,
 } from '../../../model/amqp/management.ts';
+import { protectedAmqpQueue } from '../../../model/protection.ts';
 import { checkChange, PREDECLARED_EXCHANGES } from '../../rabbitmq/check.ts';
 import { unlessRefused } from '../../rabbitmq/errors.ts';
 import { Management } from '../../rabbitmq/management.ts';
@@ -35,6 +36,7 @@ interface Item {
   readonly remove: AmqpChange;
   /** Of a queue that exists. */
   readonly messages?: number;
+  readonly isProtected?: boolean;
 }
 
 type Declared<K extends Kind, Names extends keyof ReportRows[K]> = Pick<
@@ -114,7 +116,13 @@ async function contentsOf(management: Management, vhost: Vhost): Promise<Record<
   return {
     policies: sorted((await management.rows(vhost.name, 'policies')).map(policyItem)),
     exchanges: sorted((await management.rows(vhost.name, 'exchanges')).filter(isDeclarable).map(exchangeItem)),
-    queues: sorted(queues.map((row) => ({ ...queueItem(row, vhost), messages: row.ready + row.unacked }))),
+    queues: sorted(
+      queues.map((row) => ({
+        ...queueItem(row, vhost),
+        messages: row.ready + row.unacked,
+        isProtected: row.protected === true,
+      })),
+    ),
     bindings: sorted(bindings.map(bindingItem)),
   };
 }
@@ -180,6 +188,22 @@ function lossesOfPolicy(before: Item | undefined, { fields: { definition, ...sco
   return policyLosses(kept as Arguments, definition as Arguments);
 }
 
+type Fields = Item['fields'];
+
+/** A queue or a policy keeps its protection unless the file names it. */
+function withProtectionOf(before: Fields, fields: Fields): Fields {
+  const [table, key] = 'definition' in fields ? ['definition', 'protected'] : ['arguments', 'x-protected'];
+  const value = (before[table] as Arguments | undefined)?.[key];
+  const isKept = table === 'definition' ? value === true : value !== undefined;
+  return isKept ? { ...fields, [table]: sortedFields({ [key]: value, ...(fields[table] as Arguments) }) } : fields;
+}
+
+/** The protection is the only argument that can change. */
+function withoutProtection(fields: Fields): Fields {
+  const { 'x-protected': _, ...others } = (fields.arguments ?? {}) as Arguments;
+  return { ...fields, arguments: others };
+}
+
 const EMPTY: Record<Kind, Item[]> = { policies: [], exchanges: [], queues: [], bindings: [] };
 
 async function planContents(
@@ -214,9 +238,10 @@ async function planContents(
       const before = present.get(identity);
       const details = differences(
         before?.fields,
-        before ? fields : compact(fields, { ...DEFAULTS, name: fields.name }),
+        before ? withProtectionOf(before.fields, fields) : compact(fields, { ...DEFAULTS, name: fields.name }),
       );
-      if (before && details.length > 0 && kind !== 'policies')
+      const isFixed = before && kind !== 'policies';
+      if (isFixed && differences(withoutProtection(before.fields), withoutProtection(fields)).length > 0)
         entry.refuse(`it exists and cannot be changed (${details.join('; ')}); delete it first, or use a policy`);
       add(before ? 'change' : 'create', kind, item, kind === 'bindings' ? [] : details, declare);
       if (kind === 'policies' && details.length > 0 && existing.queues.length > 0)
@@ -227,6 +252,8 @@ async function planContents(
       for (const { identity, fields } of unlisted) ends.set(`${NOUNS[kind]} ${identity}`, String(fields.type));
     plan.onPrune(() => {
       for (const item of unlisted) {
+        if ((item.fields.definition as Arguments | undefined)?.protected === true) continue;
+        if (item.isProtected) lists[kind].refuse(protectedAmqpQueue(`queue '${item.identity}'`, 'it cannot be pruned'));
         add('delete', kind, item, kind === 'queues' ? ['with all its messages'] : [], item.remove);
         if (item.messages !== undefined) plan.destroys(lossOf(['its messages'], item.messages));
       }

@@ -3,30 +3,12 @@
 import type { Arguments } from '../../../model/amqp/management.ts';
 import { impactUnknown } from '../../../model/dependents.ts';
 import type { Impact } from '../../../model/impact.ts';
-import type { QueueSettings } from '../../../model/queue.ts';
+import { beyondCount } from '../../../model/queue-losses.ts';
 import { beyondBytes, type Limit, lowered, olderThan } from '../../../model/topic-losses.ts';
 import { showTime } from '../../../model/units.ts';
 import type { PreviewRequest } from '../../../requests/dependents.ts';
 import { nullIfRefused } from '../broker.ts';
 import type { Cluster, Loss } from './plan.ts';
-
-const beyondCount = (count: number): string => `messages beyond the newest ${count}`;
-
-const drops = ({ overflow }: QueueSettings): boolean => overflow.startsWith('drop');
-const QUEUE_LIMITS: readonly Limit<QueueSettings>[] = [
-  [(one) => !(one.deadLetterExpired && one.deadLetterTopic) && one.messageTtlMs, olderThan],
-  [(one) => drops(one) && one.lengthMax, beyondCount],
-  [(one) => drops(one) && one.lengthBytesMax, beyondBytes],
-  [(one) => one.keepCompletedMax, (count) => `completed jobs beyond the newest ${count}`],
-  [(one) => one.keepCompletedMs, (ms) => `completed jobs older than ${showTime(ms)}`],
-  [(one) => one.keepFailedMax, (count) => `failed jobs beyond the newest ${count}`],
-  [(one) => one.keepFailedMs, (ms) => `failed jobs older than ${showTime(ms)}`],
-];
-
-export const queueLosses = (before: QueueSettings, after: QueueSettings): string[] => [
-  ...lowered(QUEUE_LIMITS, before, after),
-  ...(after.filter !== '' && after.filter !== before.filter ? ['messages that do not match the filter'] : []),
-];
 
 const dropsHead = ({ overflow = 'drop-head' }: Arguments): boolean => overflow === 'drop-head';
 const POLICY_LIMITS: readonly Limit<Arguments>[] = [

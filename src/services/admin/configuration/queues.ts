@@ -10,12 +10,14 @@ import {
   startsAtEnd,
   WHOLE_BACKLOG,
 } from '../../../model/named-queue.ts';
+import { protectedQueue } from '../../../model/protection.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../../model/queue.ts';
+import { queueLosses } from '../../../model/queue-losses.ts';
 import { readQueueSetting } from '../../../model/queue-setting-text.ts';
 import { mergeQueueSettings } from '../../../model/queue-settings.ts';
 import { checkName } from '../../../model/topic.ts';
 import type { Entry } from './entry.ts';
-import { lossOf, queueLosses } from './losses.ts';
+import { lossOf } from './losses.ts';
 import { type Cluster, compact, differences, type Section, sortedBy } from './plan.ts';
 import { written } from './topics.ts';
 
@@ -94,7 +96,8 @@ export const queues: Section = {
       const missing = topics.find((topic) => !plan.topics.has(topic));
       if (missing !== undefined) fields.topics.refuse(`topic ${missing} is not in the file, and will not exist`);
       const before = existing.get(name);
-      const settings = { ...(plan.prunes && before && defaultsOf(name)), ...settingsOf(fields.settings) };
+      const { protected: _, ...resettable } = defaultsOf(name);
+      const settings = { ...(plan.prunes && before && resettable), ...settingsOf(fields.settings) };
       plan.queues.set(name, { ...before?.settings, ...settings });
       const skipsBacklog = startsAtEnd({ ...before?.settings, ...settings });
       const start = fields.from.choice(['begin', 'end'], skipsBacklog ? 'end' : 'begin');
@@ -135,6 +138,7 @@ export const queues: Section = {
       for (const queue of native) {
         const { name, topics } = queue;
         if (listed.has(name) || topics.some((topic) => topic.endsWith(retryTopicOf('')))) continue;
+        if (queue.settings.protected) entry.refuse(protectedQueue(name, 'it cannot be pruned').message);
         plan.queues.delete(name);
         plan.add('delete', 'queue', name, [], () => plan.session.call({ call: 'dropQueue', name }));
         plan.destroys(lossOf(['its unfinished messages'], unfinishedIn(queue)));

@@ -57,7 +57,8 @@ export const settings: Section = {
         changes.push({ key, value, action: 'change', details: [`${before.text} -> ${value}`] });
     }
     for (const { key, text } of plan.prunes ? current.values() : [])
-      if (!wanted.some(([name]) => name === key)) changes.push({ key, value: null, action: 'delete', details: [text] });
+      if (key !== 'topics.protected' && !wanted.some(([name]) => name === key))
+        changes.push({ key, value: null, action: 'delete', details: [text] });
     if (changes.length === 0) return;
     const alter = (validateOnly: boolean) =>
       plan.session.call({

@@ -8,6 +8,7 @@ import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import { topicDefaultOf } from '../../../model/live-settings.ts';
 import type { SchemaBinding } from '../../../model/metadata/schemas.ts';
 import { prefixesOverlap } from '../../../model/mqtt/mapping.ts';
+import { protectedTopic } from '../../../model/protection.ts';
 import { isInternal, type OwnSettings, TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../model/topic.ts';
 import { namesOf, picked } from '../../../model/topic-defaults.ts';
 import { topicLosses } from '../../../model/topic-losses.ts';
@@ -118,9 +119,9 @@ async function planChange(
   const had = topic.partitions.length;
   const isManaged = isBrokers(topic.settings);
   const partitions = count === undefined || (isManaged && count < had) ? had : count;
-  // A mapping implies keepUnconsumed, and the engine is fixed.
+  // A mapping implies keepUnconsumed, the engine is fixed, and the protection changes only by name.
   const isMapped = wanted.mqttPrefix || wanted.amqpExchange;
-  const kept: OwnSettings = ['engine', ...(isMapped ? (['keepUnconsumed'] as const) : [])];
+  const kept: OwnSettings = ['engine', 'protected', ...(isMapped ? (['keepUnconsumed'] as const) : [])];
   const isReset = (setting: keyof Settings): boolean => !(setting in wanted) && !kept.includes(setting);
   const byDefault = plan.prunes && !isManaged ? namesOf(own).filter(isReset) : [];
   const before = { ...exported, engine: topic.settings.engine };
@@ -240,6 +241,8 @@ export const topics: Section = {
     };
     for (const name of unused()) plan.topics.delete(name);
     plan.onPrune(async () => {
+      const guarded = unused().find((name) => existing.get(name)?.topic.settings.protected);
+      if (guarded !== undefined) entry.refuse(protectedTopic(guarded, 'it cannot be pruned').message);
       for (const name of unbound) planUnbinding(plan, name);
       await planDeletions(plan, unused());
     });
