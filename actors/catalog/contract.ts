@@ -5,6 +5,7 @@ import type { CatalogChange } from '../../src/core/catalog/decide.ts';
 import type { MirrorStep } from '../../src/core/catalog/mirrors.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
 import type { PortableRecord } from '../../src/core/catalog/restore-checks.ts';
+import type { RetentionFacts } from '../../src/core/catalog/shortened-retention.ts';
 import type { UndoStep } from '../../src/core/catalog/undo.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import type { RestoredTopic } from '../../src/model/backup.ts';
@@ -31,7 +32,7 @@ export type CatalogRequest =
   /** → `changed`. With `onDemand` (auto-creation), an existing topic is returned instead of TOPIC_EXISTS. */
   | Omit<TopicRequest<'create'>, 'replaces' | 'isOwn'>
   /** → `changed`. `ends` is where a mapping starts, if the change adds one. */
-  | TopicRequest<'alter'>
+  | (TopicRequest<'alter'> & { readonly retention?: RetentionFacts })
   | { readonly type: 'remove'; readonly request: number; readonly name: string; readonly validateOnly?: boolean }
   /** → `documentsWritten`. The writes are atomic. */
   | {
@@ -47,6 +48,8 @@ export type CatalogRequest =
   | { readonly type: 'mirror'; readonly request: number; readonly step: MirrorStep }
   /** → `documentsWritten` */
   | { readonly type: 'undo'; readonly request: number; readonly step: UndoStep }
+  /** → `documentsWritten` */
+  | { readonly type: 'undoRetention'; readonly request: number; readonly id: string; readonly validateOnly: boolean }
   /** → `restored` */
   | { readonly type: 'restore'; readonly request: number; readonly step: RestoreStep; readonly validateOnly: boolean }
   /** → `clusterChanged`. A standalone node refuses it. */
@@ -86,6 +89,7 @@ export type CatalogRequest =
       readonly change: DefaultsChange;
       /** The sender has found that the change deletes no record of a protected topic. */
       readonly isHarmless?: boolean;
+      readonly retention?: RetentionFacts;
       readonly validateOnly: boolean;
     }
   /** From a metadata cache → a full `copy`, followed by a stream of `change` and `gone`. */

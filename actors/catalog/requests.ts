@@ -15,6 +15,8 @@ import { checkOwnedChange } from '../../src/core/catalog/owned-topics.ts';
 import { checkProtectedChange, checkProtectedDefaults, markIfProtected } from '../../src/core/catalog/protection.ts';
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import { decideRestore, portableRecords } from '../../src/core/catalog/restore.ts';
+import { decideRetentionUndo } from '../../src/core/catalog/retention-undo.ts';
+import { withRetention } from '../../src/core/catalog/shortened-retention.ts';
 import { decideUndoStep, markIfNew } from '../../src/core/catalog/undo.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { restoreRefusal } from '../../src/model/backup.ts';
@@ -73,7 +75,9 @@ export function answerQuery(catalog: Catalog, message: Query, monotonic: number)
 export function decideMutation(...request: Parameters<typeof decideUnmarked>): Result<Decision> {
   const decision = decideUnmarked(...request);
   if (!decision.ok) return decision;
-  const records = markIfProtected(request[0], decision.value.records);
+  const [catalog, message, defaults] = request;
+  const facts = 'retention' in message ? message.retention : undefined;
+  const records = markIfProtected(catalog, withRetention(catalog, decision.value.records, facts, defaults));
   return records.ok ? ok({ ...decision.value, records: records.value }) : records;
 }
 
@@ -114,8 +118,12 @@ function decideUnmarked(
         version: documents.version(namespace),
       }));
     }
-    case 'undo': {
-      const records = decideUndoStep(catalog, message.step);
+    case 'undo':
+    case 'undoRetention': {
+      const records =
+        message.type === 'undo'
+          ? decideUndoStep(catalog, message.step)
+          : decideRetentionUndo(catalog, message.id, defaults);
       if (!records.ok) return records;
       const version = (): number => catalog.shared.documents.version(UNDO_DOCUMENTS);
       return ok({

@@ -10,6 +10,7 @@ import { partitionFolder } from '../../src/core/log/format/paths.ts';
 import { FreeSpace, needsSpace } from '../../src/core/log/free-space.ts';
 import { Flushing } from '../../src/core/log/partition/flushing.ts';
 import { PartitionLog, type Tools } from '../../src/core/log/partition/partition-log.ts';
+import { readableBytes } from '../../src/core/log/partition/reading.ts';
 import { finishRecovery } from '../../src/core/log/partition/replay.ts';
 import { Producers } from '../../src/core/log/producers/producers.ts';
 import { unreachable } from '../../src/model/assert.ts';
@@ -261,7 +262,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     const labels = [this.#identity.topic];
     emit('topic_enqueued_messages', labels, appends.enqueued.messages);
     emit('topic_enqueued_bytes', labels, appends.enqueued.bytes);
-    emit('topic_stored_bytes', labels, log.sizeBytes);
+    emit('topic_stored_bytes', labels, readableBytes(log));
     this.#remote?.metrics(emit);
   }
 

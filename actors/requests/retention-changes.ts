@@ -1,23 +1,29 @@
 /** Sends a change of topic settings or defaults to the catalog, with what only the partitions can tell about it. */
+
+import { canKeep, type RetentionFacts } from '../../src/core/catalog/shortened-retention.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
-import { id } from '../../src/model/ids.ts';
+import { id, type TopicId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
 import { topicProtection } from '../../src/model/protection.ts';
-import { isTiered, mayExpire, type Topic, type TopicSettings } from '../../src/model/topic.ts';
-import { applyDefaults } from '../../src/model/topic-defaults.ts';
+import { RETENTION_SETTINGS, shorteningsOf, shortens } from '../../src/model/shortened-retention.ts';
+import { isCompacted, isTiered, mayExpire, type Topic, type TopicSettings } from '../../src/model/topic.ts';
+import { applyDefaults, picked } from '../../src/model/topic-defaults.ts';
 import { topicLosses } from '../../src/model/topic-losses.ts';
+import { newUndoId, type RetentionUndo } from '../../src/model/undo.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { runTask, type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { ofRetention, type TopicChange } from './dependents/retention-impact.ts';
+import { lengthOf, Survey } from './dependents/survey.ts';
 import { type Done, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import { keepMsOf } from './undo/kind.ts';
 
-type SettingsCall = Extract<CatalogCall, { readonly type: 'alter' | 'alterDefaults' }>;
+/** `undo` is the id that an operator wants the entry to get. */
+type SettingsCall = Extract<CatalogCall, { readonly type: 'alter' | 'alterDefaults' }> & { readonly undo?: string };
 type Answer = 'changed' | 'defaults';
 type Measured = Extract<PartitionResponse, { readonly type: 'measured' }>;
-/** A topic as it is, and the settings that it would have. */
-export type TopicChange = readonly [topic: Topic, after: TopicSettings];
 
 /** A record that would expire within this time counts as deleted by the change. */
 const SOON_MS = 3_600_000;
@@ -49,7 +55,75 @@ export function* submitSettings<Type extends Answer>(
   );
   let isHarmless = guarded.length > 0;
   for (const change of guarded) isHarmless &&= !(yield* deletesRecords(context, change));
-  return yield* ask<Type>(context, { ...call, isHarmless });
+  const isReal = !call.validateOnly && (isHarmless || guarded.length === 0);
+  const retention = isReal && { retention: yield* retentionFacts(context, call, changes.value) };
+  return yield* ask<Type>(context, { ...call, isHarmless, ...retention });
+}
+
+const isKept = ({ metadata }: RequestContext, [topic, after]: TopicChange): boolean =>
+  shortens(topic.settings, after) && canKeep((name) => metadata.topic(name), topic, after);
+
+/** A partition that does not answer is left out. It deletes nothing meanwhile either. */
+function* retentionFacts(
+  context: RequestContext,
+  call: SettingsCall,
+  changes: readonly TopicChange[],
+): Task<RetentionFacts> {
+  const kept = new Map(keepMsOf(context) > 0 ? changes.filter((change) => isKept(context, change)) : []);
+  const hiding = changes.filter(
+    ([topic, after]) =>
+      after !== topic.settings &&
+      !isReadOnly(topic.mirror) &&
+      shorteningsOf(context.metadata.documents, topic).length > 0,
+  );
+  const asked = new Map([...hiding, ...kept]);
+  const topics = new Map([...asked.keys()].map((topic) => [topic.id, topic]));
+  const partitions = yield* new Survey(context).measure(
+    [...asked.keys()],
+    (topic) => asked.get(topic) as TopicSettings,
+  );
+  const starts: Record<TopicId, [before: number[], after: number[]]> = {};
+  for (const { topic: topicId, partition, begin, end, durable, expiry } of partitions) {
+    const topic = topics.get(topicId) as Topic;
+    const expired = kept.get(topic)?.keepUnconsumed === false ? (expiry?.segmentEnds.at(-1) ?? 0) : 0;
+    const start = Math.min(Math.max(begin, Math.min(expired, end)), durable);
+    if (start === 0) continue;
+    const [before, after] = starts[topicId] ?? [topic.partitions.map(() => 0), topic.partitions.map(() => 0)];
+    [before[partition], after[partition]] = [Math.min(begin, start), start];
+    starts[topicId] = [before, after];
+  }
+  const stored = partitions.filter(({ topic }) => kept.has(topics.get(topic) as Topic));
+  const isEmpty = lengthOf(stored) === 0 && stored.length === [...kept.keys()].flatMap((one) => one.partitions).length;
+  if (kept.size === 0 || (isEmpty && call.undo === undefined)) return { starts };
+
+  const { deleted, effects } = yield* ofRetention(new Survey(context), [...kept]);
+  const user = context.principal?.()?.user;
+  const defaults = call.type === 'alter' ? [] : RETENTION_SETTINGS.filter((name) => name in call.change.settings);
+  const entry: RetentionUndo = {
+    kind: 'retention',
+    id: call.undo ?? newUndoId(context.freshId()),
+    action: call.type === 'alter' ? 'topic alter' : 'config set',
+    subject: call.type === 'alter' ? call.name : defaults.map((name) => `topics.${name}`).join(', '),
+    at: context.now(),
+    ...(user !== undefined && { user }),
+    messages: deleted,
+    bytes: stored.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) * Math.min(1, deleted / (lengthOf(stored) || 1)),
+    dropped: effects.filter(({ dropped }) => dropped > 0),
+  };
+  return { entry, starts };
+}
+
+/** Where a shortened retention can be taken back, says which losses cannot. */
+export function finalityNotes(context: RequestContext, changes: readonly TopicChange[]): string[] {
+  const losses = changes.flatMap(([topic, after]) => {
+    if (isReadOnly(topic.mirror)) return [];
+    const retention = picked(
+      after,
+      RETENTION_SETTINGS.filter((name) => name !== 'cleanup' || !isCompacted(after)),
+    );
+    return topicLosses({ ...topic.settings, ...(isKept(context, [topic, after]) && retention) }, after);
+  });
+  return keepMsOf(context) > 0 ? [...new Set(losses)].map((loss) => `The deletion of ${loss} cannot be undone.`) : [];
 }
 
 function* changesOf(context: RequestContext, call: SettingsCall): Task<Result<TopicChange[]>> {

@@ -4,6 +4,7 @@ import { fault } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/live-settings.ts';
 import { namesOf } from '../../src/model/topic-defaults.ts';
+import { undoEntry } from '../../src/model/undo.ts';
 import type { AlterSettingsRequest, SettingsRequest } from '../../src/requests/settings.ts';
 import type { CatalogReply } from '../messaging/ask-catalog.ts';
 import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
@@ -24,7 +25,7 @@ export function settingsCall(context: RequestContext, asked: SettingsRequest | A
     else if (plan.value.writes.some(({ json }) => json !== null) && !supports(metadata.cluster, 'liveSettings'))
       refuse(done, notSupported('liveSettings', 'INVALID_SETTING'));
     else
-      alterDefaults(context, plan.value, asked.validateOnly, done, () =>
+      alterDefaults(context, plan.value, asked, done, () =>
         store(context, asked.validateOnly ? [] : plan.value.writes, done),
       );
   }
@@ -34,14 +35,19 @@ export function settingsCall(context: RequestContext, asked: SettingsRequest | A
 function alterDefaults(
   context: RequestContext,
   { defaults: settings }: SettingsPlan,
-  validateOnly: boolean,
+  { validateOnly, undo }: AlterSettingsRequest,
   done: Done,
   then: () => void,
 ): void {
   const alter = (scope: 'all' | 'node', changed: typeof settings, next: (response: Defaults) => void): void =>
     changeSettings<'defaults'>(
       context,
-      { type: 'alterDefaults', change: { scope, settings: changed }, validateOnly },
+      {
+        type: 'alterDefaults',
+        change: { scope, settings: changed },
+        validateOnly,
+        ...(undo && !undoEntry(context.metadata.documents, undo) && { undo }),
+      },
       done,
       next,
     );

@@ -47,6 +47,8 @@ export interface RemoteHead extends Retention {
   readonly maxTimestamp: number;
   /** The local log lost uploaded records, and continues at this offset. */
   readonly resumeAt: number;
+  /** While a shortened retention can be taken back: the objects that it would delete end at `before`. */
+  readonly hidden?: Retention & { readonly before: number };
   /** The document's version; 0 before the first commit. */
   readonly version: number;
 }
@@ -57,6 +59,8 @@ export interface SyncCall {
   readonly type: 'sync';
   readonly head: RemoteHead;
   readonly retention: Retention;
+  /** A shorter retention, which only hides objects. */
+  readonly hides?: Retention;
   /** The partition's first offset. A tier drops everything before it. */
   readonly begin: number;
   readonly localBegin: number;

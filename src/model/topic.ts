@@ -96,6 +96,18 @@ export type OwnSettings = readonly (keyof TopicSettings)[];
 /** Changes to {@link Topic.configText}; null removes an entry. */
 export type ConfigTextChange = Readonly<Record<string, string | null>>;
 
+/** A change that has shortened a topic's retention; see shortened-retention.ts. Part of the storage format. */
+export interface Shortening {
+  /** The id of its undo entry. */
+  readonly undo: string;
+  readonly before: Partial<TopicSettings>;
+  readonly changed: OwnSettings;
+  /** Those of the changed settings that followed their default. */
+  readonly inherited: OwnSettings;
+  /** Where the partitions start again after its undo. */
+  readonly hiddenBefore?: readonly number[];
+}
+
 export interface Topic {
   readonly id: TopicId;
   readonly name: string;
@@ -130,6 +142,16 @@ export interface Topic {
    * @hidden
    */
   readonly grownAt?: Timestamp;
+  /**
+   * The changes that have shortened its retention, oldest first. It is not sent to clients.
+   * @hidden
+   */
+  readonly shortened?: readonly Shortening[];
+  /**
+   * No client reads a partition below this offset, although its files may be kept. It is not sent to clients.
+   * @hidden
+   */
+  readonly hiddenBefore?: readonly number[];
   /** Set if a mirror writes the topic, or once did. */
   readonly mirror?: StoredLink;
   /**

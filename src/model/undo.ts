@@ -2,8 +2,13 @@
  * The entries of what can be undone. An entry is a metadata document, and the only reason to keep a deleted topic, old
  * records or a purged queue. Whatever keeps such a thing releases it once the entry is gone.
  */
+
 import { supports } from './features.ts';
+import type { TopicId } from './ids.ts';
+import type { Effect } from './impact.ts';
 import type { Documents } from './metadata/documents.ts';
+import type { TopicSettings } from './topic.ts';
+import type { DefaultsChange } from './topic-defaults.ts';
 
 export const UNDO_DOCUMENTS = 'undo';
 /** Exists in a cluster whose first topic was created by a release that has undo. */
@@ -39,6 +44,12 @@ export interface TopicUndo extends UndoBase {
 
 export interface RetentionUndo extends UndoBase {
   readonly kind: 'retention';
+  /** Set if one topic was altered. The topics that keep records for the entry list it in `shortened`. */
+  readonly topic?: TopicId;
+  /** Set if defaults were changed: the scope's former overrides, and the values that were in force. */
+  readonly defaults?: { readonly change: DefaultsChange; readonly before: Partial<TopicSettings> };
+  /** The consumers that had not finished the records. */
+  readonly dropped: readonly Effect[];
 }
 
 export interface QueueUndo extends UndoBase {

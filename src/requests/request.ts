@@ -249,6 +249,8 @@ export interface AlterTopicRequest {
   readonly configText?: ConfigTextChange;
   /** Settings to reset to their defaults. */
   readonly byDefault?: readonly (keyof TopicSettings)[];
+  /** The id for the undo entry, if the change shortens the retention. */
+  readonly undo?: string;
   /** Validate the request and return the result without applying it. */
   readonly validateOnly?: boolean;
 }

@@ -16,6 +16,8 @@ export interface AlterSettingsRequest {
   readonly changes: readonly SettingChange[];
   /** Validate the changes without applying them. */
   readonly validateOnly: boolean;
+  /** The id for the undo entry, if the changes shorten the retention of topics. */
+  readonly undo?: string;
 }
 export interface AlterSettingsReply {
   readonly call: 'alterSettings';

@@ -96,7 +96,12 @@ export class PartitionErasure {
     if (identity === null) {
       const withinMs = init.metadata.eraseWithinMs();
       this.#policy = withinMs === undefined ? null : { withinMs, holders: null, finishedMs: 0, retentionMs: -1 };
-    } else if (topic !== undefined) this.#policy = erasurePolicyOf(init.metadata, topic, identity.index);
+    } else if (topic !== undefined)
+      this.#policy = erasurePolicyOf(
+        init.metadata,
+        { ...topic, settings: log.keptSettings ?? topic.settings },
+        identity.index,
+      );
     log.isErased ||= this.#policy !== null;
     return this.#policy;
   }

@@ -7,6 +7,7 @@ import type { Address, Context, Timer } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/core/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import {
+  expiredBefore,
   removeBefore,
   retain,
   rollToReclaim,
@@ -22,7 +23,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { COPIED_LOGS } from '../../../src/model/mirror/state.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
-import { isCompacted, mayExpire, segmentMsOf, type TopicSettings } from '../../../src/model/topic.ts';
+import { isCompacted, isTiered, mayExpire, segmentMsOf, type TopicSettings } from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse, Reclaim } from '../contract.ts';
@@ -32,6 +33,7 @@ import type { PartitionWriter } from '../write/writer.ts';
 import { AppLimit } from './app-limit.ts';
 import { PartitionCompaction } from './compaction.ts';
 import { PartitionErasure } from './erasure.ts';
+import { HiddenRecords } from './hidden-records.ts';
 import { KeyIndexNotifier } from './key-index-notifier.ts';
 import { PartitionScrub } from './scrub.ts';
 import { UnconsumedRetention } from './unconsumed.ts';
@@ -94,6 +96,7 @@ export class PartitionMaintenance {
   #endSeen = -1;
   #idleTimer = false;
   readonly #appLimit: AppLimit;
+  readonly #hidden: HiddenRecords;
 
   constructor(context: Context<Continuation>, parts: MaintenanceParts) {
     this.#context = context;
@@ -101,6 +104,9 @@ export class PartitionMaintenance {
     this.expires = !parts.log.replicated;
     this.#appLimit = new AppLimit(parts.init.metadata, parts.identity);
     const { log, flushing, writer, reads, producers, init } = parts;
+    const check = (): void => this.#retainThroughFlush();
+    this.#hidden = new HiddenRecords(context, { log, identity: parts.identity, metadata: init.metadata, check });
+    this.#hidden.follow();
     this.compaction = new PartitionCompaction(context, {
       ...{ log, flushing, writer, reader: reads.reader, producers, lock: init.compactions },
       keepsRecords: () => this.#keepsRecords,
@@ -112,11 +118,18 @@ export class PartitionMaintenance {
     this.used();
     this.#prepareErasure();
     this.#retainLater();
+    if (
+      this.#hidden.follow() &&
+      (this.#hidden.isKeeping || this.#parts.log.releasedTo > this.#parts.log.logStartOffset)
+    )
+      this.#retainThroughFlush();
   }
 
   /** Applies changed settings now, and not at the check that the old ones have scheduled. */
   reconfigured(before: TopicSettings): void {
     this.#prepareErasure();
+    this.#hidden.follow();
+    if (this.#hidden.isKeeping || this.#parts.log.hiddenTo > this.#parts.log.logStartOffset) this.#retainThroughFlush();
     if (CHECKED_SETTINGS.some((name) => before[name] !== this.#parts.log.settings[name])) this.#check();
   }
 
@@ -285,10 +298,22 @@ export class PartitionMaintenance {
     const { log, mirror } = this.#parts;
     // A mirrored log starts where its source does.
     const { time } = this.#context;
-    const expires = !this.#hasReports && this.expires && !log.settings.keepUnconsumed && !mirror.isReadOnly;
+    const isKnown = this.#hidden.follow();
+    if (isKnown && !this.#hasReports) this.#hidden.hideExpired();
+    if (isKnown && this.expires) this.#release();
+    const expires = isKnown && !this.#hasReports && this.expires && !log.settings.keepUnconsumed && !mirror.isReadOnly;
     this.#forget(retain(log, time.now(), expires, (limitMs) => time.retentionTime(limitMs)));
     this.unconsumed?.request();
     this.#segmentsSeen = log.segments.length;
+  }
+
+  /** Deletes the hidden records that no undo can bring back. A tier does that itself, and the local log follows it. */
+  #release(): void {
+    const { log, init } = this.#parts;
+    const to = Math.min(log.releasedTo, uploadedTo(log), log.highWatermark);
+    if (to <= log.logStartOffset || isTiered(log.settings) || isRestoring(init.metadata.documents)) return;
+    rollToReclaim(log, to, this.#context.now(), to === log.logEndOffset);
+    this.advanceLogStart(to as Offset);
   }
 
   /** Applies retention now, and again once the segment that it may have rolled can be deleted. */
@@ -305,14 +330,22 @@ export class PartitionMaintenance {
       log,
       identity,
       metadata: init.metadata,
+      expiredTo: () => this.#hidden.expiredTo,
       deleteBefore: (offset) => {
         const isKept = this.#keepsRecords || this.#parts.mirror.isReadOnly || this.#hasReports;
-        if (this.expires && mayExpire(log.settings) && !isKept)
-          this.#forget(removeBefore(log, Math.min(offset, uploadedTo(log))));
+        if (this.expires && mayExpire(log.settings) && !isKept && this.#hidden.follow()) this.#deleteConsumed(offset);
         this.#segmentsSeen = log.segments.length;
       },
     });
     if (!isRestoring(init.metadata.documents)) this.unconsumed.advance();
+  }
+
+  #deleteConsumed(offset: number): void {
+    const { log } = this.#parts;
+    if (this.#hidden.isKeeping) this.#hidden.hideBefore(offset);
+    const expired =
+      log.keptSettings === null ? offset : expiredBefore(log, (ms) => this.#context.time.retentionTime(ms));
+    this.#forget(removeBefore(log, Math.min(offset, expired, uploadedTo(log))));
   }
 
   /** Schedules file deletion for segments that were removed from the log. */
@@ -357,7 +390,7 @@ export class PartitionMaintenance {
       this.#context.reply(from, {
         type: 'trimmed',
         request,
-        begin: Math.min(begin, log.firstOffset),
+        begin: log.hiddenTo > begin ? log.firstOffset : Math.min(begin, log.firstOffset),
       } as PartitionResponse);
     }
   }

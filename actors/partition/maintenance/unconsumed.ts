@@ -24,6 +24,8 @@ export interface UnconsumedOwner {
   readonly log: PartitionLog;
   readonly identity: PartitionIdentity | null;
   readonly metadata: ShardMetadata;
+  /** The offset below which a shortened retention hides records, once they are consumed. */
+  expiredTo(): number;
   deleteBefore(offset: number): void;
 }
 
@@ -101,7 +103,9 @@ export class UnconsumedRetention {
     if (!nearLimit && !this.#requested) return;
     this.#requested = false;
     const expired = expiredBefore(log, (limitMs) => this.#context.time.retentionTime(limitMs));
-    if (nearLimit || this.#isEarly || expired > log.logStartOffset) this.#begin(expired, nearLimit, this.#isEarly);
+    const hidden = this.#owner.expiredTo();
+    if (nearLimit || this.#isEarly || expired > log.logStartOffset || hidden > log.readableFrom)
+      this.#begin(Math.max(expired, hidden), nearLimit, this.#isEarly);
     this.#isEarly = false;
   }
 
@@ -184,8 +188,10 @@ export class UnconsumedRetention {
   /** Assumes that the records of a segment have equal sizes. */
   #bytesFrom(offset: number): number {
     let total = 0;
-    for (const { base, end, bytes } of this.#owner.log.segments)
-      if (end > offset) total += offset <= base ? bytes : (bytes * (end - offset)) / (end - base);
+    const { segments, hiddenTo } = this.#owner.log;
+    const from = Math.max(offset, hiddenTo);
+    for (const { base, end, bytes } of segments)
+      if (end > from) total += from <= base ? bytes : (bytes * (end - from)) / (end - base);
     return total;
   }
 }

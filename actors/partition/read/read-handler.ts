@@ -10,6 +10,7 @@ import {
   locate,
   locateIn,
   newestTime,
+  readableBytes,
   segmentOf,
   segmentOfTime,
   timeInChunks,
@@ -101,7 +102,7 @@ export class ReadHandler {
 
   /** The last stable offset. */
   get #stable(): Offset {
-    return Math.max(this.#transactions.stable(this.#log.highWatermark), this.#log.logStartOffset) as Offset;
+    return Math.max(this.#transactions.stable(this.#log.highWatermark), this.#log.readableFrom) as Offset;
   }
 
   /** The exclusive read limit for an isolation level. */
@@ -109,7 +110,7 @@ export class ReadHandler {
     const log = this.#log;
     if (uncommitted) return log.highWatermark;
     if (!flushed || log.settings.durability !== 'interval') return this.#stable;
-    return Math.max(Math.min(this.#stable, log.durable), log.logStartOffset) as Offset;
+    return Math.max(Math.min(this.#stable, log.durable), log.readableFrom) as Offset;
   }
 
   #reply(to: Address, response: PartitionResponse): void {
@@ -147,8 +148,13 @@ export class ReadHandler {
   }
 
   read(message: Request<'read'>, from: Address): void {
-    if (this.readRemote?.(message, from)) return;
     const { request, offset, bytesMax } = message;
+    if (offset < this.#log.hiddenTo && offset < this.#log.firstOffset) {
+      const reason = `offset ${offset} is not between ${this.#log.firstOffset} and ${this.#log.logEndOffset}`;
+      this.#refuse(from, request, fault('OFFSET_OUT_OF_RANGE', reason));
+      return;
+    }
+    if (this.readRemote?.(message, from)) return;
     const unresolved = offset < this.#log.logStartOffset ? undefined : this.#unresolvedBefore(offset + 1, message);
     if (unresolved === undefined)
       this.locate(offset, bytesMax, this.#endOfRead(message), (located) => this.#read(located, message, from));
@@ -267,7 +273,7 @@ export class ReadHandler {
     const message = { type: 'read', request, offset, bytesMax, uncommitted, leaderEpoch } as const;
     const limit = this.#readLimit(message);
     const located = this.#endOfRead(message) === limit ? locate(this.#log, offset, bytesMax, limit) : null;
-    if (!located?.ok || located.value.kind !== 'chunk' || leaderEpoch !== undefined) {
+    if (!located?.ok || located.value.kind !== 'chunk' || leaderEpoch !== undefined || offset < this.#log.hiddenTo) {
       this.read(message, from);
       return false;
     }
@@ -379,7 +385,7 @@ export class ReadHandler {
   }
 
   #findNewest(search: Search): void {
-    const { logStartOffset: begin } = this.#log;
+    const { readableFrom: begin } = this.#log;
     const first = segmentOf(this.#log, begin);
     const findFrom = (least: number): void => {
       const packed = packedOnly(this.#log);
@@ -394,7 +400,7 @@ export class ReadHandler {
     if (first === null || first.base === begin || first.indexedTo <= begin) findFrom(-1);
     else
       this.reader.segmentIndex(first, begin, (problem, segmentIndex) => {
-        if (this.#isGone(first) || begin < this.#log.logStartOffset) search.again();
+        if (this.#isGone(first) || begin < this.#log.readableFrom) search.again();
         else if (segmentIndex !== null) findFrom(segmentIndex.newestFrom(segmentIndex.indexOf(begin)));
         else if (problem !== null) search.refuse(problem);
       });
@@ -408,21 +414,21 @@ export class ReadHandler {
     });
   }
 
-  #findTime(time: number, search: Search, from = this.#log.logStartOffset): void {
+  #findTime(time: number, search: Search, from = this.#log.readableFrom): void {
     const { found, refuse, again } = search;
     const segment = segmentOfTime(this.#log, time, from);
     if (segment === null) {
       found(this.#log.highWatermark, -1);
       return;
     }
-    const first = Math.max(segment.base, this.#log.logStartOffset, from) as Offset;
+    const first = Math.max(segment.base, this.#log.readableFrom, from) as Offset;
     // The matching record may be below the log start offset, or further on in the segment.
     const inBatch = (base: Offset | null, searchedTo: Offset): void => {
       if (base === null) this.#findTime(time, search, searchedTo);
       else if (base >= this.#log.highWatermark) found(this.#log.highWatermark, -1);
       else this.#findInBatch(base, time, search);
     };
-    const { chunks, logStartOffset: begin } = this.#log;
+    const { chunks, readableFrom: begin } = this.#log;
     const { indexedTo } = segment;
     if (indexedTo <= first && first < (packedOnly(this.#log)?.to ?? 0))
       this.#withPacked(first, search, (chunk) => inBatch(timeInChunks(this.#log, [chunk], segment, time), chunk.next));
@@ -430,7 +436,7 @@ export class ReadHandler {
       inBatch(timeInChunks(this.#log, chunks, segment, time), segment.end);
     else
       this.reader.segmentIndex(segment, first, (problem, segmentIndex) => {
-        if (this.#isGone(segment) || begin < this.#log.logStartOffset) again();
+        if (this.#isGone(segment) || begin < this.#log.readableFrom) again();
         else if (segmentIndex !== null) {
           const { count } = segmentIndex;
           const index = segmentIndex.indexOfTime(time, segmentIndex.indexOf(first));
@@ -441,8 +447,8 @@ export class ReadHandler {
   }
 
   #findInBatch(base: Offset, time: number, search: Search): void {
-    const { logStartOffset, highWatermark } = this.#log;
-    this.locate(Math.max(base, logStartOffset) as Offset, 1, highWatermark, (located) => {
+    const { readableFrom, highWatermark } = this.#log;
+    this.locate(Math.max(base, readableFrom) as Offset, 1, highWatermark, (located) => {
       if (!located.ok) search.refuse(located.fault);
       else this.#findAt(located.value, base, time, search);
     });
@@ -454,9 +460,9 @@ export class ReadHandler {
     if (location.kind === 'chunk') look(location.chunk.batchAt(location.from), location.chunk.memory.retain());
     else if (location.kind === 'segment') {
       const { segment } = location;
-      const { logStartOffset: begin } = this.#log;
+      const { readableFrom: begin } = this.#log;
       this.reader.read(segment, base, 1, this.#log.highWatermark, (problem, read) => {
-        if (this.#isGone(segment) || begin < this.#log.logStartOffset) {
+        if (this.#isGone(segment) || begin < this.#log.readableFrom) {
           read?.lease.release();
           again();
         } else if (read !== null) look(read.bytes, read.lease);
@@ -471,10 +477,10 @@ export class ReadHandler {
    */
   #searchBatch(bytes: Uint8Array, lease: Lease, time: number, { found, refuse }: Search): void {
     const batch = bytes.subarray(0, readBatchBytes(bytes));
-    const piece: TimePiece = { batch, time, from: this.#log.logStartOffset };
+    const piece: TimePiece = { batch, time, from: this.#log.readableFrom };
     const finish = ({ offset, timestamp }: TimeFound): void => {
       lease.release();
-      found(Math.max(offset, this.#log.logStartOffset) as Offset, timestamp);
+      found(Math.max(offset, this.#log.readableFrom) as Offset, timestamp);
     };
     if (isOpenForTime(batch)) finish(firstOfTime(piece, NO_CODECS));
     else
@@ -491,9 +497,9 @@ export class ReadHandler {
 
   measure(message: Request<'measure'>, from: Address): void {
     const { request, offset } = message;
-    const { logStartOffset: begin } = this.#log;
+    const { readableFrom: begin } = this.#log;
     const end = this.#stable;
-    const sizeBytes = bytesFrom(this.#log, offset);
+    const sizeBytes = bytesFrom(this.#log, begin > this.#log.logStartOffset && begin > offset ? begin : offset);
     const done = (timestamp: number): void =>
       this.#reply(from, { type: 'measured', request, begin: this.#log.firstOffset, end, sizeBytes, timestamp });
     const at = Math.max(offset, begin) as Offset;
@@ -520,7 +526,7 @@ export class ReadHandler {
     replicas?: readonly ReplicaProgress[],
   ): void {
     const { request, settings } = asked;
-    const { firstOffset: begin, durable, logEndOffset: appended, sizeBytes, segments } = this.#log;
+    const { firstOffset: begin, durable, logEndOffset: appended, segments, hiddenTo } = this.#log;
     const damaged = [...this.#log.damaged, ...this.#transactions.unresolved].sort((a, b) => a[0] - b[0]);
     const end = this.#stable;
     this.#reply(from, {
@@ -531,8 +537,8 @@ export class ReadHandler {
       durable,
       appended,
       opened: this.#opened,
-      sizeBytes,
-      segments: segments.length,
+      sizeBytes: readableBytes(this.#log),
+      segments: segments.filter((segment) => segment.end > hiddenTo || segment === segments.at(-1)).length,
       activeFrom: segments.at(-1)?.base ?? begin,
       ...(replicas && { replicas }),
       ...(this.#transactions.hasMarkers && { hasMarkers: true }),

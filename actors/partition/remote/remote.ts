@@ -12,7 +12,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import type { EmitMetric } from '../../../src/model/metrics.ts';
 import { OBJECT_BYTES, REMOTE_NAMESPACES, type Retention, remoteFault } from '../../../src/model/remote.ts';
-import { isTiered, mayExpire, usesRemoteStore } from '../../../src/model/topic.ts';
+import { isTiered, mayExpire, type TopicSettings, usesRemoteStore } from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
@@ -30,6 +30,11 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 export const needsRemote = ({ log }: Parts, { metadata }: StorageInit): boolean =>
   usesRemoteStore(log.settings) ||
   metadata.documents.get(REMOTE_NAMESPACES.archive, String(log.partition)) !== undefined;
+
+const retentionOf = (settings: TopicSettings): Retention =>
+  mayExpire(settings)
+    ? { retentionMs: settings.retentionMs, retentionBytes: settings.retentionBytes }
+    : { retentionMs: -1, retentionBytes: -1 };
 
 export class PartitionRemote implements RemoteBounds {
   readonly #context: Context<Continuation>;
@@ -82,6 +87,11 @@ export class PartitionRemote implements RemoteBounds {
     return this.#parts.log.settings.engine === 'remote' ? this.#tier.head.end : UNLIMITED;
   }
 
+  expiredTo({ retentionMs, retentionBytes }: TopicSettings): number {
+    const { hidden } = this.#tier.head;
+    return hidden?.retentionMs === retentionMs && hidden.retentionBytes === retentionBytes ? hidden.before : 0;
+  }
+
   get #archivedTo(): number {
     return this.#parts.log.settings.archive ? this.#archive.head.end : UNLIMITED;
   }
@@ -129,8 +139,8 @@ export class PartitionRemote implements RemoteBounds {
     const stable = producers.transactions.stable(log.highWatermark);
     const uploadTo = settings.engine === 'remote' ? stable : Math.min(stable, log.durable);
     if (isTiered(settings)) {
-      const { retentionMs, retentionBytes } = mayExpire(settings) ? settings : { retentionMs: -1, retentionBytes: -1 };
-      this.#sync(this.#tier, uploadTo, Math.min(log.logStartOffset, this.#archivedTo), { retentionMs, retentionBytes });
+      const keepFrom = Math.min(log.logStartOffset, this.#archivedTo);
+      this.#sync(this.#tier, uploadTo, keepFrom, retentionOf(log.retention), log.keptSettings && retentionOf(settings));
     }
     if (settings.archive || this.#archive.head.version > 0) {
       const { archiveRetentionMs: retentionMs = -1, archiveRetentionBytes: retentionBytes = -1 } = settings;
@@ -145,15 +155,34 @@ export class PartitionRemote implements RemoteBounds {
     emit('topic_remote_backlog_bytes', [this.#tier.head.topic], this.#bytesFrom(this.uploadedTo));
   }
 
-  #sync(target: RemoteLog, uploadTo: number, keepFrom: number, retention: Retention): void {
+  #sync(
+    target: RemoteLog,
+    uploadTo: number,
+    keepFrom: number,
+    retention: Retention,
+    hides: Retention | null = null,
+  ): void {
     if (target.busy || !this.#isDue(target, uploadTo)) return;
     const { log, appends, maintenance } = this.#parts;
     const { head } = target;
-    const { firstOffset: begin, logStartOffset: localBegin, logEndOffset: logEnd } = log;
+    const { logStartOffset: localBegin, logEndOffset: logEnd } = log;
+    const released = target === this.#tier ? Math.min(log.releasedTo, log.highWatermark, this.#archivedTo) : 0;
+    const begin = Math.max(this.begin, released);
     const backlogBytes = head.end < localBegin ? OBJECT_BYTES : this.#bytesFrom(head.end);
     if (head.version === 0 && target.failure === null) this.#initialBacklog = log.sizeBytes;
     target.change(
-      { type: 'sync', head, retention, begin, localBegin, logEnd, uploadTo, keepFrom, backlogBytes },
+      {
+        type: 'sync',
+        head,
+        retention,
+        begin,
+        localBegin,
+        logEnd,
+        uploadTo,
+        keepFrom,
+        backlogBytes,
+        ...(hides && { hides }),
+      },
       (failure) => {
         if (!this.#leads()) return;
         if (failure === null) maintenance.retain();

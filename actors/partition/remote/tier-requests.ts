@@ -1,8 +1,10 @@
 /** Serves the requests that concern a partition's tier: reads below the local log, timestamp lookups and record deletion. */
+
 import type { Address, Context } from '../../../runtime/actor.ts';
 import { newestTime } from '../../../src/core/log/partition/reading.ts';
 import { copyBytes } from '../../../src/model/copy.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { Offset } from '../../../src/model/ids.ts';
 import type { RemoteResults } from '../../../src/model/remote.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../contract.ts';
@@ -70,7 +72,12 @@ export class TierRequests {
     this.#tier.call({ type: 'find', head, time }, (result) => {
       if (!result.ok) this.#refuse(message, from, result.fault);
       else if (result.value !== null)
-        this.#context.reply<PartitionResponse>(from, { type: 'found', request, ...result.value });
+        this.#context.reply<PartitionResponse>(from, {
+          type: 'found',
+          request,
+          ...result.value,
+          offset: Math.max(result.value.offset, log.firstOffset) as Offset,
+        });
       else if (log.logStartOffset <= head.end || !this.find(message, from)) reads.find(message, from);
     });
     return true;

@@ -1,33 +1,24 @@
 /** Tells what the deletion of topics, or a change of their settings, would do to their records and dependents. */
 
 import { componentsOf } from '../../../src/model/components.ts';
-import {
-  type Dependent,
-  droppedFor,
-  handlesMessages,
-  NAMED_MAX,
-  NO_ANSWER,
-  type OffsetSpan,
-} from '../../../src/model/dependents.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
-import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
+import { consumerText } from '../../../src/model/impact-text.ts';
 import type { SettingChange } from '../../../src/model/live-settings.ts';
-import { isReadOnly } from '../../../src/model/mirror/link.ts';
 import { STORE_SOURCE } from '../../../src/model/plugins.ts';
-import { isCompacted, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
+import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import { applyDefaults } from '../../../src/model/topic-defaults.ts';
-import { topicLosses } from '../../../src/model/topic-losses.ts';
 import type { PreviewReply, PreviewRequest } from '../../../src/requests/dependents.ts';
 import type { AlterTopicRequest, Reply } from '../../../src/requests/request.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../../messaging/ask-catalog.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import { changeTopic } from '../catalog.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from '../request-context.ts';
-import { submitSettings, type TopicChange } from '../retention-changes.ts';
+import { finalityNotes, submitSettings } from '../retention-changes.ts';
 import { allTopics } from './dependents.ts';
-import { lengthOf, type Measured, Survey } from './survey.ts';
+import { impactOf, ofRetention, type TopicChange } from './retention-impact.ts';
+import { Survey } from './survey.ts';
 
 const EXPIRING_OFFSETS =
   'Groups that have been without members for longer than groups.offsetRetentionMs lose their offsets, and then repeat or drop messages. They are not counted; see "callboard group list".';
@@ -52,14 +43,6 @@ const validate = <Type extends 'changed' | 'defaults'>(context: RequestContext, 
   wait<Result<CatalogReply<Type>>>((resume) =>
     askCatalog<Type>(context, call, context.monotonic() + RESPONSE_MS_MAX, resume),
   );
-
-function impactOf(survey: Survey, deleted: number): Impact {
-  const { dependents, notes } = survey.result();
-  const isComplete = !notes.some((note) => note.includes(NO_ANSWER));
-  // With an answer missing, a count of 0 may be wrong.
-  const known = dependents.filter((one) => isComplete || one.unconsumed > 0 || !handlesMessages(one));
-  return { deleted, effects: known.map(droppedFor), notes };
-}
 
 function* ofDeletion(
   context: RequestContext,
@@ -100,8 +83,12 @@ function* ofAlteration(context: RequestContext, request: AlterTopicRequest): Tas
   if (!survey.mayDescribe('topic', request.name))
     return ok({ ...NO_IMPACT, notes: [`Counting messages needs the describe right on topic ${request.name}.`] });
   const after = (reply as Reply & { call: 'alterTopic' }).topic;
-  const impact = yield* ofRetention(survey, [[before.value, after.settings]]);
-  return ok({ ...impact, notes: [...impact.notes, ...storeNotes(before.value, after)] });
+  const changes = [[before.value, after.settings]] as const;
+  const impact = yield* ofRetention(survey, changes);
+  return ok({
+    ...impact,
+    notes: [...impact.notes, ...finalityNotes(context, changes), ...storeNotes(before.value, after)],
+  });
 }
 
 /** Growing a plugin's store is how an operator accepts that its source grows. */
@@ -129,73 +116,5 @@ function* ofDefaults(context: RequestContext, changes: readonly SettingChange[])
   const changed = { ...validated.value.changed, ...Object.fromEntries(given) };
   const altered = topics.value.map((topic): TopicChange => [topic, applyDefaults(topic, changed).settings]);
   const impact = yield* ofRetention(new Survey(context), altered);
-  return ok({ ...impact, notes: [...impact.notes, ...notes] });
-}
-
-/** Counts the records that would go at once. The notes say what would go later, or cannot be counted. */
-function* ofRetention(survey: Survey, changes: readonly TopicChange[]): Task<Impact> {
-  // A mirrored log starts where its source does.
-  const lowered = new Map(
-    changes.filter(([topic, after]) => !isReadOnly(topic.mirror) && topicLosses(topic.settings, after).length > 0),
-  );
-  if (lowered.size === 0) return NO_IMPACT;
-  noteLosses(survey, lowered);
-  const topics = [...lowered.keys()];
-  const partitions = yield* survey.measure(topics, (topic) => lowered.get(topic) as TopicSettings);
-  const topicsWith = (spans: readonly OffsetSpan[]): Topic[] => {
-    const ids = new Set(spans.map(({ topic }) => topic));
-    return topics.filter(({ id }) => ids.has(id));
-  };
-
-  const keeping = new Set(topics.flatMap((topic) => (lowered.get(topic)?.keepUnconsumed ? topic.id : [])));
-  const guarded = partitions.filter((part) => keeping.has(part.topic) && spanToDelete(part).before > part.begin);
-  const { lowest = [] } = guarded.length === 0 ? {} : yield* survey.backlogs(topicsWith(guarded), guarded, false);
-  const needed = new Map<number, number>();
-  for (const [log, offset] of lowest) needed.set(log, Math.min(offset, needed.get(log) ?? offset));
-
-  const spans = partitions.map((part) => spanToDelete(part, needed.get(part.log))).filter((s) => s.before > s.begin);
-  const dependents = spans.length === 0 ? [] : yield* survey.consumers(topicsWith(spans), spans, false);
-  for (const dependent of dependents) if (dependent.unconsumed > 0) survey.add(dependent);
-  const later = partitions.map((part) => spanOverLimit(part, needed.get(part.log))).filter((s) => s.before > s.begin);
-  if (later.length > 0) noteOverflow(survey, (yield* survey.backlogs(topicsWith(later), later, false)).dependents);
-  if (partitions.some(({ expiry }) => expiry?.isRemoteUnknown))
-    survey.note('Messages that only the remote store has may be deleted too, and are not counted.');
-  const compacts = ([{ settings }, after]: TopicChange): boolean => isCompacted(after) && !isCompacted(settings);
-  if (lengthOf(partitions) > 0 && [...lowered].some(compacts))
-    survey.note('The messages that compaction will remove are not counted.');
-  return impactOf(survey, lengthOf(spans));
-}
-
-/** Retention deletes whole segments. `needed` is the lowest offset that `keepUnconsumed` protects. */
-function spanToDelete({ expiry, ...span }: Measured, needed = Number.POSITIVE_INFINITY): OffsetSpan {
-  const { segmentEnds = [], overflowBefore = 0 } = expiry ?? {};
-  const expired = segmentEnds.findLast((end) => end <= needed) ?? 0;
-  return { ...span, before: Math.max(span.begin, expired, needed < overflowBefore ? overflowBefore : 0) };
-}
-
-/** The records that exceed the limit of `drop-oldest`, but share a segment with newer ones. */
-function spanOverLimit(part: Measured, needed: number | undefined): OffsetSpan {
-  const span = spanToDelete(part, needed);
-  return { ...span, begin: span.before, before: part.expiry?.overflowLater ?? 0 };
-}
-
-function noteOverflow(survey: Survey, dependents: readonly Dependent[]): void {
-  for (const one of survey.shown(dependents.filter(({ unconsumed }) => unconsumed > 0)))
-    survey.note(
-      `For ${consumerText(one)}: about ${messagesText(one.unconsumed)} beyond unconsumedBytesMax, dropped once newer messages arrive.`,
-    );
-}
-
-function noteLosses(survey: Survey, lowered: ReadonlyMap<Topic, TopicSettings>): void {
-  const namesByLoss = new Map<string, string[]>();
-  for (const [{ name, settings }, after] of lowered)
-    for (const loss of topicLosses(settings, after)) {
-      if (!namesByLoss.has(loss)) namesByLoss.set(loss, []);
-      namesByLoss.get(loss)?.push(name);
-    }
-  for (const [loss, names] of namesByLoss) {
-    const isListed = names.length <= NAMED_MAX && names.every((name) => survey.mayDescribe('topic', name));
-    const where = isListed ? names.sort().join(', ') : `${names.length} topic${names.length === 1 ? '' : 's'}`;
-    survey.note(`In ${where}, the broker then deletes ${loss}.`);
-  }
+  return ok({ ...impact, notes: [...impact.notes, ...finalityNotes(context, altered), ...notes] });
 }

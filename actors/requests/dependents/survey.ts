@@ -45,7 +45,7 @@ const MARKERS = 'The counts include the markers that end transactions, so they c
 
 type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
 /** A partition with all of its offsets. */
-export type Measured = OffsetSpan & Pick<Described, 'expiry'>;
+export type Measured = OffsetSpan & Pick<Described, 'expiry' | 'sizeBytes' | 'end' | 'durable'>;
 
 export class Survey {
   readonly #context: RequestContext;
@@ -114,9 +114,21 @@ export class Survey {
             (request) => ({ type: 'describe', request, ...(settingsOf && { settings: settingsOf(topic) }) }),
             (response) => {
               if (response.type === 'refused') return then({ ok: false, fault: response.fault });
-              const { begin, appended: before, expiry, hasMarkers } = response;
+              const { begin, appended: before, expiry, hasMarkers, sizeBytes, end, durable } = response;
               if (hasMarkers && before > begin) this.note(MARKERS);
-              then(ok({ topic: topic.id, partition: id(index), log, begin, before, ...(expiry && { expiry }) }));
+              then(
+                ok({
+                  topic: topic.id,
+                  partition: id(index),
+                  log,
+                  begin,
+                  before,
+                  sizeBytes,
+                  end,
+                  durable,
+                  ...(expiry && { expiry }),
+                }),
+              );
             },
             deadline,
           ),

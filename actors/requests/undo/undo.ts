@@ -1,4 +1,5 @@
 /** Lists, applies and forgets the entries of what can be undone. */
+
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { quoteShort } from '../../../src/model/text.ts';
 import { lifetimeOf, newUndoId, type UndoEntry, undoEntries, undoEntry } from '../../../src/model/undo.ts';
@@ -6,10 +7,11 @@ import type { Undoable, UndoReply, UndoRequest } from '../../../src/requests/und
 import { runTask, type Task } from '../../messaging/task.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { changeEntries, keepMsOf, type UndoKind } from './kind.ts';
+import { RETENTION_KIND } from './retention.ts';
 
 const KINDS: { readonly [Kind in UndoEntry['kind']]?: UndoKind<Extract<UndoEntry, { kind: Kind }>> } = {
   // topic
-  // retention
+  retention: RETENTION_KIND,
   // queue, offsets
 };
 

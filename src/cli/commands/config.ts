@@ -1,6 +1,7 @@
 /** `callboard config`: prints the settings of a running node or those that `start` would use, and changes the live ones. */
 
 import type { Command } from 'commander';
+import { alterSettings } from '../../client/operations/settings.ts';
 import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { impactLines } from '../../model/impact-text.ts';
 import { type SettingChange, type SettingValue, topicDefaultOf } from '../../model/live-settings.ts';
@@ -107,8 +108,10 @@ async function alter(self: Command, context: CommandContext, changes: readonly S
   await withTimedClient(self, context, async (client, limits) => {
     const preview = async (brief: RequestLimits): Promise<Impact> =>
       (await client.call({ call: 'previewAlterSettings', changes }, brief)).impact;
-    const impact = mayDrop ? await impactFor(dryRun, limits, preview) : undefined;
-    await client.call({ call: 'alterSettings', changes, validateOnly: dryRun === true }, limits);
+    const impact = mayDrop
+      ? await alterSettings(client, changes, await impactFor(dryRun, limits, preview), { dryRun, limits })
+      : undefined;
+    if (!mayDrop) await client.call({ call: 'alterSettings', changes, validateOnly: dryRun === true }, limits);
     if (dryRun) {
       const planned = changes.map(({ key, value }) =>
         value === null ? `Would unset ${key}.` : `Would set ${key} to ${value}.`,

@@ -4,6 +4,7 @@
 
 import { Command } from 'commander';
 import type { Admin } from '../../client/admin.ts';
+import { alterTopic } from '../../client/operations/settings.ts';
 import { impactUnknown } from '../../model/dependents.ts';
 import { impactLines } from '../../model/impact-text.ts';
 import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
@@ -108,10 +109,12 @@ function alter(context: CommandContext): Command {
       return withTimedClient(self, context, async (client, bounds) => {
         const admin = client.admin();
         for (const name of names) {
-          const impact = await impactFor(options.dryRun, bounds, (limits) =>
+          const preview = await impactFor(options.dryRun, bounds, (limits) =>
             admin.alterTopic(name, { ...change, ...limits, dryRun: true }),
           );
-          const topic = options.dryRun ? null : await admin.alterTopic(name, { ...change, ...bounds });
+          const { topic, impact } = options.dryRun
+            ? { topic: null, impact: preview }
+            : await alterTopic(client, name, change, preview, { limits: bounds });
           const done = topic === null ? '' : `Changed ${name}: ${partitionsOf(topic)}.`;
           printOutcome(context, self, { result: topic ?? { name }, done, planned: `Would change ${name}.`, impact });
         }

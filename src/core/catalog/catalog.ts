@@ -8,9 +8,10 @@ import { FIRST_USER_PARTITION, id, type PartitionId, type ProducerId, type Topic
 import type { Quotas } from '../../model/metadata/quotas.ts';
 import { SharedMetadata } from '../../model/metadata/shared-metadata.ts';
 import { remoteLogsOf, TOPIC_DEFAULTS, type Topic } from '../../model/topic.ts';
-import { type AlteredDefaults, applyDefaults, DEFAULTS_SCOPES, UNALTERED } from '../../model/topic-defaults.ts';
+import { type AlteredDefaults, DEFAULTS_SCOPES, UNALTERED } from '../../model/topic-defaults.ts';
 import { Usage } from '../../model/usage.ts';
 import type { CatalogRecord } from './record.ts';
+import { afterDefaults } from './shortened-retention.ts';
 
 /** Topic and producer ids start at 1, so that protocols can use 0 for "none". */
 const FIRST_TOPIC = 1;
@@ -101,7 +102,7 @@ export class Catalog {
           [record.scope]: record.settings,
           configText: { ...this.#defaults.configText, [record.scope]: record.configText ?? {} },
         };
-        for (const topic of this.#topics.values()) this.#put(applyDefaults(topic, record.changed ?? {}));
+        for (const topic of this.#topics.values()) this.#put(afterDefaults(this, topic, record));
         break;
       case 'cluster':
       case 'documents':

@@ -39,6 +39,7 @@ import {
 import type { Catalog } from './catalog.ts';
 import { checkGrowth } from './owned-topics.ts';
 import type { CatalogRecord } from './record.ts';
+import { withShortenedDefaults } from './shortened-retention.ts';
 
 /** Defaults for new topics, from the node's configuration. */
 export interface TopicDefaults {
@@ -198,7 +199,7 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
     ...(change.mappedBy && { mappedBy: change.mappedBy }),
     version: 1,
   };
-  return store(catalog, undefined, topic, change.allowance);
+  return store(catalog, undefined, withShortenedDefaults(catalog, topic), change.allowance);
 }
 
 function isClaim({ shared }: Catalog, name: string): boolean {

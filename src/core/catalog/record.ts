@@ -6,6 +6,7 @@
 import type { TopicId } from '../../model/ids.ts';
 import { ERASE_HISTORY } from '../../model/metadata/documents.ts';
 import type { SharedRecord } from '../../model/metadata/shared-metadata.ts';
+import type { Starts } from '../../model/shortened-retention.ts';
 import { RECORD_TYPES } from '../../model/state-kinds.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import type { DefaultsScope } from '../../model/topic-defaults.ts';
@@ -27,6 +28,11 @@ export type CatalogRecord =
       readonly settings: Partial<TopicSettings>;
       readonly changed?: Partial<TopicSettings>;
       readonly configText?: Topic['configText'];
+      /** The undo entry for which the topics keep their records, if this shortens their retention. */
+      readonly undo?: string;
+      readonly starts?: Readonly<Record<TopicId, Starts>>;
+      /** The undo entry that this takes back. */
+      readonly undone?: string;
     }
   /** Reserves all producer ids below `next`. */
   | { readonly type: 'producers'; readonly next: number };

@@ -101,7 +101,19 @@ const settings = struct<TopicSettings>({
 
 /** Responses also carry `own` and `configText`, which clients ignore. */
 export const topic: Shape<Topic> = struct<
-  Omit<Topic, 'own' | 'configText' | 'createdBy' | 'claimed' | 'mappedBy' | 'mappedFrom' | 'grownAt' | 'origin'>
+  Omit<
+    Topic,
+    | 'own'
+    | 'configText'
+    | 'createdBy'
+    | 'claimed'
+    | 'mappedBy'
+    | 'mappedFrom'
+    | 'grownAt'
+    | 'shortened'
+    | 'hiddenBefore'
+    | 'origin'
+  >
 >({
   id: natural(),
   name: anyString,

@@ -14,6 +14,8 @@ function compatible(stored: Topic): Topic {
     mappedBy: ___,
     mappedFrom: ____,
     grownAt: _grownAt,
+    shortened: _shortened,
+    hiddenBefore: _hiddenBefore,
     origin: _origin,
     ...topic
   } = stored;

@@ -5,7 +5,7 @@
 
 import { randomBytes, randomUUID } from 'node:crypto';
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
-import { OBJECT_BYTES, type RemoteHead, type SyncCall } from '../../model/remote.ts';
+import { OBJECT_BYTES, type RemoteHead, type Retention, type SyncCall } from '../../model/remote.ts';
 import { type DataObject, frame, type Index, newestOf, type Summary, totalBytes } from './format.ts';
 import { ObjectBuilder, type ReadPartition } from './object-builder.ts';
 import type { RemoteReader } from './reader.ts';
@@ -32,6 +32,11 @@ interface Draft {
 
 const newName = ({ sequence }: RemoteHead, type: 'data' | 'index'): string =>
   `${sequence + 1}-${randomBytes(8).toString('hex')}.${type}`;
+
+/** @param bytes the size of the log from this object on. */
+const hasExpired = (object: DataObject, bytes: number, { retentionMs, retentionBytes }: Retention): boolean =>
+  (retentionMs >= 0 && brokerTime().retentionTime(retentionMs) - object.agesFrom > retentionMs) ||
+  (retentionBytes >= 0 && bytes - object.bytes >= retentionBytes);
 
 export class RemoteWriter {
   readonly #store: ObjectStore;
@@ -79,10 +84,22 @@ export class RemoteWriter {
   }
 
   /** Commits the changes that do not depend on the store. The first commit records the folder before it is used. */
-  async #prepare({ head, retention, begin, logEnd }: SyncCall): Promise<RemoteHead> {
+  async #prepare({ head, retention, hides, begin, logEnd, keepFrom }: SyncCall): Promise<RemoteHead> {
     const next = { ...head, ...retention, resumeAt: logEnd < head.end ? head.end : head.resumeAt };
+    if (hides === undefined) delete next.hidden;
+    else next.hidden = { ...hides, before: await this.#expiredTo(head, hides, keepFrom) };
     if (head.version === 0 || (head.kind === 'tier' && begin > head.begin)) return this.trim(next, begin);
     return JSON.stringify(next) === JSON.stringify(head) ? head : this.#commit(next);
+  }
+
+  async #expiredTo(head: RemoteHead, retention: Retention, keepFrom: number): Promise<number> {
+    let [{ bytes }, before] = [head, 0];
+    for await (const object of this.#reader.objects(head, () => true)) {
+      if (object.end > head.begin && (object.end > keepFrom || !hasExpired(object, bytes, retention))) break;
+      bytes -= object.bytes;
+      before = object.end;
+    }
+    return before;
   }
 
   async #draft(head: RemoteHead): Promise<Draft> {
@@ -91,13 +108,10 @@ export class RemoteWriter {
   }
 
   async #expire({ head, pages, objects, obsolete }: Draft, keepFrom: number): Promise<void> {
-    const { retentionMs, retentionBytes } = head;
     let { bytes } = head;
     const dropExpired = (list: DataObject[]): void => {
       for (let first = list[0]; first !== undefined; first = list[0]) {
-        const tooOld = retentionMs >= 0 && brokerTime().retentionTime(retentionMs) - first.agesFrom > retentionMs;
-        const tooMuch = retentionBytes >= 0 && bytes - first.bytes >= retentionBytes;
-        if (first.end > head.begin && (first.end > keepFrom || !(tooOld || tooMuch))) return;
+        if (first.end > head.begin && (first.end > keepFrom || !hasExpired(first, bytes, head))) return;
         bytes -= first.bytes;
         obsolete.push(...list.splice(0, 1));
       }

@@ -60,6 +60,8 @@ export interface RemoteBounds {
   readonly uploadedTo: number;
   /** Appends beyond this offset must not be acknowledged yet. */
   readonly acknowledgedTo: number;
+  /** The offset below which the tier has found its objects to have expired by these settings. */
+  expiredTo(settings: TopicSettings): number;
 }
 
 export class PartitionLog {
@@ -83,6 +85,12 @@ export class PartitionLog {
   /** The cached tail of the log, in offset order. */
   chunks: Chunk[] = [];
   logStartOffset = 0 as Offset;
+  /** The records below this offset have expired for clients, and are kept only for an undo. */
+  hiddenTo = 0;
+  /** Replaces `settings` in the deletion of files, while a shortened retention can be taken back. */
+  keptSettings: TopicSettings | null = null;
+  /** No undo can bring the records below this offset back. */
+  releasedTo = 0;
   /** First offset that has not been compacted. */
   cleanedTo = 0 as Offset;
   /**
@@ -146,7 +154,21 @@ export class PartitionLog {
 
   /** The first offset that clients can read. Records before `logStartOffset` are in the remote store. */
   get firstOffset(): Offset {
-    return this.remote?.begin ?? this.logStartOffset;
+    return this.#unlessHidden(this.remote?.begin ?? this.logStartOffset);
+  }
+
+  /** The first offset that clients can read from the local log. */
+  get readableFrom(): Offset {
+    return this.#unlessHidden(this.logStartOffset);
+  }
+
+  #unlessHidden(begin: Offset): Offset {
+    return this.hiddenTo > begin ? (Math.max(begin, Math.min(this.hiddenTo, this.highWatermark)) as Offset) : begin;
+  }
+
+  /** The settings by which files are deleted. */
+  get retention(): TopicSettings {
+    return this.keptSettings ?? this.settings;
   }
 
   get inMemory(): boolean {

@@ -169,7 +169,7 @@ export function timeInChunks(
 ): Offset | null {
   for (const chunk of chunks) {
     if (chunk.segment !== segment) continue;
-    const index = findTime(chunk.entries, chunk.count, timestamp, chunk.indexOf(log.logStartOffset));
+    const index = findTime(chunk.entries, chunk.count, timestamp, chunk.indexOf(log.readableFrom));
     if (index < chunk.count) return chunk.nextAt(index) <= log.highWatermark ? chunk.baseAt(index) : null;
   }
   return null;
@@ -179,11 +179,11 @@ export function timeInChunks(
 export function newestTime(log: PartitionLog, chunks: readonly Chunk[] = log.chunks): number {
   let newest = -1;
   for (const segment of log.segments)
-    if (segment.base >= log.logStartOffset && segment.end <= log.highWatermark)
+    if (segment.base >= log.readableFrom && segment.end <= log.highWatermark)
       newest = Math.max(newest, segment.maxTimestamp);
   for (const chunk of chunks)
     for (
-      let index = chunk.indexOf(log.logStartOffset);
+      let index = chunk.indexOf(log.readableFrom);
       index < chunk.count && chunk.nextAt(index) <= log.highWatermark;
       index++
     )
@@ -223,3 +223,7 @@ export function uncommittedBytes({ chunks, highWatermark }: PartitionLog): numbe
   }
   return bytes;
 }
+
+/** The size of the local log without its hidden records. */
+export const readableBytes = (log: PartitionLog): number =>
+  log.readableFrom > log.logStartOffset ? bytesFrom(log, log.readableFrom) : log.sizeBytes;

@@ -43,7 +43,7 @@ export function expiredBefore(log: PartitionLog, clock: AgeClock): Offset {
 export function awaitsSeal(log: PartitionLog, now: number): boolean {
   const [first] = log.segments;
   if (first === undefined || !first.rolled || isSealed(first)) return false;
-  return expiryWith(log, log.settings, () => now).segmentEnds.length > 0;
+  return expiryWith(log, log.retention, () => now).segmentEnds.length > 0;
 }
 
 /** What retention would delete now, if a log had other settings. */
@@ -135,7 +135,7 @@ function localRetention(settings: TopicSettings): typeof KEPT {
 }
 
 function expired(log: PartitionLog, clock: AgeClock, expires: boolean): readonly Segment[] {
-  const { retentionMs, retentionBytes } = expires ? localRetention(log.settings) : KEPT;
+  const { retentionMs, retentionBytes } = expires ? localRetention(log.retention) : KEPT;
   const removed: Segment[] = [];
   let bytes = log.sizeBytes;
   for (const segment of log.segments) {
@@ -174,7 +174,7 @@ export function removeBefore(log: PartitionLog, to: number): readonly Segment[] 
 function rollIfOld(log: PartitionLog, now: number, clock: AgeClock): void {
   const active = log.active;
   if (active === undefined || active.entries === 0) return;
-  const { retentionMs } = localRetention(log.settings);
+  const { retentionMs } = localRetention(log.retention);
   const outlived = retentionMs >= 0 && ageOf(active, clock(retentionMs)) > retentionMs;
   if (outlived || now - active.openedAt >= segmentMsOf(log.settings)) log.roll(log.logEndOffset, now);
 }

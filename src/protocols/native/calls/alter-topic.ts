@@ -5,6 +5,7 @@ import type { AlterTopicRequest, TopicReply } from '../../../requests/request.ts
 import { type Call, plain } from '../call.ts';
 import { partitionCount, topicName, topicResponse } from '../common-shapes.ts';
 import { list, oneOf, optional, struct, topicSettings } from '../shape.ts';
+import { undoId } from './undo.ts';
 
 export const alterTopic: Call<'alterTopic'> = {
   kind: 7,
@@ -15,6 +16,7 @@ export const alterTopic: Call<'alterTopic'> = {
       partitions: optional(partitionCount),
       settings: topicSettings,
       byDefault: optional(list(oneOf(...TOPIC_SETTING_NAMES), TOPIC_SETTING_NAMES.length)),
+      undo: optional(undoId),
     }),
   ),
   reply: plain<'alterTopic', TopicReply<'alterTopic'>>('alterTopic', topicResponse),

@@ -1,8 +1,9 @@
 /** The calls that read and change node settings. */
+
 import { LIVENESS, type SettingChange, type SettingValue } from '../../../model/live-settings.ts';
 import { SETTING_CHANGES_MAX } from '../../../requests/settings.ts';
 import { define } from '../call.ts';
-import { anyString, flag, list, nullable, oneOf, struct, text } from '../shape.ts';
+import { anyString, flag, list, nullable, oneOf, optional, struct, text } from '../shape.ts';
 
 const value = struct<SettingValue>({
   key: anyString,
@@ -17,5 +18,10 @@ export const settingChanges = list(change, SETTING_CHANGES_MAX);
 
 export const settingsCalls = {
   settings: define('settings', 118, {}, { settings: list(value, 10_000) }),
-  alterSettings: define('alterSettings', 119, { changes: settingChanges, validateOnly: flag }, {}),
+  alterSettings: define(
+    'alterSettings',
+    119,
+    { changes: settingChanges, validateOnly: flag, undo: optional(text(1, 64)) },
+    {},
+  ),
 };

@@ -1,6 +1,7 @@
 /** This node's settings, and changes of the live ones for the whole cluster. */
 
 import { Type } from '@sinclair/typebox';
+import { alterSettings } from '../../../client/operations/settings.ts';
 import { NO_IMPACT } from '../../../model/impact.ts';
 import { settingDescriptions } from '../../../settings/settings.ts';
 import type { Api } from '../api.ts';
@@ -20,10 +21,10 @@ async function describeSettings(session: Session) {
 
 async function change(session: Session, key: string, value: string | null, dryRun: boolean) {
   const changes = [{ key, value }];
-  await session.call({ call: 'alterSettings', changes, validateOnly: dryRun });
+  const impact = await alterSettings(session, changes, NO_IMPACT, { dryRun });
   return {
     dryRun,
-    impact: dryRun ? (await session.call({ call: 'previewAlterSettings', changes })).impact : NO_IMPACT,
+    impact: dryRun ? (await session.call({ call: 'previewAlterSettings', changes })).impact : impact,
   };
 }
 

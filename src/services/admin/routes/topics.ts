@@ -1,6 +1,7 @@
 /** Lists, creates, changes and deletes topics. */
 
 import { Type } from '@sinclair/typebox';
+import { alterTopic } from '../../../client/operations/settings.ts';
 import { mqttTopicOf } from '../../../model/app.ts';
 import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../../model/dependents.ts';
 import { NO_IMPACT } from '../../../model/impact.ts';
@@ -154,10 +155,10 @@ export function topicRoutes(api: Api): void {
     async ({ session, params: { name }, body: { dryRun, ...body } }) => {
       const [admin, change] = [await session.admin(), { ...body, settings: settingsOf(body.settings) }];
       if (dryRun) return { name, dryRun, impact: await admin.alterTopic(name, { ...change, dryRun }) };
-      const impact = await admin
+      const preview = await admin
         .alterTopic(name, { ...change, dryRun: true, timeoutMs: OPTIONAL_PREVIEW_MS })
         .catch(impactUnknown);
-      const topic = await admin.alterTopic(name, change);
+      const { topic, impact } = await alterTopic(await session.client(), name, change, preview, {});
       return { name, partitions: topic.partitions.length, settings: topic.settings, impact };
     },
   );

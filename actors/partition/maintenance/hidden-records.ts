@@ -1,0 +1,107 @@
+/**
+ * Hides the records that a shortened retention would delete, for as long as it can be taken back. Each replica does that
+ * for itself. Replication sees only the log start offset, which follows the former retention and so never goes back.
+ */
+import type { Context } from '../../../runtime/actor.ts';
+import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
+import { expiryWith } from '../../../src/core/log/partition/retention.ts';
+import { eraseWithinMsOf } from '../../../src/model/erasure.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { isReadOnly } from '../../../src/model/mirror/link.ts';
+import { keptRetention, RETENTION_SETTINGS, shorteningsOf } from '../../../src/model/shortened-retention.ts';
+import { isTiered, type Topic } from '../../../src/model/topic.ts';
+import { UNDO_DOCUMENTS } from '../../../src/model/undo.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { PartitionIdentity } from '../contract.ts';
+
+interface Owner {
+  readonly log: PartitionLog;
+  readonly identity: PartitionIdentity | null;
+  readonly metadata: ShardMetadata;
+  /** Called when entries have come or gone. */
+  check(): void;
+}
+
+/** Partitions are not told when an entry is given up. */
+const POLL_MS = 1_000;
+
+export class HiddenRecords {
+  /** Whether an undo can bring records back. */
+  isKeeping = false;
+  readonly #context: Context<Continuation>;
+  readonly #owner: Owner;
+  #topic: Topic | undefined;
+  #isPolling = false;
+
+  constructor(context: Context<Continuation>, owner: Owner) {
+    this.#context = context;
+    this.#owner = owner;
+  }
+
+  /**
+   * Takes the topic and its entries from one state of the metadata, which the log's settings may lag behind. Returns false
+   * while the topic is unknown, and then nothing may expire.
+   */
+  follow(): boolean {
+    const { log, identity, metadata } = this.#owner;
+    if (identity === null) return true;
+    const topic = metadata.topic(identity.topic);
+    if (topic === undefined) return false;
+    const known = this.#topic;
+    this.#topic = topic;
+    const start = topic.hiddenBefore?.[identity.index] ?? 0;
+    const isUndone = known?.shortened?.some(({ undo }) => !topic.shortened?.some((one) => one.undo === undo));
+    const hasOtherRules = known !== topic && (isUndone || isReadOnly(topic.mirror));
+    log.hiddenTo = Math.max(hasOtherRules ? 0 : log.hiddenTo, start);
+
+    const mayKeep = topic.shortened !== undefined && eraseWithinMsOf(metadata, topic) === undefined;
+    const shortenings = mayKeep ? shorteningsOf(metadata.documents, topic) : [];
+    const [oldest] = shortenings;
+    const isAhead = RETENTION_SETTINGS.some((name) => topic.settings[name] !== log.settings[name]);
+    this.isKeeping = oldest !== undefined;
+    log.keptSettings = this.isKeeping || isAhead ? keptRetention(topic.settings, shortenings) : null;
+    log.releasedTo = oldest === undefined ? log.hiddenTo : (oldest.hiddenBefore?.[identity.index] ?? 0);
+    if (this.isKeeping && !this.#isPolling) this.#poll(metadata.documents.version(UNDO_DOCUMENTS));
+    return true;
+  }
+
+  #poll(version: number): void {
+    this.#isPolling = true;
+    this.#context.after(
+      POLL_MS,
+      resume(() => {
+        const { documents } = this.#owner.metadata;
+        if (documents.version(UNDO_DOCUMENTS) !== version) this.#owner.check();
+        if (this.isKeeping)
+          this.#poll(this.#owner.metadata.topic(this.#topic?.id ?? '') ? documents.version(UNDO_DOCUMENTS) : version);
+        else this.#isPolling = false;
+      }),
+    );
+  }
+
+  /** The offset below which the topic's present retention would delete. */
+  get expiredTo(): number {
+    const { log } = this.#owner;
+    if (!this.isKeeping || this.#topic === undefined) return 0;
+    const { segmentEnds } = expiryWith(log, this.#topic.settings, (ms) => this.#context.time.retentionTime(ms));
+    return segmentEnds.findLast((end) => end <= log.highWatermark && end > log.logStartOffset) ?? 0;
+  }
+
+  hideExpired(): void {
+    const { log } = this.#owner;
+    if (!this.isKeeping || this.#topic === undefined || isReadOnly(this.#topic.mirror)) return;
+    const { settings } = this.#topic;
+    const inTier = log.remote?.expiredTo(settings) ?? 0;
+    log.hiddenTo = Math.max(log.hiddenTo, inTier, settings.keepUnconsumed ? 0 : this.expiredTo);
+  }
+
+  /** Hides the whole segments below an offset that no consumer needs. A tier would still have those that have not expired. */
+  hideBefore(offset: number): void {
+    const { log } = this.#owner;
+    const to = isTiered(log.settings) ? Math.min(offset, this.expiredTo) : offset;
+    const last = log.segments.findLast(
+      (segment) => segment.end <= to && (segment !== log.active || to <= this.expiredTo),
+    );
+    log.hiddenTo = Math.max(log.hiddenTo, last?.end ?? 0);
+  }
+}

@@ -1,0 +1,95 @@
+/** Counts what a change of topic settings deletes, and for whom. */
+import { type Task } from '../../messaging/task.ts';
+import {
+  type Dependent,
+  droppedFor,
+  handlesMessages,
+  NAMED_MAX,
+  NO_ANSWER,
+  type OffsetSpan,
+} from '../../../src/model/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
+import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
+import { isReadOnly } from '../../../src/model/mirror/link.ts';
+import { isCompacted, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
+import { topicLosses } from '../../../src/model/topic-losses.ts';
+import { lengthOf, type Measured, type Survey } from './survey.ts';
+
+/** A topic as it is, and the settings that it would have. */
+export type TopicChange = readonly [topic: Topic, after: TopicSettings];
+
+export function impactOf(survey: Survey, deleted: number): Impact {
+  const { dependents, notes } = survey.result();
+  const isComplete = !notes.some((note) => note.includes(NO_ANSWER));
+  // With an answer missing, a count of 0 may be wrong.
+  const known = dependents.filter((one) => isComplete || one.unconsumed > 0 || !handlesMessages(one));
+  return { deleted, effects: known.map(droppedFor), notes };
+}
+
+/** Counts the records that would go at once. The notes say what would go later, or cannot be counted. */
+export function* ofRetention(survey: Survey, changes: readonly TopicChange[]): Task<Impact> {
+  // A mirrored log starts where its source does.
+  const lowered = new Map(
+    changes.filter(([topic, after]) => !isReadOnly(topic.mirror) && topicLosses(topic.settings, after).length > 0),
+  );
+  if (lowered.size === 0) return NO_IMPACT;
+  noteLosses(survey, lowered);
+  const topics = [...lowered.keys()];
+  const partitions = yield* survey.measure(topics, (topic) => lowered.get(topic) as TopicSettings);
+  const topicsWith = (spans: readonly OffsetSpan[]): Topic[] => {
+    const ids = new Set(spans.map(({ topic }) => topic));
+    return topics.filter(({ id }) => ids.has(id));
+  };
+
+  const keeping = new Set(topics.flatMap((topic) => (lowered.get(topic)?.keepUnconsumed ? topic.id : [])));
+  const guarded = partitions.filter((part) => keeping.has(part.topic) && spanToDelete(part).before > part.begin);
+  const { lowest = [] } = guarded.length === 0 ? {} : yield* survey.backlogs(topicsWith(guarded), guarded, false);
+  const needed = new Map<number, number>();
+  for (const [log, offset] of lowest) needed.set(log, Math.min(offset, needed.get(log) ?? offset));
+
+  const spans = partitions.map((part) => spanToDelete(part, needed.get(part.log))).filter((s) => s.before > s.begin);
+  const dependents = spans.length === 0 ? [] : yield* survey.consumers(topicsWith(spans), spans, false);
+  for (const dependent of dependents) if (dependent.unconsumed > 0) survey.add(dependent);
+  const later = partitions.map((part) => spanOverLimit(part, needed.get(part.log))).filter((s) => s.before > s.begin);
+  if (later.length > 0) noteOverflow(survey, (yield* survey.backlogs(topicsWith(later), later, false)).dependents);
+  if (partitions.some(({ expiry }) => expiry?.isRemoteUnknown))
+    survey.note('Messages that only the remote store has may be deleted too, and are not counted.');
+  const compacts = ([{ settings }, after]: TopicChange): boolean => isCompacted(after) && !isCompacted(settings);
+  if (lengthOf(partitions) > 0 && [...lowered].some(compacts))
+    survey.note('The messages that compaction will remove are not counted.');
+  return impactOf(survey, lengthOf(spans));
+}
+
+/** Retention deletes whole segments. `needed` is the lowest offset that `keepUnconsumed` protects. */
+function spanToDelete({ expiry, ...span }: Measured, needed = Number.POSITIVE_INFINITY): OffsetSpan {
+  const { segmentEnds = [], overflowBefore = 0 } = expiry ?? {};
+  const expired = segmentEnds.findLast((end) => end <= needed) ?? 0;
+  return { ...span, before: Math.max(span.begin, expired, needed < overflowBefore ? overflowBefore : 0) };
+}
+
+/** The records that exceed the limit of `drop-oldest`, but share a segment with newer ones. */
+function spanOverLimit(part: Measured, needed: number | undefined): OffsetSpan {
+  const span = spanToDelete(part, needed);
+  return { ...span, begin: span.before, before: part.expiry?.overflowLater ?? 0 };
+}
+
+function noteOverflow(survey: Survey, dependents: readonly Dependent[]): void {
+  for (const one of survey.shown(dependents.filter(({ unconsumed }) => unconsumed > 0)))
+    survey.note(
+      `For ${consumerText(one)}: about ${messagesText(one.unconsumed)} beyond unconsumedBytesMax, dropped once newer messages arrive.`,
+    );
+}
+
+function noteLosses(survey: Survey, lowered: ReadonlyMap<Topic, TopicSettings>): void {
+  const namesByLoss = new Map<string, string[]>();
+  for (const [{ name, settings }, after] of lowered)
+    for (const loss of topicLosses(settings, after)) {
+      if (!namesByLoss.has(loss)) namesByLoss.set(loss, []);
+      namesByLoss.get(loss)?.push(name);
+    }
+  for (const [loss, names] of namesByLoss) {
+    const isListed = names.length <= NAMED_MAX && names.every((name) => survey.mayDescribe('topic', name));
+    const where = isListed ? names.sort().join(', ') : `${names.length} topic${names.length === 1 ? '' : 's'}`;
+    survey.note(`In ${where}, the broker then deletes ${loss}.`);
+  }
+}

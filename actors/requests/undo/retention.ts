@@ -1,0 +1,108 @@
+/** Takes a shortened retention back, and finds the consumers that have skipped records meanwhile. */
+import { CLUSTER } from '../../../src/model/access.ts';
+import { type Dependent, droppedFor, type OffsetSpan } from '../../../src/model/dependents.ts';
+import { ok, type Result } from '../../../src/model/faults.ts';
+import type { Effect } from '../../../src/model/impact.ts';
+import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
+import { definitionOf } from '../../../src/model/named-queue.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { RetentionUndo } from '../../../src/model/undo.ts';
+import { askCatalog } from '../../messaging/ask-catalog.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import { allTopics } from '../dependents/dependents.ts';
+import { lengthOf, Survey } from '../dependents/survey.ts';
+import { RESPONSE_MS_MAX, type RequestContext } from '../request-context.ts';
+import type { UndoKind } from './kind.ts';
+
+/** For more topics, the commands that rewind consumers are not listed. */
+const COMMAND_TOPICS_MAX = 20;
+
+export const RETENTION_KIND: UndoKind<RetentionUndo> = {
+  refusal({ security, principal, metadata }, { topic, subject }) {
+    const user = principal?.();
+    if (user === undefined) return null;
+    if (topic === undefined)
+      return security.authorize(user, 'alterConfigs', CLUSTER) ?? security.authorize(user, 'alter', CLUSTER);
+    const resource = { type: 'topic', name: metadata.topic(topic)?.name ?? subject } as const;
+    return security.authorize(user, 'alterConfigs', resource) ?? security.authorize(user, 'read', resource);
+  },
+
+  *apply(context, entry, validateOnly) {
+    const all = yield* allTopics(context);
+    if (!all.ok) return all;
+    const topics = all.value.filter(({ shortened }) => shortened?.some(({ undo }) => undo === entry.id));
+    const survey = new Survey(context);
+    const starts = new Map((validateOnly ? [] : yield* survey.measure(topics)).map(({ log, begin }) => [log, begin]));
+    const undone = yield* wait<Result<unknown>>((resume) =>
+      askCatalog(
+        context,
+        { type: 'undoRetention', id: entry.id, validateOnly },
+        context.monotonic() + RESPONSE_MS_MAX,
+        resume,
+      ),
+    );
+    if (!undone.ok) return undone;
+    if (validateOnly)
+      return ok({ deleted: 0, effects: [], notes: [`About ${messagesText(entry.messages)} can be read again.`] });
+    const spans = (yield* survey.measure(topics))
+      .map((span) => ({ ...span, before: starts.get(span.log) ?? span.begin }))
+      .filter(({ begin, before }) => before > begin);
+    survey.note(`${messagesText(lengthOf(spans))} can be read again.`);
+    const effects = yield* skippedBy(context, survey, entry, topics, spans);
+    if (lengthOf(spans) > entry.messages)
+      survey.note('More messages expired after the change. A consumer that lagged behind may have skipped those too.');
+    return ok({ deleted: 0, effects, notes: survey.result().notes });
+  },
+};
+
+/** A consumer has skipped the records that it lacked at the change, and no longer waits for. */
+function* skippedBy(
+  context: RequestContext,
+  survey: Survey,
+  entry: RetentionUndo,
+  all: readonly Topic[],
+  spans: readonly OffsetSpan[],
+): Task<Effect[]> {
+  const topics = all.filter(({ id }) => spans.some(({ topic }) => topic === id));
+  if (topics.length === 0 || entry.dropped.length === 0) return [];
+  const waiting = yield* survey.consumers(topics, spans, false);
+  const isNamed = ({ kind, name }: Dependent): boolean =>
+    entry.dropped.some((one) => one.kind === kind && one.name === name);
+  const skipped = entry.dropped.flatMap(({ dropped, repeated: _, ...consumer }): Dependent[] => {
+    const own = waiting.filter(
+      (one) => one.kind === consumer.kind && (one.name === consumer.name || (consumer.name === '' && !isNamed(one))),
+    );
+    const unconsumed = own.reduce((left, one) => left - one.unconsumed, dropped);
+    return unconsumed > 0 ? [{ ...consumer, unconsumed }] : [];
+  });
+  const shown = survey.shown(skipped);
+  for (const consumer of shown) survey.note(yield* adviceFor(context, survey, consumer, topics, spans));
+  return shown.map(droppedFor);
+}
+
+function* adviceFor(
+  context: RequestContext,
+  survey: Survey,
+  consumer: Dependent,
+  topics: readonly Topic[],
+  spans: readonly OffsetSpan[],
+): Task<string> {
+  const { kind, name } = consumer;
+  const skipped = `Meanwhile, ${consumerText(consumer)} skipped ${messagesText(consumer.unconsumed)}.`;
+  const hasOffsets = kind === 'queue' && definitionOf(context.metadata.documents, name).kind === 'partition';
+  if (name === '' || (kind !== 'group' && !hasOffsets) || topics.length > COMMAND_TOPICS_MAX)
+    return `${skipped} They can be read from the topic.`;
+  const commands: string[] = [];
+  for (const topic of topics) {
+    const { dependents } = yield* survey.backlogs(
+      [topic],
+      spans.filter((span) => span.topic === topic.id),
+      true,
+    );
+    if (dependents.some((one) => one.kind === kind && one.name === name))
+      commands.push(`"callboard ${kind} reset ${name} --topic ${topic.name} --to beginning"`);
+  }
+  return commands.length === 0
+    ? skipped
+    : `${skipped} To get them, and the others again, run ${commands.join(' and ')}.`;
+}

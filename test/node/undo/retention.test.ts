@@ -1,0 +1,109 @@
+/** A shortened retention hides records at once, and can be taken back. */
+import anyTest from 'ava';
+import type { TopicSettings } from '../../../src/model/topic.ts';
+import { recordsIn, runCli, site } from '../../support/mirror/support.ts';
+import { until } from '../../support/until.ts';
+
+const test = anyTest.serial;
+const node = await site();
+const { admin, client } = node;
+anyTest.after.always(() => node.stop());
+
+const run = (words: string) => runCli([...words.split(' '), '--server', node.server]);
+const undoOf = ({ text }: { text: string }) => /callboard (undo apply \w+)/.exec(text)?.[1] ?? `no undo in: ${text}`;
+const beginOf = async (topic: string) => (await admin.offsets(topic, 'begin'))[0]?.offset;
+const startsAt = (topic: string, offset: number) =>
+  until(`${topic} to start at ${offset}`, async () => (await beginOf(topic)) === offset);
+
+/** Creates a topic with the records a, b and c, which are a minute old. */
+async function aged(topic: string, settings: Partial<TopicSettings> = {}) {
+  await admin.createTopic(topic, { settings });
+  const timestamp = Date.now() - 60_000;
+  await client.producer().sendBatch(['a', 'b', 'c'].map((value) => ({ topic, key: value, value, timestamp })));
+}
+
+test('the records vanish at once, and the undo brings them and the inherited setting back', async (t) => {
+  await aged('clicks', { keyIndex: true });
+  await admin.queues.declare('count', { topics: 'clicks' });
+  await admin.resetGroup('idle', 'clicks', 'begin').catch(() => {});
+  const mistake = await run('topic alter clicks --set retentionMs=7');
+  t.regex(mistake.text, /Deletes 3 messages/);
+  t.is(await beginOf('clicks'), 3);
+  t.deepEqual(await recordsIn(client, 'clicks'), []);
+  t.deepEqual(await Array.fromAsync(client.find({ topic: 'clicks', key: 'a' })), []);
+  t.like((await admin.describeTopic('clicks')).partitions[0], { begin: 3, bytes: 0 });
+  const [entry] = await admin.undo.list();
+  t.like(entry, { action: 'topic alter', subject: 'clicks', messages: 3 });
+  t.true((entry?.bytes ?? 0) > 0);
+  await admin.queues.purge('count');
+
+  const undone = await run(undoOf(mistake));
+  t.regex(undone.text, /queue count skipped 3 messages.*"callboard queue reset count --topic clicks --to beginning"/);
+  t.deepEqual(await recordsIn(client, 'clicks'), ['0:a', '1:b', '2:c']);
+  t.is((await Array.fromAsync(client.find({ topic: 'clicks', key: 'a' }))).length, 1);
+  await run('queue reset count --topic clicks --to beginning');
+  t.is((await admin.queues.describe('count')).ready, 3);
+  await run('config set topics.retentionMs 30d');
+  t.is((await admin.describeTopic('clicks')).topic.settings.retentionMs, 30 * 86_400_000);
+});
+
+test('raising the retention again shows no record, and the undo still does', async (t) => {
+  await aged('emptied');
+  const mistake = await run('topic alter emptied --set retentionMs=7');
+  await node.send('emptied', 'd');
+  await startsAt('emptied', 4);
+  await run('topic alter emptied --set retentionMs=-1');
+  t.is(await beginOf('emptied'), 4);
+  await run(undoOf(mistake));
+  t.is(await beginOf('emptied'), 0);
+  t.is((await admin.describeTopic('emptied')).topic.settings.retentionMs, -1, 'the longer retention stays');
+});
+
+test('two shortenings are undone newest first, and a deletion of records in between is final', async (t) => {
+  await aged('twice');
+  const first = await run('topic alter twice --set retentionMs=1h');
+  const second = await run('topic alter twice --set retentionMs=1s');
+  t.is(await node.trim('twice', 1), 0);
+  t.true((await run(undoOf(first))).text.includes(undoOf(second)));
+  await run(undoOf(second));
+  await run(undoOf(first));
+  t.deepEqual(await recordsIn(client, 'twice'), ['1:b', '2:c']);
+});
+
+test('a default is undone for all topics that follow it, also for one that was created meanwhile', async (t) => {
+  await aged('older');
+  const mistake = await run('config set topics.retentionMs 30');
+  await aged('newer');
+  await Promise.all([startsAt('older', 3), startsAt('newer', 3)]);
+  t.is((await run(undoOf(mistake))).code, 0);
+  t.deepEqual([await beginOf('older'), await beginOf('newer')], [0, 0]);
+  t.regex((await run('config get topics.retentionMs')).text, /30d/);
+});
+
+test('a limit on the size, and the end of keepUnconsumed, are undone too', async (t) => {
+  await admin.createTopic('large', { settings: { segmentBytes: 2 ** 20 } });
+  for (let count = 0; count < 4; count++) await node.send('large', 'x'.repeat(700_000));
+  await admin.alterTopic('large', { settings: { retentionBytes: 1 } });
+  t.true(((await beginOf('large')) ?? 0) > 0);
+  await aged('waiting', { keepUnconsumed: true });
+  await admin.queues.declare('slow', { topics: 'waiting' });
+  await admin.alterTopic('waiting', { settings: { retentionMs: 1_000 } });
+  t.is(await beginOf('waiting'), 0);
+  await admin.alterTopic('waiting', { settings: { keepUnconsumed: false } });
+  t.is(await beginOf('waiting'), 3);
+  for (const { id } of await admin.undo.list()) await admin.undo.apply(id);
+  t.deepEqual([await beginOf('large'), await beginOf('waiting')], [0, 0]);
+  t.is((await admin.queues.describe('slow')).ready, 3);
+});
+
+test('what is forgotten stays deleted, and a topic with eraseWithinMs keeps nothing', async (t) => {
+  await aged('forgotten');
+  const mistake = await run('topic alter forgotten --set retentionMs=7');
+  await run('topic alter forgotten --set retentionMs=7d');
+  await run(undoOf(mistake).replace('apply', 'forget'));
+  t.is(await beginOf('forgotten'), 3);
+  await aged('private', { eraseWithinMs: 60_000 });
+  t.regex((await run('topic alter private --set retentionMs=7')).text, /cannot be undone/);
+  t.regex((await run('topic alter forgotten --set cleanup=compact')).text, /latest message of each key cannot be undone/);
+  t.deepEqual(await admin.undo.list(), []);
+});
