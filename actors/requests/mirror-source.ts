@@ -31,6 +31,7 @@ import {
 } from '../../src/model/mirror/state.ts';
 import { pluginOfGroup, STREAM_POSITION } from '../../src/model/plugins.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
+import { undoEntries, undoEntry } from '../../src/model/undo.ts';
 import type { LogId } from '../../src/requests/backups.ts';
 import type { MirrorSourceReply, MirrorSourceRequest } from '../../src/requests/mirrors.ts';
 import { actorsInUse } from '../delivery/in-use.ts';
@@ -40,6 +41,7 @@ import { askAll } from './backup-cut.ts';
 import { askLog, writePins } from './backups.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
+const UNDOABLE_MAX = 20;
 const NAMES_MAX = 200;
 const CUT_MS_MAX = 5_000;
 /** The longest that a cut can delay a coordinator, if a node fails meanwhile. */
@@ -82,7 +84,27 @@ function factsOf({ metadata }: RequestContext, name: string): TopicFacts | undef
   const consumers = componentsOf(metadata.documents)
     .readersOf(name)
     .map(({ group }) => group);
-  return topic && { ...topic, consumers: consumers.sort(), attachments: Object.fromEntries(attachments) };
+  const undoable = (topic?.shortened ?? []).flatMap(({ undo }) => {
+    const entry = undoEntry(metadata.documents, undo);
+    return entry
+      ? {
+          id: undo,
+          action: entry.action,
+          subject: entry.subject,
+          at: entry.at,
+          messages: entry.messages,
+          bytes: entry.bytes,
+        }
+      : [];
+  });
+  return (
+    topic && {
+      ...topic,
+      ...(undoable.length > 0 && { undoable }),
+      consumers: consumers.sort(),
+      attachments: Object.fromEntries(attachments),
+    }
+  );
 }
 
 function* defer(context: RequestContext, names: readonly string[]): Handler {
@@ -149,7 +171,19 @@ function* cut(context: RequestContext, known: string): Handler {
   const markers = documents.list(FORMATS_DOCUMENTS).map(({ key }) => key);
   const counted = [AUTH_NAMESPACE, SCHEMAS_NAMESPACE, ...kinds.map(([, [namespace]]) => namespace)];
   const counters = Object.fromEntries(counted.map((namespace) => [namespace, documents.version(namespace)]));
-  return ok({ cut: { logs: logs.value, markers, version, counters, ...(definitions && { definitions }) } });
+  // A standby has its own entries for retentions, and its copy of a deleted topic stays anyway.
+  const entries = [...undoEntries(documents).values()].filter(({ kind }) => kind !== 'retention' && kind !== 'topic');
+  const undoable = entries.slice(-UNDOABLE_MAX).map(({ action, subject }) => `${action} ${subject}`);
+  return ok({
+    cut: {
+      logs: logs.value,
+      markers,
+      version,
+      counters,
+      ...(undoable.length > 0 && { undoable }),
+      ...(definitions && { definitions }),
+    },
+  });
 }
 
 /** As in a backup's cut, the state logs are held together. The payloads that they refer to were written before. */

@@ -46,7 +46,8 @@ export function keptRetention(settings: TopicSettings, shortenings: readonly Sho
   for (const shortening of shortenings) {
     const before = { ...settings, ...shortening.before };
     // Without keepUnconsumed the partition does not ask what is unconsumed, so it must keep all.
-    if (!mayExpire(before) || (before.keepUnconsumed && !settings.keepUnconsumed)) return { ...settings, cleanup: 'none' };
+    if (!mayExpire(before) || (before.keepUnconsumed && !settings.keepUnconsumed))
+      return { ...settings, cleanup: 'none' };
     retentionMs = longer(retentionMs, before.retentionMs);
     retentionBytes = longer(retentionBytes, before.retentionBytes);
   }

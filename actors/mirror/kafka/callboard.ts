@@ -3,6 +3,7 @@
 import type { AclRule } from '../../../src/model/access.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { type BatchSummary, COPIED_LOGS, type StateCut, type TopicFacts } from '../../../src/model/mirror/state.ts';
+import { checkTopicSettings, type Shortening } from '../../../src/model/topic.ts';
 import { mirrorSource } from '../../../src/protocols/kafka/calls/mirror-source.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -45,6 +46,9 @@ const isCount = (value: number): boolean => Number.isSafeInteger(value) && value
 const isText = (value: string): boolean => typeof value === 'string';
 const isJson = (text = ''): boolean => isText(text) && JSON.parse(text) !== null;
 
+const isShortening = ({ undo, before, changed, inherited, hiddenBefore = [] }: Shortening): boolean =>
+  [undo, ...changed, ...inherited].every(isText) && hiddenBefore.every(isCount) && checkTopicSettings(before).ok;
+
 const isTopic = ({
   id,
   partitions,
@@ -54,16 +58,23 @@ const isTopic = ({
   consumers = [],
   settings,
   attachments,
+  shortened = [],
+  undoable = [],
 }: TopicFacts): boolean =>
+  shortened.every(isShortening) &&
+  undoable.every(
+    ({ id, action, subject, at, messages, bytes }) =>
+      /^[\w-]{1,64}$/.test(id) && [id, action, subject].every(isText) && [at, messages, bytes].every(Number.isFinite),
+  ) &&
   [id, ...partitions, ...(origin ? origin.firstIds : []), ...(origin?.adoptedTo?.flat() ?? [])].every(isCount) &&
   [grownAt ?? 0, ...(origin?.copiedTo ?? [])].every(isCount) &&
   [...(origin?.adopted?.repeats ?? []), ...(origin?.adopted?.queues ?? [])].every(isText) &&
   [...own, ...consumers, settings.engine].every(isText) &&
   Object.values(attachments).every((json) => isJson(json));
 
-const isCut = ({ logs, markers, version, counters = {}, definitions = [] }: StateCut): boolean =>
+const isCut = ({ logs, markers, version, counters = {}, definitions = [], undoable = [] }: StateCut): boolean =>
   logs.every(([log, begin, end]) => COPIED_LOGS.includes(log) && isCount(begin) && isCount(end - begin)) &&
-  markers.every(isText) &&
+  [...markers, ...undoable].every(isText) &&
   isText(version) &&
   Object.values(counters).every(isCount) &&
   definitions.every(([key, json]) => isText(key) && isJson(json));

@@ -109,7 +109,11 @@ export function* previewPromotion(
     ...reported,
     complete: false,
     sourceSeenAt: sync.seenAt,
-    notes: [...(plan?.notes.slice(0, LISTED_MAX) ?? []), ...(options.force ? forcedNotes(sync, copying) : [])],
+    notes: [
+      ...(plan?.notes.slice(0, LISTED_MAX) ?? []),
+      ...undoNotes(sync),
+      ...(options.force ? forcedNotes(sync, copying) : []),
+    ],
     ...timesOf(host, sync, copying),
     ...copiedState(sync, plan, options.topics && copying),
     impact: promotionImpact(sync.mirror.name, reported, options, !options.force),
@@ -163,6 +167,7 @@ function* switchOver(
   notes.push(...(sync.findings.get('groups')?.notes ?? []), ...(plan?.notes.slice(0, LISTED_MAX) ?? []));
   const sealed = topics.filter(({ name }) => attachmentOf(host.metadata.documents, 'mode', name) === '"read-only"');
   if (sealed.length > 0) notes.push(`the mode of ${some(sealed.map(({ name }) => name))} is still read-only`);
+  notes.push(...undoNotes(sync));
   if (options.force) notes.push(...forcedNotes(sync, topics));
   // The promotion removes the evidence of a divergence.
   const doubt = hasDiverged(host, sync, topics) && { complete: false, diverged: true };
@@ -195,6 +200,11 @@ function hasDiverged(
 function timesOf(host: MirrorHost, { lags, offsets }: MirrorSync, topics: readonly Topic[]) {
   const seconds = topics.reduce((most, topic) => Math.max(most, lags.total(topic).lagSeconds), 0);
   return { recordsAt: Math.round(host.context.now() - 1_000 * seconds), offsetsAt: offsets.at };
+}
+
+function undoNotes({ state }: MirrorSync): string[] {
+  const actions = state.saved?.undoable ?? [];
+  return actions.length === 0 ? [] : [`what the source could still undo is final here: ${listed(actions).join(', ')}`];
 }
 
 /** What a forced promotion repeats beyond the last few seconds. */

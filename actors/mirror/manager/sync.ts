@@ -33,6 +33,7 @@ import { setState } from './definitions.ts';
 import { Lags } from './lag.ts';
 import { followLogStarts } from './log-starts.ts';
 import { copyAttachments } from './settings.ts';
+import { Shortenings } from './shortenings.ts';
 import { CopiedProgress, restoreSubscriptions } from './subscriptions.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
 
@@ -79,6 +80,7 @@ export interface Replacer {
 export class MirrorSync {
   mirror: Mirror;
   readonly lags: Lags;
+  readonly shortenings: Shortenings;
   readonly state: StateCopy;
   readonly reversal: Replacer;
   readonly offsets: OffsetsCopy;
@@ -109,6 +111,7 @@ export class MirrorSync {
     this.timeline = new Timeline(host, this);
     this.offsets = new OffsetsCopy(host, this);
     this.lags = new Lags(host);
+    this.shortenings = new Shortenings(host);
     this.state = new StateCopy(host, this);
     this.#adopter = new Adopter(host, this);
     this.reversal = replacerOf(this);
@@ -265,9 +268,11 @@ export class MirrorSync {
   *#copyTopics(described: ReadonlyMap<string, SourceTopic>): Task<Findings> {
     const host = this.#host;
     const { mirror } = this;
+    this.shortenings.beginRound();
     const plan = yield* planTopics(host, this.#source, mirror, described);
     const { follows, reversals, problems, notes } = plan;
     this.#isCallboard ||= plan.isCallboard;
+    this.shortenings.isBlind = plan.facts.length === 0 && this.state.withheld !== null;
     yield* host.map(follows, function* (step) {
       const changed = yield* attempt(host.changeTopic(step));
       if (changed instanceof MirrorError)
@@ -279,8 +284,10 @@ export class MirrorSync {
     });
     for (const facts of plan.facts) {
       const copy = host.metadata.topic(facts.name);
-      if (copy?.mirror?.id === mirror.id && copy.mirror.state === 'copying' && copy.origin?.topic === facts.id)
-        notes.push(...(yield* copyAttachments(host, facts, copy)));
+      if (copy?.mirror?.id !== mirror.id || copy.mirror.state !== 'copying' || copy.origin?.topic !== facts.id)
+        continue;
+      yield* this.shortenings.adopt(mirror, facts, copy);
+      notes.push(...(yield* copyAttachments(host, facts, copy)));
     }
     yield* this.reversal.freeze(reversals);
     if (follows.length > 0) yield* this.lags.measure(this.#source, this.copying, described);

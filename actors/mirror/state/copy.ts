@@ -178,8 +178,8 @@ export class StateCopy {
     const [regression] = regressionsOf(current, cut);
     if (regression !== undefined) throw sourceError(`the source shows an earlier state: ${regression.message}`);
     const isSame = (one?: StateCut): boolean =>
-      JSON.stringify([one?.logs, one?.version, one?.counters]) ===
-      JSON.stringify([cut.logs, cut.version, cut.counters]);
+      JSON.stringify([one?.logs, one?.version, one?.counters, one?.undoable]) ===
+      JSON.stringify([cut.logs, cut.version, cut.counters, cut.undoable]);
     if (isSame(current)) {
       if (this.held.some(({ isGone }) => !isGone)) yield* this.#readGoals();
       yield* this.#save(this.cuts);

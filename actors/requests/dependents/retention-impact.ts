@@ -1,5 +1,5 @@
 /** Counts what a change of topic settings deletes, and for whom. */
-import { type Task } from '../../messaging/task.ts';
+
 import {
   type Dependent,
   droppedFor,
@@ -13,6 +13,7 @@ import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
 import { isReadOnly } from '../../../src/model/mirror/link.ts';
 import { isCompacted, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
 import { topicLosses } from '../../../src/model/topic-losses.ts';
+import type { Task } from '../../messaging/task.ts';
 import { lengthOf, type Measured, type Survey } from './survey.ts';
 
 /** A topic as it is, and the settings that it would have. */

@@ -1,4 +1,5 @@
 /** The catalog's decisions about mirrored topics: the changes that a mirror makes, and those that it keeps clients from. */
+
 import { mapSameExchange, mapsExchange } from '../../model/amqp/mapping.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { Timestamp, TopicId } from '../../model/ids.ts';
@@ -7,17 +8,21 @@ import { type Mirror, mirrorNamed } from '../../model/mirror/documents.ts';
 import { isReadOnly, isRewound, isStateTopic, type StoredLink, type TopicOrigin } from '../../model/mirror/link.ts';
 import { prefixesOverlap } from '../../model/mqtt/mapping.ts';
 import type { Principal } from '../../model/principal.ts';
+import { withShortenings } from '../../model/shortened-retention.ts';
 import {
   type ConfigTextChange,
   type OwnSettings,
+  type Shortening,
   TOPIC_SETTING_NAMES,
   TOPIC_SETTINGS,
   type Topic,
   type TopicSettings,
 } from '../../model/topic.ts';
 import { effectiveDefaults, namesOf, picked } from '../../model/topic-defaults.ts';
+import { type RetentionUndo, undoKeepMs } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
+import { decideUndoStep, giveUp } from './undo.ts';
 
 export type MirrorStep =
   /** Creates the copy, or updates it. */
@@ -47,6 +52,22 @@ export type MirrorStep =
       readonly link: StoredLink | null;
       readonly origin?: TopicOrigin;
     }
+  /** The copy keeps what its source keeps for the undo of a shortened retention, with an entry of the same id. */
+  | {
+      readonly action: 'keep';
+      readonly topic: TopicId;
+      readonly mirror: string;
+      readonly shortening: Shortening;
+      readonly entry: RetentionUndo;
+    }
+  /** Moves the copy's start offsets, in either direction, and drops the shortenings that have `ended` at the source. */
+  | {
+      readonly action: 'hide';
+      readonly topic: TopicId;
+      readonly mirror: string;
+      readonly starts: readonly number[];
+      readonly ended: readonly string[];
+    }
   /** A replacement gets the name of its frozen topic, which is deleted. */
   | { readonly action: 'takeOver'; readonly topic: TopicId; readonly mirror: string }
   | { readonly action: 'remove'; readonly topic: TopicId; readonly mirror: string };
@@ -65,6 +86,7 @@ export function decideMirrorStep(
   if (freezes ? !mayFreeze(catalog, step.link) : link?.id !== step.mirror)
     return failed('INVALID_REQUEST', `topic ${before.name} does not belong to the mirror`);
   if (step.action === 'takeOver') return takeOver(catalog, before);
+  if (step.action === 'keep' || step.action === 'hide') return followShortening(catalog, before, step, defaults);
   if (step.action === 'remove') return ok({ records: [{ type: 'topicGone', id: before.id }], topic: before });
   return stored(
     nextVersion(before, {
@@ -92,6 +114,37 @@ function mayFreeze(catalog: Catalog, link: StoredLink): boolean {
 function mayFollow(catalog: Catalog, link: StoredLink): boolean {
   const mirror = mirrorOf(catalog, link);
   return mirror?.state === 'copying' || (link.replaces !== undefined && mirror?.rehearsal?.phase === 'preparing');
+}
+
+function followShortening(
+  catalog: Catalog,
+  before: Topic,
+  step: MirrorStep & { action: 'keep' | 'hide' },
+  defaults: TopicDefaults,
+): Result<CatalogDecision> {
+  if (before.mirror?.state !== 'copying') return failed('INVALID_REQUEST', `topic ${before.name} is no longer a copy`);
+  const { shortened = [], hiddenBefore } = before;
+  if (step.action === 'keep') {
+    const keeps = undoKeepMs(catalog.shared, defaults.undoKeepMs) > 0;
+    const entry = keeps ? decideUndoStep(catalog, { action: 'keep', entry: step.entry }) : ok([]);
+    const others = shortened.filter(({ undo }) => undo !== step.shortening.undo);
+    const topic = nextVersion(before, withShortenings(before, [...others, step.shortening], hiddenBefore));
+    return entry.ok ? ok({ records: [...entry.value, { type: 'topic', topic }], topic }) : entry;
+  }
+  const remaining = shortened.filter(({ undo }) => !step.ended.includes(undo));
+  const topic = nextVersion(before, withShortenings(before, remaining, step.starts));
+  const isShared = (id: string): boolean =>
+    [...catalog.topics()].some((other) => other !== before && other.shortened?.some(({ undo }) => undo === id));
+  return ok({
+    records: [
+      { type: 'topic', topic },
+      ...giveUp(
+        catalog,
+        step.ended.filter((id) => !isShared(id)),
+      ),
+    ],
+    topic,
+  });
 }
 
 function takeOver(catalog: Catalog, hidden: Topic): Result<CatalogDecision> {
@@ -147,7 +200,7 @@ function follow(
   const created = decideChange(catalog, create, defaults, now);
   if (!created.ok) return created;
   const times = { ...(grownAt && { grownAt }), ...(createdAt && { createdAt }) };
-  return stored({ ...created.value.topic, mirror: link, ...(origin && { origin }), ...times });
+  return stored({ ...withShortenings(created.value.topic, []), mirror: link, ...(origin && { origin }), ...times });
 }
 
 /** A copy is written to disk, so that it survives a restart of this cluster while the source is lost. */

@@ -6,6 +6,7 @@ import type { Documents, MetadataDocument } from '../metadata/documents.ts';
 import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queue.ts';
 import { mirroredDocuments } from '../state-kinds.ts';
 import type { Topic } from '../topic.ts';
+import type { UndoBase } from '../undo.ts';
 import type { Selection } from './documents.ts';
 import { MIRROR_DOCUMENTS } from './link.ts';
 
@@ -35,6 +36,8 @@ export function attachmentOf(documents: Documents, kind: Attachment, topic: stri
 export interface TopicFacts extends Topic {
   /** The groups of the plugins and connectors that read it. */
   readonly consumers?: readonly string[];
+  /** The entries of those in `shortened` that can still be undone. */
+  readonly undoable?: readonly Pick<UndoBase, 'id' | 'action' | 'subject' | 'at' | 'messages' | 'bytes'>[];
   /** Of the mirror that it was promoted from. Only the first such topic in a response has it. */
   readonly selection?: Selection | undefined;
   readonly attachments: Readonly<Partial<Record<Attachment, string | undefined>>>;
@@ -52,6 +55,8 @@ export interface StateCut {
   readonly version: string;
   /** The versions of some namespaces of metadata, which only rise. Absent if the source is older than 0.6.0. */
   readonly counters?: Readonly<Record<string, number>>;
+  /** The latest actions that only the source can undo, such as `queue purge mails`. */
+  readonly undoable?: readonly string[];
   /** JSON by `KIND/NAME`. Absent if the mirror has this version. */
   readonly definitions?: readonly (readonly [string, string])[];
 }

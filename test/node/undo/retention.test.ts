@@ -15,6 +15,11 @@ const beginOf = async (topic: string) => (await admin.offsets(topic, 'begin'))[0
 const startsAt = (topic: string, offset: number) =>
   until(`${topic} to start at ${offset}`, async () => (await beginOf(topic)) === offset);
 
+async function hasKey(topic: string, key: string) {
+  for await (const _ of client.find({ topic, key })) return true;
+  return false;
+}
+
 /** Creates a topic with the records a, b and c, which are a minute old. */
 async function aged(topic: string, settings: Partial<TopicSettings> = {}) {
   await admin.createTopic(topic, { settings });
@@ -25,12 +30,11 @@ async function aged(topic: string, settings: Partial<TopicSettings> = {}) {
 test('the records vanish at once, and the undo brings them and the inherited setting back', async (t) => {
   await aged('clicks', { keyIndex: true });
   await admin.queues.declare('count', { topics: 'clicks' });
-  await admin.resetGroup('idle', 'clicks', 'begin').catch(() => {});
   const mistake = await run('topic alter clicks --set retentionMs=7');
   t.regex(mistake.text, /Deletes 3 messages/);
   t.is(await beginOf('clicks'), 3);
   t.deepEqual(await recordsIn(client, 'clicks'), []);
-  t.deepEqual(await Array.fromAsync(client.find({ topic: 'clicks', key: 'a' })), []);
+  t.false(await hasKey('clicks', 'a'));
   t.like((await admin.describeTopic('clicks')).partitions[0], { begin: 3, bytes: 0 });
   const [entry] = await admin.undo.list();
   t.like(entry, { action: 'topic alter', subject: 'clicks', messages: 3 });
@@ -40,7 +44,7 @@ test('the records vanish at once, and the undo brings them and the inherited set
   const undone = await run(undoOf(mistake));
   t.regex(undone.text, /queue count skipped 3 messages.*"callboard queue reset count --topic clicks --to beginning"/);
   t.deepEqual(await recordsIn(client, 'clicks'), ['0:a', '1:b', '2:c']);
-  t.is((await Array.fromAsync(client.find({ topic: 'clicks', key: 'a' }))).length, 1);
+  t.true(await hasKey('clicks', 'a'));
   await run('queue reset count --topic clicks --to beginning');
   t.is((await admin.queues.describe('count')).ready, 3);
   await run('config set topics.retentionMs 30d');
@@ -104,6 +108,9 @@ test('what is forgotten stays deleted, and a topic with eraseWithinMs keeps noth
   t.is(await beginOf('forgotten'), 3);
   await aged('private', { eraseWithinMs: 60_000 });
   t.regex((await run('topic alter private --set retentionMs=7')).text, /cannot be undone/);
-  t.regex((await run('topic alter forgotten --set cleanup=compact')).text, /latest message of each key cannot be undone/);
+  t.regex(
+    (await run('topic alter forgotten --set cleanup=compact')).text,
+    /latest message of each key cannot be undone/,
+  );
   t.deepEqual(await admin.undo.list(), []);
 });

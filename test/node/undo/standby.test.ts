@@ -1,0 +1,58 @@
+/** A standby follows a mistake at its source, and then the undo. */
+import test, { type ExecutionContext } from 'ava';
+import { caughtUp, problemOf, recordsIn, runCli, site } from '../../support/mirror/support.ts';
+import { until } from '../../support/until.ts';
+
+type Site = Awaited<ReturnType<typeof site>>;
+
+const run = (node: Site, words: string) => runCli([...words.split(' '), '--server', node.server]);
+const undoOf = ({ text }: { text: string }) => /callboard (undo apply \w+)/.exec(text)?.[1] ?? `no undo in: ${text}`;
+const startsAt = ({ admin }: Site, offset: number) =>
+  until(`the copy to start at ${offset}`, async () => (await admin.offsets('orders', 'begin'))[0]?.offset === offset);
+
+/** Both sites have the topic `orders` with the records a, b and c. */
+async function pair(t: ExecutionContext) {
+  const [primary, standby] = await Promise.all([site(), site()]);
+  t.teardown(() => Promise.all([primary.stop(), standby.stop()]));
+  await primary.send('orders', 'a', 'b', 'c');
+  await standby.mirrors.create('dr', { from: primary.from, topics: ['*'] });
+  await caughtUp(standby.client, 'dr');
+  const isEqual = () =>
+    until('an equal copy without problems', async () => {
+      const { problems, lagRecords } = await standby.mirrors.status('dr');
+      return (
+        problems.length === 0 &&
+        lagRecords === 0 &&
+        /Both sides are equal/.test((await standby.run('verify', 'dr')).text)
+      );
+    });
+  return { primary, standby, isEqual };
+}
+
+test('its start follows a shortened retention and the undo, also after it was overtaken', async (t) => {
+  const { primary, standby, isEqual } = await pair(t);
+  const mistake = await run(primary, 'topic alter orders --set retentionMs=7');
+  await startsAt(standby, 3);
+  t.regex((await run(standby, undoOf(mistake))).text, /undo the change at its source/);
+  await standby.mirrors.pause('dr');
+  await primary.send('orders', 'd');
+  await startsAt(primary, 4);
+  await standby.mirrors.resume('dr');
+  t.is((await problemOf(standby.client, 'dr')).cause, 'overtaken');
+
+  await run(primary, undoOf(mistake));
+  await startsAt(standby, 0);
+  await isEqual();
+  await until('the standby to give up its entry', async () => (await standby.admin.undo.list()).length === 0);
+  t.deepEqual(await recordsIn(standby.client, 'orders'), ['0:a', '1:b', '2:c', '3:d']);
+});
+
+test('after its promotion, it undoes a shortened default itself', async (t) => {
+  const { primary, standby } = await pair(t);
+  const mistake = await run(primary, 'config set topics.retentionMs 7');
+  await startsAt(standby, 3);
+  await standby.mirrors.promote('dr', { force: true });
+  t.is((await run(standby, undoOf(mistake))).code, 0);
+  t.deepEqual(await recordsIn(standby.client, 'orders'), ['0:a', '1:b', '2:c']);
+  t.is((await standby.admin.describeTopic('orders')).topic.settings.retentionMs, 7 * 86_400_000);
+});
