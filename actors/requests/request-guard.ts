@@ -159,7 +159,11 @@ function audited(security: ConnectionSecurity, principal: Principal, request: Co
   return (reply, holds) => {
     const outcomes = (reply !== null && 'parts' in reply ? reply.parts : [reply]) as ({ fault?: Fault } | null)[];
     const error = outcomes.every((outcome) => outcome?.fault) ? outcomes[0]?.fault?.code : undefined;
-    security.audit(principal, { operation, resource, details, error });
+    // They come first, because long details are cut off.
+    const previous = reply?.call === 'resetGroup' && {
+      previous: reply.parts.flatMap((part) => ('from' in part ? [[part.topic, part.partition, part.from]] : [])),
+    };
+    security.audit(principal, { operation, resource, details: { ...previous, ...details }, error });
     done(reply, holds);
   };
 }

@@ -53,6 +53,7 @@ import { schedulingCall } from './scheduling.ts';
 import { settingsCall } from './settings.ts';
 import { Topics } from './topics.ts';
 import { transactionCall } from './transactions.ts';
+import { undoableGroupCall } from './undo/offsets.ts';
 import { undoCall } from './undo/undo.ts';
 
 type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
@@ -164,18 +165,18 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   keepAlive: groupCallWithRocketmq,
   leaveGroup: groupCallWithRocketmq,
   commit: groupCallWithRocketmq,
-  commitOffsets: groupCallWithRocketmq,
+  commitOffsets: undoableGroupCall,
   commitInTransaction: groupCallWithRocketmq,
   committed: groupCallWithRocketmq,
-  dropOffsets: groupCallWithRocketmq,
-  resetGroup: groupCallWithRocketmq,
+  dropOffsets: undoableGroupCall,
+  resetGroup: undoableGroupCall,
   groups: groupCallWithRocketmq,
   alteredGroups: groupCallWithRocketmq,
   describeGroup: groupCallWithRocketmq,
-  inspectGroup: groupCallWithRocketmq,
+  inspectGroup: undoableGroupCall,
   groupSettings: groupCallWithRocketmq,
   alterGroup: groupCallWithRocketmq,
-  deleteGroup: groupCallWithRocketmq,
+  deleteGroup: undoableGroupCall,
   shareHeartbeat: groupCallWithRocketmq,
   describeShareGroup: groupCallWithRocketmq,
   topics: (context, _request, done) => topics(context, done),

@@ -31,7 +31,7 @@ interface RocketmqGroup {
 const NO_BYTES = new Uint8Array(0);
 
 const orNone = <T>(result: Result<T[]>): T[] => (result.ok ? result.value : []);
-const keyOf = ({ topic, partition }: TopicIdPartition): string => `${topic} ${partition}`;
+export const keyOf = ({ topic, partition }: TopicIdPartition): string => `${topic} ${partition}`;
 const isUnknown = (reply: Outcome): boolean => reply?.call === 'refused' && reply.fault.code === 'UNKNOWN_GROUP';
 
 function lookUp(context: RequestContext, group: string, then: (found: RocketmqGroup) => void): void {
@@ -200,7 +200,7 @@ function change(context: RequestContext, request: Change, done: Done): void {
 }
 
 /** Kafka's AlterConsumerGroupOffsets is a commit without a member. */
-const isFromOutside = (request: RequestOf<'commitOffsets'>): boolean =>
+export const isFromOutside = (request: RequestOf<'commitOffsets'>): boolean =>
   request.generation < 0 && request.member === '' && request.isRocketmq !== true;
 
 export function groupCallWithRocketmq(context: RequestContext, request: GroupRequest, done: Done): void {

@@ -27,6 +27,7 @@ import type { TopicPartition } from './message.ts';
 import { MirrorAdmin } from './mirrors.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
+import { type UndoField, undoing } from './operations/undo.ts';
 import { advice, CALL_OPTIONS, callOptions, checkOptions } from './option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from './position.ts';
 import { DeadLetters } from './queue/dead-letters.ts';
@@ -258,13 +259,13 @@ export class Admin {
     group: string,
     topic: string,
     to: Position,
-    options: { readonly partitions?: readonly number[]; readonly dryRun?: boolean } & CallOptions = {},
+    options: { readonly partitions?: readonly number[]; readonly dryRun?: boolean } & CallOptions & UndoField = {},
   ): Promise<readonly ResetPartition[]> {
     checkOptions(
       this.#connection.reporter,
       'admin.resetGroup()',
       options,
-      callOptions('partitions dryRun', { strict: true }),
+      callOptions('partitions dryRun undo', { strict: true }),
     );
     const { partitions, dryRun = false, ...call } = options;
     const known = await this.#topics.refresh(topic, call);
@@ -274,7 +275,7 @@ export class Admin {
       partition: id<PartitionIndex>(partition),
       to: typeof to === 'object' && 'offset' in to ? { offset: wireOffset(to.offset) } : wirePosition(to),
     }));
-    const reply = await this.#connection.call({ call: 'resetGroup', group, places, dryRun }, call);
+    const reply = await this.#connection.call({ call: 'resetGroup', group, places, dryRun, ...undoing(options) }, call);
     return reply.parts.map((part) =>
       'fault' in part
         ? { topic, partition: part.partition, from: -1, to: -1, error: CallboardError.from(part.fault) }

@@ -4,7 +4,7 @@
  */
 
 import { supports } from './features.ts';
-import type { TopicId } from './ids.ts';
+import type { PartitionIndex, TopicId } from './ids.ts';
 import type { Effect } from './impact.ts';
 import type { Documents } from './metadata/documents.ts';
 import type { TopicSettings } from './topic.ts';
@@ -56,8 +56,17 @@ export interface QueueUndo extends UndoBase {
   readonly kind: 'queue';
 }
 
+/** An offset of -1 stands for a partition in which the group had none. */
+export type KeptOffset = readonly [partition: PartitionIndex, offset: number, leaderEpoch?: number, metadata?: string];
+
 export interface OffsetsUndo extends UndoBase {
   readonly kind: 'offsets';
+  /** The right on the group that the action has needed. */
+  readonly needs: 'read' | 'delete';
+  readonly offsets: readonly (readonly [TopicId, readonly KeptOffset[]])[];
+  readonly lacksMetadata?: true;
+  /** Set if the action only moved offsets forward: when its connection was opened. */
+  readonly advancedBy?: number;
 }
 
 export type UndoEntry = TopicUndo | RetentionUndo | QueueUndo | OffsetsUndo;

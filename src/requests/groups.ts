@@ -180,8 +180,10 @@ export interface ResetGroupRequest {
   readonly places: readonly (TopicIdPartition & { readonly to: OffsetAt | { readonly offset: Offset } })[];
   /** Return the new offsets without committing them. */
   readonly dryRun: boolean;
-  /** Added by the broker for a group that RocketMQ consumers pop, which need not have committed any offset. */
+  /** Added by the broker for a group that was deleted, or that RocketMQ consumers pop without having committed an offset. */
   readonly creates?: true;
+  /** The id of the entry that keeps the former offsets. */
+  readonly undo?: string;
 }
 export interface ResetGroupReply {
   readonly call: 'resetGroup';
@@ -220,6 +222,8 @@ export interface AlterGroupReply {
 export interface DeleteGroupRequest extends ValidateOnly {
   readonly call: 'deleteGroup';
   readonly group: string;
+  /** The id of the entry that keeps the offsets. With `true`, the broker chooses it. */
+  readonly undo?: string | true;
 }
 export interface DeleteGroupReply {
   readonly call: 'deleteGroup';

@@ -1,8 +1,10 @@
 /** What each kind of undo entry provides, and the calls that the kinds share. */
+
 import type { UndoStep } from '../../../src/core/catalog/undo.ts';
-import type { Fault, Result } from '../../../src/model/faults.ts';
+import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
+import type { TopicId } from '../../../src/model/ids.ts';
 import type { Impact } from '../../../src/model/impact.ts';
-import { type UndoEntry, undoKeepMs } from '../../../src/model/undo.ts';
+import { type UndoEntry, undoEntries, undoKeepMs } from '../../../src/model/undo.ts';
 import { askCatalog } from '../../messaging/ask-catalog.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { RESPONSE_MS_MAX, type RequestContext } from '../request-context.ts';
@@ -20,3 +22,14 @@ export const keepMsOf = ({ metadata, settings }: Pick<RequestContext, 'metadata'
 /** Stores, replaces or gives up entries. Every shard knows the change when this returns. */
 export const changeEntries = (context: RequestContext, step: UndoStep): Task<Result<unknown>> =>
   wait((resume) => askCatalog(context, { type: 'undo', step }, context.monotonic() + RESPONSE_MS_MAX, resume));
+
+/** Refuses an undo that needs a deleted topic which can still be brought back, because the entry would be used up for nothing. */
+export function deletedTopicOf({ metadata }: RequestContext, topics: readonly TopicId[]): Fault | null {
+  for (const entry of undoEntries(metadata.documents).values())
+    if (entry.kind === 'topic' && topics.includes(Reflect.get(entry, 'topic')))
+      return fault(
+        'UNKNOWN_TOPIC',
+        `a topic that this undo needs was deleted; first run "callboard undo apply ${entry.id}" or "callboard undo forget ${entry.id}"`,
+      );
+  return null;
+}

@@ -7,12 +7,13 @@ import type { Undoable, UndoReply, UndoRequest } from '../../../src/requests/und
 import { runTask, type Task } from '../../messaging/task.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { changeEntries, keepMsOf, type UndoKind } from './kind.ts';
+import { OFFSETS_KIND } from './offsets.ts';
 import { RETENTION_KIND } from './retention.ts';
 
 const KINDS: { readonly [Kind in UndoEntry['kind']]?: UndoKind<Extract<UndoEntry, { kind: Kind }>> } = {
   // topic
   retention: RETENTION_KIND,
-  // queue, offsets
+  offsets: OFFSETS_KIND,
 };
 
 const kindOf = ({ kind }: UndoEntry) => KINDS[kind] as UndoKind<UndoEntry> | undefined;

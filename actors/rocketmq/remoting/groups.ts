@@ -1,12 +1,14 @@
 /** Administration of subscription groups. A group needs no configuration to be used. */
+
 import { LEASE_MS_MAX } from '../../../src/model/queue-settings.ts';
 import { quoteShort } from '../../../src/model/text.ts';
-import { invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
+import { invalid, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import { Fields, INT32_MAX, jsonBody, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
 import { groupCall } from '../../requests/groups.ts';
+import { keepOffsets } from '../../requests/undo/offsets.ts';
 import type { Caller } from '../caller.ts';
 import { GROUP_DOCUMENTS, type GroupConfig, groupConfig, writeConfig } from '../configs.ts';
 import { allMembers } from '../memberships.ts';
@@ -111,10 +113,10 @@ export function* deleteGroup({ fields, caller }: Exchange): Task<Outgoing> {
   const { session } = caller;
   caller.requireAudited('deleteGroup', 'delete', 'group', group);
   if (fields.flag('cleanOffset') || fields.flag('removeOffset')) {
+    const context = session.connection.requestContext;
+    unwrap(yield* keepOffsets(context, { group, needs: 'delete' }));
     // Unlike Callboard's own request, this one also deletes a group whose consumers are connected.
-    const outcome = yield* attempt(
-      replyOf((done) => groupCall(session.connection.requestContext, { call: 'deleteGroup', group }, done)),
-    );
+    const outcome = yield* attempt(replyOf((done) => groupCall(context, { call: 'deleteGroup', group }, done)));
     if (outcome instanceof RocketmqError && outcome.kind !== 'unknownGroup') throw outcome;
     for (const { queue } of (yield* session.call({ call: 'listQueues', name: group })).queues)
       yield* session.call({ call: 'deleteQueue', queue });

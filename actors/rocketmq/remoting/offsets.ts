@@ -1,7 +1,8 @@
 /** The requests for the offsets of queues and groups. */
+
 import { id, type Offset, type TopicId } from '../../../src/model/ids.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import { invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
+import { invalid, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import { jsonBody, offsetTableBody } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import {
@@ -13,6 +14,7 @@ import {
 } from '../../../src/protocols/rocketmq/names.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { Task } from '../../messaging/task.ts';
+import { keepOffsets } from '../../requests/undo/offsets.ts';
 import { type Caller, queueOf, queuesOf, topicDeleted } from '../caller.ts';
 import { GROUP_DOCUMENTS, topicConfig } from '../configs.ts';
 import { askRegistry } from '../memberships.ts';
@@ -215,6 +217,7 @@ export function* resetOffsets({ fields, caller }: Exchange): Task<Outgoing> {
   caller.require('read', 'group', group);
   caller.requireTopic('read', topic);
   if (!exists) throw new RocketmqError('unknownGroup', `group ${group} does not exist`);
+  unwrap(yield* keepOffsets(caller.session.connection.requestContext, { group, needs: 'read', places: after }));
   yield* reset(caller, group, after);
   if (caller.isDeleted(topic)) throw topicDeleted(topic);
   yield* askRegistry(caller.session, { type: 'push', roster: `pull:${group}`, frame: jsonBody(after) });

@@ -1,4 +1,5 @@
 /** The operations on a consumer group. */
+
 import { impactUnknown } from '../../model/dependents.ts';
 import type { Effect, Impact } from '../../model/impact.ts';
 import { countText } from '../../model/impact-text.ts';
@@ -7,6 +8,7 @@ import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
 import type { Position } from '../position.ts';
 import { type Consumer, type Run, sum, tryRead, validating } from './operation.ts';
+import { type UndoField, withUndo } from './undo.ts';
 
 /** The group of a plugin or connector is named as that component. */
 export const groupConsumer = (name: string, group: GroupDescription | CallboardError): Consumer =>
@@ -22,9 +24,12 @@ async function replayNotes(client: Client, { kind, name, dropped, repeated }: Ef
   ];
 }
 
-export async function deleteGroup(client: Client, name: string, run: Run): Promise<Impact> {
+export const deleteGroup = (client: Client, name: string, run: Run): Promise<Impact> =>
+  withUndo(client, run, (undo) => deleteOffsets(client, name, run, undo));
+
+async function deleteOffsets(client: Client, name: string, run: Run, undo: UndoField): Promise<Impact> {
   const group = await tryRead(run, (limits) => client.admin().describeGroup(name, limits));
-  await client.call({ call: 'deleteGroup', group: name, ...validating(run) }, run.limits);
+  await client.call({ call: 'deleteGroup', group: name, ...validating(run), ...undo }, run.limits);
   if (group instanceof CallboardError) return impactUnknown(group);
   const positions = group.partitions
     .filter(({ committed }) => committed >= 0)
@@ -38,15 +43,21 @@ export async function deleteGroup(client: Client, name: string, run: Run): Promi
   return { deleted: 0, effects: [effect], notes };
 }
 
-export async function resetGroup(
+type Reset = { topic: string; to: Position; partitions?: readonly number[] | undefined };
+
+export const resetGroup = (client: Client, name: string, reset: Reset, run: Run) =>
+  withUndo(client, run, (undo) => resetOffsets(client, name, reset, run, undo));
+
+async function resetOffsets(
   client: Client,
   name: string,
-  { topic, to, partitions }: { topic: string; to: Position; partitions?: readonly number[] | undefined },
+  { topic, to, partitions }: Reset,
   run: Run,
+  undo: UndoField,
 ): Promise<{ partitions: (ResetPartition & { dropped: number; repeated: number })[]; impact: Impact }> {
   const admin = client.admin();
   const group = await tryRead(run, (limits) => admin.describeGroup(name, limits));
-  const options = { ...(partitions && { partitions }), dryRun: run.dryRun === true, ...run.limits };
+  const options = { ...(partitions && { partitions }), dryRun: run.dryRun === true, ...run.limits, ...undo };
   const known = group instanceof CallboardError ? [] : group.partitions.filter((part) => part.topic === topic);
   const ranges = new Map(known.map((part) => [part.partition, part]));
   const parts = (await admin.resetGroup(name, topic, to, options)).map((part) => {

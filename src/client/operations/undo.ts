@@ -7,6 +7,9 @@ import { type Run, tryRead } from './operation.ts';
 /** Spread it into the action's requests. It is empty if the cluster keeps nothing, because a node of 0.5.0 would refuse the field. */
 export type UndoField = { readonly undo?: string };
 
+/** Picks the field from the options of a method. */
+export const undoing = (options: UndoField | undefined): UndoField => (options?.undo ? { undo: options.undo } : {});
+
 const NO_OFFER = 'No undo is offered. An administrator can check with "callboard undo list" whether anything was kept.';
 
 /** Runs an action, and adds to its impact how it is taken back. */

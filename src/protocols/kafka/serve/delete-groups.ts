@@ -8,7 +8,7 @@ import { deleteShareGroup, groupError } from '../share/membership.ts';
 
 export const serveDeleteGroups = service(deleteGroups, function* (request) {
   const names = [...new Set(request.groupsNames)];
-  const replies = names.length === 0 ? [] : yield names.map((group) => ({ call: 'deleteGroup', group }));
+  const replies = names.length === 0 ? [] : yield names.map((group) => ({ call: 'deleteGroup', group, undo: true }));
   const results = [];
   for (const [index, groupId] of names.entries()) {
     const reply = resultOf('deleteGroup', replies[index]);

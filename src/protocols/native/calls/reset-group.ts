@@ -1,11 +1,13 @@
 /** resetGroup: committed offsets set by an admin, while the group has no members. */
+
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import type { ResetGroupReply, ResetGroupRequest } from '../../../requests/request.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName, offsetAt, offsetOrNone, partitionFault, partitionFields, parts } from '../common-shapes.ts';
-import { byField, flag, natural, struct } from '../shape.ts';
+import { byField, flag, natural, optional, struct } from '../shape.ts';
+import { undoId } from './undo.ts';
 
 const to = byField('offset', struct<{ readonly offset: Offset }>({ offset: natural() }), offsetAt);
 type Moved = TopicIdPartition & { readonly from: number; readonly to: Offset };
@@ -19,6 +21,7 @@ export const resetGroup: Call<'resetGroup'> = {
       group: groupName,
       places: parts(struct<ResetGroupRequest['places'][number]>({ ...partitionFields, to })),
       dryRun: flag,
+      undo: optional(undoId),
     }),
   ),
   reply: plain<'resetGroup', ResetGroupReply>(

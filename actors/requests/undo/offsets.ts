@@ -1,0 +1,246 @@
+/**
+ * Keeps a group's positions before an operator resets or deletes them, and commits them again. They are in the entry
+ * itself, which is stored before the change and deleted again if the change is refused.
+ */
+import type { Action } from '../../../src/model/access.ts';
+import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
+import type { Offset } from '../../../src/model/ids.ts';
+import type { Impact } from '../../../src/model/impact.ts';
+import { countText } from '../../../src/model/impact-text.ts';
+import { KIB } from '../../../src/model/limits.ts';
+import { type KeptOffset, newUndoId, type OffsetsUndo, undoEntries } from '../../../src/model/undo.ts';
+import type { Reply, ReplyOf } from '../../../src/requests/request.ts';
+import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
+import type { GroupRequest } from '../../coordinator/contract.ts';
+import { runTask, type Task, wait } from '../../messaging/task.ts';
+import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import { denyAfterWait } from '../request-guard.ts';
+import { groupCallWithRocketmq, isFromOutside, keyOf } from '../rocketmq-groups.ts';
+import { changeEntries, deletedTopicOf, keepMsOf, type UndoKind } from './kind.ts';
+
+type Change = Extract<GroupRequest, { readonly call: 'resetGroup' | 'deleteGroup' | 'dropOffsets' | 'commitOffsets' }>;
+type Position = ReplyOf<'committed'>['parts'][number];
+
+export interface OffsetsChange {
+  readonly group: string;
+  readonly needs: OffsetsUndo['needs'];
+  readonly id?: string;
+  /** Absent if the whole group is deleted. `offset` is the new position, where that is known in advance. */
+  readonly places?: readonly (TopicIdPartition & { readonly offset?: number })[];
+}
+
+/** Beyond this, an entry leaves out the metadata of the commits. A document then holds about 30,000 partitions. */
+const WITH_METADATA_CHARS_MAX = 256 * KIB;
+/** The default client id of Kafka's admin client, and so of `kafka-consumer-groups`. */
+const ADMIN_CLIENT = /^adminclient-/;
+
+/** Whether a connection has described a group before its first commit. Tools do that, and consumers do not. */
+const hasDescribedFirst = new WeakMap<RequestContext, boolean>();
+
+function* ask<R extends GroupRequest>(context: RequestContext, request: R): Task<Result<ReplyOf<R['call']>>> {
+  const reply = yield* wait<Reply | null>((resume) => groupCallWithRocketmq(context, request, resume));
+  return reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(reply as ReplyOf<R['call']>);
+}
+
+const faultsIn = (reply: object | null): (Fault | undefined)[] =>
+  ((reply !== null && 'parts' in reply ? reply.parts : [reply]) as ({ fault?: Fault } | null)[]).map(
+    (part) => part?.fault,
+  );
+
+/** Serves the calls that change a group's positions, and the one by which an admin tool shows itself. */
+export function undoableGroupCall(context: RequestContext, request: GroupRequest, done: Done): void {
+  const { call } = request;
+  if (!hasDescribedFirst.has(context)) hasDescribedFirst.set(context, call === 'inspectGroup');
+  const isChange =
+    call === 'resetGroup' || call === 'deleteGroup' || call === 'dropOffsets' || call === 'commitOffsets';
+  const change = isChange ? operatorsChange(context, request) : null;
+  const allowed =
+    call === 'resetGroup' && wasDeleted(context, request.group) ? { ...request, creates: true as const } : request;
+  if (change === null) groupCallWithRocketmq(context, allowed, done);
+  else
+    runTask(changeUndoably(context, allowed, change), (reply) =>
+      reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault),
+    );
+}
+
+const entriesOf = ({ metadata }: RequestContext, group: string): OffsetsUndo[] =>
+  [...undoEntries(metadata.documents).values()].filter(
+    (entry): entry is OffsetsUndo => entry.kind === 'offsets' && entry.subject === group,
+  );
+
+/** A reset of any other unknown group is refused, because the name is probably misspelt. */
+const wasDeleted = (context: RequestContext, group: string): boolean => entriesOf(context, group).length > 0;
+
+/** Null for what an application does. */
+function operatorsChange(context: RequestContext, request: Change): OffsetsChange | null {
+  const { group } = request;
+  if (request.call === 'dropOffsets') return { group, needs: 'delete', places: request.places };
+  if (request.call === 'commitOffsets') {
+    const isTool = isFromOutside(request) && (hasDescribedFirst.get(context) || ADMIN_CLIENT.test(context.client()));
+    return isTool ? { group, needs: 'read', places: request.offsets } : null;
+  }
+  const { undo } = request;
+  if (undo === undefined || (request.call === 'resetGroup' ? request.dryRun : request.validateOnly)) return null;
+  const named = { group, ...(undo !== true && { id: undo }) };
+  return request.call === 'resetGroup'
+    ? { ...named, needs: 'read', places: request.places }
+    : { ...named, needs: 'delete' };
+}
+
+function* changeUndoably(context: RequestContext, request: GroupRequest, change: OffsetsChange): Task<Result<Reply>> {
+  const kept = yield* keepOffsets(context, change);
+  if (!kept.ok) return kept;
+  const { previous, created } = kept.value;
+  const reply = yield* ask(context, request);
+  const faults = reply.ok ? faultsIn(reply.value) : [reply.fault];
+  // After a timeout or a failover, the change may have been made.
+  const isRefused = faults.every((one) => one?.retryable === false || one?.code === 'GROUP_NOT_EMPTY');
+  if (isRefused && created !== undefined) yield* changeEntries(context, { action: 'forget', ids: [created] });
+  const principal = context.principal?.();
+  if (request.call === 'commitOffsets' && principal !== undefined && previous.length > 0)
+    context.security.audit(principal, {
+      operation: 'resetGroup',
+      resource: { type: 'group', name: change.group },
+      details: {
+        previous: previous.map(({ topic, partition, offset }) => [topic, partition, offset]),
+        offsets: request.offsets.map(({ topic, partition, offset }) => [topic, partition, offset]),
+      },
+      error: faults.every(Boolean) ? faults[0]?.code : undefined,
+    });
+  return reply as Result<Reply>;
+}
+
+/**
+ * Stores the positions that a change will replace. If the entry cannot be stored, the change goes ahead without one.
+ * @returns those positions, or none for a routine change, and the id of the entry if this call has created it.
+ */
+export function* keepOffsets(
+  context: RequestContext,
+  { group, needs, places, id: given }: OffsetsChange,
+): Task<Result<{ readonly previous: readonly Position[]; readonly created?: string }>> {
+  const isKept = keepMsOf(context) > 0;
+  if (!isKept && !context.security.audits) return ok({ previous: [] });
+  const committed = yield* ask(context, { call: 'committed', group });
+  if (!committed.ok) return committed;
+  const present = new Map(committed.value.parts.map((part) => [keyOf(part), part]));
+  const at = ({ topic, partition }: TopicIdPartition): Position =>
+    present.get(keyOf({ topic, partition })) ?? { topic, partition, offset: -1, metadata: '' };
+  const previous = places?.filter((place) => place.offset !== at(place).offset).map(at) ?? [...present.values()];
+  const earlier = entriesOf(context, group);
+  // A program such as MirrorMaker advances groups with an admin client all day.
+  const advances = places?.every((place) => (place.offset ?? -2) >= at(place).offset) === true;
+  if (advances && earlier.some(({ advancedBy }) => advancedBy === context.openedAt)) return ok({ previous: [] });
+  const hasPositions = needs === 'delete' ? previous.some(({ offset }) => offset >= 0) : present.size > 0;
+  if (!isKept || previous.length === 0 || !hasPositions || earlier.some((one) => one.id === given))
+    return ok({ previous });
+
+  const user = context.principal?.()?.user;
+  const lacksMetadata = JSON.stringify(pack(previous, true)).length > WITH_METADATA_CHARS_MAX;
+  const entry: OffsetsUndo = {
+    kind: 'offsets',
+    id: given ?? newUndoId(context.freshId()),
+    action: needs === 'read' ? 'group reset' : places === undefined ? 'group delete' : 'offset delete',
+    subject: group,
+    at: context.now(),
+    ...(user !== undefined && { user }),
+    messages: 0,
+    bytes: 0,
+    needs,
+    offsets: pack(previous, !lacksMetadata),
+    ...(lacksMetadata && previous.some(({ metadata }) => metadata !== '') && { lacksMetadata }),
+    ...(advances && { advancedBy: context.openedAt }),
+  };
+  const stored = yield* changeEntries(context, { action: 'keep', entry });
+  return ok({ previous, ...(stored.ok && { created: entry.id }) });
+}
+
+function pack(positions: readonly Position[], withMetadata: boolean): OffsetsUndo['offsets'] {
+  const byTopic = Map.groupBy(positions, ({ topic }) => topic);
+  const packed = ({ partition, offset, leaderEpoch = -1, metadata }: Position): KeptOffset =>
+    withMetadata && (leaderEpoch >= 0 || metadata !== '')
+      ? [partition, offset, leaderEpoch, metadata]
+      : [partition, offset];
+  return [...byTopic].map(([topic, parts]) => [topic, parts.map(packed)]);
+}
+
+/** Leaves out the topics that no longer exist. */
+const unpack = (context: RequestContext, { offsets }: OffsetsUndo) =>
+  offsets.flatMap(([topic, parts]) =>
+    (context.metadata.topic(topic) === undefined ? [] : parts).map(
+      ([partition, offset, leaderEpoch = -1, metadata = '']) => ({
+        topic,
+        partition,
+        offset: offset as Offset,
+        leaderEpoch,
+        metadata,
+      }),
+    ),
+  );
+
+export const OFFSETS_KIND: UndoKind<OffsetsUndo> = {
+  refusal({ security, metadata, principal }, { subject, needs, offsets }) {
+    const user = principal?.();
+    const onGroup = (action: Action) => ({ action, type: 'group', name: subject }) as const;
+    const topics = offsets.map(([topic]) => topic).filter((topic) => metadata.topic(topic) !== undefined);
+    const onTopics = topics.map((name) => ({ action: 'read', type: 'topic', name }) as const);
+    return user === undefined ? null : denyAfterWait(security, user, [onGroup(needs), onGroup('read'), ...onTopics]);
+  },
+
+  *apply(context, entry, validateOnly) {
+    const { subject: group } = entry;
+    const waiting = deletedTopicOf(
+      context,
+      entry.offsets.map(([topic]) => topic),
+    );
+    if (waiting !== null) return { ok: false, fault: waiting };
+    // A deletion has the conditions of a reset, and its dry run also checks for RocketMQ's consumers.
+    const vacant = yield* ask(context, { call: 'deleteGroup', group, validateOnly: true });
+    if (!vacant.ok && vacant.fault.code !== 'UNKNOWN_GROUP') return vacant;
+    const described = yield* ask(context, { call: 'describeGroup', group });
+    if (!described.ok && described.fault.code !== 'UNKNOWN_GROUP') return described;
+    const kept = unpack(context, entry);
+    const impact = impactOf(entry, kept, described.ok ? described.value : undefined);
+    if (validateOnly) return ok(impact);
+
+    const offsets = kept.filter(({ offset }) => offset >= 0);
+    const places = kept.filter(({ offset }) => offset < 0);
+    const requests: GroupRequest[] = [];
+    if (offsets.length > 0) requests.push({ call: 'commitOffsets', group, member: '', generation: -1, offsets });
+    if (places.length > 0 && described.ok) requests.push({ call: 'dropOffsets', group, places });
+    for (const request of requests) {
+      const reply = yield* ask(context, request);
+      const fault = reply.ok ? faultsIn(reply.value).find(Boolean) : reply.fault;
+      if (fault?.code === 'UNKNOWN_MEMBER') return failed('GROUP_NOT_EMPTY', `group ${group} has members`);
+      if (fault !== undefined) return { ok: false, fault };
+    }
+    const forgotten = yield* changeEntries(context, { action: 'forget', ids: [entry.id] });
+    return forgotten.ok ? ok(impact) : forgotten;
+  },
+};
+
+function impactOf(
+  entry: OffsetsUndo,
+  kept: readonly (TopicIdPartition & { readonly offset: number })[],
+  group: ReplyOf<'describeGroup'> | undefined,
+): Impact {
+  const present = new Map(group?.partitions.map((part) => [keyOf(part), part]));
+  const effect = { ...(group?.owner ?? { kind: 'group' as const, name: entry.subject }), dropped: 0, repeated: 0 };
+  for (const former of kept) {
+    const { committed = -1, begin = 0 } = present.get(keyOf(former)) ?? {};
+    const distance =
+      committed < 0 || former.offset < 0 ? 0 : Math.max(begin, former.offset) - Math.max(begin, committed);
+    effect.dropped += Math.max(0, distance);
+    effect.repeated += Math.max(0, -distance);
+  }
+  const gone = entry.offsets.reduce((sum, [, parts]) => sum + parts.length, 0) - kept.length;
+  const notes = [
+    `The group continues where it was before the command, in ${countText(kept.length, 'partition')}.`,
+    ...(effect.repeated > 0 ? ['Of the repeated messages, it has had only those that it consumed since.'] : []),
+    ...(effect.dropped > 0 ? ['It had consumed the dropped messages before the command.'] : []),
+    ...(gone > 0
+      ? [`The offsets of ${countText(gone, 'partition')} are left out, because their topics are deleted.`]
+      : []),
+    ...(entry.lacksMetadata ? ["The metadata of the group's commits was too large to be kept."] : []),
+  ];
+  return { deleted: 0, effects: [effect], notes };
+}

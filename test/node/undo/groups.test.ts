@@ -1,0 +1,143 @@
+/** A group's reset or deletion is taken back, whichever protocol has made it. */
+import { Admin } from '@platformatic/kafka';
+import test from 'ava';
+import kafkajs from 'kafkajs';
+import { portOf, Remoting } from '../../support/rocketmq-wire.ts';
+import { PASSWORD } from '../../support/secure-node.ts';
+import { undoNode } from '../../support/undo-node.ts';
+import { until } from '../../support/until.ts';
+
+const site = await undoNode({
+  engine: 'memory',
+  'groups.initialRebalanceMs': 0,
+  'kafka.port': 0,
+  'rocketmq.enabled': true,
+  'rocketmq.port': 0,
+});
+const { node, client, api, run, succeeds, mistake, entriesOf } = site;
+const admin = client.admin();
+test.after.always(site.stop);
+
+const brokers = [`127.0.0.1:${portOf(node, 'kafka')}`];
+const login = { username: 'admin', password: PASSWORD };
+const kafkaAdmin = (clientId: string) =>
+  new Admin({ clientId, bootstrapBrokers: brokers, sasl: { mechanism: 'PLAIN', ...login } });
+const moveTo = (kafka: Admin, groupId: string, offset: bigint) =>
+  kafka.alterConsumerGroupOffsets({
+    groupId,
+    topics: [{ name: 'orders', partitionOffsets: [{ partition: 0, offset }] }],
+  });
+
+const commit = (group: string, offset: number, topic = 'orders') =>
+  api(`POST /groups/${group}/commit`, { topic, cursor: `0:${offset}` });
+const positionOf = async (group: string) => (await admin.describeGroup(group)).partitions.map((part) => part.committed);
+const undoLatest = async (group: string) => admin.undo.apply((await entriesOf(group))[0]?.id ?? '');
+
+test.before(async (t) => {
+  await succeeds(t, 'pub orders 0 1 2 3 4 5 6 7 8 9');
+  await succeeds(t, 'pub refunds 0 1 2');
+});
+
+test('a reset is taken back, and the undo says what the group repeats', async (t) => {
+  await commit('billing', 4);
+  const undo = await mistake(t, 'group reset billing --topic orders --to 7');
+  await commit('billing', 9);
+  t.regex(await succeeds(t, `${undo} --dry-run`), /billing: 5 messages repeated/);
+  t.deepEqual(await positionOf('billing'), [9]);
+  await succeeds(t, undo);
+  t.deepEqual(await positionOf('billing'), [4]);
+  t.not((await run(undo)).code, 0);
+  t.regex(JSON.stringify(await client.access().auditLog()), /previous\W+\d+,0,4\]\].*billing/);
+});
+
+test('undoing a reset in a topic that the group did not read removes those offsets', async (t) => {
+  await commit('stock', 4);
+  await succeeds(t, await mistake(t, 'group reset stock --topic refunds --to end'));
+  t.deepEqual(await positionOf('stock'), [4]);
+});
+
+test('a deleted group returns once it has no members, and can also be reset', async (t) => {
+  await commit('audit', 3);
+  const undo = await mistake(t, 'group delete audit');
+  await succeeds(t, 'group reset audit --topic orders --to 1');
+  t.regex((await run('group reset misspelt --topic orders --to 1')).text, /does not exist/);
+  const consumer = new kafkajs.Kafka({ brokers, sasl: { mechanism: 'plain', ...login }, logLevel: 0 }).consumer({
+    groupId: 'audit',
+    maxWaitTimeInMs: 50,
+  });
+  t.teardown(() => consumer.disconnect());
+  await consumer.subscribe({ topic: 'orders' });
+  await consumer.run({ eachMessage: async () => {} });
+  await until(async () => (await positionOf('audit'))[0] === 10);
+  t.regex((await run(undo)).text, /has members/);
+  t.not((await run('group delete audit')).code, 0);
+  t.is((await entriesOf('audit')).length, 1);
+  await consumer.disconnect();
+  await succeeds(t, undo);
+  t.deepEqual(await positionOf('audit'), [3]);
+});
+
+test("Kafka's admin calls are taken back, and a reset is audited", async (t) => {
+  const kafka = kafkaAdmin('tool');
+  t.teardown(() => kafka.close());
+  await commit('ledger', 2);
+  await kafka.describeGroups({ groups: ['ledger'] });
+  const mistakes = [
+    () => moveTo(kafka, 'ledger', 8n),
+    () => kafka.deleteConsumerGroupOffsets({ groupId: 'ledger', topics: [{ name: 'orders', partitionIndexes: [0] }] }),
+    () => kafka.deleteGroups({ groups: ['ledger'] }),
+  ];
+  for (const make of mistakes) {
+    await make();
+    await undoLatest('ledger');
+    t.deepEqual(await positionOf('ledger'), [2]);
+  }
+  const entries = await client.access().auditLog();
+  t.like(
+    entries.find(({ resource, operation }) => resource === 'group:ledger' && operation === 'resetGroup'),
+    {
+      user: 'admin',
+    },
+  );
+});
+
+test("an application's commits and deletions leave no entries, and a program that advances a group leaves one", async (t) => {
+  const [application, syncer] = [kafkaAdmin('application'), kafkaAdmin('adminclient-1')];
+  t.teardown(() => Promise.all([application.close(), syncer.close()]));
+  for (const offset of [1n, 5n, 2n]) await moveTo(application, 'assigned', offset);
+  await admin.resetGroup('assigned', 'orders', 'begin');
+  await admin.deleteGroup('assigned');
+  t.deepEqual(await entriesOf('assigned'), []);
+  for (const offset of [1n, 2n, 3n, 4n]) await moveTo(syncer, 'synced', offset);
+  t.is((await entriesOf('synced')).length, 1);
+});
+
+test("RocketMQ's reset and deletion are taken back", async (t) => {
+  const remoting = await Remoting.open(portOf(node));
+  t.teardown(() => remoting.socket.destroy());
+  await site.addUser('mqadmin', 'all group', 'all topic');
+  remoting.login = { user: 'mqadmin', secret: PASSWORD };
+  await commit('rockets', 6);
+  const mistakes = [
+    [222, { group: 'rockets', topic: 'orders', timestamp: 0, isForce: true }],
+    [207, { groupName: 'rockets', cleanOffset: true }],
+  ] as const;
+  for (const [code, header] of mistakes) {
+    t.like(await remoting.request(code, header), { code: 0 });
+    await undoLatest('rockets');
+    t.deepEqual(await positionOf('rockets'), [6]);
+  }
+});
+
+test('an undo needs the right to the action, and to read the topics', async (t) => {
+  await commit('secret', 5);
+  await site.addUser('reader', 'read group secret', 'read topic orders');
+  await site.addUser('deleter', 'delete group secret', 'read group secret');
+  await site.addUser('owner', 'delete group secret', 'read group secret', 'read topic orders');
+  const undo = await mistake(t, 'group delete secret');
+  for (const user of ['reader', 'deleter']) {
+    t.regex((await run(undo, user)).text, /right/);
+    t.notRegex((await run('undo list', user)).text, /secret/);
+  }
+  t.is((await run(undo, 'owner')).code, 0);
+});
