@@ -1,4 +1,5 @@
 /** The workloads of the cluster simulation, besides the partition workload that `callboard/testing` exports. */
+
 import { amqp } from '../amqp/workload.ts';
 import { apps } from '../apps.ts';
 import { backup } from '../backup/workload.ts';
@@ -17,6 +18,7 @@ import { rocketmq } from '../rocketmq/workload.ts';
 import { rollingRestart } from '../rolling-restart/workload.ts';
 import { settings } from '../settings.ts';
 import { transactions } from '../transactions/workload.ts';
+import { retention } from '../undo/retention.ts';
 import type { ClusterWorkload } from './workload.ts';
 
 export const WORKLOADS: readonly ClusterWorkload[] = [
@@ -24,6 +26,7 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   backlogs,
   jobs,
   erasure,
+  retention,
   mqtt,
   amqp,
   rocketmq,
