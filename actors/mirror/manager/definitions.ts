@@ -284,6 +284,13 @@ export function checkDeletion(host: MirrorHost, mirror: Mirror, options: MirrorO
       `the mirror ${mirror.name} has topics that are not promoted: ${some(names)}`,
       'Promote them first, or add --keep-topics to make them writable as they are, or --delete-topics.',
     );
+  const guarded =
+    options.topics === 'delete' ? names.filter((name) => host.metadata.topic(name)?.settings.protected) : [];
+  if (guarded.length > 0)
+    throw refusal(
+      `the mirror ${mirror.name} has protected topics: ${some(guarded)}`,
+      'Pause the mirror, and run "callboard topic alter NAME --set protected=false" first.',
+    );
   return names;
 }
 

@@ -303,8 +303,6 @@ export class QueueMessages {
   /** Removes the messages of any state but `running`, and returns their number. After an error, some may be removed. */
   async clean(queue: string, state: CleanState, options: CleanOptions = {}): Promise<number> {
     const { view, ageMs, before, isOld } = await this.#select('clean()', queue, state, options);
-    if (view.definition.settings.protected && state !== 'completed' && state !== 'cancelled')
-      throw CallboardError.from(protectedQueue(queue, `its ${state} messages cannot be cleaned`));
     if (state === 'completed' || state === 'cancelled') {
       const topic = await resultsOf(view, state);
       if (topic === undefined || (ageMs > 0 && before <= 0)) return 0;
@@ -328,6 +326,8 @@ export class QueueMessages {
     oneOf('state', state, REMOVABLE_STATES);
     const ageMs = duration('olderThanMs', options.olderThanMs ?? 0);
     const view = await QueueView.open(this.#connection, this.#topics, queue, options);
+    if (view.definition.settings.protected && state !== 'completed' && state !== 'cancelled')
+      throw CallboardError.from(protectedQueue(queue, `its ${state} messages cannot be cleaned`));
     if (state === 'delayed' && ageMs > 0 && !view.isJobs)
       throw new CallboardError(
         'INVALID_OPTION',

@@ -4,6 +4,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writ
 import { join } from 'node:path';
 import test from 'ava';
 import { MIB } from '../../../src/model/limits.ts';
+import { forgetUndo } from '../../support/forget-undo.ts';
 import { type StoreServer, startFolder } from '../../support/object-stores.ts';
 import { checkEngine } from '../../support/remote/engine-suite.ts';
 import {
@@ -175,6 +176,7 @@ test.serial('retention and topic deletion remove objects', async (t) => {
   await offload('expiring');
   const folder = folderOf('expiring');
   await broker.client.admin().alterTopic('expiring', { settings: { retentionMs: 1_000 } });
+  await forgetUndo(broker.client);
   await until('retention', () => readdirSync(folder).length === 0, { retryErrors: true });
   t.like(await describe(broker.client, 'expiring'), { begin: 100, end: 100 });
   writeFileSync(join(folder, '.999-0123456789abcdef.data.0123456789ab.tmp'), 'interrupted');
@@ -229,3 +231,26 @@ test.serial('an upload that a clean stop interrupts is not logged as a failure',
   t.notRegex(log, /upload failed/);
   t.is(Math.max(...stored.map(({ offset }) => offset)), 49);
 });
+
+test.serial(
+  'a shortened retention hides uploaded records, and deletes their objects only once it is final',
+  async (t) => {
+    const admin = broker.client.admin();
+    const begin = async () => (await admin.offsets('hidden', 'begin'))[0]?.offset ?? 0;
+    const objects = () => readdirSync(folderOf('hidden')).filter((name) => name.endsWith('.data')).length;
+    const shorten = async () => {
+      await admin.alterTopic('hidden', { settings: { retentionBytes: 2 * MIB } });
+      await until('the start to advance', async () => (await begin()) > 0);
+      return (await admin.undo.list()).find(({ subject }) => subject === 'hidden')?.id as string;
+    };
+    await offload('hidden');
+    await fill(broker.client, 'hidden', 100, 200);
+    await offloaded(broker.client, 'hidden');
+    await admin.undo.apply(await shorten());
+    t.deepEqual(await readThrough(broker.client, 'hidden', 199), range(0, 200));
+    const before = objects();
+    await admin.undo.forget(await shorten());
+    await until('objects to be deleted', () => objects() < before);
+    t.true((await begin()) > 0);
+  },
+);

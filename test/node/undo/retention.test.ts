@@ -1,5 +1,7 @@
 /** A shortened retention hides records at once, and can be taken back. */
+
 import anyTest from 'ava';
+import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
 import { recordsIn, runCli, site } from '../../support/mirror/support.ts';
 import { until } from '../../support/until.ts';
@@ -30,6 +32,9 @@ async function aged(topic: string, settings: Partial<TopicSettings> = {}) {
 test('the records vanish at once, and the undo brings them and the inherited setting back', async (t) => {
   await aged('clicks', { keyIndex: true });
   await admin.queues.declare('count', { topics: 'clicks' });
+  const { id: topic } = (await admin.describeTopic('clicks')).topic;
+  const offsets = [{ topic, partition: id<PartitionIndex>(0), offset: id<Offset>(1) }];
+  for (const group of ['billing', 'idle']) await client.call({ call: 'commit', group, member: '', epoch: -1, offsets });
   const mistake = await run('topic alter clicks --set retentionMs=7');
   t.regex(mistake.text, /Deletes 3 messages/);
   t.is(await beginOf('clicks'), 3);
@@ -40,9 +45,12 @@ test('the records vanish at once, and the undo brings them and the inherited set
   t.like(entry, { action: 'topic alter', subject: 'clicks', messages: 3 });
   t.true((entry?.bytes ?? 0) > 0);
   await admin.queues.purge('count');
+  await admin.resetGroup('billing', 'clicks', 'begin');
 
   const undone = await run(undoOf(mistake));
   t.regex(undone.text, /queue count skipped 3 messages.*"callboard queue reset count --topic clicks --to beginning"/);
+  t.regex(undone.text, /group billing skipped 2 messages.*"callboard group reset billing --topic clicks/);
+  t.notRegex(undone.text, /idle/);
   t.deepEqual(await recordsIn(client, 'clicks'), ['0:a', '1:b', '2:c']);
   t.true(await hasKey('clicks', 'a'));
   await run('queue reset count --topic clicks --to beginning');

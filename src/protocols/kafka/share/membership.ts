@@ -14,8 +14,8 @@ import { toAssignment } from '../serve/consumer-group-describe.ts';
 import { type Broker, service } from '../service.ts';
 import { invalid } from '../topic-names.ts';
 
-export const groupError = ({ code, message }: Fault) => ({
-  errorCode: coordinatorErrorOf(code),
+export const groupError = ({ code, message, isProtected }: Fault) => ({
+  errorCode: isProtected ? errors.POLICY_VIOLATION : coordinatorErrorOf(code),
   errorMessage: message,
 });
 
