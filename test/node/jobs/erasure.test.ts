@@ -1,7 +1,9 @@
 /** The data of finished jobs leaves the data folders of real nodes. Each test waits for rounds that are 10 s apart. */
+
 import { join } from 'node:path';
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
+import { forgetUndo } from '../../support/forget-undo.ts';
 import {
   erased,
   filesWith,
@@ -40,6 +42,7 @@ test('without the option, expired jobs leave their topic behind an unfinished on
   await finishJobs(client, jobs, 'plain');
   t.like((await admin.describeTopic('plain.retry')).topic.settings, { retentionMs: 604_800_000, keepUnconsumed: true });
   const { partitions } = await admin.alterTopic('plain', { settings: { retentionMs: 1_000 } });
+  await forgetUndo(client);
   const reports = (await admin.describeTopic('plain.results')).topic.partitions[2];
   const folders = [partitions[0], reports].map((log) => join(node.data, 'partitions', String(log)));
   for (const folder of folders) await until(async () => (await filesWith('SURVIVOR', [folder])).length > 0, WAIT);
