@@ -8,7 +8,7 @@
 import type { Actor, Address, Context, Down, Drain } from '../../runtime/actor.ts';
 import { Catalog } from '../../src/core/catalog/catalog.ts';
 import type { TopicDefaults } from '../../src/core/catalog/decide.ts';
-import { checkMetadataRoom } from '../../src/core/catalog/metadata-room.ts';
+import { checkMetadataRoom, makeRoom } from '../../src/core/catalog/metadata-room.ts';
 import { type CatalogRecord, decodeCatalogRecord, erasesHistory } from '../../src/core/catalog/record.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { HeapAccount } from '../../src/model/heap-account.ts';
@@ -26,6 +26,7 @@ import {
   decideMutation,
   isQuery,
   isValidateOnly,
+  logGivenUp,
   type Mutation,
   stageRecord,
 } from './requests.ts';
@@ -123,7 +124,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
       // The waiting requests are decided before the metadata cache has applied the stored settings.
       for (const problem of this.#settings?.follow(this.#catalog.shared.documents) ?? [])
         this.#context.log.warn({ problem }, 'a cluster setting cannot apply on this node');
-      this.#publisher.begin(this.#catalog.topics(), this.#catalog.nextPartition, this.#catalog.shared.snapshot());
+      this.#publisher.begin(this.#catalog.storedTopics(), this.#catalog.nextPartition, this.#catalog.shared.snapshot());
     }
     for (const { message, from } of this.#queued.splice(0)) this.#decide(message, from);
   }
@@ -188,9 +189,11 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     const decision = decideMutation(this.#catalog, message, this.#defaults, this.#context.now(), room);
     const { refusal } = this.#log;
     const allowance = 'allowance' in message ? message.allowance : undefined;
-    const full = decision.ok ? checkMetadataRoom(this.#catalog, decision.value.records, room, allowance) : null;
+    const fitted = makeRoom(this.#catalog, decision.ok ? decision.value.records : [], (records) =>
+      checkMetadataRoom(this.#catalog, records, room, allowance),
+    );
     if (!decision.ok) this.#refuse(message, from, decision.fault);
-    else if (full !== null) this.#refuse(message, from, this.#heap.budgets.metadata.refused(full));
+    else if (!fitted.ok) this.#refuse(message, from, this.#heap.budgets.metadata.refused(fitted.fault));
     else if (replicas > 1)
       this.#refuse(
         message,
@@ -200,7 +203,8 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     else if (isValidateOnly(message)) this.#respond(from, decision.value.response());
     else if (refusal !== null && decision.value.records.length > 0) this.#refuse(message, from, refusal);
     else {
-      const staged = decision.value.records.map((record) =>
+      logGivenUp(this.#context, fitted.value);
+      const staged = fitted.value.records.map((record) =>
         stageRecord(this.#catalog, record, () => this.#log.propose(record)),
       );
       const response = decision.value.response();

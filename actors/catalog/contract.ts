@@ -6,6 +6,7 @@ import type { MirrorStep } from '../../src/core/catalog/mirrors.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
 import type { PortableRecord } from '../../src/core/catalog/restore-checks.ts';
 import type { RetentionFacts } from '../../src/core/catalog/shortened-retention.ts';
+import type { TopicUndoStep } from '../../src/core/catalog/topic-undo.ts';
 import type { UndoStep } from '../../src/core/catalog/undo.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import type { RestoredTopic } from '../../src/model/backup.ts';
@@ -33,7 +34,9 @@ export type CatalogRequest =
   | Omit<TopicRequest<'create'>, 'replaces' | 'isOwn'>
   /** → `changed`. `ends` is where a mapping starts, if the change adds one. */
   | (TopicRequest<'alter'> & { readonly retention?: RetentionFacts })
-  | { readonly type: 'remove'; readonly request: number; readonly name: string; readonly validateOnly?: boolean }
+  | TopicRequest<'remove'>
+  /** → `changed` */
+  | { readonly type: 'topicUndo'; readonly request: number; readonly step: TopicUndoStep }
   /** → `documentsWritten`. The writes are atomic. */
   | {
       readonly type: 'writeDocuments';

@@ -1,5 +1,6 @@
 /** Evaluates catalog requests. The standalone catalog and the cluster's controller share this logic. */
 
+import type { Context } from '../../runtime/actor.ts';
 import { checkAppChange } from '../../src/core/catalog/apps.ts';
 import type { Catalog } from '../../src/core/catalog/catalog.ts';
 import {
@@ -17,6 +18,7 @@ import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import { decideRestore, portableRecords } from '../../src/core/catalog/restore.ts';
 import { decideRetentionUndo } from '../../src/core/catalog/retention-undo.ts';
 import { withRetention } from '../../src/core/catalog/shortened-retention.ts';
+import { decideTopicUndo } from '../../src/core/catalog/topic-undo.ts';
 import { decideUndoStep, markIfNew } from '../../src/core/catalog/undo.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { restoreRefusal } from '../../src/model/backup.ts';
@@ -37,6 +39,8 @@ export type Mutation = Exclude<ClientRequest, Query>;
 
 export interface Decision {
   readonly records: readonly CatalogRecord[];
+  /** The names of the kept topics that make room for the change. */
+  readonly givenUp?: readonly string[];
   /** Call once, right after the records are applied. */
   response(): CatalogResponse;
 }
@@ -131,6 +135,12 @@ function decideUnmarked(
         response: () => ({ type: 'documentsWritten', request, version: version() }),
       });
     }
+    case 'topicUndo': {
+      const change = decideTopicUndo(catalog, message.step);
+      if (!change.ok) return change;
+      const { records, topic } = change.value;
+      return ok({ records, response: () => ({ type: 'changed', request, topic }) });
+    }
     case 'restore': {
       const decision = decideRestore(catalog, message.step, defaults, now);
       if (!decision.ok) return decision;
@@ -162,17 +172,21 @@ function decideUnmarked(
   }
 }
 
+export function logGivenUp({ log }: Pick<Context, 'log'>, { givenUp = [] }: Pick<Decision, 'givenUp'>): void {
+  for (const topic of givenUp) log.warn({ topic }, 'gave up a deleted topic that was kept for undo, to make room');
+}
+
 /** Runs `apply` on the record, and returns the function that publishes its effect once it is committed. */
 export function stageRecord(
   catalog: Catalog,
   record: CatalogRecord,
   apply: (record: CatalogRecord) => void,
 ): (publisher: Publisher) => void {
-  const removed = record.type === 'topicGone' ? catalog.topicById(record.id) : undefined;
-  const before = record.type === 'defaults' ? new Set(catalog.topics()) : undefined;
+  const removed = record.type === 'topicGone' ? catalog.storedTopic(record.id) : undefined;
+  const before = record.type === 'defaults' ? new Set(catalog.storedTopics()) : undefined;
   apply(record);
   const { nextPartition } = catalog;
-  const inheriting: Topic[] = before ? [...catalog.topics()].filter((topic) => !before.has(topic)) : [];
+  const inheriting: Topic[] = before ? [...catalog.storedTopics()].filter((topic) => !before.has(topic)) : [];
   return (publisher) => {
     if (record.type === 'cluster' || record.type === 'documents' || record.type === 'quota')
       publisher.publishShared(record);

@@ -85,7 +85,7 @@ export class Bootstrap {
       for (const partition of partitions) draft.assign({ partition, group, minEpoch: 0 as Epoch });
     };
     if (migrated) keepHere(STATE_LOGS, 'fsync');
-    for (const { partitions, settings } of this.#catalog.topics()) keepHere(partitions, storageClassOf(settings));
+    for (const { partitions, settings } of this.#catalog.storedTopics()) keepHere(partitions, storageClassOf(settings));
     return [...this.#catalog.snapshot(), ...draft.finish()];
   }
 

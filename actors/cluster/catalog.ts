@@ -34,6 +34,7 @@ import {
   type Decision,
   isQuery,
   isValidateOnly,
+  logGivenUp,
   type Mutation,
   stageRecord,
 } from '../catalog/requests.ts';
@@ -295,7 +296,7 @@ class ClusterCatalog implements Actor<Inbox> {
     }
     if (snapshot !== null) {
       this.#publisher.borrow(catalog.shared);
-      this.#publisher.begin(catalog.topics(), catalog.nextPartition);
+      this.#publisher.begin(catalog.storedTopics(), catalog.nextPartition);
       this.#bytesSinceSnapshot = -snapshot.length;
     }
     // An entry and its commit index each take at least one block of the file.
@@ -440,7 +441,7 @@ class ClusterCatalog implements Actor<Inbox> {
       impairmentOf,
       setAsideBy,
       defaultPartitions: () =>
-        [...this.#catalog.topics()].flatMap(({ settings, partitions }) => (settings.replicas ? [] : partitions)),
+        [...this.#catalog.storedTopics()].flatMap(({ settings, partitions }) => (settings.replicas ? [] : partitions)),
       isConfirmed: (node) => (this.#published.get(node) ?? 0) >= this.#nodesChangedAt,
       reaches,
     });
@@ -454,7 +455,7 @@ class ClusterCatalog implements Actor<Inbox> {
 
   /** This actor gets no message until the pass over all partitions has ended, so the metadata stays as it is. */
   #plan<Plan>(pass: (draft: Draft, topics: Iterable<Topic>) => Steps<Plan>, then: (plan: Plan) => void): void {
-    const steps = pass(new Draft(this.#catalog.shared.cluster), this.#catalog.topics());
+    const steps = pass(new Draft(this.#catalog.shared.cluster), this.#catalog.storedTopics());
     this.#isPlanning = true;
     this.#context.inSteps(this.#finishPlan(steps, then));
   }
@@ -501,6 +502,7 @@ class ClusterCatalog implements Actor<Inbox> {
         this.#refuse(pending, failure);
         return;
       }
+      logGivenUp(this.#context, decision.value);
       const response = decision.value.response();
       const deadline = this.#context.monotonic() + PROPAGATION_WAIT_MS;
       this.#propagating.push({ index: this.#raft.index, deadline, respond: () => this.#respond(from, response) });

@@ -6,12 +6,12 @@ import { Draft } from '../../src/core/catalog/cluster/draft.ts';
 import { placeTopic } from '../../src/core/catalog/cluster/placement.ts';
 import { replaceRetiredNodes } from '../../src/core/catalog/cluster/reconciler.ts';
 import type { TopicDefaults } from '../../src/core/catalog/decide.ts';
-import { checkMetadataRoom } from '../../src/core/catalog/metadata-room.ts';
+import { checkMetadataRoom, makeRoom } from '../../src/core/catalog/metadata-room.ts';
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, highestInUse, markedBy, notSupported, supports } from '../../src/model/features.ts';
-import type { HeapAccount } from '../../src/model/heap-account.ts';
+import type { HeapAccount, HeapBudget } from '../../src/model/heap-account.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import { type HeapRoom, leastRoom } from '../../src/model/metadata/heap-size.ts';
@@ -22,7 +22,11 @@ import { type Decision, decideMutation, type Mutation } from '../catalog/request
 
 /** The feature level that a node needs to read what the cluster has stored. */
 const levelInUse = (catalog: Catalog): number =>
-  highestInUse('level', catalog.shared.documents, [...catalog.topics()].some(needsMerging));
+  highestInUse('level', catalog.shared.documents, [...catalog.storedTopics()].some(needsMerging));
+
+/** The budget counts the refusal only if giving up kept topics does not help. */
+type Shortage = Fault & { readonly budget?: HeapBudget };
+const shortageOf = (budget: HeapBudget, fault: Fault | null): Shortage | null => fault && { ...fault, budget };
 
 interface ClusterMemory {
   /** The controller's account, which counts the refusals. */
@@ -39,48 +43,80 @@ export function decideInCluster(
   memory: ClusterMemory,
   moves: readonly RequestedMove[] = [],
 ): Result<Decision> {
-  const draft = new Draft(catalog.shared.cluster);
-  if (message.type === 'cluster') {
-    const { command } = message;
-    const fault =
-      applyCommand(
-        draft,
-        command.kind !== 'rebalance' ? command : { kind: 'move', moves: command.dryRun ? [] : moves },
-        command.kind === 'register' ? levelInUse(catalog) : 1,
-      ) ?? checkOutcome(draft, command, memory);
-    if (fault !== null) return { ok: false, fault };
-    if (command.kind === 'rebalance' && !command.dryRun && draft.info.rebalanceDue)
-      draft.info = { ...draft.info, rebalanceDue: false };
-    return ok({
-      records: draft.finish(),
-      response: () => ({ type: 'clusterChanged', request: message.request, moves }),
-    });
-  }
+  if (message.type === 'cluster')
+    return withRoom(
+      catalog,
+      [],
+      (draft) => decideCommand(catalog, draft, message.command, memory, moves),
+      () => ({ type: 'clusterChanged', request: message.request, moves }),
+    );
   // A node of an earlier release may have joined since the sender checked.
   if (message.type === 'writeDocuments' && message.namespace === FORMATS_DOCUMENTS)
     for (const feature of message.writes.map(markedBy))
       if (feature && !supports(catalog.shared.cluster, feature)) return { ok: false, fault: notSupported(feature) };
-  const room = leastRoom(draft.base.members.flatMap(({ id }) => memory.roomOf(id) ?? []));
+  const room = leastRoom(catalog.shared.cluster.members.flatMap(({ id }) => memory.roomOf(id) ?? []));
   const decision = decideMutation(catalog, message, defaults, now, room);
   if (!decision.ok) return decision;
-  const { records, response } = decision.value;
-  const gone = records.filter((record) => record.type === 'topicGone');
-  for (const { id } of gone) draft.removedPartitions.push(...(catalog.topicById(id)?.partitions ?? []));
   const explicit = 'assignments' in message ? message.assignments : undefined;
-  const topics = records.flatMap((record) => changedTopics(catalog, record));
-  for (const topic of topics) {
-    const fault = placeTopic(draft, catalog.topicById(topic.id), topic, explicit);
-    if (fault !== null) return { ok: false, fault };
-  }
-  const excess = topics.length > 0 ? checkReplicas(draft, memory) : null;
-  if (excess !== null) return { ok: false, fault: excess };
   const allowance = 'allowance' in message ? message.allowance : undefined;
-  const exceeded = allowance && checkReplicaShare(catalog, draft, topics, room, allowance);
-  if (exceeded) return { ok: false, fault: exceeded };
-  const full = checkMetadataRoom(catalog, records, room, allowance);
-  if (full !== null) return { ok: false, fault: memory.heap.budgets.metadata.refused(full) };
-  // The placement is published first, so that every visible topic has leaders.
-  return ok({ records: [...gone, ...draft.finish(), ...records.filter(({ type }) => type !== 'topicGone')], response });
+  const place = (draft: Draft, records: readonly CatalogRecord[]): Fault | null => {
+    const topics = records.flatMap((record) => changedTopics(catalog, record));
+    for (const topic of topics) {
+      const fault = placeTopic(draft, catalog.storedTopic(topic.id), topic, explicit);
+      if (fault !== null) return fault;
+    }
+    return (
+      (topics.length > 0 ? checkReplicas(draft, memory) : null) ??
+      (allowance && checkReplicaShare(catalog, draft, topics, room, allowance)) ??
+      shortageOf(memory.heap.budgets.metadata, checkMetadataRoom(catalog, records, room, allowance))
+    );
+  };
+  return withRoom(catalog, decision.value.records, place, decision.value.response);
+}
+
+/** Completes the records with the placement that `fill` drafts. Kept topics are given up if it fails only with them. */
+function withRoom(
+  catalog: Catalog,
+  wanted: readonly CatalogRecord[],
+  fill: (draft: Draft, records: readonly CatalogRecord[]) => Fault | null,
+  response: Decision['response'],
+): Result<Decision> {
+  let draft = new Draft(catalog.shared.cluster);
+  const check = (records: readonly CatalogRecord[]): Fault | null => {
+    if (records !== wanted) draft = new Draft(catalog.shared.cluster);
+    for (const record of records)
+      if (record.type === 'topicGone')
+        draft.removedPartitions.push(...(catalog.storedTopic(record.id)?.partitions ?? []));
+    return fill(draft, records);
+  };
+  const fitted = makeRoom(catalog, wanted, check);
+  if (!fitted.ok) {
+    const { budget, ...refusal }: Shortage = fitted.fault;
+    return { ok: false, fault: budget?.refused(refusal) ?? refusal };
+  }
+  const { records, givenUp } = fitted.value;
+  if (givenUp.length > 0) check(records);
+  // Every visible topic has leaders, so the placement is published after the last deletion and before a new topic.
+  const at = records.findLastIndex(({ type }) => type === 'topicGone') + 1;
+  return ok({ records: records.toSpliced(at, 0, ...draft.finish()), givenUp, response });
+}
+
+function decideCommand(
+  catalog: Catalog,
+  draft: Draft,
+  command: ClusterCommand,
+  memory: ClusterMemory,
+  moves: readonly RequestedMove[],
+): Fault | null {
+  const fault =
+    applyCommand(
+      draft,
+      command.kind !== 'rebalance' ? command : { kind: 'move', moves: command.dryRun ? [] : moves },
+      command.kind === 'register' ? levelInUse(catalog) : 1,
+    ) ?? checkOutcome(draft, command, memory);
+  if (command.kind === 'rebalance' && !command.dryRun && draft.info.rebalanceDue)
+    draft.info = { ...draft.info, rebalanceDue: false };
+  return fault;
 }
 
 /** The registration gives a node's room without other state, and is known also while the node is down. */
@@ -88,7 +124,7 @@ function checkReplicas(draft: Draft, { heap, roomOf }: ClusterMemory): Fault | n
   const excess =
     checkCapacity(draft, ({ shardReplicasMax }) => shardReplicasMax) ??
     checkCapacity(draft, ({ id }) => roomOf(id)?.replicasMax);
-  return excess && heap.budgets.partitions.refused(excess);
+  return shortageOf(heap.budgets.partitions, excess);
 }
 
 function checkReplicaShare(
@@ -98,7 +134,7 @@ function checkReplicaShare(
   room: HeapRoom,
   allowance: Allowance,
 ): Fault | null {
-  const growthOf = ({ id, partitions }: Topic) => partitions.length - (catalog.topicById(id)?.partitions.length ?? 0);
+  const growthOf = ({ id, partitions }: Topic) => partitions.length - (catalog.storedTopic(id)?.partitions.length ?? 0);
   const added = topics.reduce((sum, topic) => sum + growthOf(topic), 0);
   if (added <= 0) return null;
   const used = catalog.partitionCount;
@@ -117,6 +153,7 @@ function checkOutcome(draft: Draft, command: ClusterCommand, memory: ClusterMemo
   if (command.kind !== 'removeNode' && (command.kind !== 'drain' || command.cancel)) return null;
   // The reconciler chooses the replacements later.
   const outcome = new Draft(draft.base);
+  outcome.removedPartitions.push(...draft.removedPartitions);
   applyCommand(outcome, command);
   for (const group of outcome.groups.values()) replaceRetiredNodes(outcome, group);
   return checkReplicas(outcome, memory);

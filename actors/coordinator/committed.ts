@@ -174,7 +174,9 @@ export class CommittedOffsets {
     const group = this.#state.groups.get(incoming.ask.group);
     const parts: CommittedReply['parts'][number][] = [];
     for (const key of keysOf(incoming, group)) {
-      const { offset, metadata, leaderEpoch, exact } = group?.offsets.get(key) ?? NOTHING;
+      const isKept = this.#state.metadata.isKept(topicOf(key));
+      if (isKept && incoming.ask.places === undefined) continue;
+      const { offset, metadata, leaderEpoch, exact } = (isKept ? undefined : group?.offsets.get(key)) ?? NOTHING;
       const part = { topic: topicOf(key), partition: partitionOf(key), offset, metadata, ...(exact && { exact }) };
       const whole = leaderEpoch < 0 ? part : { ...part, leaderEpoch };
       parts.push(group?.pending.has(key) === true ? { ...whole, unstable: true } : whole);

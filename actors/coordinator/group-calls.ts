@@ -24,8 +24,10 @@ import {
   type CommitDecision,
   commit,
   forgetTopics,
+  inheritOffsets,
   resetMemoryTopicOffsets,
 } from '../../src/core/group/offsets/offsets.ts';
+import { topicOf } from '../../src/core/group/partition-sets.ts';
 import type { GroupRecord } from '../../src/core/group/record.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import { unreachable } from '../../src/model/assert.ts';
@@ -383,10 +385,17 @@ export class GroupCalls {
     const components = componentsOf(this.metadata.documents);
     for (const group of step) {
       const owner = components.declaredFor(group.name);
+      // The offsets in a topic that is kept for undo must last until it returns.
+      if (this.#holdsKeptOffsets(group)) continue;
       this.#log.propose(expire(this.#groups, this.topics, group, time.now(), keptMs, time.expiryTime(keptMs), owner));
     }
     if (step.length < GROUPS_PER_EXPIRY_STEP) this.#unscanned = null;
     return this.#unscanned !== null;
+  }
+
+  #holdsKeptOffsets({ offsets }: Group): boolean {
+    const { keptTopics } = this.metadata;
+    return keptTopics.size > 0 && [...offsets.keys()].some((key) => keptTopics.has(topicOf(key)));
   }
 
   tick(): void {
@@ -411,7 +420,13 @@ export class GroupCalls {
 
   /** Updates a group's offsets and target assignment to the current topics. */
   #adapt(group: Group): void {
-    this.#log.propose(forgetTopics(group, (topic) => this.topics.byId(topic) !== undefined));
+    this.#log.propose(inheritOffsets(group, this.metadata, this.committedAt));
+    this.#log.propose(
+      forgetTopics(
+        group,
+        (topic) => this.topics.byId(topic) !== undefined || this.metadata.storedTopic(topic) !== undefined,
+      ),
+    );
     this.#log.propose(refreshGroup(this.#groups, this.topics, group.name));
     this.changed(group.name);
   }

@@ -10,6 +10,7 @@ import {
   pendingBytesOf,
 } from '../../src/core/delivery/move.ts';
 import { needsTicket } from '../../src/core/delivery/order.ts';
+import { absorbedPartition } from '../../src/model/absorption.ts';
 import { assert } from '../../src/model/assert.ts';
 import { readBaseSequence, readRecordCount } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
@@ -23,6 +24,7 @@ import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
 import { ROUTE_HEADER } from '../../src/model/plugins.ts';
 import { textHeader } from '../../src/model/properties.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
+import type { Topic } from '../../src/model/topic.ts';
 import { flushIntervalOf } from '../../src/model/topic.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { DEFERRED } from '../state/proposals.ts';
@@ -271,9 +273,9 @@ export class Mover {
 
   #send(log: PartitionId, target: MoveTarget, batch: Uint8Array, retryMs: number): void {
     const { client } = this.#owner;
-    if (client.topics.ownerOf(log) === undefined) {
-      client.context.count('queue_messages.dropped', target.messages.length);
-      this.#finish({ type: 'moveDropped', target: log }, target.messages);
+    const owner = client.topics.ownerOf(log)?.topic ?? client.metadata.heirOf(log);
+    if (!owner?.partitions.includes(log)) {
+      this.#abandon(log, target, owner);
       return;
     }
     assert(
@@ -301,6 +303,18 @@ export class Mover {
       }
     };
     client.append(log, batch, appended, this.#callbacks.size === 0);
+  }
+
+  /** The target is deleted. If an undo has appended its records to another topic, the messages follow them. */
+  #abandon(log: PartitionId, { messages }: MoveTarget, heir: Topic | undefined): void {
+    const { client } = this.#owner;
+    if (heir === undefined) client.context.count('queue_messages.dropped', messages.length);
+    else
+      for (const message of messages) {
+        const target = heir.partitions[absorbedPartition(heir, heir.absorbed?.logs.indexOf(log) ?? 0, message.key)];
+        this.#owner.propose({ type: 'moveQueued', target: target as PartitionId, message }, DEFERRED);
+      }
+    this.#finish({ type: 'moveDropped', target: log }, heir === undefined ? messages : []);
   }
 
   #finish(record: MoveRecord, messages: readonly MovedMessage[]): void {

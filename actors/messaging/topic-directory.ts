@@ -114,7 +114,7 @@ export class TopicDirectory {
     if (message.type === 'topicChanged') this.#update(message.topic);
     else if (message.type === 'topicGone') {
       this.#topics.delete(message.topic);
-      this.#names.delete(message.name);
+      if (this.#names.get(message.name) === message.topic) this.#names.delete(message.name);
       this.#notify(true);
     } else if (message.type === 'down' && message.address.name === this.#cache.name && this.#following)
       this.#followLater();

@@ -11,6 +11,7 @@ import type { PartitionConfiguration } from '../partition/contract.ts';
 export interface TopicChange {
   /** The new state, or the last state if the topic was deleted. */
   readonly topic: Topic;
+  /** A topic that is kept for undo is gone twice: when it is deleted, and when it is released. */
   readonly gone: boolean;
 }
 
@@ -21,6 +22,9 @@ export class MetadataCopy {
   readonly #shards: number;
   /** The topics with `eraseWithinMs`. */
   readonly erased = new Map<TopicId, Topic>();
+  readonly kept = new Map<TopicId, Topic>();
+  /** By the topic that they have absorbed. */
+  readonly #successors = new Map<TopicId, TopicId>();
   readonly #topics = new Map<TopicId, Topic>();
   readonly #byName = new Map<string, Topic>();
   readonly #partitions = new Map<PartitionId, { readonly topic: TopicId; readonly index: PartitionIndex }>();
@@ -40,7 +44,7 @@ export class MetadataCopy {
   }
 
   get size(): number {
-    return this.#topics.size;
+    return this.#topics.size + this.kept.size;
   }
 
   topics(): readonly Topic[] {
@@ -51,15 +55,31 @@ export class MetadataCopy {
     return typeof topic === 'string' ? this.#byName.get(topic) : this.#topics.get(topic);
   }
 
+  stored(topic: TopicId): Topic | undefined {
+    return this.#topics.get(topic) ?? this.kept.get(topic);
+  }
+
+  successorOf(topic: TopicId): Topic | undefined {
+    return this.stored(this.#successors.get(topic) as TopicId);
+  }
+
+  heirOf(partition: PartitionId): Topic | undefined {
+    const all = [...this.#topics.values(), ...this.kept.values()];
+    return (
+      all.find(({ partitions }) => partitions.includes(partition)) ??
+      all.find(({ absorbed }) => absorbed?.logs.includes(partition))
+    );
+  }
+
   topicOf(partition: PartitionId): Topic | undefined {
     const place = this.#partitions.get(partition);
-    return place && this.#topics.get(place.topic);
+    return place && this.stored(place.topic);
   }
 
   /** Returns undefined if this shard has no such partition. */
   configuration(partition: PartitionId): PartitionConfiguration | undefined {
     const place = this.#partitions.get(partition);
-    const topic = place === undefined ? undefined : this.#topics.get(place.topic);
+    const topic = place === undefined ? undefined : this.stored(place.topic);
     if (place === undefined || topic === undefined) return undefined;
     const { id: topicId, name: topicName, settings } = topic;
     return { type: 'configure', topic: topicId, topicName, partition: place.index, settings };
@@ -86,36 +106,45 @@ export class MetadataCopy {
   }
 
   #replace(topics: readonly Topic[]): TopicChange[] {
-    const kept = new Set(topics.map((topic) => topic.id));
-    const gone = [...this.#topics.keys()].filter((topic) => !kept.has(topic)).flatMap((topic) => this.#drop(topic));
-    return [...gone, ...topics.flatMap((topic) => this.#put(topic))];
+    const stored = new Set(topics.map((topic) => topic.id));
+    const missing = [...this.#topics.keys(), ...this.kept.keys()].filter((topic) => !stored.has(topic));
+    const changes = [...missing.flatMap((topic) => this.#drop(topic)), ...topics.flatMap((topic) => this.#put(topic))];
+    // A name is given up before another topic takes it.
+    return changes.sort((a, b) => Number(b.gone) - Number(a.gone));
   }
 
   #put(topic: Topic): TopicChange[] {
-    const before = this.#topics.get(topic.id);
+    const before = this.stored(topic.id);
     if (before?.version === topic.version) return [];
-    // A mirror's replacement loses its hidden name.
-    if (before !== undefined && before.name !== topic.name) this.#byName.delete(before.name);
+    const isKept = topic.kept !== undefined;
+    if (before !== undefined && (before.name !== topic.name || before.kept !== topic.kept)) this.#unlist(before);
     this.partitionCount += topic.partitions.length - (before?.partitions.length ?? 0);
-    this.#topics.set(topic.id, topic);
+    (isKept ? this.kept : this.#topics).set(topic.id, topic);
     if (topic.settings.eraseWithinMs === undefined) this.erased.delete(topic.id);
     else this.erased.set(topic.id, topic);
-    this.#byName.set(topic.name, topic);
+    if (!isKept) this.#byName.set(topic.name, topic);
+    if (topic.absorbed !== undefined) this.#successors.set(topic.absorbed.topic, topic.id);
     for (const [index, partition] of topic.partitions.entries()) {
       if (partition % this.#shards === this.#shard)
         this.#partitions.set(partition, { topic: topic.id, index: id(index) });
     }
-    return [{ topic, gone: false }];
+    return [{ topic: isKept ? (before ?? topic) : topic, gone: isKept }];
+  }
+
+  #unlist({ id: topic, name }: Topic): void {
+    this.#topics.delete(topic);
+    this.kept.delete(topic);
+    // The name may already belong to a newer topic.
+    if (this.#byName.get(name)?.id === topic) this.#byName.delete(name);
   }
 
   #drop(topicId: TopicId): TopicChange[] {
-    const topic = this.#topics.get(topicId);
+    const topic = this.stored(topicId);
     if (topic === undefined) return [];
-    this.#topics.delete(topicId);
+    this.#unlist(topic);
+    if (topic.absorbed !== undefined) this.#successors.delete(topic.absorbed.topic);
     this.erased.delete(topicId);
     this.partitionCount -= topic.partitions.length;
-    // The name may already belong to a newer topic.
-    if (this.#byName.get(topic.name)?.id === topicId) this.#byName.delete(topic.name);
     for (const partition of topic.partitions) this.#partitions.delete(partition);
     return [{ topic, gone: true }];
   }

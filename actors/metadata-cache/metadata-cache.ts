@@ -14,7 +14,7 @@ import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts'
 import { quoteShort } from '../../src/model/text.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type CatalogPush, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
-import type { Continuation } from '../messaging/continuation.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 import type { MetadataRequest, MetadataResponse, ReplicaEpoch } from './contract.ts';
 import { MetadataCopy } from './copy.ts';
@@ -56,6 +56,8 @@ const CREATING_WAITERS_MAX = 10_000;
 const CATALOG_RETRY_MS = 200;
 /** How long to wait for a new partition's topic to be published before treating the partition as deleted. */
 const UNPUBLISHED_TIMEOUT_MS = 5_000;
+/** How long an undo may keep a topic's producers waiting. */
+const FROZEN_MS_MAX = 10_000;
 
 export function makeMetadataCache(context: Context<Inbox>, _key: string, init: MetadataCacheInit): Actor<Inbox> {
   return new MetadataCache(context, init);
@@ -181,7 +183,7 @@ class MetadataCache implements Actor<Inbox> {
         this.#list(message.request, from);
         break;
       case 'list':
-        this.#list(message.request, from);
+        this.#list(message.request, from, message.withKept);
         break;
       case 'requireFormat':
         this.#format.require(message, this.#init.metadata, from);
@@ -194,8 +196,13 @@ class MetadataCache implements Actor<Inbox> {
     }
   }
 
-  #list(request: number, from: Address): void {
-    this.#respond(from, { type: 'topics', request, topics: this.#copy.topics() });
+  #list(request: number, from: Address, withKept = false): void {
+    const topics = this.#copy.topics();
+    this.#respond(from, {
+      type: 'topics',
+      request,
+      topics: withKept ? [...topics, ...this.#copy.kept.values()] : topics,
+    });
   }
 
   #resolve(message: Resolve, from: Address): void {
@@ -312,6 +319,7 @@ class MetadataCache implements Actor<Inbox> {
       if (this.#context.shard === 0) this.#context.log.warn({ problem }, 'a cluster setting cannot apply on this node');
     for (const { topic, gone } of changes) {
       if (before) this.#configure(topic.partitions);
+      if (!gone && topic.frozenFor !== undefined && this.#context.shard === 0) this.#thawLater(topic);
       this.#subscribers.notify(
         topic.id,
         gone ? { type: 'topicGone', topic: topic.id, name: topic.name } : { type: 'topicChanged', topic },
@@ -320,11 +328,27 @@ class MetadataCache implements Actor<Inbox> {
     this.#context.reply(from, { type: 'applied', version: message.version });
     if (before) return;
     this.#init.metadata.topic = (topic) => this.#copy.find(topic);
+    this.#init.metadata.storedTopic = (topic) => this.#copy.stored(topic);
+    this.#init.metadata.successorOf = (topic) => this.#copy.successorOf(topic);
+    this.#init.metadata.heirOf = (partition) => this.#copy.heirOf(partition);
+    this.#init.metadata.keptTopics = this.#copy.kept;
     this.#init.metadata.topicOfPartition = (partition) => this.#copy.topicOf(partition);
     this.#init.metadata.eraseWithinMs = () => shortestBound(this.#copy.erased.values());
     this.#context.log.debug({ topics: this.#copy.size }, 'metadata cache loaded');
     for (const [partition, address] of [...this.#partitions]) this.#registerPartition(partition, address);
     for (const early of this.#queued.splice(0)) this.#serve(early.message, early.from);
+  }
+
+  /** The undo that has frozen a topic may have died. The topic's producers must not wait for it to be repeated. */
+  #thawLater({ id: topic, version }: Topic): void {
+    const thaw = (): void => {
+      const frozen = this.#copy.find(topic);
+      if (frozen?.version !== version) return;
+      const step = { action: 'thaw', topic, version } as const;
+      this.#context.send(catalogAddress(this.#context.node), { type: 'topicUndo', request: ++this.#requests, step });
+      this.#thawLater(frozen);
+    };
+    this.#context.after(FROZEN_MS_MAX, resume(thaw));
   }
 
   // ---- terminations and timers

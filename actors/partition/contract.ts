@@ -80,6 +80,11 @@ type PartitionCall =
       readonly flushIntervalMs?: number;
       /** No client waits for the batch. */
       readonly isBackground?: boolean;
+      /**
+       * An undo appends records of the topic that has taken the name of this kept one. It is refused unless the batch's
+       * producer has got exactly this far (src/model/absorption.ts).
+       */
+      readonly undo?: { readonly after: number };
       /** The token of the promotion that writes this state log. */
       readonly mirror?: string;
     }
@@ -157,7 +162,13 @@ type PartitionCall =
   /** → `found`: the greatest epoch that is not above `epoch`, and its end offset. Both are -1 for a future epoch. */
   | { readonly type: 'epochEnd'; readonly request: number; readonly epoch: number }
   /** Lists the producer states → `producers`. With `follower`, any replica lists its own. */
-  | { readonly type: 'producers'; readonly request: number; readonly follower?: boolean }
+  | {
+      readonly type: 'producers';
+      readonly request: number;
+      readonly follower?: boolean;
+      /** Refused until the whole log is committed, and with `frozenVersion` until that version of the topic lets nothing follow. */
+      readonly settled?: { readonly frozenVersion?: number | undefined };
+    }
   /** Measures consumer lag in bytes and time from `offset`, which is clamped to the log's range → `measured`. */
   | { readonly type: 'measure'; readonly request: number; readonly offset: Offset }
   /** → `described`, whose `expiry` tells what retention would delete with `settings`. */
@@ -232,7 +243,12 @@ export type PartitionResponse =
       readonly replicas?: readonly ReplicaProgress[] | undefined;
       readonly damaged: readonly (readonly [Offset, Offset])[];
     }
-  | { readonly type: 'producers'; readonly request: number; readonly producers: readonly ProducerReport[] }
+  | {
+      readonly type: 'producers';
+      readonly request: number;
+      readonly producers: readonly ProducerReport[];
+      readonly end?: Offset;
+    }
   | { readonly type: 'trimmed'; readonly request: number; readonly begin: Offset }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 

@@ -15,6 +15,8 @@ import { finishRecovery } from '../../src/core/log/partition/replay.ts';
 import { Producers } from '../../src/core/log/producers/producers.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { isPinned, isRestoring, restoreRefusal } from '../../src/model/backup.ts';
+import { readProducerId } from '../../src/model/batch.ts';
+import { isBrokerProducer } from '../../src/model/broker-producer.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, FIRST_USER_PARTITION, id, type PartitionId } from '../../src/model/ids.ts';
 import type { EmitMetric } from '../../src/model/metrics.ts';
@@ -103,6 +105,8 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   #remote: PartitionRemote | null = null;
   /** Every message of this turn was an `append`. */
   #hasOnlyAppended = false;
+  /** The topic is deleted, and kept for undo. */
+  #isKept = false;
   #drainRequested = false;
   #isDrainLate = false;
   /** After a crash, shutdown waits for recovery: acknowledged batches may not be durable yet. */
@@ -139,6 +143,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
       case 'configure':
         this.#identity ??= { topic: message.topic, index: message.partition };
         this.#configure(message.settings);
+        this.#followUndo();
         break;
       case 'gone':
         this.#onDeleted();
@@ -257,7 +262,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   }
 
   metrics(emit: EmitMetric): void {
-    if (this.#identity === null || this.#parts === null) return;
+    if (this.#identity === null || this.#parts === null || this.#isKept) return;
     const { appends, log } = this.#parts;
     const labels = [this.#identity.topic];
     emit('topic_enqueued_messages', labels, appends.enqueued.messages);
@@ -339,6 +344,21 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
       replication.load(this.#log, (batches) =>
         recovery.begin(batches, (...found) => replication.checkFlushed(...found)),
       );
+  }
+
+  /** The readers of a topic that is kept for undo learn that it was deleted, and its owner no longer pays for it. */
+  #followUndo(): void {
+    const isKept = this.#identity !== null && this.#init.metadata.isKept(this.#identity.topic);
+    if (isKept === this.#isKept) return;
+    this.#isKept = isKept;
+    this.#init.partitionMemory.reattribute(this.#partition);
+    if (isKept) this.#parts?.reads.refuseWatches(unknown(this.#partition));
+  }
+
+  /** A kept topic takes the markers of open transactions, and what the broker still owes it. */
+  #keptRefusal(message: PartitionRequest): Fault | null {
+    const isOfClient = message.type === 'append' && !isBrokerProducer(readProducerId(message.bytes)) && !message.undo;
+    return isOfClient || message.type === 'watch' || message.type === 'trim' ? unknown(this.#partition) : null;
   }
 
   #openInMemory(log: PartitionLog): void {
@@ -512,6 +532,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
 
   #serve({ log, producers, appends, reads, maintenance }: Parts, message: PartitionRequest, from: Address): void {
     const refusal =
+      (this.#isKept ? this.#keptRefusal(message) : null) ??
       this.#restoreRefusal(message) ??
       appends.mirror.refusal(message) ??
       this.#remote?.refusal(message) ??
@@ -540,8 +561,11 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
         else this.#refuse(message, from, fault('UNAVAILABLE', 'the log was not held until the cut was complete'));
         break;
       case 'producers': {
-        const { request } = message;
-        this.#context.reply(from, { type: 'producers', request, producers: producers.report() } as PartitionResponse);
+        const { request, settled } = message;
+        const unsettled = settled && appends.unsettled(settled.frozenVersion);
+        const response = { type: 'producers', request, producers: producers.report(), end: log.logEndOffset } as const;
+        if (unsettled) this.#refuse(message, from, unsettled);
+        else this.#context.reply(from, response);
         break;
       }
       case 'read':

@@ -108,7 +108,8 @@ class BacklogCount {
         yield;
       }
       const { ref, extension, settings } = queue;
-      if (queue.remains !== undefined || (extension !== undefined && !visited.has(extension))) continue;
+      if (queue.remains !== undefined || queue.isDormant || (extension !== undefined && !visited.has(extension)))
+        continue;
       if (extension === undefined) {
         const dependent = this.#native(queue);
         if (dependent !== null) natives.push(dependent);

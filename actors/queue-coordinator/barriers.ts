@@ -90,7 +90,9 @@ export class Barriers {
   #pass(lane: Lane, round: Round, isPaused: boolean): void {
     const { routed } = this.#engine.state;
     if (round.failure === null && !isPaused) {
-      const lagging = [...round.ends].filter(([log, end]) => (routed.get(log) ?? end) < end);
+      const lagging = [...round.ends].filter(
+        ([log, end]) => (routed.get(log) ?? end) < end && !this.#engine.kept.hasLog(log),
+      );
       for (const [log, end] of lagging) this.#engine.selections.demand(log, end);
       if (lagging.length > 0) return;
     }
@@ -102,12 +104,12 @@ export class Barriers {
   }
 
   #logsOf(lane: Lane, requests: readonly BarrierRequest[]): Set<PartitionId> {
-    const { state, client, reader } = this.#engine;
+    const { state, client, reader, kept } = this.#engine;
     const topics = new Set(requests.flatMap((request) => request.topics));
     if (lane !== this.#all)
       for (const [topic, followers] of state.followers)
         if ([...followers].some((follower) => laneOf(follower) === lane.name)) topics.add(topic);
-    const logs = new Set(lane === this.#all ? state.routed.keys() : []);
+    const logs = new Set(lane === this.#all ? [...state.routed.keys()].filter((log) => !kept.hasLog(log)) : []);
     for (const topic of topics) for (const log of client.topics.get(topic)?.partitions ?? []) logs.add(log);
     for (const log of logs) if (reader.isAbsent(log) && state.routed.has(log)) logs.delete(log);
     return logs;

@@ -31,7 +31,15 @@ import { partitionAt } from '../requests/topics.ts';
 import { queueBacklogs } from './backlogs.ts';
 import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
 import { boundOwner, type Caller, Consumers } from './consumers.ts';
-import { BACKLOGS_COMMAND, COPIES_COMMAND, PROBE_COMMAND, PURGE_RETRY_MS, REVIEW_COMMAND } from './contract.ts';
+import {
+  BACKLOGS_COMMAND,
+  COPIES_COMMAND,
+  KEPT_PART_COMMAND,
+  type KeptPart,
+  PROBE_COMMAND,
+  PURGE_RETRY_MS,
+  REVIEW_COMMAND,
+} from './contract.ts';
 import type { Engine } from './engine.ts';
 import { checkResultsTopic } from './job-records.ts';
 import { MessageCalls } from './messages/calls.ts';
@@ -105,6 +113,7 @@ export class QueueCalls {
       queueBacklogs(this.#engine, this.#router, command as BacklogQuery, (result) =>
         'code' in result ? respond(result) : commit({ call: 'queueCommand', result }),
       );
+    else if (name === KEPT_PART_COMMAND) commit({ call: 'queueCommand', result: this.#keptParts(command) });
     else if (name === TRACE_COMMAND)
       traceMessage(this.#engine, command as TracedMessage, (result) => commit({ call: 'queueCommand', result }));
     else if (extension === undefined)
@@ -115,9 +124,17 @@ export class QueueCalls {
       );
   }
 
+  #keptParts(command: unknown): unknown {
+    const asked = command as KeptPart | { readonly topic: TopicId };
+    if ('topic' in asked) return this.#engine.kept.queuesOf(asked.topic);
+    this.#engine.kept.addPart(asked);
+    return null;
+  }
+
   /** An unavailable partition leaves its queues' counts incomplete instead of failing the list. */
-  #list({ name, extension, brief }: RequestOf<'listQueues'>, { commit, recheck }: Caller): void {
+  #list({ name, extension, brief, dropsDormant }: RequestOf<'listQueues'>, { commit, recheck }: Caller): void {
     const { state } = this.#engine;
+    for (const part of dropsDormant ? state.named(name ?? '', true) : []) if (part.isDormant) this.#engine.delete(part);
     const candidates = name !== undefined && extension === undefined ? state.named(name) : state.visible();
     const queues = [...candidates].filter(
       (queue) => queue.extension === extension && (name ?? queue.ref.name) === queue.ref.name,
@@ -237,7 +254,7 @@ export class QueueCalls {
     const { backlog } = queue.window;
     const engine = this.#engine;
     const proceed = (failure: Fault | null, end = 0): void => {
-      const refusal = engine.state.has(queue) ? (failure ?? recheck()) : engine.whyDeleted(queue);
+      const refusal = engine.state.has(queue) && !queue.isDormant ? (failure ?? recheck()) : engine.whyDeleted(queue);
       if (refusal === null) then(end);
       else respond(refusal);
     };

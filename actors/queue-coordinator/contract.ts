@@ -9,7 +9,7 @@ import type { Holders } from '../../src/model/erasure.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
-import type { Delivery } from '../../src/model/queue.ts';
+import type { Delivery, PartitionQueueRef, QueueSettings } from '../../src/model/queue.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
 
@@ -126,3 +126,13 @@ export const queueCoordinatorAddress = (
 
 /** How often a purge looks whether its queue has finished trimming. */
 export const PURGE_RETRY_MS = 20;
+
+/** With a {@link KeptPart}, adds it. With a `topic`, lists the names and settings of that topic's partition queues. */
+export const KEPT_PART_COMMAND = 'keptPart';
+
+/** A partition queue for a topic that is kept for undo. */
+export interface KeptPart {
+  readonly ref: PartitionQueueRef;
+  readonly settings: QueueSettings;
+  readonly start: readonly [PartitionId, number];
+}

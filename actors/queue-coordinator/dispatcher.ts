@@ -72,7 +72,7 @@ export class Dispatcher {
   }
 
   #visit(queue: Queue): void {
-    if (this.#engine.state.has(queue)) this.#serve(queue);
+    if (this.#engine.state.has(queue) && !queue.isDormant) this.#serve(queue);
     else {
       this.#cancelTimer(queue);
       this.#engine.turns.leave(queue);

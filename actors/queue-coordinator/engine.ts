@@ -44,6 +44,7 @@ import { DeadLetterWriter } from './dead-letter-writer.ts';
 import type { DeadLetterTerms, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 import { Arrivals } from './hand-over/arrivals.ts';
 import { InterceptorGuard } from './interceptor-guard.ts';
+import { KeptTopics } from './kept-topics.ts';
 import { Selections } from './selections.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
@@ -79,6 +80,8 @@ export interface JobHooks {
   /** The job leaves the queue, or is cancelled while it runs. Its state is null if it leaves no record. */
   ended(queue: Queue, message: StoredMessage, state: MessageState | null, slot?: Slot): void;
   deleted(queue: Queue): void;
+  /** An undo has returned jobs to the queue. */
+  refilled(queue: Queue): void;
 }
 
 /** Deferred records are written once there are this many, so that they never hold up routing. */
@@ -120,6 +123,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly spiller: Spiller;
   readonly turns: DeadLetterTurns;
   readonly pages: PageLoader = new PageLoader(this);
+  readonly kept: KeptTopics = new KeptTopics(this);
   readonly guard: InterceptorGuard;
   readonly deadLetters: DeadLetterWriter;
   readonly arrivals: Arrivals;
@@ -167,6 +171,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     this.security = init.requests.security;
     this.#stateLog = stateLog;
     this.state = new QueueState(this, init.queueBudget, init.indexBudget);
+    this.state.isKept = (topic) => this.kept.has(topic);
     this.turns = new DeadLetterTurns(client);
     this.arrivals = new Arrivals(client);
     this.spiller = new Spiller(this);
@@ -427,7 +432,11 @@ export class Engine implements QueueEnvironment, DispatchSource {
   /** The queue's topic is deleted. The remains of an AMQP queue would create that of their virtual host again. */
   isOrphaned({ ref, remains, extension, settings }: Queue): boolean {
     const topic = 'topic' in ref ? ref.topic : remains && extension && settings.deadLetterTopic;
-    return topic !== undefined && this.client.topics.get(topic) === undefined;
+    return (
+      topic !== undefined &&
+      this.client.topics.get(topic) === undefined &&
+      !('topic' in ref && this.kept.has(ref.topic))
+    );
   }
 
   /** A worker outlives one of its topics, but not its queue, so it must be told which of them is gone. */

@@ -113,8 +113,11 @@ export class MappedTopics<Source extends { readonly topic: TopicId }, Name> {
     host.barrier((failure) => {
       if (this.latest !== sources) return;
       if (failure !== null) return void host.after(RETRY_MS, () => this.#forget(unmapped, sources, tags));
-      for (const [topic] of unmapped) host.unfollow(topic);
-      this.#rules.propose(this.names, tags);
+      // A topic that is kept for undo continues where it was if it returns.
+      const { metadata } = host.init;
+      const kept = unmapped.filter(([topic]) => host.topics.get(topic) === undefined && metadata.storedTopic(topic));
+      for (const one of unmapped) if (!kept.includes(one)) host.unfollow(one[0]);
+      this.#rules.propose(this.names, [...kept, ...tags]);
       this.#rules.changed?.();
     });
   }

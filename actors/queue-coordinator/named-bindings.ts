@@ -67,7 +67,8 @@ export class NamedBindings {
         byName ??= new Map([...client.topics.all()].map((topic) => [topic.name, topic]));
         const topic = byName.get(binding.name);
         if (topic !== undefined && this.#mayRebind(follower, binding)) this.#rebind(follower, old, topic, binding);
-        else if (index < deleted.length - DELETED_TOPICS_MAX) this.#forget(follower, old);
+        else if (index < deleted.length - DELETED_TOPICS_MAX && !this.#engine.kept.has(old))
+          this.#forget(follower, old);
       }
     }
   }
@@ -77,7 +78,11 @@ export class NamedBindings {
     const { followers, following, queues } = this.#engine.state;
     for (const [topic, all] of followers)
       for (const follower of all)
-        if (typeof follower === 'number' && !following.bindings.get(follower)?.has(topic))
+        if (
+          typeof follower === 'number' &&
+          !this.#engine.kept.has(topic) &&
+          !following.bindings.get(follower)?.has(topic)
+        )
           this.#remember(follower, topic, queues.get(follower)?.runAs);
   }
 
@@ -87,9 +92,13 @@ export class NamedBindings {
     return denyIndirect(security, runAs, [onTopic('read', name)]) === null;
   }
 
-  #rebind(follower: Follower, old: TopicId, { id: topic }: Topic, binding: NamedBinding): void {
-    this.#router.followFrom(follower, topic, []);
+  /** The queue stays bound to a topic that is kept for undo. If that has absorbed `old`, it has the records of `old` at its end. */
+  #rebind(follower: Follower, old: TopicId, { id: topic, absorbed }: Topic, binding: NamedBinding): void {
+    const { kept, state } = this.#engine;
+    if (kept.has(old) && state.followers.get(topic)?.has(follower)) return;
+    this.#router.followFrom(follower, topic, absorbed?.topic === old ? absorbed.from : []);
     this.#engine.propose({ type: 'followed', topic, follower, binding });
+    if (kept.has(old)) return;
     this.#router.unfollow(follower, old);
     this.#forget(follower, old);
   }

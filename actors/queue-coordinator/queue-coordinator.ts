@@ -291,8 +291,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
 
   #topicsChanged(deleted: boolean): void {
     const { engine, router, calls } = this.#parts;
+    if (this.#phase === 'starting') this.#parts.notes.restoreWindows(this.#notes);
     for (const queue of deleted ? engine.state.queues.values() : []) if (engine.isOrphaned(queue)) engine.delete(queue);
     engine.topicsVersion++;
+    engine.kept.topicsChanged(deleted);
     router.topicsChanged();
     calls.bindings.topicsChanged();
     if (this.#phase === 'starting') this.#start();
@@ -304,7 +306,6 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     this.#phase = 'serving';
     engine.readClock();
     engine.replaying = false;
-    this.#parts.notes.restoreWindows(this.#notes);
     engine.resumeTimers();
     for (const queue of engine.state.queues.values()) {
       queue.beginRecovery();
@@ -334,6 +335,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       this.#endWork(true);
       return;
     }
+    if (engine.kept.run()) router.topicsChanged();
     router.route(publisher.isWaiting);
     if (dispatcher.needsSteps) this.#context.inSteps(this.#dispatchInSteps());
     else {

@@ -141,7 +141,7 @@ export class Retention {
     for (const queue of this.#engine.state.queues.values()) {
       if (!isRelocatable(queue, range.log) || isRevoked(queue)) continue;
       for (const { entry } of queue.window.slots) if (isInRange(entry, range)) offsets.add(entry.logOffset);
-      for (const index of queue.window.indexes)
+      for (const index of queue.window.storedIndexes)
         for (const entry of index.from(0, range)) {
           if (entry instanceof Page) {
             if (spilled.length < LOADED_PAGES_MAX) spilled.push([queue, entry]);

@@ -227,6 +227,8 @@ export class Router {
     const pending = [...(starts.get(topic) ?? [])];
     if (pending.length === 0) return;
     this.#whenCaughtUp(() => {
+      // A barrier does not wait for a kept topic.
+      if (this.#engine.kept.has(topic)) return;
       for (const [follower, own] of pending)
         if (starts.get(topic)?.get(follower) === own)
           this.#engine.propose({ type: 'followed', topic, follower, starts: [] });
@@ -250,15 +252,20 @@ export class Router {
     else for (const log of this.#engine.client.topics.get(topic)?.partitions ?? []) this.#engine.selections.reset(log);
   }
 
-  /** Forgets deleted topics, and reads added partitions from their beginning. */
+  /** Forgets deleted topics, and reads added partitions from their beginning. A kept topic is routed again if it returns. */
   topicsChanged(): void {
     const { state, client } = this.#engine;
+    const { kept } = this.#engine;
     for (const [topic, followers] of state.followers) {
       if (client.topics.get(topic) !== undefined) this.#open(topic, new Map());
       else
-        for (const follower of followers)
-          this.unfollow(follower, topic, state.following.bindings.get(follower)?.get(topic));
+        for (const follower of followers) {
+          const queue = isQueueId(follower) ? state.queues.get(follower) : undefined;
+          if (kept.has(topic)) state.noteLoss(queue, topic);
+          else this.unfollow(follower, topic, state.following.bindings.get(follower)?.get(topic));
+        }
     }
+    for (const log of this.#sources.keys()) if (kept.hasLog(log)) this.#close(log);
   }
 
   limit(log: PartitionId, offset: number): void {
@@ -298,13 +305,20 @@ export class Router {
   }
 
   #closeUnfollowed(): void {
-    const logs = [...this.#engine.state.routed.keys()].filter((log) => this.#followersOf(log) === undefined);
+    const { state, client, kept } = this.#engine;
+    const isFollowed = (log: PartitionId): boolean =>
+      this.#followersOf(log) !== undefined || state.followers.has(kept.topicOf(log) as TopicId);
+    const logs = [...state.routed.keys()].filter((log) => !isFollowed(log));
     this.#engine.propose({ type: 'routed', offsets: logs.map((log) => [log, -1]) });
     for (const log of logs) {
-      this.#sources.delete(log);
-      this.#engine.selections.reset(log);
-      if (this.#engine.client.topics.ownerOf(log) === undefined) this.#dropEntries(log);
+      this.#close(log);
+      if (client.topics.ownerOf(log) === undefined && !kept.hasLog(log)) this.#dropEntries(log);
     }
+  }
+
+  #close(log: PartitionId): void {
+    this.#sources.delete(log);
+    this.#engine.selections.reset(log);
   }
 
   /** The messages of a deleted topic would count as waiting until their turn came. */
@@ -390,6 +404,8 @@ export class Router {
     const log = source.logs[0] as PartitionId;
     const followers = this.#followersOf(log);
     if (followers === undefined || this.#sources.get(log) !== source) return;
+    const { kept, client } = this.#engine;
+    if (kept.held.size > 0 && kept.held.has(client.topics.ownerOf(log)?.topic.id as TopicId)) return;
     this.#followers = followers;
     this.#starts = this.#startsOf(log);
     this.#work++;

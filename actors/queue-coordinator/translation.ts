@@ -1,10 +1,12 @@
 /** Writes a coordinator's snapshot from the replayed state of this cluster and of another, whose ids it translates. */
+
 import type { Follower } from '../../src/core/delivery/following.ts';
 import { Block, packEntries, unpackEntries } from '../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
 import { Page, type PageRecord, type Piece, type StoredPiece } from '../../src/core/delivery/index/page.ts';
 import type { MoveRecord } from '../../src/core/delivery/move.ts';
 import type { QueueRecord } from '../../src/core/delivery/queue-state.ts';
+import { isKeptShelf, keptShelf, originOfKept, topicOfKept } from '../../src/core/delivery/shelves.ts';
 import { type IdMap, TranslationError, unknownRecord } from '../../src/core/delivery/translation.ts';
 import { AssertionError } from '../../src/model/assert.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
@@ -220,12 +222,23 @@ class QueueRewriter {
         return { ...record, id, ...added, ...slots };
       }
       case 'spliced':
-        return { ...record, id, pieces: (yield* this.#pieces(record.pieces)).map((piece) => piece.stored()) };
+        return {
+          ...record,
+          id,
+          ...this.#shelfOf(record),
+          pieces: (yield* this.#pieces(record.pieces)).map((piece) => piece.stored()),
+        };
       case 'summary':
       case 'extended':
       case 'deleted':
         return { ...record, id };
     }
+  }
+
+  /** The shelves of a topic that is kept for undo have its id in their names. */
+  #shelfOf({ shelf = '' }: { readonly shelf?: string }): { shelf?: string } {
+    if (!isKeptShelf(shelf)) return {};
+    return { shelf: keptShelf(this.#locations.topicOf(topicOfKept(shelf)) ?? (0 as TopicId), originOfKept(shelf)) };
   }
 
   *#entries(packed: Uint8Array): Task<IndexEntry[]> {

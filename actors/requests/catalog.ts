@@ -1,6 +1,7 @@
 /** Handles requests for topics, topic defaults and producer ids through the metadata cache and the catalog. */
 
 import { denyIndirect, mappingRights, recordedUser } from '../../src/core/access/indirect.ts';
+import type { Keeping } from '../../src/core/catalog/kept-topics.ts';
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { addsMapping, type TopicEnds } from '../../src/model/mapping-starts.ts';
@@ -23,6 +24,7 @@ import type {
 import { RIGHTS } from '../../src/requests/rights.ts';
 import type { CatalogCall } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
+import { runTask } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { offsetsTopic } from './readable.ts';
 import {
@@ -37,6 +39,7 @@ import {
 } from './request-context.ts';
 import { denyAfterWait } from './request-guard.ts';
 import { changeSettings } from './retention-changes.ts';
+import { keepingOf } from './undo/topics.ts';
 
 type ChangeRequest = CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest;
 
@@ -71,7 +74,10 @@ export function changeTopic(context: RequestContext, request: ChangeRequest, don
     refuse(done, fault('INVALID_REPLICATION_FACTOR', `replicas is ${replicas}, but this is a standalone node`));
     return;
   }
-  if (request.call !== 'alterTopic' || request.validateOnly || !namesMapping(request)) submit(context, request, done);
+  if (request.call === 'deleteTopic')
+    runTask(keepingOf(context, request), (keep) => submit(context, request, done, keep && { keep }));
+  else if (request.call !== 'alterTopic' || request.validateOnly || !namesMapping(request))
+    submit(context, request, done);
   else
     context.topics.byName(request.name, false, (found) => {
       if (!found.ok && found.fault.retryable) refuse(done, found.fault);
@@ -104,7 +110,7 @@ function addMapping(context: RequestContext, request: AlterTopicRequest, topic: 
     const principal = request.principal ?? context.principal?.();
     const denied = security && principal && denyAfterWait(security, principal, RIGHTS.alterTopic.needs(request));
     if (denied) refuse(done, denied);
-    else submit(context, request, done, { topic: topic.id, offsets });
+    else submit(context, request, done, { ends: { topic: topic.id, offsets } });
   });
   const find = (log: PartitionId, index: number): void =>
     void tracker.ask<PartitionRequest, PartitionResponse & { type: 'found' }>(
@@ -128,14 +134,19 @@ function addMapping(context: RequestContext, request: AlterTopicRequest, topic: 
   topic.partitions.forEach(find);
 }
 
-function submit(context: RequestContext, request: ChangeRequest, done: Done, ends?: TopicEnds): void {
+function submit(
+  context: RequestContext,
+  request: ChangeRequest,
+  done: Done,
+  found?: { ends: TopicEnds } | { keep: Keeping },
+): void {
   const call: TopicChange = request.call;
   const users = request.call === 'deleteTopic' ? ok({}) : usersOf(context, request);
   if (!users.ok) {
     refuse(done, users.fault);
     return;
   }
-  const change = { ...changeOf(request), ...users.value, ...(ends && { ends }) };
+  const change = { ...changeOf(request), ...users.value, ...found };
   // The cast is needed because each reply type has its own literal `call`.
   const respond = ({ topic }: { topic: Topic }): void => done({ call, topic } as Reply, NO_HOLDS);
   if (change.type === 'alter') changeSettings<'changed'>(context, change, done, respond);

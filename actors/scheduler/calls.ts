@@ -25,10 +25,12 @@ import type {
   SchedulingReply,
   SchedulingRequest,
 } from '../../src/requests/scheduling.ts';
+import { askCatalog } from '../messaging/ask-catalog.ts';
 import { partitionAt } from '../requests/topics.ts';
 import type { SchedulerLimits } from './contract.ts';
 import { Deduplication } from './deduplication.ts';
 import { Dispatcher } from './dispatcher.ts';
+import { Forwarder } from './forwarding.ts';
 import { HalfMessageCalls } from './half-message-calls.ts';
 import { enterMessages } from './intake.ts';
 import { listScheduled } from './listing.ts';
@@ -39,6 +41,7 @@ import type { Term } from './term.ts';
 type Outcome = Result<SchedulingReply>;
 
 const CLEAN_INTERVAL_MS = 30_000;
+const GIVE_UP_MS_MAX = 5_000;
 /** What a request may add beside its entries: a receipt, a sender or the state of a half message. */
 const REQUEST_BYTES = KIB;
 /** The recorded users may take as much memory as the entries, and always this much. */
@@ -52,6 +55,7 @@ export class SchedulerCalls {
   readonly #halves: HalfMessageCalls;
   readonly #repeater: Repeater;
   readonly #deduplication: Deduplication;
+  readonly #forwarder: Forwarder;
   /** The latest claim on each topic. They are not logged, so a new term refuses all earlier ones. */
   readonly #claims = new Map<TopicId, number>();
 
@@ -64,12 +68,25 @@ export class SchedulerCalls {
     this.#halves = new HalfMessageCalls(term, limits, this.#payloads, this.#dispatcher);
     this.#repeater = new Repeater(term, limits, this.#payloads, this.#dispatcher);
     this.#deduplication = new Deduplication(term, limits);
+    this.#forwarder = new Forwarder(term, this.#payloads, (target) => this.#dispatcher.isIdle(target));
     this.#catchUpWithClock();
     this.followClock();
     this.#repeater.start();
     for (const target of term.schedule.targets()) this.#dispatcher.wake(target);
+    this.#forwarder.wake();
     this.#cleanLater();
     this.#payloads.eraseInRounds();
+  }
+
+  topicsChanged(deleted: boolean): void {
+    this.#dispatcher.topicsChanged();
+    if (deleted) this.#forwarder.wake();
+  }
+
+  /** The targets that clients can see. */
+  get #liveTargets(): Target[] {
+    const { schedule, services } = this.#term;
+    return schedule.targets().filter(({ id }) => !services.client.metadata.isKept(id.topic));
   }
 
   /** No leader has followed the steps since the log's last write. */
@@ -81,6 +98,13 @@ export class SchedulerCalls {
 
   /** The caller must hold the outcome back until the log has committed. */
   serve(ask: SchedulingRequest, done: (outcome: Outcome) => void): void {
+    // A half message is decided even then, because its producer does not repeat the decision.
+    if ('topic' in ask && ask.call !== 'resolveMessage' && this.#term.services.client.metadata.isKept(ask.topic))
+      done(failed('UNKNOWN_TOPIC', `topic ${ask.topic} does not exist`));
+    else this.#serve(ask, done);
+  }
+
+  #serve(ask: SchedulingRequest, done: (outcome: Outcome) => void): void {
     switch (ask.call) {
       case 'schedule':
         this.#schedule(ask, done);
@@ -167,7 +191,7 @@ export class SchedulerCalls {
       const repeated = this.#repeated(ask);
       if (repeated !== null) return done(repeated);
       const sizes = topic.ok ? this.#admit(ask, baseTime, topic.value) : topic;
-      if (!sizes.ok) return done(sizes);
+      if (!sizes.ok) return this.#refuse(ask, sizes.fault, done);
       if (this.#deduplication.duplicates(ask)?.includes(false) === false)
         return done(
           ok(
@@ -185,7 +209,7 @@ export class SchedulerCalls {
         REQUEST_BYTES + ENTRY_BYTES * ask.times.length,
       );
       const full = this.#checkMemory(bytes);
-      if (full !== null) return done({ ok: false, fault: full });
+      if (full !== null) return this.#refuse(ask, full, done);
       this.#term.admitted.add(bytes);
       this.#payloads.append(ask.batch, (offset) => {
         this.#term.admitted.add(-bytes);
@@ -199,6 +223,27 @@ export class SchedulerCalls {
         this.#addOffsets(ask, reply, (whole) => done(ok(whole)));
       });
     });
+  }
+
+  /** The oldest deleted topic whose messages take room here is given up before a message is refused for lack of it. */
+  #refuse(ask: ScheduleRequest, fault: Fault, done: (outcome: Result<ScheduleReply>) => void): void {
+    const { schedule, services } = this.#term;
+    const { client, context } = services;
+    const isShort = fault.code === 'SCHEDULER_FULL' || fault.overShare === true;
+    const waiting = new Set(
+      isShort ? schedule.targets().flatMap(({ id, waiting }) => (waiting.count > 0 ? id.topic : [])) : [],
+    );
+    const oldest = [...client.metadata.keptTopics.values()].find(({ id }) => waiting.has(id));
+    if (oldest === undefined) return void done({ ok: false, fault });
+    const forget = { type: 'undo', step: { action: 'forget', ids: [oldest.kept as string] } } as const;
+    askCatalog({ tracker: client.tracker, node: context.node }, forget, context.monotonic() + GIVE_UP_MS_MAX, () =>
+      this.#term.after(0, () => {
+        if (client.metadata.storedTopic(oldest.id) !== undefined) return done({ ok: false, fault });
+        context.log.warn({ topic: oldest.name }, 'gave up a deleted topic that was kept for undo, to make room');
+        this.#dispatcher.dropReleased(oldest.id);
+        this.#schedule(ask, done);
+      }),
+    );
   }
 
   /** Deduplicated messages without a delay stand in for a produce request, whose response waits for the append. */
@@ -340,19 +385,19 @@ export class SchedulerCalls {
   }
 
   #count(): Outcome {
-    const parts = this.#term.schedule
-      .targets()
+    const parts = this.#liveTargets
       .filter(({ waiting }) => waiting.count > 0)
       .map(({ id, waiting }) => ({ ...id, messages: waiting.count, deliverAt: waiting.nextDue }));
     const counts = new Map<TopicId, number>();
-    for (const { topic } of this.#term.schedule.repeats.all()) counts.set(topic, (counts.get(topic) ?? 0) + 1);
+    for (const { topic } of this.#term.schedule.repeats.all())
+      if (!this.#term.services.client.metadata.isKept(topic)) counts.set(topic, (counts.get(topic) ?? 0) + 1);
     const repeats = counts.size > 0 && { repeating: [...counts.keys()], repeatCounts: [...counts] };
-    const appending = this.#term.schedule.targets().flatMap(({ id, moving }) => (moving.length > 0 ? id.topic : []));
+    const appending = this.#liveTargets.flatMap(({ id, moving }) => (moving.length > 0 ? id.topic : []));
     return ok({ call: 'countScheduled', parts, appending, ...repeats });
   }
 
   #sizes(): Outcome {
-    const targets = this.#term.schedule.targets().filter(({ waiting }) => waiting.count > 0);
+    const targets = this.#liveTargets.filter(({ waiting }) => waiting.count > 0);
     const sizes = targets.map(({ id, waiting }) => [id.topic, waiting.payloadBytes] as const);
     return ok({ call: 'countScheduled', parts: [], sizes });
   }
@@ -405,6 +450,7 @@ export class SchedulerCalls {
   #cleanLater(): void {
     this.#term.after(CLEAN_INTERVAL_MS, () => {
       this.#dispatcher.dropDeleted();
+      this.#forwarder.wake();
       this.#halves.expire();
       this.#repeater.dropDeleted();
       for (const topic of this.#claims.keys())

@@ -14,7 +14,7 @@ import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
-import { id, type PartitionId, type ProducerEpoch } from '../../src/model/ids.ts';
+import { id, type PartitionId, type ProducerEpoch, type TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { isDeferred } from '../../src/model/mirror/state.ts';
 import { definitionOf } from '../../src/model/named-queue.ts';
@@ -47,6 +47,8 @@ export class Dispatcher {
   readonly #active = new Set<Target>();
   /** Due targets that wait for a free move, oldest first. */
   readonly #queued = new Set<Target>();
+  /** The targets whose topic is missing, but whose messages stay for an undo. */
+  readonly #parked = new Set<Target>();
   /** By message id. */
   readonly #watchers = new Map<Target, Map<number, (offset: number) => void>>();
 
@@ -94,6 +96,17 @@ export class Dispatcher {
     for (const id of ids) watchers.set(id, (offset) => void (offsets.set(id, offset).size === ids.length && finish()));
   }
 
+  isIdle(target: Target): boolean {
+    return !this.#active.has(target);
+  }
+
+  /** Resumes the topics that an undo has brought back. */
+  topicsChanged(): void {
+    for (const target of this.#parked)
+      if (this.#term.services.client.topics.get(target.id.topic) !== undefined && this.#parked.delete(target))
+        this.wake(target);
+  }
+
   /** Drops and counts the messages of deleted topics. */
   dropDeleted(): void {
     for (const target of this.#term.schedule.targets())
@@ -102,10 +115,24 @@ export class Dispatcher {
       });
   }
 
+  dropReleased(topic: TopicId): void {
+    for (const target of this.#term.schedule.targets())
+      if (target.id.topic === topic && this.isIdle(target)) this.#drop(target);
+  }
+
   #drop(target: Target): void {
-    const { log, context } = this.#term.services;
+    const { log, context, client } = this.#term.services;
     this.#wakeAfter(target, null);
     if (this.#term.schedule.target(target.id) !== target) return;
+    const { topic } = target.id;
+    if (
+      this.#term.awaitsUndo(topic) &&
+      (client.metadata.storedTopic(topic) || target.waiting.count + target.moving.length > 0)
+    ) {
+      this.#parked.add(target);
+      return;
+    }
+    this.#parked.delete(target);
     context.count('scheduled_dropped', target.waiting.count + target.moving.length);
     log.propose({ ...target.id, type: 'topicDeleted' });
   }

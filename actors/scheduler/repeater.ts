@@ -185,7 +185,8 @@ export class Repeater {
     const { repeats } = this.#term.schedule;
     for (const topic of new Set(repeats.all().map((repeat) => repeat.topic)))
       this.#term.lookUp(topic, (found) => {
-        if (!found.ok) for (const repeat of repeats.all()) if (repeat.topic === topic) this.#remove(repeat);
+        if (!found.ok && !this.#term.awaitsUndo(topic))
+          for (const repeat of repeats.all()) if (repeat.topic === topic) this.#remove(repeat);
       });
   }
 
@@ -262,9 +263,10 @@ export class Repeater {
     const now = this.#now;
     const all = this.#term.schedule.repeats.all();
     if (all.length === 0) return;
-    this.#due = all.filter(({ nextAt }) => nextAt <= now).sort((one, other) => other.nextAt - one.nextAt);
+    const live = all.filter(({ topic }) => !this.#term.services.client.metadata.isKept(topic));
+    this.#due = live.filter(({ nextAt }) => nextAt <= now).sort((one, other) => other.nextAt - one.nextAt);
     this.#fireDue();
-    const nextAt = all.reduce((first, one) => Math.min(first, this.#busy.has(one) ? Infinity : one.nextAt), Infinity);
+    const nextAt = live.reduce((first, one) => Math.min(first, this.#busy.has(one) ? Infinity : one.nextAt), Infinity);
     this.#scanAfter(this.#due.length > 0 ? SLEEP_MS_MAX : Math.min(nextAt - now, SLEEP_MS_MAX));
   }
 
@@ -294,7 +296,7 @@ export class Repeater {
     const { context, crc32c } = this.#term.services;
     this.#term.lookUp(repeat.topic, (topic) => {
       const next = this.#compile(repeat.timing);
-      if (!topic.ok && this.#isCurrent(repeat)) this.#remove(repeat);
+      if (!topic.ok && this.#isCurrent(repeat) && !this.#term.awaitsUndo(repeat.topic)) this.#remove(repeat);
       if (!topic.ok || !next.ok || !this.#isCurrent(repeat) || this.#obstacle(repeat, topic.value)) return done();
       const [steppedTo = 0] = context.time.steps.at(-1) ?? [];
       const { times, nextAt } = dueTicks(repeat, next.value, this.#now, steppedTo);

@@ -79,7 +79,10 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
       security: init.requests.security,
       compileCron: init.compileCron,
     });
-    this.#client.topics.start(() => this.loaded());
+    this.#client.topics.start((deleted) => {
+      this.#calls?.topicsChanged(deleted);
+      this.loaded();
+    });
     this.#log.start();
   }
 

@@ -97,6 +97,12 @@ export class Term {
     else respond();
   }
 
+  /** Whether the messages of a missing topic stay: it is kept for undo, or an undo has given it a successor. */
+  awaitsUndo(topic: TopicId): boolean {
+    const { metadata } = this.services.client;
+    return metadata.storedTopic(topic) !== undefined || metadata.successorOf(topic) !== undefined;
+  }
+
   /** Sends a request to the partition's leader. Bytes in the response are valid only during `then`. */
   ask<Type extends PartitionResponse['type']>(
     partition: PartitionId,

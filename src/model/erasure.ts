@@ -42,6 +42,11 @@ type Named = Pick<Topic, 'name' | 'settings'>;
 
 const DERIVED = /\.(retry|results|dlq)$/;
 const sourceNameOf = (name: string): string => name.replace(DERIVED, '');
+export const derivedNamesOf = (name: string): string[] => [
+  retryTopicOf(name),
+  resultsTopicOf(name),
+  deadLetterTopicOf(name),
+];
 
 const isRewritable = (settings: TopicSettings): boolean =>
   settings.cleanup === 'delete' && settings.engine === 'local' && !usesRemoteStore(settings);
@@ -96,7 +101,7 @@ export function erasurePolicyOf(metadata: ShardMetadata, topic: Topic, partition
 /** Refuses a change after which `eraseWithinMs` would cover a topic that cannot honour it. */
 export function checkErasure(find: (name: string) => Topic | undefined, changed: Named): Fault | null {
   const topic = (name: string): Named | undefined => (name === changed.name ? changed : find(name));
-  const derived = [retryTopicOf, resultsTopicOf, deadLetterTopicOf].map((nameOf) => topic(nameOf(changed.name)));
+  const derived = derivedNamesOf(changed.name).map(topic);
   for (const one of [changed, ...derived]) {
     if (one === undefined || isRewritable(one.settings)) continue;
     const owner = [one, topic(sourceNameOf(one.name))].find((some) => some?.settings.eraseWithinMs !== undefined);

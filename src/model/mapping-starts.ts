@@ -47,3 +47,13 @@ export function nextVersion(before: Topic, { mappedFrom: _, ...changed }: Topic,
   });
   return { ...changed, version, ...(starts.length > 0 && { mappedFrom: { ...Object.fromEntries(starts), version } }) };
 }
+
+/** A mapped topic that returns from its deletion has only these records for the receivers that have come meanwhile. */
+export function startingAt(topic: Topic, offsets: readonly number[]): Topic {
+  const starts = PROTOCOLS.flatMap((protocol) =>
+    readerOf(protocol, topic.settings) === null ? [] : [[protocol, offsets]],
+  );
+  return starts.length === 0
+    ? topic
+    : { ...topic, mappedFrom: { ...Object.fromEntries(starts), version: topic.version } };
+}

@@ -108,6 +108,18 @@ export interface Shortening {
   readonly hiddenBefore?: readonly number[];
 }
 
+/** How producers choose the partition of a key: as Kafka's Java client does, as librdkafka does, or as Sarama does. */
+export type Partitioner = 'murmur2' | 'crc32' | 'fnv1a';
+
+/** @hidden */
+export interface Absorbed {
+  readonly topic: TopicId;
+  readonly logs: readonly PartitionId[];
+  readonly from: readonly number[];
+  /** Absent if each record has kept the index of its partition. */
+  readonly partitioner?: Partitioner;
+}
+
 export interface Topic {
   readonly id: TopicId;
   readonly name: string;
@@ -159,6 +171,32 @@ export interface Topic {
    * @hidden
    */
   readonly origin?: TopicOrigin;
+  /**
+   * The topic is deleted, and kept for the undo entry with this id. No lookup by name or id finds it.
+   * @hidden
+   */
+  readonly kept?: string;
+  /**
+   * The undo entry whose topic is about to take over the name. Writes wait meanwhile. It is not sent to clients.
+   * @hidden
+   */
+  readonly frozenFor?: string;
+  /**
+   * The topic whose name an undo has given to this one, and where that topic's records begin in each partition here.
+   * It is not sent to clients.
+   * @hidden
+   */
+  readonly absorbed?: Absorbed;
+  /**
+   * Where its partitions ended when it was deleted, if an undo has brought it back. It is not sent to clients.
+   * @hidden
+   */
+  readonly resumedAt?: readonly number[];
+  /**
+   * The `eraseWithinMs` of a topic that is now deleted has covered it, so it is not kept for undo. It is not sent to clients.
+   * @hidden
+   */
+  readonly wasErased?: true;
   /** Incremented whenever settings or partitions change. */
   readonly version: number;
 }

@@ -40,6 +40,9 @@ export interface UndoBase {
 
 export interface TopicUndo extends UndoBase {
   readonly kind: 'topic';
+  readonly topic: TopicId;
+  /** The version of the accounts and rules at the deletion. A right that was granted later does not open the topic. */
+  readonly rightsVersion: number;
 }
 
 export interface RetentionUndo extends UndoBase {

@@ -160,6 +160,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     if (!security.enabled || partition < FIRST_USER_PARTITION) return undefined;
     const topic = metadata.topicOfPartition(partition);
     if (topic === undefined) return null;
+    if (topic.kept !== undefined) return undefined;
     const user = appOfTopic(metadata.documents, topic.name)?.name ?? topic.createdBy;
     return user === undefined ? undefined : security.allowance(accountOf(user));
   };

@@ -214,7 +214,14 @@ export type SingleQueueRequest =
 export type QueueRequest =
   | SingleQueueRequest
   /** Lists the native queues, or those of an extension. `brief` leaves out the details that a `name` asks for. */
-  | { readonly call: 'listQueues'; readonly name?: string; readonly extension?: string; readonly brief?: true }
+  | {
+      readonly call: 'listQueues';
+      readonly name?: string;
+      readonly extension?: string;
+      readonly brief?: true;
+      /** Internal: the queue is being deleted, and so are its parts in topics that are kept for undo. */
+      readonly dropsDormant?: true;
+    }
   | { readonly call: 'queueCommand'; readonly extension: string; readonly scope: string; readonly command: unknown };
 
 type Replies<Name extends string, Fields = unknown> = Name extends string ? { readonly call: Name } & Fields : never;

@@ -257,6 +257,8 @@ export interface AlterTopicRequest {
 export interface DeleteTopicRequest {
   readonly call: 'deleteTopic';
   readonly name: string;
+  /** The id that the undo entry gets, if the topic is kept. */
+  readonly undo?: string;
 }
 export interface TopicReply<C extends TopicChange = TopicChange> {
   readonly call: C;

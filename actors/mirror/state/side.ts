@@ -71,7 +71,8 @@ export class Side {
       return [log, begin, ends.get(log) ?? end];
     });
     const side = new Side(host, spans, undefined);
-    for (const topic of host.client.topics.all()) side.#map(topic.id, topic.partitions, topic);
+    for (const topic of [...host.client.topics.all(), ...host.metadata.keptTopics.values()])
+      side.#map(topic.id, topic.partitions, topic);
     return side;
   }
 

@@ -304,7 +304,7 @@ export class RetainedStore implements Consumer {
     const { host, now } = this.#environment;
     const all = this.#index.stale(
       now,
-      (storedIn) => host.topics.get(storedIn) !== undefined,
+      (storedIn) => this.#environment.metadata.storedTopic(storedIn) !== undefined,
       (expiresAt) => this.#environment.latestExpiry(expiresAt),
     );
     const stale = this.#sources.retainedTopic === undefined ? [] : takeNext(all, EXPIRED_PER_STEP);

@@ -136,7 +136,7 @@ export class PartitionMaintenance {
   #prepareErasure(): void {
     const { log, identity, init } = this.#parts;
     if (this.erasure !== null || log.inMemory) return;
-    const name = identity === null ? '' : (init.metadata.topic(identity.topic)?.name ?? null);
+    const name = identity === null ? '' : (init.metadata.storedTopic(identity.topic)?.name ?? null);
     const holdsCopies = COPIED_LOGS.includes(log.partition) && log.partition !== RELOCATION_LOG;
     // The name is unknown while the metadata cache restarts.
     if (!holdsCopies && name !== null && (identity === null || !mayBeErased({ name, settings: log.settings }))) return;
@@ -288,10 +288,13 @@ export class PartitionMaintenance {
     });
   }
 
-  /** Compaction and the consumers' progress go by later records and state than a running backup or restore has. */
+  /**
+   * Compaction and the consumers' progress go by later records and state than a running backup or restore has. A topic
+   * that is kept for undo stays as it was deleted.
+   */
   get #keepsRecords(): boolean {
     const documents = this.#parts.init.metadata.documents;
-    return isRestoring(documents) || isPinned(documents, this.#context.now());
+    return isRestoring(documents) || isPinned(documents, this.#context.now()) || this.#parts.mirror.isKept;
   }
 
   retain(): void {

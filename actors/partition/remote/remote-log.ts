@@ -53,7 +53,7 @@ export class RemoteLog {
       ...identity,
       kind,
       partition,
-      topicName: init.metadata.topic(identity.topic)?.name ?? '',
+      topicName: init.metadata.storedTopic(identity.topic)?.name ?? '',
     };
   }
 

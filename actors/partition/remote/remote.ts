@@ -31,10 +31,10 @@ export const needsRemote = ({ log }: Parts, { metadata }: StorageInit): boolean 
   usesRemoteStore(log.settings) ||
   metadata.documents.get(REMOTE_NAMESPACES.archive, String(log.partition)) !== undefined;
 
+const NO_RETENTION: Retention = { retentionMs: -1, retentionBytes: -1 };
+
 const retentionOf = (settings: TopicSettings): Retention =>
-  mayExpire(settings)
-    ? { retentionMs: settings.retentionMs, retentionBytes: settings.retentionBytes }
-    : { retentionMs: -1, retentionBytes: -1 };
+  mayExpire(settings) ? { retentionMs: settings.retentionMs, retentionBytes: settings.retentionBytes } : NO_RETENTION;
 
 export class PartitionRemote implements RemoteBounds {
   readonly #context: Context<Continuation>;
@@ -140,7 +140,8 @@ export class PartitionRemote implements RemoteBounds {
     const uploadTo = settings.engine === 'remote' ? stable : Math.min(stable, log.durable);
     if (isTiered(settings)) {
       const keepFrom = Math.min(log.logStartOffset, this.#archivedTo);
-      this.#sync(this.#tier, uploadTo, keepFrom, retentionOf(log.retention), log.keptSettings && retentionOf(settings));
+      const retention = this.#parts.appends.mirror.isKept ? NO_RETENTION : retentionOf(log.retention);
+      this.#sync(this.#tier, uploadTo, keepFrom, retention, log.keptSettings && retentionOf(settings));
     }
     if (settings.archive || this.#archive.head.version > 0) {
       const { archiveRetentionMs: retentionMs = -1, archiveRetentionBytes: retentionBytes = -1 } = settings;

@@ -98,7 +98,7 @@ export class PartitionReplica implements RunningReplica {
     this.#store = new PartitionStore(context, parts, this.#shard, {
       restart: (origin) => this.#restart(origin),
       name: () => ({
-        topic: (identity && init.metadata.topic(identity.topic)?.name) ?? '',
+        topic: (identity && init.metadata.storedTopic(identity.topic)?.name) ?? '',
         partition: identity?.index ?? log.partition,
       }),
     });

@@ -29,12 +29,28 @@ export class OwnerGuard {
 
   /** A metadata cache knows no topics while it restarts. */
   get #topic(): Topic | undefined {
-    if (this.#identity !== null) this.#lastSeen = this.#metadata.topic(this.#identity.topic) ?? this.#lastSeen;
+    if (this.#identity !== null) this.#lastSeen = this.#metadata.storedTopic(this.#identity.topic) ?? this.#lastSeen;
     return this.#lastSeen;
   }
 
   get isCopy(): boolean {
     return isCopy(this.#topic?.mirror);
+  }
+
+  /** The topic is deleted, and kept for undo. */
+  get isKept(): boolean {
+    return this.#topic?.kept !== undefined;
+  }
+
+  /** The topic's version, while an undo has frozen it. */
+  get frozenVersion(): number | undefined {
+    const topic = this.#topic;
+    return topic?.frozenFor === undefined ? undefined : topic.version;
+  }
+
+  /** Where the log ended when its topic was deleted, if an undo has brought that back. */
+  get resumedAt(): number | undefined {
+    return this.#lastSeen?.resumedAt?.[this.#identity?.index ?? 0];
   }
 
   get isReadOnly(): boolean {
@@ -66,7 +82,7 @@ export class OwnerGuard {
 
   refusal(message: PartitionRequest): Fault | null {
     if (this.#identity === null) return this.#stateLogRefusal(message);
-    if (message.type === 'append') return this.#componentRefusal(message.transaction?.id);
+    if (message.type === 'append') return message.undo ? null : this.#componentRefusal(message.transaction?.id);
     if (message.type !== 'appendAt' && message.type !== 'trim' && message.type !== 'confirm') return null;
     if (message.mirror === undefined)
       return message.type === 'trim' && !isRestoring(this.#metadata.documents)

@@ -14,7 +14,10 @@ import { type Task, wait } from '../../messaging/task.ts';
 import type { StateCodec } from '../../state/record.ts';
 import { type BacklogOwner, hasReplicas } from './owner.ts';
 
-type Owner = BacklogOwner & { readonly spiller: { readonly lags: boolean; readonly isFailing: boolean } };
+type Owner = BacklogOwner & {
+  readonly spiller: { readonly lags: boolean; readonly isFailing: boolean };
+  readonly kept: { shelve(queue: Queue): void };
+};
 
 /** Where a request reads a queue. The piece at that position is not spilled. */
 export interface Cursor {
@@ -139,7 +142,7 @@ export class PageLoader {
 
   #loadStale(): void {
     for (const queue of this.#stale) {
-      for (const { pieces } of this.#owner.state.has(queue) ? queue.window.indexes : [])
+      for (const { pieces } of this.#owner.state.has(queue) ? queue.window.storedIndexes : [])
         for (const piece of pieces) if (piece instanceof Page && piece.isStale) return void this.#loadOf(queue, piece);
       this.#stale.delete(queue);
     }
@@ -217,6 +220,7 @@ export class PageLoader {
     this.#owner.change(queue, { type: 'spliced', ...index.spliceOf(page, pieces) });
     this.#owner.client.context.count('queue_pages.loaded', 1);
     queue.count('dropped', length - queue.window.length);
+    this.#owner.kept.shelve(queue);
   }
 
   #finish({ queue, page, waiters, isHead }: Load): void {

@@ -107,7 +107,7 @@ export class Spiller {
     const { state, init } = this.#owner;
     const queues = [...state.queues.values()].filter(({ indexBytes }) => indexBytes > 0);
     for (const queue of queues.sort((a, b) => b.indexBytes - a.indexBytes))
-      for (const index of queue.window.indexes)
+      for (const index of queue.window.storedIndexes)
         for (const run of spillableRuns(index.pieces, this.#keeper(queue, index))) {
           for (const piece of run) if (piece instanceof Block) piece.isSealed = true;
           const { position } = run[0] as Piece;

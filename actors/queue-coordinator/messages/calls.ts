@@ -84,6 +84,10 @@ export class MessageCalls implements JobHooks {
     this.#watchers.dismiss(this.#engine.whyDeleted(queue), queue);
   }
 
+  refilled(queue: Queue): void {
+    this.#intake.leave(queue);
+  }
+
   dismissWatchers(reason: Fault): void {
     this.#watchers.dismiss(reason);
   }

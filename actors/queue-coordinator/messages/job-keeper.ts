@@ -60,7 +60,7 @@ export class JobKeeper {
     const { settings, totals, window } = queue;
     if (!settings.jobs) return;
     const watch = this.#watches.get(queue) ?? { settings: null, ended: 0, unfinished: 0, phase: 'idle' };
-    if (keepSettingIn(settings) === undefined || !this.#engine.state.has(queue)) {
+    if (keepSettingIn(settings) === undefined || !this.#engine.state.has(queue) || queue.isDormant) {
       watch.timer?.cancel();
       this.#watches.delete(queue);
       return;

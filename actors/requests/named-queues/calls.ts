@@ -228,7 +228,7 @@ function define(
     if (definition.kind === 'indexed')
       declare([{ name }], () => askQueues(context, bindings, done, () => respond(definition)));
     else if (before.kind === 'unused' || JSON.stringify(before) === JSON.stringify(definition)) declare(added);
-    else withParts(context, name, done, (parts) => declare([...parts, ...added]));
+    else withParts(context, { name }, done, (parts) => declare([...parts, ...added]));
   });
 }
 
@@ -248,7 +248,7 @@ function drop(context: RequestContext, name: string, done: Done): void {
     () => ok(null),
     done,
     () =>
-      withParts(context, name, done, (parts) => {
+      withParts(context, { name, dropsDormant: true }, done, (parts) => {
         if (!existed && parts.length === 0) refuse(done, fault('UNKNOWN_QUEUE', `queue ${name} does not exist`));
         else
           askQueues(
@@ -262,15 +262,20 @@ function drop(context: RequestContext, name: string, done: Done): void {
 }
 
 function checkDrop(context: RequestContext, name: string, done: Done): void {
-  withParts(context, name, done, (parts) => {
+  withParts(context, { name }, done, (parts) => {
     if (parts.length > 0 || definitionOf(context.metadata.documents, name).kind !== 'unused')
       done({ call: 'dropQueue' }, NO_HOLDS);
     else refuse(done, fault('UNKNOWN_QUEUE', `queue ${name} does not exist`));
   });
 }
 
-function withParts(context: RequestContext, name: string, done: Done, then: (parts: QueueRef[]) => void): void {
-  askQueues(context, [{ call: 'listQueues', name }], done, (lists) =>
+function withParts(
+  context: RequestContext,
+  query: { name: string; dropsDormant?: true },
+  done: Done,
+  then: (parts: QueueRef[]) => void,
+): void {
+  askQueues(context, [{ call: 'listQueues', ...query }], done, (lists) =>
     then(lists.flatMap(({ queues }) => queues.map(({ queue }) => queue))),
   );
 }

@@ -9,9 +9,10 @@ import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-con
 import { changeEntries, keepMsOf, type UndoKind } from './kind.ts';
 import { OFFSETS_KIND } from './offsets.ts';
 import { RETENTION_KIND } from './retention.ts';
+import { TOPIC_KIND } from './topics.ts';
 
 const KINDS: { readonly [Kind in UndoEntry['kind']]?: UndoKind<Extract<UndoEntry, { kind: Kind }>> } = {
-  // topic
+  topic: TOPIC_KIND,
   retention: RETENTION_KIND,
   offsets: OFFSETS_KIND,
 };

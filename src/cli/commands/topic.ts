@@ -5,6 +5,7 @@
 import { Command } from 'commander';
 import type { Admin } from '../../client/admin.ts';
 import { alterTopic } from '../../client/operations/settings.ts';
+import { deleteTopic } from '../../client/operations/topics.ts';
 import { impactUnknown } from '../../model/dependents.ts';
 import { impactLines } from '../../model/impact-text.ts';
 import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
@@ -148,8 +149,8 @@ function remove(context: CommandContext): Command {
     }
     await withTimedClient(self, context, async (client, bounds) => {
       for (const name of names) {
-        const impact = await preview(client.admin(), name, bounds);
-        if (!dryRun) await client.admin().deleteTopic(name, bounds);
+        const planned = await preview(client.admin(), name, bounds);
+        const impact = dryRun ? planned : await deleteTopic(client, name, planned, { limits: bounds });
         const result = dryRun ? { name } : { deleted: name };
         printOutcome(context, self, { result, done: `Deleted ${name}.`, planned: `Would delete ${name}.`, impact });
       }

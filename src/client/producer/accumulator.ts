@@ -43,6 +43,7 @@ export interface Outgoing {
   readonly round: FlushGroup;
   /** Delivery deadline on the monotonic clock. */
   readonly deadlineMs: number;
+  readonly isResent?: true;
 }
 
 export interface AccumulatorEvents {
@@ -64,12 +65,16 @@ interface OpenBatch {
   readonly deadlineMs: number;
   readonly bytesMax: number;
   memoryBytes: number;
+  pinned?: Set<number>;
+  isResent?: boolean;
 }
 
 /** Per-topic batching state. */
 interface TopicState {
   readonly name: string;
   readonly waiting: Fifo<Outgoing>;
+  /** Messages that a deleted topic of this name has refused. They precede the waiting ones. */
+  readonly returned: Outgoing[];
   readonly sticky: Sticky;
   topic: Topic | null;
   queues: (PartitionQueue | undefined)[];
@@ -78,6 +83,12 @@ interface TopicState {
   /** Set when a batch closes, so that cached metadata is rechecked once per batch rather than per message. */
   stale: boolean;
 }
+
+/** Whether a former topic of this name has yet to refuse messages, which later ones must not overtake. */
+const isLeaving = ({ queues, open }: TopicState, { id }: Topic): boolean =>
+  queues.some(
+    (queue) => queue !== undefined && queue.topic !== id && (!queue.idle || open[queue.partition] !== undefined),
+  );
 
 /** Number of batch builders pooled so that their buffers are reused. */
 const SPARE_BUILDERS_MAX = 16;
@@ -113,11 +124,22 @@ export class Accumulator {
     // The partition may have been added since the metadata was cached.
     if (topicState.topic !== null && Number(outgoing.message.partition) >= topicState.topic.partitions.length)
       this.forget(topicState.name);
-    if (topicState.topic !== null && topicState.waiting.size === 0) this.#place(topicState, topicState.topic, outgoing);
+    if (topicState.topic !== null && topicState.waiting.size + topicState.returned.length === 0)
+      this.#place(topicState, topicState.topic, outgoing);
     else {
       topicState.waiting.push(outgoing);
       if (!topicState.resolving) this.#resolve(topicState);
     }
+  }
+
+  /** Takes messages back whose topic is deleted. They go to the topic that has its name now, if there is one. */
+  resend(name: string, messages: readonly Outgoing[]): void {
+    const topicState = this.#topicStateOf(name);
+    for (const outgoing of messages) topicState.returned.push(outgoing);
+    this.forget(name);
+    if (topicState.resolving) return;
+    topicState.resolving = true;
+    this.#world.clock.soon(() => this.#resolve(topicState));
   }
 
   /** Closes and sends all open batches. */
@@ -135,8 +157,10 @@ export class Accumulator {
   /** Fails the messages that are waiting for metadata. Open batches are unaffected. */
   fail(error: CallboardError): void {
     this.#cancelLinger?.();
-    for (const topicState of this.#topicStates.values())
+    for (const topicState of this.#topicStates.values()) {
+      for (const outgoing of topicState.returned.splice(0)) this.#events.refused(outgoing, error);
       this.#refuseWaiting(topicState, error, Number.POSITIVE_INFINITY);
+    }
   }
 
   /** Invalidates a topic's metadata, so that the next message looks it up again. */
@@ -173,6 +197,7 @@ export class Accumulator {
       topicState = {
         name,
         waiting: new Fifo(),
+        returned: [],
         sticky,
         topic: null,
         queues: [],
@@ -194,7 +219,7 @@ export class Accumulator {
     topicState.stale = false;
     const topic = this.#topics.known(topicState.name);
     if (topic === undefined) topicState.topic = null;
-    else this.#applyMetadata(topicState, topic);
+    else if (!isLeaving(topicState, topic)) this.#applyMetadata(topicState, topic);
   }
 
   /** Applies new metadata. A recreated topic gets new partition queues. */
@@ -209,10 +234,15 @@ export class Accumulator {
 
   #resolve(topicState: TopicState): void {
     topicState.resolving = true;
+    if (topicState.returned.length > 0) {
+      this.#resolveReturned(topicState);
+      return;
+    }
     const leftMs = (topicState.waiting.peek()?.deadlineMs ?? 0) - this.#world.clock.monotonicMs();
     const limits = { stallMs: RESOLVE_MS, timeoutMs: Math.max(RESOLVE_MS, Math.ceil(leftMs)) };
     this.#topics.resolve(topicState.name, { create: this.#options.createTopics, ...limits }).then(
       (topic) => {
+        if (topicState.returned.length > 0 || isLeaving(topicState, topic)) return this.#resolveReturned(topicState);
         topicState.resolving = false;
         this.#applyMetadata(topicState, topic);
         for (let next = topicState.waiting.shift(); next !== undefined; next = topicState.waiting.shift())
@@ -223,10 +253,35 @@ export class Accumulator {
     );
   }
 
+  /** Waits until the deleted topic has refused all its batches, so that the messages keep their order. */
+  #resolveReturned(topicState: TopicState): void {
+    const { name, queues, returned, waiting } = topicState;
+    for (const open of topicState.open) if (open !== undefined) this.#seal(open);
+    if (queues.some((queue) => queue?.idle === false)) {
+      this.#send();
+      this.#world.clock.after(BACKLOG_CHECK_MS, () => this.#resolve(topicState));
+      return;
+    }
+    const settle = (each: (outgoing: Outgoing) => void): void => {
+      for (const outgoing of [...returned]) each(outgoing);
+      returned.length = 0;
+      topicState.resolving = false;
+      if (waiting.size > 0) this.#resolve(topicState);
+      this.closeFlushed();
+    };
+    this.#topics.refresh(name, { timeoutMs: RESOLVE_MS }).then(
+      (topic) => {
+        this.#applyMetadata(topicState, topic);
+        settle((outgoing) => this.#place(topicState, topic, outgoing));
+      },
+      (thrown: unknown) => settle((outgoing) => this.#events.refused(outgoing, toError(thrown))),
+    );
+  }
+
   #unresolved(topicState: TopicState, error: CallboardError): void {
     const nowMs = this.#world.clock.monotonicMs();
     this.#refuseWaiting(topicState, error, error.retryable ? nowMs : Number.POSITIVE_INFINITY);
-    if (topicState.waiting.size === 0) topicState.resolving = false;
+    if (topicState.waiting.size + topicState.returned.length === 0) topicState.resolving = false;
     else this.#world.clock.after(pauseMs(0, this.#world.random, {}), () => this.#resolve(topicState));
   }
 
@@ -315,6 +370,8 @@ export class Accumulator {
     const { message, receipt } = outgoing;
     const timestamp = message.timestamp ?? this.#world.clock.now();
     receipt?.placed(open.builder.count, timestamp);
+    if (message.partition !== undefined) open.pinned = (open.pinned ?? new Set<number>()).add(open.builder.count);
+    if (outgoing.isResent) open.isResent = true;
     open.builder.add(timestamp, key, message.value ?? null, recordHeaders(message.headers));
     open.receipts.push(receipt);
     open.memoryBytes += outgoing.bytes;
@@ -323,7 +380,7 @@ export class Accumulator {
 
   /** Closes a batch and advances the sticky partitioner. */
   #seal(open: OpenBatch): void {
-    const { topicState, queue, builder, receipts, round, memoryBytes, deadlineMs } = open;
+    const { topicState, queue, builder, receipts, round, memoryBytes, deadlineMs, pinned, isResent = false } = open;
     this.#open.delete(open);
     topicState.open[queue.partition] = undefined;
     topicState.sticky.turn(queue.partition, topicState.topic?.partitions.length ?? 1);
@@ -338,7 +395,19 @@ export class Accumulator {
     topicState.stale = true;
     const start = { sequence: -1, uncertain: false, state: 'queued', attempts: 0, lastError: null } as const;
     this.#sealed = true;
-    this.#events.closed({ queue, bytes, plainBytes, count, receipts, memoryBytes, deadlineMs, round, ...start });
+    this.#events.closed({
+      queue,
+      bytes,
+      plainBytes,
+      count,
+      receipts,
+      memoryBytes,
+      deadlineMs,
+      round,
+      pinned,
+      isResent,
+      ...start,
+    });
   }
 
   /** Must be the caller's last step: sending can free memory, which re-enters `add` with blocked messages. */

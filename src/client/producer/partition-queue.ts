@@ -42,6 +42,10 @@ export interface Batch {
   count: number;
   /** One for each record; null for a one-way send. */
   receipts: readonly (Receipt | null)[];
+  /** The indexes of the records whose sender has chosen the partition. */
+  readonly pinned?: ReadonlySet<number> | undefined;
+  /** It has records that were first sent to a deleted topic of this name. */
+  readonly isResent?: boolean;
   /** Records on which an interceptor failed were taken out. */
   isTrimmed?: true;
   /** Size charged against the producer's memory limit. */

@@ -33,6 +33,7 @@ import { Accumulator, type Outgoing } from './accumulator.ts';
 import { GroupDelivery, interceptedReceipt, type Receipt, SingleDelivery } from './delivery.ts';
 import type { Batch, FlushGroup } from './partition-queue.ts';
 import type { Partitioner } from './partitioner.ts';
+import { messagesOf, withTopicName } from './resend.ts';
 import { PartitionSelector, type Selector } from './selector.ts';
 import { type JobHolders, Sender, type TransactionBinding } from './sender.ts';
 
@@ -410,9 +411,17 @@ export class Producer {
     this.#release(batch.memoryBytes, batch.round, batch.count);
   }
 
-  #failed(batch: Batch, error: CallboardError): void {
+  #failed(batch: Batch, cause: CallboardError): void {
     this.#selector?.latencies?.settled(batch);
     const topic = batch.queue.topicName;
+    const isGone = cause.code === 'UNKNOWN_TOPIC' || cause.code === 'UNKNOWN_PARTITION';
+    const again = isGone && !this.#isTransactional ? messagesOf(batch) : null;
+    if (again !== null) {
+      this.#usedBytes += again.reduce((sum, { bytes }) => sum + bytes, -batch.memoryBytes);
+      this.#accumulator.resend(topic, again);
+      return;
+    }
+    const error = isGone ? withTopicName(cause, batch) : cause;
     for (const receipt of batch.receipts) receipt?.failed(error);
     if (CHANGED.has(error.code)) this.#accumulator.forget(topic);
     this.#lost(error, topic, batch.count);

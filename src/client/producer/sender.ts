@@ -329,7 +329,11 @@ export class Sender {
   }
 
   #fail(batch: Batch, error: CallboardError): void {
-    if (batch.queue.settle(batch)) for (const part of batch.parts ?? [batch]) this.#events.failed(part, error);
+    if (batch.queue.settle(batch))
+      for (const part of batch.parts ?? [batch]) {
+        part.uncertain = batch.uncertain;
+        this.#events.failed(part, error);
+      }
     this.#removeIfIdle(batch.queue);
   }
 

@@ -1,6 +1,7 @@
 /**
  * The catalog's state machine: topics, quotas, defaults and id counters. Topic and partition ids are never reused, so a
- * new topic cannot inherit a deleted topic's records.
+ * new topic cannot inherit a deleted topic's records. A topic that is kept for undo is in no lookup, count or usage,
+ * unless that says so.
  */
 
 import { assert, unreachable } from '../../model/assert.ts';
@@ -20,18 +21,19 @@ const FIRST_PRODUCER = 1;
 export class Catalog {
   readonly #topics = new Map<TopicId, Topic>();
   readonly #byName = new Map<string, Topic>();
+  readonly #kept = new Map<TopicId, Topic>();
   readonly shared = new SharedMetadata();
   /** What the topics of each user take. */
   readonly usage = { topics: new Usage(), partitions: new Usage(), remoteLogs: new Usage() };
   #defaults = UNALTERED;
   #partitions = 0;
+  #keptPartitions = 0;
   #nextTopic = FIRST_TOPIC;
   #nextPartition: number = FIRST_USER_PARTITION;
   #nextProducer = FIRST_PRODUCER;
   /** Unused producer ids in the block below {@link nextProducer}. Not persisted: a restart skips them. */
   #freeProducers = 0;
 
-  /** All topics, ordered by id. */
   topics(): IterableIterator<Topic> {
     return this.#topics.values();
   }
@@ -42,6 +44,25 @@ export class Catalog {
 
   topicById(topic: TopicId): Topic | undefined {
     return this.#topics.get(topic);
+  }
+
+  /** In the order of their deletion. */
+  keptTopics(): IterableIterator<Topic> {
+    return this.#kept.values();
+  }
+
+  /** The live topics and those that are kept for undo. */
+  *storedTopics(): Generator<Topic> {
+    yield* this.#topics.values();
+    yield* this.#kept.values();
+  }
+
+  storedTopic(topic: TopicId): Topic | undefined {
+    return this.#topics.get(topic) ?? this.#kept.get(topic);
+  }
+
+  get storedCounts(): { topics: number; partitions: number } {
+    return { topics: this.#topics.size + this.#kept.size, partitions: this.#partitions + this.#keptPartitions };
   }
 
   get quotas(): Quotas {
@@ -102,7 +123,9 @@ export class Catalog {
           [record.scope]: record.settings,
           configText: { ...this.#defaults.configText, [record.scope]: record.configText ?? {} },
         };
-        for (const topic of this.#topics.values()) this.#put(afterDefaults(this, topic, record));
+        // A kept topic stays as it was deleted, unless a shortened default is taken back.
+        for (const topic of record.undone === undefined ? this.#topics.values() : [...this.storedTopics()])
+          this.#put(afterDefaults(this, topic, record));
         break;
       case 'cluster':
       case 'documents':
@@ -141,12 +164,24 @@ export class Catalog {
       const { [scope]: settings, configText: { [scope]: configText = {} } = {} } = this.#defaults;
       yield { type: 'defaults', scope, settings, ...(Object.keys(configText).length > 0 && { configText }) };
     }
-    for (const topic of this.#topics.values()) yield { type: 'topic', topic };
+    for (const topic of this.storedTopics()) yield { type: 'topic', topic };
     yield* this.shared.cluster.snapshot();
     yield* this.shared.documents.snapshot();
   }
 
   #put(topic: Topic): void {
+    this.#nextTopic = Math.max(this.#nextTopic, topic.id + 1);
+    // A topic's partition ids are ascending.
+    this.#nextPartition = Math.max(this.#nextPartition, (topic.partitions.at(-1) ?? -1) + 1);
+    if (this.#kept.has(topic.id) || (topic.kept !== undefined && this.#topics.has(topic.id))) this.#drop(topic.id);
+    if (topic.kept === undefined) this.#putLive(topic);
+    else {
+      this.#kept.set(topic.id, topic);
+      this.#keptPartitions += topic.partitions.length;
+    }
+  }
+
+  #putLive(topic: Topic): void {
     const before = this.#topics.get(topic.id);
     const isNewName = before?.name !== topic.name;
     assert(!before || !isNewName || before.mirror?.replaces !== undefined, `topic ${topic.id} has changed its name`);
@@ -157,9 +192,6 @@ export class Catalog {
     this.#topics.set(topic.id, topic);
     this.#byName.set(topic.name, topic);
     this.#partitions += topic.partitions.length - (before?.partitions.length ?? 0);
-    this.#nextTopic = Math.max(this.#nextTopic, topic.id + 1);
-    // A topic's partition ids are ascending.
-    this.#nextPartition = Math.max(this.#nextPartition, (topic.partitions.at(-1) ?? -1) + 1);
   }
 
   #charge({ createdBy, partitions, settings }: Topic, sign: 1 | -1): void {
@@ -169,8 +201,12 @@ export class Catalog {
   }
 
   #drop(topicId: TopicId): void {
-    const topic = this.#topics.get(topicId);
+    const topic = this.storedTopic(topicId);
     assert(topic !== undefined, `cannot delete unknown topic ${topicId}`);
+    if (this.#kept.delete(topicId)) {
+      this.#keptPartitions -= topic.partitions.length;
+      return;
+    }
     this.#charge(topic, -1);
     this.#topics.delete(topicId);
     this.#byName.delete(topic.name);

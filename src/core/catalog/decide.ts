@@ -36,7 +36,9 @@ import {
   namesOf,
   picked,
 } from '../../model/topic-defaults.ts';
+import { undoKeepMs } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
+import { giveUpDerived, isKeepable, type Keeping, keepTopic, markDerived } from './kept-topics.ts';
 import { checkGrowth } from './owned-topics.ts';
 import type { CatalogRecord } from './record.ts';
 import { withShortenedDefaults } from './shortened-retention.ts';
@@ -82,7 +84,8 @@ export type CatalogChange =
       /** The sender has found that the change deletes no record of a protected topic. */
       readonly isHarmless?: boolean;
     }
-  | { readonly type: 'remove'; readonly name: string };
+  /** With `keep`, the topic is kept for undo if it can be. */
+  | { readonly type: 'remove'; readonly name: string; readonly keep?: Keeping };
 
 /** `topic` is the state after the change, or the last state of a deleted topic. */
 export interface CatalogDecision {
@@ -108,7 +111,7 @@ export function decideChange(
     case 'alter':
       return alter(catalog, change, defaults, now);
     case 'remove':
-      return remove(catalog, change.name);
+      return remove(catalog, change, defaults);
     default:
       return unreachable(change);
   }
@@ -163,6 +166,7 @@ export function decideProducers(catalog: Catalog, now: number): CatalogRecord {
 }
 
 type Create = Extract<CatalogChange, { readonly type: 'create' }>;
+type Remove = Extract<CatalogChange, { readonly type: 'remove' }>;
 type Alter = Extract<CatalogChange, { readonly type: 'alter' }>;
 
 function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: number): Result<CatalogDecision> {
@@ -250,7 +254,8 @@ function store(
     }) ??
     remoteLogs.check(charged, logs - counted * hadLogs, { name: 'remoteLogs', size: REMOTE_LOGS_MAX });
   if (exceeded !== null) return { ok: false, fault: exceeded };
-  return ok({ records: [...(marker ? [marker.value] : []), { type: 'topic', topic }], topic });
+  const erased = topic.settings.eraseWithinMs === undefined ? [] : giveUpDerived(catalog, topic.name);
+  return ok({ records: [...(marker ? [marker.value] : []), ...erased, { type: 'topic', topic }], topic });
 }
 
 function checkRemote({ hasRemoteStore }: TopicDefaults, after: TopicSettings, before?: TopicSettings): Fault | null {
@@ -272,7 +277,7 @@ const withImplied = (settings: Partial<TopicSettings>): Partial<TopicSettings> =
     ? { keepUnconsumed: true, ...settings }
     : settings;
 
-function checkPrefix(catalog: Catalog, { name, settings: { mqttPrefix = '' } }: Create | Alter): Fault | null {
+function checkPrefix(catalog: Catalog, { name, settings: { mqttPrefix = '' } }: Create | Alter | Topic): Fault | null {
   for (const other of mqttPrefix === '' ? [] : catalog.topics())
     if (other.name !== name && prefixesOverlap(mqttPrefix, other.settings.mqttPrefix ?? ''))
       return failed(
@@ -349,10 +354,31 @@ function mergeConfigText(
   return entries.length === 0 ? {} : { configText: Object.fromEntries(entries) };
 }
 
-function remove(catalog: Catalog, name: string): Result<CatalogDecision> {
+function remove(catalog: Catalog, { name, keep }: Remove, defaults: TopicDefaults): Result<CatalogDecision> {
   const topic = catalog.topic(name);
   if (topic === undefined) return failed('UNKNOWN_TOPIC', `topic ${quoteShort(name)} does not exist`);
-  return ok({ records: [{ type: 'topicGone', id: topic.id }], topic });
+  const isKept = undoKeepMs(catalog.shared, defaults.undoKeepMs) > 0 && isKeepable((one) => catalog.topic(one), topic);
+  if (keep === undefined || !isKept)
+    return ok({ records: [{ type: 'topicGone', id: topic.id }, ...markDerived(catalog, topic)], topic });
+  const records = keepTopic(catalog, topic, keep);
+  return records.ok ? ok({ records: records.value, topic }) : records;
+}
+
+/** Why a kept topic could not be created as it is, in place of the one that has its name now. */
+export function checkReturn(
+  catalog: Catalog,
+  kept: Topic,
+  newer: Topic | undefined,
+  allowance?: Allowance,
+): Fault | null {
+  const added = kept.partitions.length - (newer?.partitions.length ?? 0);
+  const stored = store(catalog, newer, kept, allowance);
+  return (
+    checkCapacity(catalog, newer === undefined ? 1 : 0, added) ??
+    checkPrefix(catalog, kept) ??
+    checkExchange(catalog, kept.name, kept.settings) ??
+    (stored.ok ? null : stored.fault)
+  );
 }
 
 function checkCount(count: number): Fault | null {

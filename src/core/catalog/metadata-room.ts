@@ -1,12 +1,50 @@
-/** Refuses topics and documents that some shard has no heap for. */
+/** Refuses topics and documents that some shard has no heap for, unless giving up kept topics makes room. */
 
 import type { Allowance } from '../../model/access.ts';
-import { type Fault, fault } from '../../model/faults.ts';
-import { MIB } from '../../model/limits.ts';
+import { partitionPoint } from '../../model/collections.ts';
+import { type Fault, fault, ok, type Result } from '../../model/faults.ts';
+import { MIB, PARTITIONS_MAX, TOPICS_MAX } from '../../model/limits.ts';
 import { type HeapRoom, metadataBytes } from '../../model/metadata/heap-size.ts';
+import { UNDO_DOCUMENTS, undoEntry } from '../../model/undo.ts';
 import { checkShare } from '../../model/usage.ts';
 import type { Catalog } from './catalog.ts';
 import type { CatalogRecord } from './record.ts';
+import { giveUp } from './undo.ts';
+
+export interface Fitted {
+  readonly records: readonly CatalogRecord[];
+  /** The names of the kept topics that the records give up. */
+  readonly givenUp: readonly string[];
+}
+
+/**
+ * Adds the records that give up as few kept topics as `check` needs, oldest first. If it fails without any of them, they
+ * all stay.
+ */
+export function makeRoom(
+  catalog: Catalog,
+  records: readonly CatalogRecord[],
+  check: (records: readonly CatalogRecord[]) => Fault | null,
+): Result<Fitted> {
+  const refusal = check(records);
+  if (refusal === null) return ok({ records, givenUp: [] });
+  const { documents } = catalog.shared;
+  // A decision may have only one record of a namespace.
+  const writesEntries = records.some((record) => record.type === 'documents' && record.namespace === UNDO_DOCUMENTS);
+  const kept = [...catalog.keptTopics()].filter(({ kept = '' }) => !undoEntry(documents, kept)?.isApplying);
+  if (writesEntries || kept.length === 0) return { ok: false, fault: refusal };
+  const without = (count: number): CatalogRecord[] => [
+    ...giveUp(
+      catalog,
+      kept.slice(0, count).map((topic) => topic.kept as string),
+    ),
+    ...records,
+  ];
+  const remaining = check(without(kept.length));
+  if (remaining !== null) return { ok: false, fault: remaining };
+  const count = partitionPoint(kept.length, (tried) => check(without(tried)) !== null);
+  return ok({ records: without(count), givenUp: kept.slice(0, count).map(({ name }) => name) });
+}
 
 export function checkMetadataRoom(
   catalog: Catalog,
@@ -15,15 +53,26 @@ export function checkMetadataRoom(
   allowance?: Allowance,
 ): Fault | null {
   const { documents, cluster } = catalog.shared;
-  const size = { topics: catalog.topicCount, partitions: catalog.partitionCount, documentChars: documents.chars };
+  const size = { ...catalog.storedCounts, documentChars: documents.chars };
+  const isOfUndo = (record: CatalogRecord): boolean =>
+    record.type === 'documents' && record.namespace === UNDO_DOCUMENTS;
+  // What is released, and what is stored only for undo, is not the change's own growth.
+  for (const record of records) {
+    if (record.type === 'documents' && isOfUndo(record)) size.documentChars += documents.refusableGrowth(record);
+    if (record.type !== 'topicGone') continue;
+    size.topics--;
+    size.partitions -= catalog.storedTopic(record.id)?.partitions.length ?? 0;
+  }
   const before = metadataBytes(size, cluster.info.formed);
   for (const record of records) {
-    if (record.type === 'documents') size.documentChars += documents.refusableGrowth(record);
+    if (record.type === 'documents' && !isOfUndo(record)) size.documentChars += documents.refusableGrowth(record);
     if (record.type !== 'topic') continue;
-    const existing = catalog.topicById(record.topic.id);
+    const existing = catalog.storedTopic(record.topic.id);
     if (existing === undefined) size.topics++;
     size.partitions += record.topic.partitions.length - (existing?.partitions.length ?? 0);
   }
+  if (size.topics > TOPICS_MAX || size.partitions > PARTITIONS_MAX)
+    return fault('OVERLOADED', 'topics whose undo has begun take the room; finish it with "callboard undo apply"');
   const after = metadataBytes(size, cluster.info.formed);
   if (after <= Math.max(before, room.metadataBytesMax)) {
     const { topics, partitions } = catalog.usage;

@@ -35,6 +35,7 @@ export interface RestoreDecision {
 
 export function portableRecords(catalog: Catalog): PortableRecord[] {
   return [...catalog.snapshot()].flatMap((record): PortableRecord[] => {
+    if (record.type === 'topic' && record.topic.kept !== undefined) return [];
     if (record.type !== 'documents') return isBackedUpRecord(record.type) ? [record as PortableRecord] : [];
     const written = record.written.filter(({ key }) => isBackedUpDocument(record.namespace, key));
     return isBackedUpDocument(record.namespace) ? [{ ...record, written }] : [];

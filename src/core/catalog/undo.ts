@@ -66,8 +66,13 @@ export function giveUp(catalog: Catalog, ids: readonly string[]): CatalogRecord[
 
 const deletionOf = (key: string): DocumentWrite => ({ key, json: null });
 
-function releasesOf(_catalog: Catalog, _ids: readonly string[]): CatalogRecord[] {
-  return [];
+function releasesOf(catalog: Catalog, ids: readonly string[]): CatalogRecord[] {
+  return ids.flatMap((id): CatalogRecord[] => {
+    const entry = undoEntry(catalog.shared.documents, id);
+    return entry?.kind === 'topic' && catalog.storedTopic(entry.topic)?.kept === id
+      ? [{ type: 'topicGone', id: entry.topic }]
+      : [];
+  });
 }
 
 /** The user with the most entries loses the oldest, so that one user's test suite does not push out those of others. */

@@ -129,6 +129,8 @@ export class QueueState {
   readonly changedQueues = new Set<Queue>();
   readonly changedOffsets = new Set<PartitionId>();
   lastId = 0;
+  /** A deleted topic keeps its followers while it is kept for undo. */
+  isKept: (topic: TopicId) => boolean = () => false;
   /** What these queues take of the shard's index memory. */
   indexBytes = 0;
   readonly formerReaders = new FormerReaders();
@@ -152,23 +154,24 @@ export class QueueState {
     this.#indexBudget = indexBudget;
   }
 
-  find(ref: QueueRef): Queue | undefined {
-    return this.#byRef.get(keyOf(ref));
+  find(ref: QueueRef, evenIfDormant = false): Queue | undefined {
+    const queue = this.#byRef.get(keyOf(ref));
+    return queue?.isDormant && !evenIfDormant ? undefined : queue;
   }
 
   /** The queues that clients can see. */
   *visible(): Generator<Queue> {
-    for (const queue of this.queues.values()) if (queue.remains === undefined) yield queue;
+    for (const queue of this.queues.values()) if (queue.remains === undefined && !queue.isDormant) yield queue;
   }
 
   /** The parts of a native queue, share group or POP group. */
-  named(name: string): Iterable<Queue> {
-    return this.#byName.get(name) ?? [];
+  named(name: string, evenIfDormant = false): Iterable<Queue> {
+    return [...(this.#byName.get(name) ?? [])].filter(({ isDormant }) => evenIfDormant || !isDormant);
   }
 
   /** The queues that belong to no extension. */
   *natives(): Generator<Queue> {
-    for (const parts of this.#byName.values()) yield* parts;
+    for (const parts of this.#byName.values()) for (const part of parts) if (!part.isDormant) yield part;
   }
 
   has(queue: Queue): boolean {
@@ -176,7 +179,7 @@ export class QueueState {
   }
 
   bindingsOf(queue: Queue): TopicId[] {
-    return [...this.followers].filter(([, followers]) => followers.has(queue.id)).map(([topic]) => topic);
+    return [...this.followers].flatMap(([topic, all]) => (all.has(queue.id) && !this.isKept(topic) ? topic : []));
   }
 
   /** @param user the user whose share the bytes count against. */
@@ -306,7 +309,7 @@ export class QueueState {
       }
       case 'unfollowed':
         if (this.followers.get(record.topic)?.has(record.follower) && typeof record.follower === 'number')
-          this.#noteLoss(this.queues.get(record.follower), record.topic);
+          this.noteLoss(this.queues.get(record.follower), record.topic);
         this.following.apply(record);
         this.followers.get(record.topic)?.delete(record.follower);
         if (this.followers.get(record.topic)?.size === 0) this.followers.delete(record.topic);
@@ -409,7 +412,7 @@ export class QueueState {
     this.recharge(queue);
   }
 
-  #noteLoss(queue: Queue | undefined, topic: TopicId): void {
+  noteLoss(queue: Queue | undefined, topic: TopicId): void {
     if (queue === undefined || queue.extension !== undefined) return;
     this.formerReaders.add([topic, queue.ref.name, isPopQueue(queue.ref, queue.settings)]);
   }
@@ -418,7 +421,7 @@ export class QueueState {
     this.lastId = Math.max(this.lastId, id);
     const queue = this.queues.get(id);
     if (queue === undefined) return;
-    if (isOrphaned && 'topic' in queue.ref) this.#noteLoss(queue, queue.ref.topic);
+    if (isOrphaned && 'topic' in queue.ref) this.noteLoss(queue, queue.ref.topic);
     if (remains === undefined) this.queues.delete(id);
     else {
       // It is another object, so that the requests that wait for the queue find it deleted.

@@ -160,6 +160,8 @@ export class Queue {
   isTrimming = false;
   /** Set if the queue is deleted. No client sees it, and it ends once its dead letters are moved. */
   remains: Remains | undefined;
+  /** It is a partition queue whose topic is deleted, but kept for undo. No client sees it, and it is not served. */
+  isDormant = false;
   /** Its entries may have hashes and pasts, which need format 8. */
   isExtended = false;
   /** No scheduler has jobs that the queue has accepted. */

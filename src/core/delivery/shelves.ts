@@ -3,6 +3,7 @@
  * delayed message of their key or beyond its concurrency limit, and dead letters that wait to be moved. Unlike slots,
  * shelves can be spilled. aside.ts has further kinds.
  */
+import type { TopicId } from '../../model/ids.ts';
 import { asideKindOf, isDatedShelf, numberOfShelf } from './aside.ts';
 import { laneOf } from './backlog.ts';
 import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
@@ -13,6 +14,17 @@ export const deadShelf = (position: number, reason: string): string => `d${laneO
 export const isDeadShelf = (name: string): boolean => name.startsWith('d');
 /** The key or the reason. */
 export const subjectOf = (name: string): string => name.slice(name.indexOf('/') + 1);
+
+/** Where the entries of a kept topic were. See kept-entries.ts. */
+export type KeptOrigin =
+  | { readonly lane: number }
+  | { readonly shelf: string }
+  | { readonly state: 'ready' | 'delayed' | 'parked' | 'dead'; readonly reason: string };
+
+export const keptShelf = (topic: TopicId, origin: KeptOrigin): string => `t${topic}/${JSON.stringify(origin)}`;
+export const isKeptShelf = (name: string | undefined): boolean => name?.startsWith('t') === true;
+export const topicOfKept = (name: string): TopicId => Number.parseInt(name.slice(1), 10) as TopicId;
+export const originOfKept = (name: string): KeptOrigin => JSON.parse(subjectOf(name));
 
 export const firstOf = (shelf: QueueIndex | undefined): number => shelf?.peek()?.position ?? Number.POSITIVE_INFINITY;
 
@@ -43,6 +55,8 @@ export class Shelves {
   readonly retrying = new ShelfSet();
   readonly following = new ShelfSet();
   readonly returning = new ShelfSet();
+  /** The entries of deleted topics that are kept for undo. They are in none of the sums and lists. */
+  readonly kept = new ShelfSet();
   /** The shelves of keys whose turn may have come, or that have gone. */
   readonly due = new Set<string>();
   readonly #sets = [this.blocked, this.dead, this.delayed, this.retrying, this.following, this.returning];
@@ -50,7 +64,7 @@ export class Shelves {
   #timed: TimedShelves | null = null;
 
   get count(): number {
-    return this.#sets.reduce((sum, { byName }) => sum + byName.size, 0);
+    return this.#sets.reduce((sum, { byName }) => sum + byName.size, this.kept.byName.size);
   }
 
   get all(): QueueIndex[] {
@@ -102,6 +116,7 @@ export class Shelves {
   }
 
   #setOf(name: string): ShelfSet {
+    if (isKeptShelf(name)) return this.kept;
     return this[asideKindOf(name) ?? (isDeadShelf(name) ? 'dead' : 'blocked')];
   }
 }

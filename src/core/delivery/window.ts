@@ -8,7 +8,7 @@
 
 import { assert } from '../../model/assert.ts';
 import type { RecordOrigin } from '../../model/plugins.ts';
-import type { DeadLetterReason, QueueSettings } from '../../model/queue.ts';
+import { type DeadLetterReason, type QueueSettings, RELOCATION_LOG } from '../../model/queue.ts';
 import {
   ASIDE_START,
   type AsideEntry,
@@ -18,14 +18,23 @@ import {
   timedShelf,
   withoutPast,
 } from './aside.ts';
-import { type Backlog, type EntrySink, laneOf, type PartitionBacklog } from './backlog.ts';
+import { type Backlog, type EntrySink, LANE_POSITIONS, laneOf, type PartitionBacklog } from './backlog.ts';
 import { Block, packEntries, unpackEntries } from './index/block.ts';
 import { addUsage, type IndexEntry, isInRange, type LogRange, type LogUsage, type Rewrite } from './index/entry.ts';
 import { Page } from './index/page.ts';
 import type { QueueIndex, Splice } from './index/queue-index.ts';
 import { KeyLimit } from './key-limit.ts';
 import { mergeByPosition, popPosition, pushPosition } from './position-heap.ts';
-import { firstOf, isDeadShelf, keyShelf, Shelves, subjectOf } from './shelves.ts';
+import {
+  firstOf,
+  isDeadShelf,
+  isKeptShelf,
+  type KeptOrigin,
+  keyShelf,
+  originOfKept,
+  Shelves,
+  subjectOf,
+} from './shelves.ts';
 
 /** `blocked`: behind an earlier message with the same key. `dead`: waiting to be moved to the dead-letter topic. */
 export type SlotState = 'ready' | 'blocked' | 'leased' | 'delayed' | 'parked' | 'dead';
@@ -99,7 +108,15 @@ export type IndexChange =
   /** Packed entries of the window go before or after those of a shelf. */
   | { readonly type: 'shelved'; readonly shelf: string; readonly entries: Uint8Array }
   /** The first entries of a shelf return, as far as they are in memory. With `now`, they go on by their due times. */
-  | { readonly type: 'unshelved'; readonly shelf: string; readonly count: number; readonly now?: number };
+  | {
+      readonly type: 'unshelved';
+      readonly shelf: string;
+      readonly count: number;
+      readonly now?: number;
+      /** For a kept topic's shelf: all its entries return to their positions, or those that return go to the lane's `end`. */
+      readonly isInPlace?: true;
+      readonly end?: number;
+    };
 
 /** For a planned move: an emptied lane, one of its pieces, or packed entries of the window. */
 export type WindowNote = Pick<QueueIndex, 'end' | 'recoveredEnd'> | Splice | { readonly slots: Uint8Array };
@@ -193,12 +210,21 @@ export class DeliveryWindow implements EntrySink {
 
   get indexBytes(): number {
     const { backlog, shelves } = this;
-    return backlog.memoryBytes + (shelves?.sum('memoryBytes') ?? 0);
+    return backlog.memoryBytes + (shelves === null ? 0 : shelves.sum('memoryBytes') + shelves.kept.memoryBytes);
   }
 
   /** The lanes, and then the shelves. */
   get indexes(): readonly QueueIndex[] {
     return this.shelves === null ? this.backlog.lanes : [...this.backlog.lanes, ...this.shelves.all];
+  }
+
+  /** Also those of deleted topics that are kept for undo. */
+  get storedIndexes(): readonly QueueIndex[] {
+    return this.shelves?.kept.length ? [...this.indexes, ...this.shelves.kept.shelves] : this.indexes;
+  }
+
+  indexAt(origin: Exclude<KeptOrigin, { readonly state: unknown }>): QueueIndex | undefined {
+    return 'lane' in origin ? this.#laneAt(origin.lane * LANE_POSITIONS) : this.shelves?.get(origin.shelf);
   }
 
   indexOf({ shelf, position }: Page): QueueIndex | undefined {
@@ -478,7 +504,7 @@ export class DeliveryWindow implements EntrySink {
 
   measure(range: LogRange, usage: LogUsage): void {
     for (const { entry } of this.slots) if (isInRange(entry, range)) addUsage(usage, entry);
-    for (const index of this.indexes) index.measure(range, usage);
+    for (const index of range.log === RELOCATION_LOG ? this.storedIndexes : this.indexes) index.measure(range, usage);
     if (!this.backlog.indexed && this.backlog.log === range.log)
       usage.lowest = Math.min(usage.lowest, this.backlog.next);
   }
@@ -491,7 +517,7 @@ export class DeliveryWindow implements EntrySink {
       else slot.entry = change(slot.entry);
     }
     for (const lane of this.backlog.lanes) lane.rewrite(range, change);
-    for (const { shelf } of this.shelves?.all ?? [])
+    for (const { shelf } of this.shelves === null ? [] : [...this.shelves.all, ...this.shelves.kept.shelves])
       this.#changeShelf(shelf as string, (index) => index.rewrite(range, change));
   }
 
@@ -525,7 +551,7 @@ export class DeliveryWindow implements EntrySink {
     }
     const holes = this.backlog.indexed ? [] : [...(this.backlog.holes ?? [])];
     while (holes.length > 0) yield { holes: holes.splice(0, RANGES_PER_RECORD) };
-    for (const index of this.indexes)
+    for (const index of this.storedIndexes)
       for (const piece of index.pieces) {
         if (piece instanceof Block && index.shelf === undefined) yield { added: piece.stored() };
         else yield { type: 'spliced', ...index.spliceOf(piece, [piece.stored()]) };
@@ -554,6 +580,8 @@ export class DeliveryWindow implements EntrySink {
   applyToIndex(change: IndexChange, isReplay: boolean): void {
     if (change.type === 'shelved' && asideKindOf(change.shelf)) this.#setAside(change.shelf, change.entries);
     else if (change.type === 'shelved') this.#changeShelf(change.shelf, (shelf) => this.#shelve(shelf, change.entries));
+    else if (change.type === 'unshelved' && isKeptShelf(change.shelf))
+      this.#changeShelf(change.shelf, (shelf) => this.#returnKept(shelf, change));
     else if (change.type === 'unshelved' && change.now !== undefined) this.#advance(change, change.now);
     else if (change.type === 'unshelved') this.#changeShelf(change.shelf, (shelf) => this.#unshelve(shelf, change));
     else if (change.shelf !== undefined) this.#changeShelf(change.shelf, (shelf) => shelf.splice(change));
@@ -599,6 +627,33 @@ export class DeliveryWindow implements EntrySink {
       if (shelf === undefined && this.backlog.indexed) this.#push(this.#atEndOfLane(entry));
       else this.#pushAside(shelf ?? returningShelf(0), entry);
     }
+  }
+
+  #returnKept(kept: QueueIndex, { shelf: name, count, isInPlace, end = 0 }: IndexChange & { type: 'unshelved' }): void {
+    const origin = originOfKept(name);
+    if (isInPlace && !('state' in origin)) {
+      for (const piece of kept.pieces) {
+        const splice = { first: piece.position, last: piece.last, pieces: [piece.stored()] };
+        if ('lane' in origin) this.indexAt(origin)?.splice(splice);
+        else this.#changeShelf(origin.shelf, (shelf) => shelf.splice(splice));
+      }
+      kept.clear();
+      return;
+    }
+    for (let taken = 0, entry = kept.peek(); taken < count && entry && !(entry instanceof Page); entry = kept.peek()) {
+      kept.shift();
+      if ('state' in origin) this.#reopen(entry, origin);
+      else if ('shelf' in origin && asideKindOf(origin.shelf)) this.#pushAside(origin.shelf, entry);
+      else this.#push({ ...entry, position: end + taken });
+      taken++;
+    }
+  }
+
+  #reopen(entry: IndexEntry, { state, reason }: Extract<KeptOrigin, { readonly state: unknown }>): void {
+    const slot = this.open(entry);
+    slot.reason = reason as Slot['reason'];
+    if (state === 'dead') this.#order?.unkeyed.delete(slot);
+    if (state !== 'ready') this.#setState(slot, state, state === 'delayed' ? this.dueTimeOf(entry, undefined) : 0);
   }
 
   #atEndOfLane(entry: AsideEntry): IndexEntry {

@@ -72,6 +72,13 @@ export class PartitionMemory {
     this.#unattributed.add(partition);
   }
 
+  /** Call when the partition's owner may have changed. */
+  reattribute(partition: PartitionId): void {
+    if (!this.#inUse.has(partition)) return;
+    this.delete(partition);
+    this.add(partition);
+  }
+
   delete(partition: PartitionId): void {
     this.#byUser.add(this.#inUse.get(partition), -1);
     this.#unattributed.delete(partition);

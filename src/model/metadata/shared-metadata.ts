@@ -56,11 +56,19 @@ export class ShardMetadata extends SharedMetadata {
   impairment: Impairment | undefined;
   /** Returns undefined if the topic does not exist. Supplied by the metadata cache. */
   topic: (topic: string | TopicId) => Topic | undefined = () => undefined;
-  /** The same for a partition of this shard. */
+  /** Also returns a topic that is kept for undo. The state that refers to a topic stays for as long as this finds it. */
+  storedTopic: (topic: TopicId) => Topic | undefined = () => undefined;
+  /** The topic that has taken over the name and the records of this one in an undo. */
+  successorOf: (topic: TopicId) => Topic | undefined = () => undefined;
+  /** The stored topic that has the partition, or has absorbed it. It takes a pass over all topics. */
+  heirOf: (partition: PartitionId) => Topic | undefined = () => undefined;
+  /** The deleted topics that are kept for undo. */
+  keptTopics: ReadonlyMap<TopicId, Topic> = new Map();
+  /** Like `storedTopic`, for a partition of this shard. */
   topicOfPartition: (partition: PartitionId) => Topic | undefined = () => undefined;
   /** The shortest `eraseWithinMs` of any topic. Supplied by the metadata cache. */
   eraseWithinMs: () => number | undefined = () => undefined;
-  /** Supplied by the metadata cache. */
+  /** Supplied by the metadata cache. They include what is kept for undo. */
   counts = { topics: 0, partitions: 0 };
   /** Whether this shard has just lost its link to the node. Supplied by the metadata cache. */
   wasJustLost: (node: NodeId) => boolean = () => false;
@@ -69,6 +77,11 @@ export class ShardMetadata extends SharedMetadata {
     super();
     this.node = node;
     this.shardToken = shardToken;
+  }
+
+  /** Whether the topic is deleted, but kept for undo. */
+  isKept(topic: TopicId): boolean {
+    return this.keptTopics.has(topic);
   }
 
   get clustered(): boolean {

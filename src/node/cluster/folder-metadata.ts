@@ -29,5 +29,5 @@ export function readFolderMetadata(folder: string): FolderMetadata | null {
   const log = new RaftLog(readWrites(folder));
   if (log.lastIndex === 0) return null;
   const catalog = replayCatalog(log, log.lastIndex);
-  return { cluster: catalog.shared.cluster.info.id, topics: [...catalog.topics()] };
+  return { cluster: catalog.shared.cluster.info.id, topics: [...catalog.storedTopics()] };
 }

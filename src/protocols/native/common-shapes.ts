@@ -99,6 +99,8 @@ const settings = struct<TopicSettings>({
   amqpVhost: optional(anyString),
 });
 
+type UndoField = 'kept' | 'frozenFor' | 'absorbed' | 'resumedAt' | 'wasErased';
+
 /** Responses also carry `own` and `configText`, which clients ignore. */
 export const topic: Shape<Topic> = struct<
   Omit<
@@ -113,6 +115,7 @@ export const topic: Shape<Topic> = struct<
     | 'shortened'
     | 'hiddenBefore'
     | 'origin'
+    | UndoField
   >
 >({
   id: natural(),

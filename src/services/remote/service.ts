@@ -195,7 +195,10 @@ export class RemoteService {
     // The heads are read first, so a topic that is missing afterwards was deleted, and is not merely new.
     const heads = [...(await this.#heads('tier')), ...(await this.#heads('archive'))];
     if (heads.length === 0) return;
-    const { topics } = await this.#broker.ask<{ topics: Topic[] }>('metadata-cache/0', { type: 'list' });
+    const { topics } = await this.#broker.ask<{ topics: Topic[] }>('metadata-cache/0', {
+      type: 'list',
+      withKept: true,
+    });
     const existing = new Set(topics.map(({ id }) => id));
     for (const head of heads) {
       if (collectsOrphans) await this.#writer.collectOrphans(head).catch(this.#warn);

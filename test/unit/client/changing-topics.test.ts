@@ -54,7 +54,7 @@ test('a producer without acks discovers a recreated topic', async (t) => {
   t.deepEqual(valuesOf(node.partition('a', 0)), ['new']);
 });
 
-test('batches for a deleted topic fail without blocking its replacement or other topics', async (t) => {
+test('batches for a deleted topic go to its replacement, before later ones', async (t) => {
   const world = await connected();
   const { node, clock, client } = world;
   for (const name of ['a', 'b']) node.createTopic(name, 1);
@@ -67,10 +67,10 @@ test('batches for a deleted topic fail without blocking its replacement or other
   // An admin call refreshes the topic cache that the producer shares.
   await clock.until(client.admin().offsets('a', 'end'));
   for (const topic of ['a', 'a', 'b']) outcomes.push(producer.send({ topic, value }));
-  const told = await clock.until(Promise.allSettled(outcomes));
+  const told = await clock.until(Promise.all(outcomes));
   t.deepEqual(
-    told.map((one) => (one.status === 'rejected' ? one.reason.code : 'stored')),
-    ['UNKNOWN_TOPIC', 'UNKNOWN_TOPIC', 'stored', 'stored'],
+    told.map(({ topic, offset }) => `${topic} ${offset}`),
+    ['a 0', 'a 1', 'a 2', 'b 0'],
   );
 });
 

@@ -24,6 +24,10 @@ function replicasByShard(draft: Draft): Map<NodeId, number[]> {
     add(partition, base.assignments.get(partition)?.group, -1);
     add(partition, assignment?.move?.group ?? assignment?.group, 1);
   }
+  for (const partition of draft.removedPartitions) {
+    const assignment = draft.assignment(partition);
+    add(partition, assignment?.move?.group ?? assignment?.group, -1);
+  }
   return counts;
 }
 

@@ -192,8 +192,9 @@ function retire(draft: Draft, command: Command<'drain' | 'removeNode'>): Fault |
   draft.nodes.set(node.id, { ...node, state: 'removing' });
   const remaining = draft.activeNodes.map(({ id }) => id);
   let needed = 1;
+  const removed = new Set(draft.removedPartitions);
   for (const assignment of draft.base.assignments.values())
-    if (assignment.partition >= FIRST_USER_PARTITION)
+    if (assignment.partition >= FIRST_USER_PARTITION && !removed.has(assignment.partition))
       needed = Math.max(needed, finalGroup(draft, assignment).replicas.length);
   if (remaining.length < needed)
     return fault(

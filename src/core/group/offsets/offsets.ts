@@ -2,9 +2,11 @@
  * Offset commits of the native protocol, and offset cleanup. These commits are monotonic: a lower offset is
  * acknowledged but ignored. Only an administrative reset moves an offset backwards.
  */
+
 import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../../model/limits.ts';
+import type { ShardMetadata } from '../../../model/metadata/shared-metadata.ts';
 import type { Steps } from '../consumer/heartbeat.ts';
 import { type Committed, entryOf, type Group, type Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
@@ -113,6 +115,29 @@ export function emptyGroup(groups: Groups, name: string): Result<Group> {
   if (!groups.vacant(name)) return failed('GROUP_NOT_EMPTY', `group ${name} has members`);
   if (group === undefined) return failed('UNKNOWN_GROUP', `group ${name} does not exist`);
   return ok(group);
+}
+
+/**
+ * An undo has replaced a topic with the one that had its name before. A group that has only known the newer topic
+ * continues where that topic's records begin.
+ */
+export function* inheritOffsets(
+  group: Group,
+  metadata: Pick<ShardMetadata, 'storedTopic' | 'successorOf'>,
+  at: number,
+): Steps {
+  for (const topic of new Set([...group.offsets.keys()].map(topicOf))) {
+    const successor = metadata.storedTopic(topic) === undefined ? metadata.successorOf(topic) : undefined;
+    if (successor?.absorbed === undefined) continue;
+    const isKnown = group.hasCommitted(successor.id);
+    const offsets = successor.absorbed.from.flatMap((from, index): CommittedEntry[] =>
+      group.offsets.has(partitionKey(successor.id, index)) || (isKnown && from > 0)
+        ? []
+        : [[successor.id, index, from, '', -1, at]],
+    );
+    if (offsets.length > 0) yield* splitRecord({ group: group.name, type: 'offsets', offsets });
+  }
+  return null;
 }
 
 /** Drops the offsets of deleted topics. */

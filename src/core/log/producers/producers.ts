@@ -232,6 +232,23 @@ export class Producers {
     return before - this.size;
   }
 
+  lastOf(producerId: number): { readonly epoch: number; readonly lastSequence: number } | undefined {
+    return this.#producers.get(producerId)?.at(-1);
+  }
+
+  /**
+   * While its topic was deleted, a client's producer may have gone on with another topic, or have started its sequences
+   * again. It is forgotten if it has written nothing from `resumedAt` on, unless the batch repeats one with its timestamp.
+   */
+  forgetIfStale(header: Uint8Array, resumedAt: number): void {
+    const producerId = readProducerId(header);
+    const batches = this.#producers.get(producerId) ?? [];
+    if ((batches.at(-1)?.nextOffset ?? Number.POSITIVE_INFINITY) > resumedAt || isControl(header)) return;
+    if (isBrokerProducer(producerId) || this.#transactions.epochOf(producerId) >= 0) return;
+    const { epoch, firstSequence, lastSequence: last, timestamp } = batchOf(header, 0);
+    if (findDuplicate(batches, epoch, firstSequence, last)?.timestamp !== timestamp) this.#forget(producerId);
+  }
+
   /** Reinserts the producer, because the map's insertion order is the LRU order. */
   #setNewest(producerId: number, batches: Batch[]): void {
     this.#producers.delete(producerId);

@@ -23,7 +23,7 @@ export async function removeRules(session: Session, rules: readonly AclRule[]): 
 
 /** A group that still has members expires by itself, once they have timed out and its topics are gone. */
 function ignoreGone(error: unknown): void {
-  if (!(error instanceof CallboardError && /^(UNKNOWN_(TOPIC|GROUP|QUEUE)|GROUP_NOT_EMPTY)$/.test(error.code)))
+  if (!(error instanceof CallboardError && /^(UNKNOWN_(TOPIC|GROUP|QUEUE|UNDO)|GROUP_NOT_EMPTY)$/.test(error.code)))
     throw error;
 }
 
@@ -91,6 +91,12 @@ export async function deleteData({ broker, schemas }: Api, session: Session, app
     const topics = await broker.monitor({ kind: 'topicNames' });
     if (topics.includes(broker.settings['mqtt.topic'])) await deleteMqttState(client, app);
     await each(topics, (name) => client.call({ call: 'deleteTopic', name }));
+    // A later app of this name must not get these messages back.
+    const { entries } = await client.call({ call: 'undo', action: 'list' });
+    await mapConcurrently(
+      entries.filter(({ action, subject }) => action === 'topic delete' && appNameOf(subject) === app),
+      ({ id }) => client.call({ call: 'undo', action: 'forget', id }).catch(ignoreGone),
+    );
     await deleteSubjectsOf(schemas, session.principal, app);
   } finally {
     await client.close();

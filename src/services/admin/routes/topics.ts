@@ -2,6 +2,7 @@
 
 import { Type } from '@sinclair/typebox';
 import { alterTopic } from '../../../client/operations/settings.ts';
+import { deleteTopic } from '../../../client/operations/topics.ts';
 import { mqttTopicOf } from '../../../model/app.ts';
 import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../../model/dependents.ts';
 import { NO_IMPACT } from '../../../model/impact.ts';
@@ -167,9 +168,11 @@ export function topicRoutes(api: Api): void {
     '/topics/:name',
     { summary: 'Delete a topic and its messages', access, query: DRY_RUN, respondsToDryRun: true },
     async ({ session, params: { name }, query: { dryRun } }) => {
-      const admin = await session.admin();
-      if (!dryRun) await admin.deleteTopic(name);
-      return { dryRun, impact: dryRun ? await admin.deleteTopic(name, { dryRun }) : NO_IMPACT };
+      const client = await session.client();
+      const impact = await (dryRun
+        ? client.admin().deleteTopic(name, { dryRun })
+        : deleteTopic(client, name, NO_IMPACT, {}));
+      return { dryRun, impact };
     },
   );
 

@@ -1,0 +1,184 @@
+/** Appends the records of the topic that has taken a kept topic's name to the kept one. It can be repeated, also at once. */
+import { needsTicket } from '../../../src/core/delivery/order.ts';
+import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/core/delivery/record-decoding.ts';
+import { absorbedPartition, copiedTo, copierFields, copierOf, PARTITIONERS } from '../../../src/model/absorption.ts';
+import { BatchBuilder, recordBytesMax } from '../../../src/model/batch-builder.ts';
+import { failed, ok, type Result } from '../../../src/model/faults.ts';
+import { id, type PartitionId } from '../../../src/model/ids.ts';
+import { KIB } from '../../../src/model/limits.ts';
+import type { StoredMessage } from '../../../src/model/message.ts';
+import type { Partitioner, Topic } from '../../../src/model/topic.ts';
+import type { ProducerReport } from '../../../src/requests/transactions.ts';
+import { numbered, type Unnumbered } from '../../messaging/request-tracker.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
+import type { RequestContext } from '../request-context.ts';
+
+const READ_BYTES = 512 * KIB;
+const BATCH_BYTES = 256 * KIB;
+const SAMPLE_BYTES = 16 * KIB;
+const SAMPLED_PARTITIONS = 16;
+const ANSWER_MS_MAX = 10_000;
+/** How long a partition may take to commit its log, and a frozen one to end its transactions. */
+const SETTLE_MS_MAX = 2_000;
+const SETTLE_POLL_MS = 10;
+
+type ResponseOf<Type> = Extract<PartitionResponse, { readonly type: Type }>;
+
+export const pause = ({ tracker, monotonic }: RequestContext, ms: number): Task =>
+  wait((resume) => void tracker.alarm(monotonic() + ms, resume));
+
+export function askPartition<Type extends PartitionResponse['type']>(
+  context: RequestContext,
+  log: PartitionId,
+  request: Unnumbered<PartitionRequest>,
+): Task<Result<ResponseOf<Type>>> {
+  return wait((resume) =>
+    context.tracker.ask<PartitionRequest, PartitionResponse>(
+      context.topics.addressOf(log),
+      numbered<PartitionRequest>(request),
+      (response) =>
+        resume(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as ResponseOf<Type>)),
+      context.monotonic() + ANSWER_MS_MAX,
+    ),
+  );
+}
+
+/** Waits until the partition has committed all of its log. With `frozenVersion`, it can then get no further record. */
+export function* settled(
+  context: RequestContext,
+  log: PartitionId,
+  frozenVersion?: number,
+): Task<Result<{ readonly end: number; readonly producers: readonly ProducerReport[] }>> {
+  const deadline = context.monotonic() + SETTLE_MS_MAX;
+  for (;;) {
+    const state = yield* askPartition<'producers'>(context, log, { type: 'producers', settled: { frozenVersion } });
+    if (state.ok) return ok({ end: state.value.end as number, producers: state.value.producers });
+    if (!state.fault.retryable || context.monotonic() > deadline) return state;
+    yield* pause(context, SETTLE_POLL_MS);
+  }
+}
+
+interface Page {
+  readonly messages: readonly StoredMessage[];
+  readonly next: number;
+  readonly stable: number;
+}
+
+/** Reads committed records from an offset, or from the beginning if retention has passed it. */
+function* read(
+  context: RequestContext,
+  topic: Topic,
+  index: number,
+  from: number,
+  bytesMax: number,
+): Task<Result<Page>> {
+  const log = topic.partitions[index] as PartitionId;
+  const reply = yield* askPartition<'records'>(context, log, { type: 'read', offset: id(from), bytesMax });
+  if (!reply.ok) {
+    if (reply.fault.code !== 'OFFSET_OUT_OF_RANGE') return reply;
+    const begin = yield* askPartition<'found'>(context, log, { type: 'find', at: 'begin' });
+    if (!begin.ok) return begin;
+    return begin.value.offset > from ? yield* read(context, topic, index, begin.value.offset, bytesMax) : reply;
+  }
+  const { next, stable, aborted = [], lease } = reply.value;
+  const bytes = new Uint8Array(reply.value.bytes);
+  lease?.release();
+  if (bytes.length === 0) return ok({ messages: [], next, stable });
+  const bodies = !hasCompressedBatch(bytes)
+    ? ok(undefined)
+    : yield* wait<Result<BatchBodies>>((resume) =>
+        context.jobs.run('decompressBatches', bytes, (fault, result) =>
+          resume(fault === null ? ok(result as BatchBodies) : { ok: false, fault }),
+        ),
+      );
+  if (!bodies.ok) return bodies;
+  const place = { log, topic: topic.id, partition: id<never>(index), ticketed: needsTicket(topic, index) };
+  const span = decodeSpan({ ...place, first: from, bytes, aborted }, bodies.value);
+  if (span.lost) return failed('DATA_DAMAGED', `partition ${index} of ${topic.name} is unreadable at offset ${from}`);
+  return ok({ messages: span.messages, next: span.next, stable });
+}
+
+/** The partitioner that explains most keys in a sample of the topic's records. */
+export function* partitionerOf(context: RequestContext, topic: Topic): Task<Result<Partitioner>> {
+  const { length } = topic.partitions;
+  const matches = new Map(Object.keys(PARTITIONERS).map((name) => [name as Partitioner, 0]));
+  for (let index = 0, sampled = 0; index < length && sampled < SAMPLED_PARTITIONS; index++) {
+    const page = yield* read(context, topic, index, 0, SAMPLE_BYTES);
+    if (!page.ok && page.fault.retryable) return page;
+    const keys = page.ok ? page.value.messages.flatMap(({ key }) => (key === null ? [] : [key])) : [];
+    sampled += Math.sign(keys.length);
+    for (const [name, count] of matches)
+      matches.set(name, count + keys.filter((key) => PARTITIONERS[name](key, length) === index).length);
+  }
+  return ok([...matches].reduce((best, one) => (one[1] > best[1] ? one : best))[0]);
+}
+
+export class TopicCopy {
+  readonly #context: RequestContext;
+  readonly #from: Topic;
+  readonly #to: Topic;
+  /** The next offset to read in each partition of the newer topic. */
+  readonly #next: number[] = [];
+  /** For each partition of the kept topic: the last offset that it has of each copier. */
+  readonly #copied = new Map<number, Map<number, number>>();
+
+  constructor(context: RequestContext, from: Topic, to: Topic) {
+    this.#context = context;
+    this.#from = from;
+    this.#to = to;
+  }
+
+  /** Copies what the newer topic has now, or with `frozenVersion` all that it will ever have. Returns the number of offsets. */
+  *run(frozenVersion?: number): Task<Result<number>> {
+    let offsets = 0;
+    for (const [index, log] of this.#from.partitions.entries()) {
+      const frozen = frozenVersion === undefined ? undefined : yield* settled(this.#context, log, frozenVersion);
+      if (frozen?.ok === false) return frozen;
+      for (let end = frozen?.value.end ?? Number.POSITIVE_INFINITY; (this.#next[index] ?? 0) < end; ) {
+        const from = this.#next[index] ?? 0;
+        const page = yield* read(this.#context, this.#from, index, from, READ_BYTES);
+        if (!page.ok) return page;
+        const { messages, next, stable } = page.value;
+        if (frozen === undefined) end = Math.min(end, stable);
+        if (next <= from && from < end)
+          return failed('UNAVAILABLE', `partition ${index} of ${this.#from.name} is behind`);
+        for (const [target, part] of Map.groupBy(messages, ({ key }) => absorbedPartition(this.#to, index, key))) {
+          const appended = yield* this.#append(log, target, part);
+          if (!appended.ok) return appended;
+        }
+        offsets += next - from;
+        this.#next[index] = next;
+      }
+    }
+    return ok(offsets);
+  }
+
+  /** The partition refuses a batch unless it has got exactly as far as this attempt believes. */
+  *#append(source: PartitionId, target: number, messages: readonly StoredMessage[]): Task<Result<unknown>> {
+    const context = this.#context;
+    const log = this.#to.partitions[target] as PartitionId;
+    if (!this.#copied.has(target)) {
+      const state = yield* settled(context, log);
+      if (!state.ok) return state;
+      this.#copied.set(target, new Map(state.value.producers.map((one) => [one.producer, copiedTo(one)])));
+    }
+    const copied = this.#copied.get(target) as Map<number, number>;
+    const copier = copierOf(source);
+    const builder = new BatchBuilder();
+    const missing = messages.filter(({ offset }) => offset > (copied.get(copier) ?? -1));
+    const bytesMax = Math.min(BATCH_BYTES, this.#to.settings.batchBytesMax);
+    for (const [at, { timestamp, key, value, headers, offset }] of missing.entries()) {
+      builder.add(Math.max(0, timestamp), key, value, headers);
+      const next = missing[at + 1];
+      if (next !== undefined && builder.bytes + recordBytesMax(next.key, next.value, next.headers) <= bytesMax)
+        continue;
+      const bytes = builder.finish(context.crc32c, { producer: copierFields(source, offset, builder.count) });
+      const undo = { after: copied.get(copier) ?? -1 };
+      const appended = yield* askPartition(context, log, { type: 'append', acks: 'all', bytes, undo });
+      if (!appended.ok) return appended;
+      copied.set(copier, offset);
+    }
+    return ok(null);
+  }
+}

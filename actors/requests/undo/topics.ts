@@ -1,0 +1,246 @@
+/** Keeps a deleted topic for undo, and brings it back. src/core/catalog/topic-undo.ts has the catalog's side. */
+import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
+import { permits } from '../../../src/core/access/rules.ts';
+import { isKeepable, type Keeping } from '../../../src/core/catalog/kept-topics.ts';
+import type { TopicUndoStep } from '../../../src/core/catalog/topic-undo.ts';
+import { CLUSTER, type Principal } from '../../../src/model/access.ts';
+import { appOfTopic } from '../../../src/model/app.ts';
+import { handlesMessages, NO_ANSWER } from '../../../src/model/dependents.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
+import { id } from '../../../src/model/ids.ts';
+import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
+import { messagesText } from '../../../src/model/impact-text.ts';
+import { coordinatorOfPartition } from '../../../src/model/queue.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { newUndoId, type TopicUndo } from '../../../src/model/undo.ts';
+import type { QueueReply } from '../../../src/requests/queues.ts';
+import type { DeleteTopicRequest } from '../../../src/requests/request.ts';
+import { queueLogsInUse } from '../../delivery/in-use.ts';
+import { askCatalog, type CatalogReply } from '../../messaging/ask-catalog.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import { KEPT_PART_COMMAND, type KeptPart } from '../../queue-coordinator/contract.ts';
+import { lengthOf, Survey } from '../dependents/survey.ts';
+import { askBriefly } from '../queues.ts';
+import { allowanceOf, RESPONSE_MS_MAX, type RequestContext } from '../request-context.ts';
+import { keepMsOf, type UndoKind } from './kind.ts';
+import { partitionerOf, pause, settled, TopicCopy } from './topic-copy.ts';
+
+/** For how long an undo tries again after a failover, a conflict with another attempt, or an open transaction. */
+const ATTEMPTS_MS_MAX = 20_000;
+const RETRY_MS = 200;
+/** The newer topic is frozen once a round of copying finds fewer offsets, or after this many rounds. */
+const TAIL_OFFSETS = 10_000;
+const ROUNDS_MAX = 5;
+
+/** What the catalog needs to keep the topic. Undefined if it is empty and nothing waits for it. */
+export function* keepingOf(context: RequestContext, { name, undo }: DeleteTopicRequest): Task<Keeping | undefined> {
+  const { metadata, security } = context;
+  const topic = metadata.topic(name);
+  if (keepMsOf(context) === 0 || (topic !== undefined && !isKeepable(metadata.topic, topic))) return undefined;
+  const survey = new Survey(context);
+  // This shard may not know a new topic yet. What cannot be measured is kept.
+  const spans = topic === undefined ? [] : yield* survey.measure([topic]);
+  const messages = lengthOf(spans);
+  if (topic !== undefined && messages === 0) {
+    yield* survey.addSchedules([topic]);
+    const { dependents, notes } = survey.result();
+    if (dependents.length === 0 && !notes.some((note) => note.includes(NO_ANSWER))) return undefined;
+  }
+  const user = security.enabled ? context.principal?.()?.user : undefined;
+  const bytes = spans.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  return { id: undo ?? newUndoId(context.freshId()), at: context.now(), ...(user && { user }), messages, bytes };
+}
+
+export const TOPIC_KIND: UndoKind<TopicUndo> = { refusal, apply };
+
+function refusal(context: RequestContext, entry: TopicUndo): Fault | null {
+  const { security } = context;
+  const user = context.principal?.();
+  if (user === undefined) return null;
+  const topic = { type: 'topic', name: entry.subject } as const;
+  const mayNow = (['delete', 'read'] as const).every((action) => security.authorize(user, action, topic) === null);
+  const isEntitled = security.authorize(user, 'alter', CLUSTER) === null || couldRead(context, entry, user);
+  return mayNow && isEntitled
+    ? null
+    : fault('TOPIC_DENIED', 'the undo needs the delete and read rights on the topic, from before its deletion');
+}
+
+/** Whether the user has deleted the topic, or may read it by a rule that existed then. */
+function couldRead(
+  { security: { policy }, metadata: { documents } }: RequestContext,
+  { subject: name, user: deleter, rightsVersion }: TopicUndo,
+  principal: Pick<Principal, 'user' | 'groups'>,
+): boolean {
+  const { user, groups = [] } = principal;
+  const isOld = (key: string): boolean => (documents.get(AUTH_NAMESPACE, key)?.version ?? 0) <= rightsVersion;
+  if (user === deleter && isOld(documentKeys.user(user))) return true;
+  const teams = policy?.teamsOf(principal).filter((app) => isOld(documentKeys.team(app))) ?? [];
+  const rules = [user, '*', ...groups, ...teams].flatMap((one) => [...(policy?.rulesNaming(one) ?? [])]);
+  return permits(
+    rules.flatMap(([key, rule]) => (rule.effect === 'allow' && isOld(key) ? rule : [])),
+    { user },
+    'read',
+    { type: 'topic', name },
+  );
+}
+
+/** The former messages must not reach an app or a topic's creator that has got the name since. */
+function checkOwners(context: RequestContext, entry: TopicUndo, newer: Topic | undefined): Fault | null {
+  const { enabled, policy } = context.security;
+  const topic = { type: 'topic', name: entry.subject } as const;
+  const stranger = [appOfTopic(context.metadata.documents, entry.subject)?.name, newer?.createdBy].find(
+    (user) =>
+      enabled &&
+      user !== undefined &&
+      policy?.allowsUser(user, 'read', topic) &&
+      !policy.allowsUser(user, 'alter', CLUSTER) &&
+      !couldRead(context, entry, { user }),
+  );
+  if (stranger === undefined) return null;
+  return {
+    ...fault(
+      'INVALID_REQUEST',
+      `${stranger} has got the name ${entry.subject} since, and would read its former messages`,
+    ),
+    hint: "Take that user's right to read the topic away first.",
+  };
+}
+
+function* apply(context: RequestContext, entry: TopicUndo, validateOnly: boolean): Task<Result<Impact>> {
+  let deadline: number | undefined;
+  for (;;) {
+    const result = yield* attempt(context, entry, validateOnly);
+    deadline ??= context.monotonic() + ATTEMPTS_MS_MAX;
+    const isTemporary = !result.ok && (result.fault.retryable || result.fault.code === 'VERSION_CONFLICT');
+    // Two attempts that run at once refuse each other's appends, and the newer topic can be deleted at any time.
+    const isOvertaken = !result.ok && result.fault.code === 'UNKNOWN_PARTITION';
+    if (!(isTemporary || isOvertaken) || context.monotonic() > deadline || context.isClosing?.()) return result;
+    yield* pause(context, RETRY_MS);
+  }
+}
+
+function* attempt(context: RequestContext, entry: TopicUndo, validateOnly: boolean): Task<Result<Impact>> {
+  const { metadata } = context;
+  if (metadata.topic(entry.topic) !== undefined) return ok(NO_IMPACT);
+  const newer = metadata.topic(entry.subject);
+  const taken = checkOwners(context, entry, newer);
+  if (taken !== null) return { ok: false, fault: taken };
+  const ofKept = { topic: entry.topic, allowance: allowanceOf(context) };
+  const kept = yield* step(context, { action: 'check', ...ofKept });
+  if (!kept.ok) return kept;
+  const impact = newer === undefined ? NO_IMPACT : yield* impactOf(context, newer);
+  if (validateOnly) return ok(impact);
+
+  const ends = yield* endsOf(context, kept.value);
+  if (!ends.ok) return ends;
+  const done =
+    newer === undefined
+      ? yield* step(context, { action: 'finish', ends: ends.value, ...ofKept })
+      : yield* absorb(context, kept.value, newer, ends.value);
+  return done.ok ? ok(impact) : done;
+}
+
+function* step(context: RequestContext, step: TopicUndoStep): Task<Result<Topic>> {
+  const reply = yield* wait<Result<CatalogReply<'changed'>>>((resume) =>
+    askCatalog<'changed'>(context, { type: 'topicUndo', step }, context.monotonic() + RESPONSE_MS_MAX, resume),
+  );
+  return reply.ok ? ok(reply.value.topic) : reply;
+}
+
+function* endsOf(context: RequestContext, kept: Topic): Task<Result<number[]>> {
+  const ends: number[] = [];
+  for (const log of kept.partitions) {
+    const state = yield* settled(context, log);
+    if (!state.ok) return state;
+    ends.push(state.value.end);
+  }
+  return ok(ends);
+}
+
+function* absorb(context: RequestContext, kept: Topic, newer: Topic, ends: number[]): Task<Result<Topic>> {
+  const ofKept = { topic: kept.id, allowance: allowanceOf(context) };
+  const isAlike = kept.partitions.length === newer.partitions.length;
+  const partitioner = isAlike ? undefined : yield* partitionerOf(context, kept);
+  if (partitioner?.ok === false) return partitioner;
+  const absorbed = {
+    topic: newer.id,
+    logs: newer.partitions,
+    from: ends,
+    ...(partitioner && { partitioner: partitioner.value }),
+  };
+  const target = yield* step(context, { action: 'absorb', absorbed, ...ofKept });
+  if (!target.ok) return target;
+
+  const copy = new TopicCopy(context, newer, target.value);
+  for (let round = 0; round < ROUNDS_MAX; round++) {
+    const copied = yield* copy.run();
+    if (!copied.ok) return copied;
+    if (copied.value < TAIL_OFFSETS) break;
+  }
+  const frozen = yield* step(context, { action: 'freeze', ...ofKept });
+  if (!frozen.ok) return frozen;
+  const finished = yield* finishFrozen(context, target.value, frozen.value, newer, copy);
+  if (!finished.ok) yield* step(context, { action: 'thaw', topic: newer.id, version: frozen.value.version });
+  return finished;
+}
+
+function* finishFrozen(
+  context: RequestContext,
+  kept: Topic,
+  frozen: Topic,
+  copied: Topic,
+  copy: TopicCopy,
+): Task<Result<Topic>> {
+  if (frozen.id !== copied.id || frozen.partitions.length !== copied.partitions.length)
+    return failed('VERSION_CONFLICT', `topic ${kept.name} has changed during the undo`);
+  const tail = yield* copy.run(frozen.version);
+  if (!tail.ok) return tail;
+  const ends = kept.absorbed?.from ?? [];
+  const added = yield* addParts(context, kept, frozen, ends);
+  if (!added.ok) return added;
+  const ofKept = { topic: kept.id, allowance: allowanceOf(context) };
+  return yield* step(context, { action: 'finish', ends, frozenVersion: frozen.version, ...ofKept });
+}
+
+/** A queue that has only known the newer topic continues where that topic's records begin in the kept one. */
+function* addParts(context: RequestContext, kept: Topic, newer: Topic, ends: readonly number[]): Task<Result<unknown>> {
+  const ask = (...[log, request]: [Parameters<typeof askBriefly>[1], Parameters<typeof askBriefly>[2]]) =>
+    wait<Result<QueueReply>>((resume) => askBriefly(context, log, request, resume));
+  const command = (command: KeptPart | { readonly topic: number }) =>
+    ({ call: 'queueCommand', extension: KEPT_PART_COMMAND, scope: '', command }) as const;
+  const queues = new Map<string, KeptPart['settings']>();
+  for (const log of queueLogsInUse(context.metadata)) {
+    const listed = yield* ask(log, command({ topic: newer.id }));
+    if (!listed.ok) return listed;
+    for (const [name, settings] of (listed.value as { result: typeof queues }).result) queues.set(name, settings);
+  }
+  for (const [name, settings] of queues)
+    for (const [index, log] of kept.partitions.entries()) {
+      const ref = { name, topic: kept.id, partition: id<never>(index) };
+      const added = yield* ask(coordinatorOfPartition(log), command({ ref, settings, start: [log, ends[index] ?? 0] }));
+      if (!added.ok) return added;
+    }
+  return ok(null);
+}
+
+/** AMQP queues and MQTT sessions have had only some of the records, and do not remember how many. */
+function* impactOf(context: RequestContext, newer: Topic): Task<Impact> {
+  const survey = new Survey(context);
+  const offsets = yield* survey.addTopics([newer]);
+  const { dependents, notes } = survey.result();
+  const effects = dependents.flatMap(({ unconsumed, ...consumer }) => {
+    const repeated = (consumer.consumers ?? 1) * offsets - unconsumed;
+    const isCounted = handlesMessages(consumer) && consumer.kind !== 'amqp queue' && consumer.kind !== 'mqtt session';
+    return isCounted && repeated > 0 ? { ...consumer, dropped: 0, repeated } : [];
+  });
+  const isMapped = offsets > 0 && (newer.settings.mqttPrefix || newer.settings.amqpExchange);
+  return {
+    deleted: 0,
+    effects,
+    notes: [
+      `Topic ${newer.name} was created again. Its ${messagesText(offsets)} follow the former ones, and its settings and partitions are replaced.`,
+      ...(isMapped ? ['AMQP queues and MQTT sessions that have received some of these messages get them again.'] : []),
+      ...notes,
+    ],
+  };
+}
