@@ -1,6 +1,8 @@
 /** The messages that a chaos run sends, and how it recognizes their ids in any text. Each has a sequence number from 0. */
+
 import { randomInt } from 'node:crypto';
 import { JOB } from '../../../model/job.ts';
+import { quoteShort } from '../../../model/text.ts';
 import { messageValue, unquoted } from '../history.ts';
 import type { Options } from '../options.ts';
 import { jsonProblemOf, PLACEHOLDER, readSamples, type Sample } from './samples.ts';
@@ -73,7 +75,8 @@ export class TemplateMessages implements Messages {
       const sample = { value: given.value, key: given.key ?? options.key ?? mqttName, headers };
       const problem = problemOf(sample, options);
       if (problem === undefined) return sample;
-      throw new RangeError(`${path === undefined ? 'the message' : `sample ${index + 1} of ${path}`} ${problem}`);
+      if (path === undefined) throw new RangeError(`the message ${problem}`);
+      throw new RangeError(`sample ${index + 1} of ${path} ${problem}; it is ${quoteShort(given.value)}`);
     });
     this.bytesMax = this.#samples.reduce((most, sample) => Math.max(most, bytesOf(sample)), 0);
   }

@@ -14,6 +14,9 @@ export interface Sample {
 
 export const PLACEHOLDER = /\{\{\s*(id|uuid|now)\s*\}\}/gi;
 const FILE_BYTES_MAX = 16 * MIB;
+/** The lines around a block of Markdown. */
+const FENCE = /^[ \t]*```\w*[ \t]*$/gm;
+const LEADING_COMMENTS = /^(?:\s*(?:#|\/\/)[^\r\n]*[\r\n])+/;
 const ENVELOPE = ['key', 'headers', 'value'];
 
 /** @throws RangeError */
@@ -26,10 +29,12 @@ export function readSamples(path: string): Sample[] {
 }
 
 /** Takes a JSON array, a sequence of JSON objects, or one text on each line. */
-export function parseSamples(text: string): Sample[] {
-  const looksLikeJson = /^\s*(\{(?!\{)|\[\s*[[\]{"])/.test(text);
-  const samples = looksLikeJson
-    ? jsonSamples(text)
+export function parseSamples(given: string): Sample[] {
+  const text = given.replace(FENCE, '');
+  // Before plain lines, a line that looks like a comment may be a sample.
+  const json = text.replace(LEADING_COMMENTS, '');
+  const samples = /^\s*(\{(?!\{)|\[\s*[[\]{"])/.test(json)
+    ? jsonSamples(json)
     : text.split(/\r\n?|\n/).flatMap((value) => (value.trim() === '' ? [] : { value }));
   if (samples.length === 0) throw new Error('it has no samples');
   return samples;

@@ -42,6 +42,17 @@ test('samples keep their text, however the file lays them out', (t) => {
   }
 });
 
+test('comments before JSON samples and Markdown fences are no samples', (t) => {
+  const json = '{"id": {{id}}}';
+  for (const file of [
+    `# orders\r\n// one each\r\n${json}`,
+    `\`\`\`json\n${json}\n\`\`\`\n`,
+    `\`\`\`\r\n# a\r\n[${json}]\r\n\`\`\``,
+  ])
+    t.deepEqual(parseSamples(file), [{ value: json }], file);
+  t.deepEqual(parseSamples('#{{id}}\norder {{id}}'), [{ value: '#{{id}}' }, { value: 'order {{id}}' }]);
+});
+
 test('a file of plain lines works in the encodings that editors write', (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
