@@ -80,6 +80,8 @@ export function planMosquitto(path: string): ImportPlan {
   const { rules: granted, wildcardClients } = acl
     ? rulesOf(readLines(pathOf(acl)), names, report, known)
     : { rules: [ruleFor('*', 'mqtt', '*')] };
+  if (acl && !granted.some(({ effect }) => effect === 'allow'))
+    report(acl.at, 'the ACL file grants nothing, so no user may publish or subscribe; see "callboard acl allow"');
   const rules = [ruleFor('*', 'mqttClient', '*', 'read'), ...granted].filter(
     ({ user }) => !plugin && (admitsAnonymous || user !== ANONYMOUS),
   );

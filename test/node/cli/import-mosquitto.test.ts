@@ -89,7 +89,7 @@ test('listeners and limits become settings, also from files that Windows has sav
       users.map(({ name }) => name),
       ['lamp'],
     );
-    t.regex(notes, /^\S+ check_retain_source is on by default.*$/);
+    t.regex(notes, /^\S+ check_retain_source is on by default.*\n\S+ the ACL file grants nothing.*$/);
   }
 });
 
@@ -139,12 +139,18 @@ test('what cannot be taken is reported by line, without secrets', (t) => {
     notes.match(/^\S+/gm),
     ['4', '7', '8', '3', '9']
       .map((line) => `mosquitto.conf:${line}`)
-      .concat('passwd:1', 'passwd:2', 'passwd:4', 'passwd:5', 'acl:2', 'acl:3', 'acl:4'),
+      .concat('passwd:1', 'passwd:2', 'passwd:4', 'passwd:5', 'acl:2', 'acl:3', 'acl:4', 'mosquitto.conf:3'),
   );
   t.notRegex(notes, /hunter2/);
   t.is(users.length, 1);
   t.throws(() => plan(SECURED), { message: /cannot read \/mosquitto\/config\/passwd/ });
   t.throws(() => plan(entry('a')), { message: /not a Mosquitto configuration/ });
+});
+
+test('an ACL file that grants nothing is reported', (t) => {
+  const notesFor = (acl: string) => plan(`listener 1883\n${SECURED}`, { passwd: entry('lamp'), acl }).notes;
+  for (const acl of ['', '# none yet\n', 'user lamp\n']) t.regex(notesFor(acl), /grants nothing/);
+  t.notRegex(notesFor('user lamp\ntopic a/#\n'), /grants nothing/);
 });
 
 test('a comment after a number or a choice changes nothing', (t) => {
