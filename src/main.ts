@@ -11,7 +11,7 @@ async function checkedSettings({ settings, config }: StartFlags, isStart = false
   if (resolved.settings.connectors === '') return resolved;
   const { preventsStart, readConnectors } = await import('./services/connectors/host/definitions.ts');
   const { problems } = await readConnectors(resolved.settings, resolved.connectorFile);
-  if (isStart ? problems.some(preventsStart) : problems.length > 0) throw new ConfigError(problems);
+  if (isStart ? preventsStart(problems, resolved.settings) : problems.length > 0) throw new ConfigError(problems);
   return resolved;
 }
 

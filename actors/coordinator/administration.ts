@@ -13,6 +13,7 @@ import { componentsOf } from '../../src/model/components.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { GroupTime } from '../../src/model/group-settings.ts';
 import { mirrorNamed } from '../../src/model/mirror/documents.ts';
+import { resetMetadata } from '../../src/model/ownership.ts';
 import type { InspectGroupRequest } from '../../src/requests/classic.ts';
 import type {
   AlteredGroupsRequest,
@@ -155,7 +156,9 @@ export class GroupAdministration {
         this.#log.refuse(incoming, still.fault);
         return;
       }
-      const { record, parts } = plan.decide(still.value, responses, this.#state.committedAt);
+      const { committedAt, metadata } = this.#state;
+      const mark = resetMetadata(metadata.documents, incoming.ask.group, committedAt);
+      const { record, parts } = plan.decide(still.value, responses, committedAt, mark);
       const added = places.filter(({ topic, partition }) => !still.value.offsets.has(partitionKey(topic, partition)));
       const refused =
         record === null || dryRun

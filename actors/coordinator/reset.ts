@@ -21,7 +21,7 @@ export interface ResetDecision {
 
 export interface GroupReset {
   readonly questions: readonly PartitionQuery[];
-  decide(group: Group, responses: QueryResponses, at: number): ResetDecision;
+  decide(group: Group, responses: QueryResponses, at: number, metadata?: string): ResetDecision;
 }
 
 export function planReset(places: readonly Place[], topics: GroupTopics): GroupReset {
@@ -32,13 +32,13 @@ export function planReset(places: readonly Place[], topics: GroupTopics): GroupR
     if (partitionId === undefined) return unknownPlace(topic, topics);
     return ok(queries.push({ partition: partitionId, ask: (request) => questionFor(to, request) }) - 1);
   });
-  const decide = (group: Group, responses: QueryResponses, at: number): ResetDecision => {
+  const decide = (group: Group, responses: QueryResponses, at: number, metadata = ''): ResetDecision => {
     const offsets: CommittedEntry[] = [];
     const parts = places.map(({ topic, partition, to }, index) => {
       const incoming = targets[index];
       const target = incoming?.ok === true ? offsetOf(to, responses[incoming.value] ?? null) : incoming;
       if (target?.ok !== true) return { topic, partition, fault: target?.fault ?? unknownPlace(topic, topics).fault };
-      offsets.push([topic, partition, target.value, '', -1, at]);
+      offsets.push([topic, partition, target.value, metadata, -1, at]);
       const from = committedAt(group, partitionKey(topic, partition));
       return { topic, partition, from, to: target.value };
     });

@@ -23,6 +23,17 @@ export const ALL_COORDINATORS: readonly PartitionId[] = Array.from({ length: QUE
   id(FIRST_QUEUE_PARTITION + index),
 );
 
+/**
+ * For the coordinator of the retained messages. It does what the first MQTT connection would: it creates the topics of
+ * MQTT, and follows the mapped ones. Without that, a message that another protocol writes is not retained.
+ */
+export const START_MQTT = {
+  call: 'queueCommand',
+  extension: MQTT_EXTENSION,
+  scope: '',
+  command: { op: 'start' },
+} as const;
+
 /** Bytes that a coordinator may send ahead of what the connection has written to its socket. */
 export const OUTPUT_WINDOW_BYTES = 128 * 1024;
 

@@ -1,7 +1,7 @@
 /** The messages of the plugin gateway, which connects the actors with the plugin host on the main thread. */
 
 import type { Address, Lease } from '../../runtime/actor.ts';
-import type { ConnectorAction, ConnectorTest } from '../../src/model/connectors.ts';
+import type { ConnectorAction, ConnectorTest, SetAsideSelection } from '../../src/model/connectors.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/model/ids.ts';
 import type { Sample } from '../../src/model/metrics.ts';
@@ -70,6 +70,7 @@ export interface ConnectorCall {
   readonly action: ConnectorAction | 'compare';
   readonly name: string;
   readonly test?: ConnectorTest | undefined;
+  readonly setAside?: SetAsideSelection | undefined;
   readonly local?: true;
 }
 

@@ -2,9 +2,10 @@
 
 import { coordinatorOf } from '../../src/core/group/hash.ts';
 import type { Allowance } from '../../src/model/access.ts';
+import { mayBeOwned } from '../../src/model/components.ts';
 import type { Fault, FaultCode, Result } from '../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
-import { groupRefusal } from '../../src/model/ownership.ts';
+import { groupRefusal, resetMetadata } from '../../src/model/ownership.ts';
 import { accountOf } from '../../src/model/usage.ts';
 import {
   type CoordinatorRequest,
@@ -52,10 +53,16 @@ export function groupCall(context: RequestContext, request: GroupRequest, done: 
     refuse(done, refusal);
     return;
   }
-  askGroupCoordinator(context, coordinatorOf(request.group), request, waitOf(request), (response) => {
-    if (response.ok) done(response.value, NO_HOLDS);
-    else refuse(done, response.fault);
-  });
+  askGroupCoordinator(
+    context,
+    coordinatorOf(request.group),
+    markedAsReset(context, request),
+    waitOf(request),
+    (response) => {
+      if (response.ok) done(response.value, NO_HOLDS);
+      else refuse(done, response.fault);
+    },
+  );
 }
 
 /** The calls that a running component's group refuses. A consumer would retry GROUP_NOT_EMPTY for ever. */
@@ -76,6 +83,14 @@ function ownerRefusal({ metadata }: RequestContext, request: Exclude<GroupReques
   const code = OWNED_CALLS[request.call];
   if (code === undefined || (request.call === 'heartbeat' && request.epoch < 0)) return null;
   return groupRefusal(metadata.documents, request.group, code);
+}
+
+/** Any commit for a connector that arrives here is an operator's. */
+function markedAsReset({ metadata, now }: RequestContext, request: GroupRequest): GroupRequest {
+  if (request.call !== 'commit' && (request.call !== 'commitOffsets' || request.mirror !== undefined)) return request;
+  const mark = mayBeOwned(request.group) ? resetMetadata(metadata.documents, request.group, now()) : '';
+  if (mark === '') return request;
+  return { ...request, offsets: request.offsets.map((offset) => ({ ...offset, metadata: mark })) } as GroupRequest;
 }
 
 /** JoinGroup and SyncGroup have no effective timeout here; the coordinator enforces the rebalance timeout. */

@@ -72,14 +72,20 @@ export function pluginsCall(context: RequestContext, request: PluginsRequest, do
     );
 }
 
-export function connectorsCall(context: RequestContext, { action, name, test }: ConnectorsRequest, done: Done): void {
+export function connectorsCall(
+  context: RequestContext,
+  { action, name, test, setAside }: ConnectorsRequest,
+  done: Done,
+): void {
   const { plugins, tracker, metadata } = context;
   if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
   else if (!supports(metadata.cluster, 'connectors')) refuse(done, notSupported('connectors'));
+  else if ((action === 'setAside' || action === 'replay') && !supports(metadata.cluster, 'connectorRepairs'))
+    refuse(done, notSupported('connectorRepairs'));
   else
     plugins.call<Omit<ConnectorsReply, 'call'>>(
       tracker,
-      { call: { kind: 'connectors', action, name, test } },
+      { call: { kind: 'connectors', action, name, test, setAside } },
       context.monotonic() + RESPONSE_MS_MAX,
       ({ result }) =>
         result.ok ? done({ call: 'connectors', ...result.value }, NO_HOLDS) : refuse(done, result.fault),

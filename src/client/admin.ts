@@ -3,7 +3,13 @@
  * are not retried after a disconnect, because they may already have been applied.
  */
 
-import type { ConnectorStatus, ConnectorTest, SampleResult } from '../model/connectors.ts';
+import type {
+  ConnectorStatus,
+  ConnectorTest,
+  SampleResult,
+  SetAsideResult,
+  SetAsideSelection,
+} from '../model/connectors.ts';
 import type { Dependents } from '../model/dependents.ts';
 import type { GroupLimits } from '../model/group-limits.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
@@ -107,6 +113,7 @@ const ALTER_TOPIC_OPTIONS = callOptions('partitions settings dryRun', {
   ...TOPIC_RULES,
   guarded: ['settings', 'dryRun'],
 });
+const SET_ASIDE_OPTIONS = callOptions('topic partition dryRun', { strict: true });
 const DELETE_TOPIC_OPTIONS = callOptions('dryRun', { guarded: ['dryRun'] });
 
 /** Manages topics, groups, queues and the cluster. `client.admin()` returns it. */
@@ -370,6 +377,22 @@ export class Admin {
   async testConnector(name: string, test: ConnectorTest, options: CallOptions = {}): Promise<readonly SampleResult[]> {
     checkOptions(this.#connection.reporter, 'admin.testConnector()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'connectors', action: 'test', name, test }, options)).results ?? [];
+  }
+
+  /**
+   * Finds the message that blocks each of a connector's failing partitions, and makes it a dead letter. It can take 25 s.
+   * @example await admin.setAsideBlockers('crm', { topic: 'signups', partition: 2 })
+   */
+  async setAsideBlockers(
+    name: string,
+    options: SetAsideSelection & CallOptions = {},
+  ): Promise<readonly SetAsideResult[]> {
+    checkOptions(this.#connection.reporter, 'admin.setAsideBlockers()', options, SET_ASIDE_OPTIONS);
+    const { topic, partition, dryRun = false, ...call } = options;
+    const setAside = { ...(topic !== undefined && { topic }), ...(partition !== undefined && { partition }), dryRun };
+    return (
+      (await this.#connection.call({ call: 'connectors', action: 'setAside', name, setAside }, call)).setAside ?? []
+    );
   }
 
   async #onConnector(

@@ -2,7 +2,14 @@
 /// <reference types="node" preserve="true" />
 
 export type { AclRule, Ban, TopicMode } from '../model/access.ts';
-export type { ConnectorSample, ConnectorStatus, ConnectorTest, SampleResult } from '../model/connectors.ts';
+export type {
+  ConnectorSample,
+  ConnectorStatus,
+  ConnectorTest,
+  SampleResult,
+  SetAsideResult,
+  SetAsideSelection,
+} from '../model/connectors.ts';
 export type { DelegationReport } from '../model/delegations.ts';
 export type { Dependent, Dependents } from '../model/dependents.ts';
 export type { GroupLimits } from '../model/group-limits.ts';

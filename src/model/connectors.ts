@@ -6,7 +6,8 @@ export const CONNECTOR_NAME_HELP = '1 to 54 letters, digits, _ or -, starting wi
 export const CONNECTORS_MAX = 32;
 export const SAMPLES_MAX = 100;
 
-export const CONNECTOR_ACTIONS = ['list', 'pause', 'resume', 'reload', 'test'] as const;
+/** `replay` only describes the connector, and is refused if a replay could not be carried out. */
+export const CONNECTOR_ACTIONS = ['list', 'pause', 'resume', 'reload', 'test', 'setAside', 'replay'] as const;
 export type ConnectorAction = (typeof CONNECTOR_ACTIONS)[number];
 
 /**
@@ -73,6 +74,33 @@ export interface ConnectorStatus extends ConnectorProgress {
   readonly deadLetterTopic: string;
   /** The live nodes whose settings name the connector. */
   readonly nodes: readonly ConnectorNodeStatus[];
+}
+
+/** A partition whose last write has failed. */
+export interface BlockedPartition {
+  readonly topic: string;
+  readonly partition: number;
+  /** Where the failed write began. A later message may be at fault. */
+  readonly offset: number;
+  readonly error: string;
+}
+
+export const SET_ASIDE_OUTCOMES = ['set aside', 'blocked', 'not failing'] as const;
+
+export interface SetAsideResult extends BlockedPartition {
+  /**
+   * `set aside`: the message at `offset` is a dead letter. `blocked`: no single message is at fault, or this was a dry run.
+   * `not failing`: the partition has recovered by itself, or is still sending the messages before the one at fault.
+   */
+  readonly outcome: (typeof SET_ASIDE_OUTCOMES)[number];
+}
+
+/** Which of the blocked partitions to unblock. By default all. */
+export interface SetAsideSelection {
+  readonly topic?: string;
+  readonly partition?: number;
+  /** Only lists them. */
+  readonly dryRun?: boolean;
 }
 
 export interface ConnectorSample {

@@ -76,6 +76,8 @@ export const FEATURES = {
   denseJournal: { title: 'dense write groups', level: 9, format: 9 },
   sharedWrites: { title: "the writes that a connection's packets share", level: 9 },
   sourceChecks: { title: "the check of a mirror's source", level: 10 },
+  mqttStart: { title: 'retained messages before the first MQTT connection', level: 10 },
+  connectorRepairs: { title: 'this repair of a connector', level: 10 },
   dependents: { title: 'the list of dependents', level: 10 },
   /** An earlier release would carry out the command. */
   previews: { title: 'a dry run of this command', level: 10 },

@@ -37,6 +37,19 @@ export function stateRefusal(documents: Documents, topic: string, transaction = 
   return whileRunning('TOPIC_DENIED', `topic ${topic}`, owner);
 }
 
+const RESET_MARK = 'callboard.reset=';
+
+/**
+ * The metadata for an offset that an operator commits. A connector whose target stores offsets itself must tell such an
+ * offset from one that merely lags after a crash or a restore. Its own next commit removes the mark.
+ */
+export const resetMetadata = (documents: Documents, group: string, now: number): string =>
+  componentsOf(documents).ownerOfGroup(group)?.kind === 'connector' ? `${RESET_MARK}${Math.floor(now)}` : '';
+
+/** When the offset with this metadata was set by an operator. */
+export const resetTimeOf = (metadata = ''): number | undefined =>
+  (metadata.startsWith(RESET_MARK) && Number(metadata.slice(RESET_MARK.length))) || undefined;
+
 /** A component follows neither the pause of a group nor its rate limits. */
 export function groupLimitRefusal(documents: Documents, group: string): Fault | null {
   const owner = componentsOf(documents).ownerOfGroup(group);

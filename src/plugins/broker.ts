@@ -5,8 +5,10 @@ import { type CatalogResponse, catalogAddress } from '../../actors/catalog/contr
 import { coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
 import type { Refused } from '../../actors/messaging/request-tracker.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
+import { RETAINED_SCOPE, START_MQTT } from '../../actors/mqtt/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
 import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../../actors/plugins/contract.ts';
+import { queueCoordinatorAddress } from '../../actors/queue-coordinator/contract.ts';
 import {
   type TransactionsCall,
   type TransactionsResponse,
@@ -19,8 +21,10 @@ import { coordinatorOf } from '../core/group/hash.ts';
 import type { Writer } from '../core/transaction/decide.ts';
 import { transactionsOf } from '../core/transaction/hash.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
+import { supports } from '../model/features.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
+import { coordinatorOfScope } from '../model/queue.ts';
 import type { DocumentNamespace } from '../model/state-kinds.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
 import { type ConfigTextChange, checkName } from '../model/topic.ts';
@@ -47,6 +51,7 @@ export const faultOf = (error: unknown): Fault =>
 export class Broker {
   readonly node: NodeId;
   readonly #ask: Ask;
+  #hasStartedMqtt = false;
 
   constructor(node: NodeId, ask: Ask) {
     this.node = node;
@@ -102,7 +107,22 @@ export class Broker {
   async topic(name: string, create = true): Promise<Topic> {
     const request = { type: 'resolve', topic: name, create } as const;
     const { topic }: OfType<MetadataResponse, 'resolved'> = await this.ask(metadataCacheAddress(this.node, 0), request);
+    if (create && topic.settings.mqttPrefix && topic.mirror === undefined) await this.#startMqtt();
     return topic;
+  }
+
+  /** A plugin may write a retained message before any MQTT client has connected. */
+  async #startMqtt(): Promise<void> {
+    if (this.#hasStartedMqtt) return;
+    const featureLevel = await this.gateway<number>({ type: 'featureLevel' });
+    if (!supports({ featureLevel }, 'mqttStart')) return;
+    const log = coordinatorOfScope(RETAINED_SCOPE);
+    const to = queueCoordinatorAddress(await this.leaderOf(log), log);
+    // If MQTT cannot run at all, its coordinator has logged why.
+    await this.ask(to, { type: 'queueRequest', ask: START_MQTT }).catch(
+      (error) => faultOf(error).retryable && Promise.reject(error),
+    );
+    this.#hasStartedMqtt = true;
   }
 
   async topics(): Promise<readonly Topic[]> {

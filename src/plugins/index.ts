@@ -218,6 +218,8 @@ export interface OpenedPartition {
   readonly topicId: string;
   /** The committed offset. */
   readonly offset: number;
+  /** The offset of the oldest message. If the writer's `offset` is lower, the difference counts as missed. */
+  readonly begin: number;
   /** The offset after the partition's last committed message. */
   readonly end: number;
   /** Asks a quorum for the offset after the last replicated message. `end` may lag after a failover. */

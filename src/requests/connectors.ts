@@ -1,5 +1,12 @@
-/** The request that lists, pauses, resumes, reloads and tests connectors. */
-import type { ConnectorAction, ConnectorStatus, ConnectorTest, SampleResult } from '../model/connectors.ts';
+/** The request that lists, pauses, resumes, reloads, tests and unblocks connectors. */
+import type {
+  ConnectorAction,
+  ConnectorStatus,
+  ConnectorTest,
+  SampleResult,
+  SetAsideResult,
+  SetAsideSelection,
+} from '../model/connectors.ts';
 
 export interface ConnectorsRequest {
   readonly call: 'connectors';
@@ -7,6 +14,7 @@ export interface ConnectorsRequest {
   /** Empty for `reload`, and to list all. */
   readonly name: string;
   readonly test?: ConnectorTest;
+  readonly setAside?: SetAsideSelection;
 }
 
 export interface ConnectorsReply {
@@ -14,4 +22,5 @@ export interface ConnectorsReply {
   readonly connectors: readonly ConnectorStatus[];
   /** For `test`, one for each sample. */
   readonly results?: readonly SampleResult[];
+  readonly setAside?: readonly SetAsideResult[];
 }

@@ -305,7 +305,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   node: { needs: onCluster('describe') },
   connectors: {
     needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(),
-    audit: (r) => r.action !== 'list' && r.action !== 'test',
+    audit: (r) => !['list', 'test', 'replay'].includes(r.action) && !r.setAside?.dryRun,
   },
   plugins: { needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(), audit: (r) => r.action !== 'list' },
   describeCluster: { needs: onCluster('describe') },

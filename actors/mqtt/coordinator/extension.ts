@@ -24,6 +24,7 @@ import {
   type ResumeCommand,
   type RetainCommand,
   type SaveCommand,
+  type START_MQTT,
   type TallyCommand,
 } from '../contract.ts';
 import { addresseesOf } from './addressees.ts';
@@ -53,6 +54,7 @@ type Command =
   | ConnectCommand
   | LinkCommand
   | SyncCommand
+  | typeof START_MQTT.command
   | RetainedQuery
   | ClaimCommand
   | ResumeCommand
@@ -278,6 +280,10 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
       case 'resume':
         this.#startTimers();
         this.#lifecycle.resume(command, from, respond);
+        break;
+      case 'start':
+        this.#startTimers();
+        this.#sources.whenReady((failure) => respond(failure === null ? ok(null) : refusal(failure)));
         break;
       case 'relay':
       case 'events':

@@ -12,6 +12,7 @@ import { type CommandContext, collect, command, globalsOf, print } from '../comm
 import { usage } from '../exit.ts';
 import { sinceText, table } from '../output.ts';
 import { parsePair } from '../parse.ts';
+import { replayCommand, setAsideCommand } from './connector-repairs.ts';
 
 const SAMPLE_BYTES_MAX = MIB / 2;
 const ERROR_CHARS_SHOWN = 80;
@@ -22,7 +23,7 @@ const ABOUT_ONE = {
 } as const;
 
 export function connectorCommand(context: CommandContext): Command {
-  const parent = command('connector', 'List, describe, pause, resume, reload and test connectors.', [
+  const parent = command('connector', 'List, describe, pause, resume, reload, test and repair connectors.', [
     'callboard connector list',
     `callboard connector test hot-sensors '{"device":"a","temp":35}'`,
   ]);
@@ -46,6 +47,8 @@ export function connectorCommand(context: CommandContext): Command {
   }
   return parent
     .addCommand(ofAll('reload', "Apply each node's settings file now, and report what it refuses.", 'reloadConnectors'))
+    .addCommand(replayCommand(context))
+    .addCommand(setAsideCommand(context))
     .addCommand(testCommand(context))
     .addCommand(outboxSqlCommand(context));
 }

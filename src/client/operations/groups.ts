@@ -14,13 +14,13 @@ import { type UndoField, withUndo } from './undo.ts';
 export const groupConsumer = (name: string, group: GroupDescription | CallboardError): Consumer =>
   (group instanceof CallboardError ? undefined : group.owner) ?? { kind: 'group', name };
 
-/** A `postgres` connector goes by its own table of offsets, where that has a row for a partition. */
+/** Without committed offsets, a `postgres` connector goes by those in its database. */
 async function replayNotes(client: Client, { kind, name, dropped, repeated }: Effect, run: Run): Promise<string[]> {
   if (kind !== 'connector' || dropped + repeated === 0) return [];
   const status = await tryRead(run, (limits) => client.admin().describeConnector(name, limits));
   if (status instanceof CallboardError || status.to !== 'postgres') return [];
   return [
-    `The connector also keeps its offsets in its database, so no row is dropped or repeated unless you run this there before you resume it: DELETE FROM callboard_offsets WHERE connector = '${name}'`,
+    `The connector also keeps its offsets in its database, and continues there unless its table has been replaced by an empty one. To write the rows again, run "callboard connector replay ${name} --from beginning" once it has resumed.`,
   ];
 }
 
@@ -74,6 +74,5 @@ async function resetOffsets(
   };
   const notes =
     unknown > 0 ? [`The counts leave out ${countText(unknown, 'partition')} without a committed offset.`] : [];
-  notes.push(...(await replayNotes(client, effect, run)));
   return { partitions: parts, impact: { deleted: 0, effects: [effect], notes } };
 }

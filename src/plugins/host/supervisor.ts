@@ -182,6 +182,11 @@ export class PluginSupervisor {
       .map(({ text, isFailure, since }) => ({ text, isFailure, since: dateOf(since) }));
   }
 
+  /** The partitions whose last attempt has failed. */
+  get stalls(): readonly Stall[] {
+    return this.#stalls;
+  }
+
   /** Set while the plugin is down after a crash, or has only just restarted. */
   get crash(): Problem | undefined {
     const isRecent = this.#crashedAt.some((at) => performance.now() - at < STABLE_MS);
@@ -287,6 +292,11 @@ export class PluginSupervisor {
       await this.#retire('starting');
       await this.#restart();
     });
+  }
+
+  /** Starts a new process, which has no backoff to wait for. */
+  restart(): Promise<void> {
+    return this.replace(this.#source, this.manifest);
   }
 
   setEnabled(enabled: boolean): Promise<void> {

@@ -105,19 +105,26 @@ export class Consumption implements TailedSource {
   missed({ topic, index }: LedPartition, from: Offset, to: Offset): void {
     const { api } = this.tools;
     api.count('missed_messages', to - from);
-    api.log.error(`offsets ${from} to ${to - 1} of ${topic.name}/${index} were deleted before they were read`);
+    api.log.error(`offsets ${from} to ${to - 1} of ${topic.name}/${index} were deleted before they were delivered`);
   }
 
   async open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor> {
-    return this.cursorOn(partition, await this.#openLedger(partition, restartAt));
+    return this.cursorOn(partition, await this.#openLedger(partition, restartAt), restartAt);
   }
 
-  cursorOn(partition: LedPartition, ledger: Ledger): Cursor {
+  /** @param restartAt the tailer has reported the messages before it as missed. */
+  cursorOn(partition: LedPartition, ledger: Ledger, restartAt: Offset | null = null): Cursor {
     const { plan } = this.tools;
     const { sink } = plan;
     if (hasStorePerPartition(plan) && partition.topic.name === plan.retryTopic)
       return new RedriveCursor(this.tools, partition, ledger);
-    if (sink !== undefined) return new SinkCursor(this.tools, sink, this.stalls, partition, ledger, this.#keyOrder);
+    let reported = restartAt;
+    const missed = (from: Offset, to: Offset): void => {
+      if (reported === null || to > reported) this.missed(partition, from, to);
+      reported = null;
+    };
+    if (sink !== undefined)
+      return new SinkCursor(this.tools, sink, this.stalls, partition, ledger, this.#keyOrder, missed);
     return new ConsumerCursor(this.tools, this.stalls, partition, ledger);
   }
 

@@ -54,13 +54,20 @@ export class KeyOrder {
     this.#group = group;
   }
 
-  /** Call when topics or leaders have changed. What is still needed is read again. */
+  /** Call when topics or leaders have changed, or a partition has gone back. What is still needed is read again. */
   forget(): void {
     this.#growths.clear();
   }
 
-  /** Call after the messages have been read. Returns undefined if none of them can have to wait. */
-  async awaited(own: LedPartition, now: number): Promise<AwaitedPartition | undefined> {
+  /**
+   * Call after the messages have been read. Returns undefined if none of them can have to wait.
+   * @param storedOffsets reads those of a target that has its own. After its restore, they are behind the group's.
+   */
+  async awaited(
+    own: LedPartition,
+    now: number,
+    storedOffsets?: () => Promise<ReadonlyMap<number, number>>,
+  ): Promise<AwaitedPartition | undefined> {
     const topic = await this.#broker.findTopic(own.topic.name);
     if (topic?.grownAt === undefined || topic.id !== own.topic.id) return undefined;
     const { settledAt, backlogs } = this.#growthOf(topic, topic.grownAt + SETTLE_MS);
@@ -68,8 +75,10 @@ export class KeyOrder {
     if (indexes.length === 0) return undefined;
     const places = indexes.map((index) => ({ topic: topic.id, partition: index as PartitionIndex }));
     const { parts } = await this.#broker.group({ call: 'committed', group: this.#group, places });
+    const stored = await storedOffsets?.();
+    const positionOf = (index: number, committed = -1): number => Math.min(committed, stored?.get(index) ?? committed);
     const all = await Promise.all(
-      indexes.map((index, at) => this.#backlogOf(topic, backlogs, index, parts[at]?.offset ?? -1)),
+      indexes.map((index, at) => this.#backlogOf(topic, backlogs, index, positionOf(index, parts[at]?.offset))),
     );
     for (const { index, first } of all) if (Math.min(first, now) > settledAt) backlogs.delete(index);
     const others = all.filter(({ index, first }) => backlogs.has(index) && Number.isFinite(first));

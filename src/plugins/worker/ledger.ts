@@ -2,6 +2,7 @@
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Offset, PartitionId, Timestamp } from '../../model/ids.ts';
+import { resetTimeOf } from '../../model/ownership.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { Broker } from '../broker.ts';
 import type { Output } from './publisher.ts';
@@ -11,6 +12,8 @@ import type { StoreChanges, StoredValues } from './store.ts';
 export interface Ledger {
   /** The committed offset. */
   readonly offset: Offset;
+  /** When an operator set that offset, unless the consumer has committed since. */
+  readonly resetAt?: number | undefined;
   /** The committed values, if the consumer has a store. */
   readonly store: StoredValues | undefined;
   /** Only a transactional ledger takes changes and outputs. */
@@ -38,11 +41,11 @@ export async function findStart(
   { group, from }: Reading,
   { id, topic, index }: LedPartition,
   restartAt: Offset | null,
-): Promise<{ offset: Offset; isCommitted: boolean }> {
+): Promise<{ offset: Offset; isCommitted: boolean; resetAt?: number | undefined }> {
   const { parts } = await broker.group({ call: 'committed', group, places: [{ topic: topic.id, partition: index }] });
   if (parts[0]?.unstable) throw new CallboardError('UNAVAILABLE', 'a transaction is committing its offset');
   const offset = restartAt ?? ((parts[0]?.offset ?? -1) as Offset);
-  if (offset >= 0) return { offset, isCommitted: true };
+  if (offset >= 0) return { offset, isCommitted: true, resetAt: resetTimeOf(parts[0]?.metadata) };
   if (typeof from === 'number') return { offset: from, isCommitted: false };
   const at = typeof from === 'string' ? from : from.since;
   return { offset: (await broker.partition<'found'>(id, { type: 'find', at })).offset, isCommitted: false };

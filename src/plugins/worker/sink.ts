@@ -4,6 +4,7 @@
  */
 
 import { setImmediate } from 'node:timers/promises';
+import { partitionAddress } from '../../../actors/partition/contract.ts';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { OutgoingMessage } from '../../client/message.ts';
 import { errorText } from '../../client/queue/content.ts';
@@ -43,8 +44,20 @@ const REJECTED_OVERHEAD_BYTES = 512;
 /** What the built-in connectors get beside the public context. */
 export interface SinkInternals {
   renewDeadlines(): void;
+  /** Fails unless a quorum confirms that this node still leads the partition. */
+  confirmLeader(): Promise<void>;
   /** Stages the outputs and tombstones. `postpone` must stop at the offset, or else at the call's first message. */
   stageVersions(targets: Targets, versions: readonly Version[], postpone: (offset?: number) => void): Promise<void>;
+}
+
+/** What the built-in connectors add to the opened partition and to their writer. */
+export interface OpenedInternals {
+  /** When an operator set the committed offset, unless the connector has committed since. */
+  readonly resetAt: number | undefined;
+}
+export interface WriterInternals {
+  /** For a target that stores offsets itself: those of all partitions of the topic, by index. */
+  storedOffsets?(): Promise<ReadonlyMap<number, number>>;
 }
 
 /** The partitions of a sink share them. */
@@ -52,7 +65,7 @@ const claimLogs = new WeakMap<Sink, ClaimLog>();
 
 /** What one writer has done since its last commit. */
 interface Session {
-  readonly writer: SinkWriter<unknown, unknown>;
+  readonly writer: SinkWriter<unknown, unknown> & WriterInternals;
   readonly store: StoreView | undefined;
   readonly drafts: Draft[];
   /** The first error of a timer or promise that the writer did not await. It may have lost uncommitted messages. */
@@ -73,6 +86,7 @@ export class SinkCursor implements Cursor {
   readonly #ledger: Ledger;
   readonly #holds: Holds;
   readonly #keyOrder: KeyOrder;
+  readonly #missed: (from: Offset, to: Offset) => void;
   #session: Session | undefined;
   #retryAt = 0;
   #keyWaitMs = 0;
@@ -94,7 +108,9 @@ export class SinkCursor implements Cursor {
     partition: LedPartition,
     ledger: Ledger,
     keyOrder: KeyOrder,
+    missed: (from: Offset, to: Offset) => void,
   ) {
+    this.#missed = missed;
     this.#keyOrder = keyOrder;
     this.#tools = tools;
     this.#sink = sink;
@@ -152,14 +168,15 @@ export class SinkCursor implements Cursor {
   async #open(): Promise<void> {
     const { broker, actor } = this.#tools;
     const { id, topic, index } = this.#partition;
-    const { offset, store: committed } = this.#ledger;
+    const { offset, resetAt, store: committed } = this.#ledger;
     if (topic.name === this.#tools.plan.retryTopic) await this.#holds.takeOver();
     const find = async (at: 'begin' | 'end'): Promise<Offset> =>
       (await broker.partition<'found'>(id, { type: 'find', at })).offset;
     const [begin, end] = await Promise.all([find('begin'), find('end')]);
     const store = committed && new StoreView(committed, new Map(), () => undefined);
     const opened = {
-      ...{ topic: topic.name, partition: index, topicId: `${topic.id}-${topic.createdAt}`, offset, end },
+      ...{ topic: topic.name, partition: index, topicId: `${topic.id}-${topic.createdAt}`, offset, begin, end },
+      resetAt,
       confirmEnd: async () => (await broker.partition<'found'>(id, { type: 'confirm', barrier: true })).offset,
       isCompacted: topic.settings.cleanup.includes('compact'),
       firstMessage: (from: number, until: number) => this.#firstMessage(from as Offset, until),
@@ -177,6 +194,8 @@ export class SinkCursor implements Cursor {
     const isValid = writer.offset === undefined || (Number.isSafeInteger(start) && start <= Math.max(end, offset));
     expect(isValid, "the writer's offset", start, `a whole number up to the partition's end, ${end}`);
     this.offset = (start === offset ? offset : Math.max(begin, start)) as Offset;
+    if (start < offset) this.#keyOrder.forget();
+    if (start < this.offset) this.#missed(start as Offset, this.offset);
     const stall = this.#stalls.get(id);
     if (this.#failedToOpen || this.offset >= end) this.#stalls.end(id);
     // A writer that has gone back may never pass the offset at which its predecessor failed.
@@ -207,7 +226,9 @@ export class SinkCursor implements Cursor {
     const from = this.offset;
     // A writer that holds uncommitted messages must go on, because other partitions may wait for those.
     const isOrdered = writer.keepsKeyOrder === true && readEnd > from && from <= this.#ledger.offset;
-    const awaitedBy = isOrdered ? await this.#keyOrder.awaited(this.#partition, clock.now()) : undefined;
+    const awaitedBy = isOrdered
+      ? await this.#keyOrder.awaited(this.#partition, clock.now(), writer.storedOffsets)
+      : undefined;
     let next: number = readEnd;
     let awaited: number | undefined;
     function* due(): Generator<ReceivedMessage> {
@@ -288,6 +309,10 @@ export class SinkCursor implements Cursor {
         renewDeadlines: () => {
           this.#tools.actor.renewDeadlines();
           this.progress?.renew();
+        },
+        confirmLeader: async () => {
+          const { broker } = this.#tools;
+          await broker.ask(partitionAddress(broker.node, this.#partition.id), { type: 'confirm', barrier: true });
         },
         stageVersions: (...given) => this.#stageVersions(session, ...given),
       },

@@ -94,6 +94,7 @@ export class Task {
       const start = await findStart(broker, { ...plan, from }, partition, restartAt);
       const ledger = {
         offset: start.offset,
+        resetAt: start.resetAt,
         store: this.#state?.values,
         isTransactional: true,
         exclusively: (work: () => Promise<void>): Promise<void> =>
@@ -118,6 +119,7 @@ export class Task {
           await this.#commit(session, partition, offset, changes, outputs, confirm);
           this.#session = session;
           ledger.offset = offset;
+          ledger.resetAt = undefined;
         },
       };
       session.ledgers.set(partition.id, ledger);

@@ -29,6 +29,7 @@ async function openPublisher(
     partition: 0,
     topicId: '0',
     offset: 0,
+    begin: 0,
     end: 0,
     confirmEnd: async () => 0,
     isCompacted: false,

@@ -9,11 +9,11 @@ import type {
   ValueSchema,
 } from '../../plugins/index.ts';
 import type { SingletonInternals } from '../../plugins/worker/singleton.ts';
-import type { SinkInternals, Version } from '../../plugins/worker/sink.ts';
+import type { OpenedInternals, SinkInternals, Version, WriterInternals } from '../../plugins/worker/sink.ts';
 import type { Parser } from '../../settings/parsers.ts';
 import type { Settings } from '../../settings/settings.ts';
 
-export type { SinkInternals, Version };
+export type { OpenedInternals, SinkInternals, Version, WriterInternals };
 
 type Awaitable<T> = T | Promise<T>;
 
@@ -127,6 +127,8 @@ export interface ConnectorRecord {
 export interface SinkPartition extends Omit<OpenedPartition, 'store'> {
   /** What the last `checkpoint` saved for this partition of this topic. */
   readonly state: unknown;
+  /** When an operator set the committed offset. Only with `commits: 'checkpoints'` is it still known after a commit. */
+  readonly resetAt?: number | undefined;
 }
 
 export interface WriteContext {
@@ -138,6 +140,12 @@ export interface WriteContext {
   readonly refused: readonly ConnectorRecord[];
   /** Says that the target has confirmed something, so that neither this write nor those behind it count as stuck. */
   progressed?(): void;
+  /** For a keyed target that cannot fence a former leader. Await it before each request, if it returns a promise. */
+  stillLeads?(): Promise<void> | undefined;
+  /** Whether an operator wants the next message that fails on its own to be set aside. */
+  readonly seeksBlocker?: boolean;
+  /** Like `refuse`, for that message. The write must then end soon, so that it is committed. */
+  setAside?(message: ReceivedMessage, reason: unknown): void;
   /** Counts a message as filtered instead of written. */
   skip(message: ReceivedMessage): void;
   /** Leaves the messages from this offset on for the next call, and lowers `next` to it. */
@@ -160,7 +168,7 @@ export interface WriteContext {
  * If one throws, the writer is closed, the alert starts, and after a backoff a new writer continues at the committed
  * offset. The error's `retryAfterMs`, if it has one, lengthens the backoff.
  */
-export interface PartitionWriter {
+export interface PartitionWriter extends WriterInternals {
   /** Where to continue instead of the committed offset, for a target that stores offsets itself. */
   readonly offset?: number | undefined;
   /** Gets the records in order. There are none if the rule dropped all messages. All records of a message come together. */
@@ -179,6 +187,8 @@ export interface Sink {
    * Only a record with such a key can be a retraction, or be skipped as outdated when it is redriven.
    */
   keysOf?(records: readonly ConnectorRecord[]): Awaitable<readonly (string | undefined)[]>;
+  /** False if `keysOf` never has a key. */
+  readonly isKeyed?: boolean;
   /** Whether a message of this topic replaces all records of its key's earlier versions, whatever their keys are. */
   followsKeys?(topic: string): Promise<boolean>;
   close?(): Awaitable<void>;
@@ -258,6 +268,8 @@ export interface SourceKind<Options = never> extends Kind<Options> {
    * and it runs again after a backoff. During a failover, the old node may still run it for a moment.
    */
   run(options: Options, context: SourceContext): Promise<void>;
+  /** How many messages wait at the other side, for the status of a paused connector. */
+  backlog?(options: Options): Promise<number>;
   /** Returns a warning if the messages of this sink may come back through the source without being recognized. */
   warnOf?(options: Options, sink: { readonly kind: SinkKind; readonly options: never }): string | undefined;
   /** Gets what any connector or plugin tells the sources, also on the nodes where `run` is not running. */

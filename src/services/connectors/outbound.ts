@@ -1,10 +1,20 @@
 /** Passes a partition's messages through the rule to the writer of a sink. */
-import type { OpenedPartition, ReceivedMessage, SinkContext, SinkWriter } from '../../plugins/index.ts';
+import type { ActorContext, OpenedPartition, ReceivedMessage, SinkContext, SinkWriter } from '../../plugins/index.ts';
 import type { Engine } from './engine.ts';
-import type { ConnectorRecord, Sink, SinkInternals, SinkKind, WriteContext } from './kind.ts';
+import type {
+  ConnectorRecord,
+  OpenedInternals,
+  Sink,
+  SinkInternals,
+  SinkKind,
+  WriteContext,
+  WriterInternals,
+} from './kind.ts';
+import { LateWrites } from './late-writes.ts';
 import { RedrivenMessage } from './record.ts';
 import { RedriveGuard } from './redrive.ts';
 import { type Deletions, Rule } from './rule.ts';
+import { SetAside } from './set-aside.ts';
 
 const STATE_KEY = 'checkpoint';
 
@@ -12,6 +22,7 @@ const STATE_KEY = 'checkpoint';
 interface Checkpoint {
   readonly topicId: string;
   readonly state: unknown;
+  readonly resetAt?: number | undefined;
 }
 
 /** Counts each message once, when the commit that passes it has succeeded. Dead letters are counted where they are stored. */
@@ -76,21 +87,25 @@ export async function openWriter(
   engine: Engine,
   commits: SinkKind['commits'],
   sink: Sink,
-  opened: OpenedPartition,
-): Promise<SinkWriter<never, unknown>> {
-  const { topic, partition, topicId, offset, end, confirmEnd, isCompacted, firstMessage } = opened;
-  const saved = commits === 'checkpoints' ? opened.store.get<Checkpoint>(STATE_KEY) : undefined;
-  const state = saved?.topicId === topicId ? saved.state : undefined;
+  opened: OpenedPartition & Partial<OpenedInternals>,
+  { state: shared, log }: Pick<ActorContext, 'state' | 'log'>,
+): Promise<SinkWriter<never, unknown> & WriterInternals> {
+  const { topic, partition, topicId, begin, end, confirmEnd, isCompacted, firstMessage } = opened;
+  const stored = commits === 'checkpoints' ? opened.store.get<Checkpoint>(STATE_KEY) : undefined;
+  const saved = stored?.topicId === topicId ? stored : undefined;
+  const resetAt = opened.resetAt ?? saved?.resetAt;
+  const blocker = await SetAside.load(shared, `${topic}/${partition}`);
+  const lateWrites =
+    commits !== 'transactions' && sink.keysOf && sink.isKeyed !== false
+      ? new LateWrites(shared, topicId, partition)
+      : undefined;
+  const offset = Math.max(
+    (await lateWrites?.startOffset(opened.offset)) ?? opened.offset,
+    Math.min(begin, opened.offset),
+  );
   const writer = await sink.open({
-    topic,
-    partition,
-    topicId,
-    offset,
-    end,
-    confirmEnd,
-    isCompacted,
-    firstMessage,
-    state,
+    ...{ topic, partition, topicId, offset, begin, end, confirmEnd, isCompacted, firstMessage },
+    ...{ resetAt, state: saved?.state },
   });
 
   const deletions = deletionsOf(engine.definition, sink);
@@ -106,13 +121,20 @@ export async function openWriter(
     messages: readonly ReceivedMessage[] | null,
     context: SinkContext<never, unknown>,
   ): Promise<void> => {
+    await lateWrites?.checkNotes();
     const applied = await engine.rule.apply(messages ?? [], context, deletions);
-    const records = await recordsFor(sink, applied.records);
+    const candidates = await recordsFor(sink, applied.records);
+    const keys = lateWrites && candidates.length > 0 ? await sink.keysOf?.(candidates) : undefined;
+    // After a late write, only the keyed records are sent again, and nothing is counted or refused a second time.
+    const isRepeat = (message: { offset: number }): boolean => offset < opened.offset && message.offset < opened.offset;
+    const records = keys
+      ? candidates.filter(({ message }, at) => keys[at] !== undefined || !isRepeat(message))
+      : candidates;
     let dropped = 0;
-    for (const { offset } of messages ?? []) {
-      const isDropped = applied.filtered[dropped]?.offset === offset;
+    for (const message of messages ?? []) {
+      const isDropped = applied.filtered[dropped]?.offset === message.offset;
       if (isDropped) dropped++;
-      tally.add(isDropped ? 'filtered' : 'written', offset);
+      if (!isRepeat(message)) tally.add(isDropped ? 'filtered' : 'written', message.offset);
     }
     let next = context.next;
     const { internals } = context as typeof context & { internals: SinkInternals };
@@ -123,14 +145,23 @@ export async function openWriter(
       messages: messages ?? [],
       refused: applied.unmapped,
       progressed: () => internals.renewDeadlines(),
-      skip: ({ offset }) => tally.change(offset, 'filtered'),
+      skip: (message) => isRepeat(message) || tally.change(message.offset, 'filtered'),
       stopAt(offset) {
         next = Math.min(next, offset);
         context.stopAt(next);
       },
       refuse(message, reason) {
+        if (isRepeat(message)) return;
         tally.change(message.offset, null);
         context.reject(storedOf(message), engine.describe(reason));
+      },
+      get seeksBlocker() {
+        return blocker.isWanted(context.now());
+      },
+      setAside(message, reason) {
+        blocker.found(message.offset, engine.describe(reason));
+        log.warn(`set offset ${message.offset} of ${topic}/${partition} aside: ${engine.describe(reason)}`);
+        writing.refuse(message, reason);
       },
       publish: (output, source) => context.stage(output, storedOf(source)),
       publishVersions: (targets, versions) =>
@@ -140,7 +171,8 @@ export async function openWriter(
           (offset) => writing.stopAt(offset ?? messages?.[0]?.offset ?? next),
         ),
       async checkpoint(offset, state) {
-        opened.store.set(STATE_KEY, state === undefined ? undefined : ({ topicId, state } satisfies Checkpoint));
+        const isEmpty = state === undefined && resetAt === undefined;
+        opened.store.set(STATE_KEY, isEmpty ? undefined : ({ topicId, state, resetAt } satisfies Checkpoint));
         await context.commit(offset);
         tally.commit(offset, context);
       },
@@ -148,21 +180,28 @@ export async function openWriter(
     const unread = messages?.[applied.count];
     if (unread !== undefined) writing.stopAt(unread.offset);
     for (const [message, reason] of applied.refused) writing.refuse(message, reason);
-    await (messages === null
-      ? writer.idle?.(writing)
-      : writer.write(await redrives.admit(records, context, writing), writing));
+    const admitted = messages === null ? [] : await redrives.admit(records, context, writing);
+    const write = (stillLeads?: WriteContext['stillLeads']) =>
+      writer.write(admitted, stillLeads ? Object.assign(writing, { stillLeads }) : writing);
+    if (messages === null) await writer.idle?.(writing);
+    else if (keys?.some((key) => key !== undefined))
+      await lateWrites?.guard(messages[0]?.offset ?? offset, internals.confirmLeader, write);
+    else await write();
     if (commits === 'transactions' && messages !== null)
       for (const { offset } of await context.commit(next)) tally.change(offset, null);
     if (next < context.next) tally.truncate(next);
     if (commits !== 'checkpoints') tally.commit(next, context);
+    await blocker.report();
+    if (next >= opened.offset) await lateWrites?.repaired();
   };
 
   return {
-    offset: writer.offset,
+    offset: offset < opened.offset ? offset : writer.offset,
+    ...(writer.storedOffsets && { storedOffsets: () => engine.guard(() => writer.storedOffsets?.() ?? new Map()) }),
     // Files have no order across partitions, and commit too rarely to be waited for.
     keepsKeyOrder: commits !== 'checkpoints' || sink.keysOf !== undefined,
     write: (messages, context) => engine.guard(() => run(messages, context)),
-    ...(writer.idle && { idle: (context) => engine.guard(() => run(null, context)) }),
+    ...((writer.idle || lateWrites) && { idle: (context) => engine.guard(() => run(null, context)) }),
     close: () => engine.guard(() => writer.close?.()),
   };
 }

@@ -46,7 +46,7 @@ function membersOf(engine: Engine): Members {
             started = undefined;
             throw error;
           });
-          return openWriter(engine, kind.commits, running, partition);
+          return openWriter(engine, kind.commits, running, partition, context);
         }),
     },
     ...(source?.kind.receive && {

@@ -15,6 +15,7 @@ import { bothWays, exchangeWithoutLoops, type Watcher } from '../../support/conn
 import { folderFor, readUntil, startMosquitto, watch } from '../../support/connectors/peers.ts';
 import { LONG } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
+import { until } from '../../support/until.ts';
 
 async function startBridged(t: ExecutionContext, connectors: Record<string, object>, given?: number) {
   const port = given ?? (await freePorts());
@@ -286,3 +287,23 @@ for (const [direction, version] of [
     }
     await exchangeWithoutLoops(t, here, there);
   });
+
+needs('mosquitto')(
+  'a bridge tries each URL, retains without any local client, and warns of a lost session',
+  async (t) => {
+    const remote = await startMosquitto(t, 'persistence false');
+    const there = await watch(t, remote.port);
+    await there.client.publishAsync('lamps/1', 'on', { qos: 1, retain: true });
+    const url = [await freePorts(), remote.port].map((port) => `mqtt://127.0.0.1:${port}`);
+    const { client, status } = await startConnectors(
+      t,
+      { down: { from: { mqtt: { url } }, backoff: '100ms' } },
+      { 'mqtt.port': await freePorts() },
+    );
+    const retained = () => client.call({ call: 'mqttRetained', filter: '#', after: '', limit: 10 });
+    t.like(await until(retained, { accept: ({ total }) => total > 0 }), { total: 1 });
+    await remote.stop();
+    await remote.start();
+    await status('down', ({ lastError }) => lastError.includes("has lost the bridge's session"));
+  },
+);

@@ -77,6 +77,8 @@ export class Application {
   table: string = TABLES[0];
   /** How many numbers that commands reported were compared with the ledger. */
   comparisons = 0;
+  /** With which the web service answers a message that it cannot handle. */
+  refusalStatus = 422;
   client!: Client;
   readonly #targets: Targets;
   /** The schema in PostgreSQL and the prefix in Mosquitto. */
@@ -298,6 +300,27 @@ export class Application {
     await this.#database.query(`DELETE FROM ${this.#space}.callboard_offsets`);
   }
 
+  async alterTable(change: string): Promise<void> {
+    await this.#database.query(`ALTER TABLE ${this.#space}.${this.table} ${change}`);
+  }
+
+  /** Returns the function that puts the tables back. The rows that this removes are owed again. */
+  async backUpDatabase(): Promise<() => Promise<void>> {
+    const tables = [...TABLES, 'callboard_offsets'].map((table) => `${this.#space}.${table}`);
+    const atOnce = (statement: (table: string) => string) =>
+      this.#database.query(`LOCK ${tables.toReversed()}; ${tables.map(statement).join(';')}`);
+    await atOnce((table) => `CREATE TABLE ${table}_saved AS TABLE ${table}`);
+    return async () => {
+      await this.#reading;
+      const putBack = (table: string) =>
+        `DELETE FROM ${table}; INSERT INTO ${table} TABLE ${table}_saved; DROP TABLE ${table}_saved`;
+      await atOnce(putBack);
+      await this.#reading;
+      this.ledger.startOver(consumerNamed('db'));
+      await this.readTables();
+    };
+  }
+
   /** Enters the rows that the connector `db` has written since the last call. */
   readTables(): Promise<void> {
     this.#reading ??= this.#readTables().finally(() => {
@@ -309,7 +332,7 @@ export class Application {
   async #readTables(): Promise<void> {
     const db = consumerNamed('db');
     const all = TABLES.map((table) => `SELECT id FROM ${this.#space}.${table}`).join(' UNION ALL ');
-    const { rows } = await this.#database.query(`SELECT id, count(*)::int FROM (${all}) rows GROUP BY id`);
+    const { rows } = await this.#database.query(`SELECT id::int, count(*)::int FROM (${all}) rows GROUP BY id`);
     for (const { id, count } of rows)
       while ((this.ledger.entry(db, id)?.handled ?? count) < count) this.ledger.handle(db, id);
   }
@@ -350,7 +373,7 @@ export class Application {
     const service = createServer(async (request, response) => {
       const body = await request.toArray().catch(() => []);
       const ids: number[] = JSON.parse(String(Buffer.concat(body)) || '[]').map((value: Sent | null) => value?.id);
-      if (ids.some((id) => this.#failsOn(hook, id))) response.statusCode = 422;
+      if (ids.some((id) => this.#failsOn(hook, id))) response.statusCode = this.refusalStatus;
       else for (const id of ids) this.ledger.handle(hook, id);
       response.end();
     });

@@ -7,6 +7,7 @@ import { CONSUMERS, type Consumer, isComponent, isConnector } from './consumers.
 import type { Manner } from './operator.ts';
 import type { Action, Draw } from './steps/action.ts';
 import { COMPONENT_ACTIONS } from './steps/components.ts';
+import { CONNECTOR_ACTIONS } from './steps/connectors.ts';
 import { EVENT_ACTIONS, WEEK } from './steps/events.ts';
 import { GROUP_ACTIONS } from './steps/groups.ts';
 import { QUEUE_ACTIONS } from './steps/queues.ts';
@@ -18,6 +19,7 @@ export const ACTIONS: readonly Action[] = [
   ...GROUP_ACTIONS,
   ...QUEUE_ACTIONS,
   ...COMPONENT_ACTIONS,
+  ...CONNECTOR_ACTIONS,
   ...EVENT_ACTIONS,
   ...STANDBY_ACTIONS,
 ];
@@ -33,7 +35,7 @@ export interface Step {
 }
 
 /** These take seconds each. */
-const USES_MAX: Readonly<Record<string, number>> = { 'a week passes': 2, 'a node restarts': 2 };
+const USES_MAX: Readonly<Record<string, number>> = { 'a week passes': 2, 'a node restarts': 2, 'a node freezes': 1 };
 
 const NEGLECT_STEPS = 5;
 

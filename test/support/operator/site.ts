@@ -29,6 +29,8 @@ export interface Response {
 /** The scan for expired offsets runs ten times in this period, and a lower live value counts only from the next scan. */
 export const OFFSET_RETENTION_MS = 30_000;
 
+export const FAILURE_TIMEOUT_MS = 20_000;
+
 const TRANSIENT = /UNAVAILABLE|NOT_LEADER|NOT_COORDINATOR|TIMED_OUT|DISCONNECTED|NOT_CONTROLLER/;
 
 function lastJson(text: string): unknown {
@@ -122,7 +124,7 @@ export class Site {
       'plugin.deadlineMs': 30_000,
       'plugin.stallMs': 10_000,
       ...(this.login && {
-        'cluster.failureTimeoutMs': 20_000,
+        'cluster.failureTimeoutMs': FAILURE_TIMEOUT_MS,
         'cluster.token': `${PASSWORD}-of-the-cluster`,
         'auth.enabled': true,
         'admin.password': PASSWORD,

@@ -29,11 +29,6 @@ export interface KnownFault {
 /** Remove an entry together with its fault. */
 export const KNOWN_FAULTS: readonly KnownFault[] = [
   {
-    description:
-      'A reset of the group of a PostgreSQL connector succeeds, but the connector follows the offsets in its database, and replays nothing.',
-    matches: ({ kind, subject }) => kind === 'not replayed' && subject === 'db',
-  },
-  {
     description: 'The refusal to reset a job queue says to correct an option, although no option helps.',
     matches: ({ kind, subject, text }) =>
       kind === 'no way forward' && subject === 'queue reset mails' && text.includes('has no offsets in topic'),

@@ -55,6 +55,7 @@ class World {
       topic: 'events',
       partition: 0,
       topicId: '1',
+      begin: 0,
       end: records.length,
       confirmEnd: async () => records.length,
       isCompacted: false,

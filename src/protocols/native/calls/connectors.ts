@@ -1,4 +1,4 @@
-/** connectors: lists or reloads the connectors, or pauses, resumes or tests one. */
+/** connectors: lists or reloads the connectors, or pauses, resumes, tests or unblocks one. */
 import {
   CONNECTOR_ACTIONS,
   CONNECTOR_STATES,
@@ -10,6 +10,9 @@ import {
   SAMPLES_MAX,
   type SampleOutput,
   type SampleResult,
+  SET_ASIDE_OUTCOMES,
+  type SetAsideResult,
+  type SetAsideSelection,
 } from '../../../model/connectors.ts';
 import { withoutStalledState, withStalledState } from '../../../model/stalls.ts';
 import type { ConnectorsReply, ConnectorsRequest } from '../../../requests/connectors.ts';
@@ -85,6 +88,14 @@ const result = struct<SampleResult>({
   error: optional(anyString),
 });
 
+const setAsideResult = struct<SetAsideResult>({
+  topic: anyString,
+  partition: natural(),
+  offset: natural(),
+  error: anyString,
+  outcome: oneOf(...SET_ASIDE_OUTCOMES),
+});
+
 const eachStatus =
   (convert: <T extends ConnectorProgress>(status: T) => T) =>
   (reply: ConnectorsReply): ConnectorsReply => ({
@@ -106,6 +117,13 @@ export const connectors: Call<'connectors'> = {
           map: optional(anyString),
         }),
       ),
+      setAside: optional(
+        struct<SetAsideSelection>({
+          topic: optional(name('topic')),
+          partition: optional(natural()),
+          dryRun: optional(flag),
+        }),
+      ),
     }),
   ),
   reply: converted(
@@ -114,6 +132,7 @@ export const connectors: Call<'connectors'> = {
       struct<Omit<ConnectorsReply, 'call'>>({
         connectors: list(status, ITEMS_MAX),
         results: optional(list(result, SAMPLES_MAX)),
+        setAside: optional(list(setAsideResult, ITEMS_MAX)),
       }),
     ),
     eachStatus(withoutStalledState),

@@ -1,7 +1,9 @@
 /** Lists and manages the connectors of all nodes. */
 import { Type } from '@sinclair/typebox';
+import { replayConnector } from '../../../client/operations/connectors.ts';
 import { SAMPLES_MAX } from '../../../model/connectors.ts';
-import type { Api } from '../api.ts';
+import { type Api, natural } from '../api.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
 
 const SAMPLE = Type.Object(
@@ -35,6 +37,35 @@ export function connectorRoutes(api: Api): void {
   );
   api.post('/connectors/:name/resume', { summary: 'Resume a connector', access }, async ({ session, params }) =>
     (await session.admin()).resumeConnector(params.name),
+  );
+  api.post(
+    '/connectors/:name/replay',
+    {
+      summary: "Write a connector's topics to its target again",
+      access,
+      body: {
+        from: Type.Union([Type.Literal('begin'), natural('A time, in Unix ms.')]),
+        topic: Type.Optional(Type.String({ description: 'By default all that it has read.' })),
+        ...DRY_RUN,
+      },
+    },
+    async ({ session, params, body }) => {
+      const replay = { from: body.from === 'begin' ? body.from : { timestamp: body.from }, topic: body.topic };
+      return reporting(await replayConnector(await session.client(), params.name, replay, body), body);
+    },
+  );
+  api.post(
+    '/connectors/:name/set-aside',
+    {
+      summary: 'Make the message that blocks each failing partition a dead letter',
+      access,
+      body: {
+        topic: Type.Optional(Type.String()),
+        partition: Type.Optional(natural('By default all that are failing.')),
+        dryRun: Type.Boolean({ default: false, description: 'Only list the failing partitions.' }),
+      },
+    },
+    async ({ session, params, body }) => ({ items: await (await session.admin()).setAsideBlockers(params.name, body) }),
   );
   api.post(
     '/connectors/:name/test',

@@ -5,7 +5,14 @@ import type { ConnectorCall } from '../../../../actors/plugins/contract.ts';
 import type { Message } from '../../../../runtime/actor.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { DISABLED_PLUGINS } from '../../../model/components.ts';
-import { type ConnectorTest, namesOfConnector, type SampleResult } from '../../../model/connectors.ts';
+import {
+  type BlockedPartition,
+  type ConnectorStatus,
+  type ConnectorTest,
+  namesOfConnector,
+  type SampleResult,
+  type SetAsideSelection,
+} from '../../../model/connectors.ts';
 import { ok, type Result } from '../../../model/faults.ts';
 import { supports } from '../../../model/features.ts';
 import type { NodeId } from '../../../model/ids.ts';
@@ -23,11 +30,14 @@ import type { Settings } from '../../../settings/settings.ts';
 import { checkRule, warningsOf } from '../definition.ts';
 import { Connector, pluginSourceOf } from './connector.ts';
 import { type ConnectorProblem, preventsStart, readConnectors } from './definitions.ts';
+import { setAside } from './set-aside.ts';
 import { type NodeReport, statusesOf } from './status.ts';
 
 const COMPARE_MS = 5_000;
 const TEST_MS_MAX = 25_000;
 const TESTS_MAX = 4;
+/** The partitions that one request unblocks. */
+const SET_ASIDE_MAX = 32;
 
 type Reply = Omit<ConnectorsReply, 'call'>;
 
@@ -60,7 +70,7 @@ export class ConnectorHost implements Connectors {
     const problems = await this.#apply(true);
     if (problems.length === 0) return;
     const error = new ConfigError(problems);
-    if (problems.some(preventsStart)) throw error;
+    if (preventsStart(problems, this.#settings)) throw error;
     this.#services.logger.error({ problems: error.message.split('\n') }, 'starting without some connectors');
   }
 
@@ -94,7 +104,7 @@ export class ConnectorHost implements Connectors {
   async #apply(isStrict: boolean): Promise<readonly ConnectorProblem[]> {
     const running = [...this.#connectors.values()].flatMap(({ definition }) => definition ?? []);
     const { entries, problems } = await readConnectors(this.#settings, this.#file, running);
-    if (this.#stopped || (isStrict && problems.some(preventsStart))) return problems;
+    if (this.#stopped || (isStrict && preventsStart(problems, this.#settings))) return problems;
     if (entries === undefined) {
       for (const connector of this.#connectors.values()) connector.refuse(problems);
       return problems;
@@ -136,7 +146,7 @@ export class ConnectorHost implements Connectors {
     }
   }
 
-  async #manageEverywhere({ action, name, test }: ConnectorCall): Promise<Reply> {
+  async #manageEverywhere({ action, name, test, setAside: selection = {} }: ConnectorCall): Promise<Reply> {
     const reports = await this.#broadcast({
       action: action === 'list' || action === 'reload' ? action : 'compare',
       name,
@@ -157,10 +167,27 @@ export class ConnectorHost implements Connectors {
       if (node === undefined) throw invalid(found.problems.join('; '));
       return { connectors: [], results: await this.#ask(node, { action, name, test }) };
     }
+    if (action === 'setAside') return { connectors: [], setAside: await this.#setAside(found, selection) };
     if (action !== 'pause' && action !== 'resume') return { connectors: [found] };
     const json = action === 'pause' ? '{}' : null;
     await this.#roster.broker.writeDocuments(DISABLED_PLUGINS, [{ key: namesOfConnector(name).plugin, json }]);
     return { connectors: statusesOf(await this.#broadcast({ action, name })).filter((one) => one.name === name) };
+  }
+
+  async #setAside({ name, state }: ConnectorStatus, { topic, partition, dryRun }: SetAsideSelection) {
+    if (state === 'paused')
+      throw new CallboardError(
+        'INVALID_REQUEST',
+        `connector ${name} is paused, so no message blocks it; first run "callboard connector resume ${name}"`,
+      );
+    const blocked = async (): Promise<BlockedPartition[]> =>
+      (await this.#broadcast({ action: 'compare', name }))
+        .flatMap(({ connectors }) => connectors.flatMap((one) => (one.name === name && one.blocked) || []))
+        .filter((one) => one.topic === (topic ?? one.topic) && one.partition === (partition ?? one.partition));
+    const partitions = (await blocked()).slice(0, SET_ASIDE_MAX);
+    if (dryRun || partitions.length === 0) return partitions.map((one) => ({ ...one, outcome: 'blocked' as const }));
+    const retry = () => this.#broadcast({ action: 'setAside', name });
+    return setAside(this.#roster.broker, name, partitions, { retry, blocked });
   }
 
   #ask<T>(node: NodeId, step: Omit<ConnectorCall, 'kind'>): Promise<T> {
@@ -183,6 +210,7 @@ export class ConnectorHost implements Connectors {
     if (action === 'test') return this.#test(name, test ?? { samples: [] });
     const refused = action === 'reload' ? await this.reload() : [];
     if (action === 'pause' || action === 'resume') await this.#connectors.get(name)?.setPaused(action === 'pause');
+    if (action === 'setAside') await this.#connectors.get(name)?.retry();
     const wanted = [...this.#connectors.values()];
     const connectors = await Promise.all(
       wanted.map((connector) => connector.report(action !== 'compare' && ['', connector.name].includes(name))),

@@ -22,6 +22,9 @@ import type { ConnectorReport } from './status.ts';
 
 const PLUGIN_FILE = fileURLToPath(new URL(`../plugin${import.meta.url.slice(-3)}`, import.meta.url));
 const RATE_MS = 10_000;
+const BACKLOG_MS = 5_000;
+/** How a request to one of the broker's actors fails in a failover. */
+const LOST_ACTOR = /\b[a-z-]+(?:\/\d+)?@(\d+): unreachable/;
 /** The plugin's counters. */
 const COUNTERS = { written: 'written', filtered: 'filtered', deadLetters: 'dead_letters', missed: 'missed_messages' };
 /** The gauges with which a connector that keeps running reports a problem. */
@@ -64,6 +67,7 @@ export class Connector {
   /** Why the definition in the settings is not the one in force. */
   #refusals: readonly string[] = [];
   #lastError = { text: '', at: 0 };
+  #pausedBacklog: { readonly until: number; readonly count: Promise<number> | null } = { until: 0, count: null };
   definition: Definition | undefined;
   written: unknown;
 
@@ -127,6 +131,11 @@ export class Connector {
     await this.#plugin?.setEnabled(!isPaused);
   }
 
+  /** Ends the backoff of the blocked partitions, if this node has any. */
+  async retry(): Promise<void> {
+    if (this.#plugin?.stalls.length) await this.#plugin.restart();
+  }
+
   sample(isMismatched: boolean): Sample[] {
     const { name } = this;
     const now = performance.now();
@@ -166,6 +175,10 @@ export class Connector {
       from: definition ? sideText(definition.shown.from, definition.reads, secrets) : '',
       to: definition ? sideText(definition.shown.to, definition.writes, secrets) : '',
       deadLetterTopic: String(definition?.shown.deadLetterTopic ?? namesOfConnector(name).deadLetterTopic),
+      blocked: (this.#plugin?.stalls ?? []).flatMap(({ place, offset, error }) => {
+        const [, topic, partition] = /^(.+)\/(\d+)$/.exec(place) ?? [];
+        return topic === undefined ? [] : { topic, partition: Number(partition), offset, error: secrets.scrub(error) };
+      }),
       status: {
         ...{ node: this.#settings.node, state: this.#state, lag, rate: Math.round(rate * 10) / 10, ...this.#totals },
         ...{ lastError: this.#lastError.text, lastErrorAt: this.#lastError.at, restarts, memoryBytes },
@@ -193,7 +206,8 @@ export class Connector {
   }
 
   #noteError(text: string): void {
-    this.#lastError = { text: this.#secrets.scrub(text), at: brokerNow() };
+    const plain = text.replace(LOST_ACTOR, 'node $1 was unreachable');
+    this.#lastError = { text: this.#secrets.scrub(plain), at: brokerNow() };
   }
 
   /** Each process counts from 0. */
@@ -215,10 +229,21 @@ export class Connector {
     return report?.runsSingleton && value >= 0 ? value : null;
   }
 
+  /** The first of the live nodes asks the other side, at most every few seconds. */
+  async #backlogWhilePaused(): Promise<number | null> {
+    const { broker } = this.#roster;
+    const { kind, options } = this.definition?.source ?? {};
+    if (kind?.backlog === undefined) return null;
+    if (Math.min(...(await broker.gateway<number[]>({ type: 'liveNodes' }))) !== broker.node) return null;
+    if (performance.now() > this.#pausedBacklog.until)
+      this.#pausedBacklog = { until: performance.now() + BACKLOG_MS, count: kind.backlog(options as never) };
+    return this.#pausedBacklog.count;
+  }
+
   /** Of the partitions that this node leads. It needs no plugin, so it also grows while the connector is paused. */
   async #lag(): Promise<number | null> {
     const { definition, name } = this;
-    if (definition?.sink === undefined) return this.#backlog;
+    if (definition?.sink === undefined) return this.#state === 'paused' ? this.#backlogWhilePaused() : this.#backlog;
     const { broker } = this.#roster;
     const { reads: topics, deadLetterTopic, start } = definition;
     const plan = planOf({

@@ -1,5 +1,7 @@
 /** Reads the node's connectors from its settings file, or else from the value that the node was started with. */
+import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { decodeTextFile } from '../../../model/text-file.ts';
 import type { Problem } from '../../../settings/config.ts';
 import { connectorRules } from '../../../settings/connectors.ts';
@@ -8,7 +10,9 @@ import { type Definition, type DefinitionProblem, readDefinitions } from '../def
 
 export type ConnectorProblem = Problem & Pick<DefinitionProblem, 'isTolerated'>;
 
-export const preventsStart = ({ isTolerated }: ConnectorProblem): boolean => !isTolerated;
+/** All nodes have the same file, so a definition that kept a node with data from restarting could stop a whole cluster. */
+export const preventsStart = (problems: readonly ConnectorProblem[], { data }: Settings): boolean =>
+  problems.some(({ isTolerated }) => !isTolerated) && !existsSync(join(data, 'node.json'));
 
 export interface Entry {
   readonly where: string;

@@ -1,5 +1,6 @@
 /** Combines the nodes' reports into the status of each connector. */
 import {
+  type BlockedPartition,
   CONNECTOR_STATES,
   type ConnectorNodeStatus,
   type ConnectorStatus,
@@ -10,6 +11,8 @@ import { stalledSinceOf, withStalledState } from '../../../model/stalls.ts';
 
 export interface ConnectorReport extends Pick<ConnectorStatus, 'name' | 'from' | 'to' | 'deadLetterTopic'> {
   readonly status: ConnectorNodeStatus;
+  /** Absent in earlier releases. */
+  readonly blocked?: readonly BlockedPartition[];
 }
 
 export interface NodeReport {

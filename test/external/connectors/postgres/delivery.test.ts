@@ -1,7 +1,7 @@
 /** The PostgreSQL connector against a real server. */
 
 import avro from 'avsc';
-import { resetGroup } from '../../../../src/client/operations/groups.ts';
+import { deleteGroup } from '../../../../src/client/operations/groups.ts';
 import { server, start, withServer } from '../../../support/connectors/postgres/fixture.ts';
 import { apiClient } from '../../../support/http.ts';
 import { PG_PASSWORD } from '../../../support/postgres.ts';
@@ -131,8 +131,8 @@ withServer('the stored offset decides what is written, and a predecessor that ho
 
   // As after a crash between the database's commit and the broker's.
   await admin.pauseConnector('exact');
-  const { impact } = await resetGroup(client, 'plugin.connector-exact', { topic: 'exact', to: 'begin' }, {});
-  t.regex(impact.notes.join(), /DELETE FROM callboard_offsets WHERE connector = 'exact'/);
+  const impact = await deleteGroup(client, 'plugin.connector-exact', {});
+  t.regex(impact.notes.join(), /callboard connector replay exact/);
   const [[topicId] = []] = await server.query("SELECT topic_id FROM callboard_offsets WHERE connector = 'exact'");
   const zombie = await server.connect();
   await zombie.query(`BEGIN; SET LOCAL application_name = 'callboard ${topicId}/0 exact';

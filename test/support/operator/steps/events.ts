@@ -5,6 +5,7 @@ import { until } from '../../until.ts';
 import {
   CONSUMERS,
   type Consumer,
+  consumerNamed,
   isComponent,
   isConnector,
   keepsUnconsumed,
@@ -14,7 +15,7 @@ import {
 import { isUntouched } from '../ledger.ts';
 import { statusOf, whileProgressing } from '../observe.ts';
 import type { Operator } from '../operator.ts';
-import { OFFSET_RETENTION_MS } from '../site.ts';
+import { FAILURE_TIMEOUT_MS, OFFSET_RETENTION_MS } from '../site.ts';
 import type { Action } from './action.ts';
 import { alterTopic, retentionApplied } from './topics.ts';
 
@@ -85,6 +86,25 @@ async function passWeek(operator: Operator): Promise<void> {
   for (const topic of topics) retentionApplied(operator, topic);
 }
 
+/** Queues and sessions show a message as finished before that is on disk. */
+function mayRepeatUnsaved(operator: Operator): void {
+  for (const consumer of CONSUMERS) if (consumer.group === undefined) operator.mayRepeat(consumer);
+}
+
+const untilInSync = (node: TestNode) =>
+  until('replicas in sync', async () => (await fetch(`http://127.0.0.1:${node.adminPort}/health/in-sync`)).ok);
+
+export async function restartNode(operator: Operator, node: TestNode, isKilled: boolean): Promise<void> {
+  const { app } = operator;
+  operator.note(`${isKilled ? 'kill' : 'stop'} node ${app.site.nodes.indexOf(node) + 1}, and start it again`);
+  // kafkajs takes many seconds to find its way back into its group.
+  await app.stopClient(consumerNamed('billing'));
+  await (isKilled ? node.kill() : node.stop());
+  await node.startAgain();
+  await untilInSync(node);
+  if (isKilled) mayRepeatUnsaved(operator);
+}
+
 export const WEEK: Action = { name: 'a week passes', covers: [], run: (operator) => passWeek(operator.plainly) };
 
 export const EVENT_ACTIONS: readonly Action[] = [
@@ -123,20 +143,23 @@ export const EVENT_ACTIONS: readonly Action[] = [
   {
     name: 'a node restarts',
     covers: [],
-    async run(operator, { pick }) {
+    run: (operator, { pick }) => restartNode(operator, pick(...operator.app.site.nodes) as TestNode, pick(true, false)),
+  },
+  {
+    name: 'a node freezes',
+    covers: [],
+    async run(operator, { source, pick }) {
       const { app } = operator;
-      const [node, isKilled] = [pick(...app.site.nodes) as TestNode, pick(true, false)];
-      operator.note(`${isKilled ? 'kill' : 'stop'} node ${app.site.nodes.indexOf(node) + 1}, and start it again`);
-      // kafkajs takes many seconds to find its way back into its group.
-      for (const consumer of CONSUMERS) if (consumer.name === 'billing') await app.stopClient(consumer);
-      await (isKilled ? node.kill() : node.stop());
-      await node.startAgain();
-      await until(
-        'replicas in sync',
-        async () => (await fetch(`http://127.0.0.1:${node.adminPort}/health/in-sync`)).ok,
-      );
-      // Queues and sessions show a message as finished before that is on disk.
-      if (isKilled) for (const consumer of CONSUMERS) if (consumer.group === undefined) operator.mayRepeat(consumer);
+      const node = pick(...app.site.nodes) as TestNode;
+      const frozenMs = app.site.layout.isCluster ? FAILURE_TIMEOUT_MS + 4_000 : 2_000;
+      operator.note(`node ${app.site.nodes.indexOf(node) + 1} freezes for ${frozenMs / 1_000} s`);
+      await app.stopClient(consumerNamed('billing'));
+      await app.send(source);
+      process.kill(node.pid, 'SIGSTOP');
+      await sleep(frozenMs);
+      process.kill(node.pid, 'SIGCONT');
+      await untilInSync(node);
+      if (app.site.layout.isCluster) mayRepeatUnsaved(operator);
     },
   },
   {

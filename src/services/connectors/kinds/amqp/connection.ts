@@ -11,7 +11,15 @@ import { type Parser, text } from '../../../../settings/parsers.ts';
 import { Refusal } from '../../kind.ts';
 import { Disconnection } from '../brokers/forwarder.ts';
 import { Lifetime } from '../brokers/lifetime.ts';
-import { type ConnectionOptions, checkQuery, loginOf, tlsOptions } from '../brokers/options.ts';
+import {
+  type AtOneUrl,
+  type ConnectionOptions,
+  checkQuery,
+  connectToAny,
+  eachUrl,
+  loginOf,
+  tlsOptions,
+} from '../brokers/options.ts';
 
 const HEARTBEAT_SECONDS = 10;
 const CONNECT_MS_MAX = 10_000;
@@ -67,13 +75,16 @@ export class AmqpConnection {
   readonly lifetime: Lifetime;
   readonly model: ChannelModel;
   readonly channel: ConfirmChannel;
+  /** Empty without a login. */
+  readonly user: string;
   readonly #internals: Internals;
   readonly #headers = new WeakMap<object, ContentHeader>();
   #bytesToSkip = 0;
   #isPaused = false;
 
   /** @param bodyBytesMax a larger body is dropped as it arrives, and its message is delivered without one. */
-  constructor(model: ChannelModel, channel: ConfirmChannel, lifetime: Lifetime, bodyBytesMax: number) {
+  constructor(model: ChannelModel, channel: ConfirmChannel, lifetime: Lifetime, bodyBytesMax: number, user: string) {
+    this.user = user;
     this.lifetime = lifetime;
     this.model = model;
     this.channel = channel;
@@ -149,13 +160,13 @@ export class AmqpConnection {
   }
 }
 
-function mechanismOf(options: ConnectionOptions): 'plain' | 'external' {
+function mechanismOf(options: AtOneUrl): 'plain' | 'external' {
   const { username, password } = loginOf(options);
   return options.certFile && !username && !password ? 'external' : 'plain';
 }
 
 /** Takes amqplib's parameters, and those of RabbitMQ's URIs that are passed on or ask for what happens anyway. */
-export function checkAmqpUrl(options: ConnectionOptions): string | undefined {
+function checkUrl(options: AtOneUrl): string | undefined {
   const { protocol, hostname } = new URL(options.url);
   const numbers = ['heartbeat', 'maxFrameSize', 'connection_timeout', ...Object.entries(SPELLINGS).flat()];
   return checkQuery(options.url, {
@@ -166,11 +177,16 @@ export function checkAmqpUrl(options: ConnectionOptions): string | undefined {
   });
 }
 
-export async function connectAmqp(
+export const checkAmqpUrl = (options: ConnectionOptions): string | undefined =>
+  eachUrl(options).map(checkUrl).find(Boolean);
+
+export const connectAmqp = (
   options: ConnectionOptions,
   name: string,
   bodyBytesMax = Infinity,
-): Promise<AmqpConnection> {
+): Promise<AmqpConnection> => connectToAny(options, (node) => dial(node, name, bodyBytesMax));
+
+async function dial(options: AtOneUrl, name: string, bodyBytesMax: number): Promise<AmqpConnection> {
   const { connect, credentials } = await import('amqplib');
   const url = new URL(options.url);
   if (!url.searchParams.has('heartbeat')) url.searchParams.set('heartbeat', String(HEARTBEAT_SECONDS));
@@ -194,5 +210,11 @@ export async function connectAmqp(
   const lifetime = new Lifetime();
   model.on('error', (error) => lifetime.end(error));
   model.on('close', (error) => lifetime.end(error ?? new Error('the broker closed the connection')));
-  return new AmqpConnection(model, await lifetime.within(model.createConfirmChannel()), lifetime, bodyBytesMax);
+  return new AmqpConnection(
+    model,
+    await lifetime.within(model.createConfirmChannel()),
+    lifetime,
+    bodyBytesMax,
+    username,
+  );
 }

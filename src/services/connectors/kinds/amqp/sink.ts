@@ -17,7 +17,7 @@ import {
 import { Forwarder, type Link } from '../brokers/forwarder.ts';
 import { checkFields, dropHeaders, headersWithout, refuseHeader } from '../brokers/headers.ts';
 import { Lifetime } from '../brokers/lifetime.ts';
-import { checkConnection, connectionOptions, loginOf } from '../brokers/options.ts';
+import { checkConnection, connectionOptions } from '../brokers/options.ts';
 import {
   type AmqpConnection,
   checkAmqpUrl,
@@ -88,7 +88,7 @@ class AmqpLink implements Link {
     this.#connection = connection;
     this.#options = options;
     this.#context = context;
-    this.#user = loginOf(options).username;
+    this.#user = connection.user;
     connection.channel.on('return', (message) => this.#returned(message));
     connection.model.on('blocked', (reason) =>
       this.#unblocked.end(new Error(`the broker blocks publishers: ${reason}`)),

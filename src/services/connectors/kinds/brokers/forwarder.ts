@@ -106,13 +106,20 @@ export class Forwarder implements Sink {
   async #write(records: readonly ConnectorRecord[], context: WriteContext, progress: Progress): Promise<void> {
     let link = await this.#connected();
     const pending: [ConnectorRecord, Promise<Outcome>][] = [];
+    let hasStopped = false;
     const awaitAllBut = async (count: number): Promise<void> => {
-      while (pending.length > count) {
+      while (pending.length > count && !hasStopped) {
         const [{ message }, outcome] = pending.shift() as (typeof pending)[number];
         const result = await (link.unlessBlocked?.(outcome) ?? outcome);
         if (result instanceof Refusal) context.refuse(message, result);
         else if (result === false) context.skip(message);
-        else if (result !== true) throw result;
+        else if (result !== true) {
+          // With a broken connection, any message may be the first to fail.
+          if (!context.seeksBlocker || link.lifetime.failure !== undefined) throw result;
+          context.setAside?.(message, result);
+          context.stopAt(message.offset + 1);
+          hasStopped = true;
+        }
         if (performance.now() - this.#progressedAt < PROGRESS_INTERVAL_MS) continue;
         this.#progressedAt = performance.now();
         context.progressed?.();
@@ -122,7 +129,10 @@ export class Forwarder implements Sink {
       const id = `${record.message.offset}/${record.index}`;
       const isAlone = progress.suspects.has(id);
       if (isAlone || pending.length >= link.window) await awaitAllBut(isAlone ? 0 : link.window - 1);
+      if (hasStopped) return;
       if (isAlone) link = await this.#connected();
+      const confirming = context.stillLeads?.();
+      if (confirming !== undefined) await confirming;
       const outcome = progress.outcomes.get(id) ?? this.#send(link, record, id, progress);
       progress.outcomes.set(id, outcome);
       pending.push([record, outcome]);

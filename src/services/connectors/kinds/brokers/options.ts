@@ -9,11 +9,17 @@ import { readPem, unknownParameter } from '../connection-options.ts';
 /** The parameters with which other clients set up TLS. */
 const TLS_PARAMETER = /^(ssl.*|tls.*|(ca|ca_?cert|cert|key)_?file|ca|cert|verify|rejectUnauthorized)$/i;
 
-const urlOf = (schemes: readonly string[]): Parser<string> => ({
-  allowed: `a URL with a host and the scheme ${schemes.join(' or ')}`,
+const URLS_MAX = 16;
+
+const urlsOf = (schemes: readonly string[]): Parser<string | readonly string[]> => ({
+  allowed: `a URL with a host and the scheme ${schemes.join(' or ')}, or a list of up to ${URLS_MAX} for the nodes of one cluster`,
   parse: (given) => {
-    const url = typeof given === 'string' && URL.canParse(given) ? new URL(given) : undefined;
-    return url?.hostname && schemes.includes(url.protocol.slice(0, -1)) ? (given as string) : undefined;
+    const isValid = (one: unknown): boolean => {
+      const url = typeof one === 'string' && URL.canParse(one) ? new URL(one) : undefined;
+      return Boolean(url?.hostname) && schemes.includes(url?.protocol.slice(0, -1) ?? '');
+    };
+    const all = [given].flat();
+    return all.length > 0 && all.length <= URLS_MAX && all.every(isValid) ? (given as string | string[]) : undefined;
   },
 });
 
@@ -24,7 +30,7 @@ const word: Parser<string> = {
 };
 
 export const connectionOptions = (...schemes: string[]) => ({
-  url: required(urlOf(schemes)),
+  url: required(urlsOf(schemes)),
   username: optional(word),
   password: secret(optional(word)),
   caFile: optional(text),
@@ -35,8 +41,38 @@ export const connectionOptions = (...schemes: string[]) => ({
 export type ConnectionOptions = OptionsOf<ReturnType<typeof connectionOptions>>;
 export type Refuse = (option: string, message: string) => void;
 
+/** The options with one of their URLs. */
+export type AtOneUrl<Options extends ConnectionOptions = ConnectionOptions> = Options & { readonly url: string };
+
+export const eachUrl = <Options extends ConnectionOptions>(options: Options): AtOneUrl<Options>[] =>
+  [options.url].flat().map((url) => ({ ...options, url }));
+
+/** By a connector's options: the index of the URL that it last reached. */
+const lastReached = new WeakMap<ConnectionOptions, number>();
+
+/** Tries each URL once, starting with the one that worked last. */
+export async function connectToAny<Options extends ConnectionOptions, T>(
+  options: Options,
+  connect: (options: AtOneUrl<Options>) => Promise<T>,
+): Promise<T> {
+  const all = eachUrl(options);
+  const failures: string[] = [];
+  for (let index = lastReached.get(options) ?? 0; ; index = (index + 1) % all.length) {
+    const one = all[index] as AtOneUrl<Options>;
+    try {
+      const connection = await connect(one);
+      lastReached.set(options, index);
+      return connection;
+    } catch (error) {
+      if (all.length === 1) throw error;
+      if (failures.push(`${new URL(one.url).host}: ${(error as Error).message}`) === all.length)
+        throw new Error(failures.join('; '));
+    }
+  }
+}
+
 export async function checkConnection(options: ConnectionOptions, refuse: Refuse): Promise<void> {
-  const isSecure = /^(mqtts|wss|amqps):/i.test(options.url);
+  const isSecure = eachUrl(options).every(({ url }) => /^(mqtts|wss|amqps):/i.test(url));
   for (const name of ['caFile', 'certFile', 'keyFile'] as const) {
     const file = options[name];
     if (file === undefined) continue;
@@ -76,7 +112,7 @@ export async function tlsOptions({ caFile, certFile, keyFile }: ConnectionOption
 }
 
 /** The options take precedence over the URL. */
-export function loginOf({ url, username, password }: ConnectionOptions) {
+export function loginOf({ url, username, password }: AtOneUrl) {
   const given = new URL(url);
   return { username: username ?? percentDecoded(given.username), password: password ?? percentDecoded(given.password) };
 }

@@ -35,6 +35,13 @@ export function retryAfterMs(header: string | undefined, now: number): number {
   return Math.max(0, /^\s*\d+(\.\d+)?\s*$/.test(header) ? 1_000 * Number(header) : Date.parse(header) - now) || 0;
 }
 
+/** Whether a failure cannot be the fault of the request's body, because the service has not seen it or asks for a pause. */
+export const isOutage = (error: Error & { code?: string; retryAfterMs?: number }): boolean =>
+  Boolean(error.retryAfterMs) ||
+  /^HTTP (3\d\d|401|407|429)\b|\b(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH)\b|CERT|certificate/.test(
+    `${error.message} ${error.code}`,
+  );
+
 /** Reads the start of the body, and closes the connection if there is much more. */
 function excerptOf(response: IncomingMessage): Promise<string> {
   const chunks: Buffer[] = [];

@@ -85,6 +85,7 @@ export const httpSink = defineSink({
         return HttpWriter.open(endpoint, { format, envelope, batchMax, batchBytesMax }, name, partition, responses);
       },
       keysOf: (records) => (keyed ? records.map(({ message }) => message.key?.toString('latin1')) : []),
+      isKeyed: keyed,
       close: () => endpoint.close(),
     };
   },

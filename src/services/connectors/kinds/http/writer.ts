@@ -13,7 +13,7 @@ import {
 } from '../../kind.ts';
 import { fingerprintOf } from '../../log-mark.ts';
 import { bytesMember, placeMembers, valueMember } from '../files/envelope.ts';
-import type { Endpoint } from './endpoint.ts';
+import { type Endpoint, isOutage } from './endpoint.ts';
 
 /** After a crash, the requests of about this long are repeated. */
 const CHECKPOINT_MS = 500;
@@ -99,7 +99,9 @@ export class HttpWriter implements PartitionWriter {
     this.#responses = responses;
     this.#endpoint = endpoint;
     this.#options = options;
-    this.#prefix = `${name}_${opened.topicId}_${opened.partition}`;
+    // A service that drops repeated keys would otherwise ignore a replay.
+    const replay = opened.resetAt === undefined ? '' : `_r${opened.resetAt.toString(36)}`;
+    this.#prefix = `${name}_${opened.topicId}_${opened.partition}${replay}`;
     this.#from = opened.offset;
   }
 
@@ -147,7 +149,8 @@ export class HttpWriter implements PartitionWriter {
     const run = this.#items.filter(({ record }) => record.message.offset < until);
     let savedAt = performance.now();
     for (let sent = 0; sent < run.length; ) {
-      const request = this.#takeRequest(run, sent);
+      const { seeksBlocker } = context;
+      const request = this.#takeRequest(run, sent, seeksBlocker ? 1 : this.#options.batchMax);
       // Saves the progress, so that the requests that have succeeded are not repeated with this one.
       await this.#send(request, context).catch((error) => this.#save(context).then(() => Promise.reject(error)));
       sent += request.length;
@@ -155,10 +158,11 @@ export class HttpWriter implements PartitionWriter {
       if (following?.index !== 0) continue;
       this.#from = following.message.offset;
       this.#responses.clear();
-      if (performance.now() - savedAt < CHECKPOINT_MS) continue;
+      if (performance.now() - savedAt < CHECKPOINT_MS && !seeksBlocker) continue;
       await this.#save(context);
       savedAt = performance.now();
-      if (savedAt < endAt) continue;
+      const hasFound = seeksBlocker && !context.seeksBlocker && Number.isFinite(endAt);
+      if (savedAt < endAt && !hasFound) continue;
       this.#items = [];
       return context.stopAt(this.#from);
     }
@@ -170,8 +174,8 @@ export class HttpWriter implements PartitionWriter {
   }
 
   /** Ends a request between messages if it can, because progress is saved only there. */
-  #takeRequest(run: readonly Item[], start: number): readonly Item[] {
-    const { format, batchMax, batchBytesMax } = this.#options;
+  #takeRequest(run: readonly Item[], start: number, batchMax: number): readonly Item[] {
+    const { format, batchBytesMax } = this.#options;
     const limit = Math.min(run.length, start + (format === 'single' ? 1 : batchMax));
     let [end, bytes] = [start, 1];
     for (; end < limit; end++) {
@@ -190,7 +194,15 @@ export class HttpWriter implements PartitionWriter {
     // A log that has been restored from a backup gives the same offsets to other messages.
     const id = `${this.#prefix}_${fingerprintOf(last.record.message)}_${placeOf(first)}-${placeOf(last)}`;
     const known = this.#responses.get(id);
-    const refusal = known === undefined ? await this.#endpoint.send({ id, ...this.#bodyOf(items) }) : known;
+    const send = async (): Promise<string | null> => {
+      await context.stillLeads?.();
+      return this.#endpoint.send({ id, ...this.#bodyOf(items) }).catch((error) => {
+        if (items.length > 1 || !context.seeksBlocker || isOutage(error)) throw error;
+        context.setAside?.(first.record.message, error);
+        return null;
+      });
+    };
+    const refusal = known === undefined ? await send() : known;
     this.#responses.set(id, refusal !== null && items.length > 1 ? '' : refusal);
     if (refusal === null) return;
     if (items.length === 1) return context.refuse(first.record.message, refusal);

@@ -9,10 +9,10 @@ import { CLUSTER_PROPERTY } from '../../../../model/mqtt/bridge.ts';
 import type { ConnectorContext } from '../../kind.ts';
 import { Disconnection } from '../brokers/forwarder.ts';
 import { Lifetime } from '../brokers/lifetime.ts';
-import { loginOf, tlsOptions } from '../brokers/options.ts';
+import { type AtOneUrl, connectToAny, loginOf, tlsOptions } from '../brokers/options.ts';
 import { awaitTransfers, UploadRate } from './keep-alive.ts';
 import { shortId } from './loops.ts';
-import type { BridgeOptions } from './options.ts';
+import { type BridgeOptions, firstUrlOf } from './options.ts';
 
 const KEEP_ALIVE_SECONDS = 20;
 const CONNECT_MS_MAX = 10_000;
@@ -123,7 +123,13 @@ export class Connection {
   }
 }
 
-async function dial(options: BridgeOptions, session: Session, version: 4 | 5, asBridge = false): Promise<Connection> {
+async function dial(
+  bridge: BridgeOptions,
+  options: AtOneUrl,
+  session: Session,
+  version: 4 | 5,
+  asBridge = false,
+): Promise<Connection> {
   const { connect } = await import('mqtt');
   const url = new URL(options.url);
   const { username, password } = loginOf(options);
@@ -149,7 +155,7 @@ async function dial(options: BridgeOptions, session: Session, version: 4 | 5, as
   };
   const connection = new Connection(
     connect(`${url.protocol}//${url.host}${url.pathname}${url.search}`, settings),
-    url,
+    firstUrlOf(bridge),
     session.own,
   );
   if (asBridge)
@@ -158,8 +164,8 @@ async function dial(options: BridgeOptions, session: Session, version: 4 | 5, as
       (packet) => packet.cmd === 'connect' && Object.assign(packet, { bridgeMode: true }),
     );
   session.prepare?.(connection);
-  const rate = uploadRates.get(options) ?? new UploadRate();
-  uploadRates.set(options, rate);
+  const rate = uploadRates.get(bridge) ?? new UploadRate();
+  uploadRates.set(bridge, rate);
   return connection.open(rate);
 }
 
@@ -171,17 +177,23 @@ const isRefusal = (error: unknown): boolean =>
  * Another Callboard always gets MQTT 5, because only its properties stop a loop between two of them. With 3.1.1, a
  * subscriber first sets Mosquitto's bridge bit, without which live messages arrive without their retain flag.
  */
-export async function connectBridge(options: BridgeOptions, session: Session, context: ConnectorContext) {
-  if (options.version === '5') return dial(options, session, 5);
+async function negotiate(options: BridgeOptions, node: AtOneUrl, session: Session, context: ConnectorContext) {
+  if (options.version === '5') return dial(options, node, session, 5);
   const nullIfRefused = (error: unknown): null => {
     if (!isRefusal(error)) throw error;
     context.log.debug(`the broker declined a feature of the bridge: ${(error as Error).message}`);
     return null;
   };
   const asked = { own: session.own, clientId: `${session.clientId}-${randomBytes(3).toString('hex')}`, expiry: 0 };
-  const probe = await dial(options, asked, 5).catch(nullIfRefused);
+  const probe = await dial(options, node, asked, 5).catch(nullIfRefused);
   await probe?.close();
-  if (probe?.isCallboard) return dial(options, session, 5);
-  const bridge = session.expiry > 0 ? await dial(options, session, 4, true).catch(nullIfRefused) : null;
-  return bridge ?? dial(options, session, 4);
+  if (probe?.isCallboard) return dial(options, node, session, 5);
+  const bridge = session.expiry > 0 ? await dial(options, node, session, 4, true).catch(nullIfRefused) : null;
+  return bridge ?? dial(options, node, session, 4);
 }
+
+export const connectBridge = (
+  options: BridgeOptions,
+  session: Session,
+  context: ConnectorContext,
+): Promise<Connection> => connectToAny(options, (node) => negotiate(options, node, session, context));

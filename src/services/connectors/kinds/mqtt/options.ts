@@ -2,7 +2,7 @@
 import { filterMatches, isTopicName, parseFilter } from '../../../../model/mqtt/topics.ts';
 import { matching, oneOf, type Parser, text } from '../../../../settings/parsers.ts';
 import { type OptionsOf, optional } from '../../kind.ts';
-import { checkQuery, connectionOptions } from '../brokers/options.ts';
+import { checkQuery, connectionOptions, eachUrl } from '../brokers/options.ts';
 
 const FILTERS_MAX = 100;
 
@@ -32,8 +32,13 @@ export const BRIDGE_OPTIONS = {
 
 export type BridgeOptions = OptionsOf<typeof BRIDGE_OPTIONS>;
 
-export const checkMqttUrl = ({ url }: BridgeOptions): string | undefined =>
-  checkQuery(url, new URL(url).protocol.startsWith('ws') ? undefined : { clientId: /./ });
+export const checkMqttUrl = (options: BridgeOptions): string | undefined =>
+  eachUrl(options)
+    .map(({ url }) => checkQuery(url, new URL(url).protocol.startsWith('ws') ? undefined : { clientId: /./ }))
+    .find(Boolean);
+
+/** The first URL stands for the other broker, whichever of its nodes is reached. */
+export const firstUrlOf = ({ url }: BridgeOptions): URL => new URL([url].flat()[0] as string);
 
 /** A prefix is whole levels, with or without its last slash. */
 export const levelsOf = (prefix: string): string => (prefix === '' || prefix.endsWith('/') ? prefix : `${prefix}/`);

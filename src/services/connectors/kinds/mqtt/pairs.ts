@@ -1,5 +1,5 @@
 /** Finds two bridges that may reach one broker without knowing it, and so would not recognize each other's messages. */
-import { type BridgeOptions, levelsOf } from './options.ts';
+import { type BridgeOptions, firstUrlOf, levelsOf } from './options.ts';
 
 /** The start that all names of a filter share. */
 const stemsOf = (prefix: string, topics: readonly string[]): string[] =>
@@ -7,7 +7,7 @@ const stemsOf = (prefix: string, topics: readonly string[]): string[] =>
 
 /** Another port may be another broker, so this is a warning. With MQTT 5 both ways, a message names its own cluster. */
 export function loopWarning(outgoing: BridgeOptions, incoming: BridgeOptions): string | undefined {
-  const [one, other] = [new URL(outgoing.url), new URL(incoming.url)];
+  const [one, other] = [firstUrlOf(outgoing), firstUrlOf(incoming)];
   if (one.hostname !== other.hostname || (outgoing.version === '5' && incoming.version === '5')) return undefined;
   if (one.port === other.port && one.protocol === other.protocol && outgoing.version === incoming.version)
     return undefined;

@@ -89,7 +89,7 @@ async function subscribeTo(
   filters: readonly string[],
   { client, connack, version }: Connection,
   options: Options,
-  { state }: SourceContext,
+  { state, log }: SourceContext,
 ): Promise<void> {
   const qos = Math.min(options.qos, connack?.properties?.maximumQoS ?? 2) as Qos;
   const saved = await state.get<{ filters: string[]; qos: Qos }>('mqttSubscriptions');
@@ -97,7 +97,10 @@ async function subscribeTo(
   const stale = before?.filters.filter((filter) => !filters.includes(filter)) ?? [];
   const added = filters.filter((filter) => version === 5 || before?.qos !== qos || !before.filters.includes(filter));
   // A crash before the SUBACK must not leave a new session that counts as subscribed.
-  if (before === undefined && saved !== undefined) await state.set('mqttSubscriptions', undefined);
+  if (before === undefined && saved !== undefined) {
+    log.warn("the other broker has lost the bridge's session, and with it the messages that were queued for it");
+    await state.set('mqttSubscriptions', undefined);
+  }
   if (added.length > 0)
     await client.subscribeAsync(added, { qos, ...(version === 5 && { rap: true, rh: 1 }) }).catch((error) => {
       throw new Error(`the broker refused a subscription to ${added.join(', ')}: ${error.message}`, { cause: error });

@@ -11,6 +11,9 @@ const TOPICS_MAX = 99;
 /** For the rounds, the count of the backlog, and the heartbeat or a retry. */
 const CONNECTIONS_MAX = 3;
 
+/** The status of a paused outbox waits this long for the count of its rows. */
+const BACKLOG_MS_MAX = 2_000;
+
 const topics: Parser<readonly string[]> = {
   allowed: `the topics and job queues that a row may name: a name, a prefix followed by *, or a list of up to ${TOPICS_MAX} of those`,
   parse: (given) => {
@@ -51,6 +54,15 @@ export const outboxSource = defineSource({
   checkUrl: ({ url }) => checkPostgresUrl(url),
   choosesTopics: true,
   writes: ({ topics }) => topics,
+  async backlog({ url, table }) {
+    const { Tables } = await import('./tables.ts');
+    const pool = await Connections.open(url, { max: 1, timeoutMs: BACKLOG_MS_MAX, onLost: () => undefined });
+    try {
+      return (await new Tables(pool, table, BACKLOG_MS_MAX).survey([])).backlog;
+    } finally {
+      await pool.close();
+    }
+  },
   async run({ url, table, topics, pollMs, timeoutMs }, context) {
     const [{ Relay }, { Tables }] = await Promise.all([import('./relay.ts'), import('./tables.ts')]);
     const onLost = ({ message }: Error): void => context.log.debug(`lost a connection: ${message}`);

@@ -3,12 +3,16 @@
  * next, so a repeated batch or a writer that has been replaced changes nothing.
  *
  * The row also has the refusals whose dead letters may not be stored yet. A successor skips the messages that are
- * written, and refuses those again. It skips them only if the row's mark shows that the log is still the same.
+ * written, and refuses those again. It skips them only if the row's mark shows that the log is still the same, that no
+ * operator has set the group's offset since, and that the table has not been replaced by an empty one.
+ *
+ * A further row for each topic has its number of partitions. It shows whether a partition's row is missing because the
+ * database has gone back to before the partition was added.
  */
 import type { ClientBase } from 'pg';
 import type { SinkPartition } from '../../kind.ts';
 import { compareLog, hasMarkedMessage, type LogMark } from '../../log-mark.ts';
-import { ensureTable, type Table } from './table.ts';
+import { ensureTable, lackedRight, type Table } from './table.ts';
 
 /** In microseconds of the database's clock: see versions.ts. A writer that notes no versions leaves out the last two. */
 export interface Stamps {
@@ -22,10 +26,26 @@ export interface Stamps {
 
 export const NOW_MICROS = '(extract(epoch FROM clock_timestamp()) * 1e6)::bigint';
 
+/** Where the rows went, and after which of the operator's resets. */
+interface Origin {
+  readonly table?: string;
+  readonly tableId?: number;
+  readonly resetAt?: number | undefined;
+  /** The table that had the rows has been replaced by an empty one. */
+  readonly isGone?: boolean;
+}
+
+interface LoadOptions {
+  readonly notesVersions: boolean;
+  readonly partitions: number;
+  /** A database that knows nothing of the topic has gone back to before its first write. */
+  readonly restartsIfUnknown: boolean;
+}
+
 export interface Position {
   readonly next: number;
   readonly refused: ReadonlyMap<number, string>;
-  readonly mark: (LogMark & Stamps & { readonly table?: string }) | null;
+  readonly mark: (LogMark & Stamps & Origin) | null;
 }
 
 const COLUMNS = `(connector text, topic text, topic_id text, partition integer, next_offset bigint NOT NULL,
@@ -47,7 +67,9 @@ export class Progress {
     this.#place = [connector, partition.topic, partition.topicId, partition.partition];
   }
 
-  async load(client: ClientBase, table: Table, notesVersions: boolean): Promise<void> {
+  /** `isNew` tells that the partition had no row. */
+  async load(client: ClientBase, table: Table, options: LoadOptions): Promise<{ isNew: boolean }> {
+    const { notesVersions } = options;
     const { offset } = this.#partition;
     await ensureTable(client, this.#name, COLUMNS);
     // This covers all partitions, because some may never be opened again.
@@ -58,18 +80,74 @@ export class Progress {
             AND last_message ->> 'notedSince' IS NULL FOR UPDATE SKIP LOCKED))`,
         [this.#connector],
       );
-    await client.query(`INSERT INTO ${this.#name} VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`, [
-      ...this.#place,
-      offset,
-    ]);
+    await this.#addPartitions(client, options);
+    await this.#noteReplacedTable(client, table);
+    const { rowCount } = await client.query(
+      `INSERT INTO ${this.#name} VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`,
+      [...this.#place, offset],
+    );
     const [stored] = await this.#read(client, '=');
     if (stored === undefined) throw this.#movedError();
     this.position = stored;
+    const isOutdated = this.#isBeforeReset(stored) || (stored.mark?.isGone === true && stored.next > offset);
     const other =
-      (await this.#findCopied(client, table)) ?? (stored.next > offset ? await this.#checkLog(table) : undefined);
-    if (other === undefined) return;
-    await this.move(client, other);
-    this.position = other;
+      (await this.#findCopied(client, table)) ??
+      (isOutdated ? { ...stored, next: offset, refused: new Map() } : undefined) ??
+      (stored.next > offset ? await this.#checkLog(table) : undefined);
+    if (other !== undefined) await this.#moveNow(client, other);
+    return { isNew: rowCount === 1 };
+  }
+
+  async skipTo(client: ClientBase, next: number): Promise<void> {
+    if (next > this.position.next) await this.#moveNow(client, { ...this.position, next });
+  }
+
+  async #moveNow(client: ClientBase, position: Position): Promise<void> {
+    await this.move(client, position);
+    this.position = position;
+  }
+
+  /** For the mark of a write. */
+  originOf({ name, id }: Table): Origin {
+    const resetAt = Math.max(this.#partition.resetAt ?? 0, this.position.mark?.resetAt ?? 0) || undefined;
+    return { table: name, tableId: id, resetAt };
+  }
+
+  async offsetsOfTopic(client: ClientBase): Promise<Map<number, number>> {
+    const { rows } = await client.query(
+      `SELECT partition, next_offset FROM ${this.#name} WHERE connector = $1 AND topic = $2 AND topic_id = $3`,
+      this.#place.slice(0, 3),
+    );
+    return new Map(rows.map((row) => [row.partition, Number(row.next_offset)]));
+  }
+
+  #isBeforeReset({ mark }: Position): boolean {
+    return (this.#partition.resetAt ?? 0) > (mark?.resetAt ?? 0);
+  }
+
+  /** A partition that was added since the database last counted them is written from its beginning. */
+  async #addPartitions(client: ClientBase, { partitions, restartsIfUnknown }: LoadOptions): Promise<void> {
+    await client.query(
+      `WITH counted AS (SELECT next_offset::int FROM ${this.#name} WHERE connector = $4 AND topic = $2 AND topic_id = $3),
+        added AS (INSERT INTO ${this.#name} SELECT $1, $2, $3, generate_series(coalesce((TABLE counted), $6), $5::int - 1), 0
+          ON CONFLICT DO NOTHING)
+      INSERT INTO ${this.#name} AS old VALUES ($4, $2, $3, -1, $5::int) ON CONFLICT (connector, topic, topic_id, partition)
+        DO UPDATE SET next_offset = $5::int WHERE old.next_offset < $5::int`,
+      [...this.#place.slice(0, 3), `${this.#connector}/partitions`, partitions, restartsIfUnknown ? 0 : partitions],
+    );
+  }
+
+  /** This covers all partitions, because the table is no longer empty once the first has written to it. */
+  async #noteReplacedTable(client: ClientBase, table: Table): Promise<void> {
+    if (table.traits.mayHide) return;
+    await client
+      .query(
+        `UPDATE ${this.#name} SET last_message = last_message::jsonb || '{"isGone": true}'
+          WHERE connector = $1 AND (last_message ->> 'table' <> $2 OR last_message ->> 'tableId' <> $3)
+            AND NOT EXISTS (SELECT FROM ${table.name})`,
+        [this.#connector, table.name, String(table.id)],
+      )
+      .catch(lackedRight);
   }
 
   /** The caller sets `position` once its transaction is committed. */
@@ -103,6 +181,7 @@ export class Progress {
     if (partition.offset === 0) return undefined;
     for (const other of await this.#read(client, '<>')) {
       const { next, mark } = other;
+      if (this.#isBeforeReset(other)) continue;
       if (next <= this.position.next || mark?.table !== table.name || next > partition.end) continue;
       if (await hasMarkedMessage(partition, next, mark)) return other;
     }

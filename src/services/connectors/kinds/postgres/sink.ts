@@ -65,7 +65,14 @@ export const postgresSink = defineSink({
       timeoutMs: options.timeoutMs,
       onLost: ({ message }) => connector.log.debug(`lost a connection: ${message}`),
     });
-    const database = { ...options, tombstones: tombstonesOf(options), pool, connector, precedent: {} };
+    const database = {
+      ...options,
+      tombstones: tombstonesOf(options),
+      pool,
+      connector,
+      precedent: {},
+      seenTopics: new Set<string>(),
+    };
     return {
       open: (partition) => PostgresWriter.open(database, partition),
       close: () => pool.close(),

@@ -56,6 +56,7 @@ interface Traits {
 interface Relation extends Session {
   readonly schema: string;
   readonly relation: string;
+  readonly relationId: number;
 }
 
 interface ColumnRow extends Relation, Pick<Column, 'name' | 'type' | 'hasDefault' | 'isWritable' | 'collation'> {
@@ -78,7 +79,7 @@ interface TypeRow {
 const [INSERT_EVENT, ALL_EVENTS] = [8, 28];
 
 const DESCRIBE = `
-  SELECT quote_ident(n.nspname) AS schema, quote_ident(c.relname) AS relation,
+  SELECT quote_ident(n.nspname) AS schema, quote_ident(c.relname) AS relation, c.oid AS "relationId",
     current_setting('TimeZone') AS "timeZone", scale(0::money::numeric) AS "moneyScale",
     a.attname AS name, format_type(a.atttypid, a.atttypmod) AS type, t.oid, a.atttypmod AS modifier,
     a.atthasdef OR a.attidentity <> '' OR t.typtype = 'd' OR c.relkind NOT IN ('r', 'p') AS "hasDefault",
@@ -92,6 +93,10 @@ const DESCRIBE = `
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped JOIN pg_type t ON t.oid = a.atttypid
   WHERE c.oid = to_regclass($1) ORDER BY a.attnum`;
+
+const COLUMN_TYPES = `
+  SELECT attname AS name, format_type(atttypid, atttypmod) AS type
+  FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped`;
 
 const DESCRIBE_TYPES = `
   SELECT t.oid, typname AS name, typnamespace::regnamespace::text AS schema,
@@ -174,6 +179,8 @@ export async function ensureTable(client: ClientBase, name: string, definition: 
 export class Table {
   /** As SQL. */
   readonly name: string;
+  /** Differs once the table has been dropped and created again. */
+  readonly id: number;
   readonly schema: string;
   readonly columns: ReadonlyMap<string, Column>;
   readonly writable: readonly Column[];
@@ -207,6 +214,7 @@ export class Table {
   constructor(relation: Relation, columns: ReadonlyMap<string, Column>, key: readonly string[], traits: Traits) {
     this.traits = traits;
     this.name = `${relation.schema}.${relation.relation}`;
+    this.id = relation.relationId;
     this.schema = relation.schema;
     this.columns = columns;
     this.writable = [...columns.values()].filter(({ isWritable }) => isWritable);
@@ -214,9 +222,9 @@ export class Table {
     this.session = relation;
   }
 
-  /** Whether the columns still have their types. */
+  /** Whether no column was added, and each still has its type. After a write, the answer holds until the commit. */
   async isCurrent(client: ClientBase): Promise<boolean> {
-    const { rows } = await client.query<ColumnRow>(DESCRIBE, [this.name, []]);
+    const { rows } = await client.query<Pick<Column, 'name' | 'type'>>(COLUMN_TYPES, [this.name]);
     return rows.every(({ name, type }) => this.columns.get(name)?.type === type);
   }
 

@@ -21,10 +21,10 @@ import { type RowOptions, RowReader, type Unit } from './rows.ts';
 import { Table } from './table.ts';
 import { isRedriven, type StampedUnit, unknownAge, Versions } from './versions.ts';
 
-/** A change of the table takes effect within this time. */
+/** A change of the table's triggers, defaults or rights takes effect within this time, and one of its columns at once. */
 const DESCRIBE_MS = 1_000;
 /** An idle writer looks this often whether the database has gone back in time. */
-const VERIFY_MS = 30_000;
+const VERIFY_MS = 10_000;
 const PRUNE_MS = 600_000;
 /** A call that is searching for bad rows leaves the rest for the next one after this time. */
 const CALL_MS = 10_000;
@@ -43,7 +43,12 @@ export interface Database extends RowOptions {
   readonly formerKeys: 'delete' | 'keep' | undefined;
   readonly redriveDays: number;
   readonly timeoutMs: number;
+  /** The ids of the topics for which this process has seen offsets in the database. */
+  readonly seenTopics: Set<string>;
 }
+
+/** The rows were made for columns that the table no longer has. */
+class TableChanged extends Error {}
 
 /** One call of `write`. */
 interface Call {
@@ -129,7 +134,8 @@ export class PostgresWriter implements PartitionWriter {
       });
     } catch (error) {
       // Only this call knows which of the stored messages were skipped. The next one meets the error again.
-      if (this.#progress.position.next === before) throw error;
+      if (error instanceof TableChanged) this.#describedAt = Number.NEGATIVE_INFINITY;
+      else if (this.#progress.position.next === before) throw error;
       context.stopAt(this.#progress.position.next);
     }
     const { refused } = this.#progress.position;
@@ -150,7 +156,12 @@ export class PostgresWriter implements PartitionWriter {
     this.#verifiedAt = performance.now();
   }
 
-  async #takeOver(client: ClientBase, { offset }: SinkPartition): Promise<void> {
+  storedOffsets(): Promise<ReadonlyMap<number, number>> {
+    return this.#database.pool.use((client) => this.#progress.offsetsOfTopic(client));
+  }
+
+  async #takeOver(client: ClientBase, { topic, topicId, partition, offset, begin }: SinkPartition): Promise<void> {
+    const { connector, seenTopics } = this.#database;
     // The transaction of a frozen predecessor would keep its locks.
     await client.query(
       `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -158,8 +169,21 @@ export class PostgresWriter implements PartitionWriter {
       [this.#application],
     );
     if (this.#table.key.length > 0) await this.#openVersions(client);
-    await this.#progress.load(client, this.#table, this.#versions !== undefined);
+    const { partitions } = await connector.findTopic(topic);
+    const { isNew } = await this.#progress.load(client, this.#table, {
+      notesVersions: this.#versions !== undefined,
+      partitions: Math.max(partitions, partition + 1),
+      // Upserts that are repeated in their order end in the same state.
+      restartsIfUnknown: this.#table.key.length > 0 && seenTopics.has(topicId),
+    });
+    seenTopics.add(topicId);
+    if (isNew && offset > begin && this.#progress.position.next === offset)
+      connector.log.info(
+        `the database has no offset for ${topic}/${partition}, so the messages before offset ${offset} are not written; "callboard connector replay ${connector.name}" would write them`,
+      );
     this.offset = Math.min(offset, this.#progress.position.next);
+    // The caller counts the gap as missed, which a later writer must not do again.
+    await this.#progress.skipTo(client, begin);
     this.#settled = this.offset;
   }
 
@@ -198,7 +222,9 @@ export class PostgresWriter implements PartitionWriter {
       units = [...units, ...context.refused.map((record) => ({ record, rows: [], refusal: BY_RULE }))].sort(
         (one, other) => offsetOf(one) - offsetOf(other),
       );
-    units = units.filter((unit) => offsetOf(unit) >= this.#progress.position.next);
+    const { next: stored } = this.#progress.position;
+    for (const unit of units) if (offsetOf(unit) < stored) context.skip(unit.record.message);
+    units = units.filter((unit) => offsetOf(unit) >= stored);
     const excess = units.filter(({ refusal }) => refusal)[REFUSALS_MAX];
     if (excess !== undefined) context.stopAt(offsetOf(excess));
     return {
@@ -266,15 +292,21 @@ export class PostgresWriter implements PartitionWriter {
   }
 
   /** Returns the unit that takes the place of one that has failed alone. Throws if the database may be to blame. */
-  async #setAside({ client, units: batch }: Call, { error, units }: Failure): Promise<Unit> {
+  async #setAside({ client, context, units: batch }: Call, { error, units }: Failure): Promise<Unit> {
     const unit = units[0] as Unit;
     const { record } = unit;
     if (error instanceof Refusal) return { record, rows: [], refusal: error.message };
     await client.query(this.#begin(client));
     const later = batch.filter((other) => offsetOf(other) > offsetOf(unit));
-    const { reason, isOfValue } = await new Blame(client, this.#table, this.#database).judge(error, unit, later);
+    const { reason, isOfValue } = await new Blame(client, this.#table, this.#database)
+      .judge(error, unit, later)
+      .catch((doubt: unknown) => {
+        if (!context.seeksBlocker) throw doubt;
+        context.setAside?.(record.message, error);
+        return { reason: error.message, isOfValue: false };
+      });
     await client.query('ROLLBACK');
-    if (isOfValue && !(await this.#table.isCurrent(client))) throw new Error(`table ${this.#table.name} has changed`);
+    if (isOfValue && !(await this.#table.isCurrent(client))) throw new TableChanged();
     return record.isRetraction && isOfValue ? { record, rows: [] } : { record, rows: [], refusal: reason };
   }
 
@@ -316,17 +348,19 @@ export class PostgresWriter implements PartitionWriter {
       const position = {
         next,
         refused,
-        mark: mark && { ...mark, ...noted, table: table.name, stamp: first + units.length },
+        mark: mark && { ...mark, ...noted, ...progress.originOf(table), stamp: first + units.length },
       };
       await progress.move(client, position).catch(asOutage);
       const dropped = await new Batch(client, table, await withoutIdleRetractions(client, table, units)).apply();
       await followed?.finish();
       await versions?.record(client, table, units).catch(asOutage);
+      if (!(await table.isCurrent(client))) throw new TableChanged();
       // COMMIT itself would run deferred triggers without the statement timeout.
       await client.query('SET CONSTRAINTS ALL IMMEDIATE; COMMIT');
       progress.position = position;
       for (const { record } of dropped) context.skip(record.message);
     } catch (error) {
+      if (error instanceof TableChanged) throw error;
       const hasRows = units.some(({ rows, refusal }) => rows.length > 0 && refusal === undefined);
       if (!hasRows || !(error instanceof Refusal || mayBeOfRow(error))) throw error;
       await client.query('ROLLBACK');
