@@ -2,8 +2,10 @@
  * Serves requests for classic groups: runs their effects and holds JoinGroup and SyncGroup requests in memory until the
  * rebalance phase completes.
  */
+
 import type { Context } from '../../runtime/actor.ts';
 import type { Effect } from '../../src/core/group/classic/member.ts';
+import { CONSUMER } from '../../src/core/group/classic/member.ts';
 import { join, keepAlive, leave, sync } from '../../src/core/group/classic/requests.ts';
 import { type ClientInfo, refreshGroup } from '../../src/core/group/consumer/heartbeat.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
@@ -67,6 +69,15 @@ export class ClassicCalls {
   dissolve(group: string): void {
     this.#state.groups.classicGroups.get(group)?.dissolve();
     this.#runEffects(group);
+  }
+
+  /** Makes the consumers of a topic join again, so that they give up their positions and fetch the committed offsets. */
+  evictReaders(topic: string): void {
+    for (const classicGroup of [...this.#state.groups.classicGroups.all()]) {
+      if (classicGroup.protocolType !== CONSUMER || !classicGroup.subscribes(topic)) continue;
+      for (const member of [...classicGroup.members.keys()]) classicGroup.drop(member, this.#state.now);
+      this.#runEffects(classicGroup.group);
+    }
   }
 
   /** Enforces deadlines. The log must be writable. */

@@ -363,6 +363,8 @@ export class GroupCalls {
     this.topics.add(topic);
     // Skip changes to settings only: they do not affect groups, and can hit every topic at once.
     if (this.#log.refusal !== null || before === topic.partitions.length) return;
+    // Classic consumers know a topic only by its name, and would go on at their offsets in the one that an undo has replaced.
+    if (before === undefined && topic.absorbed !== undefined) this.#classic.evictReaders(topic.name);
     for (const group of [...this.#groups.occupied]) if (wants(group, this.topics, topic.name)) this.#adapt(group);
   }
 

@@ -64,10 +64,11 @@ export class KeptTopics {
     for (const topic of this.#topics) if (!this.has(topic)) hasChanged = this.#topics.delete(topic);
     if (hasChanged) for (const [log, topic] of this.#logs) if (!this.#topics.has(topic)) this.#logs.delete(log);
     const known = this.#logs.size;
-    for (const { id, partitions } of deleted ? client.metadata.keptTopics.values() : []) {
+    // A followed topic may be back in the metadata before this coordinator has heard of its deletion.
+    for (const id of deleted ? [...client.metadata.keptTopics.keys(), ...state.followers.keys()] : []) {
       if (this.#topics.has(id) || !this.has(id)) continue;
       this.#topics.add(id);
-      for (const log of partitions) this.#logs.set(log, id);
+      for (const log of client.metadata.storedTopic(id)?.partitions ?? []) this.#logs.set(log, id);
     }
     const isNew = this.#logs.size > known;
     for (const queue of hasChanged || deleted ? state.queues.values() : []) {

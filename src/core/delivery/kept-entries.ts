@@ -31,8 +31,12 @@ export function keepEntries(queue: Queue, logs: KeptLogs, environment: Environme
     for (const piece of [...index.pieces]) {
       const topics = new Set(piece.extents.flatMap(({ log }) => (log === RELOCATION_LOG ? [] : [logs.get(log)])));
       if (![...topics].some((topic) => topic !== undefined)) continue;
-      if (piece instanceof Page && topics.size > 1) mixed ??= piece;
-      else keepPiece(queue, index, piece, topics, logs, environment);
+      // A shelf only grows at its end, because a page of it may span any gap. Delivery cannot pass this page either.
+      if (piece instanceof Page && topics.size > 1) {
+        mixed ??= piece;
+        break;
+      }
+      keepPiece(queue, index, piece, topics, logs, environment);
     }
   if (window.length < length) {
     queue.count('dropped', length - window.length);

@@ -150,7 +150,8 @@ test('a deletion reports what its dry run has reported', async (t) => {
   await cli(['topic', 'delete', 'orders'], testDependencies(), terminal);
   t.regex(terminal.err(), /For group billing: 4 messages dropped.*\[y\/N\]/s);
   const real = await run('topic delete orders');
-  t.deepEqual(real.text.split('\n').slice(1, -1), dry.text.split('\n').slice(1, -2));
+  t.regex(real.text, /callboard undo apply \w+\n$/);
+  t.deepEqual(real.text.split('\n').slice(1, -2), dry.text.split('\n').slice(1, -2));
   t.not((await run('topic delete orders --dry-run')).code, 0);
   t.deepEqual(await backlogs('topic', 'mqtt'), ['mqtt session 2: 10']);
   t.is((await http('DELETE', '/topics/wide')).status, 204);

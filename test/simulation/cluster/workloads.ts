@@ -19,6 +19,7 @@ import { rollingRestart } from '../rolling-restart/workload.ts';
 import { settings } from '../settings.ts';
 import { transactions } from '../transactions/workload.ts';
 import { retention } from '../undo/retention.ts';
+import { topics } from '../undo/topics.ts';
 import type { ClusterWorkload } from './workload.ts';
 
 export const WORKLOADS: readonly ClusterWorkload[] = [
@@ -27,6 +28,7 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   jobs,
   erasure,
   retention,
+  topics,
   mqtt,
   amqp,
   rocketmq,

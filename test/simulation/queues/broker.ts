@@ -52,8 +52,8 @@ export class Broker {
     return removed?.type === 'changed' ? yield* this.ensureTopic(name) : null;
   }
 
-  *ensureTopic(name: string, settings: Partial<TopicSettings> = {}): Task<Topic> {
-    const change = { type: 'create', name, partitions: 1, settings, onDemand: true };
+  *ensureTopic(name: string, settings: Partial<TopicSettings> = {}, partitions = 1): Task<Topic> {
+    const change = { type: 'create', name, partitions, settings, onDemand: true };
     const ask = () => this.#ask<CatalogResponse>(({ node }) => catalogAddress(node), change);
     const topic = yield* this.run.retry(function* () {
       const response = yield* ask();
