@@ -18,7 +18,12 @@ import { overdue, touch } from '../../src/core/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/core/group/group.ts';
 import { Groups, type Migration } from '../../src/core/group/groups.ts';
 import { evictUnused, expire } from '../../src/core/group/offsets/expiry.ts';
-import { commitKafkaOffsets, dropOffsets, type Moment } from '../../src/core/group/offsets/kafka-commits.ts';
+import {
+  commitKafkaOffsets,
+  commitRestoredOffsets,
+  dropOffsets,
+  type Moment,
+} from '../../src/core/group/offsets/kafka-commits.ts';
 import { commitMirroredOffsets, countMirroredOffsets } from '../../src/core/group/offsets/mirrored.ts';
 import {
   type CommitDecision,
@@ -37,6 +42,7 @@ import type { GroupBounds } from '../../src/model/group-settings.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { isRestoreId } from '../../src/model/mirror/link.ts';
 import { takeNext } from '../../src/model/take-next.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type {
@@ -260,6 +266,7 @@ export class GroupCalls {
         commitKafkaOffsets(this.#groups, this.topics, ask, this.#moment),
         this.#rules.memoryEpoch,
       );
+    if (isRestoreId(ask.mirror)) return commitRestoredOffsets(this.#groups, this.topics, ask, this.#moment);
     return commitMirroredOffsets(this.#groups, this.topics, ask, this.#moment, {
       retentionMs: this.#rules.offsetRetentionMs,
       isCopying: this.#copiedBy(ask.mirror),

@@ -4,10 +4,15 @@ import type { Fault } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { MirrorProblem } from '../../src/model/mirror/reports.ts';
 import type { Principal } from '../../src/model/principal.ts';
+import type { RestoredOffsets, RestoredState } from '../../src/model/restored-topics.ts';
 import type { MirrorReply, MirrorRequest } from '../../src/requests/mirrors.ts';
 
 /** The `mirrors` actor is active on the node that leads this internal partition. */
 export const MIRRORS_HOME = id<PartitionId>(1);
+
+export type ConsumersStep =
+  | { readonly action: 'offsets'; readonly groups: readonly RestoredOffsets[] }
+  | { readonly action: 'adopt'; readonly state: RestoredState };
 
 export type MirrorsRequest =
   /** → `mirrored` or `refused` */
@@ -17,6 +22,8 @@ export type MirrorsRequest =
       readonly ask: MirrorRequest;
       readonly runAs?: Principal | undefined;
     }
+  /** Puts the consumers of a backup's topics in place. → `mirrored`, with a job if it takes long, or `refused` */
+  | { readonly type: 'restore'; readonly request: number; readonly backup: string; readonly step: ConsumersStep }
   /** From a fetcher that has had a new connection for `ageMs`, and waits to use it. → `sourceChecked` or `refused` */
   | { readonly type: 'checkSource'; readonly request: number; readonly mirror: string; readonly ageMs: number }
   /** From a fetcher, repeated for as long as they last. No reply. */

@@ -3,6 +3,7 @@
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { denyIndirect, MIRROR_RIGHTS } from '../../src/core/access/indirect.ts';
 import type { MirrorStep } from '../../src/core/catalog/mirrors.ts';
+import type { RestoreStep } from '../../src/core/catalog/restore.ts';
 import type { ScramMechanism } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -240,6 +241,10 @@ export class MirrorHost {
 
   *changeTopic(step: MirrorStep): Task<Topic> {
     return (yield* this.#askCatalog<'changed'>({ type: 'mirror', step })).topic;
+  }
+
+  *changeRestore(step: RestoreStep): Task {
+    yield* this.#askCatalog({ type: 'restore', step, validateOnly: false });
   }
 
   /** Atomic, unless the writes are too large for one change. */

@@ -1,6 +1,7 @@
 /**
  * Manages all mirrors: serves their commands, and copies topics, group offsets, ACL rules and schemas. The records are
- * copied by `mirror-fetcher`. Kind `mirrors`, active on the node that leads `MIRRORS_HOME`.
+ * copied by `mirror-fetcher`. It also adopts the state of consumers from a backup.
+ * Kind `mirrors`, active on the node that leads `MIRRORS_HOME`.
  * Lives on: shard 0. View: the shard's metadata, and the sources.
  */
 
@@ -33,6 +34,7 @@ import { promoteFrozen, rewind } from './replacement/commands.ts';
 import { checkNoRehearsal, endRehearsal, rehearsalImpact, rehearse } from './replacement/rehearsal.ts';
 import { checkReplaceable, frozenOf } from './replacement/replacements.ts';
 import { endReplacement, Reversal } from './replacement/reversal.ts';
+import { Restores } from './restores.ts';
 import { skipSchemaIds } from './schemas/promotion.ts';
 import { lossesOf } from './state/losses.ts';
 
@@ -50,12 +52,14 @@ type Command = { [A in MirrorAction]: { readonly action: A; readonly options: Mi
 class Mirrors implements Actor {
   readonly #host: MirrorHost;
   readonly #jobs: Jobs;
+  readonly #restores: Restores;
   /** By the mirror's id. Empty on the other nodes. */
   readonly #syncs = new Map<string, MirrorSync>();
 
   constructor(context: Context, init: MirrorInit, tools: MirrorTools) {
     this.#host = new MirrorHost(context, init, tools, () => this.#reconcile());
     this.#jobs = new Jobs(this.#host);
+    this.#restores = new Restores(this.#host);
   }
 
   receive(received: Message, from: Address): void {
@@ -63,16 +67,31 @@ class Mirrors implements Actor {
     if (message.type === 'fetchProblems')
       this.#syncs.get(message.mirror)?.noteFetchProblems(`${from.node} ${from.name}`, message.problems);
     else if (message.type === 'checkSource') this.#checkSource(message, from);
-    else if (message.type !== 'mirror') this.#host.receive(received);
-    else
-      runTask(attempt(this.#serve(message.ask, message.runAs)), (reply) => {
-        const { request } = message;
-        const response: MirrorsResponse =
-          reply instanceof MirrorError
-            ? { type: 'refused', request, fault: reply.fault }
-            : { type: 'mirrored', request, reply };
-        this.#host.context.reply(from, response);
-      });
+    else if (message.type === 'mirror') this.#respond(from, message.request, this.#serve(message.ask, message.runAs));
+    else if (message.type === 'restore') this.#respond(from, message.request, this.#restore(message));
+    else this.#host.receive(received);
+  }
+
+  #respond(to: Address, request: number, task: Task<MirrorReply>): void {
+    runTask(attempt(task), (reply) => {
+      const response: MirrorsResponse =
+        reply instanceof MirrorError
+          ? { type: 'refused', request, fault: reply.fault }
+          : { type: 'mirrored', request, reply };
+      this.#host.context.reply(to, response);
+    });
+  }
+
+  *#restore({ backup, step }: MirrorsRequest & { type: 'restore' }): Task<MirrorReply> {
+    yield* this.#awaitLeadership();
+    return yield* this.#jobs.start(() => this.#restores.run(backup, step));
+  }
+
+  *#awaitLeadership(): Task {
+    const host = this.#host;
+    for (let waits = 0; !host.isLoaded && waits < LOAD_WAITS_MAX; waits++) yield* host.sleep(LOAD_WAIT_MS);
+    if (!host.isLoaded || !host.metadata.leads(MIRRORS_HOME))
+      throw new MirrorError(fault('UNAVAILABLE', 'no node manages the mirrors at the moment'));
   }
 
   #checkSource({ request, mirror, ageMs }: MirrorsRequest & { type: 'checkSource' }, from: Address): void {
@@ -118,6 +137,7 @@ class Mirrors implements Actor {
       this.#syncs.set(mirror.id, sync);
       sync.update(mirror);
     }
+    this.#restores.endInterrupted();
   }
 
   #syncOf(name: string): MirrorSync {
@@ -136,9 +156,7 @@ class Mirrors implements Actor {
     const options = parseMirrorOptions(action, json);
     const invalid = options.ok ? (action === 'list' ? null : checkMirrorName(name)) : options.fault;
     if (invalid !== null) throw new MirrorError(invalid);
-    for (let waits = 0; !host.isLoaded && waits < LOAD_WAITS_MAX; waits++) yield* host.sleep(LOAD_WAIT_MS);
-    if (!host.isLoaded || !host.metadata.leads(MIRRORS_HOME))
-      throw new MirrorError(fault('UNAVAILABLE', 'no node manages the mirrors at the moment'));
+    yield* this.#awaitLeadership();
     const command = { action, options: options.ok && options.value } as Command;
     const reply = (result: unknown): MirrorReply => ({ call: 'mirror', result: JSON.stringify(result) });
     if (action === 'status') return reply(yield* this.#status(name));

@@ -72,9 +72,9 @@ export class MergedState {
     for (const record of records) yield* this.add({ type: 'extension', name, record });
   }
 
-  *adoptMoves({ mover }: Engine, locations: Locations): Task {
+  *adoptMoves({ mover }: Engine, locations: Locations, adopts: (target: PartitionId) => boolean): Task {
     for (const record of mover.state.snapshot()) {
-      const translated = yield* translateMove(record, locations);
+      const translated = adopts(record.target) ? yield* translateMove(record, locations) : null;
       if (translated !== null) yield* this.add(translated);
     }
   }

@@ -27,6 +27,7 @@ import type {
   RestoreNeeds,
   RestoreRequest,
 } from '../../src/requests/backups.ts';
+import { CONSUMER_ACTIONS } from '../../src/requests/backups.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
 import { numbered, type Unnumbered } from '../messaging/request-tracker.ts';
@@ -34,6 +35,7 @@ import { runTask, type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { nameOf, takeCut } from './backup-cut.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { restoreConsumers } from './restore-consumers.ts';
 
 /** Below the time after which a client gives up its connection. */
 const WAIT_MS = 20_000;
@@ -156,19 +158,28 @@ function checkNeeds(context: RequestContext, needs: RestoreNeeds, batchBytesMax:
   );
 }
 
-function stepOf({ action, id, needs, bytes }: RestoreRequest): Result<RestoreStep> {
-  if (action === 'check' || action === 'begin')
-    return needs ? ok({ action: 'begin', id, keyIds: needs.keyIds }) : failed('INVALID_REQUEST', 'needs is missing');
+function recordsOf({ bytes }: RestoreRequest): Result<unknown[]> {
   const malformed = failed('INVALID_REQUEST', 'the raw bytes must be a JSON array');
   try {
     const records: unknown = JSON.parse(new TextDecoder().decode(bytes));
-    return Array.isArray(records)
-      ? ok({ action: action === 'checkTopic' ? 'beginTopic' : action, id, records })
-      : malformed;
+    return Array.isArray(records) ? ok(records) : malformed;
   } catch {
     return malformed;
   }
 }
+
+function stepOf(asked: RestoreRequest): Result<RestoreStep> {
+  const { action, id, needs } = asked;
+  if (action === 'check' || action === 'begin')
+    return needs ? ok({ action: 'begin', id, keyIds: needs.keyIds }) : failed('INVALID_REQUEST', 'needs is missing');
+  if (action === 'beginState') return ok({ action, id });
+  const records = recordsOf(asked);
+  if (!records.ok) return records;
+  const isWhole = action === 'load' || action === 'finish';
+  return ok({ action: isWhole || action === 'finishTopic' ? action : 'beginTopic', id, records: records.value });
+}
+
+const isOfConsumers = ({ action }: RestoreRequest): boolean => CONSUMER_ACTIONS.some((one) => one === action);
 
 function* restore(context: RequestContext, asked: RestoreRequest): Handler {
   const { batchBytesMax = BATCH_BYTES_MAX, keyIds = [] } = context.facts;
@@ -176,6 +187,13 @@ function* restore(context: RequestContext, asked: RestoreRequest): Handler {
   if (refusal) return { ok: false, fault: refusal };
   if (asked.action.endsWith('Topic') && !supports(context.metadata.cluster, 'topicRestores'))
     return { ok: false, fault: notSupported('topicRestores', 'INVALID_REQUEST') };
+  if (isOfConsumers(asked) && !supports(context.metadata.cluster, 'consumerRestores'))
+    return { ok: false, fault: notSupported('consumerRestores') };
+  if (isOfConsumers(asked) && asked.action !== 'beginState') {
+    const records = recordsOf(asked);
+    const served = records.ok ? yield* restoreConsumers(context, asked, records.value) : records;
+    return served.ok ? ok({ call: 'restore', startedAt: 0, batchBytesMax, notes: [], ...served.value }) : served;
+  }
   const step = stepOf(asked);
   if (!step.ok) return step;
   const validateOnly = asked.action === 'check' || asked.action === 'checkTopic';

@@ -1,42 +1,35 @@
 /**
- * Restores single topics into a running cluster. Each is created read-only under a new id, filled at its old offsets, and
- * opened. Its batches lose their producers as a mirror's do, because the cluster's coordinators know nothing of them.
+ * Restores single topics, queues and plugins into a running cluster. A topic that keeps its name comes with its consumers,
+ * unless the cluster has never had them. Otherwise it is created read-only under a new id, filled, and opened.
  */
 
-import { crc32c } from '../client/checksum.ts';
 import { CallboardError } from '../client/index.ts';
-import { toCopyable } from '../core/mirror/batches.ts';
-import type { TransactionRecord } from '../core/transaction/record.ts';
-import { Transactions } from '../core/transaction/transactions.ts';
-import { batchesIn, readBaseOffset, readProducerId } from '../model/batch.ts';
-import { isControl, isTransactional, readMarker } from '../model/control.ts';
-import { impactUnknown } from '../model/dependents.ts';
+import { foldDependents, impactUnknown } from '../model/dependents.ts';
 import { notSupported } from '../model/features.ts';
-import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../model/ids.ts';
 import type { Impact } from '../model/impact.ts';
-import { MIB } from '../model/limits.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
+import { descendsFrom, existsText, restoredBefore } from '../model/restored-topics.ts';
 import { quoteShort } from '../model/text.ts';
-import { isInternal, type Topic } from '../model/topic.ts';
-import type { RestoreRequest } from '../requests/backups.ts';
-import { call, inParallel, type Job } from './job.ts';
-import { type BackedUpLog, BackupDamaged, type Manifest, type Piece, sizeOf } from './manifest.ts';
-import { repeatsOf } from './repeats.ts';
-import { appendPieces, expiryNotes, isVolatile, withoutRetention } from './restore.ts';
+import type { Topic } from '../model/topic.ts';
+import { ConsumerPlan } from './consumer-plan.ts';
+import { Contents } from './contents.ts';
+import type { Job } from './job.ts';
+import type { Manifest } from './manifest.ts';
+import { type Cluster, clusterOf, repeatsOf } from './repeats.ts';
+import { expiryNotes, withoutRetention } from './restore.ts';
+import { restoreWithConsumers } from './restore-consumers.ts';
+import {
+  checkRetention,
+  namesOf,
+  type Restore,
+  type Restored,
+  refusal,
+  repeatedFor,
+  type TopicChoice,
+} from './selective.ts';
 import type { Target } from './target.ts';
-import { readMetadata, readState, topicsOf } from './verify.ts';
-
-export interface TopicChoice {
-  /** Names with `*` and `?`. */
-  readonly topics: readonly string[];
-  /** The new name, in which `*` stands for the old one. */
-  readonly as?: string | undefined;
-  readonly retention?: boolean | undefined;
-  /** Restores although consumers would handle messages again. */
-  readonly allowRepeats?: boolean | undefined;
-  /** Stops after the checks, and reads no records. */
-  readonly dryRun?: boolean | undefined;
-}
+import { bytesOf, TopicCopy } from './topic-copy.ts';
+import { readMetadata, topicsOf } from './verify.ts';
 
 /** The restore would make consumers repeat their work, and has changed nothing. */
 export class WouldRepeat extends Error {
@@ -48,115 +41,137 @@ export class WouldRepeat extends Error {
   }
 }
 
-interface Aborted {
-  readonly producer: number;
-  readonly first: number;
-  readonly last: number;
+/** How many earlier backups are searched for a topic's name. */
+const EARLIER_MAX = 30;
+
+export async function restoreTopics(
+  target: Target,
+  manifest: Manifest,
+  job: Job,
+  choice: TopicChoice,
+): Promise<Restored> {
+  const backup = await Contents.read(target, manifest);
+  const namesakes = await namesakeNotes(target, backup, choice.topics ?? []);
+  try {
+    const topics = choose(backup, choice);
+    const copy = new TopicCopy(target, manifest, job);
+    const restore = { backup, cluster: await clusterOf(job, backup), copy, job, choice };
+    const result = (await bringsConsumers(restore, topics))
+      ? await restoreWithConsumers(restore, await ConsumerPlan.of(restore, topics))
+      : await restoreRecords(restore, topics);
+    return { ...result, notes: [...result.notes, ...namesakes] };
+  } catch (error) {
+    if (!(error instanceof CallboardError && error.code === 'INVALID_REQUEST') || namesakes.length === 0) throw error;
+    throw new CallboardError(error.code, [error.message, ...namesakes].join('. Note: '));
+  }
 }
 
-export async function restoreTopics(target: Target, manifest: Manifest, job: Job, choice: TopicChoice) {
-  const metadata = await readMetadata(target, manifest);
-  const topics = choose(topicsOf(metadata), manifest, choice);
-  const step = (action: RestoreRequest['action'], topic: Topic, batchBytes = 0) => {
-    const bytes = Buffer.from(JSON.stringify([{ type: 'topic', topic }]));
-    const needs = { featureLevel: manifest.featureLevel, batchBytes, keyIds: [] };
-    return call(job, { call: 'restore', action, id: manifest.id, bytes, needs });
-  };
-  const adaptations: string[] = [];
-  for (const topic of topics) adaptations.push(...(await step('checkTopic', topic).catch(explainUnknownAction)).notes);
-  const check = repeatsOf(target, manifest, metadata, job, topics);
-  const impact = await (choice.allowRepeats ? check.catch(impactUnknown) : check);
-  if (impact.notes.length > 0 && !choice.allowRepeats) throw new WouldRepeat(impact);
+async function bringsConsumers(restore: Restore, topics: readonly Topic[]): Promise<boolean> {
+  const { backup, cluster, copy, job, choice } = restore;
+  if (choice.consumers === false || choice.as !== undefined) return false;
+  const isSupported = await copy.step('inspect', []).then(
+    () => true,
+    (error) => (isUnknownAction(error) || error.code === 'UNSUPPORTED_VERSION' ? false : Promise.reject(error)),
+  );
+  const isDemanded = (choice.consumers ?? choice.queues ?? choice.plugins) !== undefined;
+  if (!isSupported && isDemanded) throw CallboardError.from(notSupported('consumerRestores', 'INVALID_REQUEST'));
+  if (!isSupported || isDemanded || cluster.isSource) return isSupported;
+  const { repeats, notes } = await repeatsOf(backup, cluster, job, absent(cluster, topics));
+  return repeats.length + notes.length > 0;
+}
 
-  const ids = new Set(topics.map(({ id }) => id));
-  const logs = manifest.logs.filter(({ topic }) => ids.has(topic));
-  const bytes = sizeOf(logs.flatMap(({ pieces }) => pieces));
-  const notes = expiryNotes(topics, Date.now() - manifest.createdAt);
-  const restored = topics.map(({ name }) => name);
-  if (choice.dryRun) return { restored, bytes, notes: [...notes, ...adaptations], impact };
-  job.progress.begin(`verifying ${manifest.id}`, bytes);
-  const committing = await committingProducers(target, manifest);
-  const scans = await inParallel(logs, job.signal, (log) => scan(target, log, committing, job));
-  const batchBytes = scans.reduce((most, { largest }) => Math.max(most, largest), 0);
+const absent = (cluster: Cluster, topics: readonly Topic[]): Topic[] =>
+  topics.filter(({ name }) => !cluster.topics.has(name));
 
-  job.progress.begin('restoring', bytes);
-  for (const topic of topics) {
-    const { batchBytesMax, notes: adapted, into: created } = await step('beginTopic', topic, batchBytes);
-    notes.push(...adapted);
-    if (created === undefined) continue;
-    const own = scans.filter(({ log }) => log.topic === topic.id);
-    // A node that restarts may lose records of a topic without fsync, which a second pass appends again.
-    for (let pass = isVolatile(topic) ? 2 : 1; pass > 0; pass--)
-      await inParallel(own, job.signal, ({ log, aborted }, signal) => {
-        const into = { topic: created.id, log: created.partitions[topic.partitions.indexOf(log.log)] as PartitionId };
-        const read = async (piece: Piece): Promise<Uint8Array> => committedOf(await target.read(piece), piece, aborted);
-        return appendPieces({ ...job, signal }, { ...log, ...into }, read, Math.min(MIB, batchBytesMax));
-      });
-    await step('finishTopic', topic);
+async function restoreRecords(restore: Restore, chosen: readonly Topic[]): Promise<Restored> {
+  const { backup, cluster, copy, choice } = restore;
+  const recordOf = (topic: Topic) => [
+    { type: 'topic', topic: choice.retention === false ? withoutRetention(topic) : topic },
+  ];
+  const notes: string[] = [];
+  const [topics, unchanged]: [Topic[], Topic[]] = [[], []];
+  for (const topic of chosen) {
+    const checked = await copy.step('checkTopic', recordOf(topic)).catch((error) => explain(error, topic, choice));
+    notes.push(...checked.notes);
+    (checked.notes.includes(restoredBefore(topic.name)) ? unchanged : topics).push(topic);
   }
-  return { restored, bytes, notes, impact };
+  checkRetention(restore, unchanged);
+  // A topic that exists and has passed the cluster's check was begun by an earlier run of this restore.
+  const check = repeatsImpact(restore, absent(cluster, topics));
+  const impact = await (choice.consumers === false ? check.catch(impactUnknown) : check);
+  if (impact.notes.length > 0 && choice.consumers !== false) throw new WouldRepeat(impact);
+  const logs = copy.logsOf(topics);
+  if (!choice.dryRun) {
+    await copy.verify(logs);
+    for (const topic of topics) {
+      const begun = await copy.step('beginTopic', recordOf(topic));
+      if (begun.into === undefined) continue;
+      await copy.fillTopic(topic, begun);
+      await copy.step('finishTopic', recordOf(topic));
+    }
+  }
+  if (choice.retention !== false) notes.unshift(...expiryNotes(topics, Date.now() - backup.manifest.createdAt));
+  const names = { restored: namesOf(chosen), unchanged: namesOf(unchanged), subjects: namesOf(topics) };
+  return { ...names, bytes: bytesOf(logs), notes, impact };
+}
+
+async function repeatsImpact({ backup, cluster, job }: Restore, topics: readonly Topic[]): Promise<Impact> {
+  const { repeats, notes } = await repeatsOf(backup, cluster, job, topics);
+  if (repeats.length > 0)
+    notes.push('Each of these consumers gets all restored messages, and repeats those that it had finished.');
+  return { deleted: 0, effects: foldDependents(repeats).map(repeatedFor), notes };
 }
 
 /** A node of an earlier release takes the request for a malformed one. */
-function explainUnknownAction(error: Error): never {
-  throw error.message.startsWith('action: ')
-    ? CallboardError.from(notSupported('topicRestores', 'INVALID_REQUEST'))
-    : error;
+const isUnknownAction = ({ message }: Error): boolean => message.startsWith('action: ');
+
+function explain(error: Error, { name }: Topic, { as }: TopicChoice): never {
+  if (isUnknownAction(error)) throw CallboardError.from(notSupported('topicRestores', 'INVALID_REQUEST'));
+  if (as !== undefined || error.message !== existsText(name)) throw error;
+  throw refusal(
+    `${error.message}; if it was created after the backup, --consumers keeps its records behind the restored ones`,
+  );
 }
 
 /** The chosen topics under their new names. */
-function choose(all: readonly Topic[], { id }: Manifest, { topics, as = '*', retention = true }: TopicChoice): Topic[] {
+function choose({ topics: all, manifest }: Contents, { topics = [], as = '*' }: TopicChoice): Topic[] {
   const chosen = new Set(
     topics.flatMap((pattern) => {
-      const found = all.filter(({ name }) => !isInternal(name) && matchesGlob(pattern, name));
+      const found = [...all.values()].filter(({ name }) => matchesGlob(pattern, name));
       if (found.length > 0) return found;
-      throw new CallboardError('INVALID_REQUEST', `backup ${id} has no topic that matches ${quoteShort(pattern)}`);
+      throw refusal(`backup ${manifest.id} has no topic that matches ${quoteShort(pattern)}`);
     }),
   );
   if (chosen.size > 1 && !as.includes('*'))
-    throw new CallboardError(
-      'INVALID_REQUEST',
-      `${chosen.size} topics cannot get one name; use a * in --as, as in '*.restored'`,
-    );
-  return [...chosen].map((topic) => ({
-    ...(retention ? topic : withoutRetention(topic)),
-    name: as.replaceAll('*', topic.name),
-  }));
+    throw refusal(`${chosen.size} topics cannot get one name; use a * in --as, as in '*.restored'`);
+  return [...chosen].map((topic) => ({ ...topic, name: as.replaceAll('*', topic.name) }));
 }
 
-/** The producers whose commit was decided at the cut, while some of its markers were still to be written. */
-async function committingProducers(target: Target, { logs }: Manifest): Promise<Set<number>> {
-  const transactions = new Transactions();
-  for (const log of logs)
-    if (log.log >= FIRST_TRANSACTION_PARTITION && log.log < FIRST_TRANSACTION_PARTITION + TRANSACTION_PARTITIONS)
-      for (const record of await readState(target, log)) transactions.apply(record as TransactionRecord);
-  return new Set([...transactions.all()].flatMap(({ state, producer }) => (state === 'committing' ? producer : [])));
-}
-
-/** Reads a whole log, and finds its largest batch and the transactions that were aborted or undecided. */
-async function scan(target: Target, log: BackedUpLog, committing: ReadonlySet<number>, { progress }: Job) {
-  const open = new Map<number, number>();
-  const aborted: Aborted[] = [];
-  let largest = 0;
-  for (const piece of log.pieces) {
-    for (const batch of batchesIn(await target.read(piece))) {
-      largest = Math.max(largest, batch.length);
-      const [producer, offset] = [readProducerId(batch), readBaseOffset(batch)];
-      const first = open.get(producer) ?? offset;
-      if (!isControl(batch) && isTransactional(batch)) open.set(producer, first);
-      else if (isControl(batch) && open.delete(producer) && readMarker(batch) === 'abort')
-        aborted.push({ producer, first, last: offset });
+/** A backup that was made after a deletion lacks the topic, or has the one that a producer has created in its place. */
+async function namesakeNotes(
+  target: Target,
+  { manifest, topics }: Contents,
+  patterns: readonly string[],
+): Promise<string[]> {
+  const byName = new Map(Array.from(topics.values(), (topic) => [topic.name, topic]));
+  const notes = new Map<string, string>();
+  const earlier = patterns.length > 0 ? (await target.ids()).filter((id) => id < manifest.id) : [];
+  for (const id of earlier.slice(-EARLIER_MAX).reverse()) {
+    // An earlier backup that cannot be read must not stop the restore of this one.
+    const found = await target.describe(id).catch(() => undefined);
+    if (found?.state !== 'complete' || found.manifest.cluster !== manifest.cluster) continue;
+    for (const other of topicsOf(await readMetadata(target, found.manifest).catch(() => []))) {
+      const { name } = other;
+      const topic = byName.get(name);
+      const isOther = topic
+        ? !descendsFrom(topic, other) && patterns.some((one) => matchesGlob(one, name))
+        : patterns.includes(name);
+      if (isOther && !notes.has(name))
+        notes.set(
+          name,
+          `the older backup ${id} has ${topic ? 'another' : 'a'} topic ${name}, which was deleted since; restore that one with --id ${id}`,
+        );
     }
-    progress.done += piece.bytes;
   }
-  for (const [producer, first] of open) if (!committing.has(producer)) aborted.push({ producer, first, last: log.end });
-  return { log, aborted, largest };
-}
-
-function committedOf(batches: Uint8Array, { start, end, hash }: Piece, aborted: readonly Aborted[]): Uint8Array {
-  const overlapping = aborted.filter(({ first, last }) => first < end && last >= start);
-  const starts = overlapping.map(({ producer, first }) => [producer, first] as const);
-  const { bytes, obstacle } = toCopyable(batches, starts, { from: start, batchBytesMax: batches.length }, crc32c);
-  if (obstacle !== null) throw new BackupDamaged(`data/${hash}: ${obstacle.message}`);
-  return bytes;
+  return [...notes.values()];
 }

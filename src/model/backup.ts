@@ -26,6 +26,14 @@ export interface RestoredTopic {
   readonly partitions: readonly PartitionId[];
 }
 
+/**
+ * What has the name of a backup's topic in the cluster. `same`: that topic itself. `restored`: an earlier restore of it from
+ * this backup. `pending`: such a restore has yet to get the name. `newer`: a topic that was created since. `other`: a topic
+ * that may have some of the same records, or that a mirror writes.
+ */
+export const STANDINGS = ['absent', 'same', 'restored', 'pending', 'newer', 'other'] as const;
+export type Standing = (typeof STANDINGS)[number];
+
 /** A pin keeps the records that a running backup needs. It lapses unless it is renewed within this time. */
 export const PIN_MS = 300_000;
 /** Partitions honour a pin for this much longer, because the nodes' clocks differ. */

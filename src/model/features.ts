@@ -81,6 +81,8 @@ export const FEATURES = {
   dependents: { title: 'the list of dependents', level: 10 },
   /** An earlier release would carry out the command. */
   previews: { title: 'a dry run of this command', level: 10 },
+  /** Needs no marker of its own, because it sets that of undo. */
+  consumerRestores: { title: 'the restore of consumers', level: 10 },
   /** An earlier release cannot replay the record in which a topic takes over a name. */
   replacements: { title: 'reversals, rewinds and rehearsals', level: 10, format: 10, marker: '10/replacements' },
   undo: { title: 'undo', level: 10, format: 10, marker: '10/undo' },

@@ -1,10 +1,14 @@
 /** The requests with which `callboard backup` reads and restores a cluster. None names a path or URL. */
-import type { RestoredTopic } from '../model/backup.ts';
+import type { RestoredTopic, Standing } from '../model/backup.ts';
 import type { BatchRange } from '../model/batch-range.ts';
 import type { Offset, PartitionId, TopicId } from '../model/ids.ts';
 
 export const BACKUP_ACTIONS = ['begin', 'renew', 'cut', 'succeeded', 'end'] as const;
-export const RESTORE_ACTIONS = ['check', 'begin', 'load', 'finish', 'checkTopic', 'beginTopic', 'finishTopic'] as const;
+export const CONSUMER_ACTIONS = ['inspect', 'beginState', 'offsets', 'adopt', 'takeName'] as const;
+export const RESTORE_ACTIONS = [
+  ...(['check', 'begin', 'load', 'finish', 'checkTopic', 'beginTopic', 'finishTopic'] as const),
+  ...CONSUMER_ACTIONS,
+] as const;
 
 /**
  * `begin` pins the logs, `renew` extends the pin and `end` removes it. `cut` takes a consistent cut, and
@@ -63,15 +67,18 @@ export interface RestoreNeeds {
 }
 
 /**
- * `check` is `begin` without an effect. `finish` is a last `load` that also opens the cluster to clients. The other
+ * `check` is `begin` without an effect. `finish` is a last `load` that also opens the cluster to clients. The next three
  * actions do the same for one topic in a running cluster.
+ *
+ * The rest restore consumers too. `inspect` compares topics with the cluster's, and `beginState` creates the topic for the
+ * backup's state logs. `offsets` stores offsets, `adopt` merges queues and delayed messages, and `takeName` ends a topic's restore.
  */
 export interface RestoreRequest {
   readonly call: 'restore';
   readonly action: (typeof RESTORE_ACTIONS)[number];
   readonly id: string;
   readonly needs?: RestoreNeeds;
-  /** Except for `check` and `begin`: a JSON array of the cut's catalog records. */
+  /** Except for `check` and `begin`: a JSON array, of the cut's catalog records or of what `offsets` and `adopt` store. */
   readonly bytes: Uint8Array;
 }
 export interface RestoreReply {
@@ -85,6 +92,10 @@ export interface RestoreReply {
   readonly keyIds?: readonly string[];
   /** For `beginTopic`: the logs to fill, unless that is done. */
   readonly into?: RestoredTopic;
+  /** For `inspect`: one for each topic. */
+  readonly standings?: readonly Standing[];
+  /** For `offsets` and `adopt`: the step goes on, and the action `wait` of the call `mirror` has its notes as its result. */
+  readonly job?: string;
 }
 
 /** Appends batches at their own offsets. Repeating it has no effect. */

@@ -277,7 +277,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   // backups hold every record and credential; the steps between the audited ones are refused without the first
   backup: { needs: onCluster('alter'), audit: (r) => r.action === 'begin' || r.action === 'end' },
   readLog: { needs: onCluster('alter') },
-  restore: { needs: onCluster('alter'), audit: (r) => /^(begin|finish)/.test(r.action) },
+  restore: { needs: onCluster('alter'), audit: (r) => /^(begin|finish|adopt|takeName)/.test(r.action) },
   appendAt: { needs: onCluster('alter') },
   // the state logs hold messages of every topic, like a backup
   mirrorSource: {

@@ -4,32 +4,24 @@
  * the recorded ends, so another one can always start over.
  */
 
-import { assert } from '../../../src/model/assert.ts';
-import { fault } from '../../../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, markedBy } from '../../../src/model/features.ts';
-import { FIRST_SCHEDULER_PARTITION, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { type Mirror, rewindOf } from '../../../src/model/mirror/documents.ts';
-import { MIRROR_DOCUMENTS, type MirrorLink } from '../../../src/model/mirror/link.ts';
-import { ADOPTION, type Adoption, adoptionOf, type SavedCut } from '../../../src/model/mirror/state.ts';
+import type { MirrorLink } from '../../../src/model/mirror/link.ts';
+import { type Adoption, adoptionOf, type SavedCut } from '../../../src/model/mirror/state.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import { IN_USE_DOCUMENTS } from '../../delivery/in-use.ts';
 import type { Task } from '../../messaging/task.ts';
-import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
-import { schedulerAddress } from '../../scheduler/contract.ts';
 import { freshUuid } from '../../uuid.ts';
-import { MIRRORS_HOME } from '../contract.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { lastAnchorOf, measure } from '../local-log.ts';
 import type { StateCopy } from './copy.ts';
 import { installDefinitions, installPositions } from './definitions.ts';
 import { Entries } from './entries.ts';
 import { Plan } from './plan.ts';
-import { QueueMerge } from './queues.ts';
-import { installSchedules } from './schedules.ts';
 import { damage, Side } from './side.ts';
 import { stagesOf } from './stages.ts';
 import { Survey, type Unit } from './survey.ts';
+import { abandonAdoption, isQueueLog, markInUse, storeAdoption, suspendLogs, writeMerged } from './suspension.ts';
 
 export interface AdoptionOwner {
   readonly mirror: Mirror;
@@ -38,13 +30,6 @@ export interface AdoptionOwner {
   /** Ends the mirror, which then creates no more topics. */
   end(): Task;
 }
-
-/** Other nodes learn of a new token a moment later. */
-const CONFIRM_RETRY_MS = 20;
-const CONFIRM_ATTEMPTS = 100;
-
-const isQueueLog = (log: PartitionId): boolean => log < FIRST_SCHEDULER_PARTITION;
-const interrupted = (message: string): MirrorError => new MirrorError(fault('UNAVAILABLE', message));
 
 export class Adopter {
   readonly #host: MirrorHost;
@@ -141,7 +126,7 @@ export class Adopter {
       isInstalled: false,
       wasPlanned,
     };
-    yield* this.#store(undefined, adoption);
+    yield* storeAdoption(this.#host, undefined, adoption);
     yield* this.#owner.state.reading(this.#run(adoption));
   }
 
@@ -151,7 +136,7 @@ export class Adopter {
     if (before === undefined) return;
     if (before.discards !== undefined) return yield* this.abandon();
     const adoption = { ...before, token: freshUuid(this.#host.context.random) };
-    yield* this.#store(before, adoption);
+    yield* storeAdoption(this.#host, before, adoption);
     yield* this.#owner.state.reading(this.#run(adoption));
   }
 
@@ -163,7 +148,15 @@ export class Adopter {
     const { id: mirror } = this.#owner.mirror;
     const discards = units.map(({ key }) => key);
     const token = freshUuid(this.#host.context.random);
-    yield* this.#store(undefined, { mirror, topics: [], logs, token, ends: [], isInstalled: false, discards });
+    yield* storeAdoption(this.#host, undefined, {
+      mirror,
+      topics: [],
+      logs,
+      token,
+      ends: [],
+      isInstalled: false,
+      discards,
+    });
     yield* this.abandon();
   }
 
@@ -171,27 +164,7 @@ export class Adopter {
   *abandon(): Task {
     const before = this.#running;
     if (before === undefined || before.isInstalled) return yield* this.resume();
-    const host = this.#host;
-    const renewed = { ...before, token: freshUuid(host.context.random) };
-    yield* this.#store(before, renewed);
-    const adoption = yield* this.#suspend(renewed);
-    const [nothing, own] = [Side.source(host, [], undefined, []), yield* Side.own(host, new Map(adoption.ends))];
-    const plan = new Plan(host, yield* Survey.of(nothing), yield* Survey.of(own), [], false);
-    plan.discard(adoption.discards ?? []);
-    yield* this.#write(adoption, plan, new Entries(nothing, new Map()), own);
-    yield* this.#store(adoption, null);
-  }
-
-  *#store(before: Adoption | undefined, after: Adoption | null): Task {
-    const { metadata } = this.#host;
-    if (!metadata.leads(MIRRORS_HOME)) throw interrupted('another node has taken over the mirrors');
-    if (adoptionOf(metadata.documents)?.token !== before?.token) throw interrupted('another promotion is running');
-    const ifVersion = metadata.documents.get(MIRROR_DOCUMENTS, ADOPTION)?.version ?? 0;
-    const failure = yield* attempt(
-      this.#host.write([{ key: ADOPTION, json: after && JSON.stringify(after), ifVersion }]),
-    );
-    if (failure instanceof MirrorError)
-      throw failure.fault.code === 'VERSION_CONFLICT' ? interrupted(failure.message) : failure;
+    yield* abandonAdoption(this.#host, before);
   }
 
   /** The logs stay suspended from one stage to the next, which takes the state of the one before as this cluster's own. */
@@ -202,9 +175,9 @@ export class Adopter {
     if (topics === null) yield* this.#owner.end();
     const plan = cut && scheduleCut && !isInstalled ? yield* this.#install(adoption, cut, scheduleCut) : undefined;
     yield* this.#makeWritable(adoption, scheduleCut, plan);
-    if (next === undefined) return yield* this.#store(adoption, null);
+    if (next === undefined) return yield* storeAdoption(this.#host, adoption, null);
     const following = { ...adoption, ...next, later, ends: [], isInstalled: false };
-    yield* this.#store(adoption, following);
+    yield* storeAdoption(this.#host, adoption, following);
     yield* this.#run(following);
   }
 
@@ -217,49 +190,23 @@ export class Adopter {
       stage === stages.at(-1) ? { ...stage, topics: adoption.topics } : stage,
     );
     const staged = { ...adoption, ...first, later };
-    yield* this.#store(adoption, staged);
+    yield* storeAdoption(this.#host, adoption, staged);
     return staged;
-  }
-
-  /** Waits until the logs refuse every other writer, and records their ends. */
-  *#suspend(adoption: Adoption): Task<Adoption> {
-    const host = this.#host;
-    const known = new Map(adoption.ends);
-    const ends = yield* host.map(adoption.logs, function* (log) {
-      for (let attempts = 1; ; attempts++) {
-        const confirmed = yield* attempt(
-          host.partition(log, { type: 'confirm', barrier: true, mirror: adoption.token }),
-        );
-        if (!(confirmed instanceof MirrorError)) break;
-        if (attempts === CONFIRM_ATTEMPTS || confirmed.fault.code !== 'UNAVAILABLE') throw confirmed;
-        yield* host.sleep(CONFIRM_RETRY_MS);
-      }
-      const { end } = yield* host.partition<'described'>(log, { type: 'describe' });
-      return [log, known.get(log) ?? end] as const;
-    });
-    yield* this.#store(adoption, { ...adoption, ends });
-    return { ...adoption, ends };
   }
 
   *#install(begun: Adoption, cut: SavedCut, scheduleCut: SavedCut): Task<Plan> {
     const host = this.#host;
     const { state, mirror } = this.#owner;
-    const adoption = yield* this.#suspend(begun);
+    const adoption = yield* suspendLogs(host, begun);
     const own = yield* Side.own(host, new Map(adoption.ends));
     const plan = yield* this.#plan(cut, own, adoption.topics);
     if (scheduleCut.at !== cut.at) plan.takeSchedules(yield* this.#plan(scheduleCut, own, adoption.topics));
     const logs = [...new Set([...adoption.logs, ...plan.logs])];
     if (logs.length > adoption.logs.length) {
-      yield* this.#store(adoption, { ...adoption, logs });
+      yield* storeAdoption(this.#host, adoption, { ...adoption, logs });
       return yield* this.#install({ ...adoption, logs }, cut, scheduleCut);
     }
-    // A coordinator that is in use and does not answer keeps retention from deleting anything.
-    const owners = logs.map((log) =>
-      (isQueueLog(log) ? queueCoordinatorAddress : schedulerAddress)(host.context.node, log),
-    );
-    const marks = (keys: readonly string[]) => keys.map((key) => ({ key, json: 'true' }));
-    yield* host.write(marks(owners.map(({ name }) => name)), IN_USE_DOCUMENTS);
-    yield* host.write(marks(scheduleCut.markers).filter(markedBy), FORMATS_DOCUMENTS);
+    yield* markInUse(host, logs, scheduleCut.markers);
     const topics = this.#selected(adoption.topics);
     const used = new Set([...plan.adopted.values()].flatMap((unit) => [...unit.topics]));
     const rewind = rewindOf(host.metadata.documents, mirror.id);
@@ -274,19 +221,12 @@ export class Adopter {
       },
     );
     const sideOf = (one: SavedCut): Side => Side.source(host, one.logs, state.topicOf(one), topics);
-    yield* this.#write(adoption, plan, new Entries(sideOf(cut), new Map(ends)), own, sideOf(scheduleCut));
+    yield* writeMerged(adoption, plan, new Entries(sideOf(cut), new Map(ends)), own, sideOf(scheduleCut));
     yield* installDefinitions(host, mirror, plan, state.definitionsOf(cut));
     const reached = topics.filter(({ id }) => !cut.behind?.includes(id));
     yield* installPositions(host, reached, state.definitions);
-    yield* this.#store(adoption, { ...adoption, isInstalled: true });
+    yield* storeAdoption(this.#host, adoption, { ...adoption, isInstalled: true });
     return plan;
-  }
-
-  *#write({ logs, ends, token }: Adoption, plan: Plan, source: Entries, own: Side, schedules = source.side): Task {
-    assert(ends.length === logs.length, 'a state log must be suspended before its state is replaced');
-    const schedulers = logs.filter((log) => !isQueueLog(log));
-    yield* new QueueMerge(plan, source, new Entries(own, new Map()), logs.filter(isQueueLog), token).install();
-    yield* installSchedules(schedules, own, schedulers, token);
   }
 
   *#makeWritable(

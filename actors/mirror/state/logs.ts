@@ -2,9 +2,9 @@
 import { toCopyable } from '../../../src/core/mirror/batches.ts';
 import { batchDigests } from '../../../src/core/mirror/digests.ts';
 import { holdsPayloads, type PartitionId } from '../../../src/model/ids.ts';
-import { BATCH_BYTES_MAX, MIB } from '../../../src/model/limits.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
-import { COPIED_LOGS, type LogSpan } from '../../../src/model/mirror/state.ts';
+import { COPIED_LOGS, COPIED_LOGS_SETTINGS, type LogSpan } from '../../../src/model/mirror/state.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { MirrorError, type MirrorHost, sourceError } from '../host.ts';
@@ -19,18 +19,6 @@ export interface Evidence {
   readonly message: string;
 }
 
-const SETTINGS = {
-  engine: 'local',
-  durability: 'fsync',
-  cleanup: 'delete',
-  keyIndex: false,
-  keepUnconsumed: false,
-  retentionMs: -1,
-  retentionBytes: -1,
-  segmentBytes: 8 * MIB,
-  batchBytesMax: BATCH_BYTES_MAX,
-} as const;
-
 export const placeOf = ({ partitions }: Topic, log: PartitionId): PartitionId =>
   partitions[COPIED_LOGS.indexOf(log)] as PartitionId;
 
@@ -41,7 +29,7 @@ export const createStateTopic = (host: MirrorHost, { name, id }: Mirror, topic: 
   host.changeTopic({
     action: 'follow',
     link: { name, id, state: 'aside', sourceTopic: '' },
-    ...{ name: topic, partitions: COPIED_LOGS.length, settings: SETTINGS, configText: {} },
+    ...{ name: topic, partitions: COPIED_LOGS.length, settings: COPIED_LOGS_SETTINGS, configText: {} },
   });
 
 interface Read {

@@ -6,6 +6,7 @@ import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { Stage } from '../../../src/model/mirror/state.ts';
+import type { QueueRef } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { MirrorHost } from '../host.ts';
 import { counted, MQTT_UNIT, type Survey, scheduleUnit, titleOf, type Unit } from './survey.ts';
@@ -34,6 +35,7 @@ export class Plan {
   readonly #host: MirrorHost;
   readonly #ownQueues: ReadonlyMap<string, Unit[]>;
   readonly #byDeadLetterTopic: ReadonlyMap<string | undefined, Unit[]>;
+  #isRestore = false;
 
   constructor(host: MirrorHost, theirs: Survey, own: Survey, topics: readonly Topic[], isWhole: boolean) {
     this.#host = host;
@@ -106,6 +108,27 @@ export class Plan {
     for (const unit of keys.flatMap((key) => this.own.units.get(key) ?? [])) this.#add(this.dropped, unit);
   }
 
+  /** For a restore: adopts these of the source's units in place of their namesakes. All else stays as it is. */
+  restore(units: readonly Unit[]): void {
+    this.#isRestore = true;
+    for (const unit of units) {
+      this.#add(this.adopted, unit);
+      for (const own of this.#rivalsOf(unit)) this.#add(this.dropped, own);
+    }
+    this.#checkUsers();
+  }
+
+  /** A restored queue keeps its parts in the partitions that it has begun to consume since the backup. */
+  dropsQueue(unit: string, ref: QueueRef): boolean {
+    const parts = this.#isRestore && 'topic' in ref ? this.adopted.get(unit)?.members : undefined;
+    return this.dropped.has(unit) && (!('topic' in ref) || (parts?.has(String(ref.partition)) ?? true));
+  }
+
+  #rivalsOf(unit: Unit): Unit[] {
+    const namesakes = isNamed(unit) ? (this.#ownQueues.get(unit.name) ?? []) : [];
+    return namesakes.filter((own) => own.key === unit.key || own.kind !== unit.kind);
+  }
+
   /** Whether a queue of this name goes on with parts that it had before. */
   keepsQueue(name: string): boolean {
     return this.#ownQueues.get(name)?.some(({ key }) => !this.dropped.has(key)) ?? false;
@@ -134,8 +157,7 @@ export class Plan {
     const behind = [...topics, ...this.#topicsOf(unit.outcomes)].filter(
       (topic) => !isSelected(topic) && topic.mirror?.state === 'copying' && topic.mirror.id === copying[0]?.mirror?.id,
     );
-    const namesakes = isNamed(unit) ? (this.#ownQueues.get(unit.name) ?? []) : [];
-    const rivals = namesakes.filter((own) => own.key === unit.key || own.kind !== unit.kind);
+    const rivals = this.#rivalsOf(unit);
     if (lacking !== undefined) this.#omit(unit, `it needs the topic ${lacking}, which is not mirrored`);
     else if (topics.length === 0 && unit.isPartial) this.#omit(unit, 'the topics are not mirrored');
     else if (behind.length > 0) {

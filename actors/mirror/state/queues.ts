@@ -97,7 +97,10 @@ export class QueueMerge {
     if (adoptsMqtt) yield* output.addExtension(MQTT_EXTENSION, output.mqtt.adopt(engine, ids));
     yield* output.addExtension(AMQP_EXTENSION, this.#amqp.adopt(engine, ids));
     this.#copyFollowers(engine, entries, routes, output, adoptsMqtt);
-    yield* output.adoptMoves(engine, entries);
+    const { side } = entries;
+    yield* output.adoptMoves(engine, entries, (target) =>
+      this.#plan.adopted.has(movesUnit(side.topicOf(side.ownerOf(target))?.id)),
+    );
   }
 
   #adoptedRoute(queue: Queue, log: PartitionId): Route | null {
@@ -128,9 +131,9 @@ export class QueueMerge {
   }
 
   #ownRoute({ id, ref, remains }: Queue, output: Output): Route | null {
-    const { adopted, dropped, own } = this.#plan;
+    const { adopted, own } = this.#plan;
     const unit = unitOfQueue(this.#own.side, ref);
-    if (dropped.has(unit)) return null;
+    if (this.#plan.dropsQueue(unit, ref)) return null;
     if ('topic' in ref) return { id, output };
     if (ref.extension === MQTT_EXTENSION) return output.mqtt.keepsQueue(ref) ? { id, output } : null;
     if (ref.extension !== AMQP_EXTENSION || !adopted.has(unit)) return { id, output };

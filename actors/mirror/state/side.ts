@@ -129,14 +129,20 @@ export class Side {
   *withQueues(log: PartitionId, visit: (engine: Engine) => Task): Task {
     const { tools, client, init } = this.host;
     const { bytes } = init.queueBudget;
-    let engine = tools.detachedEngine(client, init, log);
+    const create = (): Engine => {
+      const created = tools.detachedEngine(client, init, log);
+      // The ids of the source's topics may be those of topics that this cluster keeps for undo.
+      if (this.#staged) created.state.isKept = () => false;
+      return created;
+    };
+    let engine = create();
     const release = (): void => engine.state.dispose();
     this.host.releases.add(release);
     try {
       yield* this.#replay<CoordinatorRecord>(log, {
         reset() {
           engine.state.dispose();
-          engine = tools.detachedEngine(client, init, log);
+          engine = create();
         },
         apply: (record) => {
           if (this.#staged && record.type === 'extension') RECORD_CHECKS[record.name as ExtensionName]?.(record.record);

@@ -32,7 +32,7 @@ export interface Unit {
   deadLetterTopic?: string;
   /** The local state logs to which it belongs. */
   readonly logs: Set<PartitionId>;
-  /** The definitions in a virtual host, or the names of a schedule's repeating messages. */
+  /** The definitions in a virtual host, the names of a schedule's repeating messages, or a queue's partitions. */
   readonly members: Set<string>;
   readonly users: Map<string, Principal>;
   /** The backlog of a partition queue is not counted. `finished` and `scheduled` rise with what clients do. */
@@ -145,7 +145,7 @@ export class Survey {
     if (runAs !== undefined) unit.users.set(runAs.user, runAs);
     if (queue.extension === undefined) unit.deadLetterTopic = settings.deadLetterTopic;
     if (settings.jobs) unit.outcomes = [resultsTopicOf(ref.name), settings.deadLetterTopic];
-    if ('topic' in ref) this.#use(unit, ref.topic);
+    if ('topic' in ref) this.#use(unit, ref.topic).members.add(String(ref.partition));
     if (unit.kind !== 'queue') return;
     for (const topic of state.bindingsOf(queue)) this.#use(unit, topic);
     // A queue keeps the messages of a topic from which it was unbound.

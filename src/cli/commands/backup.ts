@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { KEY_CHARS_MIN } from '../../backup/cipher.ts';
+import { Contents } from '../../backup/contents.ts';
 import { createBackup } from '../../backup/create.ts';
 import { type Job, JobProgress } from '../../backup/job.ts';
 import { BackupDamaged, type Manifest, objectsOf, sizeOf, WrongKey } from '../../backup/manifest.ts';
@@ -167,11 +168,39 @@ function create(context: CommandContext): Command {
 const entryOf = (backup: Listed) =>
   backup.state === 'complete' ? { ...summaryOf(backup.manifest), state: backup.state } : backup;
 
+/** The topics and queues of one backup. */
+async function listContents(self: Command, context: CommandContext): Promise<void> {
+  const listing = await usingTarget(self, context, async (target) => {
+    const manifest = await manifestToRestore(self, target);
+    try {
+      return { ...summaryOf(manifest), contents: (await Contents.read(target, manifest)).listing() };
+    } catch (error) {
+      throw error instanceof BackupDamaged ? damaged(manifest.id, error.message) : error;
+    }
+  });
+  const { topics, queues } = listing.contents;
+  const topicRows = topics.map(({ name, bytes, ...rest }) => ({ topic: name, ...rest, size: showSize(bytes) }));
+  const queueRows = queues.map(({ name, ...rest }) => ({
+    queue: printable(name),
+    ...rest,
+    topics: rest.topics.join(', '),
+  }));
+  const tables = [topicRows, queueRows].flatMap((rows) => (rows.length > 0 ? table(rows) : []));
+  print(context, globalsOf(self, context).json, listing, () =>
+    [`Backup ${listing.id}, created ${listing.createdAt}`, ...tables].join('\n\n'),
+  );
+}
+
 function list(context: CommandContext): Command {
-  const self = command('list', 'List the backups in a target, oldest first.', [
+  const self = command('list', 'List the backups in a target, oldest first, or the topics and queues of one.', [
     'callboard backup list --from /mnt/backups/callboard',
+    'callboard backup list --from /mnt/backups/callboard --contents',
   ]);
-  return withTarget(self, 'from').action(async () => {
+  withTarget(self, 'from')
+    .option('--contents', 'list the topics and queues of the newest backup that was finished')
+    .option('--id <backup>', 'list the topics and queues of this backup');
+  return self.action(async ({ contents, id }) => {
+    if (contents || id !== undefined) return listContents(self, context);
     const entries = await usingTarget(self, context, async (target) => {
       const found: ReturnType<typeof entryOf>[] = [];
       for (const id of await target.ids()) found.push(entryOf(await target.describe(id)));
@@ -291,14 +320,15 @@ async function manifestToRestore(self: Command, target: Target): Promise<Manifes
 }
 
 async function restoreChosen(self: Command, target: Target, manifest: Manifest, job: Job) {
-  const { topics, as, retention, ignoreMirrorKeys, allowRepeats, dryRun } = self.opts();
-  if (topics === undefined) {
+  const { topics, queues, plugins, as, consumers, retention, ignoreMirrorKeys, dryRun } = self.opts();
+  if ((topics ?? queues ?? plugins) === undefined) {
     const notes = await restoreBackup(target, manifest, job, { retention, ignoreMirrorKeys, dryRun });
     const what = `backup ${manifest.id}: ${contentsOf(manifest)}.`;
     return { ...summaryOf(manifest), notes, impact: wholeRestoreImpact(manifest), what };
   }
-  const result = await restoreTopics(target, manifest, job, { topics, as, retention, allowRepeats, dryRun });
-  const what = `${result.restored.join(', ')} from backup ${manifest.id}: ${showSize(result.bytes)}.`;
+  const choice = { topics, queues, plugins, as, consumers, retention, dryRun };
+  const { subjects, ...result } = await restoreTopics(target, manifest, job, choice);
+  const what = `${subjects.join(', ') || 'nothing'} from backup ${manifest.id}: ${showSize(result.bytes)}.`;
   return { ...summaryOf(manifest), ...result, topics: result.restored.length, what };
 }
 
@@ -306,27 +336,45 @@ const refusedRepeats = ({ message, impact }: WouldRepeat): CommandError =>
   new CommandError(
     EXIT.refused,
     `${message}:${indented(impactLines(impact))}`,
-    "Nothing was changed. Restore under a name that they do not read, as with --as 'restored.*', or accept this with --allow-repeats.",
+    "Nothing was changed. Restore under a name that they do not read, as with --as 'restored.*', or accept this with --no-consumers.",
   );
 
+function checkRestoreOptions({ topics, queues, plugins, as, consumers }: Record<string, unknown>): void {
+  const needsConsumers = queues !== undefined || plugins !== undefined;
+  if (as !== undefined && topics === undefined) throw usage('--as needs --topics');
+  if (consumers !== undefined && topics === undefined && !needsConsumers)
+    throw usage('--consumers and --no-consumers need --topics');
+  if (consumers === false && needsConsumers)
+    throw usage('--no-consumers cannot be combined with --queues or --plugins');
+  if (as !== undefined && (consumers || needsConsumers))
+    throw usage('consumers return only to a topic that keeps its name, so --as restores only records');
+}
+
 function restore(context: CommandContext): Command {
-  const self = command('restore', 'Restore a backup into an empty cluster, or some topics into a running one.', [
-    'callboard backup restore --from /mnt/backups/callboard',
-    'callboard backup restore --from /mnt/backups/callboard --topics orders --as orders.restored',
-  ]);
+  const self = command(
+    'restore',
+    'Restore a backup into an empty cluster, or some topics, queues or plugins into a running one.',
+    [
+      'callboard backup restore --from /mnt/backups/callboard',
+      'callboard backup restore --from /mnt/backups/callboard --topics orders',
+      'callboard backup restore --from /mnt/backups/callboard --topics orders --as orders.restored',
+    ],
+  );
   return withDryRun(withTarget(self, 'from'))
     .option('--id <backup>', 'the backup to restore (default: the newest that was finished)')
     .option('--topics <patterns>', 'only these topics: names with * and ?, separated by commas', patterns)
+    .option('--queues <patterns>', 'only these queues or job queues, and those of their topics that are gone', patterns)
+    .option('--plugins <names>', 'put the state and positions of these stopped plugins or connectors back', patterns)
     .option('--as <name>', 'the new name of each of --topics, in which * stands for the old one')
-    .option('--allow-repeats', 'restore --topics although their consumers will handle the messages again')
+    .option('--consumers', 'restore the consumers of --topics too (default in the cluster that was backed up)')
+    .option('--no-consumers', 'restore only the records of --topics, even if consumers will handle them again')
     .option('--no-retention', 'set retentionMs to -1 in the restored topics, so that old records do not expire')
     .option(
       '--ignore-mirror-keys',
       "restore although the nodes cannot decrypt the mirrors' credentials or the plugins' options",
     )
-    .action(async ({ topics, as, allowRepeats }) => {
-      if (as !== undefined && topics === undefined) throw usage('--as needs --topics');
-      if (allowRepeats && topics === undefined) throw usage('--allow-repeats needs --topics');
+    .action(async (options) => {
+      checkRestoreOptions(options);
       const { what, impact, ...result } = await usingTarget(self, context, async (target, local) => {
         const chosen = await manifestToRestore(self, target);
         try {

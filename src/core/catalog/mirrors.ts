@@ -147,6 +147,10 @@ function followShortening(
   });
 }
 
+export const mappingsClash = (wanted: TopicSettings, other: TopicSettings): boolean =>
+  (Boolean(wanted.mqttPrefix) && prefixesOverlap(wanted.mqttPrefix ?? '', other.mqttPrefix ?? '')) ||
+  (mapsExchange(wanted) && mapSameExchange(wanted, other));
+
 function takeOver(catalog: Catalog, hidden: Topic): Result<CatalogDecision> {
   const { replaces, ...link } = hidden.mirror as StoredLink;
   if (replaces === undefined) return ok({ records: [], topic: hidden });
@@ -155,11 +159,8 @@ function takeOver(catalog: Catalog, hidden: Topic): Result<CatalogDecision> {
   if (frozen !== undefined && (frozen.mirror?.id !== link.id || frozen.mirror.state !== 'reversing'))
     return failed('TOPIC_EXISTS', `a topic ${name} that the mirror has not frozen exists here`);
   const wanted = { ...hidden.settings, ...withheld };
-  const isRival = (other: Topic): boolean =>
-    (Boolean(wanted.mqttPrefix) && prefixesOverlap(wanted.mqttPrefix ?? '', other.settings.mqttPrefix ?? '')) ||
-    (mapsExchange(wanted) && mapSameExchange(wanted, other.settings));
   // The mirror reports a mapping that another topic has taken meanwhile when it next updates the copy.
-  const isTaken = [...catalog.topics()].some((other) => other !== frozen && isRival(other));
+  const isTaken = [...catalog.topics()].some((other) => other !== frozen && mappingsClash(wanted, other.settings));
   const own = [...new Set([...(hidden.own ?? []), ...namesOf(withheld)])];
   const topic = nextVersion(hidden, { ...hidden, name, mirror: link, ...(!isTaken && { settings: wanted, own }) });
   const gone = frozen === undefined ? [] : [{ type: 'topicGone', id: frozen.id } as const];

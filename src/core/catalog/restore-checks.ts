@@ -15,7 +15,7 @@ import type { CatalogRecord } from './record.ts';
 export type PortableRecord = Exclude<CatalogRecord, { readonly type: LocalRecordType | 'topicGone' }>;
 
 /** Leaves room for the ids and versions that follow. */
-const isCount = (value: unknown): boolean =>
+export const isCount = (value: unknown): boolean =>
   Number.isSafeInteger(value) && (value as number) >= 0 && (value as number) < 2 ** 52;
 const areSettings = (value: unknown): boolean => isRecord(value) && checkTopicSettings(value as never).ok;
 

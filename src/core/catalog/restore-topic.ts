@@ -1,32 +1,30 @@
 /** Fits a backup's topic to this cluster, and decides how a running cluster takes a single one. */
 
-import type { RestoredTopic } from '../../model/backup.ts';
 import { componentsOf, stopCommandOf, titleOf } from '../../model/components.ts';
-import { failed, ok, type Result } from '../../model/faults.ts';
-import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf } from '../../model/features.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { nextVersion } from '../../model/mapping-starts.ts';
-import { isRestoreLink, restoreLink } from '../../model/mirror/link.ts';
-import { checkName, mayExpire, type Topic, type TopicSettings, usesRemoteStore } from '../../model/topic.ts';
-import { effectiveDefaults, namesOf, picked } from '../../model/topic-defaults.ts';
+import { isRestoreLink } from '../../model/mirror/link.ts';
+import { STORE_SOURCE } from '../../model/plugins.ts';
+import { existsText, RESTORED_FROM, restoredBefore, restoredFromText } from '../../model/restored-topics.ts';
+import {
+  checkName,
+  isInternal,
+  mayExpire,
+  type Topic,
+  type TopicSettings,
+  usesRemoteStore,
+} from '../../model/topic.ts';
 import type { Catalog } from './catalog.ts';
-import { decideChange, type TopicDefaults } from './decide.ts';
-import type { CatalogRecord } from './record.ts';
+import type { TopicDefaults } from './decide.ts';
 import { isTopic } from './restore-checks.ts';
-
-/** The entry of `configText` by which a repeated restore recognizes its topic. */
-const RESTORED_FROM = 'callboard.restored-from';
+import { createRestored, type Decision, logsOf, withOwnSettings } from './restore-creation.ts';
+import { beginHiddenTopic } from './restore-hidden.ts';
 
 export interface TopicStep {
   readonly action: 'beginTopic' | 'finishTopic';
   readonly id: string;
-  /** The topic's record in the backup, with its new name. */
+  /** The topic's record in the backup, with its new name. It has `ends` if the consumers are restored too. */
   readonly records: readonly unknown[];
-}
-
-interface Decision {
-  readonly records: readonly CatalogRecord[];
-  readonly notes: readonly string[];
-  readonly into?: RestoredTopic;
 }
 
 export function fitReplicas<T extends Partial<TopicSettings>>(
@@ -48,7 +46,7 @@ export function fitTopic(catalog: Catalog, defaults: TopicDefaults, topic: Topic
   return { ...settings, engine: 'local', tiered: false, archive: false };
 }
 
-/** A single topic comes without its queues and groups, and a mapping would deliver all its old records again. */
+/** Without its queues and groups, nothing holds a topic's backlog, and a mapping would deliver all its old records again. */
 function withoutConsumers(name: string, all: TopicSettings, notes: string[]): TopicSettings {
   const { mqttPrefix, amqpExchange, amqpVhost: _, ...settings } = all;
   if (mqttPrefix || amqpExchange) notes.push(`topic ${name}: restored without its mapping to MQTT or AMQP`);
@@ -63,51 +61,63 @@ export function decideTopicRestore(
   defaults: TopicDefaults,
   now: number,
 ): Result<Decision> {
-  const source: Topic = Object(step.records[0]).topic;
+  const {
+    topic: source,
+    ends,
+    routedTo,
+  }: { topic: Topic; ends?: unknown; routedTo?: unknown } = Object(step.records[0]);
   const named = checkName('topic', source?.name);
   if (!named.ok) return named;
   if (step.records.length !== 1 || !isTopic(source))
     return failed('INVALID_REQUEST', 'the raw bytes must be the record of one topic');
-  const { name, grownAt } = source;
-  const origin = `${step.id}/${source.id}`;
+  const { name } = source;
   const notes: string[] = [];
-  const all = withoutConsumers(name, fitTopic(catalog, defaults, source, notes), notes);
-  const logsOf = ({ id, partitions }: Topic): RestoredTopic => ({ id, partitions });
+  const fitted = fitTopic(catalog, defaults, source, notes);
+  const newTopic = { backup: step.id, defaults, now, configText: configTextOf(source, step.id, ends !== undefined) };
+  if (ends !== undefined) {
+    const refusal = checkRestorable(catalog, name, defaults);
+    if (refusal !== null) return { ok: false, fault: refusal };
+    return beginHiddenTopic(catalog, { ...source, settings: fitted }, { ends, routedTo }, newTopic, notes);
+  }
+  const settings = withoutConsumers(name, fitted, notes);
   const before = catalog.topic(name);
-  if (before?.configText?.[RESTORED_FROM] === origin) {
+  if (before?.configText?.[RESTORED_FROM] === restoredFromText(step.id, source.id)) {
     const { mirror: link, ...opened } = before;
-    if (!isRestoreLink(link))
-      return ok({
-        records: [],
-        notes: [`topic ${name}: left as it is, because it was restored from this backup before`],
-      });
+    if (!isRestoreLink(link)) return ok({ records: [], notes: [restoredBefore(name)] });
     if (step.action === 'beginTopic') return ok({ records: [], notes, into: logsOf(before) });
-    return ok({ records: [{ type: 'topic', topic: nextVersion(before, opened) }], notes: [] });
+    // An interrupted restore may be repeated with `--no-retention`.
+    const unlimited = settings.retentionMs === -1 && source.own?.includes('retentionMs');
+    const finished = unlimited ? withOwnSettings(opened, { retentionMs: -1 }) : opened;
+    return ok({ records: [{ type: 'topic', topic: nextVersion(before, finished) }], notes: [] });
   }
   if (step.action === 'finishTopic') return failed('INVALID_REQUEST', `topic ${name} was deleted during its restore`);
+  const refusal = checkRestorable(catalog, name, defaults);
+  if (refusal !== null) return { ok: false, fault: refusal };
+  if (before !== undefined) return failed('INVALID_REQUEST', existsText(name));
+  const created = createRestored(catalog, { ...source, settings }, newTopic);
+  if (!created.ok) return created;
+  const { markers, topic } = created.value;
+  return ok({ records: [...markers, { type: 'topic', topic }], notes, into: logsOf(topic) });
+}
+
+/** A component recognizes its state by the mark of the topic that it belongs to. */
+function configTextOf({ id, configText }: Topic, backup: string, withConsumers: boolean): Record<string, string> {
+  const storeOf = withConsumers ? configText?.[STORE_SOURCE] : undefined;
+  return {
+    [RESTORED_FROM]: restoredFromText(backup, id),
+    ...(typeof storeOf === 'string' && { [STORE_SOURCE]: storeOf }),
+  };
+}
+
+function checkRestorable(catalog: Catalog, name: string, { presets }: TopicDefaults): Fault | null {
   const owner = componentsOf(catalog.shared.documents).ownerOfState(name);
   if (owner?.isEnabled)
-    return failed(
+    return fault(
       'INVALID_REQUEST',
       `topic ${name} is the state of ${titleOf(owner)}, which is running; stop it with "${stopCommandOf(owner)}", or give another name, as with --as 'restored.*'`,
     );
-  if (before !== undefined)
-    return failed('INVALID_REQUEST', `topic ${name} exists; delete it first, or give another name with --as`);
-  if (defaults.presets?.has(name))
-    return failed('INVALID_REQUEST', `topic ${name} belongs to MQTT or AMQP; give another name with --as`);
-
-  const inherited = effectiveDefaults(defaults.settings, catalog.defaults);
-  const settings = picked(
-    all,
-    namesOf(all).filter((key) => source.own?.includes(key) || all[key] !== inherited[key]),
-  );
-  const change = { name, partitions: source.partitions.length, settings, configText: { [RESTORED_FROM]: origin } };
-  const created = decideChange(catalog, { type: 'create', onDemand: false, ...change }, defaults, now);
-  if (!created.ok) return created;
-  const { documents } = catalog.shared;
-  const marker = documents.decide(FORMATS_DOCUMENTS, [markerOf('mirrors')]);
-  if (!marker.ok) return marker;
-  const topic = { ...created.value.topic, mirror: restoreLink(step.id), ...(grownAt && { grownAt }) };
-  const markers = isInUse(documents, FEATURES.mirrors) ? [] : [marker.value];
-  return ok({ records: [...markers, { type: 'topic', topic }], notes, into: logsOf(topic) });
+  if (isInternal(name)) return fault('TOPIC_INTERNAL', `topic name ${name} is reserved for internal use`);
+  return presets?.has(name)
+    ? fault('INVALID_REQUEST', `topic ${name} belongs to MQTT or AMQP; give another name with --as`)
+    : null;
 }

@@ -16,6 +16,7 @@ import type { Catalog } from './catalog.ts';
 import { PRODUCER_BLOCK, type TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';
 import { checkRestored, type PortableRecord } from './restore-checks.ts';
+import { decideHiddenStep, type HiddenStep } from './restore-hidden.ts';
 import { decideTopicRestore, fitReplicas, fitTopic, type TopicStep } from './restore-topic.ts';
 
 const AUTH = 'auth';
@@ -23,6 +24,7 @@ const NODES_SECRET = 'secret';
 
 export type RestoreStep =
   | TopicStep
+  | HiddenStep
   | { readonly action: 'begin'; readonly id: string; readonly keyIds: readonly string[] }
   | { readonly action: 'load' | 'finish'; readonly id: string; readonly records: readonly unknown[] };
 
@@ -58,14 +60,17 @@ export function decideRestore(
     const records = [...(adoption?.records ?? []), ...(writes.length > 0 ? [marked.value] : [])];
     return ok({ records, startedAt: mark.startedAt, notes: adoption?.notes ?? [] });
   };
-  const isOfTopic = step.action === 'beginTopic' || step.action === 'finishTopic';
+  const isHidden = step.action === 'beginState' || step.action === 'keepTopic';
+  const isOfTopic = isHidden || step.action === 'beginTopic' || step.action === 'finishTopic';
   if (running !== undefined && (running.id !== step.id || isOfTopic))
     return failed(
       'INVALID_REQUEST',
       `the restore of backup ${running.id} has not finished; repeat it, or start the nodes with empty data folders`,
     );
   if (isOfTopic) {
-    const decision = decideTopicRestore(catalog, step, defaults, now);
+    const decision = isHidden
+      ? decideHiddenStep(catalog, step, defaults, now)
+      : decideTopicRestore(catalog, step, defaults, now);
     return decision.ok ? ok({ ...decision.value, startedAt: Math.floor(now) }) : decision;
   }
   if (step.action === 'begin') {

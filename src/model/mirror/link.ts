@@ -36,6 +36,17 @@ export interface StoredLink extends MirrorLink {
       readonly archive?: boolean;
     };
   };
+  /** Marks a topic that is restored with its consumers. It has a hidden name until their state is in place. */
+  readonly restores?: {
+    readonly name: string;
+    /** The settings that take effect only with that name. */
+    readonly withheld: NonNullable<StoredLink['replaces']>['withheld'] & {
+      readonly retentionMs: number;
+      readonly retentionBytes: number;
+    };
+    /** Where the backup's records end in each partition. */
+    readonly ends: readonly number[];
+  };
   /** Of a frozen topic: the link that it gets back if its replacement is abandoned. */
   readonly previous?: MirrorLink;
   /** The topic is promoted only for a rehearsal. */
@@ -68,7 +79,9 @@ export const restoreLink = (backup: string): MirrorLink => ({
   sourceTopic: '',
 });
 
-export const isRestoreLink = (link: MirrorLink | undefined): boolean => link?.id.startsWith(RESTORE) === true;
+export const isRestoreId = (id: string): boolean => id.startsWith(RESTORE);
+
+export const isRestoreLink = (link: MirrorLink | undefined): boolean => link !== undefined && isRestoreId(link.id);
 
 /** The fault for a client's write to the topic, or null if it is writable. */
 export function writeRefusal({ name, mirror }: { readonly name: string; readonly mirror?: MirrorLink }): Fault | null {

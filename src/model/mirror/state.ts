@@ -2,6 +2,7 @@
 
 import { BACKUP_DOCUMENTS } from '../backup.ts';
 import { id, type PartitionId, type TopicId } from '../ids.ts';
+import { BATCH_BYTES_MAX, MIB } from '../limits.ts';
 import type { Documents, MetadataDocument } from '../metadata/documents.ts';
 import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queue.ts';
 import { mirroredDocuments } from '../state-kinds.ts';
@@ -15,6 +16,19 @@ export const COPIED_LOGS: readonly PartitionId[] = Array.from(
   { length: RELOCATION_LOG - FIRST_QUEUE_PARTITION + 1 },
   (_, index) => id(FIRST_QUEUE_PARTITION + index),
 );
+
+/** Of the hidden topic that has one partition for each of them. */
+export const COPIED_LOGS_SETTINGS = {
+  engine: 'local',
+  durability: 'fsync',
+  cleanup: 'delete',
+  keyIndex: false,
+  keepUnconsumed: false,
+  retentionMs: -1,
+  retentionBytes: -1,
+  segmentBytes: 8 * MIB,
+  batchBytesMax: BATCH_BYTES_MAX,
+} as const;
 
 /** The namespace and key prefix of each kind of document that takes effect with a promotion. */
 export const DEFINITIONS = mirroredDocuments('at promotion');
@@ -100,6 +114,8 @@ export interface Adoption {
   readonly wasPlanned?: boolean;
   /** Set at the end of a rehearsal, which adopts nothing: the keys of the units that are removed. */
   readonly discards?: readonly string[];
+  /** Set by the restore of a backup, whose link's id is in `mirror`: the hidden topics that get its state. */
+  readonly restored?: readonly TopicId[];
   /** These are set once the stages are chosen. `topics` then has only those of the present stage. */
   readonly cut?: SavedCut;
   readonly scheduleCut?: SavedCut;

@@ -213,7 +213,7 @@ test("an app's deletion counts its topics, and its backlogs in the topics of oth
   t.regex((await run('app delete shop --with-data')).text, /Deletes 3 messages/);
 });
 
-test('a restore refuses to make consumers repeat their work, unless it is told to', async (t) => {
+test('a restore names the consumers that would repeat their work', async (t) => {
   const restore = (flags: string) => run(`backup restore --from ${join(folder, 'backups')} --topics ${flags}`);
   await Promise.all([send('payments', 5), send('unread', 2)]);
   const balance = async () => (await client.actors<{ balance: number }>('accounts').state('a'))?.state.balance;
@@ -238,27 +238,20 @@ test('a restore refuses to make consumers repeat their work, unless it is told t
   await run('queue create gone --topic payments');
   await admin.deleteTopic('payments');
   await admin.queues.delete('gone');
-  const refused = await restore('payments');
-  t.is(refused.code, 4);
-  for (const consumer of [
-    'group audit',
-    'group latecomer',
-    'queue receipts',
-    'queue both',
-    'queue ranked',
-    'keyed actors accounts',
-  ])
-    t.true(refused.text.includes(`For ${consumer}: 5 messages repeated.`), refused.text);
-  t.regex((await restore('payments --allow-repeats --dry-run')).text, /Would restore payments.*For group audit/s);
-  t.notRegex(refused.text, /bystander|gone/);
+  const named = (consumers: string[], { text }: { text: string }): string[] =>
+    consumers.filter((consumer) => text.includes(`For ${consumer}: 5 messages repeated.`));
+  const later = ['group latecomer', 'queue both', 'queue ranked'];
+  const all = ['group audit', 'queue receipts', 'keyed actors accounts', ...later];
+  const recordsOnly = await restore('payments --no-consumers --dry-run');
+  t.deepEqual(named(all, recordsOnly), all);
+  t.notRegex(recordsOnly.text, /bystander|gone/);
+  t.deepEqual(named(all, await restore('payments --dry-run')), later);
   await t.throwsAsync(admin.describeTopic('payments'), { code: 'UNKNOWN_TOPIC' });
   t.is((await restore('payments --as restored.*')).code, 0);
 
-  t.regex((await restore('plugin.accounts.state --allow-repeats')).text, /plugin disable accounts/);
+  t.regex((await restore('plugin.accounts.state --no-consumers')).text, /plugin disable accounts/);
   await admin.changePlugin('accounts', 'disable');
-  for (const name of ['state', 'repartition']) await admin.deleteTopic(`plugin.accounts.${name}`);
-  t.like(await restore('plugin.accounts.state'), { code: 4 });
-  t.regex((await restore('plugin.accounts.repartition')).text, /For keyed actors accounts: \d+ messages repeated/);
-  t.is((await restore('payments --allow-repeats')).code, 0);
+  t.regex((await restore('plugin.accounts.state')).text, /--plugins accounts/);
+  t.is((await restore('payments --no-consumers')).code, 0);
   t.is(await stored('payments'), 5);
 });

@@ -30,7 +30,21 @@ export function commitKafkaOffsets(
   inTransaction = false,
 ): Result<CommitDecision> {
   const refused = inTransaction ? mayInTransaction(groups, request, now) : mayCommit(groups, request, now);
-  if (refused !== null) return { ok: false, fault: refused };
+  return refused === null ? decideOffsets(groups, topics, request, at) : { ok: false, fault: refused };
+}
+
+/** The group's members cannot see a topic that is being restored, so they do not keep its offsets from being stored. */
+export function commitRestoredOffsets(
+  groups: Groups,
+  topics: Topics,
+  request: KafkaCommit,
+  { at }: Moment,
+): Result<CommitDecision> {
+  const refused = mayBegin(groups, request.group);
+  return refused === null ? decideOffsets(groups, topics, request, at) : { ok: false, fault: refused };
+}
+
+function decideOffsets(groups: Groups, topics: Topics, request: KafkaCommit, at: number): Result<CommitDecision> {
   const group = groups.get(request.group);
   const entries: CommittedEntry[] = [];
   const checkCapacity = capacityCheck(groups, request.group);

@@ -1,5 +1,5 @@
 /** backup, readLog, restore and appendAt. The raw bytes of a frame are the message's `bytes`. */
-import { BACKUP_ID, type RestoredTopic } from '../../../model/backup.ts';
+import { BACKUP_ID, type RestoredTopic, STANDINGS } from '../../../model/backup.ts';
 import { MIB, PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import { BACKUP_ACTIONS, RESTORE_ACTIONS, type RestoreNeeds } from '../../../requests/backups.ts';
 import type { NativeCallName } from '../../../requests/request.ts';
@@ -69,6 +69,8 @@ const restore: Call<'restore'> = {
     notes: list(anyString, 100_000),
     keyIds: optional(list(anyString, 1_000)),
     into: optional(struct<RestoredTopic>({ id: natural(), partitions: list(natural(), PARTITIONS_PER_TOPIC_MAX) })),
+    standings: optional(list(oneOf(...STANDINGS), 100_000)),
+    job: optional(anyString),
   }),
 };
 

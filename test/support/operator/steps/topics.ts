@@ -1,10 +1,10 @@
 /** Steps on topics, their retention and their backups. */
-import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { IDLE_KEY } from '../application.ts';
 import {
   CONSUMERS,
+  type Consumer,
   consumerNamed,
   isComponent,
   isPlugin,
@@ -15,7 +15,7 @@ import {
   readersOf,
   TOPICS,
 } from '../consumers.ts';
-import { inTopic } from '../ledger.ts';
+import { inTopic, type Selection } from '../ledger.ts';
 import type { Operator } from '../operator.ts';
 import type { Action } from './action.ts';
 
@@ -106,26 +106,55 @@ export const createTopic = (operator: Operator, name: string) =>
 const backupsOf = (operator: Operator): string => join(operator.app.site.folder, 'backups');
 const backUp = (operator: Operator) => operator.run({ cli: ['backup', 'create', '--to', backupsOf(operator)] });
 
-/** A restore must not make a consumer repeat its work, unless the broker cannot know of that consumer. */
-async function restore(operator: Operator, pattern: string, topics: readonly string[]): Promise<void> {
+/** Makes a backup, and returns what may come again after its restore, and what it may lack. Null if it was refused. */
+async function backUpNow(operator: Operator, topic: string) {
   const { app } = operator;
-  const cli = ['backup', 'restore', '--from', backupsOf(operator), '--topics', pattern];
-  if (!(await operator.run({ cli, hasPreview: true }))) return;
-  for (const topic of topics) {
-    for (const reader of readersOf(topic)) {
-      const condition = app.conditionOf(reader);
-      const { holds, sources } = condition;
-      // kafkajs leaves its group when its topic is deleted.
-      const isUnknown = holds.has('stopped') || holds.has('removed') || reader.name === 'billing';
-      if (isUnknown || !sources.includes(topic)) operator.mayRepeat(reader, inTopic(topic));
-      condition.mayRefuseToRun ||= reader.name === 'db';
-    }
-    const owner = ownerOf(topic);
-    if (owner && /\.(dlq|retry)$/.test(topic)) operator.mayRepeat(owner, ({ needsOperator }) => needsOperator, 2);
-    else if (owner && app.conditionOf(owner).holds.has('removed')) operator.mayRepeat(owner);
-    // A restore leaves out the mappings to MQTT and AMQP.
-    if (TOPICS[topic]?.mqttPrefix) await alterTopic(operator.plainly, topic, TOPICS[topic]);
+  const entries = readersOf(topic).flatMap((reader) => app.ledger.entries(reader));
+  const finished = new Set(entries.filter(({ isCommitted }) => isCommitted));
+  const saved = new Set(app.ledger.messagesOf(topic).filter(({ isAcknowledged }) => isAcknowledged));
+  if (!(await backUp(operator.plainly))) return null;
+  await Promise.all([app.send(topic), app.send(topic)]);
+  const mayComeAgain: Selection = (entry) => entry.message.topic === topic && !finished.has(entry);
+  return { mayComeAgain, unsaved: () => app.ledger.messagesOf(topic).filter((message) => !saved.has(message)) };
+}
+
+/** The mistake has been made, so a dry run alone is followed by the restore. A refusal is a violation. */
+async function restore(operator: Operator, ...subject: string[]): Promise<void> {
+  const cli = ['backup', 'restore', '--from', backupsOf(operator), ...subject];
+  const { plainly } = operator;
+  if (!(await operator.run({ cli, hasPreview: true })) && !(await plainly.run({ cli })))
+    operator.app.report('failed', 'backup restore', plainly.response.text);
+}
+
+/** What was finished after the backup may repeat, and what was sent between the backup and the deletion may be missing. */
+async function deleteAndRestore(operator: Operator, topic: string, isRecreated: boolean): Promise<void> {
+  const { app } = operator;
+  const backup = app.topics.has(topic) ? await backUpNow(operator, topic) : null;
+  if (backup === null || !(await operator.plainly.run({ cli: `topic delete ${topic} --yes` }))) return;
+  app.ledger.lose(backup.unsaved());
+  const deletedAt = app.ledger.size;
+  if (isRecreated) await app.send(topic).then(() => app.send(topic));
+  await restore(operator, '--topics', topic);
+  for (const reader of readersOf(topic)) {
+    operator.mayRepeat(reader, backup.mayComeAgain);
+    // The restore names the messages that AMQP queues and MQTT sessions do not get back.
+    if (reader.kind === 'mqtt' || reader.kind === 'amqp')
+      operator.mayDrop(reader, ({ message }) => message.topic === topic && message.id < deletedAt);
+    // kafkajs leaves its group when its topic is deleted.
+    if (reader.name === 'billing') await app.stopClient(reader);
   }
+}
+
+/** A plugin that goes back to a backup handles its input since then again, and skips none. */
+async function rewindPlugin(operator: Operator, plugin: Consumer, topic: string): Promise<void> {
+  const { app } = operator;
+  const condition = app.conditionOf(plugin);
+  const backup = app.topics.has(topic) && app.isWorking(plugin) ? await backUpNow(operator, topic) : null;
+  if (backup === null || !(await operator.plainly.setPaused(plugin, true))) return;
+  await restore(operator, '--plugins', plugin.name);
+  operator.mayRepeat(plugin, backup.mayComeAgain);
+  condition.mayMiscount = true;
+  await operator.plainly.setPaused(plugin, false);
 }
 
 export const TOPIC_ACTIONS: readonly Action[] = [
@@ -138,15 +167,11 @@ export const TOPIC_ACTIONS: readonly Action[] = [
     },
   },
   {
-    name: 'delete topics and restore them',
+    name: 'restore a topic or a plugin from a backup',
     covers: ['backup restore'],
-    async run(operator, { consumer, topic, pick }) {
-      if (!existsSync(backupsOf(operator))) await backUp(operator.plainly);
-      const prefix = `${consumer.group}.`;
-      const isWhole = isPlugin(consumer) && topic.startsWith(prefix) && pick(true, true, false);
-      const topics = isWhole ? [...operator.app.topics.keys()].filter((name) => name.startsWith(prefix)) : [topic];
-      for (const one of topics) await deleteTopic(operator, one);
-      await restore(operator, isWhole ? `${prefix}*` : topic, topics);
+    async run(operator, { consumer, source, pick }) {
+      if (isPlugin(consumer) && pick(true, false)) await rewindPlugin(operator, consumer, source);
+      else await deleteAndRestore(operator, source, pick(true, false));
     },
   },
   {

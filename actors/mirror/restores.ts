@@ -1,0 +1,193 @@
+/**
+ * Gives restored topics the offsets, queues and delayed messages of a backup. The command has copied the backup's state
+ * logs to a hidden topic, as a mirror copies those of its source, so they are adopted as in a promotion. An interrupted
+ * adoption is taken back unless its state is installed, and the command then repeats it.
+ */
+
+import { coordinatorOf } from '../../src/core/group/hash.ts';
+import { fault } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import { restoreLink } from '../../src/model/mirror/link.ts';
+import { type Adoption, adoptionOf } from '../../src/model/mirror/state.ts';
+import { QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
+import { groupRefusal } from '../../src/model/ownership.ts';
+import { hiddenNameOf, type RestoredOffsets, type RestoredState } from '../../src/model/restored-topics.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import { newUndoId } from '../../src/model/undo.ts';
+import type { Task } from '../messaging/task.ts';
+import { freshUuid } from '../uuid.ts';
+import { type ConsumersStep, MIRRORS_HOME } from './contract.ts';
+import { attempt, MirrorError, type MirrorHost, refusal } from './host.ts';
+import { askCoordinator } from './manager/groups.ts';
+import { Entries } from './state/entries.ts';
+import { Plan } from './state/plan.ts';
+import { Side } from './state/side.ts';
+import { Survey, type Unit } from './state/survey.ts';
+import { abandonAdoption, markInUse, storeAdoption, suspendLogs, writeMerged } from './state/suspension.ts';
+import { Turns } from './turns.ts';
+
+const RETRY_MS = 500;
+const WITHOUT_CONSUMERS = 'To restore only the records, add --no-consumers.';
+
+/** The backup's state, with the ids of the filled topics alone, and with those of the staying topics too. */
+interface Source {
+  readonly filled: Side;
+  readonly all: Side;
+}
+
+export class Restores {
+  readonly #host: MirrorHost;
+  readonly #turns = new Turns();
+  #isWatching = false;
+
+  constructor(host: MirrorHost) {
+    this.#host = host;
+  }
+
+  /** Returns the notes for the operator. */
+  *run(backup: string, step: ConsumersStep): Task<string[]> {
+    if (step.action === 'adopt') return yield* this.#turns.run(this.#adopt(backup, step.state));
+    yield* this.#host.map(step.groups, (group) => this.#storeOffsets(backup, group));
+    return [];
+  }
+
+  get #unfinished(): Adoption | undefined {
+    const { metadata } = this.#host;
+    const adoption = adoptionOf(metadata.documents);
+    return adoption?.restored !== undefined && metadata.leads(MIRRORS_HOME) ? adoption : undefined;
+  }
+
+  /** The suspended logs also have other queues, so they must not wait for the command to be repeated. */
+  endInterrupted(): void {
+    if (this.#isWatching || this.#unfinished === undefined) return;
+    this.#isWatching = true;
+    this.#host.spawn(this.#watch());
+  }
+
+  *#watch(): Task {
+    while (this.#unfinished !== undefined) {
+      const failure = yield* attempt(this.#turns.run(this.#end()));
+      if (failure instanceof MirrorError) yield* this.#host.sleep(RETRY_MS);
+    }
+    this.#isWatching = false;
+  }
+
+  *#end(): Task {
+    const host = this.#host;
+    const adoption = this.#unfinished;
+    if (adoption === undefined) return;
+    if (!adoption.isInstalled) return yield* abandonAdoption(host, adoption);
+    for (const topic of adoption.restored ?? []) {
+      const undo = newUndoId(freshUuid(host.context.random));
+      yield* host.changeRestore({ action: 'keepTopic', id: adoption.mirror, topic, undo });
+    }
+    yield* storeAdoption(host, adoption, null);
+  }
+
+  *#storeOffsets(backup: string, { group, offsets: all, rewinds }: RestoredOffsets): Task {
+    const host = this.#host;
+    const link = restoreLink(backup);
+    const running = rewinds ? groupRefusal(host.metadata.documents, group, 'INVALID_REQUEST') : null;
+    if (running !== null) throw new MirrorError(running);
+    if (!rewinds && all.some(({ topic }) => host.metadata.topic(topic)?.mirror?.id !== link.id))
+      throw new MirrorError(
+        fault('UNAVAILABLE', `the offsets of group ${group} are not of a topic that is being restored`),
+      );
+    // A Kafka client would wait for the old leader epoch of an offset.
+    const offsets = all.flatMap((one) => (one.offset >= 0 ? { ...one, leaderEpoch: -1 } : []));
+    const places = all.filter(({ offset }) => offset < 0);
+    const commit = { call: 'commitOffsets', group, member: '', generation: -1, offsets, mirror: link.id } as const;
+    const asks = [
+      ...(offsets.length > 0 ? [commit] : []),
+      ...(places.length > 0 ? [{ call: 'dropOffsets', group, places } as const] : []),
+    ];
+    for (const ask of asks) {
+      const reply = yield* askCoordinator(host, coordinatorOf(group), ask);
+      const parts = reply.call === 'commitOffsets' || reply.call === 'dropOffsets' ? reply.parts : [];
+      const failure = parts.find((part) => part.fault !== undefined)?.fault;
+      if (failure) throw new MirrorError({ ...failure, message: `group ${group}: ${failure.message}` });
+    }
+  }
+
+  *#adopt(backup: string, state: RestoredState): Task<string[]> {
+    const host = this.#host;
+    const { id: mirror } = restoreLink(backup);
+    yield* this.#end();
+    const filled = state.topics
+      .flatMap((id) => host.metadata.topic(id) ?? [])
+      .filter((one) => one.mirror?.id === mirror);
+    const staged = host.metadata.topic(hiddenNameOf(backup, 'state'));
+    const isRepeated = state.topics.length > 0 && filled.length === 0;
+    const notes = isRepeated ? [] : yield* this.#install(mirror, state, filled, staged);
+    yield* this.#end();
+    if (staged !== undefined) yield* attempt(host.changeTopic({ action: 'remove', topic: staged.id, mirror }));
+    return notes;
+  }
+
+  *#install(mirror: string, state: RestoredState, filled: Topic[], staged: Topic | undefined): Task<string[]> {
+    const host = this.#host;
+    const staying = state.staying.flatMap(({ local, topic, partitions }) => {
+      const live = host.metadata.topic(local);
+      return live ? { ...live, origin: { topic, partitions, firstIds: [], followed: [] } } : [];
+    });
+    if (
+      filled.length < state.topics.length ||
+      staying.length < state.staying.length ||
+      (state.logs.length > 0 && !staged)
+    )
+      throw refusal('a topic was deleted during the restore; repeat the command', WITHOUT_CONSUMERS);
+    const spans = state.logs.map(({ log, begin, end }) => [log, begin, end] as const);
+    const source: Source = {
+      filled: Side.source(host, spans, staged, filled),
+      all: Side.source(host, spans, staged, [...filled, ...staying]),
+    };
+    const theirs = yield* Survey.of(source.all);
+    const units = [...theirs.units.values()].filter(selector(state));
+    if (state.isForeign && units.length > 0 && !theirs.fitsMemory)
+      throw refusal("the backup's queues and delayed messages may not fit in this cluster's memory", WITHOUT_CONSUMERS);
+    const token = freshUuid(host.context.random);
+    const logs = [...new Set(units.flatMap((unit) => [...unit.logs]))];
+    let adoption: Adoption = { mirror, topics: [], restored: state.topics, logs, token, ends: [], isInstalled: false };
+    yield* storeAdoption(host, undefined, adoption);
+    // The queues that are replaced may be in further logs.
+    for (;;) {
+      adoption = yield* suspendLogs(host, adoption);
+      const own =
+        units.length > 0 ? yield* Side.own(host, new Map(adoption.ends)) : Side.source(host, [], undefined, []);
+      const plan = new Plan(host, theirs, yield* Survey.of(own), [], false);
+      plan.restore(units);
+      const wider = { ...adoption, logs: [...new Set([...adoption.logs, ...plan.logs])] };
+      if (wider.logs.length === adoption.logs.length) return yield* this.#write(adoption, state, plan, source, own);
+      yield* storeAdoption(host, adoption, wider);
+      adoption = wider;
+    }
+  }
+
+  *#write(adoption: Adoption, state: RestoredState, plan: Plan, source: Source, own: Side): Task<string[]> {
+    const host = this.#host;
+    const { documents } = host.metadata;
+    yield* markInUse(host, adoption.logs, state.markers);
+    yield* writeMerged(adoption, plan, new Entries(source.all, new Map()), own, source.filled);
+    const definitions = state.definitions.filter(
+      ({ key }) => !plan.keepsQueue(key) || !documents.get(QUEUE_DOCUMENTS, key),
+    );
+    yield* host.write(definitions, QUEUE_DOCUMENTS);
+    for (const { plugin, documents: restored } of state.pluginStates) {
+      const namespace = `plugin-state/${plugin}` as const;
+      const later = documents.list(namespace).filter(({ key }) => !restored.some((one) => one.key === key));
+      yield* host.write([...later.map(({ key }) => ({ key, json: null })), ...restored], namespace);
+    }
+    yield* storeAdoption(host, adoption, { ...adoption, isInstalled: true });
+    return plan.notCopied.map((account) => `${account}, is missing here, so the broker does not act for it`);
+  }
+}
+
+function selector(state: RestoredState): (unit: Unit) => boolean {
+  const [filled, queues, whole] = [new Set<TopicId>(state.topics), new Set(state.queues), new Set(state.wholeQueues)];
+  return ({ kind, name, topics }) => {
+    const usesFilled = [...topics].some((topic) => filled.has(topic));
+    if (kind === 'schedule' || kind === 'moves') return usesFilled;
+    if (kind === 'mqtt' || kind === 'vhost') return false;
+    return whole.has(name) ? topics.size > 0 : usesFilled && queues.has(name);
+  };
+}

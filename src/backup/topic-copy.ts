@@ -1,0 +1,122 @@
+/**
+ * Fills read-only topics of a running cluster with a backup's records, at their old offsets. The batches lose their
+ * producers as a mirror's do, because the cluster's coordinators know nothing of them.
+ */
+
+import { crc32c } from '../client/checksum.ts';
+import { toCopyable } from '../core/mirror/batches.ts';
+import type { TransactionRecord } from '../core/transaction/record.ts';
+import { Transactions } from '../core/transaction/transactions.ts';
+import type { RestoredTopic } from '../model/backup.ts';
+import { batchesIn, readBaseOffset, readProducerId } from '../model/batch.ts';
+import { isControl, isTransactional, readMarker } from '../model/control.ts';
+import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../model/ids.ts';
+import { MIB } from '../model/limits.ts';
+import type { Topic } from '../model/topic.ts';
+import type { RestoreReply, RestoreRequest } from '../requests/backups.ts';
+import { call, inParallel, type Job } from './job.ts';
+import { type BackedUpLog, BackupDamaged, type Manifest, type Piece, sizeOf } from './manifest.ts';
+import { appendPieces, isVolatile } from './restore.ts';
+import type { Target } from './target.ts';
+import { readState } from './verify.ts';
+
+interface Aborted {
+  readonly producer: number;
+  readonly first: number;
+  readonly last: number;
+}
+
+export class TopicCopy {
+  readonly #target: Target;
+  readonly #manifest: Manifest;
+  readonly #job: Job;
+  readonly #aborted = new Map<PartitionId, readonly Aborted[]>();
+  #batchBytes = 0;
+
+  constructor(target: Target, manifest: Manifest, job: Job) {
+    this.#target = target;
+    this.#manifest = manifest;
+    this.#job = job;
+  }
+
+  step(action: RestoreRequest['action'], records: readonly unknown[]): Promise<RestoreReply> {
+    const { id, featureLevel } = this.#manifest;
+    const needs = { featureLevel, batchBytes: this.#batchBytes, keyIds: [] };
+    return call(this.#job, { call: 'restore', action, id, bytes: Buffer.from(JSON.stringify(records)), needs });
+  }
+
+  logsOf(topics: readonly Topic[]): BackedUpLog[] {
+    const ids = new Set(topics.map(({ id }) => id));
+    return this.#manifest.logs.filter(({ topic }) => ids.has(topic));
+  }
+
+  /** Reads the logs that are to be copied, before anything is changed. */
+  async verify(logs: readonly BackedUpLog[]): Promise<void> {
+    const job = this.#job;
+    job.progress.begin(`verifying ${this.#manifest.id}`, bytesOf(logs));
+    const committing = await committingProducers(this.#target, this.#manifest);
+    await inParallel(logs, job.signal, async (log) => {
+      const { aborted, largest } = await scan(this.#target, log, committing, job);
+      this.#aborted.set(log.log, aborted);
+      this.#batchBytes = Math.max(this.#batchBytes, largest);
+    });
+    job.progress.begin('restoring', bytesOf(logs));
+  }
+
+  /** @param begun the reply to `beginTopic`. */
+  async fillTopic(topic: Topic, begun: RestoreReply): Promise<void> {
+    // A node that restarts may lose records of a topic without fsync, which a second pass appends again.
+    for (let pass = isVolatile(topic) ? 2 : 1; pass > 0; pass--)
+      await this.fill(this.logsOf([topic]), topic.partitions, begun);
+  }
+
+  /** @param partitions the backup's ids of the partitions that `begun` has created. */
+  async fill(logs: readonly BackedUpLog[], partitions: readonly PartitionId[], begun: RestoreReply): Promise<void> {
+    const created = begun.into as RestoredTopic;
+    await inParallel(logs, this.#job.signal, (log, signal) => {
+      const into = { topic: created.id, log: created.partitions[partitions.indexOf(log.log)] as PartitionId };
+      const read = async (piece: Piece): Promise<Uint8Array> =>
+        committedOf(await this.#target.read(piece), piece, this.#aborted.get(log.log) ?? []);
+      return appendPieces({ ...this.#job, signal }, { ...log, ...into }, read, Math.min(MIB, begun.batchBytesMax));
+    });
+  }
+}
+
+export const bytesOf = (logs: readonly BackedUpLog[]): number => sizeOf(logs.flatMap(({ pieces }) => pieces));
+
+/** The producers whose commit was decided at the cut, while some of its markers were still to be written. */
+export async function committingProducers(target: Target, { logs }: Manifest): Promise<Set<number>> {
+  const transactions = new Transactions();
+  for (const log of logs)
+    if (log.log >= FIRST_TRANSACTION_PARTITION && log.log < FIRST_TRANSACTION_PARTITION + TRANSACTION_PARTITIONS)
+      for (const record of await readState(target, log)) transactions.apply(record as TransactionRecord);
+  return new Set([...transactions.all()].flatMap(({ state, producer }) => (state === 'committing' ? producer : [])));
+}
+
+/** Reads a whole log, and finds its largest batch and the transactions that were aborted or undecided. */
+async function scan(target: Target, log: BackedUpLog, committing: ReadonlySet<number>, { progress }: Job) {
+  const open = new Map<number, number>();
+  const aborted: Aborted[] = [];
+  let largest = 0;
+  for (const piece of log.pieces) {
+    for (const batch of batchesIn(await target.read(piece))) {
+      largest = Math.max(largest, batch.length);
+      const [producer, offset] = [readProducerId(batch), readBaseOffset(batch)];
+      const first = open.get(producer) ?? offset;
+      if (!isControl(batch) && isTransactional(batch)) open.set(producer, first);
+      else if (isControl(batch) && open.delete(producer) && readMarker(batch) === 'abort')
+        aborted.push({ producer, first, last: offset });
+    }
+    progress.done += piece.bytes;
+  }
+  for (const [producer, first] of open) if (!committing.has(producer)) aborted.push({ producer, first, last: log.end });
+  return { aborted, largest };
+}
+
+function committedOf(batches: Uint8Array, { start, end, hash }: Piece, aborted: readonly Aborted[]): Uint8Array {
+  const overlapping = aborted.filter(({ first, last }) => first < end && last >= start);
+  const starts = overlapping.map(({ producer, first }) => [producer, first] as const);
+  const { bytes, obstacle } = toCopyable(batches, starts, { from: start, batchBytesMax: batches.length }, crc32c);
+  if (obstacle !== null) throw new BackupDamaged(`data/${hash}: ${obstacle.message}`);
+  return bytes;
+}

@@ -1,0 +1,56 @@
+/** Creates the read-only topic that a restore fills. */
+
+import type { RestoredTopic } from '../../model/backup.ts';
+import { ok, type Result } from '../../model/faults.ts';
+import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf } from '../../model/features.ts';
+import { restoreLink } from '../../model/mirror/link.ts';
+import type { Topic, TopicSettings } from '../../model/topic.ts';
+import { effectiveDefaults, namesOf, picked } from '../../model/topic-defaults.ts';
+import type { Catalog } from './catalog.ts';
+import { decideChange, type TopicDefaults } from './decide.ts';
+import type { CatalogRecord } from './record.ts';
+
+export interface Decision {
+  readonly records: readonly CatalogRecord[];
+  readonly notes: readonly string[];
+  readonly into?: RestoredTopic;
+}
+
+export interface Creation {
+  readonly backup: string;
+  readonly defaults: TopicDefaults;
+  readonly now: number;
+  readonly configText: Readonly<Record<string, string>>;
+}
+
+type Model = Pick<Topic, 'name' | 'partitions' | 'own' | 'grownAt'> & { readonly settings: Partial<TopicSettings> };
+
+export const logsOf = ({ id, partitions }: Topic): RestoredTopic => ({ id, partitions });
+
+export const withOwnSettings = (topic: Topic, settings: Partial<TopicSettings>): Topic => ({
+  ...topic,
+  settings: { ...topic.settings, ...settings },
+  own: [...new Set([...(topic.own ?? []), ...namesOf(settings)])],
+});
+
+/** @param feature the stored feature whose marker must precede the topic's record. */
+export function createRestored(
+  catalog: Catalog,
+  { name, partitions, own, grownAt, settings: all }: Model,
+  { backup, defaults, now, configText }: Creation,
+  feature: 'mirrors' | 'undo' = 'mirrors',
+): Result<{ readonly markers: readonly CatalogRecord[]; readonly topic: Topic }> {
+  const inherited = effectiveDefaults(defaults.settings, catalog.defaults);
+  const settings = picked(
+    all,
+    namesOf(all).filter((key) => own?.includes(key) || all[key] !== inherited[key]),
+  );
+  const change = { name, partitions: partitions.length, settings, configText };
+  const created = decideChange(catalog, { type: 'create', onDemand: false, isOwn: true, ...change }, defaults, now);
+  if (!created.ok) return created;
+  const { documents } = catalog.shared;
+  const marker = documents.decide(FORMATS_DOCUMENTS, [markerOf(feature)]);
+  if (!marker.ok) return marker;
+  const topic = { ...created.value.topic, mirror: restoreLink(backup), ...(grownAt && { grownAt }) };
+  return ok({ markers: isInUse(documents, FEATURES[feature]) ? [] : [marker.value], topic });
+}

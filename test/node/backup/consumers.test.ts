@@ -1,0 +1,251 @@
+/** Topics, queues and keyed actors are restored into a running node together with the positions of their consumers. */
+
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import anyTest from 'ava';
+import { connectAsync } from 'mqtt';
+import { restoreTopics } from '../../../src/backup/restore-topics.ts';
+import { connect } from '../../../src/client/index.ts';
+import type { Request } from '../../../src/requests/request.ts';
+import { backup, contentsOf, jobOf, newestIn, start, targetOf } from '../../support/backup/support.ts';
+import { restoreFolder } from '../../support/compatibility/fixtures.ts';
+import { PASSWORD } from '../../support/secure-node.ts';
+import { startNode } from '../../support/start.ts';
+import { allProtocols } from '../../support/traffic.ts';
+import { until } from '../../support/until.ts';
+
+const test = anyTest.serial;
+const folder = mkdtempSync(join(tmpdir(), 'callboard-restore-'));
+const backups = join(folder, 'backups');
+const listeners = await allProtocols();
+const node = await startNode({
+  ...{ 'native.port': 0, 'kafka.port': 0, 'admin.port': 0, ...listeners },
+  data: join(folder, 'data'),
+  plugins: fileURLToPath(new URL('../../support/dependents/plugins/accounts.ts', import.meta.url)),
+  shards: 2,
+  'auth.enabled': true,
+  'admin.password': PASSWORD,
+  'topics.partitions': 1,
+  'groups.initialRebalanceMs': 0,
+  'log.level': 'error',
+});
+const server = `127.0.0.1:${node.native.port}`;
+const client = await connect({ server, user: 'admin', password: PASSWORD });
+const admin = client.admin();
+test.after.always(async () => {
+  await client.close();
+  await node.stop();
+  rmSync(folder, { recursive: true });
+});
+
+const environment = { CALLBOARD_SERVER: server, CALLBOARD_USER: 'admin', CALLBOARD_PASSWORD: PASSWORD };
+const backUp = () => backup(['create', '--to', backups], environment);
+const restore = (words: string) => backup(['restore', '--from', backups, ...words.split(' ')], environment);
+
+async function send(topic: string, ...values: string[]): Promise<void> {
+  await using own = await connect({ server, user: 'admin', password: PASSWORD });
+  await own.producer().sendBatch(values.map((value) => ({ topic, key: 'a', value, partition: 0 })));
+}
+
+async function commit(group: string, topic: string, offset: number): Promise<void> {
+  const { id } = (await admin.describeTopic(topic)).topic;
+  const offsets = [{ topic: id, partition: 0, offset }];
+  await client.call({ call: 'commit', group, member: '', epoch: -1, offsets } as never);
+}
+
+const committed = async (group: string) =>
+  (await admin.describeGroup(group)).partitions.map(({ topic, committed }) => `${topic} ${committed}`).sort();
+
+/** Finishes the next messages of a queue. */
+async function take(queue: string, topics: string[], count: number): Promise<string[]> {
+  await using worker = client.queue({ queue, topics });
+  const texts: string[] = [];
+  while (texts.length < count)
+    for (const message of await worker.receive({ messagesMax: 1 })) {
+      texts.push(String(message.text()));
+      await message.ack();
+    }
+  return texts;
+}
+
+const readyIn = async (queue: string) => (await admin.queues.describe(queue)).ready;
+const valuesOf = async (topic: string) => (await contentsOf(client, topic)).map(({ value }) => value).join('');
+
+test('groups, queues, schedules and mappings continue where the backup had them', async (t) => {
+  await admin.createTopic('orders', { settings: { mqttPrefix: 'store', keepUnconsumed: true } });
+  const login = { username: 'admin', password: PASSWORD, clientId: 'meter', clean: false };
+  const url = `mqtt://127.0.0.1:${listeners['mqtt.port']}`;
+  const offline = await connectAsync(url, login);
+  await offline.subscribeAsync('store/#', { qos: 1 });
+  await offline.endAsync();
+  const { settings } = (await admin.describeTopic('orders')).topic;
+  await Promise.all([send('orders', ...'abcd'), send('other', ...'xy')]);
+  await commit('billing', 'orders', 3);
+  await take('shipping', ['orders'], 2);
+  await take('shipping', ['other'], 1);
+  await client.schedule({ topic: 'orders', value: 'L' }, { delayMs: '1d' });
+  await client.schedule({ topic: 'orders', value: 'R' }, { name: 'yearly', cron: '0 0 1 1 *' });
+  await backUp();
+  await commit('billing', 'other', 2);
+  await send('orders', 'lost');
+  await admin.deleteTopic('orders');
+  await take('shipping', ['other'], 1);
+
+  const preview = await restore('--topics orders --dry-run');
+  t.regex(
+    preview.json.impact.notes.join(),
+    /group billing, with 1 message unfinished.*1 delayed message and 1 repeating/,
+  );
+  t.deepEqual(preview.json.impact.effects, [{ kind: 'mqtt session', name: 'meter', dropped: 4, repeated: 0 }]);
+  await t.throwsAsync(admin.describeTopic('orders'), { code: 'UNKNOWN_TOPIC' });
+  t.like(await restore('--topics orders'), { code: 0, json: { restored: ['orders'], impact: preview.json.impact } });
+  t.deepEqual((await admin.describeTopic('orders')).topic.settings, settings);
+  t.deepEqual(await committed('billing'), ['orders 3', 'other 2']);
+  t.deepEqual(await take('shipping', ['orders', 'other'], 2), ['c', 'd']);
+  t.is(await readyIn('shipping'), 0);
+  t.like(await admin.repeats.list({ topic: 'orders' }), [{ name: 'yearly' }]);
+  for (const { handle } of await admin.scheduled.list({ topic: 'orders' }))
+    await admin.scheduled.reschedule(handle, { delayMs: 0 });
+  await until(async () => (await valuesOf('orders')) === 'abcdL');
+
+  const received: string[] = [];
+  const session = await connectAsync(url, { ...login, clientId: 'watcher' });
+  t.teardown(() => session.endAsync());
+  await session.on('message', (_, value) => received.push(String(value))).subscribeAsync('store/#', { qos: 1 });
+  await send('orders', 'e');
+  await until(() => received.length > 0);
+  t.deepEqual(received, ['e']);
+
+  t.like(await restore('--topics orders'), { code: 0, json: { unchanged: ['orders'] } });
+  t.is(await readyIn('shipping'), 2);
+});
+
+test('a job queue gets back exactly its unfinished jobs, with their delays', async (t) => {
+  const jobs = client.jobs<{ send(data: object): void }>('mails', { onError() {} });
+  await jobs.add('send', {}, { id: 'cancelled' });
+  await jobs.cancel('cancelled');
+  await jobs.add('send', {}, { id: 'waiting' });
+  await jobs.add('send', {}, { id: 'delayed', delayMs: '1d' });
+  await backUp();
+  const { json: listed } = await backup(['list', '--from', backups, '--contents']);
+  t.like(
+    listed.contents.queues.find(({ name }: { name: string }) => name === 'mails'),
+    { topics: ['mails'], unfinished: 2 },
+  );
+  await admin.queues.delete('mails');
+  await admin.deleteTopic('mails');
+  t.like(await restore('--queues mails'), { code: 0, json: { restored: ['mails'] } });
+  await using own = await connect({ server, user: 'admin', password: PASSWORD });
+  const again = own.jobs('mails', { onError() {} });
+  const states = await Promise.all(['cancelled', 'waiting', 'delayed'].map(async (id) => (await again.get(id))?.state));
+  t.deepEqual(states, ['cancelled', 'waiting', 'delayed']);
+});
+
+test('a running worker runs no finished job again', async (t) => {
+  await using own = await connect({ server, user: 'admin', password: PASSWORD });
+  const jobs = own.jobs<{ send(data: object): void }>('letters', { onError() {} });
+  const runs: string[] = [];
+  jobs.work((job) => void runs.push(job.id)).catch(() => undefined);
+  for (const id of 'ab') await (await jobs.add('send', {}, { id })).result();
+  await backUp();
+  await admin.deleteTopic('letters');
+  t.like(await restore('--topics letters'), { code: 0 });
+  await until(() => jobs.add('send', {}, { id: 'c' }), { retryErrors: true });
+  await until(() => runs.includes('c'));
+  t.deepEqual(runs, [...'abc']);
+});
+
+for (const [kind, settings] of Object.entries({ plain: {}, ranked: { lengthMax: 100 } }))
+  test(`a purged ${kind} queue returns in a topic that stays as it is`, async (t) => {
+    await admin.createTopic(kind);
+    for (const name of [kind, `${kind}-bystander`]) await admin.queues.declare(name, { topics: kind, settings });
+    await send(kind, ...'abc');
+    await take(kind, [kind], 1);
+    await backUp();
+    await send(kind, 'd');
+    await take(`${kind}-bystander`, [kind], 3);
+    await admin.queues.purge(kind);
+    t.like(await restore(`--queues ${kind}`), { code: 0, json: { restored: [] } });
+    t.deepEqual(await take(kind, [kind], 3), [...'bcd']);
+    t.deepEqual([await readyIn(kind), await readyIn(`${kind}-bystander`)], [0, 1]);
+  });
+
+test('a restore that is interrupted before any step can be repeated, and keeps the newer records', async (t) => {
+  await admin.createTopic('prices', { partitions: 3, settings: { cleanup: 'compact' } });
+  await send('prices', ...'abc');
+  await commit('shop', 'prices', 2);
+  await take('labels', ['prices'], 1);
+  const { json: older } = await backUp();
+  const target = await targetOf(backups);
+  const manifest = await newestIn(target);
+  await admin.deleteTopic('prices');
+  await send('prices', 'd');
+  await commit('shop', 'prices', 1);
+  await backUp();
+  t.regex((await restore('--topics prices')).error, new RegExp(`exists.*another topic prices.*--id ${older.id}`, 's'));
+
+  for (const step of ['appendAt', 'beginState', 'offsets', 'adopt', 'takeName']) {
+    const stop = (request: Request) =>
+      (request.call === 'restore' ? request.action : request.call) === step &&
+      request.call !== 'offsets' &&
+      Promise.reject(new Error('stop'));
+    await t.throwsAsync(restoreTopics(target, manifest, jobOf(client, stop), { topics: ['prices'] }), {
+      message: 'stop',
+    });
+    await send('prices', '+');
+  }
+  t.like(await restore(`--topics prices --id ${older.id}`), { code: 0 });
+  t.is(await valuesOf('prices'), 'abcd+++++');
+  t.like((await admin.describeTopic('prices')).topic.settings, { cleanup: 'compact' });
+  t.true((await committed('shop')).includes('prices 2'));
+  t.deepEqual(await take('labels', ['prices'], 3), [...'bcd']);
+});
+
+test('keyed actors go back with their position, and handle their input since then once', async (t) => {
+  const reach = (balance: number) =>
+    until(async () => (await client.actors<{ balance: number }>('accounts').state('a'))?.state.balance ?? 0, {
+      accept: (found) => found >= balance,
+      retryErrors: true,
+    });
+  await send('payments', '1', '2');
+  await reach(3);
+  await backUp();
+  await send('payments', '10');
+  await reach(13);
+  t.regex((await restore('--plugins accounts')).error, /plugin disable accounts/);
+  await admin.changePlugin('accounts', 'disable');
+  const { json } = await restore('--plugins accounts');
+  t.deepEqual(json.impact.effects, [{ kind: 'actors', name: 'accounts', dropped: 0, repeated: 1 }]);
+  t.notRegex(await valuesOf('plugin.accounts.state'), /13/);
+  await admin.changePlugin('accounts', 'enable');
+  await send('payments', '100');
+  t.is(await reach(113), 113);
+});
+
+test('--no-retention is refused for a topic that was restored before', async (t) => {
+  await send('clicks', 'a');
+  await backUp();
+  await admin.deleteTopic('clicks');
+  for (const words of ['--topics clicks', '--topics clicks --as copy']) {
+    t.like(await restore(words), { code: 0 });
+    t.regex((await restore(`${words} --no-retention`)).error, /restored from this backup before.*delete the topic/);
+  }
+});
+
+test('the backup of an earlier release gives another cluster its consumers only on request', async (t) => {
+  const recorded = restoreFolder('backup');
+  t.teardown(() => rmSync(recorded, { recursive: true }));
+  const other = await start(t);
+  const run = (words: string) => other.run('restore', '--from', recorded, ...words.split(' '));
+  t.like(await run('--topics work'), { code: 0 });
+  t.deepEqual(await other.admin.queues.list(), []);
+  await other.admin.deleteTopic('work');
+  t.like(await run('--topics orders,reminders --queues work,urgent --no-retention'), { code: 0 });
+  t.like(await other.admin.describeGroup('billing'), { partitions: [{ committed: 2 }] });
+  for (const [queue, text] of Object.entries({ work: 'waiting', urgent: '9' })) {
+    await using worker = other.client.queue({ queue, topics: queue });
+    t.is((await worker.receive())[0]?.text(), text);
+  }
+});
