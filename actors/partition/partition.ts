@@ -46,6 +46,7 @@ import { needsRemote, PartitionRemote } from './remote/remote.ts';
 import { type AppendEvents, PartitionAppends } from './write/appends.ts';
 import { JournalClaim } from './write/journal-claim.ts';
 import { PartitionPacking } from './write/packing.ts';
+import { skipOffsets } from './write/skip-offsets.ts';
 import { PartitionWriter } from './write/writer.ts';
 
 type Inbox =
@@ -524,6 +525,17 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     return message.type !== 'append' || message.lease === undefined || !this.#init.pendingAppends.isFull;
   }
 
+  /** A log that has lost its files must continue after the hidden offsets, or its new records would be hidden too. */
+  #skipHidden(): Fault | null {
+    const parts = this.#parts as Parts;
+    const { log, appends } = parts;
+    if (appends.mirror.isReadOnly) return null;
+    if (appends.idle) skipOffsets(this.#context, parts, log.hiddenTo - log.logEndOffset);
+    return log.hiddenTo > log.logEndOffset
+      ? fault('UNAVAILABLE', 'the log has lost records, and is being advanced')
+      : null;
+  }
+
   #spaceRefusal(log: PartitionLog, message: PartitionRequest): Fault | null {
     if (this.#space.refusal === null || !needsSpace(log)) return null;
     if (message.type === 'append') return this.#space.admit(message.bytes);
@@ -536,6 +548,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
       this.#restoreRefusal(message) ??
       appends.mirror.refusal(message) ??
       this.#remote?.refusal(message) ??
+      (log.hiddenTo > log.logEndOffset && message.type === 'append' ? this.#skipHidden() : null) ??
       this.#spaceRefusal(log, message);
     if (refusal) this.#refuse(message, from, refusal);
     if (refusal || this.#remote?.serve(message, from)) return;

@@ -6,7 +6,7 @@ import { supports } from '../../src/model/features.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
 import { topicProtection } from '../../src/model/protection.ts';
-import { RETENTION_SETTINGS, shorteningsOf, shortens } from '../../src/model/shortened-retention.ts';
+import { RETENTION_SETTINGS, shortens } from '../../src/model/shortened-retention.ts';
 import { isCompacted, isTiered, mayExpire, type Topic, type TopicSettings } from '../../src/model/topic.ts';
 import { applyDefaults, picked } from '../../src/model/topic-defaults.ts';
 import { topicLosses } from '../../src/model/topic-losses.ts';
@@ -71,10 +71,7 @@ function* retentionFacts(
 ): Task<RetentionFacts> {
   const kept = new Map(keepMsOf(context) > 0 ? changes.filter((change) => isKept(context, change)) : []);
   const hiding = changes.filter(
-    ([topic, after]) =>
-      after !== topic.settings &&
-      !isReadOnly(topic.mirror) &&
-      shorteningsOf(context.metadata.documents, topic).length > 0,
+    ([topic, after]) => after !== topic.settings && !isReadOnly(topic.mirror) && topic.shortened !== undefined,
   );
   const asked = new Map([...hiding, ...kept]);
   const topics = new Map([...asked.keys()].map((topic) => [topic.id, topic]));

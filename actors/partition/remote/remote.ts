@@ -2,12 +2,11 @@
  * Adds remote storage to a partition. The leader schedules uploads of committed offset ranges, which are independent of any
  * replica's segments. The log's start offset stays that of the local data, so replication never sees tiered records.
  */
+
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { RemoteBounds } from '../../../src/core/log/partition/partition-log.ts';
 import { bytesFrom } from '../../../src/core/log/partition/reading.ts';
-import { stampMaxTimestamp } from '../../../src/model/batch.ts';
-import { writeInt32 } from '../../../src/model/bytes.ts';
-import { epochMarkerBatch, isTransactional } from '../../../src/model/control.ts';
+import { isTransactional } from '../../../src/model/control.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import type { EmitMetric } from '../../../src/model/metrics.ts';
@@ -17,13 +16,11 @@ import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 import type { Parts } from '../parts.ts';
+import { skipOffsets } from '../write/skip-offsets.ts';
 import { RemoteLog } from './remote-log.ts';
 import { TierRequests } from './tier-requests.ts';
 
 const RETRY_MS = 1_000;
-/** The most offsets that one batch skips. */
-const SKIP_MAX = 2 ** 30;
-const LAST_OFFSET_DELTA_AT = 23;
 const UNLIMITED = Number.POSITIVE_INFINITY;
 
 /** An archive that was switched off still needs its retention. */
@@ -220,10 +217,7 @@ export class PartitionRemote implements RemoteBounds {
       { partition: log.partition, from: log.logEndOffset, missing },
       'the local log lost uploaded records; continuing after them',
     );
-    const bytes = epochMarkerBatch(log.tools.crc32c).slice();
-    writeInt32(bytes, LAST_OFFSET_DELTA_AT, Math.min(missing, SKIP_MAX) - 1);
-    stampMaxTimestamp(bytes, -1, log.tools.crc32c);
-    appends.append({ type: 'append', request: 0, acks: 'none', bytes }, this.#context.self as Address);
+    skipOffsets(this.#context, this.#parts, missing);
   }
 
   #bytesFrom(offset: number): number {

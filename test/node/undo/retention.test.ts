@@ -1,9 +1,13 @@
 /** A shortened retention hides records at once, and can be taken back. */
 
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import anyTest from 'ava';
+import { connect } from '../../../src/client/index.ts';
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
 import { recordsIn, runCli, site } from '../../support/mirror/support.ts';
+import { TestNode } from '../../support/node.ts';
 import { until } from '../../support/until.ts';
 
 const test = anyTest.serial;
@@ -121,4 +125,22 @@ test('what is forgotten stays deleted, and a topic with eraseWithinMs keeps noth
     /latest message of each key cannot be undone/,
   );
   t.deepEqual(await admin.undo.list(), []);
+});
+
+test('hidden records stay hidden after a restart, and a log that has lost its files continues after them', async (t) => {
+  const own = await TestNode.start();
+  t.teardown(() => own.dispose());
+  await using other = await connect({ server: own.server });
+  const send = (topic: string) => other.producer().send({ topic, value: 'a', timestamp: Date.now() - 60_000 });
+  const logs: number[] = [];
+  for (const topic of ['whole', 'lost']) {
+    logs.push(...(await other.admin().createTopic(topic, { partitions: 1 })).partitions);
+    await send(topic);
+    for (const retentionMs of [7, -1]) await other.admin().alterTopic(topic, { settings: { retentionMs } });
+  }
+  await own.stop();
+  rmSync(join(own.data, 'partitions', String(logs[1])), { recursive: true });
+  await own.startAgain();
+  await send('lost');
+  t.deepEqual([await recordsIn(other, 'whole'), await recordsIn(other, 'lost')], [[], ['1:a']]);
 });
