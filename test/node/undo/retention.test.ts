@@ -1,7 +1,8 @@
 /** A shortened retention hides records at once, and can be taken back. */
 
-import { rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
 import anyTest from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
@@ -110,6 +111,17 @@ test('a limit on the size, and the end of keepUnconsumed, are undone too', async
   for (const { id } of await admin.undo.list()) await admin.undo.apply(id);
   t.deepEqual([await beginOf('large'), await beginOf('waiting')], [0, 0]);
   t.is((await admin.queues.describe('slow')).ready, 3);
+});
+
+test('apply prints the line that takes its shortened retention back', async (t) => {
+  await aged('applied');
+  const file = join(mkdtempSync(join(tmpdir(), 'callboard-undo-')), 'cluster.json');
+  t.teardown(() => rmSync(dirname(file), { recursive: true }));
+  writeFileSync(file, JSON.stringify({ topics: [{ name: 'applied', settings: { retentionMs: 7 } }] }));
+  const mistake = await run(`apply ${file}`);
+  t.is(await beginOf('applied'), 3);
+  await run(undoOf(mistake));
+  t.is(await beginOf('applied'), 0);
 });
 
 test('what is forgotten stays deleted, and a topic with eraseWithinMs keeps nothing', async (t) => {

@@ -1,5 +1,7 @@
 /** A standby follows a mistake at its source, and then the undo. */
+
 import test, { type ExecutionContext } from 'ava';
+import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
 import { caughtUp, problemOf, recordsIn, runCli, site } from '../../support/mirror/support.ts';
 import { until } from '../../support/until.ts';
 
@@ -29,6 +31,18 @@ async function pair(t: ExecutionContext) {
   return { primary, standby, isEqual };
 }
 
+/** The group `billing` and the queue `shipping` have finished the first record. */
+async function consume({ admin, client }: Site) {
+  await admin.queues.declare('shipping', { topics: 'orders' });
+  await admin.queues.reset('shipping', 'orders', { offset: 1 });
+  const offsets = [
+    { topic: (await admin.describeTopic('orders')).topic.id, partition: id<PartitionIndex>(0), offset: id<Offset>(1) },
+  ];
+  await client.call({ call: 'commit', group: 'billing', member: '', epoch: -1, offsets });
+}
+
+const offsetAt = async ({ admin }: Site) => (await admin.describeGroup('billing')).partitions[0]?.committed;
+
 test('its start follows a shortened retention and the undo, also after it was overtaken', async (t) => {
   const { primary, standby, isEqual } = await pair(t);
   const mistake = await run(primary, 'topic alter orders --set retentionMs=7');
@@ -55,4 +69,39 @@ test('after its promotion, it undoes a shortened default itself', async (t) => {
   t.is((await run(standby, undoOf(mistake))).code, 0);
   t.deepEqual(await recordsIn(standby.client, 'orders'), ['0:a', '1:b', '2:c']);
   t.is((await standby.admin.describeTopic('orders')).topic.settings.retentionMs, 7 * 86_400_000);
+});
+
+test('it continues when a deleted topic returns, and has its queue and group where they were', async (t) => {
+  const { primary, standby, isEqual } = await pair(t);
+  await consume(primary);
+  await isEqual();
+  const mistake = await run(primary, 'topic delete orders --yes');
+  t.is((await problemOf(standby.client, 'dr')).cause, 'deleted');
+  await run(primary, undoOf(mistake));
+  const reset = await run(primary, 'group reset billing --topic orders --to end');
+  await until('the reset to be copied', async () => (await offsetAt(standby)) === 3);
+  await run(primary, undoOf(reset));
+  await primary.send('orders', 'd');
+  await isEqual();
+  await standby.mirrors.promote('dr', { idleMs: 0 });
+  t.deepEqual(await recordsIn(standby.client, 'orders'), ['0:a', '1:b', '2:c', '3:d']);
+  t.deepEqual([await offsetAt(standby), (await standby.admin.queues.describe('shipping')).ready], [1, 3]);
+});
+
+test('it continues when a deleted topic takes its name back from a newer one', async (t) => {
+  const { primary, standby, isEqual } = await pair(t);
+  await consume(primary);
+  await isEqual();
+  const mistake = await run(primary, 'topic delete orders --yes');
+  await primary.admin.createTopic('orders');
+  await primary.send('orders', 'd');
+  await until('the copy to see the newer topic', async () =>
+    (await standby.mirrors.status('dr')).problems.some(({ cause }) => cause === 'recreated'),
+  );
+  t.is((await run(primary, undoOf(mistake))).code, 0);
+  await until('the newer record', async () => (await recordsIn(standby.client, 'orders')).length === 4);
+  await isEqual();
+  t.is((await standby.mirrors.status('dr')).state, 'copying');
+  await standby.mirrors.promote('dr', { idleMs: 0 });
+  t.deepEqual([await offsetAt(standby), (await standby.admin.queues.describe('shipping')).ready], [1, 3]);
 });
