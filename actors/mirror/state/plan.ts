@@ -70,8 +70,10 @@ export class Plan {
     const reason = hasDeletedTopic
       ? 'the source has deleted a topic that they use'
       : 'later state may rest on records that are not copied';
-    // A queue that has lost its topics since does not replace the one that the earlier stage adopts.
-    for (const [key, unit] of earlier.adopted) if (!this.adopted.get(key)?.topics.size) this.#add(this.adopted, unit);
+    // A queue whose topics the source has deleted since, or keeps only for an undo, does not replace the earlier one.
+    const isSuperseded = (later?: Unit): boolean =>
+      [...(later?.topics ?? [])].every((topic) => hasDeletedTopic && earlier.topics.has(topic));
+    for (const [key, unit] of earlier.adopted) if (isSuperseded(this.adopted.get(key))) this.#add(this.adopted, unit);
     this.splits.length = 0;
     this.conflicts.push(...earlier.conflicts);
     this.notCopied.push(
