@@ -1,6 +1,7 @@
 /** Sends a change of topic settings or defaults to the catalog, with what only the partitions can tell about it. */
 
-import { canKeep, type RetentionFacts } from '../../src/core/catalog/shortened-retention.ts';
+import type { RetentionFacts } from '../../src/core/catalog/shortened-retention.ts';
+import { canKeep } from '../../src/core/catalog/shortened-topics.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';

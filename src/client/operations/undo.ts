@@ -4,7 +4,7 @@ import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
 import { type Run, tryRead } from './operation.ts';
 
-/** Spread it into the action's requests. It is empty if the cluster keeps nothing, because a node of 0.5.0 would refuse the field. */
+/** Spread it into the action's requests. It is empty if the cluster keeps nothing, because a node of an earlier release would refuse the field. */
 export type UndoField = { readonly undo?: string };
 
 /** Picks the field from the options of a method. */

@@ -12,7 +12,7 @@ import { remoteLogsOf, TOPIC_DEFAULTS, type Topic } from '../../model/topic.ts';
 import { type AlteredDefaults, DEFAULTS_SCOPES, UNALTERED } from '../../model/topic-defaults.ts';
 import { Usage } from '../../model/usage.ts';
 import type { CatalogRecord } from './record.ts';
-import { afterDefaults } from './shortened-retention.ts';
+import { afterDefaults } from './shortened-topics.ts';
 
 /** Topic and producer ids start at 1, so that protocols can use 0 for "none". */
 const FIRST_TOPIC = 1;

@@ -41,7 +41,7 @@ import type { Catalog } from './catalog.ts';
 import { giveUpDerived, isKeepable, type Keeping, keepTopic, markDerived } from './kept-topics.ts';
 import { checkGrowth } from './owned-topics.ts';
 import type { CatalogRecord } from './record.ts';
-import { withShortenedDefaults } from './shortened-retention.ts';
+import { withShortenedDefaults } from './shortened-topics.ts';
 
 /** Defaults for new topics, from the node's configuration. */
 export interface TopicDefaults {

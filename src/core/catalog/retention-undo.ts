@@ -7,7 +7,7 @@ import { undoEntry } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
 import { decideDefaults, type TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';
-import type { DefaultsRecord } from './shortened-retention.ts';
+import type { DefaultsRecord } from './shortened-topics.ts';
 import { giveUp } from './undo.ts';
 
 /** The entry goes last, so that no partition deletes by the short retention in between. */

@@ -1,17 +1,16 @@
-/** Decides what topics keep for the undo of a shortened retention. */
-import { eraseWithinMsOf } from '../../model/erasure.ts';
+/** Adds the undo entry to the records that shorten a retention. */
+
 import type { TopicId } from '../../model/ids.ts';
-import { isReadOnly } from '../../model/mirror/link.ts';
-import { afterChange, afterUndo, RETENTION_SETTINGS, type Starts, shortens } from '../../model/shortened-retention.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
+import { afterChange, RETENTION_SETTINGS, type Starts } from '../../model/shortened-retention.ts';
+import type { Topic } from '../../model/topic.ts';
 import { applyDefaults, effectiveDefaults, picked } from '../../model/topic-defaults.ts';
-import { type RetentionUndo, undoEntries, undoEntry, undoKeepMs } from '../../model/undo.ts';
+import { type RetentionUndo, undoEntry, undoKeepMs } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
 import type { TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';
+import { type DefaultsRecord, isKept } from './shortened-topics.ts';
 import { keepForUndo } from './undo.ts';
 
-export type DefaultsRecord = Extract<CatalogRecord, { readonly type: 'defaults' }>;
 type Records = readonly CatalogRecord[];
 
 /** What the sender of a change has learned from the partitions. */
@@ -20,15 +19,6 @@ export interface RetentionFacts {
   readonly entry?: RetentionUndo;
   readonly starts: Readonly<Record<TopicId, Starts>>;
 }
-
-/** Records in memory would count against a limit, and `eraseWithinMs` promises that expired ones leave the disk. */
-export function canKeep(find: (name: string) => Topic | undefined, topic: Topic, after: TopicSettings): boolean {
-  const erasedWithinMs = eraseWithinMsOf({ topic: (name) => find(String(name)) }, { ...topic, settings: after });
-  return after.engine !== 'memory' && !isReadOnly(topic.mirror) && erasedWithinMs === undefined;
-}
-
-const isKept = (catalog: Catalog, before: Topic, after: Topic): boolean =>
-  shortens(before.settings, after.settings) && canKeep((name) => catalog.topic(name), before, after.settings);
 
 /** Adds the entry and the start offsets to the records of a change. The entry comes first, so that no partition misses it. */
 export function withRetention(
@@ -74,25 +64,4 @@ function formerDefaults(
   const names = RETENTION_SETTINGS.filter((name) => name in changed);
   const settings = Object.fromEntries(names.map((name) => [name, altered[scope][name] ?? null]));
   return { change: { scope, settings }, before: picked(effectiveDefaults(set, altered), names) };
-}
-
-/** A topic as a `defaults` record leaves it. */
-export function afterDefaults(catalog: Catalog, before: Topic, record: DefaultsRecord): Topic {
-  const after = applyDefaults(before, record.changed ?? {});
-  if (record.undone !== undefined) return afterUndo(after, record.undone);
-  if (after === before || record.starts === undefined) return after;
-  const undo = isKept(catalog, before, after) ? record.undo : undefined;
-  return afterChange(catalog.shared.documents, before, after, undo, record.starts[before.id]);
-}
-
-/** A topic that is created while a default is shortened keeps its records by the former default too. */
-export function withShortenedDefaults(catalog: Catalog, created: Topic): Topic {
-  const { documents } = catalog.shared;
-  let topic = created;
-  for (const entry of undoEntries(documents).values()) {
-    if (entry.kind !== 'retention' || entry.defaults === undefined) continue;
-    const before = applyDefaults(topic, entry.defaults.before);
-    if (isKept(catalog, before, topic)) topic = afterChange(documents, before, topic, entry.id);
-  }
-  return topic;
 }

@@ -23,7 +23,8 @@ test('every node setting has one row, or is named among the settings that are de
 
 test('every topic and queue setting has one row', (t) => {
   const page = topicSettingsPage().replace('| `overflow` | At a length limit |', '');
-  for (const name of [...TOPIC_SETTING_NAMES, ...QUEUE_SETTING_NAMES]) t.is(rowsFor(page, name), 1, name);
+  const names = [...TOPIC_SETTING_NAMES, ...QUEUE_SETTING_NAMES];
+  for (const name of names) t.is(rowsFor(page, name), names.filter((one) => one === name).length, name);
 });
 
 test('ranges are shown in the units of their setting', (t) => {
