@@ -10,7 +10,7 @@ import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.
 import { isReadOnly } from '../../../src/model/mirror/link.ts';
 import { keptRetention, RETENTION_SETTINGS, shorteningsOf } from '../../../src/model/shortened-retention.ts';
 import { isTiered, type Topic } from '../../../src/model/topic.ts';
-import { UNDO_DOCUMENTS } from '../../../src/model/undo.ts';
+import { UNDO_DOCUMENTS, undoEntries } from '../../../src/model/undo.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity } from '../contract.ts';
 
@@ -40,13 +40,13 @@ export class HiddenRecords {
 
   /**
    * Takes the topic and its entries from one state of the metadata, which the log's settings may lag behind. Returns false
-   * while the topic is unknown, and then nothing may expire.
+   * while a topic that may keep records is unknown, and then nothing may expire.
    */
   follow(): boolean {
     const { log, identity, metadata } = this.#owner;
     if (identity === null) return true;
     const topic = metadata.topic(identity.topic);
-    if (topic === undefined) return false;
+    if (topic === undefined) return this.#topic === undefined && undoEntries(metadata.documents).size === 0;
     const known = this.#topic;
     this.#topic = topic;
     const start = topic.hiddenBefore?.[identity.index] ?? 0;
