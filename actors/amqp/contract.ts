@@ -70,6 +70,8 @@ export interface TopologyCommand {
   readonly op: 'topology';
   readonly method: TopologyMethod;
   readonly serverNamed: boolean;
+  /** Set for an operator's purge or deletion: the id of its undo entry. */
+  readonly undo?: string | undefined;
   /**
    * Set for a declaration that overtakes messages of its connection. The answer has no reply unless it changes nothing, and
    * a queue's count can be told without waiting for them.

@@ -196,7 +196,9 @@ class BacklogCount {
     const span = backlog.indexed ? undefined : this.#spans.get(backlog.log);
     if (backlog.indexed || span === undefined) return count;
     const from = Math.max(span.begin, backlog.next);
-    this.#need(span.log, from);
+    this.#need(span.log, Math.max(span.begin, backlog.peek().position));
+    for (const [first, last] of backlog.returned?.ranges ?? [])
+      count += Math.max(0, Math.min(last + 1, span.before) - Math.max(first, span.begin));
     for (const hole of backlog.holes ?? []) if (hole >= from && hole < span.before) count--;
     return count + Math.max(0, span.before - from);
   }

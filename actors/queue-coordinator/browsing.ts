@@ -144,6 +144,8 @@ export interface Removal {
   readonly recheck: Recheck;
   /** Checked right before a message is removed. */
   mayRemove?(position: number): boolean;
+  /** The id of the undo entry that keeps the messages. */
+  readonly undo?: string | undefined;
 }
 
 /** Finishes messages, each atomically with its move. Reports the removed positions, and the fault that ended it early. */
@@ -218,7 +220,7 @@ export function removeMessages(
       if (message === 'end' || 'next' in message) continue;
       if (!window.backlog.indexed) {
         // Deleted records at the head would count as unfinished messages.
-        const { log, next } = window.backlog;
+        const { log, position: next } = window.backlog.peek();
         const head = next < position ? reader.lookup(log, next, waiter) : 'end';
         if (head === 'loading') return false;
         if (head !== 'end' && 'next' in head) window.skip(next, head.next - 1);
@@ -235,6 +237,7 @@ export function removeMessages(
       }
       if (failure !== null) break;
       if (removal.moveTo !== undefined && !move(removal.moveTo, message, waiter.wake)) return false;
+      if (removal.undo !== undefined) engine.keeper.keepOne(queue, removal.undo, entry, index?.shelf);
       queue.takeOut(position, index, 'acked', isFar);
       removed.push(position);
     }

@@ -38,7 +38,9 @@ import {
   type KeptPart,
   PROBE_COMMAND,
   PURGE_RETRY_MS,
+  RETURN_COMMAND,
   REVIEW_COMMAND,
+  type ReturnCommand,
 } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { checkResultsTopic } from './job-records.ts';
@@ -51,6 +53,7 @@ import type { Router } from './router.ts';
 import { settle } from './settling.ts';
 import { StoredCopies } from './stored-copies.ts';
 import { traceMessage } from './tracing.ts';
+import { Returns } from './undo/returns.ts';
 import { checkQueueRequest } from './validation.ts';
 
 type RequestOf<Name> = Extract<QueueRequest, { call: Name }>;
@@ -114,7 +117,10 @@ export class QueueCalls {
         'code' in result ? respond(result) : commit({ call: 'queueCommand', result }),
       );
     else if (name === KEPT_PART_COMMAND) commit({ call: 'queueCommand', result: this.#keptParts(command) });
-    else if (name === TRACE_COMMAND)
+    else if (name === RETURN_COMMAND) {
+      const result = new Returns(this.#engine, this.#router).run(command as ReturnCommand);
+      commit('code' in result ? result : { call: 'queueCommand', result });
+    } else if (name === TRACE_COMMAND)
       traceMessage(this.#engine, command as TracedMessage, (result) => commit({ call: 'queueCommand', result }));
     else if (extension === undefined)
       respond(fault('UNKNOWN_CALL', `the queue coordinator has no extension ${quoteShort(name)}`));
@@ -270,7 +276,28 @@ export class QueueCalls {
     return { ...queue.report(end, this.#engine.state.bindingsOf(queue)), ...(parkedReason && { parkedReason }) };
   }
 
+  /** Returns true if the request waits for its undo entry. It then starts again, without the id if no entry can be stored. */
+  #awaitsEntry(queue: Queue, request: SingleQueueRequest, caller: Caller, action: string): boolean {
+    const { keeper } = this.#engine;
+    const { undo: id, ...final } = request as SingleQueueRequest & { readonly undo?: string };
+    const isOpen = id === undefined || keeper.isOpen(id, queue);
+    if (isOpen === false) this.#locate(final as SingleQueueRequest, caller);
+    else if (isOpen === undefined)
+      keeper.open(queue, { id: id as string, action, principal: caller.principal }, (failure) =>
+        failure === null ? this.#locate(request, caller) : caller.respond(failure),
+      );
+    return isOpen !== true;
+  }
+
+  /** The reply waits until the undo entry has the count of the kept messages. */
+  #commitKept(undo: string | undefined, { commit }: Caller, reply: QueueReply | Fault): void {
+    if (undo === undefined) commit(reply);
+    else this.#engine.keeper.report(undo, () => commit(reply));
+  }
+
   #serve(queue: Queue, request: SingleQueueRequest, caller: Caller): void {
+    const removes = request.call === 'changeMessage' || request.call === 'removeMessages';
+    if (removes && this.#awaitsEntry(queue, request, caller, 'queue clean')) return;
     const { from, respond, commit } = caller;
     const { consumers } = this;
     const { call } = request;
@@ -334,19 +361,10 @@ export class QueueCalls {
         caughtUp((end) => ({ call, report: this.#report(queue, end) }));
         break;
       case 'purgeQueue':
-        this.#catchUp(queue, caller, (end) => {
-          if (request.validateOnly) commit({ call, count: 0 });
-          else if (queue.preparePurge()) commit({ call, count: queue.purge(end) });
-          else engine.client.after(PURGE_RETRY_MS, () => this.#administer(queue, request, caller));
-        });
+        this.#catchUp(queue, caller, (end) => this.#purge(queue, end, request, caller));
         break;
       case 'deleteQueue':
-        caughtUp((end) => {
-          const { ready, bindings } = this.#report(queue, end);
-          for (const topic of bindings) this.#router.unfollow(queue.id, topic);
-          engine.delete(queue);
-          return { call, count: ready };
-        });
+        this.#catchUp(queue, caller, (end) => this.#delete(queue, end, request, caller));
         break;
       case 'resetQueue':
         this.#reset(queue, request, caller);
@@ -377,6 +395,7 @@ export class QueueCalls {
           {
             positions: request.validateOnly ? [] : request.positions,
             moveTo: request.moveTo,
+            undo: request.moveTo === undefined ? request.undo : undefined,
             principal: caller.principal,
             recheck: caller.recheck,
           },
@@ -400,7 +419,41 @@ export class QueueCalls {
     }
   }
 
-  #reset(queue: Queue, { to, unfinished, advances, validateOnly }: RequestOf<'resetQueue'>, caller: Caller): void {
+  #purge(queue: Queue, end: number, request: RequestOf<'purgeQueue'>, caller: Caller): void {
+    const { client, keeper } = this.#engine;
+    const { ready, delayed, parked } = queue.report(end, []);
+    const undo = ready + delayed + parked > 0 ? request.undo : undefined;
+    if (request.validateOnly) caller.commit({ call: request.call, count: 0 });
+    else if (!queue.preparePurge()) client.after(PURGE_RETRY_MS, () => this.#administer(queue, request, caller));
+    else if (undo === undefined || !this.#awaitsEntry(queue, request, caller, 'queue purge')) {
+      if (undo !== undefined) keeper.keepAll(queue, { undo, end });
+      this.#commitKept(undo, caller, { call: request.call, count: queue.purge(end) });
+    }
+  }
+
+  #delete(queue: Queue, end: number, request: RequestOf<'deleteQueue'>, caller: Caller): void {
+    const engine = this.#engine;
+    const { call, undo } = request;
+    const { ready, bindings } = this.#report(queue, end);
+    if (this.#awaitsEntry(queue, request, caller, 'queue delete')) return;
+    if (undo !== undefined) {
+      const progressIn = (topic: TopicId) => {
+        const offsets = engine.client.topics
+          .get(topic)
+          ?.partitions.map((log) => this.#router.routedTo(queue.id, log) ?? 0);
+        const binding = engine.state.following.bindings.get(queue.id)?.get(topic);
+        return binding ? ([topic, offsets ?? [], binding] as const) : ([topic, offsets ?? []] as const);
+      };
+      const topics = queue.window.backlog.indexed && { topics: bindings.map(progressIn) };
+      engine.keeper.keepAll(queue, { undo, isWhole: true, ...topics });
+    }
+    for (const topic of bindings) this.#router.unfollow(queue.id, topic);
+    engine.delete(queue);
+    this.#commitKept(undo, caller, { call, count: ready });
+  }
+
+  #reset(queue: Queue, request: RequestOf<'resetQueue'>, caller: Caller): void {
+    const { to, unfinished, advances, validateOnly, undo } = request;
     const { respond, commit } = caller;
     const engine = this.#engine;
     const ref = queue.ref as PartitionQueueRef;
@@ -418,6 +471,8 @@ export class QueueCalls {
         // A request that arrives after the promotion would replace the adopted progress.
         if (unfinished && engine.client.metadata.topic(ref.topic)?.mirror?.state !== 'copying')
           return respond(fault('INVALID_REQUEST', `topic ${ref.topic} no longer follows a mirror`));
+        if (this.#awaitsEntry(queue, request, caller, 'queue reset')) return;
+        if (undo !== undefined) engine.keeper.keepAll(queue, { undo, isWhole: true });
         const kept = unfinished?.filter((offset) => offset < next) ?? [];
         this.consumers.cancelAcquires(queue);
         this.consumers.withholdUnsent(queue);
@@ -432,7 +487,11 @@ export class QueueCalls {
           if (fresh.ok && last > offset) fresh.value.window.skip(offset + 1, last);
         }
         if (fresh.ok && kept.length > 0) fresh.value.wake();
-        commit(fresh.ok ? { call: 'resetQueue', report: this.#report(fresh.value, end) } : fresh.fault);
+        this.#commitKept(
+          undo,
+          caller,
+          fresh.ok ? { call: 'resetQueue', report: this.#report(fresh.value, end) } : fresh.fault,
+        );
       });
     });
   }

@@ -28,6 +28,20 @@ export const COPIES_COMMAND = 'copies';
 /** In place of an extension's name: the command is a `BacklogQuery`, and the result its `Backlogs`. */
 export const BACKLOGS_COMMAND = 'backlogs';
 
+/** In place of an extension's name: the command is a {@link ReturnCommand}, and the result is {@link Returned}. */
+export const RETURN_COMMAND = 'return';
+
+/** Returns what the coordinator keeps for an undo entry. A deleted native queue is declared with `settings` and `runAs`. */
+export interface ReturnCommand {
+  readonly undo: string;
+  readonly validateOnly: boolean;
+  readonly settings?: Partial<QueueSettings>;
+  readonly runAs?: Principal;
+}
+
+/** Numbers of messages. `repeated` ones were finished after the action, and `skipped` ones before it. */
+export type Returned = Readonly<Record<'returned' | 'repeated' | 'skipped', number>>;
+
 /** From the controller, before it ends this epoch → `handedOver`, or the coordinator stops. See hand-over/departure.ts. */
 export interface HandOverRequest {
   readonly type: 'handOver';

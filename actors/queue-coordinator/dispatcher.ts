@@ -72,6 +72,7 @@ export class Dispatcher {
   }
 
   #visit(queue: Queue): void {
+    if (queue.kept) return void this.#engine.state.recharge(queue);
     if (this.#engine.state.has(queue) && !queue.isDormant) this.#serve(queue);
     else {
       this.#cancelTimer(queue);

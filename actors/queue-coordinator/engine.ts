@@ -46,6 +46,7 @@ import { Arrivals } from './hand-over/arrivals.ts';
 import { InterceptorGuard } from './interceptor-guard.ts';
 import { KeptTopics } from './kept-topics.ts';
 import { Selections } from './selections.ts';
+import { Keeper } from './undo/keeper.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
@@ -124,6 +125,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly turns: DeadLetterTurns;
   readonly pages: PageLoader = new PageLoader(this);
   readonly kept: KeptTopics = new KeptTopics(this);
+  readonly keeper: Keeper = new Keeper(this);
   readonly guard: InterceptorGuard;
   readonly deadLetters: DeadLetterWriter;
   readonly arrivals: Arrivals;
@@ -404,7 +406,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   /** @param own replaces the user of the dead letters that are still to be moved. */
   delete(queue: Queue, own?: DeadLetterTerms): void {
     if (!this.state.has(queue)) return;
-    if (queue.owesDeadLetters && !queue.transient && !this.isOrphaned(queue)) this.#leaveRemains(queue, own);
+    if (queue.kept) this.propose({ type: 'deleted', id: queue.id });
+    else if (queue.owesDeadLetters && !queue.transient && !this.isOrphaned(queue)) this.#leaveRemains(queue, own);
     else {
       if (queue.transient) this.state.apply({ type: 'deleted', id: queue.id });
       else this.propose({ type: 'deleted', id: queue.id, ...(this.isOrphaned(queue) && { isOrphaned: true }) });
@@ -430,8 +433,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   /** The queue's topic is deleted. The remains of an AMQP queue would create that of their virtual host again. */
-  isOrphaned({ ref, remains, extension, settings }: Queue): boolean {
-    const topic = 'topic' in ref ? ref.topic : remains && extension && settings.deadLetterTopic;
+  isOrphaned({ ref, remains, extension, settings, kept }: Queue): boolean {
+    const topic = 'topic' in ref ? ref.topic : kept ? undefined : remains && extension && settings.deadLetterTopic;
     return (
       topic !== undefined &&
       this.client.topics.get(topic) === undefined &&

@@ -41,6 +41,7 @@ import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { WithServices } from '../requests/request-context.ts';
 import type { Arrivals } from './hand-over/arrivals.ts';
 import type { Selections, Selector } from './selections.ts';
+import type { Keeper } from './undo/keeper.ts';
 
 export interface QueueHandle {
   /** Set it if the extension itself consumes the queue, and logs the results. Its changes then share later writes. */
@@ -158,6 +159,7 @@ export interface ExtensionHost<Entry = unknown> {
   /** For requests to other actors. */
   readonly tracker: RequestTracker;
   readonly features: StoredFeatures;
+  readonly keeper: Pick<Keeper, 'store' | 'forget'>;
   readonly arrivals: Pick<Arrivals, 'expect' | 'forget'>;
   readonly selections: Pick<Selections, 'accept' | 'drop' | 'wake' | 'epochOf' | 'demandedIn' | 'isShared'>;
   readonly topics: {
@@ -217,6 +219,8 @@ export interface ExtensionHost<Entry = unknown> {
   /** Creates a queue or changes its settings. */
   declare(ref: IndexedQueueRef, settings: Partial<QueueSettings>, options?: DeclareOptions): Result<QueueHandle>;
   delete(queue: QueueHandle, deadLetters?: DeadLetterTerms): void;
+  /** Call right before an operator's purge or deletion, with the id of its undo entry. */
+  keep(queue: QueueHandle, undo: string | undefined, isDeletion: boolean): void;
   /** Reads unfinished messages from a position on, without leasing them. */
   peek(queue: QueueHandle, from: number, messagesMax: number, then: (messages: Result<Delivery[]>) => void): void;
   /** Null if the record no longer exists. */

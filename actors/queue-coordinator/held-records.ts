@@ -80,12 +80,7 @@ export class HeldRecords {
     for (const { entry } of window.slots) this.#addEntry(entry);
     for (const { pieces } of window.indexes) for (const piece of pieces) this.#addPiece(queue, piece);
     if (backlog.indexed || backlog.log !== this.#log) return;
-    let next = backlog.next;
-    for (const hole of [...(backlog.holes ?? [])].sort((a, b) => a - b)) {
-      hold(this.#held, next, hole);
-      next = Math.max(next, hole + 1);
-    }
-    hold(this.#held, next, before);
+    for (const [first, last] of backlog.rangesUpTo(before)) hold(this.#held, first, last + 1);
   }
 
   #addEntry({ log, logOffset }: IndexEntry): void {

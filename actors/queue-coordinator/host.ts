@@ -18,6 +18,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     tracker,
     topics,
     features: engine.features,
+    keeper: engine.keeper,
     arrivals: engine.arrivals,
     selections: engine.selections,
     init,
@@ -55,6 +56,11 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     queues: () => [...state.visible()].filter(({ extension }) => extension === name),
     declare: (ref, settings, options) => engine.declare(ref, settings, options),
     delete: (queue, deadLetters) => engine.delete(queue as Queue, deadLetters),
+    keep(queue, undo, isDeletion) {
+      if (undo === undefined || (queue as Queue).window.length === 0) return;
+      engine.keeper.keepAll(queue as Queue, { undo, ...(isDeletion && { isWhole: true }) });
+      engine.keeper.report(undo);
+    },
     peek: (queue, from, messagesMax, then) =>
       peek(engine, queue as Queue, from, messagesMax, (messages) => then(ok(messages))),
     read: (location, then) => engine.reader.read(location, (message) => then(ok(message))),

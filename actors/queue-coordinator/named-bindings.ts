@@ -33,9 +33,10 @@ export class NamedBindings {
     const topic = client.topics.get(id);
     for (const [old, binding] of state.following.bindings.get(queue) ?? [])
       if (binding.name === topic?.name && old < id) this.#rebind(queue, old, topic, binding);
+    const isWhole = since === 0 && !state.followers.get(id)?.has(queue);
     const follow = (): void =>
       this.#router.follow(queue, [id], (failure) => {
-        if (failure === null) this.#remember(queue, id, runAsOf(security, principal));
+        if (failure === null) this.#remember(queue, id, runAsOf(security, principal), isWhole);
         then(failure);
       });
     if (since === undefined || topic === undefined || state.followers.get(id)?.has(queue)) follow();
@@ -103,13 +104,14 @@ export class NamedBindings {
     this.#forget(follower, old);
   }
 
-  #remember(follower: Follower, topic: TopicId, user: Principal | undefined): void {
+  #remember(follower: Follower, topic: TopicId, user: Principal | undefined, isNewAndWhole = false): void {
     const { client, state, security } = this.#engine;
     const { name } = client.topics.get(topic) as Topic;
     const known = state.following.bindings.get(follower)?.get(topic);
     const runAs = known?.runAs ? addDeclarer(security, known.runAs, user, [onTopic('read', name)]) : user;
+    const whole = (isNewAndWhole || known?.isWhole) && { isWhole: true as const };
     if (known === undefined || runAs !== undefined)
-      this.#engine.propose({ type: 'followed', topic, follower, binding: { name, ...(runAs && { runAs }) } });
+      this.#engine.propose({ type: 'followed', topic, follower, binding: { name, ...(runAs && { runAs }), ...whole } });
   }
 
   #forget(follower: Follower, topic: TopicId): void {

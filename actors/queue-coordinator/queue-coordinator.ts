@@ -314,6 +314,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     engine.pages.refreshStale();
     router.start();
     calls.bindings.start();
+    engine.keeper.start();
     eraseHistoryInRounds(engine, this.#log);
     for (const extension of engine.extensions.values()) extension.loaded?.();
     // These may have overtaken requests that the predecessor's node has refused.

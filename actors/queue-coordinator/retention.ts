@@ -68,6 +68,9 @@ export class Retention {
         pages.refreshStale();
         queue.wake();
       }
+      // A deleted queue would also get the records that have arrived since.
+      for (const [id, offsets] of queue.kept?.topics ?? [])
+        if (id === topic?.id) usage.lowest = Math.min(usage.lowest, offsets[topic.partitions.indexOf(log)] ?? 0);
       if (usage.lowest < end && isRevoked(queue)) continue;
       let { dropBefore } = query;
       const kept = queue.settings.deadLetterTopic === '' ? Math.max(usage.lowest, dropBefore) : usage.lowest;
@@ -81,7 +84,11 @@ export class Retention {
       else if (usage.lowest < dropBefore && queue.remains === undefined)
         this.#evict(queue, { log, before: dropBefore });
       lowest = Math.min(lowest, usage.lowest);
-      if (usage.lowest < counted && !(topic && extensions.get(queue.extension ?? '')?.hasOwnLimit?.(queue, topic)))
+      if (
+        usage.lowest < counted &&
+        !queue.kept &&
+        !(topic && extensions.get(queue.extension ?? '')?.hasOwnLimit?.(queue, topic))
+      )
         counted = usage.lowest;
       if (kept < before && isRelocatable(queue, log)) queue.window.measure({ log, before }, expired);
     }

@@ -36,7 +36,7 @@ export class StoredCopies {
     for (const queue of state.queues.values()) {
       const { window, settings } = queue;
       const usage = { lowest: 0, bytes: 0 };
-      if (window.backlog.indexed && !settings.jobs) window.measure(RELOCATED, usage);
+      if (window.backlog.indexed && !settings.jobs && !queue.kept) window.measure(RELOCATED, usage);
       const topic = usage.bytes > 0 ? this.#topicOf(queue) : undefined;
       if (topic === undefined) continue;
       const add = (offset: number, bytes: number): void => {

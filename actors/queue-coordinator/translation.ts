@@ -259,9 +259,9 @@ class QueueRewriter {
   *#page(page: Page): Task<Page | null> {
     const { codec } = this.#engine.init;
     const stored = yield* this.#locations.readPage(page.offset);
-    const found = stored && (codec.decode(stored) as PageRecord);
-    if (found?.[1] !== page.position) throw new TranslationError(`the index page at offset ${page.offset} is missing`);
-    const run = yield* this.#pieces(page.unfold(found[2]));
+    const found = stored && page.piecesIn(codec.decode(stored) as PageRecord);
+    if (!found) throw new TranslationError(`the index page at offset ${page.offset} is missing`);
+    const run = yield* this.#pieces(found);
     if (run[0] === undefined) return null;
     const value = codec.encode([this.#id, run[0].position, run.map((piece) => piece.stored())] satisfies PageRecord);
     const offset = yield* this.#locations.appendPage(value);

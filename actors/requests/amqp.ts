@@ -124,13 +124,14 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
     else if (vhost === undefined || (vhost.deleting && action !== 'clear'))
       respond(ok({ error: { replyCode: 404, replyText: `NOT_FOUND - no vhost '${name}'` } }));
     else {
-      const { validateOnly } = request;
+      const { validateOnly, undo } = request;
       const command = {
         op: 'manage',
         vhost: name,
         principal,
         action: checked.value,
         ...(validateOnly && { validateOnly }),
+        ...(undo && { undo }),
       };
       const ask = (): void =>
         askCoordinator(

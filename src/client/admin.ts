@@ -33,7 +33,7 @@ import type { TopicPartition } from './message.ts';
 import { MirrorAdmin } from './mirrors.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
-import { type UndoField, undoing } from './operations/undo.ts';
+import { type UndoField, undoing } from './operations/operation.ts';
 import { advice, CALL_OPTIONS, callOptions, checkOptions } from './option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from './position.ts';
 import { DeadLetters } from './queue/dead-letters.ts';

@@ -3,10 +3,12 @@
  * records or a purged queue. Whatever keeps such a thing releases it once the entry is gone.
  */
 
+import type { Fault } from './faults.ts';
 import { supports } from './features.ts';
 import type { PartitionIndex, TopicId } from './ids.ts';
 import type { Effect } from './impact.ts';
 import type { Documents } from './metadata/documents.ts';
+import type { QueueDefinition } from './named-queue.ts';
 import type { TopicSettings } from './topic.ts';
 import type { DefaultsChange } from './topic-defaults.ts';
 
@@ -55,8 +57,27 @@ export interface RetentionUndo extends UndoBase {
   readonly dropped: readonly Effect[];
 }
 
+/** What one queue coordinator keeps for an entry. The names decide who may undo. */
+export interface QueueShare {
+  readonly queues: readonly string[];
+  readonly topics: readonly TopicId[];
+  readonly messages?: number;
+  readonly bytes?: number;
+}
+
 export interface QueueUndo extends UndoBase {
   readonly kind: 'queue';
+  /** By the id of the coordinator's state log. */
+  readonly shares: Readonly<Record<number, QueueShare>>;
+  /** Of a deleted native queue. */
+  readonly definition?: QueueDefinition;
+  /** `deleted` has the definition and the bindings, for the virtual host's primary. */
+  readonly amqp?: {
+    readonly vhost: string;
+    readonly queue: string;
+    readonly declarer?: string;
+    readonly deleted?: unknown;
+  };
 }
 
 /** An offset of -1 stands for a partition in which the group had none. */
@@ -73,6 +94,9 @@ export interface OffsetsUndo extends UndoBase {
 }
 
 export type UndoEntry = TopicUndo | RetentionUndo | QueueUndo | OffsetsUndo;
+
+/** Whether an action goes ahead without an entry that could not be stored. After a passing failure, it is refused instead. */
+export const mayProceedUnkept = ({ code, retryable }: Fault): boolean => code === 'DISK_FULL' || !retryable;
 
 /** Eight hexadecimal digits of a random UUID. */
 export const newUndoId = (uuid: string): string => uuid.replaceAll('-', '').slice(0, 8);

@@ -9,7 +9,7 @@ import type { QueueRef, QueueSettings } from '../model/queue.ts';
 import type { SessionOutcome, SessionStep, ShareGroupReport, ShareHeartbeat } from '../model/share-group.ts';
 import type { AcquireReply, AcquireRequest } from './queues.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
-import type { ValidateOnly } from './validate-only.ts';
+import type { KeptForUndo, ValidateOnly } from './validate-only.ts';
 
 /** Changes a definition, applies it to all parts of the queue, and adds topics. Idempotent. */
 export interface DefineQueueRequest {
@@ -87,7 +87,7 @@ export type NamedQueueRequest =
   /** Lists the created queues, and on request the `unused` definitions. With `name`, returns exactly that definition. */
   | { readonly call: 'queueDefinitions'; readonly name?: string; readonly unused?: boolean }
   /** Deletes the definition and the state of all parts. */
-  | ({ readonly call: 'dropQueue'; readonly name: string } & ValidateOnly);
+  | ({ readonly call: 'dropQueue'; readonly name: string } & ValidateOnly & KeptForUndo);
 
 export type NamedQueueReply =
   | { readonly call: 'defineQueue'; readonly definition: QueueDefinition }

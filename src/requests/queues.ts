@@ -17,7 +17,7 @@ import type {
   Settlement,
 } from '../model/queue.ts';
 import type { OffsetAt } from './topic-id-partition.ts';
-import type { ValidateOnly } from './validate-only.ts';
+import type { KeptForUndo, ValidateOnly } from './validate-only.ts';
 
 export interface QueueDeclaration {
   /** Merged into the settings of an existing queue. `ordered` and `priorityMax` cannot change. */
@@ -116,7 +116,7 @@ export interface BrowseRequest extends Call<'browseQueue'> {
  * Cancels a message, or makes it ready now. `remove` spares a running one, and leaves no record of a job. The message is
  * named by its position, or in a job queue by its id.
  */
-export interface ChangeMessageRequest extends Call<'changeMessage'> {
+export interface ChangeMessageRequest extends Call<'changeMessage'>, KeptForUndo {
   readonly action: 'cancel' | 'retry' | 'remove';
   readonly position?: number;
   readonly id?: string;
@@ -179,9 +179,9 @@ export type SingleQueueRequest =
   /** Also trims an outcome queue. Only the coordinator of its job queue gives `keep`. */
   | (Call<'declareQueue'> & QueueDeclaration & { readonly keep?: KeepLimits })
   | Call<'describeQueue'>
-  | Call<'deleteQueue'>
+  | (Call<'deleteQueue'> & KeptForUndo)
   /** Drops all messages that are not leased. */
-  | (Call<'purgeQueue'> & ValidateOnly)
+  | (Call<'purgeQueue'> & ValidateOnly & KeptForUndo)
   /**
    * Restarts a partition queue at another offset and voids its leases.
    * Only a mirror gives `unfinished`: the ascending offsets before `to` that stay.
@@ -189,6 +189,7 @@ export type SingleQueueRequest =
    * The request has no effect on a queue with another id, which has been reset since. Release 0.4.0 ignores the field.
    */
   | (Call<'resetQueue'> &
+      KeptForUndo &
       ValidateOnly & {
         readonly to: OffsetAt | number;
         readonly unfinished?: readonly number[];
@@ -198,7 +199,9 @@ export type SingleQueueRequest =
   /** Lists unfinished messages from a position on, without leasing them. An empty list marks the end. */
   | (Call<'peekQueue'> & { readonly from: number; readonly messagesMax: number })
   /** Finishes messages whatever their state, like an ack. See {@link SettleRequest.moveTo}. */
-  | (Call<'removeMessages'> & ValidateOnly & { readonly positions: readonly number[]; readonly moveTo?: string })
+  | (Call<'removeMessages'> &
+      ValidateOnly &
+      KeptForUndo & { readonly positions: readonly number[]; readonly moveTo?: string })
   /** A bound native indexed queue receives every later record of the topic, or those from the timestamp `since` on. */
   | (Call<'bind'> & { readonly topic: TopicId; readonly since?: number })
   | (Call<'unbind'> & { readonly topic: TopicId })

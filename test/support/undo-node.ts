@@ -1,4 +1,7 @@
 /** A node with accounts, and the ways in which an operator reaches it, for the tests of undo. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
@@ -8,7 +11,14 @@ import { PASSWORD, rule } from './secure-node.ts';
 import { type NodeOptions, startNode } from './start.ts';
 
 export async function undoNode(options: NodeOptions = {}) {
+  const data = mkdtempSync(join(tmpdir(), 'callboard-undo-'));
   const node = await startNode({
+    data,
+    'native.port': 0,
+    'kafka.port': 0,
+    'admin.port': 0,
+    'mqtt.port': 0,
+    'rocketmq.enabled': false,
     'topics.partitions': 1,
     'log.level': 'error',
     'auth.enabled': true,
@@ -47,6 +57,10 @@ export async function undoNode(options: NodeOptions = {}) {
       await client.access().addUser(name, { password: PASSWORD, signingKey: PASSWORD });
       await client.access().addRules(rights.map((right) => rule(name, right)));
     },
-    stop: () => client.close().finally(node.stop),
+    stop: () =>
+      client
+        .close()
+        .finally(node.stop)
+        .finally(() => rmSync(data, { recursive: true })),
   };
 }

@@ -37,6 +37,7 @@ import { Secondary, type SecondaryRecord } from './secondary.ts';
 import { NO_SESSION, Session, type SessionNote, unlessFailed } from './session.ts';
 import { Sources, type SourcesRecord } from './sources.ts';
 import type { PeerCommand } from './sync.ts';
+import { type ReviveCommand, revive } from './undo.ts';
 import type { AmqpQueue, DeadLetterSource, Reconfiguring, VirtualHost } from './virtual-host.ts';
 
 type RoleRecord = HistoryRecord | SecondaryRecord;
@@ -46,7 +47,7 @@ export type AmqpRecord =
   | Reconfiguring
   | (RoleRecord & { readonly vhost: string })
   | { readonly type: 'started'; readonly at: number };
-type Command = AttachCommand | RejoinCommand | SessionCommand | PeerCommand | AmqpQuery;
+type Command = AttachCommand | RejoinCommand | SessionCommand | PeerCommand | AmqpQuery | ReviveCommand;
 type Respond = (result: Result<unknown>) => void;
 
 /** After a failover, connections have this long to reclaim their exclusive and auto-delete queues. */
@@ -160,6 +161,9 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       case 'manage':
         if (this.#startedAt === null && command.action.action !== 'report') this.#logStart();
         manage(this.#role(command.vhost), command, from, respond);
+        break;
+      case 'revive':
+        revive(this.#role(command.vhost) as Primary, command, respond);
         break;
       case 'detach':
         this.#detach(from, respond);

@@ -13,12 +13,14 @@ import type {
 import { policyScope } from '../../../src/model/amqp/mapping.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { newUndoId, undoEntry } from '../../../src/model/undo.ts';
 import { AmqpError, type Reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
 import { checkShort, propertiesFromJson, propertiesToJson, tableFromJson } from '../../../src/protocols/amqp/json.ts';
 import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import { checkPolicy, Policies } from '../../../src/protocols/amqp/policies.ts';
 import { bufferOf } from '../../../src/protocols/amqp/wire.ts';
 import { gather } from '../../messaging/gather.ts';
+import { freshUuid } from '../../uuid.ts';
 import { type Answer, REPLY_TO, type SettledRange, STATUS, type TopologyMethod } from '../contract.ts';
 import { Client } from './client.ts';
 import { inSteps } from './in-steps.ts';
@@ -28,6 +30,7 @@ import type { Role } from './role.ts';
 import { Session, unlessFailed } from './session.ts';
 import { askPeer, type ManageCommand } from './sync.ts';
 import { checkRemoval, requireUpgraded } from './topology.ts';
+import { storeEntry } from './undo.ts';
 
 type Respond<T = unknown> = (result: Result<T>) => void;
 type Action<Name> = ManagementAction & { readonly action: Name };
@@ -68,7 +71,7 @@ export function manage(role: Role, command: ManageCommand, from: Address, respon
   else if (action.action === 'change' && command.validateOnly)
     role.whenReady(unlessFailed(finish, () => finish(ok(action.changes.map((one) => validate(session.client, one))))));
   else if (action.action === 'change')
-    role.whenReady(unlessFailed(finish, () => changeAll(session, action.changes, finish)));
+    role.whenReady(unlessFailed(finish, () => changeAll(session, action.changes, command.undo, finish)));
   else attempt(() => clear(role, finish))();
 }
 
@@ -78,7 +81,12 @@ function clear(role: Role, finish: Respond): void {
   inSteps(environment.host, vhost.clear(), () => role.whenSettled(unlessFailed(finish, () => finish(ok({})))));
 }
 
-function changeAll(session: Session, changes: readonly AmqpChange[], respond: Respond<ChangeOutcome[]>): void {
+function changeAll(
+  session: Session,
+  changes: readonly AmqpChange[],
+  undo: string | undefined,
+  respond: Respond<ChangeOutcome[]>,
+): void {
   const settle = gather<Result<ChangeOutcome>>(changes.length, (results) =>
     respond(
       (results.find((result) => !result.ok) as Result<never>) ??
@@ -87,7 +95,7 @@ function changeAll(session: Session, changes: readonly AmqpChange[], respond: Re
   );
   for (const [index, change] of changes.entries())
     try {
-      execute(session, change, (result) => settle(index, result));
+      execute(session, change, changes.length === 1 ? undo : undefined, (result) => settle(index, result));
     } catch (error) {
       settle(index, ok({ error: reasonOf(error) }));
     }
@@ -106,7 +114,12 @@ function validate(client: Client, change: AmqpChange): ChangeOutcome {
 }
 
 /** @throws AmqpError before it has started anything. */
-function execute(session: Session, change: AmqpChange, respond: Respond<ChangeOutcome>): void {
+function execute(
+  session: Session,
+  change: AmqpChange,
+  undo: string | undefined,
+  respond: Respond<ChangeOutcome>,
+): void {
   const { client } = session;
   if (change.change === 'policy' || change.change === 'deletePolicy') {
     const existed = changePolicy(client, change);
@@ -114,9 +127,26 @@ function execute(session: Session, change: AmqpChange, respond: Respond<ChangeOu
     return;
   }
   const [method, outcome] = methodOf(client, change);
-  session.handle({ op: 'topology', method, serverNamed: false }, (answer) => {
-    if (!answer.ok) respond(answer);
-    else respond(ok(answer.value.error === undefined ? outcome : { error: answer.value.error }));
+  const { host, metadata } = client.environment;
+  /** @param isNew no earlier attempt has kept anything for the entry. */
+  const run = (kept?: string, isNew = false): void =>
+    session.handle({ op: 'topology', method, serverNamed: false, undo: kept }, (answer) => {
+      if (!answer.ok) return respond(answer);
+      const { error, reply } = answer.value;
+      const finish = (): void => respond(ok(error === undefined ? outcome : { error }));
+      const isUnused = error !== undefined || (reply?.name === 'queue.purge-ok' && reply.messageCount === 0);
+      if (kept !== undefined && isNew && isUnused) host.keeper.forget([kept], finish);
+      else finish();
+    });
+  const removes = method.name === 'queue.purge' || method.name === 'queue.delete';
+  const queue = removes ? client.vhost.queues.get(method.queue) : undefined;
+  if (queue === undefined || 'error' in validate(client, { ...change, ifEmpty: false, ifUnused: false } as AmqpChange))
+    return void run();
+  const id = undo ?? newUndoId(freshUuid(host.context.random));
+  const isNew = undoEntry(metadata.documents, id) === undefined;
+  storeEntry(client, queue, id, method.name === 'queue.delete', (isStored, failure) => {
+    if (failure !== null) respond({ ok: false, fault: failure });
+    else run(isStored ? id : undefined, isNew);
   });
 }
 

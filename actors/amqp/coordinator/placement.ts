@@ -1,6 +1,9 @@
 /** Chooses the coordinators of a virtual host, and the one that holds a new queue. */
+
 import { id, type PartitionId } from '../../../src/model/ids.ts';
+import type { Documents } from '../../../src/model/metadata/documents.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
+import { type QueueUndo, undoEntries } from '../../../src/model/undo.ts';
 import { rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
 import { REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';
@@ -48,4 +51,13 @@ export function placeQueue(
   const least = all[0] as PartitionId;
   const chosen = all.find((log) => sizeOf(log) < IMBALANCE_MAX * sizeOf(least) && isNear(log)) ?? least;
   return chosen === primary ? undefined : chosen;
+}
+
+export const coordinatorIn = ({ shares }: QueueUndo): PartitionId => Number(Object.keys(shares)[0]) as PartitionId;
+
+/** A queue's entries mean something only to their coordinator, so a new queue of the name has to go there too. */
+export function coordinatorKeeping(documents: Documents, vhost: string, name: string): PartitionId | undefined {
+  for (const entry of undoEntries(documents).values())
+    if (entry.kind === 'queue' && entry.amqp?.queue === name && entry.amqp.vhost === vhost) return coordinatorIn(entry);
+  return undefined;
 }

@@ -1,4 +1,5 @@
 /** The coordinator that owns the topology of a virtual host, and keeps the secondaries in step with its routing. */
+
 import type { Address } from '../../../runtime/actor.ts';
 import { shardInName } from '../../../runtime/address.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
@@ -7,7 +8,7 @@ import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { parallelismOf } from '../../../src/model/ordered-topics.ts';
 import { QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
-import { overflowsAsDeadLetters } from '../../../src/protocols/amqp/arguments.ts';
+import { overflowsAsDeadLetters, rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { gather } from '../../messaging/gather.ts';
 import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
@@ -18,7 +19,7 @@ import type { Environment } from './environment.ts';
 import { HeldMessages } from './held-messages.ts';
 import { History, type HistoryRecord } from './history.ts';
 import { Peer, type PeerOwner } from './peer.ts';
-import { furtherCoordinators, placeQueue } from './placement.ts';
+import { coordinatorKeeping, furtherCoordinators, placeQueue } from './placement.ts';
 import { type Done, Role } from './role.ts';
 import {
   askPeer,
@@ -121,8 +122,12 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   place(definition: QueueDefinition, consumer: Address | null): PartitionId | undefined {
     const { host, metadata } = this.environment;
     const following = this.#peers.filter(({ state }) => state.follows.length > 0).map(({ log }) => log);
+    const args = this.vhost.argumentsOf(definition);
+    const keeping = coordinatorKeeping(metadata.documents, this.vhost.name, definition.name);
+    if (keeping === host.log) return undefined;
+    if (keeping !== undefined && this.secondaries.includes(keeping) && !rejectsPublishes(args)) return keeping;
     return placeQueue(
-      { ...definition, args: this.vhost.argumentsOf(definition) },
+      { ...definition, args },
       host.log,
       following,
       this.vhost.sizes,
@@ -353,7 +358,11 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     queues: readonly AmqpQueue[],
     action: QueueAction,
     then: (counts: Result<readonly QueueCounts[]>) => void,
-    { deadline = this.environment.host.context.monotonic() + UNAVAILABLE_MS_MAX, isAllowed = (): boolean => true } = {},
+    {
+      deadline = this.environment.host.context.monotonic() + UNAVAILABLE_MS_MAX,
+      isAllowed = (): boolean => true,
+      undo = '',
+    } = {},
   ): void {
     const { host } = this.environment;
     const { vhost } = this;
@@ -361,7 +370,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     const exists = (queue: AmqpQueue): boolean => vhost.queues.get(queue.definition.name) === queue;
     const answered = (counts: Result<readonly QueueCounts[]>): void => {
       if (!counts.ok && host.context.monotonic() < deadline)
-        return void host.after(RETRY_MS, () => this.inspect(queues, action, then, { deadline, isAllowed }));
+        return void host.after(RETRY_MS, () => this.inspect(queues, action, then, { deadline, isAllowed, undo }));
       for (const [index, queue] of queues.entries())
         if (counts.ok && counts.value[index]?.abandoned && exists(queue)) vhost.deleteQueue(queue);
       then(counts);
@@ -372,7 +381,12 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
       else if (!queues.some(exists) || !isAllowed()) then(ok([]));
       else {
         const names = queues.map(({ definition }) => definition.name);
-        askPeer(this.environment, log, { op: 'inspect', vhost: vhost.name, queues: names, action }, answered);
+        askPeer(
+          this.environment,
+          log,
+          { op: 'inspect', vhost: vhost.name, queues: names, action, ...(undo && { undo }) },
+          answered,
+        );
       }
     });
   }

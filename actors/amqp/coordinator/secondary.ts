@@ -186,8 +186,12 @@ export class Secondary extends Role<SecondaryRecord> {
 
   /** The deletion of a queue must free its memory, although routing needs that memory to reach the step. */
   #purgeDeleted(): void {
-    for (const { change } of this.#steps)
-      if (change.type === 'queueDeleted') this.vhost.queues.get(change.name)?.handle?.purge();
+    for (const { change } of this.#steps) {
+      if (change.type !== 'queueDeleted') continue;
+      const handle = this.vhost.queues.get(change.name)?.handle;
+      if (handle?.ready) this.environment.host.keep(handle, change.undo, false);
+      handle?.purge();
+    }
   }
 
   #answer(stalled: boolean): void {
@@ -262,7 +266,7 @@ export class Secondary extends Role<SecondaryRecord> {
     this.vhost.queues.get(queue)?.handle?.wake();
   }
 
-  inspect({ queues, action }: InspectCommand, respond: (answer: Result<QueueCounts[]>) => void): void {
+  inspect({ queues, action, undo }: InspectCommand, respond: (answer: Result<QueueCounts[]>) => void): void {
     if (!this.#isCaughtUp) {
       respond(failed('UNAVAILABLE', `a coordinator of vhost '${this.vhost.name}' is starting`));
       return;
@@ -276,6 +280,7 @@ export class Secondary extends Role<SecondaryRecord> {
       if (queue === undefined || !isLocal(queue)) return NO_COUNTS;
       if (action === 'touch') this.vhost.touch(queue);
       if (action === 'count') return this.vhost.statisticsOf(queue);
+      if (action === 'purge') this.environment.host.keep(queue.handle, undo, false);
       return action === 'purge' ? { ...countsOf(queue), ready: queue.handle.purge() } : countsOf(queue);
     });
     if (action === 'purge') this.environment.host.whenCommitted(() => respond(ok(counts)));

@@ -268,7 +268,10 @@ export class Session {
         counts.ok
           ? this.#attempt(command, respond, counts.value[0] && { ...NO_COUNTS, ...counts.value[0], queue, arrivals })
           : respond(counts),
-      { isAllowed: () => action !== 'purge' || this.client.mayRead(queue) },
+      {
+        isAllowed: () => action !== 'purge' || this.client.mayRead(queue),
+        ...(command.undo && { undo: command.undo }),
+      },
     );
   }
 

@@ -88,6 +88,8 @@ export interface InspectCommand {
   readonly vhost: string;
   readonly queues: readonly string[];
   readonly action: QueueAction;
+  /** The id of the undo entry that keeps what a purge drops. */
+  readonly undo?: string;
 }
 
 /** Primary to secondary, without a response: a get or consume for this queue is about to arrive. */
@@ -123,6 +125,8 @@ export interface ManageCommand {
   readonly action: ManagementAction;
   /** The changes are only checked. */
   readonly validateOnly?: true;
+  /** The id for the undo entry of a single purge or deletion. By default the primary chooses one. */
+  readonly undo?: string;
 }
 
 export type PeerCommand = SyncCommand | InspectCommand | ExpectCommand | AbandonCommand | WakeCommand | ManageCommand;

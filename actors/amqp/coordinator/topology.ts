@@ -97,7 +97,7 @@ export function requireUpgraded({ environment }: Client, feature: Feature): void
 /** Returns the reply, or throws an {@link AmqpError}. Null tells a method that overtakes messages to wait for them. */
 export function executeTopology(
   client: Client,
-  { method, serverNamed, overtakes }: TopologyCommand,
+  { method, serverNamed, overtakes, undo }: TopologyCommand,
   inspected?: Inspected,
 ): Method | Inspection | null {
   if (overtakes !== undefined && dependsOnRouting(client.vhost, { op: 'topology', method, serverNamed })) return null;
@@ -116,9 +116,9 @@ export function executeTopology(
       if (overtakes !== undefined) return answerAhead(client, method, overtakes, inspected);
       return answerDeclare(client, method, serverNamed, inspected);
     case 'queue.delete':
-      return deleteQueue(client, method, inspected);
+      return deleteQueue(client, method, undo, inspected);
     case 'queue.purge':
-      return purgeQueue(client, method, inspected);
+      return purgeQueue(client, method, undo, inspected);
     default:
       changeBinding(client, method);
       return { name: `${method.name}-ok` };
@@ -353,7 +353,12 @@ function checkReplicas(client: Client, wanted: number, subject: string): void {
   );
 }
 
-function deleteQueue(client: Client, method: Method<'queue.delete'>, inspected?: Inspected): Method | Inspection {
+function deleteQueue(
+  client: Client,
+  method: Method<'queue.delete'>,
+  undo?: string,
+  inspected?: Inspected,
+): Method | Inspection {
   const { vhost } = client;
   const name = method.queue;
   checkRemoval(client, method);
@@ -366,17 +371,23 @@ function deleteQueue(client: Client, method: Method<'queue.delete'>, inspected?:
     throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} not empty`);
   if (method.ifUnused && counts.consumers > 0)
     throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} in use`);
-  vhost.deleteQueue(queue);
+  vhost.deleteQueue(queue, undo);
   if (queue.definition.durable) client.audit(method.name, 'queue', name);
   return { name: 'queue.delete-ok', messageCount: counts.ready };
 }
 
-function purgeQueue(client: Client, method: Method<'queue.purge'>, inspected?: Inspected): Method | Inspection {
+function purgeQueue(
+  client: Client,
+  method: Method<'queue.purge'>,
+  undo?: string,
+  inspected?: Inspected,
+): Method | Inspection {
   // A purge that a secondary has done is not refused afterwards.
   if (inspected === undefined || inspected.queue !== client.vhost.queues.get(method.queue))
     checkRemoval(client, method);
   const queue = client.queue(method.queue);
   if (queue.handle?.preparePurge() === false) return { queue, action: 'purge' };
+  if (queue.handle !== null) client.environment.host.keep(queue.handle, undo, false);
   const messageCount = queue.handle?.purge() ?? (inspected?.queue === queue ? inspected.ready : undefined);
   if (messageCount === undefined) return { queue, action: 'purge' };
   client.primary.held.drop(method.queue);

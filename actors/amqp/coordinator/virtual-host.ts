@@ -79,7 +79,7 @@ export interface Placement {
 export type Change =
   | { readonly type: 'exchange'; readonly definition: ExchangeDefinition }
   | { readonly type: 'queue'; readonly definition: QueueDefinition; readonly id: number; readonly remote?: Placement }
-  | { readonly type: 'exchangeDeleted' | 'queueDeleted'; readonly name: string }
+  | { readonly type: 'exchangeDeleted' | 'queueDeleted'; readonly name: string; readonly undo?: string }
   | { readonly type: 'bound' | 'unbound'; readonly binding: Binding }
   /** Null deletes the policy. `topic` is that of the virtual host. */
   | {
@@ -441,9 +441,9 @@ export class VirtualHost {
     this.#autoDeleteSources(removed);
   }
 
-  deleteQueue(queue: AmqpQueue): void {
+  deleteQueue(queue: AmqpQueue, undo?: string): void {
     const removed = [...queue.incoming];
-    this.execute({ type: 'queueDeleted', name: queue.definition.name });
+    this.execute({ type: 'queueDeleted', name: queue.definition.name, ...(undo && { undo }) });
     this.#autoDeleteSources(removed);
   }
 
@@ -460,6 +460,7 @@ export class VirtualHost {
       this.touch(this.queuesById.get(id) as LocalQueue);
     } else this.#owner.propose(change);
     if (deleted === undefined || !isLocal(deleted)) return;
+    if (change.type === 'queueDeleted') this.#host.keep(deleted.handle, change.undo, true);
     for (const consumer of deleted.consumers) consumer.cancelled();
     deleted.expiry?.cancel();
     this.#host.delete(deleted.handle, this.deadLetterSourceOf(deleted));

@@ -101,7 +101,7 @@ export class CopiedProgress {
       if (!side.queueLogs.includes(log) || before?.version === after.version) continue;
       function* follow(theirs: Queue): Task {
         const { ref } = theirs;
-        if (!('topic' in ref)) return;
+        if (!('topic' in ref) || theirs.kept) return;
         const topic = side.topicOf(ref.topic);
         const local = topic?.partitions[ref.partition];
         if (!topic || !local || !carried.has(mirrorKeys.subscription(mirror.id, `${topic.name}/${ref.name}`))) return;

@@ -107,7 +107,7 @@ export class QueueMerge {
     const { side } = this.#source;
     const { ref, extension } = queue;
     const output = this.#outputs.get(homeOf(side, queue, log) as PartitionId);
-    if (output === undefined || !this.#plan.adopted.has(unitOfQueue(side, ref))) return null;
+    if (output === undefined || queue.kept || !this.#plan.adopted.has(unitOfQueue(side, ref))) return null;
     const route = { id: ++this.#lastId, output };
     if (extension === MQTT_EXTENSION) return { ...route, retag: output.mqtt.retagOf(ref) };
     if (extension !== AMQP_EXTENSION) return { ...route, retag: (tag) => tag };

@@ -125,7 +125,7 @@ export class Survey {
     const { state, mover, log } = engine;
     const side = this.#side;
     this.lastQueueId = Math.max(this.lastQueueId, state.lastId);
-    yield* this.#each(state.queues.values(), (queue) => this.#addQueue(engine, queue));
+    yield* this.#each(state.queues.values(), (queue) => queue.kept || this.#addQueue(engine, queue));
     yield* this.#each(mqttItemsOf(engine), (item) => this.#addMqtt(log, item));
     yield* this.#each(amqpItemsOf(engine), (item) => this.#addAmqp(log, item));
     for (const [topic, followers] of state.followers)

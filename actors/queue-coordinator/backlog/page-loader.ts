@@ -51,8 +51,8 @@ export function piecesIn(
     while (!records.control && records.next()) {
       // A relocated message has a header. One can have this offset only if all replicas have lost the page.
       if (records.offset !== offset || records.value === null || records.sharedHeaders.length > 0) continue;
-      const [owner, position, pieces] = codec.decode(new Uint8Array(records.value)) as PageRecord;
-      if (owner === queue && position === page.position) return page.unfold(pieces);
+      const pieces = page.piecesIn(codec.decode(new Uint8Array(records.value)) as PageRecord, queue);
+      if (pieces !== null) return pieces;
     }
   }
   return null;

@@ -242,20 +242,21 @@ export class MessageCalls implements JobHooks {
       action !== 'remove' || supports(engine.client.metadata.cluster, 'ownedJobs') ? null : notSupported('ownedJobs'),
     );
     if (action !== 'retry') yield* wait((then) => engine.features.enable('singleMessages', then) && then());
-    if (id !== undefined) return { call, changed: yield* this.#changeJob(queue, action, id, caller) };
+    if (id !== undefined) return { call, changed: yield* this.#changeJob(queue, request, id, caller) };
     const present = yield* locateHeld(engine, queue, position as number);
-    return { call, changed: yield* this.#changeAt(queue, action, present, caller) };
+    return { call, changed: yield* this.#changeAt(queue, request, present, caller) };
   }
 
-  #changeAt(queue: Queue, action: ChangeMessageRequest['action'], position: number, caller: Caller): Task<boolean> {
+  #changeAt(queue: Queue, { action, undo }: ChangeMessageRequest, position: number, caller: Caller): Task<boolean> {
     const recheck = (): void => this.#recheck(queue, caller);
     return action === 'retry'
       ? retryHeld(this.#engine, queue, position, recheck)
-      : endHeld(this.#engine, queue, position, action, recheck);
+      : endHeld(this.#engine, queue, position, action, recheck, undo);
   }
 
   /** An id has two unfinished jobs if one waits behind the other. The later one goes first, so that it does not start. */
-  *#changeJob(queue: Queue, action: ChangeMessageRequest['action'], id: string, caller: Caller): Task<boolean> {
+  *#changeJob(queue: Queue, request: ChangeMessageRequest, id: string, caller: Caller): Task<boolean> {
+    const { action } = request;
     const engine = this.#engine;
     const located = yield* this.#locate(queue, [id]);
     const scheduled = located.scheduled.get(id);
@@ -275,7 +276,7 @@ export class MessageCalls implements JobHooks {
       const holder = candidates.findLast((one) => isSubjectOf(action, one, queue));
       if (holder === undefined) return changed;
       refuseIf(attempts < CHANGE_ATTEMPTS_MAX ? null : IN_TRANSIT);
-      const isDone: boolean = yield* this.#changeAt(queue, action, holder.entry.position, caller);
+      const isDone: boolean = yield* this.#changeAt(queue, request, holder.entry.position, caller);
       changed ||= isDone;
       if (isDone && (action === 'retry' || candidates.length === 1)) return true;
       holders = yield* findHolders(engine, queue, this.#intake.idsOf(queue), [id]);

@@ -157,6 +157,7 @@ export function* endHeld(
   position: number,
   action: 'cancel' | 'replace' | 'remove',
   recheck?: () => void,
+  undo?: string,
 ): Task<boolean> {
   for (let attempts = 1; ; attempts++) {
     const found = yield* load(engine, queue, position);
@@ -174,6 +175,8 @@ export function* endHeld(
     const isRecorded = queue.settings.jobs && action !== 'remove';
     if (isRecorded && !(yield* isWritten(engine, queue, letter, attempts))) continue;
     if (queue.settings.jobs) engine.jobs?.ended(queue, found.message, isRecorded ? 'cancelled' : null, slot);
+    if (undo !== undefined && !isRecorded && slot?.state !== 'leased')
+      engine.keeper.keepOne(queue, undo, found.entry, found.index?.shelf);
     queue.cancel(position, found.index);
     return true;
   }

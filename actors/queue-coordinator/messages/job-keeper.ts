@@ -157,10 +157,10 @@ const backlogOf = ({ window }: Queue): PartitionBacklog => window.backlog as Par
 
 function dropBefore(queue: Queue, offset: number): void {
   const { window } = queue;
-  const { next } = backlogOf(queue);
+  const { position: next } = backlogOf(queue).peek();
   const slots = [...window.slots].filter(({ entry }) => entry.position < offset);
   for (const slot of slots) window.finish(slot);
-  if (offset > next) window.skip(next, offset - 1);
+  window.skipBefore(backlogOf(queue), offset);
   if (offset > next || slots.length > 0) queue.wake();
 }
 

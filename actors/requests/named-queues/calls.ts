@@ -33,6 +33,7 @@ import { protectedQueue } from '../../../src/model/protection.ts';
 import { type QueueRef, wholeQueueSettingIn } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
+import { runTask } from '../../messaging/task.ts';
 import {
   allowanceOf,
   askCatalogOrRefuse,
@@ -42,6 +43,7 @@ import {
   type RequestContext,
   refuse,
 } from '../request-context.ts';
+import { keepDefinition } from '../undo/queues.ts';
 import { askQueues, sourcesOf, updateDocument } from './parts.ts';
 import { receive } from './receive.ts';
 import { shareSession } from './share-session.ts';
@@ -93,7 +95,10 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       if (definitionOf(documents, request.name).settings.protected)
         refuse(done, protectedQueue(request.name, 'it cannot be deleted'));
       else if (request.validateOnly) checkDrop(context, request.name, done);
-      else drop(context, request.name, done);
+      else
+        runTask(keepDefinition(context, request.name, request.undo), (undo) =>
+          undo.ok ? drop(context, request.name, undo.value, done) : refuse(done, undo.fault),
+        );
       break;
     case 'limitGroup':
       limitGroup(context, request, done);
@@ -240,7 +245,7 @@ function takenOutcomeName(documents: Documents, { name, kind, settings }: QueueD
 }
 
 /** The definition goes first, so that consumers stop declaring parts. Repeating the request finishes an interrupted one. */
-function drop(context: RequestContext, name: string, done: Done): void {
+function drop(context: RequestContext, name: string, undo: string | undefined, done: Done): void {
   const existed = definitionOf(context.metadata.documents, name).kind !== 'unused';
   updateDocument(
     context,
@@ -253,7 +258,7 @@ function drop(context: RequestContext, name: string, done: Done): void {
         else
           askQueues(
             context,
-            parts.map((queue) => ({ call: 'deleteQueue' as const, queue })),
+            parts.map((queue) => ({ call: 'deleteQueue' as const, queue, ...(undo && { undo }) })),
             done,
             () => done({ call: 'dropQueue' }, NO_HOLDS),
           );

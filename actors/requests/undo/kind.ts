@@ -26,7 +26,7 @@ export const changeEntries = (context: RequestContext, step: UndoStep): Task<Res
 /** Refuses an undo that needs a deleted topic which can still be brought back, because the entry would be used up for nothing. */
 export function deletedTopicOf({ metadata }: RequestContext, topics: readonly TopicId[]): Fault | null {
   for (const entry of undoEntries(metadata.documents).values())
-    if (entry.kind === 'topic' && topics.includes(Reflect.get(entry, 'topic')))
+    if (entry.kind === 'topic' && topics.includes(entry.topic))
       return fault(
         'UNKNOWN_TOPIC',
         `a topic that this undo needs was deleted; first run "callboard undo apply ${entry.id}" or "callboard undo forget ${entry.id}"`,

@@ -8,7 +8,13 @@ import type { Offset } from '../../../src/model/ids.ts';
 import type { Impact } from '../../../src/model/impact.ts';
 import { countText } from '../../../src/model/impact-text.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import { type KeptOffset, newUndoId, type OffsetsUndo, undoEntries } from '../../../src/model/undo.ts';
+import {
+  type KeptOffset,
+  mayProceedUnkept,
+  newUndoId,
+  type OffsetsUndo,
+  undoEntries,
+} from '../../../src/model/undo.ts';
 import type { Reply, ReplyOf } from '../../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { GroupRequest } from '../../coordinator/contract.ts';
@@ -151,6 +157,7 @@ export function* keepOffsets(
     ...(advances && { advancedBy: context.openedAt }),
   };
   const stored = yield* changeEntries(context, { action: 'keep', entry });
+  if (!stored.ok && !mayProceedUnkept(stored.fault)) return stored;
   return ok({ previous, ...(stored.ok && { created: entry.id }) });
 }
 

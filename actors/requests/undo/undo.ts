@@ -8,6 +8,7 @@ import { runTask, type Task } from '../../messaging/task.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { changeEntries, keepMsOf, type UndoKind } from './kind.ts';
 import { OFFSETS_KIND } from './offsets.ts';
+import { QUEUE_KIND } from './queues.ts';
 import { RETENTION_KIND } from './retention.ts';
 import { TOPIC_KIND } from './topics.ts';
 
@@ -15,6 +16,7 @@ const KINDS: { readonly [Kind in UndoEntry['kind']]?: UndoKind<Extract<UndoEntry
   topic: TOPIC_KIND,
   retention: RETENTION_KIND,
   offsets: OFFSETS_KIND,
+  queue: QUEUE_KIND,
 };
 
 const kindOf = ({ kind }: UndoEntry) => KINDS[kind] as UndoKind<UndoEntry> | undefined;

@@ -7,8 +7,8 @@ import type { GroupDescription, ResetPartition } from '../admin.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
 import type { Position } from '../position.ts';
-import { type Consumer, type Run, sum, tryRead, validating } from './operation.ts';
-import { type UndoField, withUndo } from './undo.ts';
+import { type Consumer, type Run, sum, tryRead, type UndoField, validating } from './operation.ts';
+import { withUndo } from './undo.ts';
 
 /** The group of a plugin or connector is named as that component. */
 export const groupConsumer = (name: string, group: GroupDescription | CallboardError): Consumer =>

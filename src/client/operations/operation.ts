@@ -50,3 +50,9 @@ export const dropping = (consumer: Consumer, dropped: number, ...notes: string[]
 });
 
 export const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
+
+/** Spread it into the action's requests. It is empty if the cluster keeps nothing, because a node of an earlier release would refuse the field. */
+export type UndoField = { readonly undo?: string };
+
+/** Picks the field from the options of a method. */
+export const undoing = (options: UndoField | undefined): UndoField => (options?.undo ? { undo: options.undo } : {});

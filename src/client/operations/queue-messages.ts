@@ -1,4 +1,5 @@
 /** The operations on single messages of a queue, on those in one state, and on dead letters. */
+
 import { impactUnknown } from '../../model/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { messagesText } from '../../model/impact-text.ts';
@@ -10,7 +11,8 @@ import type { DeadLetterSelection, RedriveOptions } from '../queue/dead-letters.
 import type { MatchCount } from '../queue/match-count.ts';
 import type { CleanState } from '../queue/queue-messages.ts';
 import { groupConsumer } from './groups.ts';
-import { type Consumer, dropping, type Run, sum, tryRead } from './operation.ts';
+import { type Consumer, dropping, type Run, sum, tryRead, type UndoField } from './operation.ts';
+import { withUndo } from './undo.ts';
 
 /** A real run has the exact count. */
 type Counted = MatchCount & { readonly impact: Impact };
@@ -40,10 +42,26 @@ export async function endMessage(
   action: 'cancel' | 'remove',
   run: Run,
 ): Promise<Impact | null> {
+  if (action === 'cancel') return endOne(client, name, id, action, run);
+  const { impact, isFound } = await withUndo(client, run, async (undo) => {
+    const removed = await endOne(client, name, id, action, run, undo);
+    return { impact: removed ?? NO_IMPACT, isFound: removed !== null };
+  });
+  return isFound ? impact : null;
+}
+
+async function endOne(
+  client: Client,
+  name: string,
+  id: string,
+  action: 'cancel' | 'remove',
+  run: Run,
+  undo: UndoField = {},
+): Promise<Impact | null> {
   const { messages } = client.admin().queues;
   const handle = parseHandle(id);
   const entry = await tryRead(run, (limits) => messages.get(name, id, limits));
-  if (!run.dryRun && !(await messages[action](name, id, run.limits))) return null;
+  if (!run.dryRun && !(await messages[action](name, id, { ...run.limits, ...undo }))) return null;
   if (entry instanceof CallboardError) {
     // Reading a message needs no right that changing it does not need.
     if (run.dryRun) throw entry;
@@ -62,15 +80,23 @@ export async function endMessage(
   return removalImpact(name, state, exactly(1), isInScheduler);
 }
 
-export async function cleanQueue(
+export const cleanQueue = (
   client: Client,
   name: string,
   state: CleanState,
   olderThanMs: number | undefined,
   run: Run,
+): Promise<Counted> => withUndo(client, run, (undo) => clean(client, name, state, { olderThanMs, ...undo }, run));
+
+async function clean(
+  client: Client,
+  name: string,
+  state: CleanState,
+  selection: { olderThanMs: number | undefined } & UndoField,
+  run: Run,
 ): Promise<Counted> {
   const { messages } = client.admin().queues;
-  const options = { olderThanMs, ...run.limits };
+  const options = { ...selection, ...run.limits };
   const found = run.dryRun
     ? await messages.count(name, state, options)
     : exactly(await messages.clean(name, state, options));
@@ -83,16 +109,20 @@ export async function cleanQueue(
   return { ...found, impact: removalImpact(name, state, found, isInScheduler) };
 }
 
-export async function deleteDeadLetters(
+export function deleteDeadLetters(
   client: Client,
   name: string,
   selection: DeadLetterSelection,
   run: Run,
 ): Promise<Counted> {
   const { deadLetters } = client.admin();
-  const options = { ...selection, ...run.limits };
-  const found = run.dryRun ? await deadLetters.count(name, options) : exactly(await deadLetters.delete(name, options));
-  return { ...found, impact: dropping(await consumerOf(client, name, run), found.count, ...boundNotes(found)) };
+  return withUndo(client, run, async (undo) => {
+    const options = { ...selection, ...run.limits, ...undo };
+    const found = run.dryRun
+      ? await deadLetters.count(name, options)
+      : exactly(await deadLetters.delete(name, options));
+    return { ...found, impact: dropping(await consumerOf(client, name, run), found.count, ...boundNotes(found)) };
+  });
 }
 
 export async function redriveDeadLetters(

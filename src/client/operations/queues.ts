@@ -1,4 +1,5 @@
 /** The operations on a whole queue. */
+
 import { impactUnknown } from '../../model/dependents.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import type { Impact } from '../../model/impact.ts';
@@ -10,6 +11,7 @@ import type { CallOptions } from '../network/call.ts';
 import type { Position } from '../position.ts';
 import type { QueueCounts, QueueDescription } from '../queue/queue-admin.ts';
 import { dropping, type Run, sum, tryImpact, tryRead, validating } from './operation.ts';
+import { withUndo } from './undo.ts';
 
 type QueuePartition = QueueDescription['partitions'][number];
 
@@ -32,13 +34,17 @@ export async function deleteQueue(client: Client, name: string, run: Run): Promi
     if (queue.settings.jobs) notes.push('Its topics stay, with the records of its completed and failed jobs.');
     return dropping({ kind: 'queue', name }, unfinishedIn(queue) + scheduled, ...notes);
   });
-  await client.call({ call: 'dropQueue', name, ...validating(run) }, run.limits);
-  return impact;
+  return withUndo(client, run, async (undo) => {
+    await client.call({ call: 'dropQueue', name, ...validating(run), ...undo }, run.limits);
+    return impact;
+  });
 }
 
-export async function purgeQueue(client: Client, name: string, run: Run): Promise<{ count: number; impact: Impact }> {
-  const count = await client.admin().queues.purge(name, { ...run.limits, dryRun: run.dryRun });
-  return { count, impact: dropping({ kind: 'queue', name }, count) };
+export function purgeQueue(client: Client, name: string, run: Run): Promise<{ count: number; impact: Impact }> {
+  return withUndo(client, run, async (undo) => {
+    const count = await client.admin().queues.purge(name, { ...run.limits, dryRun: run.dryRun, ...undo });
+    return { count, impact: dropping({ kind: 'queue', name }, count) };
+  });
 }
 
 /** `partitions` is empty if they could not be counted. */
@@ -50,7 +56,16 @@ export async function resetQueue(
   run: Run,
 ): Promise<{ partitions: PartitionReset[]; impact: Impact }> {
   const plan = await tryRead(run, (limits) => planReset(client, name, topic, position, limits));
-  await client.admin().queues.reset(name, topic, position, { ...run.limits, dryRun: run.dryRun });
+  return withUndo(client, run, async (undo) => {
+    await client.admin().queues.reset(name, topic, position, { ...run.limits, dryRun: run.dryRun, ...undo });
+    return outcomeOf(name, plan);
+  });
+}
+
+function outcomeOf(
+  name: string,
+  plan: (PartitionReset & { isExact: boolean })[] | CallboardError,
+): { partitions: PartitionReset[]; impact: Impact } {
   if (plan instanceof CallboardError) return { partitions: [], impact: impactUnknown(plan) };
   const partitions = plan.map(({ isExact: _, ...partition }) => partition);
   const dropped = sum(plan.map((one) => one.dropped));

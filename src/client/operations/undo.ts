@@ -2,13 +2,7 @@
 import type { Impact } from '../../model/impact.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
-import { type Run, tryRead } from './operation.ts';
-
-/** Spread it into the action's requests. It is empty if the cluster keeps nothing, because a node of an earlier release would refuse the field. */
-export type UndoField = { readonly undo?: string };
-
-/** Picks the field from the options of a method. */
-export const undoing = (options: UndoField | undefined): UndoField => (options?.undo ? { undo: options.undo } : {});
+import { type Run, tryRead, type UndoField } from './operation.ts';
 
 const NO_OFFER = 'No undo is offered. An administrator can check with "callboard undo list" whether anything was kept.';
 

@@ -16,6 +16,7 @@ import { CallboardError, toError } from '../errors.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { type UndoField, undoing } from '../operations/operation.ts';
 import { callOptions, checkOptions } from '../option-check.ts';
 import { notNegative, positive, requiredName } from '../options.ts';
 import { findOffsets } from '../position.ts';
@@ -68,7 +69,7 @@ const PLACE = /^(\d{1,5}):(\d{1,15})$/;
 const PAGE_MESSAGES = 200;
 const LIST_OPTIONS = callOptions('ids search jobName before limit');
 /** An ignored condition would select every dead letter. */
-const DELETE_OPTIONS = { ...LIST_OPTIONS, strict: true };
+const DELETE_OPTIONS = callOptions('ids search jobName before limit undo', { strict: true });
 const REDRIVE_OPTIONS = callOptions('ids search jobName before limit to messagesPerSecond', { strict: true });
 
 /** Lists, redrives and deletes the dead letters of a queue or group. It is `admin.deadLetters`. */
@@ -110,7 +111,7 @@ export class DeadLetters {
   }
 
   /** Marks dead letters as resolved and returns their number. The topic keeps them until its retention ends. */
-  async delete(name: string, options: DeadLetterSelection = {}): Promise<number> {
+  async delete(name: string, options: DeadLetterSelection & UndoField = {}): Promise<number> {
     checkOptions(this.#connection.reporter, 'deadLetters.delete()', options, DELETE_OPTIONS);
     const { definitions } = await this.#connection.call({ call: 'queueDefinitions', name }, options);
     if (options.ids === undefined && definitions[0]?.settings.protected)
@@ -118,7 +119,10 @@ export class DeadLetters {
     let count = 0;
     for await (const { queue, letters } of this.#pages(name, options))
       count += (
-        await this.#connection.call({ call: 'removeMessages', queue, positions: positionsOf(letters) }, options)
+        await this.#connection.call(
+          { call: 'removeMessages', queue, positions: positionsOf(letters), ...undoing(options) },
+          options,
+        )
       ).count;
     return count;
   }

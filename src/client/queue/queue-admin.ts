@@ -17,7 +17,7 @@ import { filterExpression, type MessageFilter, withMarkedFilter } from '../fetch
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions, DryRunOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { validating } from '../operations/operation.ts';
+import { type UndoField, undoing, validating } from '../operations/operation.ts';
 import {
   advice,
   CALL_NAMES,
@@ -69,6 +69,8 @@ export interface QueueDescription extends QueueCounts {
 
 const COUNTS = ['ready', 'leased', 'delayed', 'parked'] as const;
 const TOTALS = ['delivered', 'acked', 'retried', 'expired', 'deadLettered', 'dropped'] as const;
+
+const UNDOABLE_OPTIONS = { ...DRY_RUN_OPTIONS, names: new Set([...DRY_RUN_OPTIONS.names, 'undo']) };
 
 export const DECLARE_OPTIONS = rulesOf<DeclareQueueOptions & CallOptions>(
   { ...CALL_NAMES, topics: 1, from: 1, settings: 1, filter: 1 },
@@ -166,10 +168,13 @@ export class QueueAdmin {
   }
 
   /** Drops the messages that are not leased, and returns their number. The topics keep them. */
-  async purge(name: string, options: DryRunOptions = {}): Promise<number> {
-    checkOptions(this.#connection.reporter, 'queues.purge()', options, DRY_RUN_OPTIONS);
+  async purge(name: string, options: DryRunOptions & UndoField = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'queues.purge()', options, UNDOABLE_OPTIONS);
     return this.#countEach(name, options, async (queue, { ready, delayed, parked }) => {
-      const reply = await this.#connection.call({ call: 'purgeQueue', queue, ...validating(options) }, options);
+      const reply = await this.#connection.call(
+        { call: 'purgeQueue', queue, ...validating(options), ...undoing(options) },
+        options,
+      );
       return options?.dryRun ? { count: ready + delayed + parked } : reply;
     });
   }
@@ -183,12 +188,21 @@ export class QueueAdmin {
   }
 
   /** Restarts the queue at a position of one topic. Acks and leases in that topic are forgotten. */
-  async reset(name: string, topic: string, position: Position, options: DryRunOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'queues.reset()', options, DRY_RUN_OPTIONS);
+  async reset(name: string, topic: string, position: Position, options: DryRunOptions & UndoField = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'queues.reset()', options, UNDOABLE_OPTIONS);
     const to =
       typeof position === 'object' && 'offset' in position ? wireOffset(position.offset) : wirePosition(position);
     const { id } = await this.#topics.refresh(topic, options);
-    const parts = (await this.#find(name, options)).parts.filter(({ queue }) => 'topic' in queue && queue.topic === id);
+    const { definition, parts: all } = await this.#find(name, options);
+    if (definition.kind === 'indexed')
+      throw new CallboardError(
+        'INVALID_OPTION',
+        `queue ${name} ${definition.settings.jobs ? 'is a job queue' : 'has priorities or limits'}, so it has no offsets and cannot be reset`,
+        {
+          hint: `To take back a purge or a clean, find its id with "callboard undo list". To deliver all of ${topic} again, delete the queue, and create it with its settings and --from beginning.`,
+        },
+      );
+    const parts = all.filter(({ queue }) => 'topic' in queue && queue.topic === id);
     if (parts.length === 0)
       throw new CallboardError('INVALID_OPTION', `queue ${name} has no offsets in topic ${topic}`);
     if (typeof to === 'number') {
@@ -200,7 +214,7 @@ export class QueueAdmin {
     }
     await Promise.all(
       parts.map(({ queue }) =>
-        this.#connection.call({ call: 'resetQueue', queue, to, ...validating(options) }, options),
+        this.#connection.call({ call: 'resetQueue', queue, to, ...validating(options), ...undoing(options) }, options),
       ),
     );
   }

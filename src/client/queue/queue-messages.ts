@@ -9,6 +9,7 @@ import { parseHandle, type ScheduleHandle } from '../../model/schedule.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { type UndoField, undoing } from '../operations/operation.ts';
 import { callOptions, checkOptions, DESTRUCTIVE_CALL_OPTIONS } from '../option-check.ts';
 import { type Duration, duration, oneOf, requiredName } from '../options.ts';
 import type { Topics } from '../topics.ts';
@@ -68,7 +69,8 @@ type Place =
   | { readonly queue: QueueRef; readonly position: number; readonly isDeadLetter?: true };
 
 const LIST_OPTIONS = callOptions('state name order cursor limit', { strict: true });
-const CLEAN_OPTIONS = callOptions('olderThanMs', { strict: true });
+const CLEAN_OPTIONS = callOptions('olderThanMs undo', { strict: true });
+const REMOVE_OPTIONS = callOptions('undo', { strict: true });
 const RETRY_OPTIONS = callOptions('name', { strict: true });
 const ORDERS = ['newest', 'oldest'] as const;
 /** How many messages are read at a time for a filter or a change. */
@@ -269,8 +271,10 @@ export class QueueMessages {
    * Removes a message that is not running, without a record. In a job queue, it also removes all finished jobs that have
    * had the id. Resolves with false if there is none, or the latest is running. A delayed message is also kept from the other readers of its topic.
    */
-  async remove(queue: string, id: string, options: CallOptions = {}): Promise<boolean> {
-    const view = await this.#open('remove()', queue, options, id);
+  async remove(queue: string, id: string, options: CallOptions & UndoField = {}): Promise<boolean> {
+    checkOptions(this.#connection.reporter, 'remove()', options, REMOVE_OPTIONS);
+    checkId(id);
+    const view = await QueueView.open(this.#connection, this.#topics, queue, options);
     await requireOwnedJobs(this.#connection, queue);
     const isRemoved = await change(view, id, 'remove');
     if (!view.isJobs) return isRemoved;
@@ -301,7 +305,7 @@ export class QueueMessages {
   }
 
   /** Removes the messages of any state but `running`, and returns their number. After an error, some may be removed. */
-  async clean(queue: string, state: CleanState, options: CleanOptions = {}): Promise<number> {
+  async clean(queue: string, state: CleanState, options: CleanOptions & UndoField = {}): Promise<number> {
     const { view, ageMs, before, isOld } = await this.#select('clean()', queue, state, options);
     if (state === 'completed' || state === 'cancelled') {
       const topic = await resultsOf(view, state);
@@ -316,6 +320,7 @@ export class QueueMessages {
     const deleted = await deadLetters.delete(queue, {
       timeoutMs,
       signal,
+      ...undoing(options),
       ...(ageMs > 0 && { before: Math.max(0, before) }),
     });
     return deleted + (await changeAll(view, await heldSources(view, state), 'remove', isOld));

@@ -13,6 +13,7 @@ import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { type UndoField, undoing } from '../operations/operation.ts';
 import type { Topics } from '../topics.ts';
 
 export class QueueView {
@@ -22,7 +23,7 @@ export class QueueView {
   readonly now: number;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
-  readonly #options: CallOptions;
+  readonly #options: CallOptions & UndoField;
   readonly #generation: number;
   readonly #resolved = new Map<string, Promise<Topic | undefined>>();
   #parts: Promise<readonly QueueReport[]> | undefined;
@@ -47,9 +48,9 @@ export class QueueView {
     connection: ReconnectingConnection,
     topics: Topics,
     name: string,
-    given: CallOptions,
+    given: CallOptions & UndoField,
   ): Promise<QueueView> {
-    const options = { timeoutMs: given.timeoutMs, signal: given.signal };
+    const options = { timeoutMs: given.timeoutMs, signal: given.signal, ...undoing(given) };
     const { definitions, now } = await connection.call({ call: 'queueDefinitions', name }, options);
     const [definition] = definitions;
     if (definition === undefined)
@@ -67,7 +68,8 @@ export class QueueView {
   }
 
   call<R extends Request>(request: R): Promise<ReplyOf<R['call']>> {
-    return this.#connection.call(request, this.#options, this.#generation);
+    const undo = (request.call === 'changeMessage' || request.call === 'removeMessages') && undoing(this.#options);
+    return this.#connection.call({ ...request, ...undo } as R, this.#options, this.#generation);
   }
 
   parts(): Promise<readonly QueueReport[]> {

@@ -5,6 +5,8 @@ import { MIB } from '../../model/limits.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
 import {
   NEW_CLUSTER_MARK,
+  type QueueShare,
+  type QueueUndo,
   UNDO_DOCUMENTS,
   UNDO_ENTRIES_MAX,
   type UndoEntry,
@@ -22,6 +24,14 @@ export type UndoStep =
   | { readonly action: 'keep'; readonly entry: UndoEntry }
   /** Replaces an entry, and fails with UNKNOWN_UNDO if it has been given up. */
   | { readonly action: 'update'; readonly entry: UndoEntry }
+  /** Adds to a queue coordinator's share of an entry. A missing entry is `entry`, or else the step fails with UNKNOWN_UNDO. */
+  | {
+      readonly action: 'share';
+      readonly id: string;
+      readonly entry?: QueueUndo;
+      readonly coordinator: number;
+      readonly share: QueueShare;
+    }
   /** Gives entries up, and ignores unknown ids. Only `force` removes one that is being applied. */
   | { readonly action: 'forget'; readonly ids: readonly string[]; readonly force?: boolean };
 
@@ -31,9 +41,27 @@ export function decideUndoStep(catalog: Catalog, step: UndoStep): Result<Catalog
     const ids = step.ids.filter((id) => step.force || !undoEntry(documents, id)?.isApplying);
     return ok(giveUp(catalog, ids));
   }
+  if (step.action === 'share') return decideShare(catalog, step);
   const isStored = undoEntry(documents, step.entry.id) !== undefined;
   if (step.action === 'keep') return isStored ? ok([]) : keepForUndo(catalog, step.entry);
   return isStored ? keepForUndo(catalog, step.entry) : failed('UNKNOWN_UNDO', `${step.entry.id} is no longer kept`);
+}
+
+function decideShare(
+  catalog: Catalog,
+  { id, entry, coordinator, share }: UndoStep & { action: 'share' },
+): Result<CatalogRecord[]> {
+  const stored = undoEntry(catalog.shared.documents, id);
+  const before = stored ?? entry;
+  if (before?.kind !== 'queue') return failed('UNKNOWN_UNDO', `${id} is no longer kept`);
+  const own = before.shares[coordinator];
+  const union = <T>(known: readonly T[] = [], added: readonly T[]): T[] => [...new Set([...known, ...added])];
+  const names = { queues: union(own?.queues, share.queues), topics: union(own?.topics, share.topics) };
+  const shares = { ...before.shares, [coordinator]: { ...own, ...share, ...names } };
+  const sum = (field: 'messages' | 'bytes'): number =>
+    Object.values(shares).reduce((total, one) => total + (one[field] ?? 0), 0);
+  const after = { ...before, shares, messages: sum('messages'), bytes: sum('bytes') };
+  return JSON.stringify(after) === JSON.stringify(stored) ? ok([]) : keepForUndo(catalog, after);
 }
 
 /**

@@ -27,6 +27,8 @@ export const asideKindOf = (shelf: string | undefined): AsideKind | undefined =>
 
 /** @param name the digest of a job's name. Without one, any consumer takes the messages. */
 export const returningShelf = (lane: number, name = ''): string => `n${lane}/${name}`;
+/** Its period has passed, so its messages go to the end of their lanes at once. */
+export const DUE_SHELF = `${WHEELS.delayed}0`;
 export const followerShelf = (position: number): string => `f/${position}`;
 
 /** The lane of a returning shelf. */

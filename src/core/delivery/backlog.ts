@@ -1,9 +1,11 @@
 /** The messages of a queue that its delivery window has not reached. Each lane is delivered in the order of positions. */
+
 import type { PartitionId } from '../../model/ids.ts';
 import { ASIDE_START } from './aside.ts';
 import type { IndexEntry } from './index/entry.ts';
 import { Page } from './index/page.ts';
 import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
+import { type Range, RangeSet } from './range-set.ts';
 
 /** Each priority has its own range of positions, called a lane. Lane 0 has the highest priority. */
 export const LANE_POSITIONS = 2 ** 44;
@@ -28,6 +30,8 @@ export class PartitionBacklog {
   next: number;
   /** The finished offsets beyond `next`. */
   holes: Set<number> | null = null;
+  /** The offsets below `next` that an undo has returned. The window reaches into each range by itself. */
+  returned: RangeSet | null = null;
 
   constructor(log: PartitionId, next: number) {
     this.log = log;
@@ -35,33 +39,63 @@ export class PartitionBacklog {
   }
 
   peek(): IndexEntry {
-    return this.entryAt(this.next);
+    return this.entryAt(this.returned?.ranges[0]?.[0] ?? this.next);
   }
 
   /** Removes the positions up to `last`, and passes those below `first` to the window. */
   cut(first: number, last: number, window: EntrySink): void {
+    if (this.returned !== null) this.#cutReturned(this.returned, first, last, window);
     for (; this.next < first; this.next++) if (!this.holes?.delete(this.next)) window.open(this.peek());
     if (this.holes !== null && last >= this.next) this.#fillHoles(this.next, last + 1);
     this.next = Math.max(this.next, last + 1);
     while (this.holes?.delete(this.next)) this.next++;
   }
 
+  #cutReturned(returned: RangeSet, first: number, last: number, window: EntrySink): void {
+    const from = returned.at(Math.min(first, last))?.[0] ?? first;
+    for (let offset = from; offset < first; offset++) window.open(this.entryAt(offset));
+    returned.remove(from, last);
+    if (returned.size === 0) this.returned = null;
+  }
+
+  /** Makes offsets unfinished again. The caller removes those that the window has. */
+  reopen(first: number, last: number): void {
+    this.#fillHoles(first, last + 1);
+    if (first >= this.next) return;
+    this.returned ??= new RangeSet();
+    this.returned.add(first, Math.min(last, this.next - 1));
+  }
+
+  /** The unfinished offsets: those that were returned, and the others below `end`. */
+  rangesUpTo(end: number): Range[] {
+    const ranges = this.returned?.ranges.map((range): Range => [...range]) ?? [];
+    let first = this.next;
+    for (const hole of [...[...(this.holes ?? [])].filter((one) => one < end).sort((a, b) => a - b), end]) {
+      if (hole > first) ranges.push([first, hole - 1]);
+      first = hole + 1;
+    }
+    return ranges;
+  }
+
   punch(offset: number): void {
+    this.returned?.remove(offset, offset);
     if (offset >= this.next) this.holes = (this.holes ?? new Set<number>()).add(offset);
     while (this.holes?.delete(this.next)) this.next++;
   }
 
   has(offset: number): boolean {
-    return offset >= this.next && offset < ASIDE_START && !this.holes?.has(offset);
+    if (offset < this.next) return this.returned?.at(offset) !== undefined;
+    return offset < ASIDE_START && !this.holes?.has(offset);
   }
 
   lengthUpTo(end: number): number {
-    return Math.max(0, end - this.next - (this.holes?.size ?? 0));
+    return Math.max(0, end - this.next - (this.holes?.size ?? 0)) + (this.returned?.size ?? 0);
   }
 
   /** The log has lost its records from `end` on. */
   truncate(end: number): void {
-    this.next = Math.min(this.next, end);
+    if (this.next < ASIDE_START) this.next = Math.min(this.next, end);
+    this.returned?.remove(end, ASIDE_START);
     this.#fillHoles(end, Number.POSITIVE_INFINITY);
   }
 
@@ -74,10 +108,11 @@ export class PartitionBacklog {
 
   /** How many entries precede a position in its lane, at most. */
   distanceTo(position: number): number {
-    return position - this.next;
+    return position - (this.returned?.at(position)?.[0] ?? this.next);
   }
 
   *from(position: number): Generator<IndexEntry, undefined> {
+    for (const offset of this.returned?.from(position) ?? []) yield this.entryAt(offset);
     for (let offset = Math.max(position, this.next); offset < ASIDE_START; offset++)
       if (this.has(offset)) yield this.entryAt(offset);
   }

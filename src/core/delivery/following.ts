@@ -15,6 +15,8 @@ export interface NamedBinding {
   readonly name: string;
   /** The users who have bound the topic. */
   readonly runAs?: Principal;
+  /** The queue has had the topic from its first record. */
+  readonly isWhole?: true;
 }
 
 /** Part of the storage format. `followed` keeps what it leaves out, and `unfollowed` removes it. */

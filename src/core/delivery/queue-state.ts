@@ -11,7 +11,7 @@ import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
 import { Duplicates, type DuplicatesChange } from './duplicates.ts';
 import { type Follower, Following, type FollowRecord } from './following.ts';
 import { type FormerReader, FormerReaders } from './former-readers.ts';
-import { Queue, type QueueEnvironment, type Remains } from './queue.ts';
+import { type Kept, Queue, type QueueEnvironment, type Remains } from './queue.ts';
 import { NO_SLICES, RATE_BYTES, type RateSlices } from './rate-window.ts';
 import type { IndexChange, WindowChange } from './window.ts';
 
@@ -27,6 +27,8 @@ export type QueueRecord =
       /** Where the partition queue started. In a snapshot, `start` is where it has got to. */
       readonly began?: number | undefined;
       readonly runAs?: Principal;
+      /** Creates a kept queue, which does not take the name in `ref`. */
+      readonly kept?: Kept;
     }
   /** With `remains`, a second record ends the queue. Earlier releases end it at once, and ignore its `window` records. */
   /** `isOrphaned`: the queue is a part that goes with its topic. */
@@ -121,6 +123,8 @@ const extensionOf = ({ id, isSoleOwner, window }: Queue) =>
 export class QueueState {
   /** Includes the deleted queues that still have dead letters. */
   readonly queues = new Map<number, Queue>();
+  /** The kept queues of each undo entry, oldest first. They are in {@link queues} too. */
+  readonly kept = new Map<string, Set<Queue>>();
   readonly followers = new Map<TopicId, Set<Follower>>();
   readonly following = new Following((bytes, user) => this.charge(bytes, user));
   readonly routed = new Map<PartitionId, number>();
@@ -199,14 +203,16 @@ export class QueueState {
   recharge(queue: Queue): void {
     const { window } = queue;
     const exists = this.has(queue);
-    const indexBytes = exists && this.#environment.spills ? window.indexBytes : 0;
     const fixed = idleBytesOf(queue) + (queue.duplicates?.memoryBytes ?? 0);
-    const bytes = exists ? fixed + window.memoryBytes + window.indexBytes - indexBytes : 0;
+    const total = exists ? fixed + window.memoryBytes + window.indexBytes : 0;
+    // What is kept for undo must never cause a refusal, and index memory does not.
+    const indexBytes = queue.kept ? total : exists && this.#environment.spills ? window.indexBytes : 0;
+    const bytes = total - indexBytes;
     this.#chargeIndex(indexBytes - queue.indexBytes);
     queue.indexBytes = indexBytes;
     this.charge(bytes - queue.charged, queue.runAs?.user);
     queue.charged = bytes;
-    const deliveryBytes = exists && window.size > 0 ? window.memoryBytes : 0;
+    const deliveryBytes = exists && window.size > 0 && !queue.kept ? window.memoryBytes : 0;
     this.#noteDeliveries(deliveryBytes - queue.deliveryBytes);
     queue.deliveryBytes = deliveryBytes;
     this.recount(queue);
@@ -215,7 +221,7 @@ export class QueueState {
   /** Brings a queue's part of {@link totalsOf} up to date. */
   recount(queue: Queue): void {
     const { extension, counted } = queue;
-    if (extension === undefined) return;
+    if (extension === undefined || queue.kept) return;
     const length = this.has(queue) ? queue.window.length : 0;
     if (length === counted) return;
     const totals = this.totalsOf(extension);
@@ -235,7 +241,7 @@ export class QueueState {
     const { window } = queue;
     const { length } = window;
     window.rewrite({ log, from, before }, null);
-    queue.count('dropped', length - window.length);
+    if (!queue.kept) queue.count('dropped', length - window.length);
     this.recount(queue);
   }
 
@@ -359,10 +365,10 @@ export class QueueState {
     yield { type: 'deleted', id: this.lastId };
     for (const queue of this.queues.values()) {
       if (queue.transient) continue;
-      const { id, ref, settings, window, runAs, began } = queue;
+      const { id, ref, settings, window, runAs, began, kept } = queue;
       const start = window.backlog.indexed ? undefined : ([window.backlog.log, window.backlog.next] as const);
       const declared = { type: 'declared', id, ref, settings: overriddenSettings(settings), start } as const;
-      yield { ...declared, ...(began !== undefined && { began }), ...(runAs && { runAs }) };
+      yield { ...declared, ...(began !== undefined && { began }), ...(runAs && { runAs }), ...(kept && { kept }) };
       if (queue.isExtended) {
         yield { ...extensionOf(queue), asideEnd: window.asideEnd };
         for (const change of queue.duplicates?.snapshot() ?? []) yield { type: 'duplicates', id, ...change };
@@ -370,7 +376,8 @@ export class QueueState {
       for (const change of window.snapshot())
         yield 'type' in change ? { id, ...change } : { type: 'window', id, ...change };
       // A later queue of the same name follows it in the map.
-      yield queue.remains === undefined ? summaryOf(queue) : { type: 'deleted', id, remains: queue.remains };
+      if (kept === undefined)
+        yield queue.remains === undefined ? summaryOf(queue) : { type: 'deleted', id, remains: queue.remains };
     }
     for (const [topic, followers] of this.followers)
       for (const follower of followers) yield { type: 'followed', topic, follower };
@@ -381,7 +388,7 @@ export class QueueState {
   }
 
   #declare(
-    { id, ref, start, began, settings: overrides, runAs }: QueueRecord & { type: 'declared' },
+    { id, ref, start, began, settings: overrides, runAs, kept }: QueueRecord & { type: 'declared' },
     transient: boolean,
   ): void {
     const text = JSON.stringify(overrides);
@@ -400,13 +407,17 @@ export class QueueState {
     if (settings.rateMax < 0) queue.recentDeliveries = NO_SLICES;
     queue.settings = settings;
     queue.runAs = runAs;
-    queue.began ??= began;
+    queue.began = began ?? queue.began;
     if (settings.jobs) queue.duplicates ??= new Duplicates();
     this.attribute(runAs?.user, queue.charged);
     queue.throttledUntil = 0;
     this.queues.set(id, queue);
-    this.#byRef.set(keyOf(ref), queue);
-    if (queue.extension === undefined)
+    if (kept === undefined) this.#byRef.set(keyOf(ref), queue);
+    else {
+      Object.assign(queue, { kept, remains: { deletedAt: 0 } });
+      this.kept.set(kept.undo, (this.kept.get(kept.undo) ?? new Set<Queue>()).add(queue));
+    }
+    if (queue.extension === undefined && kept === undefined)
       this.#byName.set(ref.name, (this.#byName.get(ref.name) ?? new Set<Queue>()).add(queue));
     this.lastId = Math.max(this.lastId, id);
     this.recharge(queue);
@@ -433,6 +444,8 @@ export class QueueState {
       this.queues.set(id, rest);
       this.recharge(rest);
     }
+    const siblings = queue.kept && this.kept.get(queue.kept.undo);
+    if (siblings?.delete(queue) && siblings.size === 0) this.kept.delete(queue.kept?.undo as string);
     this.following.queueDeleted(id);
     if (queue.remains === undefined) this.#byRef.delete(keyOf(queue.ref));
     const namesakes = this.#byName.get(queue.ref.name);

@@ -20,6 +20,7 @@ import { ASIDE_START, type AsideEntry, asideKindOf, followerShelf, timedShelf, u
 import { type Backlog, type IndexedBacklog, laneOf, URGENT_LANE } from './backlog.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from './consumer.ts';
 import type { Duplicates } from './duplicates.ts';
+import type { NamedBinding } from './following.ts';
 import { type IndexEntry, isInRange, type LogRange } from './index/entry.ts';
 import { headOf, Page, type Piece } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
@@ -82,6 +83,20 @@ export interface Remains {
   readonly runAs?: Principal;
   /** For the queue's extension. */
   readonly terms?: unknown;
+}
+
+/** Part of the storage format: what a kept queue stands for. See kept-queue.ts. */
+export interface Kept {
+  /** The id of the entry. */
+  readonly undo: string;
+  /** The id of the queue that had the messages. */
+  readonly origin: number;
+  /** The queue was deleted or reset, so an undo also replaces the progress that a successor has made. */
+  readonly isWhole?: true;
+  /** Of a partition queue: its kept offsets are below this one. */
+  readonly end?: number;
+  /** Of a deleted indexed queue: its topics, each with the next offset to route in each partition. */
+  readonly topics?: readonly (readonly [TopicId, offsets: readonly number[], binding?: NamedBinding])[];
 }
 
 /** Trimming a whole block or page counts as this many messages. */
@@ -160,6 +175,8 @@ export class Queue {
   isTrimming = false;
   /** Set if the queue is deleted. No client sees it, and it ends once its dead letters are moved. */
   remains: Remains | undefined;
+  /** Set if it only holds what an operator has removed from another queue. It then has `remains` too. */
+  kept: Kept | undefined;
   /** It is a partition queue whose topic is deleted, but kept for undo. No client sees it, and it is not served. */
   isDormant = false;
   /** Its entries may have hashes and pasts, which need format 8. */
@@ -223,7 +240,7 @@ export class Queue {
   }
 
   /** The shelved dead letters count as parked while those before them are. */
-  get #parkedOnShelves(): number {
+  get parkedOnShelves(): number {
     const { shelves, counts } = this.window;
     return shelves?.dead.length && counts.dead === 0 && this.refused > 0 ? shelves.dead.length : 0;
   }
@@ -329,7 +346,7 @@ export class Queue {
       leased,
       delayed: delayed + (shelves?.retrying.length ?? 0),
       ...(shelves?.delayed.length && { scheduled: shelves.delayed.length }),
-      parked: parked + this.#parkedOnShelves,
+      parked: parked + this.parkedOnShelves,
       consumers,
       start,
       bindings,
@@ -724,7 +741,7 @@ export class Queue {
     const { backlog, shelves, length } = this.window;
     const before = this.totals.dropped;
     const sets = shelves === null ? [] : [...shelves.waiting, shelves.retrying];
-    if (shelves !== null && this.#parkedOnShelves > 0) sets.push(shelves.dead);
+    if (shelves !== null && this.parkedOnShelves > 0) sets.push(shelves.dead);
     for (const shelf of sets.flatMap((set) => set.shelves))
       this.#environment.change(this, { type: 'spliced', ...shelf.spliceOf({ position: 0, last: shelf.end }, []) });
     this.count('dropped', length - this.window.length);
@@ -734,17 +751,17 @@ export class Queue {
     if (backlog.indexed) {
       this.window.clearIndex();
       backlog.turn = 0;
-    } else if (end > backlog.next) this.window.skip(backlog.next, end - 1);
+    } else this.window.skipBefore(backlog, end);
     this.wake();
     return this.totals.dropped - before;
   }
 
   /** Finishes a partition queue's messages before an offset. Returns false, without a change, if some are on shelves. */
   advance(offset: number): boolean {
-    const { window, nextPosition } = this;
+    const { window } = this;
     if (window.shelves?.all.some((shelf) => Math.min(window.asideFrom, firstOf(shelf)) < offset)) return false;
     for (const slot of window.slots) if (slot.entry.position < offset && slot.state !== 'dead') window.finish(slot);
-    if (offset > nextPosition) window.skip(nextPosition, offset - 1);
+    if (!window.backlog.indexed) window.skipBefore(window.backlog, offset);
     this.wake();
     return true;
   }

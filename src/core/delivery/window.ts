@@ -25,6 +25,7 @@ import { Page } from './index/page.ts';
 import type { QueueIndex, Splice } from './index/queue-index.ts';
 import { KeyLimit } from './key-limit.ts';
 import { mergeByPosition, popPosition, pushPosition } from './position-heap.ts';
+import type { Range } from './range-set.ts';
 import {
   firstOf,
   isDeadShelf,
@@ -72,7 +73,6 @@ export interface Slot {
 /** The worker reports when a handler begins, and has not done so for this lease. */
 export const NOT_BEGUN = -1;
 
-type Range = [first: number, last: number];
 type LoggedState = [
   state: SlotState,
   deliveries: number,
@@ -98,6 +98,8 @@ export interface WindowChange {
   readonly ends?: readonly number[];
   /** Finished offsets of a partition queue, which the window has not reached. */
   readonly holes?: readonly number[];
+  /** Offsets of a partition queue that are unfinished again, and the offset up to which its window had reached then. */
+  readonly returned?: readonly [next: number, ranges: readonly Range[]];
   readonly finished?: readonly Range[];
   readonly states?: readonly [...Range, LoggedState][];
 }
@@ -131,6 +133,7 @@ function mayBecome(from: SlotState, to: SlotState): boolean {
 
 const SLOT_BYTES = 410;
 const HOLE_BYTES = 50;
+const RANGE_BYTES = 90;
 /** What a slot adds in an ordered queue. */
 const KEY_BYTES = 150;
 /** What a slot adds with a limit per key, if no other has its key, and the heap of an empty {@link KeyLimit}. */
@@ -202,7 +205,10 @@ export class DeliveryWindow implements EntrySink {
   get memoryBytes(): number {
     const furtherIndexes = Math.max(0, this.backlog.lanes.length - 1) + (this.shelves?.count ?? 0);
     const slots = this.size === 0 ? 0 : SLOTS_BYTES + this.size * SLOT_BYTES + 2 * this.#errorChars + this.reportBytes;
-    const holes = this.backlog.indexed ? 0 : HOLE_BYTES * (this.backlog.holes?.size ?? 0);
+    const { backlog } = this;
+    const holes = backlog.indexed
+      ? 0
+      : HOLE_BYTES * (backlog.holes?.size ?? 0) + RANGE_BYTES * (backlog.returned?.ranges.length ?? 0);
     const keys = this.#order === null ? 0 : ORDER_BYTES + this.size * KEY_BYTES;
     const loads = this.keyLimit === null ? 0 : KEY_LIMIT_BYTES + this.size * KEY_LOAD_BYTES;
     return slots + holes + keys + loads + (this.shelves === null ? 0 : SHELVES_BYTES) + furtherIndexes * INDEX_BYTES;
@@ -406,6 +412,12 @@ export class DeliveryWindow implements EntrySink {
     this.#logFinished(first, last);
   }
 
+  /** Finishes a partition queue's backlog below an offset. */
+  skipBefore(backlog: PartitionBacklog, offset: number): void {
+    for (const [first, last] of backlog.rangesUpTo(0)) if (first < offset) this.skip(first, Math.min(last, offset - 1));
+    if (offset > backlog.next) this.skip(backlog.next, offset - 1);
+  }
+
   /** Finishes a message anywhere in a partition queue's backlog. */
   punch(backlog: PartitionBacklog, offset: number): void {
     backlog.punch(offset);
@@ -506,7 +518,7 @@ export class DeliveryWindow implements EntrySink {
     for (const { entry } of this.slots) if (isInRange(entry, range)) addUsage(usage, entry);
     for (const index of range.log === RELOCATION_LOG ? this.storedIndexes : this.indexes) index.measure(range, usage);
     if (!this.backlog.indexed && this.backlog.log === range.log)
-      usage.lowest = Math.min(usage.lowest, this.backlog.next);
+      usage.lowest = Math.min(usage.lowest, this.backlog.peek().position);
   }
 
   /** Not collected for a checkpoint: the caller applies a record of its own. Null removes the entries. */
@@ -544,11 +556,8 @@ export class DeliveryWindow implements EntrySink {
   }
 
   *snapshot(): Generator<WindowChange | IndexChange> {
-    const slots = [...this.slots].sort(byPosition);
-    while (slots.length > 0) {
-      const part = slots.splice(0, SLOTS_PER_RECORD);
-      yield { slots: packEntries(part.map(({ entry }) => entry)), states: statesOf(part) };
-    }
+    yield* slotChanges([...this.slots]);
+    if (!this.backlog.indexed) yield* rangeChanges(0, this.backlog.rangesUpTo(0));
     const holes = this.backlog.indexed ? [] : [...(this.backlog.holes ?? [])];
     while (holes.length > 0) yield { holes: holes.splice(0, RANGES_PER_RECORD) };
     for (const index of this.storedIndexes)
@@ -685,7 +694,7 @@ export class DeliveryWindow implements EntrySink {
     }
   }
 
-  apply({ added, slots, aside = [], ends = [], holes = [], finished = [], states = [] }: WindowChange): void {
+  apply({ added, slots, aside = [], ends = [], holes = [], returned, finished = [], states = [] }: WindowChange): void {
     const { asideEnd } = this;
     for (const [shelf, packed] of aside)
       for (const entry of unpackEntries(packed))
@@ -694,6 +703,7 @@ export class DeliveryWindow implements EntrySink {
     for (const entry of slots ? unpackEntries(slots) : []) if (!entry.transient) this.open(entry);
     if (this.backlog.indexed) for (const end of ends) this.backlog.lane(laneOf(end)).end = end;
     else for (const offset of holes) this.backlog.punch(offset);
+    if (returned !== undefined && !this.backlog.indexed) this.#reopenOffsets(this.backlog, ...returned);
     for (const [first, last] of finished) {
       for (const slot of this.#between(first, last)) this.#close(slot);
       this.backlog.cut(first, last, this);
@@ -711,6 +721,15 @@ export class DeliveryWindow implements EntrySink {
     }
     // Discards stale heap entries, which would otherwise pile up during a replay.
     this.firstReady();
+  }
+
+  /** A replay has not opened the slots whose deliveries are not logged, so it first reaches as far as the writer had. */
+  #reopenOffsets(backlog: PartitionBacklog, next: number, ranges: readonly Range[]): void {
+    if (next > backlog.next) this.reach(next - 1);
+    for (const [first, last] of ranges) {
+      backlog.reopen(first, last);
+      for (const { entry } of this.#between(first, last)) backlog.returned?.remove(entry.position, entry.position);
+    }
   }
 
   #between(first: number, last: number): Slot[] {
@@ -744,6 +763,9 @@ export class DeliveryWindow implements EntrySink {
   /** Takes an entry that has left the backlog. */
   open(entry: IndexEntry): Slot {
     const { past } = entry;
+    // An undo can return an offset that is also on a shelf.
+    const known = this.#slots?.get(entry.position);
+    if (known !== undefined) return known;
     const slot: Slot = {
       entry: past === undefined ? entry : withoutPast(entry, entry.position),
       state: 'ready',
@@ -818,6 +840,18 @@ export class DeliveryWindow implements EntrySink {
     if (sign > 0) this.#dead.add(slot);
     else this.#dead.delete(slot);
   }
+}
+
+/** The changes that add slots to a window. */
+export function* slotChanges(slots: Slot[]): Generator<WindowChange> {
+  for (slots.sort(byPosition); slots.length > 0; ) {
+    const part = slots.splice(0, SLOTS_PER_RECORD);
+    yield { slots: packEntries(part.map(({ entry }) => entry)), states: statesOf(part) };
+  }
+}
+
+export function* rangeChanges(next: number, ranges: Range[]): Generator<WindowChange> {
+  while (ranges.length > 0) yield { returned: [next, ranges.splice(0, RANGES_PER_RECORD)] };
 }
 
 function loggedState(slot: Slot): LoggedState {

@@ -3,7 +3,7 @@
 import type { Access } from '../../client/access.ts';
 import type { Client } from '../../client/client.ts';
 import type { CallOptions } from '../../client/network/call.ts';
-import { validating } from '../../client/operations/operation.ts';
+import { type UndoField, validating } from '../../client/operations/operation.ts';
 import {
   type AmqpChange,
   CHANGES_MAX,
@@ -87,15 +87,25 @@ export class Management {
   }
 
   /** One change that is refused does not stop the others. */
-  async changeAll(vhost: string, changes: readonly AmqpChange[], dryRun = false): Promise<ChangeOutcome[]> {
+  async changeAll(
+    vhost: string,
+    changes: readonly AmqpChange[],
+    dryRun = false,
+    undo: UndoField = {},
+  ): Promise<ChangeOutcome[]> {
     const outcomes: ChangeOutcome[] = [];
     for (const some of chunks(changes, CHANGES_MAX))
-      outcomes.push(...(await this.#call<ChangeOutcome[]>('change', vhost, { changes: some }, dryRun)));
+      outcomes.push(...(await this.#call<ChangeOutcome[]>('change', vhost, { changes: some }, dryRun, undo)));
     return outcomes;
   }
 
-  async change(vhost: string, change: AmqpChange, dryRun = false): Promise<Exclude<ChangeOutcome, Refused>> {
-    return unlessRefused((await this.changeAll(vhost, [change], dryRun))[0] as ChangeOutcome);
+  async change(
+    vhost: string,
+    change: AmqpChange,
+    dryRun = false,
+    undo: UndoField = {},
+  ): Promise<Exclude<ChangeOutcome, Refused>> {
+    return unlessRefused((await this.changeAll(vhost, [change], dryRun, undo))[0] as ChangeOutcome);
   }
 
   /** Returns whether a queue has taken the message. */
@@ -123,8 +133,21 @@ export class Management {
     await this.#call('clear', vhost, {});
   }
 
-  async #call<T>(action: AmqpRequest['action'], name: string, value: unknown, dryRun = false): Promise<T> {
-    const request = { call: 'amqp', action, name, json: JSON.stringify(value), ...validating({ dryRun }) } as const;
+  async #call<T>(
+    action: AmqpRequest['action'],
+    name: string,
+    value: unknown,
+    dryRun = false,
+    undo: UndoField = {},
+  ): Promise<T> {
+    const request = {
+      call: 'amqp',
+      action,
+      name,
+      json: JSON.stringify(value),
+      ...validating({ dryRun }),
+      ...undo,
+    } as const;
     const { json } = await this.client.call(request, this.options);
     return unlessRefused<T>(JSON.parse(json));
   }

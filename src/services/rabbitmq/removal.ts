@@ -1,6 +1,7 @@
 /** Purges or deletes an AMQP queue, or deletes an exchange, as an operation with a dry run. */
 
 import { dropping, noting, type Run } from '../../client/operations/operation.ts';
+import { withUndo } from '../../client/operations/undo.ts';
 import { impactUnknown } from '../../model/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { countText } from '../../model/impact-text.ts';
@@ -13,16 +14,18 @@ type Removal = 'purge' | 'deleteQueue' | 'deleteExchange';
 const NAMED_MAX = 10;
 
 /** Only a dry run counts the impact, because the response to a real request has no body. */
-export async function removeAmqp(
+export function removeAmqp(
   management: Management,
   vhost: string,
   name: string,
   change: Removal,
   { dryRun }: Run,
 ): Promise<Impact> {
-  const { existed } = await management.change(vhost, { change, name, ifUnused: false, ifEmpty: false }, dryRun);
-  if (!existed) throw missing(`${change === 'deleteExchange' ? 'exchange' : 'queue'} '${name}' in vhost '${vhost}'`);
-  return dryRun ? impactOf(management, vhost, name, change).catch(impactUnknown) : NO_IMPACT;
+  return withUndo(management.client, { dryRun }, async (undo) => {
+    const { existed } = await management.change(vhost, { change, name, ifUnused: false, ifEmpty: false }, dryRun, undo);
+    if (!existed) throw missing(`${change === 'deleteExchange' ? 'exchange' : 'queue'} '${name}' in vhost '${vhost}'`);
+    return dryRun ? impactOf(management, vhost, name, change).catch(impactUnknown) : NO_IMPACT;
+  });
 }
 
 async function impactOf(management: Management, vhost: string, name: string, change: Removal): Promise<Impact> {

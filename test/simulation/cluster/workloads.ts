@@ -18,6 +18,7 @@ import { rocketmq } from '../rocketmq/workload.ts';
 import { rollingRestart } from '../rolling-restart/workload.ts';
 import { settings } from '../settings.ts';
 import { transactions } from '../transactions/workload.ts';
+import { undoQueues } from '../undo/queues.ts';
 import { retention } from '../undo/retention.ts';
 import { topics } from '../undo/topics.ts';
 import type { ClusterWorkload } from './workload.ts';
@@ -43,4 +44,5 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   standby,
   replacement,
   rollingRestart,
+  undoQueues,
 ];

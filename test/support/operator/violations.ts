@@ -27,10 +27,4 @@ export interface KnownFault {
 }
 
 /** Remove an entry together with its fault. */
-export const KNOWN_FAULTS: readonly KnownFault[] = [
-  {
-    description: 'The refusal to reset a job queue says to correct an option, although no option helps.',
-    matches: ({ kind, subject, text }) =>
-      kind === 'no way forward' && subject === 'queue reset mails' && text.includes('has no offsets in topic'),
-  },
-];
+export const KNOWN_FAULTS: readonly KnownFault[] = [];

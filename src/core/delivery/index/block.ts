@@ -101,6 +101,16 @@ export function unpackEntries(bytes: Uint8Array): IndexEntry[] {
   return entries;
 }
 
+/** Adds to the positions of packed entries. Only the first one is stored as more than a difference. */
+export function shiftEntries(bytes: Uint8Array, by: number): Uint8Array {
+  if (by === 0 || bytes.length === 0) return bytes;
+  const length = writeVarint(scratch, 0, reader.over(bytes, 0, bytes.length).varlong() + by);
+  const shifted = new Uint8Array(length + bytes.length - reader.position);
+  shifted.set(scratch.subarray(0, length));
+  shifted.set(bytes.subarray(reader.position), length);
+  return shifted;
+}
+
 export const packEntries = (entries: readonly IndexEntry[]): Uint8Array => Block.of(entries).stored();
 
 export class Block {

@@ -5,7 +5,7 @@
 import { id, type PartitionId } from '../../../model/ids.ts';
 import { KIB } from '../../../model/limits.ts';
 import { RELOCATION_LOG } from '../../../model/queue.ts';
-import { Block, unpackEntries } from './block.ts';
+import { Block, shiftEntries, unpackEntries } from './block.ts';
 import { type Extent, extend, type IndexEntry, type LogRange, RECORD_OVERHEAD_BYTES } from './entry.ts';
 
 export type Piece = Block | Page;
@@ -18,7 +18,7 @@ type StoredPage = readonly [
   length: number,
   bytes: number,
   expiresAt: number,
-  /** 1 if it is stale, plus twice the distance to the copy of its record. */
+  /** 1 if it is stale, plus twice the distance to the copy of its record, plus {@link MOVED}. */
   flags: number,
   ...extents: number[],
 ];
@@ -27,6 +27,8 @@ export type StoredPiece = Uint8Array | StoredPage;
 export type PageRecord = readonly [queue: number, position: number, pieces: readonly StoredPiece[]];
 
 const FLAGS = 6;
+/** An undo has given the page other positions, or another queue, than its record names. */
+const MOVED = 2 ** 48;
 const EXTENTS = 7;
 const NUMBER_BYTES = 8;
 const OBJECT_BYTES = 100;
@@ -88,7 +90,7 @@ export class Page {
 
   /** The same as `offset` if its record has no copy. */
   get copyOffset(): number {
-    return this.offset + Math.floor(this.#stored[FLAGS] / 2);
+    return this.offset + Math.floor((this.#stored[FLAGS] % MOVED) / 2);
   }
 
   /** Of its first entry, like `expiresAt`. */
@@ -145,6 +147,22 @@ export class Page {
     return this.#narrowed((extent) => (extent.log === log ? rest : extent));
   }
 
+  moved(by: number): Page {
+    const [offset, position, last, length, bytes, expiresAt, flags, ...extents] = this.#stored;
+    return new Page([offset, position + by, last + by, length, bytes, expiresAt, MOVED + (flags % MOVED), ...extents]);
+  }
+
+  /** Its pieces, or null if the record is that of another page. */
+  piecesIn([owner, position, pieces]: PageRecord, queue = owner): readonly StoredPiece[] | null {
+    if (this.#stored[FLAGS] < MOVED) return owner === queue && position === this.position ? this.unfold(pieces) : null;
+    const by = this.position - position;
+    const moved = pieces.map((piece) =>
+      piece instanceof Uint8Array ? shiftEntries(piece, by) : new Page(piece).moved(by).stored(),
+    );
+    const run = moved.map((piece) => (piece instanceof Uint8Array ? Block.of(unpackEntries(piece)) : new Page(piece)));
+    return run.at(-1)?.last === this.last && sumOf(run, 'bytes') === this.bytes ? this.unfold(moved) : null;
+  }
+
   /** The pieces of its record, without the entries whose records have gone since it was written. */
   unfold(pieces: readonly StoredPiece[]): readonly StoredPiece[] {
     if (!this.isStale) return pieces;
@@ -172,7 +190,16 @@ export class Page {
     const { offset, position, last, length, bytes, expiresAt, shelf } = this;
     return isChanged
       ? new Page(
-          [offset, position, last, length, bytes, expiresAt, 1 + 2 * (this.copyOffset - offset), ...flatten(extents)],
+          [
+            offset,
+            position,
+            last,
+            length,
+            bytes,
+            expiresAt,
+            this.#stored[FLAGS] + Number(!this.isStale),
+            ...flatten(extents),
+          ],
           shelf,
         )
       : this;

@@ -1,8 +1,10 @@
 /** ShareGroupHeartbeat and ShareGroupDescribe, and the share groups in ListGroups and DeleteGroups. */
+
 import { type Fault, fault, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionId } from '../../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, NAME_CHARS_MAX } from '../../../model/limits.ts';
 import type { ShareGroupReport, ShareHeartbeat } from '../../../model/share-group.ts';
+import { newUndoId } from '../../../model/undo.ts';
 import { operationsOn } from '../acls.ts';
 import { shareGroupDescribe } from '../calls/share-group-describe.ts';
 import { shareGroupHeartbeat } from '../calls/share-group-heartbeat.ts';
@@ -128,9 +130,17 @@ export function* checkEmpty(group: string): HandlerSteps<Fault | null> {
   return described.value.members.length === 0 ? null : fault('GROUP_NOT_EMPTY', `share group ${group} has members`);
 }
 
+/** Lets the requests of one admin call be taken back together. */
+export function* undoField(): HandlerSteps<{ readonly undo?: string }> {
+  const fresh = yield* ask<'freshId'>({ call: 'freshId' });
+  return fresh.ok ? { undo: newUndoId(fresh.value.id) } : {};
+}
+
 /** Returns null if there is no such share group. */
 export function* deleteShareGroup(group: string): HandlerSteps<Result<unknown> | null> {
   const error = yield* checkEmpty(group);
   if (error?.code === 'UNKNOWN_GROUP') return null;
-  return error === null ? yield* ask<'dropQueue'>({ call: 'dropQueue', name: group }) : { ok: false, fault: error };
+  return error === null
+    ? yield* ask<'dropQueue'>({ call: 'dropQueue', name: group, ...(yield* undoField()) })
+    : { ok: false, fault: error };
 }

@@ -16,7 +16,7 @@ import { checkGroup } from '../group-names.ts';
 import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { lookUp, lookUpIds } from '../look-up.ts';
 import { type Peer, service } from '../service.ts';
-import { checkEmpty, groupError } from './membership.ts';
+import { checkEmpty, groupError, undoField } from './membership.ts';
 
 type Part = QueueReport & { readonly queue: PartitionQueueRef };
 
@@ -87,10 +87,11 @@ export const serveAlterShareGroupOffsets = service(alterShareGroupOffsets, funct
   if (!created.ok) return { ...errorIn(created), responses: [] };
   if (error !== null && created.value.definition.kind === 'indexed') return { ...groupError(error), responses: [] };
   const settings = declaredSettings(created.value.definition);
+  const undo = error === null && (yield* undoField());
   function* reset(topic: Topic, partition: number, to: number): HandlerSteps<Result<unknown>> {
     const queue = { name, topic: topic.id, partition: partition as PartitionIndex };
     const declared = yield* ask<'declareQueue'>({ call: 'declareQueue', queue, settings, from: to });
-    return declared.ok ? yield* ask<'resetQueue'>({ call: 'resetQueue', queue, to }) : declared;
+    return declared.ok ? yield* ask<'resetQueue'>({ call: 'resetQueue', queue, to, ...undo }) : declared;
   }
   const responses = [];
   for (const { topic, topicName, partitions: requested } of yield* withTopics(topics)) {
@@ -110,9 +111,10 @@ export const serveDeleteShareGroupOffsets = service(deleteShareGroupOffsets, fun
   if (error !== null) return { ...groupError(error), responses: [] };
   const parts = yield* partsOf(groupId);
   if (!parts.ok) return { ...errorIn(parts), responses: [] };
+  const undo = yield* undoField();
   const responses = [];
   for (const { topic, topicName } of yield* withTopics(topics)) {
-    const replies = yield partsIn(parts.value, topic).map(({ queue }) => ({ call: 'deleteQueue', queue }));
+    const replies = yield partsIn(parts.value, topic).map(({ queue }) => ({ call: 'deleteQueue', queue, ...undo }));
     const outcome =
       topic.ok && replies.length === 0
         ? failed('UNKNOWN_TOPIC', `share group ${groupId} has no offsets for ${topicName}`)

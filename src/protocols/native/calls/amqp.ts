@@ -1,4 +1,5 @@
 /** amqp: manages virtual hosts. The shapes of its JSON parts are checked after the rights. */
+
 import {
   type AmqpChange,
   type Arguments,
@@ -27,13 +28,20 @@ import {
   struct,
   text,
 } from '../shape.ts';
+import { undoId } from './undo.ts';
 
 const GOT_MESSAGES_MAX = 1_000;
 
 export const amqp = define(
   'amqp',
   125,
-  { action: oneOf(...AMQP_ACTIONS), name: text(0, 1_000), json: anyString, validateOnly: optional(flag) },
+  {
+    action: oneOf(...AMQP_ACTIONS),
+    name: text(0, 1_000),
+    json: anyString,
+    validateOnly: optional(flag),
+    undo: optional(undoId),
+  },
   { json: anyString },
 );
 

@@ -25,6 +25,7 @@ import {
   text,
 } from '../shape.ts';
 import { originFields, queue } from './queues.ts';
+import { undoId } from './undo.ts';
 
 type HeldFields = Omit<HeldMessage, keyof MessageContent>;
 
@@ -122,7 +123,13 @@ export const queueMessageCalls = {
   changeMessage: plainCall(
     'changeMessage',
     56,
-    { queue, action: oneOf('cancel', 'retry', 'remove'), position: optional(natural()), id: optional(jobId) },
+    {
+      queue,
+      action: oneOf('cancel', 'retry', 'remove'),
+      position: optional(natural()),
+      id: optional(jobId),
+      undo: optional(undoId),
+    },
     { changed: flag },
   ),
   findJobs,

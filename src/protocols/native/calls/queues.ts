@@ -51,6 +51,7 @@ import {
   text,
   ValidationContext,
 } from '../shape.ts';
+import { undoId } from './undo.ts';
 
 type Rows = readonly (readonly number[])[];
 
@@ -357,20 +358,31 @@ export const queueCalls = {
       ownedJobs: optional(struct<{ delayMsMax: number }>({ delayMsMax: natural() })),
     },
   ),
-  dropQueue: plainCall('dropQueue', 42, { name: queueName, validateOnly: optional(flag) }, {}),
+  dropQueue: plainCall('dropQueue', 42, { name: queueName, validateOnly: optional(flag), undo: optional(undoId) }, {}),
   receive,
   settle,
   releaseLeases: plainCall('releaseLeases', 45, { queue, owner: clientId }, {}),
   listQueues: plainCall('listQueues', 46, { name: optional(queueName) }, { queues: all(report) }),
   declareQueue: plainCall('declareQueue', 47, { queue: partitionQueue }, { report }),
-  purgeQueue: plainCall('purgeQueue', 48, { queue, validateOnly: optional(flag) }, { count }),
-  resetQueue: plainCall('resetQueue', 49, { queue, to: position, validateOnly: optional(flag) }, { report }),
+  purgeQueue: plainCall('purgeQueue', 48, { queue, validateOnly: optional(flag), undo: optional(undoId) }, { count }),
+  resetQueue: plainCall(
+    'resetQueue',
+    49,
+    { queue, to: position, validateOnly: optional(flag), undo: optional(undoId) },
+    { report },
+  ),
   unparkQueue: plainCall('unparkQueue', 50, { queue, action: oneOf('retry', 'dead-letter') }, { count }),
   peekQueue,
   removeMessages: plainCall(
     'removeMessages',
     52,
-    { queue, positions: batchOf(natural()), moveTo: optional(topicName), validateOnly: optional(flag) },
+    {
+      queue,
+      positions: batchOf(natural()),
+      moveTo: optional(topicName),
+      validateOnly: optional(flag),
+      undo: optional(undoId),
+    },
     { count },
   ),
   enqueue,
