@@ -45,7 +45,7 @@ export class PartitionBacklog {
   /** Removes the positions up to `last`, and passes those below `first` to the window. */
   cut(first: number, last: number, window: EntrySink): void {
     if (this.returned !== null) this.#cutReturned(this.returned, first, last, window);
-    for (; this.next < first; this.next++) if (!this.holes?.delete(this.next)) window.open(this.peek());
+    for (; this.next < first; this.next++) if (!this.holes?.delete(this.next)) window.open(this.entryAt(this.next));
     if (this.holes !== null && last >= this.next) this.#fillHoles(this.next, last + 1);
     this.next = Math.max(this.next, last + 1);
     while (this.holes?.delete(this.next)) this.next++;

@@ -169,7 +169,7 @@ export function* returnOffsets(kept: Queue, queue: Queue, before: number): Gener
     isRewound ||= extents.some(({ highest }) => highest >= backlog.next);
     const isAside = asideKindOf(shelf.shelf) !== undefined;
     // A shelf that cannot return as it is loses its attempts, and repeats the finished offsets between its own.
-    if (isRewound || (!isAside && window.shelves?.get(shelf.shelf as string)))
+    if (isRewound || (!isAside && firstOf(window.shelves?.get(shelf.shelf as string)) < shelf.end))
       for (const { lowest, highest } of extents) ranges.push([lowest, highest]);
     else if (!isAside) moved.push(shelf);
   }

@@ -237,11 +237,12 @@ function* group(broker: Broker, topic: Topic): Task {
     const isMade = (yield* operator.attempt({ ...mistake, ...operator.nextId() })) !== null;
     // An attempt without a response may still be under way.
     yield* run.cluster.sleep(isMade ? 0 : 35_000, isMade ? 1_000 : 35_001);
-    run.mark(MARKS.group, yield* operator.settleAll('apply'));
-    const { parts } = yield* operator.call({ call: 'committed', group: name, places: [place] });
-    run.check(
-      operator.wasFull || parts[0]?.offset === offset,
-      `the group is at ${parts[0]?.offset} instead of ${offset}`,
-    );
+    // A node's list of entries may lag.
+    for (let left = 20; ; left--, yield* run.cluster.sleep(1_000)) {
+      run.mark(MARKS.group, yield* operator.settleAll('apply'));
+      const [part] = (yield* operator.call({ call: 'committed', group: name, places: [place] })).parts;
+      if (operator.wasFull || part?.offset === offset) break;
+      if (left === 0) return run.cluster.violate(`the group is at ${part?.offset} instead of ${offset}`);
+    }
   }
 }
