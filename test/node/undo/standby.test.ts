@@ -105,3 +105,26 @@ test('it continues when a deleted topic takes its name back from a newer one', a
   await standby.mirrors.promote('dr', { idleMs: 0 });
   t.deepEqual([await offsetAt(standby), (await standby.admin.queues.describe('shipping')).ready], [1, 3]);
 });
+
+test('it follows the undo of a purge and of a deleted queue, and its promotion names what stays final', async (t) => {
+  const { primary, standby, isEqual } = await pair(t);
+  await consume(primary);
+  for (const name of ['mails', 'reports']) for (const data of [1, 2]) await primary.client.jobs(name).add('x', data);
+  await isEqual();
+  const undos = [];
+  for (const words of ['queue purge mails', 'queue delete shipping']) undos.push(undoOf(await run(primary, words)));
+  await run(primary, 'queue purge reports');
+  await until('the copy of the mistakes', async () =>
+    /final here: queue purge mails, queue delete shipping/.test((await standby.run('promote', 'dr', '--dry-run')).text),
+  );
+  for (const undo of undos) t.is((await run(primary, undo)).code, 0);
+  await isEqual();
+  const { notes } = await standby.mirrors.promote('dr', { idleMs: 0 });
+  t.true(notes.includes('what the source could still undo is final here: queue purge reports'), notes.join('; '));
+  const queues = await standby.admin.queues.list();
+  t.deepEqual(Object.fromEntries(queues.map(({ name, ready }) => [name, ready])), {
+    mails: 2,
+    reports: 0,
+    shipping: 2,
+  });
+});
