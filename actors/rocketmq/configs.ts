@@ -88,6 +88,13 @@ export function topicConfig(caller: Caller, { id, name, partitions: { length } }
   };
 }
 
+/** Deletes the config of a deleted topic, unless an undo can bring that topic back. */
+export function* dropTopicConfig(caller: Caller, name: string): Task {
+  const found = read<Pick<Topic, 'id'>>(caller, TOPIC_DOCUMENTS, name);
+  if (found === undefined || !caller.session.connection.requestContext.metadata.isKept(found.id))
+    yield* writeConfig(caller, TOPIC_DOCUMENTS, name, () => null);
+}
+
 export const groupConfig = (caller: Caller, group: string): GroupConfig =>
   read(caller, GROUP_DOCUMENTS, group) ?? GROUP_DEFAULTS;
 

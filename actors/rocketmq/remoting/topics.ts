@@ -15,7 +15,7 @@ import {
 } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
-import { PERM, TOPIC_DOCUMENTS, type TopicConfig, topicConfig, writeConfig } from '../configs.ts';
+import { dropTopicConfig, PERM, TOPIC_DOCUMENTS, type TopicConfig, topicConfig, writeConfig } from '../configs.ts';
 import { attempt } from '../outcomes.ts';
 import { spareBrokers } from './failover.ts';
 import type { Exchange } from './peer.ts';
@@ -166,6 +166,6 @@ export function* deleteTopic({ fields, caller }: Exchange): Task<Outgoing> {
   const name = topicName(fields.text('topic'));
   const outcome = yield* attempt(caller.call({ call: 'deleteTopic', name }));
   if (outcome instanceof RocketmqError && outcome.kind !== 'unknownTopic') throw outcome;
-  yield* writeConfig(caller, TOPIC_DOCUMENTS, name, () => null);
+  yield* dropTopicConfig(caller, name);
   return {};
 }

@@ -7,7 +7,7 @@ import type { Admin } from '../../client/admin.ts';
 import { alterTopic } from '../../client/operations/settings.ts';
 import { deleteTopic } from '../../client/operations/topics.ts';
 import { impactUnknown } from '../../model/dependents.ts';
-import { impactLines } from '../../model/impact-text.ts';
+import { impactLines, messagesText } from '../../model/impact-text.ts';
 import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
 import { isReadOnly, writeRefusal } from '../../model/mirror/link.ts';
 import { mayExpire, type Topic } from '../../model/topic.ts';
@@ -139,13 +139,21 @@ function remove(context: CommandContext): Command {
     const preview = (admin: Admin, name: string, bounds: RequestLimits) =>
       impactFor(dryRun, bounds, (limits) => admin.deleteTopic(name, { ...limits, dryRun: true }));
     if (!yes && !dryRun && canConfirm(context)) {
-      const impacts = await withTimedClient(self, context, async (client, bounds) => {
-        let text = '';
-        for (const name of names)
-          text += `${name}:${indented(impactLines(await preview(client.admin(), name, bounds)))}\n`;
-        return text;
-      }).catch((error) => (context.signal.aborted ? Promise.reject(error) : `${impactLines(impactUnknown(error))}\n`));
-      await confirm(context, `${impacts}Delete ${names.join(', ')} and all stored messages?`);
+      const question = (messages = 'all stored messages'): string => `Delete ${names.join(', ')} and ${messages}?`;
+      const unknown = (error: Error): string => `${impactLines(impactUnknown(error))}\n${question()}`;
+      const text = await withTimedClient(self, context, async (client, bounds) => {
+        let impacts = '';
+        let stored = 0;
+        let isCounted = true;
+        for (const name of names) {
+          const impact = await preview(client.admin(), name, bounds);
+          impacts += `${name}:${indented(impactLines(impact))}\n`;
+          stored += impact.deleted;
+          isCounted &&= impact.notes.length === 0;
+        }
+        return impacts + question(isCounted ? messagesText(stored) : undefined);
+      }).catch((error) => (context.signal.aborted ? Promise.reject(error) : unknown(error)));
+      await confirm(context, text);
     }
     await withTimedClient(self, context, async (client, bounds) => {
       for (const name of names) {

@@ -150,6 +150,8 @@ test('the scheduler refuses new messages, delivers the waiting ones and frees th
     yield* cluster.sleep(6_000);
     t.like(yield* cluster.call(client, { call: 'countScheduled' }), { parts: { length: 0 } });
     yield* cluster.call(client, { call: 'deleteTopic', name: 'due' });
+    const { entries } = yield* cluster.call(client, { call: 'undo', action: 'list' });
+    for (const { id } of entries) yield* cluster.call(client, { call: 'undo', action: 'forget', id });
     yield* cluster.sleep(31_000);
     t.is(budget.bytes, 2 * GIB);
   }));

@@ -11,11 +11,11 @@ import type { HeapRoom } from '../../../src/model/metadata/heap-size.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
 import { largeHeap } from '../../support/heap.ts';
 
-const DEFAULTS = { partitions: 1, settings: TOPIC_DEFAULTS };
+const DEFAULTS = { partitions: 1, settings: TOPIC_DEFAULTS, undoKeepMs: 60_000 };
 const ids = (...nodes: number[]) => nodes as NodeId[];
 
 /** One node for each limit. The functions return the fault's message, or null. */
-function clusterOf(limits: readonly (number | undefined)[], shards = 1) {
+function clusterOf(limits: readonly (number | undefined)[], shards = 1, featureLevel = 6) {
   const catalog = new Catalog();
   const rooms = new Map<number, HeapRoom>();
   const memory = { heap: largeHeap(), roomOf: (node: NodeId) => rooms.get(node) };
@@ -29,7 +29,7 @@ function clusterOf(limits: readonly (number | undefined)[], shards = 1) {
   const command = (given: ClusterCommand) =>
     decide({ type: 'cluster', command: given }, given.kind === 'rebalance' ? plan() : []);
   const register = (id: number, shardReplicasMax: number | undefined) => {
-    const identity = { id: id as NodeId, name: `n${id}`, directory: 'first', rack: '', version: '', featureLevel: 6 };
+    const identity = { id: id as NodeId, name: `n${id}`, directory: 'first', rack: '', version: '', featureLevel };
     const shardTokens = Array.from({ length: shards }, () => String(++starts));
     const node = { ...identity, shardTokens, shardReplicasMax, endpoints: {} };
     return command({ kind: 'register', node, hostCrashed: false });
@@ -46,6 +46,7 @@ function clusterOf(limits: readonly (number | undefined)[], shards = 1) {
       decide({ type: 'create', name, partitions, settings: { replicas }, onDemand: false, assignments }),
     alter: (name: string, given: object) => decide({ type: 'alter', name, settings: {}, ...given }),
     remove: (name: string) => decide({ type: 'remove', name }),
+    keep: (name: string) => decide({ type: 'remove', name, keep: { id: name, at: 0, messages: 1, bytes: 1 } }),
     move: (name: string, index: number, ...replicas: number[]) => {
       const partition = catalog.topic(name)?.partitions[index] as PartitionId;
       return command({ kind: 'move', moves: [{ partition, replicas: ids(...replicas) }] });
@@ -108,6 +109,17 @@ test('a node over its limit blocks only the changes that add to it', (t) => {
   t.is(create('b', 1, 0, [ids(2)]), null);
   t.is(move('a', 0, 2), null);
   t.regex(create('c', 1, 0, [ids(1)]) ?? '', /node 1 would have 8/);
+});
+
+test('kept topics are given up, oldest first, before a topic is refused', (t) => {
+  const { catalog, create, keep } = clusterOf([10, 10, 10], 1, 10);
+  const kept = () => [...catalog.keptTopics()].map(({ name }) => name);
+  for (const name of ['a', 'b', 'c']) create(name, 3);
+  for (const name of ['b', 'a', 'c']) t.is(keep(name), null);
+  t.regex(create('d', 11) ?? '', /would have 11 replicas/);
+  t.deepEqual(kept(), ['b', 'a', 'c']);
+  t.is(create('d', 4), null);
+  t.deepEqual(kept(), ['a', 'c']);
 });
 
 test('a node of an earlier release has no limit', (t) => {
