@@ -72,7 +72,10 @@ class Story {
     for (const one of topics) yield* broker.call({ call: 'bind', queue: this.#indexed, topic: one.id });
     yield* broker.call({ call: 'declareQueue', queue: this.#part, settings: { deliveriesMax: -1 } });
     while (this.#written.length < 30 || random.chance(0.7)) {
-      this.#written.push(...(yield* broker.publish(topic, 1 + random.below(100))));
+      const confirmed = yield* broker.publish(topic, 1 + random.below(100));
+      // A full disk refuses a batch without any time passing.
+      if (confirmed.length === 0) yield* cluster.sleep(200);
+      this.#written.push(...confirmed);
       if (topics.length > 1) this.#ofOther.push(...(yield* broker.publish(other, 1 + random.below(20))));
     }
     this.#delayed.push(...(yield* this.#delay(topic)));
