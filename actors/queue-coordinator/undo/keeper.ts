@@ -40,6 +40,8 @@ export interface Action extends Pick<QueueUndo, 'id' | 'action' | 'amqp'> {
 interface Standing {
   /** The names of the queues for which the entry was stored, or could not be. */
   readonly opened: Map<string, boolean | ((failure: Fault | null) => void)[]>;
+  /** On the monotonic clock. */
+  readonly sinceMs: number;
   topics?: readonly TopicId[] | undefined;
   /** This node's metadata has had the entry, so its absence is not a lag. */
   wasSeen: boolean;
@@ -49,6 +51,8 @@ interface Standing {
 }
 
 const SWEEP_MS = 500;
+/** An action may wait for routing between storing its entry and keeping anything. */
+const UNUSED_MS_MAX = 60_000;
 const CATALOG_MS_MAX = 10_000;
 /** A partition queue does not know the sizes of its messages. */
 const ASSUMED_MESSAGE_BYTES = 1_000;
@@ -170,7 +174,8 @@ export class Keeper {
   #standingOf(id: string): Standing {
     let standing = this.#standings.get(id);
     if (standing === undefined) {
-      standing = { opened: new Map(), wasSeen: false, isReported: false, reports: [] };
+      const sinceMs = this.#owner.client.context.monotonic();
+      standing = { opened: new Map(), sinceMs, wasSeen: false, isReported: false, reports: [] };
       this.#standings.set(id, standing);
       this.#planSweep();
     }
@@ -250,7 +255,8 @@ export class Keeper {
       if (standing.reports.length > 0 || [...standing.opened.values()].some(Array.isArray)) continue;
       if (kept.length === 0 || (standing.wasSeen && !exists && standing.isReported)) {
         this.#release(kept);
-        this.#standings.delete(id);
+        if (kept.length > 0 || client.context.monotonic() > standing.sinceMs + UNUSED_MS_MAX)
+          this.#standings.delete(id);
         continue;
       }
       standing.wasSeen = exists;

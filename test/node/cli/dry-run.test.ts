@@ -47,8 +47,9 @@ async function run(line: string, user = 'admin') {
   return { code, text: console.out() + console.err().replace(/^No node answers.*\n/m, '') };
 }
 
-/** Leaves out the number of workers, which changes with time. */
-const impactOf = ({ text }: { text: string }) => text.match(/(?<=^ {2})(?!It has)[A-Z].*/gm) ?? [];
+/** Leaves out the number of workers, which changes with time, and the undo that only a real run has. */
+const impactOf = ({ text }: { text: string }) =>
+  text.match(/(?<=^ {2})(?!It has|To take it back|No undo is offered)[A-Z].*/gm) ?? [];
 
 /** Two dry runs and then the real run must all print the lines. */
 async function predicts(t: ExecutionContext, line: string, ...lines: (string | RegExp)[]) {
