@@ -45,11 +45,5 @@ export const EXEMPT: Readonly<Record<string, readonly string[]>> = {
     ...['PUT /registry/config/{}?', 'DELETE /registry/config/{}?'],
     ...['DELETE /registry/subjects/{}', 'DELETE /registry/subjects/{}/versions/{}'],
   ],
-  'They follow with the actions that they take back.': [
-    'undo apply',
-    'undo forget',
-    'POST /undo/{}/apply',
-    'DELETE /undo/{}',
-  ],
   'They change only alerts.': ['PUT /alerts/rules/{}', 'DELETE /alerts/rules/{}'],
 };

@@ -13,6 +13,7 @@ import { GROUP_ACTIONS } from './steps/groups.ts';
 import { QUEUE_ACTIONS } from './steps/queues.ts';
 import { BESIDE_STANDBY, STANDBY_ACTIONS, SWITCHES } from './steps/standby.ts';
 import { TOPIC_ACTIONS } from './steps/topics.ts';
+import { UNDO_ACTIONS } from './steps/undo.ts';
 
 export const ACTIONS: readonly Action[] = [
   ...TOPIC_ACTIONS,
@@ -20,6 +21,7 @@ export const ACTIONS: readonly Action[] = [
   ...QUEUE_ACTIONS,
   ...COMPONENT_ACTIONS,
   ...CONNECTOR_ACTIONS,
+  ...UNDO_ACTIONS,
   ...EVENT_ACTIONS,
   ...STANDBY_ACTIONS,
 ];
@@ -94,7 +96,7 @@ export function plan(seed: number, length: number, isCluster: boolean): Step[] {
 export function planWithStandby(seed: number, length: number, isCluster: boolean): Step[] {
   const random = new SeededRandom(seed);
   const beside = ACTIONS.filter(
-    ({ name, needsCluster }) => BESIDE_STANDBY.includes(name) && (isCluster || !needsCluster),
+    (one) => (BESIDE_STANDBY.includes(one.name) || UNDO_ACTIONS.includes(one)) && (isCluster || !one.needsCluster),
   );
   return Array.from({ length }, (_, index) => {
     const consumer = pickFrom(random, CONSUMERS);

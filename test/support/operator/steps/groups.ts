@@ -9,7 +9,7 @@ const hasGroup = ({ group }: Consumer): boolean => group !== undefined;
 /** An actor's message passes through a second topic, so one that is repeated in both is handled many times. */
 const REPEATS_IN_TRANSIT = 8;
 
-function offsetsDeleted(operator: Operator, consumer: Consumer, select = ALL): void {
+export function offsetsDeleted(operator: Operator, consumer: Consumer, select = ALL): void {
   operator.mayRepeat(consumer, select, consumer.kind === 'actors' ? REPEATS_IN_TRANSIT : 1);
   operator.app.conditionOf(consumer).mayLackOffsets = true;
 }

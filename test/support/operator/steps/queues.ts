@@ -35,6 +35,15 @@ export async function redrive(operator: Operator, consumer: Consumer): Promise<v
     app.report('written for no reader', consumer.name, `${redriven} dead letters were redriven to a removed connector`);
 }
 
+export function queueDeleted(operator: Operator, consumer: Consumer): void {
+  operator.drops(consumer);
+  // The application declares the queue again, which then starts at the beginning of its topics.
+  operator.mayRepeat(consumer);
+  operator.mayRepeat(consumer, isSpecial, 2);
+  operator.setHold(consumer, 'paused', false);
+  operator.app.conditionOf(consumer).isDetached = true;
+}
+
 export const QUEUE_ACTIONS: readonly Action[] = [
   {
     name: 'pause or resume a queue',
@@ -92,14 +101,8 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     fits: isQueue,
     async run(operator, { consumer }) {
       const { name } = consumer;
-      if (!(await operator.run({ cli: `queue delete ${name}`, api: ['DELETE', `/queues/${name}`], hasPreview: true })))
-        return;
-      operator.drops(consumer);
-      // The application declares the queue again, which then starts at the beginning of its topics.
-      operator.mayRepeat(consumer);
-      operator.mayRepeat(consumer, isSpecial, 2);
-      operator.setHold(consumer, 'paused', false);
-      operator.app.conditionOf(consumer).isDetached = true;
+      if (await operator.run({ cli: `queue delete ${name}`, api: ['DELETE', `/queues/${name}`], hasPreview: true }))
+        queueDeleted(operator, consumer);
     },
   },
   {

@@ -82,7 +82,11 @@ async function deleteTopic(operator: Operator, topic: string): Promise<boolean> 
     kafka: [`kafka-topics.sh --delete --topic ${topic}`, (admin) => admin.deleteTopics({ topics: [topic] })],
     hasPreview: true,
   });
-  if (!isDone) return false;
+  if (isDone) topicDeleted(operator, topic);
+  return isDone;
+}
+
+export function topicDeleted(operator: Operator, topic: string): void {
   operator.app.topics.delete(topic);
   recordsDeleted(operator, topic, true);
   for (const reader of readersOf(topic)) {
@@ -94,7 +98,6 @@ async function deleteTopic(operator: Operator, topic: string): Promise<boolean> 
   }
   const owner = ownerOf(topic);
   if (owner && isQueue(owner)) operator.app.conditionOf(owner).isDetached = true;
-  return true;
 }
 
 export const createTopic = (operator: Operator, name: string) =>
