@@ -145,7 +145,9 @@ function decideUnmarked(
       const decision = decideRestore(catalog, message.step, defaults, now);
       if (!decision.ok) return decision;
       const { records, ...result } = decision.value;
-      return ok({ records, response: () => ({ type: 'restored', request, ...result }) });
+      // A whole backup says by itself whether its cluster was new.
+      const marked = message.step.action === 'beginTopic' ? markIfNew(catalog, records) : records;
+      return ok({ records: marked, response: () => ({ type: 'restored', request, ...result }) });
     }
     default: {
       const restoring = restoreRefusal(catalog.shared.documents);

@@ -26,6 +26,7 @@ import type { CatalogCall } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
 import { runTask } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { withMqttStarted } from './mqtt-start.ts';
 import { offsetsTopic } from './readable.ts';
 import {
   allowanceOf,
@@ -57,7 +58,14 @@ export function resolve(context: RequestContext, request: ResolveRequest, done: 
     const then = (found: Result<Topic>): void =>
       settle(index, found.ok ? { topic: found.value } : { name: String(topic), fault: found.fault });
     if (internal && isOffsetsTopic(topic)) then(offsetsTopic(context));
-    else context.topics.byName(topic, create, then, create ? allowanceOf(context) : undefined);
+    else if (!create) context.topics.byName(topic, false, then);
+    else
+      context.topics.byName(
+        topic,
+        true,
+        (found) => (found.ok ? withMqttStarted(context, found.value, () => then(found)) : then(found)),
+        allowanceOf(context),
+      );
   });
 }
 
@@ -149,7 +157,11 @@ function submit(
   const change = { ...changeOf(request), ...users.value, ...found };
   // The cast is needed because each reply type has its own literal `call`.
   const respond = ({ topic }: { topic: Topic }): void => done({ call, topic } as Reply, NO_HOLDS);
-  if (change.type === 'alter') changeSettings<'changed'>(context, change, done, respond);
+  // The producers of a topic that gets a mapping have resolved it before.
+  if (change.type === 'alter')
+    changeSettings<'changed'>(context, change, done, (changed) =>
+      'ends' in change ? withMqttStarted(context, changed.topic, () => respond(changed)) : respond(changed),
+    );
   else askCatalogOrRefuse<'changed'>(context, change, done, respond);
 }
 

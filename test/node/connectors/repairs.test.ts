@@ -1,8 +1,9 @@
-/** `connector replay` and `connector set-aside`, and a node that restarts with an invalid connector. */
+/** The repairs of connectors, a restart with an invalid one, and what does not wait for the first MQTT client. */
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { freePorts } from '../../../src/testing/free-ports.ts';
 import { startConnectors } from '../../support/connectors/harness.ts';
 import { callboard, TestNode } from '../../support/node.ts';
 import { startReceiver } from '../../support/receiver.ts';
@@ -114,4 +115,12 @@ test('a node that has data restarts although a connector lacks its variable', as
   await node.startAgain();
   const describe = () => callboard(['connector', 'describe', 'crm'], { server: node.server, isInProcess: true });
   t.regex((await until(describe, { accept: ({ code }) => code === 0 })).stdout, /invalid.*NOT_SET_FOR_CRM is not set/s);
+});
+
+test('a retained message that another protocol writes before the first MQTT connection is retained', async (t) => {
+  const { client, admin, producer } = await startConnectors(t, {}, { 'mqtt.port': await freePorts() });
+  await admin.createTopic('lamps', { settings: { mqttPrefix: 'lamps' } });
+  await producer.send({ topic: 'lamps', key: 'hall', value: 'on', headers: { 'mqtt.retain': '1' } });
+  const retained = () => client.call({ call: 'mqttRetained', filter: '#', after: '', limit: 10 });
+  t.like(await until(retained, { accept: ({ total }) => total > 0 }), { items: [{ name: 'lamps/hall' }] });
 });
