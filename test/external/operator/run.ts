@@ -1,7 +1,7 @@
 /** Runs seeds of the operator's test: `npm run test:operator -- --seeds N --from S`. See docs/contributing/testing.md. */
 import { createRequire } from 'node:module';
 import { parseArgs } from 'node:util';
-import { plan, planWithStandby, type Step } from '../../support/operator/plan.ts';
+import { favour, plan, planWithStandby, type Step } from '../../support/operator/plan.ts';
 import { describeFailure, type Result, runScenario } from '../../support/operator/scenario.ts';
 import { shrink } from '../../support/operator/shrink.ts';
 import { startTargets } from '../../support/operator/targets.ts';
@@ -12,6 +12,7 @@ Issues an operator's commands at random on real nodes. Needs PostgreSQL and Mosq
   --from S            the first seed (default: 1)
   --steps K           the steps of each seed (default: 20, or 9 with --standby)
   --only 3,7          runs only these steps
+  --favour PATTERN    makes every other step one whose name matches, such as undo
   --cluster           three nodes with accounts, instead of one without
   --standby           adds a second site with a mirror, and steps that lose and switch sites
   --shards N          the shards of each node (default: 1)
@@ -23,7 +24,16 @@ Issues an operator's commands at random on real nodes. Needs PostgreSQL and Mosq
 const [text, flag] = [{ type: 'string' }, { type: 'boolean', default: false }] as const;
 const { values } = parseArgs({
   options: {
-    ...{ seeds: text, from: text, steps: text, only: text, shards: text, parallel: text, 'shrink-seconds': text },
+    ...{
+      seeds: text,
+      from: text,
+      steps: text,
+      only: text,
+      favour: text,
+      shards: text,
+      parallel: text,
+      'shrink-seconds': text,
+    },
     ...{ cluster: flag, standby: flag, 'no-shrink': flag, verbose: flag, help: flag },
   },
 });
@@ -64,6 +74,7 @@ function replayCommand(seed: number, steps: readonly Step[]): string {
   const flags = [
     `--from ${seed} --steps ${length}`,
     steps.length < length && steps.length > 0 && `--only ${steps.map(({ number }) => number)}`,
+    values.favour && `--favour '${values.favour}'`,
     layout.isCluster && '--cluster',
     layout.hasStandby && '--standby',
     layout.shards > 1 && `--shards ${layout.shards}`,
@@ -91,7 +102,8 @@ const known = new Map<string, number[]>();
 
 async function runSeed(seed: number): Promise<void> {
   const began = performance.now();
-  const drawn = (layout.hasStandby ? planWithStandby : plan)(seed, length, layout.isCluster);
+  const planned = (layout.hasStandby ? planWithStandby : plan)(seed, length, layout.isCluster);
+  const drawn = values.favour ? favour(planned, new RegExp(values.favour), layout.isCluster) : planned;
   const steps = drawn.filter(({ number }) => only?.includes(number) ?? true);
   const result = await runScenario(targets, layout, steps);
   for (const { description } of result.known) known.set(description, [...(known.get(description) ?? []), seed]);

@@ -106,6 +106,19 @@ export function planWithStandby(seed: number, length: number, isCluster: boolean
   });
 }
 
+/** Replaces every other step by one whose name matches, and leaves the standby's steps in their places. */
+export function favour(steps: readonly Step[], pattern: RegExp, isCluster: boolean): Step[] {
+  const actions = ACTIONS.filter(({ name, needsCluster }) => pattern.test(name) && (isCluster || !needsCluster));
+  return steps.map((step, index) => {
+    if (index % 2 === 1 || STANDBY_ACTIONS.includes(step.action)) return step;
+    const random = new SeededRandom(step.seed);
+    const action = pickAction(random, actions);
+    if (action === undefined) throw new Error(`no step matches ${pattern}`);
+    const fitting = CONSUMERS.filter((one) => action.fits?.(one) ?? true);
+    return { ...step, action, consumer: fitting.includes(step.consumer) ? step.consumer : pickFrom(random, fitting) };
+  });
+}
+
 export function drawOf({ consumer, seed }: Step): Draw {
   const random = new SeededRandom(seed);
   const source = pickFrom(random, consumer.sources);
