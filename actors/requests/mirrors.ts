@@ -1,6 +1,5 @@
 /** Forwards the administration of mirrors to the node that manages them. */
 import { runAsOf } from '../../src/core/access/indirect.ts';
-import { fault } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
 import type { MirrorRequest } from '../../src/requests/mirrors.ts';
@@ -10,25 +9,11 @@ import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-cont
 
 /** The actor answers within 3 s, if only with its progress. */
 const RESPONSE_MS_MAX = 10_000;
-/** A node accepts connections a moment before it has loaded its metadata. */
-const LOAD_WAIT_MS_MAX = 5_000;
-const LOAD_CHECK_MS = 20;
 
 export function mirrorCall(context: RequestContext, ask: MirrorRequest, done: Done): void {
-  const deadline = context.monotonic() + LOAD_WAIT_MS_MAX;
-  const attempt = (): void => {
-    const now = context.monotonic();
-    if (context.metadata.loaded || now >= deadline) forward(context, ask, done);
-    else context.tracker.alarm(now + LOAD_CHECK_MS, attempt);
-  };
-  attempt();
-}
-
-function forward(context: RequestContext, ask: MirrorRequest, done: Done): void {
   const { metadata, tracker, security } = context;
   const runAs = runAsOf(security, context.principal?.());
-  if (!metadata.loaded) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
-  else if (ask.action === 'list' && metadata.documents.list(MIRROR_DOCUMENTS).length === 0)
+  if (ask.action === 'list' && metadata.documents.list(MIRROR_DOCUMENTS).length === 0)
     done({ call: 'mirror', result: '[]' }, NO_HOLDS);
   else if (!supports(metadata.cluster, 'mirrors')) refuse(done, notSupported('mirrors', 'INVALID_REQUEST'));
   else

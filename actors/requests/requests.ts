@@ -28,6 +28,7 @@ import { isForwardedDryRun } from './dry-runs.ts';
 import { Fetches } from './fetches.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
+import { NEEDS_METADATA, whenLoaded } from './loaded.ts';
 import { findMessages } from './lookup.ts';
 import { mirrorSourceCall } from './mirror-source.ts';
 import { mirrorCall } from './mirrors.ts';
@@ -337,6 +338,8 @@ export class Requests {
       refuse(done, fault('UNKNOWN_CALL', `${request.call} needs the security service`));
     else if (request.call === 'throttle')
       this.quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
+    else if (!this.#context.metadata.loaded && NEEDS_METADATA.has(request.call))
+      whenLoaded(this.#context, done, () => this.#forward(request, done));
     else if (isForwardedDryRun(request) && !supports(this.#context.metadata.cluster, 'previews'))
       refuse(done, notSupported('previews'));
     else (HANDLERS[request.call] as Handler<Handled>)(this.#context, request, done);
