@@ -86,7 +86,10 @@ test('failing messages become dead letters with their history, and are redriven 
   t.is(await run(`dlq redrive fail ${letter?.id}`), 'Redrove 1 dead letter.\n  For queue fail: 1 message repeated.\n');
   t.regex(await run(`dlq redrive fail ${letter?.id}`, 4), /matched no dead letter/);
   t.is(await run('sub failing --queue fail --count 1 --format %t:%s'), 'fail.retry:b');
-  t.is(await run('dlq delete fail --all'), 'Deleted 1 dead letter.\n  For queue fail: 1 message dropped.\n');
+  t.regex(
+    await run('dlq delete fail --all'),
+    /^Deleted 1 dead letter.\n {2}For queue fail: 1 message dropped.\n {2}To take it back/,
+  );
   t.deepEqual(await deadLetters.list('fail'), []);
 });
 
