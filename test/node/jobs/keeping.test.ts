@@ -42,7 +42,9 @@ async function command(words: string, { native }: RunningNode = node) {
     CALLBOARD_USER: 'admin',
     CALLBOARD_PASSWORD: PASSWORD,
   });
-  return { code: await cli(words.split(' '), testDependencies(), console), text: console.out() + console.err() };
+  const code = await cli(words.split(' '), testDependencies(), console);
+  // The id of an undo is random.
+  return { code, text: console.out().replace(/^ {2}To take it back.*\n/m, '') + console.err() };
 }
 
 /** Runs the jobs in order, and returns their results or error codes. A job whose id starts with `f` fails. */

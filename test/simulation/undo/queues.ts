@@ -80,8 +80,11 @@ class Operator {
     return reply ?? null;
   }
 
-  /** Applies or forgets the subject's entries, the latest first. Returns their number. */
-  *settleAll(action: 'apply' | 'forget'): Task<number> {
+  /**
+   * Applies or forgets the subject's entries, the latest first. Returns their number.
+   * @param recreate is for a purged queue whose later deletion was not kept.
+   */
+  *settleAll(action: 'apply' | 'forget', recreate?: () => Task<unknown>): Task<number> {
     const ids = new Set<string>();
     for (;;) {
       const own = (yield* this.call({ call: 'undo', action: 'list' })).entries.find(
@@ -89,7 +92,8 @@ class Operator {
       );
       if (own === undefined) return ids.size;
       ids.add(own.id);
-      yield* this.attempt({ call: 'undo', action, id: own.id });
+      const isSettled = (yield* this.attempt({ call: 'undo', action, id: own.id })) !== null;
+      if (!isSettled && recreate !== undefined) yield* recreate();
     }
   }
 }
@@ -125,7 +129,7 @@ class Subject {
     }
     // A delayed attempt may have made a mistake again.
     yield* cluster.sleep(15_000);
-    if ((yield* this.#operator.settleAll('apply')) > 0) this.#repeatsBefore = this.#published;
+    if ((yield* this.#operator.settleAll('apply', () => this.#declare())) > 0) this.#repeatsBefore = this.#published;
     yield* this.#declare();
     for (let left = 1; left > 0; ) {
       yield* this.#work(1_000, 0);
@@ -193,7 +197,10 @@ class Subject {
       yield* cluster.sleep(0, 2_500);
     }
     const forgets = run.random.chance(0.15);
-    run.mark(forgets ? MARKS.forgotten : MARKS.undone, yield* operator.settleAll(forgets ? 'forget' : 'apply'));
+    run.mark(
+      forgets ? MARKS.forgotten : MARKS.undone,
+      yield* operator.settleAll(forgets ? 'forget' : 'apply', () => this.#declare()),
+    );
     yield* this.#declare();
     if (forgets || operator.wasFull) this.#owed.clear();
     if (replaces) this.#repeatsBefore = this.#published;
