@@ -3,6 +3,7 @@
  * filled again, or stays as it is because the cluster still has its records at the same offsets. Planning changes nothing.
  */
 
+import { CallboardError } from '../client/index.ts';
 import type { Standing } from '../model/backup.ts';
 import { componentsOf } from '../model/components.ts';
 import { type Dependent, droppedFor, foldDependents, handlesMessages } from '../model/dependents.ts';
@@ -34,6 +35,7 @@ export class ConsumerPlan {
   readonly rewinds: Rewind[] = [];
   readonly notes: string[] = [];
   readonly #restore: Restore;
+  readonly #liveNames: ReadonlyMap<TopicId, string>;
   readonly #standings = new Map<TopicId, Standing>();
   readonly #rewound = new Set<string>();
   readonly #repeated: Dependent[] = [];
@@ -59,6 +61,7 @@ export class ConsumerPlan {
 
   private constructor(restore: Restore) {
     this.#restore = restore;
+    this.#liveNames = new Map(Array.from(restore.cluster.topics.values(), ({ id, name }) => [id, name]));
   }
 
   standingOf({ id }: Topic): Standing {
@@ -69,6 +72,12 @@ export class ConsumerPlan {
   stayingFor(topic: Topic | undefined): Topic | undefined {
     const stays = topic && !this.filled.has(topic.id) && ['same', 'restored'].includes(this.standingOf(topic));
     return stays ? this.#restore.cluster.topics.get(topic.name) : undefined;
+  }
+
+  /** The restore itself needs only a right on the cluster, but the command cannot plan with a topic that it does not see. */
+  checkVisible(topic: Topic): void {
+    if (['absent', 'pending'].includes(this.standingOf(topic)) || this.#restore.cluster.topics.has(topic.name)) return;
+    throw new CallboardError('TOPIC_DENIED', `this restore needs the right to describe topic ${topic.name}`);
   }
 
   get impact(): Impact {
@@ -107,6 +116,7 @@ export class ConsumerPlan {
   }
 
   #selectUnlessStaying(topic: Topic): void {
+    this.checkVisible(topic);
     if (this.stayingFor(topic) === undefined) this.#select(topic);
   }
 
@@ -138,6 +148,7 @@ export class ConsumerPlan {
   #selectStateOf(group: string, replaces: boolean): void {
     const { backup, cluster } = this.#restore;
     const state = [...backup.topics.values()].filter(({ name }) => groupOfState(name) === group);
+    for (const topic of state) this.checkVisible(topic);
     const isDone = (topic: Topic): boolean => ['restored', 'pending'].includes(this.standingOf(topic));
     const live = [...cluster.topics.keys()].filter((name) => groupOfState(name) === group);
     const restored = state.filter((topic) => this.standingOf(topic) === 'restored');
@@ -163,7 +174,7 @@ export class ConsumerPlan {
   // ---- queues
 
   async #decideQueue(queue: BackedUpQueue, isNamed: boolean): Promise<void> {
-    const { cluster, job } = this.#restore;
+    const { job } = this.#restore;
     const { name, isIndexed } = queue;
     const topics = this.#topicsOf(queue);
     const isDone = topics.some((topic) => this.standingOf(topic) === 'pending');
@@ -172,14 +183,15 @@ export class ConsumerPlan {
     const rivals = parts.filter((part) => isIndexed || !('topic' in part.queue));
     const consumed = new Set(rivals.flatMap((part) => ('topic' in part.queue ? part.queue.topic : part.bindings)));
     const replaced = namesOf(topics.filter(({ id }) => isNamed || this.filled.has(id)));
-    const other = [...cluster.topics.values()].find((live) => consumed.has(live.id) && !replaced.includes(live.name));
+    const others = [...consumed].map((id) => this.#liveNames.get(id) ?? 'a topic that you may not describe');
+    const other = others.find((topic) => !replaced.includes(topic));
     if (other !== undefined && isNamed)
       throw refusal(
-        `queue ${name} now also consumes ${other.name}, and would lose those messages; unbind that topic or delete the queue first`,
+        `queue ${name} now also consumes ${other}, and would lose those messages; unbind that topic or delete the queue first`,
       );
     if (other !== undefined)
       this.#consequences.add(
-        `Queue ${name} is not restored, because it also consumes ${other.name}. With --queues ${name}, it goes back in all its topics.`,
+        `Queue ${name} is not restored, because it also consumes ${other}. With --queues ${name}, it goes back in all its topics.`,
       );
     else if (isNamed || isIndexed) await this.#restoreWhole(queue, topics);
     else this.queues.push(queue);

@@ -93,12 +93,13 @@ function formerConsumers(backup: Contents, cluster: Cluster, source: Topic, read
   return found;
 }
 
-function nullIfUnsupported(error: unknown): null {
-  if (error instanceof CallboardError && ['UNKNOWN_CALL', 'UNSUPPORTED_VERSION'].includes(error.code)) return null;
+function nullIfUnknown(error: unknown): null {
+  if (error instanceof CallboardError && ['UNKNOWN_CALL', 'UNSUPPORTED_VERSION', 'TOPIC_DENIED'].includes(error.code))
+    return null;
   throw error;
 }
 
-/** The consumers that would read a topic of this name. Null if the cluster runs an earlier release. */
+/** The consumers that would read a topic of this name. Null if the cluster runs an earlier release, or the user may not describe the topic. */
 async function waitingFor(
   job: Job,
   name: string,
@@ -107,7 +108,7 @@ async function waitingFor(
   const deadline = performance.now() + job.timeoutMs;
   for (;;) {
     const reply = await call(job, { call: 'dependents', of: 'topic', name, mayBeAbsent: true, ...former }).catch(
-      nullIfUnsupported,
+      nullIfUnknown,
     );
     const missing = reply?.notes.find((note) => note.includes(NO_ANSWER));
     if (missing === undefined)

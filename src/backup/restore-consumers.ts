@@ -3,6 +3,7 @@
  * delayed messages before they get their names. Every step can be repeated.
  */
 
+import { randomUUID } from 'node:crypto';
 import { CallboardError } from '../client/index.ts';
 import type { RestoredTopic } from '../model/backup.ts';
 import { FORMATS_DOCUMENTS } from '../model/features.ts';
@@ -15,9 +16,10 @@ import { QUEUE_DOCUMENTS } from '../model/named-queue.ts';
 import { pluginOfGroup } from '../model/plugins.ts';
 import type { RestoredDocument, RestoredOffsets, RestoredState } from '../model/restored-topics.ts';
 import type { Topic } from '../model/topic.ts';
+import { newUndoId } from '../model/undo.ts';
 import type { ConsumerPlan } from './consumer-plan.ts';
 import type { Contents } from './contents.ts';
-import { call } from './job.ts';
+import { call, type Job } from './job.ts';
 import type { BackedUpLog } from './manifest.ts';
 import { expiryNotes, withoutRetention } from './restore.ts';
 import { namesOf, type Restore, type Restored } from './selective.ts';
@@ -62,10 +64,7 @@ async function carryOut(restore: Restore, plan: ConsumerPlan): Promise<string[]>
   if (stateLogs.length > 0) await copy.fill(stateLogs, COPIED_LOGS, await copy.step('beginState', []));
 
   job.progress.begin('restoring the consumers');
-  for (const name of plan.rewinds.flatMap(({ outdated }) => outdated))
-    await call(job, { call: 'deleteTopic', name }).catch(
-      (error) => error.code === 'UNKNOWN_TOPIC' || Promise.reject(error),
-    );
+  for (const name of plan.rewinds.flatMap(({ outdated }) => outdated)) await deleteState(job, name);
   for (const page of pagesOf(offsetsFor(restore.backup, plan, filled))) await runStep(restore, 'offsets', page);
   const hasState = topics.length + plan.wholeQueues.length + plan.rewinds.length > 0;
   const notes = hasState ? await runStep(restore, 'adopt', [stateFor(restore, plan, filled, stateLogs)]) : [];
@@ -73,6 +72,14 @@ async function carryOut(restore: Restore, plan: ConsumerPlan): Promise<string[]>
   job.progress.begin('giving the topics their names');
   for (const topic of [...topics, ...plan.pending]) await copy.step('takeName', [{ type: 'topic', topic }]);
   return notes;
+}
+
+/** The deletion is final, because its undo would mix the outdated state with the restored one. */
+async function deleteState(job: Job, name: string): Promise<void> {
+  const undo = newUndoId(randomUUID());
+  const unless = (code: string) => (error: CallboardError) => error.code === code || Promise.reject(error);
+  await call(job, { call: 'deleteTopic', name, undo }).catch(unless('UNKNOWN_TOPIC'));
+  await call(job, { call: 'undo', action: 'forget', id: undo }).catch(unless('UNKNOWN_UNDO'));
 }
 
 /** Waits for a step that may outlast its request, and repeats it after a failover. */

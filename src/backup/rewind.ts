@@ -27,6 +27,7 @@ export interface Rewind {
 interface Topics {
   readonly filled: ReadonlyMap<TopicId, Topic>;
   standingOf(topic: Topic): Standing;
+  checkVisible(topic: Topic): void;
   stayingFor(topic: Topic | undefined): Topic | undefined;
 }
 
@@ -62,6 +63,7 @@ export async function planRewind(restore: Restore, group: string, topics: Topics
     `The state and the positions of ${title} go back to the backup, and it handles its input since then again.`,
   ];
   for (const source of [...(positions?.keys() ?? [])].flatMap((topic) => backup.topics.get(topic) ?? [])) {
+    topics.checkVisible(source);
     const standing = topics.standingOf(source);
     if (topics.filled.has(source.id) || topics.stayingFor(source) || standing === 'pending') continue;
     if (standing !== 'absent')

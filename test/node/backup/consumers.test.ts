@@ -11,7 +11,7 @@ import { connect } from '../../../src/client/index.ts';
 import type { Request } from '../../../src/requests/request.ts';
 import { backup, contentsOf, jobOf, newestIn, start, targetOf } from '../../support/backup/support.ts';
 import { restoreFolder } from '../../support/compatibility/fixtures.ts';
-import { PASSWORD } from '../../support/secure-node.ts';
+import { PASSWORD, rule } from '../../support/secure-node.ts';
 import { startNode } from '../../support/start.ts';
 import { allProtocols } from '../../support/traffic.ts';
 import { until } from '../../support/until.ts';
@@ -218,10 +218,26 @@ test('keyed actors go back with their position, and handle their input since the
   await admin.changePlugin('accounts', 'disable');
   const { json } = await restore('--plugins accounts');
   t.deepEqual(json.impact.effects, [{ kind: 'actors', name: 'accounts', dropped: 0, repeated: 1 }]);
+  t.notRegex(JSON.stringify(await client.call({ call: 'undo', action: 'list' })), /plugin\.accounts/);
   t.notRegex(await valuesOf('plugin.accounts.state'), /13/);
   await admin.changePlugin('accounts', 'enable');
   await send('payments', '100');
   t.is(await reach(113), 113);
+});
+
+test('the right to alter the cluster is needed, and is enough for a topic', async (t) => {
+  await client.access().addUser('keeper', { password: PASSWORD });
+  await send('ledger', ...'ab');
+  await take('audit', ['ledger'], 1);
+  await backUp();
+  await admin.deleteTopic('ledger');
+  const asKeeper = (words: string) =>
+    backup(['restore', '--from', backups, ...words.split(' ')], { ...environment, CALLBOARD_USER: 'keeper' });
+  t.regex((await asKeeper('--topics ledger')).error, /ACCESS_DENIED/);
+  await client.access().addRules([rule('keeper', 'alter cluster')]);
+  t.like(await asKeeper('--topics ledger'), { code: 0 });
+  t.is(await readyIn('audit'), 1);
+  t.regex((await asKeeper('--queues audit')).error, /right to describe topic ledger/);
 });
 
 test('--no-retention is refused for a topic that was restored before', async (t) => {
