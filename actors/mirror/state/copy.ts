@@ -311,7 +311,10 @@ export class StateCopy {
       const [, begin = 0, sourceEnd = 0] = spanOf(cut, log) ?? [];
       return Math.max(own, begin) < end && end <= sourceEnd;
     });
-    const copies = new StateLogs(this.#host, source, this.topicOf(saved) as Topic);
+    // The mirror may have removed its copy while the source answered.
+    const topic = this.topicOf(saved);
+    if (topic === undefined) return regressionsOf(saved, cut);
+    const copies = new StateLogs(this.#host, source, topic);
     const areEqual = yield* this.#host.map(shared, ([log, , end]) => copies.isEqual([log, end - 1, end]));
     const log = shared[areEqual.indexOf(false)]?.[0];
     if (log === undefined) return regressionsOf(saved, cut);
