@@ -114,7 +114,7 @@ const ALTER_TOPIC_OPTIONS = callOptions('partitions settings dryRun', {
   guarded: ['settings', 'dryRun'],
 });
 const SET_ASIDE_OPTIONS = callOptions('topic partition dryRun', { strict: true });
-const DELETE_TOPIC_OPTIONS = callOptions('dryRun', { guarded: ['dryRun'] });
+const DELETE_TOPIC_OPTIONS = callOptions('dryRun undo', { guarded: ['dryRun'] });
 
 /** Manages topics, groups, queues and the cluster. `client.admin()` returns it. */
 export class Admin {
@@ -172,14 +172,17 @@ export class Admin {
   }
 
   /** Deletes the topic with all its messages. */
-  deleteTopic(name: string, options?: CallOptions & { readonly dryRun?: false }): Promise<void>;
+  deleteTopic(name: string, options?: CallOptions & { readonly dryRun?: false } & UndoField): Promise<void>;
   /** Changes nothing, and returns how many messages the deletion would drop, and for whom. */
   deleteTopic(name: string, options: CallOptions & { readonly dryRun: true }): Promise<Impact>;
-  async deleteTopic(name: string, options: CallOptions & { readonly dryRun?: boolean } = {}): Promise<unknown> {
+  async deleteTopic(
+    name: string,
+    options: CallOptions & { readonly dryRun?: boolean } & UndoField = {},
+  ): Promise<unknown> {
     checkOptions(this.#connection.reporter, 'admin.deleteTopic()', options, DELETE_TOPIC_OPTIONS);
-    const { dryRun, ...call } = options;
+    const { dryRun, undo: _, ...call } = options;
     if (dryRun) return (await this.#connection.call({ call: 'previewDeleteTopics', names: [name] }, call)).impact;
-    await this.#connection.call({ call: 'deleteTopic', name }, call);
+    await this.#connection.call({ call: 'deleteTopic', name, ...undoing(options) }, call);
     this.#topics.forget(name);
     return undefined;
   }

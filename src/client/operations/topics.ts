@@ -7,6 +7,6 @@ import { withUndo } from './undo.ts';
 /** @param preview what the deletion drops, as its dry run has reported. */
 export const deleteTopic = (client: Client, name: string, preview: Impact, run: Pick<Run, 'limits'>): Promise<Impact> =>
   withUndo(client, run, async (undo) => {
-    await client.call({ call: 'deleteTopic', name, ...undo }, run.limits);
+    await client.admin().deleteTopic(name, { ...run.limits, ...undo });
     return preview;
   });
