@@ -47,6 +47,8 @@ export type MetadataRequest =
   | { readonly type: 'requireFormat'; readonly request: number; readonly feature: FeatureWith<'format'> }
   /** To the partition's shard → {@link ReplicaEpoch}. */
   | { readonly type: 'readEpoch'; readonly request: number; readonly partition: PartitionId }
+  /** To the partitions' shard → {@link UnusedReport}. */
+  | { readonly type: 'checkUnused'; readonly request: number; readonly partitions: readonly PartitionId[] }
   /** Sent by a starting partition → `configure` or `gone`, repeated whenever its topic changes. */
   | { readonly type: 'subscribePartition'; readonly partition: PartitionId };
 
@@ -55,6 +57,13 @@ export interface FormatRequired {
   readonly request: number;
   /** The directory durably has the format, or a higher one. */
   readonly isRaised: boolean;
+}
+
+export interface UnusedReport {
+  readonly type: 'unusedReport';
+  readonly request: number;
+  /** None of the partitions has ever been started on this node. False also if that is not known. */
+  readonly areUnused: boolean;
 }
 
 export interface ReplicaEpoch {

@@ -16,7 +16,7 @@ import type { Topic } from '../../src/model/topic.ts';
 import { type CatalogPush, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
-import type { MetadataRequest, MetadataResponse, ReplicaEpoch } from './contract.ts';
+import type { MetadataRequest, MetadataResponse, ReplicaEpoch, UnusedReport } from './contract.ts';
 import { MetadataCopy } from './copy.ts';
 import { FolderFormat, type IdentityFile } from './folder-format.ts';
 import { SharedMetadataUpdater } from './shared.ts';
@@ -80,6 +80,8 @@ class MetadataCache implements Actor<Inbox> {
   readonly #partitions = new Map<PartitionId, Address<PartitionConfiguration>>();
   /** The catalog incarnation that sent the latest snapshot. Updates from any other are ignored. */
   #catalogIncarnation = 0;
+  /** The partitions from this id on were created while this cache ran, so it has seen each that has started. */
+  #firstNewPartition: number | undefined;
 
   constructor(context: Context<Inbox>, init: MetadataCacheInit) {
     this.#context = context;
@@ -101,6 +103,7 @@ class MetadataCache implements Actor<Inbox> {
       case 'readDocuments':
       case 'describeCluster':
       case 'readEpoch':
+      case 'checkUnused':
       case 'resolve':
       case 'list':
       case 'follow':
@@ -170,6 +173,15 @@ class MetadataCache implements Actor<Inbox> {
         const { registered, cluster } = this.#init.metadata;
         const epoch = registered ? cluster.placementOf(message.partition)?.epoch : undefined;
         this.#context.reply(from, { type: 'replicaEpoch', request: message.request, epoch } satisfies ReplicaEpoch);
+        break;
+      }
+      case 'checkUnused': {
+        const firstNew = this.#firstNewPartition ?? Number.POSITIVE_INFINITY;
+        const { shard, shards } = this.#context;
+        const areUnused = message.partitions.every(
+          (log) => log % shards === shard && log >= firstNew && !this.#partitions.has(log),
+        );
+        this.#context.reply(from, { type: 'unusedReport', request: message.request, areUnused } satisfies UnusedReport);
         break;
       }
       case 'describeCluster':
@@ -313,6 +325,7 @@ class MetadataCache implements Actor<Inbox> {
     this.#shared.apply(message);
     const changes = this.#copy.apply(message);
     if (message.type === 'copy' && !message.last) return;
+    if (message.type !== 'shared' && this.#init.metadata.registered) this.#firstNewPartition ??= message.nextPartition;
     this.#init.metadata.counts = { topics: this.#copy.size, partitions: this.#copy.partitionCount };
     this.#format.follow(this.#init.metadata, changes);
     for (const problem of this.#init.settings?.follow(this.#init.metadata.documents) ?? [])

@@ -10,6 +10,7 @@ import { type Fault, failed, fault, ok, type Result } from '../../../src/model/f
 import { id } from '../../../src/model/ids.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
 import { messagesText } from '../../../src/model/impact-text.ts';
+import { nodesOf } from '../../../src/model/metadata/cluster.ts';
 import { coordinatorOfPartition } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { newUndoId, type TopicUndo } from '../../../src/model/undo.ts';
@@ -17,7 +18,9 @@ import type { QueueReply } from '../../../src/requests/queues.ts';
 import type { DeleteTopicRequest } from '../../../src/requests/request.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
 import { askCatalog, type CatalogReply } from '../../messaging/ask-catalog.ts';
+import { gatherEach } from '../../messaging/gather.ts';
 import { type Task, wait } from '../../messaging/task.ts';
+import { type MetadataRequest, metadataCacheAddress, type UnusedReport } from '../../metadata-cache/contract.ts';
 import { KEPT_PART_COMMAND, type KeptPart } from '../../queue-coordinator/contract.ts';
 import { lengthOf, Survey } from '../dependents/survey.ts';
 import { askBriefly } from '../queues.ts';
@@ -28,6 +31,7 @@ import { partitionerOf, pause, settled, TopicCopy } from './topic-copy.ts';
 /** For how long an undo tries again after a failover, a conflict with another attempt, or an open transaction. */
 const ATTEMPTS_MS_MAX = 20_000;
 const RETRY_MS = 200;
+const UNUSED_MS_MAX = 1_000;
 /** The newer topic is frozen once a round of copying finds fewer offsets, or after this many rounds. */
 const TAIL_OFFSETS = 10_000;
 const ROUNDS_MAX = 5;
@@ -39,7 +43,7 @@ export function* keepingOf(context: RequestContext, { name, undo }: DeleteTopicR
   if (keepMsOf(context) === 0 || (topic !== undefined && !isKeepable(metadata.topic, topic))) return undefined;
   const survey = new Survey(context);
   // This shard may not know a new topic yet. What cannot be measured is kept.
-  const spans = topic === undefined ? [] : yield* survey.measure([topic]);
+  const spans = topic === undefined || (yield* isUnused(context, topic)) ? [] : yield* survey.measure([topic]);
   const messages = lengthOf(spans);
   if (topic !== undefined && messages === 0) {
     yield* survey.addSchedules([topic]);
@@ -49,6 +53,32 @@ export function* keepingOf(context: RequestContext, { name, undo }: DeleteTopicR
   const user = security.enabled ? context.principal?.()?.user : undefined;
   const bytes = spans.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   return { id: undo ?? newUndoId(context.freshId()), at: context.now(), ...(user && { user }), messages, bytes };
+}
+
+/** Whether no replica of the topic has ever been started. Measuring it would start them, which costs more than the deletion. */
+function* isUnused({ metadata, tracker, node, shards, monotonic }: RequestContext, topic: Topic): Task<boolean> {
+  const places = topic.partitions.flatMap((log) => {
+    const group = metadata.cluster.groupOf(log);
+    return (group === undefined ? [node] : nodesOf(group)).map((holder) => {
+      const count = holder === node ? shards : metadata.cluster.nodes.get(holder)?.shardTokens.length || 1;
+      return { log, cache: metadataCacheAddress(holder, log % count) };
+    });
+  });
+  const byCache = [...Map.groupBy(places, ({ cache }) => `${cache.node} ${cache.name}`).values()];
+  const answers = yield* wait<readonly boolean[]>((resume) =>
+    gatherEach(
+      byCache,
+      (own, done: (areUnused: boolean) => void) =>
+        void tracker.ask<MetadataRequest, UnusedReport>(
+          (own[0] as (typeof own)[0]).cache,
+          (request) => ({ type: 'checkUnused', request, partitions: own.map(({ log }) => log) }),
+          (response) => done(response.type === 'unusedReport' && response.areUnused),
+          monotonic() + UNUSED_MS_MAX,
+        ),
+      resume,
+    ),
+  );
+  return answers.every(Boolean);
 }
 
 export const TOPIC_KIND: UndoKind<TopicUndo> = { refusal, apply };
