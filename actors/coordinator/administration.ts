@@ -47,6 +47,8 @@ export class GroupAdministration {
   readonly #log: GroupLog;
   readonly #state: CoordinatorState;
   readonly queries: PartitionQueries;
+  /** The user of each member. It is not persisted, because the member's next heartbeat tells it again. */
+  readonly #users = new WeakMap<object, string>();
 
   constructor(context: Context<never>, log: GroupLog, state: CoordinatorState) {
     this.#context = context;
@@ -121,6 +123,16 @@ export class GroupAdministration {
     else this.#log.refuse(incoming, fault('UNKNOWN_GROUP', `group ${incoming.ask.group} does not exist`));
   }
 
+  noteUser(ask: { readonly group: string; readonly member: string }, user: string): void {
+    const member = this.#member(ask.group, ask.member);
+    if (member !== undefined) this.#users.set(member, user);
+  }
+
+  #member(group: string, id: string): object | undefined {
+    const { groups } = this.#state;
+    return groups.classicGroups.get(group)?.members.get(id) ?? groups.get(group)?.members.get(id);
+  }
+
   #describe(incoming: Incoming<DescribeGroupRequest>): void {
     const { group: name, popped } = incoming.ask;
     const classicGroup = this.#state.groups.classicGroups.get(name);
@@ -130,7 +142,8 @@ export class GroupAdministration {
       this.#log.refuse(incoming, fault('UNKNOWN_GROUP', `group ${incoming.ask.group} does not exist`));
       return;
     }
-    const { questions: queries, reply } = describeGroup(group, classicGroup, this.#state.topics, popped);
+    const userOf = (id: string) => this.#users.get(this.#member(name, id) ?? {});
+    const { questions: queries, reply } = describeGroup(group, classicGroup, this.#state.topics, popped, userOf);
     this.queries.ask(queries, (responses) => this.#log.respond(incoming, reply(responses, this.#context.now())));
   }
 

@@ -210,12 +210,14 @@ export class GroupCalls {
     switch (ask.call) {
       case 'heartbeat':
         this.#heartbeat({ request, ask, from }, { client, host, principal }, openedAt);
+        if (principal) this.#administration.noteUser(ask, principal.user);
         break;
       case 'joinGroup':
       case 'syncGroup':
       case 'keepAlive':
       case 'leaveGroup':
         this.#classicCall({ request, ask, from }, { client, host });
+        if (principal && 'member' in ask) this.#administration.noteUser(ask, principal.user);
         break;
       case 'shareHeartbeat':
       case 'describeShareGroup': {

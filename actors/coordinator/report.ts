@@ -33,8 +33,14 @@ export function describeGroup(
   classicGroup: ClassicGroup | undefined,
   topics: GroupTopics,
   popped: Popped = [],
+  userOf: (member: string) => string | undefined = () => undefined,
 ): GroupDescription {
-  const head = { call: 'describeGroup', group: group.name, ...present(group, classicGroup, topics) } as const;
+  const state = present(group, classicGroup, topics);
+  const members = state.members.map((report) => {
+    const user = userOf(report.member);
+    return user === undefined ? report : { ...report, user };
+  });
+  const head = { call: 'describeGroup', group: group.name, ...state, members } as const;
   const owners = new Map<PartitionKey, string>();
   for (const { member, owned } of head.members) for (const key of fromTopicPartitions(owned)) owners.set(key, member);
   const starts = popStarts(popped, topics);
@@ -46,7 +52,9 @@ export function describeGroup(
     // Skip a topic that was just deleted, and the hidden replacement that a mirror keeps for a topic.
     if (partitionId === undefined || topicName === undefined || isStateTopic(topicName)) continue;
     const committed = Math.max(committedAt(group, key), starts.get(key) ?? -1);
-    rows.push({ topic, partition, topicName, committed, member: owners.get(key) ?? '' });
+    const stored = group.offsets.get(key);
+    const moved = stored?.offset === committed && { movedAt: Math.max(0, Math.floor(stored.movedAt ?? stored.at)) };
+    rows.push({ topic, partition, topicName, committed, ...moved, member: owners.get(key) ?? '' });
     const offset = id<never>(Math.max(0, committed));
     queries.push({ partition: partitionId, ask: (request) => ({ type: 'measure', request, offset }) });
   }

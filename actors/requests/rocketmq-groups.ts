@@ -70,9 +70,11 @@ function list(context: RequestContext, request: RequestOf<'groups'>, done: Done)
   });
 }
 
-const reportOf = ({ clientId, clientAddr, consumer }: Member): MemberReport => ({
+const reportOf = ({ clientId, clientAddr, user, consumer }: Member): MemberReport => ({
   member: clientId,
   client: clientAddr,
+  host: clientAddr.replace(/:\d+$/, ''),
+  ...(user !== '' && { user }),
   epoch: 0,
   topics: consumer?.subscriptions.map(({ topic }) => topic) ?? [],
   owned: [],
@@ -81,9 +83,11 @@ const reportOf = ({ clientId, clientAddr, consumer }: Member): MemberReport => (
 
 function describe(context: RequestContext, request: RequestOf<'describeGroup'>, respond: Done): void {
   const { call, group } = request;
-  const component = componentsOf(context.metadata.documents).ownerOfGroup(group);
+  const components = componentsOf(context.metadata.documents);
+  const component = components.ownerOfGroup(group);
   const owner = component && { kind: component.kind, name: component.name };
-  const done: Done = (reply, holds) => respond(owner && reply?.call === call ? { ...reply, owner } : reply, holds);
+  const owned = owner ? { owner } : components.declaredFor(group)?.isRemoved && { isOwnerRemoved: true };
+  const done: Done = (reply, holds) => respond(owned && reply?.call === call ? { ...reply, ...owned } : reply, holds);
   lookUp(context, group, ({ members, queues }) => {
     const popped = queues.map(({ queue: { topic, partition }, start }) => ({ topic, partition, start }));
     groupCall(context, popped.length > 0 ? { ...request, popped } : request, (reply, holds) => {

@@ -56,6 +56,8 @@ export interface PartitionOffset extends TopicPartition {
 export interface GroupPartition extends TopicPartition {
   /** Offset of the next message to process, or -1 if none is committed. */
   readonly committed: number;
+  /** When the committed offset last changed, in Unix ms. Absent if that is not known. */
+  readonly movedAt?: number;
   /** Offset of the oldest message in the partition. */
   readonly begin: number;
   /** Offset after the newest message in the partition. */

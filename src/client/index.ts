@@ -105,7 +105,14 @@ export { Producer, type ProducerOptions, type SendOptions } from './producer/pro
 export type { Selector } from './producer/selector.ts';
 export type { Transaction } from './producer/transaction.ts';
 export { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
-export type { DeadLetter, DeadLetterSelection, DeadLetters, RedriveOptions } from './queue/dead-letters.ts';
+export type {
+  DeadLetter,
+  DeadLetterCause,
+  DeadLetterCauses,
+  DeadLetterSelection,
+  DeadLetters,
+  RedriveOptions,
+} from './queue/dead-letters.ts';
 export type { AttemptError, JobDetails, QueueEntry } from './queue/entries.ts';
 export type { RetryPolicy } from './queue/group-retry.ts';
 export type {

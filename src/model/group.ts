@@ -120,6 +120,10 @@ export interface MemberReport {
   readonly member: string;
   readonly instance?: string;
   readonly client: string;
+  /** The address from which it has joined. Absent if the node is of an earlier release. */
+  readonly host?: string;
+  /** Absent without authentication, and until its first heartbeat after a failover. */
+  readonly user?: string;
   readonly epoch: number;
   readonly topics: readonly string[];
   readonly owned: readonly TopicPartitions[];

@@ -35,6 +35,8 @@ export const DEAD_LETTER = {
   deliveries: 'dlq.deliveries',
   /** See attempt-history.ts. */
   history: 'dlq.history',
+  /** Marks a copy that an operator has changed, and that therefore differs from the record at its origin. */
+  edited: 'dlq.edited',
 } as const;
 
 const USER_PREFIX = 'user.';

@@ -11,6 +11,7 @@ import { AppsPage, userPageIn } from './pages/apps.tsx';
 import { ArchivePage, ArchivesPage } from './pages/archive.tsx';
 import { ClientsPage } from './pages/clients.tsx';
 import { ClusterPage } from './pages/cluster.tsx';
+import { ConnectorPage } from './pages/connector.tsx';
 import { ConnectorsPage } from './pages/connectors.tsx';
 import { DeadLettersOfPage, DeadLettersPage } from './pages/dead-letters.tsx';
 import { GroupPage, GroupsPage } from './pages/groups.tsx';
@@ -51,7 +52,14 @@ export const SECTIONS: Readonly<Record<string, readonly Route[]>> = {
     { path: 'scheduled', title: 'Scheduled', icon: 'clock', page: ScheduledPage },
     { path: 'archive', title: 'Archive', icon: 'tray', page: ArchivesPage, detail: ArchivePage },
     { path: 'schemas', title: 'Schemas', icon: 'braces', page: SchemasPage, detail: SubjectPage },
-    { path: 'connectors', title: 'Connectors', icon: 'plug', page: ConnectorsPage, isFor: seesCluster },
+    {
+      path: 'connectors',
+      title: 'Connectors',
+      icon: 'plug',
+      page: ConnectorsPage,
+      detail: ConnectorPage,
+      isFor: seesCluster,
+    },
   ],
   Operations: [
     { path: 'apps', title: 'Apps', icon: 'grid', page: AppsPage, detail: userPageIn('Apps') },

@@ -162,11 +162,15 @@ export interface DescribeGroupReply {
   readonly assignor: string;
   /** The plugin, connector or kind of keyed actors whose positions the group holds. */
   readonly owner?: { readonly kind: ComponentKind; readonly name: string };
+  /** Such an owner has been removed, so nothing reads for the group any more. */
+  readonly isOwnerRemoved?: boolean;
   readonly members: readonly MemberReport[];
   readonly partitions: readonly (TopicIdPartition & {
     readonly topicName: string;
     /** -1 if no offset is committed. */
     readonly committed: number;
+    /** When the committed offset last changed, in Unix ms. */
+    readonly movedAt?: number;
     readonly begin: number;
     readonly end: number;
     /** Id of the owning member; empty if the partition is unassigned. */

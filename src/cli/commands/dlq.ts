@@ -4,6 +4,7 @@ import { Command } from 'commander';
 import type { DeadLetter, DeadLetterSelection, MatchCount } from '../../client/index.ts';
 import type { Run } from '../../client/operations/operation.ts';
 import { deleteDeadLetters, redriveDeadLetters } from '../../client/operations/queue-messages.ts';
+import { printable } from '../../model/printable.ts';
 import { type CommandContext, command } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
@@ -15,9 +16,11 @@ import { isoTime, messageJson, plain } from '../record.ts';
 interface SelectOptions {
   readonly all?: boolean;
   readonly search?: string;
+  readonly cause?: string;
 }
 
 const SEARCH = ['--search <text>', 'only those with this text in the key, value or error'] as const;
+const CAUSE = ['--cause <text>', 'only those of this cause, from "dlq causes"'] as const;
 
 const onQueue = (name: string, summary: string, examples: string[]): Command =>
   command(
@@ -30,12 +33,15 @@ const withSelection = (self: Command): Command =>
   self
     .argument('[ids...]', 'ids from "dlq list", or those of jobs')
     .option('--all', 'select every dead letter')
-    .option(...SEARCH);
+    .option(...SEARCH)
+    .option(...CAUSE);
 
 export function dlqCommand(context: CommandContext): Command {
   const listCommand = onQueue('list', 'List dead letters.', ['work', 'work --search timeout --json'])
     .option(...SEARCH)
+    .option(...CAUSE)
     .option('--limit <number>', 'list at most this many', '100');
+  const causesCommand = onQueue('causes', 'Count dead letters by their error.', ['work']);
   const showCommand = onQueue('show', 'Show a dead letter with its history.', ['work 0:12']).argument('<id>');
   const redriveCommand = withSelection(
     onQueue('redrive', 'Deliver dead letters again.', ['work 0:12 0:13', 'work --all --rate 100']),
@@ -45,6 +51,7 @@ export function dlqCommand(context: CommandContext): Command {
   return new Command('dlq')
     .description('Inspect, redrive and delete dead letters.')
     .addCommand(adminAction(context, listCommand, list))
+    .addCommand(adminAction(context, causesCommand, causes))
     .addCommand(adminAction(context, showCommand, show))
     .addCommand(operationAction(context, redriveCommand, redrive))
     .addCommand(
@@ -61,7 +68,12 @@ const toJson = (letter: DeadLetter): object => ({ ...letter, message: JSON.parse
 function list(name: string, options: SelectOptions & { limit: string }): AdminWork {
   const limit = parseCount(options.limit, 1, 'limit');
   return async (admin, limits) => {
-    const letters = await admin.deadLetters.list(name, { search: options.search, limit, ...limits });
+    const letters = await admin.deadLetters.list(name, {
+      search: options.search,
+      cause: options.cause,
+      limit,
+      ...limits,
+    });
     const rows = letters.map(({ id, origin, reason, deliveries, error, message }) => ({
       id,
       origin: cell(origin.offset < 0 ? origin.topic || '-' : `${origin.topic}/${origin.partition}@${origin.offset}`),
@@ -76,6 +88,24 @@ function list(name: string, options: SelectOptions & { limit: string }): AdminWo
   };
 }
 
+const causes =
+  (name: string): AdminWork =>
+  async (admin, limits) => {
+    const found = await admin.deadLetters.causes(name, limits);
+    const rows = found.causes.map(({ count, lastAt, cause }) => ({
+      count,
+      last: isoTime(lastAt),
+      cause: printable(cause),
+    }));
+    const others = rows.reduce((left, { count }) => left - count, found.count);
+    const lines = [
+      table(rows) || 'No dead letters found.',
+      ...(others > 0 ? [`Rarer causes have ${counted(others, 'dead letter')}.`] : []),
+      ...(found.countMax > found.count ? [`These are the first ${found.count} of up to ${found.countMax}.`] : []),
+    ];
+    return [found, lines.join('\n')];
+  };
+
 const show =
   (name: string, id: string): AdminWork =>
   async (admin, limits) => {
@@ -89,10 +119,11 @@ const show =
     ];
   };
 
-function select(ids: readonly string[], { all = false, search }: SelectOptions): DeadLetterSelection {
-  if (ids.length === 0 && !all && !search) throw usage('no dead letters are selected', 'Give ids, --search or --all.');
+function select(ids: readonly string[], { all = false, search, cause }: SelectOptions): DeadLetterSelection {
+  if (ids.length === 0 && !all && !search && !cause)
+    throw usage('no dead letters are selected', 'Give ids, --search, --cause or --all.');
   if (ids.length > 0 && all) throw usage('--all cannot be used with ids');
-  return { ids: ids.length > 0 ? [...new Set(ids)] : undefined, search };
+  return { ids: ids.length > 0 ? [...new Set(ids)] : undefined, search, cause };
 }
 
 function texts(

@@ -66,6 +66,8 @@ function describeText({ group, state, epoch, assignor, members, partitions }: Gr
       epoch: member.epoch,
       partitions: member.owned.length,
       topics: member.topics.join(','),
+      host: member.host ?? '',
+      user: member.user ?? '',
     })),
   );
   return [head, lag, '', who === '' ? 'no members' : who, '', table(partitions.map(partitionRow))].join('\n').trimEnd();

@@ -4,10 +4,13 @@
  */
 
 import { mayBeOwned } from '../../model/components.ts';
+import { causeOf } from '../../model/dead-letter-cause.ts';
 import { redriveRetention } from '../../model/derived-topics.ts';
 import { fault } from '../../model/faults.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { ownIdOf } from '../../model/job.ts';
+import { MIB } from '../../model/limits.ts';
+import { contentBytes } from '../../model/message.ts';
 import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
 import { protectedQueue } from '../../model/protection.ts';
@@ -50,6 +53,8 @@ export interface DeadLetterSelection extends CallOptions {
   readonly ids?: readonly string[] | undefined;
   /** Text that occurs in the key, the value or the error. */
   readonly search?: string | undefined;
+  /** A {@link DeadLetterCause.cause}. */
+  readonly cause?: string | undefined;
   /** The name of failed jobs. */
   readonly jobName?: string | undefined;
   /** Only those that became dead letters before this time, in Unix ms. */
@@ -63,14 +68,41 @@ export interface RedriveOptions extends DeadLetterSelection {
   readonly messagesPerSecond?: number | undefined;
 }
 
+/** The dead letters whose errors differ only in ids and numbers. */
+export interface DeadLetterCause {
+  /** The reason and the first line of the error, with `#` for each id or number. */
+  readonly cause: string;
+  readonly count: number;
+  /** When the latest of them became a dead letter, in Unix ms. */
+  readonly lastAt: number;
+}
+
+/** `count` dead letters were examined. If `countMax` is greater, there are up to that many in total. */
+export interface DeadLetterCauses extends MatchCount {
+  /** The 100 most frequent, in that order. */
+  readonly causes: readonly DeadLetterCause[];
+}
+
+/** Limits how much is read, and receives how many messages were left out for that, and where they begin. */
+interface Scan {
+  budget: number;
+  bytes: number;
+  unexamined: number;
+  start?: Place | undefined;
+  rest?: Place;
+}
+
 type Place = { readonly partition: number; readonly offset: number };
 
 const PLACE = /^(\d{1,5}):(\d{1,15})$/;
 const PAGE_MESSAGES = 200;
-const LIST_OPTIONS = callOptions('ids search jobName before limit');
+const PAGE_BYTES = 4 * MIB;
+const CAUSES_MAX = 100;
+const SURVEY = { budget: 10_000, bytes: 64 * MIB, unexamined: 0 };
+const LIST_OPTIONS = callOptions('ids search cause jobName before limit');
 /** An ignored condition would select every dead letter. */
-const DELETE_OPTIONS = callOptions('ids search jobName before limit undo', { strict: true });
-const REDRIVE_OPTIONS = callOptions('ids search jobName before limit to messagesPerSecond', { strict: true });
+const DELETE_OPTIONS = callOptions('ids search cause jobName before limit undo', { strict: true });
+const REDRIVE_OPTIONS = callOptions('ids search cause jobName before limit to messagesPerSecond', { strict: true });
 
 /** Lists, redrives and deletes the dead letters of a queue or group. It is `admin.deadLetters`. */
 export class DeadLetters {
@@ -90,6 +122,49 @@ export class DeadLetters {
     for await (const { letters } of this.#pages(name, { ...options, limit: options.limit ?? 100 }))
       found.push(...letters);
     return found;
+  }
+
+  /**
+   * Returns a page of at most `limit` dead letters, by default 100, and a cursor if there may be more. A call reads up to
+   * 10,000 messages, so a page may be empty and still have a cursor.
+   */
+  async page(
+    name: string,
+    options: Pick<DeadLetterSelection, 'search' | 'cause' | 'limit'> &
+      CallOptions & { readonly cursor?: string | undefined } = {},
+  ): Promise<{ letters: DeadLetter[]; cursor?: string }> {
+    checkOptions(this.#connection.reporter, 'deadLetters.page()', options, callOptions('search cause limit cursor'));
+    const limit = positive('limit', options.limit ?? 100);
+    const scan: Scan = { ...SURVEY, start: options.cursor === undefined ? undefined : parseId(options.cursor) };
+    const found: DeadLetter[] = [];
+    let bytes = 0;
+    for await (const { letters } of this.#pages(name, { ...options, limit: limit + 1 }, PAGE_MESSAGES, scan))
+      for (const letter of letters) {
+        if (found.length >= limit || bytes >= PAGE_BYTES) return { letters: found, cursor: letter.id };
+        found.push(letter);
+        bytes += contentBytes(letter.message);
+      }
+    return { letters: found, ...(scan.rest && { cursor: `${scan.rest.partition}:${scan.rest.offset}` }) };
+  }
+
+  /** Counts the unresolved dead letters by cause. It reads the first 10,000, or 64 MiB. */
+  async causes(
+    name: string,
+    options: Pick<DeadLetterSelection, 'search'> & CallOptions = {},
+  ): Promise<DeadLetterCauses> {
+    checkOptions(this.#connection.reporter, 'deadLetters.causes()', options, callOptions('search'));
+    const scan = { ...SURVEY };
+    const found = new Map<string, DeadLetterCause>();
+    let total = 0;
+    for await (const { letters } of this.#pages(name, options, PAGE_MESSAGES, scan))
+      for (const letter of letters) {
+        const cause = causeOf(letter);
+        const { count = 0, lastAt = 0 } = found.get(cause) ?? {};
+        found.set(cause, { cause, count: count + 1, lastAt: Math.max(lastAt, letter.message.timestamp) });
+        total++;
+      }
+    const causes = [...found.values()].sort((a, b) => b.count - a.count).slice(0, CAUSES_MAX);
+    return { causes, count: total, countMax: total + scan.unexamined };
   }
 
   /** Counts the dead letters that {@link delete} would resolve. Unless it is given ids, it reads at most 1,000. */
@@ -146,6 +221,31 @@ export class DeadLetters {
     return count;
   }
 
+  /**
+   * Redrives a changed copy of one dead letter. `send` publishes the copy to the given topic, and the dead letter is then
+   * resolved. These are two steps, so after an error the copy may have been sent. Resolves with false, without calling
+   * `send`, if there is no such unresolved dead letter.
+   */
+  async replace(
+    name: string,
+    id: string,
+    send: (letter: DeadLetter, topic: string) => Promise<unknown>,
+    options: Pick<RedriveOptions, 'to'> & CallOptions = {},
+  ): Promise<boolean> {
+    checkOptions(this.#connection.reporter, 'deadLetters.replace()', options, callOptions('to', { strict: true }));
+    const { target, checksIds } = await this.#planRedrive(name, options);
+    for await (const page of this.#pages(name, { ...options, ids: [id], limit: 1 })) {
+      const { queue, letters } = page;
+      if (checksIds && (await this.#withFreeIds(name, page, options)).length === 0)
+        throw new CallboardError('INVALID_REQUEST', `an unfinished job of ${name} has the id of dead letter ${id}`);
+      await this.#validateRedrive(name, queue, target, options);
+      await send(letters[0] as DeadLetter, target ?? (await this.#prepareRetryTopic(name, queue, options)));
+      await this.#connection.call({ call: 'removeMessages', queue, positions: positionsOf(letters) }, options);
+      return true;
+    }
+    return false;
+  }
+
   async #planRedrive(name: string, options: RedriveOptions) {
     const rate =
       options.messagesPerSecond === undefined ? Infinity : positive('messagesPerSecond', options.messagesPerSecond);
@@ -172,13 +272,13 @@ export class DeadLetters {
     options: DeadLetterSelection,
     select: (page: { queue: PartitionQueueRef; letters: DeadLetter[] }) => Promise<DeadLetter[]>,
   ): Promise<MatchCount> {
-    const scan = { budget: options.ids === undefined ? EXAMINED_MAX : Infinity, unexamined: 0 };
+    const scan = { budget: options.ids === undefined ? EXAMINED_MAX : Infinity, bytes: Infinity, unexamined: 0 };
     let count = 0;
     for await (const page of this.#pages(name, options, PAGE_MESSAGES, scan)) count += (await select(page)).length;
-    const { search, jobName, before, limit = Infinity } = options;
+    const { search, cause, jobName, before, limit = Infinity } = options;
     const countMax = Math.min(limit, count + scan.unexamined);
     // Without a condition the rest is selected too, unless the topic has shown itself to be shared with other queues.
-    const takesRest = !search && jobName === undefined && before === undefined && count >= EXAMINED_MAX;
+    const takesRest = !search && (cause ?? jobName ?? before) === undefined && count >= EXAMINED_MAX;
     return { count: takesRest ? countMax : count, countMax };
   }
 
@@ -277,21 +377,22 @@ export class DeadLetters {
     return places;
   }
 
-  /** @param scan limits how many messages are read, and receives the number of those that are left out for that. */
   async *#pages(
     name: string,
     options: DeadLetterSelection,
     messagesMax = PAGE_MESSAGES,
-    scan = { budget: Infinity, unexamined: 0 },
+    scan: Scan = { budget: Infinity, bytes: Infinity, unexamined: 0 },
   ) {
     let left = options.limit === undefined ? Infinity : positive('limit', options.limit);
-    const { jobName, before } = options;
+    const { cause, jobName, before } = options;
+    const { start = { partition: 0, offset: 0 } } = scan;
     if (jobName !== undefined) requiredName('jobName', jobName);
     if (before !== undefined) notNegative('before', before);
     const ids = options.ids && (await this.#placesOf(name, options.ids, options));
     const partitions = await this.#partitions(name, options);
     const { generation } = this.#connection.cluster;
-    for (const { queue, begin, end } of partitions) {
+    for (const { queue, begin, end } of partitions.slice(start.partition)) {
+      const first = queue.partition === start.partition ? Math.max(begin, start.offset) : begin;
       const wanted = ids
         ?.filter(({ partition }) => partition === queue.partition)
         .map(({ offset }) => offset)
@@ -299,8 +400,9 @@ export class DeadLetters {
       const nextFrom = (offset: number): number =>
         wanted === undefined ? offset : (wanted.find((one) => one >= offset) ?? end);
       const { report } = await this.#connection.call({ call: 'declareQueue', queue }, options, generation);
-      for (let from = nextFrom(begin), examined = 0; from < end && left > 0; ) {
-        if (scan.budget <= 0) {
+      for (let from = nextFrom(first), examined = 0; from < end && left > 0; ) {
+        if (scan.budget <= 0 || scan.bytes <= 0) {
+          scan.rest ??= { partition: queue.partition, offset: from };
           scan.unexamined += Math.max(0, Math.min(end - from, report.ready - examined));
           break;
         }
@@ -311,6 +413,7 @@ export class DeadLetters {
         );
         examined += messages.length;
         scan.budget -= messages.length;
+        for (const message of messages) scan.bytes -= contentBytes(message);
         const letters = messages
           .filter(
             ({ offset, headers }) =>
@@ -320,6 +423,7 @@ export class DeadLetters {
           )
           .map((delivery) => letterOf(queue.name, delivery))
           .filter((letter) => mentions(letter, options.search ?? ''))
+          .filter((letter) => cause === undefined || causeOf(letter) === cause)
           .filter(({ message }) => (jobName ?? jobNameOf(message)) === jobNameOf(message))
           .filter(({ message }) => message.timestamp < (before ?? Infinity))
           .slice(0, left);

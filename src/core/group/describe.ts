@@ -49,20 +49,20 @@ export function stateOf(group: Group): Exclude<GroupState, 'preparing' | 'comple
 /** Describes classic members. An assignment that could not be decoded is reported as empty. */
 export function classicMembersOf(classicGroup: ClassicGroup, known: Topics): MemberReport[] {
   return [...classicGroup.members.values()].map((member) => {
-    const { id, client, instance } = member;
+    const { id, client, host, instance } = member;
     const topics = classicGroup.protocolOf(member)?.topics ?? [];
     const owned = toTopicPartitions(resolvePartitions(member.places ?? [], known));
-    const report = { member: id, client, epoch: classicGroup.generation, topics, owned, target: owned };
+    const report = { member: id, client, host, epoch: classicGroup.generation, topics, owned, target: owned };
     return instance === null ? report : { ...report, instance };
   });
 }
 
 export function membersOf(group: Group): MemberReport[] {
   return [...group.members.values()].map((member) => {
-    const { instance, client, topics } = member.subscription;
+    const { instance, client, host, topics } = member.subscription;
     const { id, epoch, assigned, revoking, target } = member;
     const owned = toTopicPartitions([...assigned, ...revoking]);
-    const report = { member: id, client, epoch, topics, owned, target: toTopicPartitions(target) };
+    const report = { member: id, client, host, epoch, topics, owned, target: toTopicPartitions(target) };
     return instance === null ? report : { ...report, instance };
   });
 }

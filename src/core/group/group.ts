@@ -50,6 +50,8 @@ export interface Committed {
   readonly leaderEpoch: number;
   /** Commit time, in Unix ms. */
   readonly at: number;
+  /** When the offset was first committed, if it has been committed again since. */
+  readonly movedAt?: number;
   /** The offset in decimal, if it is not a safe integer. */
   readonly exact?: string | undefined;
 }
@@ -299,7 +301,10 @@ export class Group {
     for (const member of this.#membership.members.values()) yield* this.#memberSnapshot(member);
     if (this.#generation !== null) yield* this.#generation.snapshot(group);
     const offsets: CommittedEntry[] = [];
-    for (const [key, one] of this.#offsets) offsets.push(entryOf(topicOf(key), partitionOf(key), one, one.at));
+    // A repeated offset is written with its first and its last time, from which the replay derives `movedAt` again.
+    for (const [key, one] of this.#offsets)
+      for (const at of one.movedAt === undefined ? [one.at] : [one.movedAt, one.at])
+        offsets.push(entryOf(topicOf(key), partitionOf(key), one, at));
     yield* this.pending.snapshot(group, offsets);
     if (this.#emptiedAt !== null) yield { group, type: 'emptied', at: this.#emptiedAt };
     const forgotten = this.#forgotten.length > 0 && { forgotten: this.#forgotten };
@@ -413,8 +418,10 @@ export class Group {
   #commit(entry: CommittedEntry): void {
     const key = partitionKey(entry[0], entry[1]);
     const committed = committedOf(entry);
+    const before = this.#offsets.get(key);
+    const movedAt = before?.offset === committed.offset ? (before.movedAt ?? before.at) : committed.at;
     this.#dropOffset(key);
-    this.#offsets.set(key, committed);
+    this.#offsets.set(key, movedAt < committed.at ? { ...committed, movedAt } : committed);
     this.#bytes += offsetBytes(committed.metadata);
   }
 

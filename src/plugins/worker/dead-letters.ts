@@ -47,7 +47,8 @@ export async function deadLettersOf(
     const isBack = message.topic === plan.retryTopic;
     const timestamp = (isBack && message.header(DEAD_LETTER.timestamp)) || message.timestamp;
     const isOfConsumer = plan.sink === undefined && plan.actors === undefined && message.partition >= 0;
-    const history = { ...(!isOfConsumer && { timestamp }), reason, error, deliveries };
+    const edited = isBack && message.header(DEAD_LETTER.edited);
+    const history = { ...(!isOfConsumer && { timestamp }), ...(edited && { edited }), reason, error, deliveries };
     const own = plan.sink === undefined || isBack ? message.headers : keepHistory(message.headers);
     const added: Header[] = [
       [DEAD_LETTER.queue, plan.group] as const,

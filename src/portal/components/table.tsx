@@ -10,7 +10,7 @@ import { Card, type Content, Empty, Pending, Problem } from './layout.tsx';
 export type Column<Row> = readonly [
   title: string,
   cell: (row: Row) => Content,
-  kind?: 'number' | 'code' | 'id' | 'wide' | 'fill' | 'text' | 'actions' | '',
+  kind?: 'number' | 'code' | 'id' | 'wide' | 'fill' | 'reason' | 'text' | 'actions' | '',
   /** The field that a click on the title sorts by. */
   sort?: string,
 ];

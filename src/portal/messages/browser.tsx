@@ -87,7 +87,8 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
             Refresh
           </button>
           <button type="button" disabled={items.length === 0} onClick={() => download(topic, items)}>
-            Download
+            Download {more || busy ? 'these ' : ''}
+            {count(items.length)}
           </button>
         </div>
         <Rows

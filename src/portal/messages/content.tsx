@@ -10,17 +10,18 @@ import { Badge, Facts } from '../components/layout.tsx';
 import type { Column } from '../components/table.tsx';
 import { bytes } from '../format.ts';
 import { base64, bytesOf, DECODERS } from './decode.ts';
+import { SendAgain } from './send-again.tsx';
 import { traceLink } from './trace.tsx';
 
 export type MessageContent = Pick<MessageJson, 'key' | 'keyEncoding' | 'value' | 'valueEncoding' | 'headers'>;
 
 const SHOWN_CHARS_MAX = 200_000;
 
-/** Saves one JSON object per line. */
+/** Saves one JSON object per line. A blob holds such lines already. */
 export function download(name: string, items: readonly object[]): void {
   const href = URL.createObjectURL(
     new Blob(
-      items.map((item) => `${JSON.stringify(item)}\n`),
+      items.map((item) => (item instanceof Blob ? item : `${JSON.stringify(item)}\n`)),
       { type: 'application/x-ndjson' },
     ),
   );
@@ -83,6 +84,7 @@ export function MessageDetail({ message, traceable }: { message: MessageContent;
             {bytes(content.length)}
             {content.length > SHOWN_CHARS_MAX && ', shown in part'}
           </span>
+          {traceable && <SendAgain message={traceable} />}
           {traceable && <a href={traceLink(traceable)}>Trace</a>}
           <button type="button" onClick={() => download('message', [message])}>
             Download message

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import { path, withQuery } from '../api.ts';
 import { Card, Empty, Problem } from '../components/layout.tsx';
 import { Rows } from '../components/table.tsx';
-import { plural } from '../format.ts';
+import { count, plural } from '../format.ts';
 import { useUrlState } from '../url-state.ts';
 import { COLUMNS } from './browser.tsx';
 import { download, MessageDetail } from './content.tsx';
@@ -34,7 +34,8 @@ function Results({ topic, url, version }: { topic: string; url: string; version:
         )}
         {items.length > 0 && (
           <button type="button" onClick={() => download(topic, items)}>
-            Download
+            Download {more || busy ? 'these ' : ''}
+            {count(items.length)}
           </button>
         )}
       </footer>

@@ -14,6 +14,7 @@ import { type Column, Rows } from '../components/table.tsx';
 import { count, duration, plural, time } from '../format.ts';
 import { splitHash, useUrlState } from '../url-state.ts';
 import { MessageDetail, VALUE_COLUMN } from './content.tsx';
+import { ResendDeadLetter } from './send-again.tsx';
 
 type Entry = QueueEntryJson;
 type Props = { queue: QueueDescription };
@@ -66,7 +67,8 @@ function Progress({ value }: { value: unknown }) {
   return <code>{JSON.stringify(value)}</code>;
 }
 
-function Changes({ queue, entry: { id, state, finishedAt } }: Props & { entry: Entry }) {
+function Changes({ queue, entry }: Props & { entry: Entry }) {
+  const { id, state, finishedAt } = entry;
   const change = (action: string) => () => request('POST', `${urlOf(queue)}/message/${action}`, { id });
   const preview = (action: string) => () => dryRun('POST', `${urlOf(queue)}/message/${action}`, { id });
   return (
@@ -75,6 +77,9 @@ function Changes({ queue, entry: { id, state, finishedAt } }: Props & { entry: E
         <Action label={state === 'delayed' ? 'Run now' : 'Retry now'} run={change('retry')}>
           <code>{id}</code> becomes ready{state === 'failed' && ', and gets all its attempts again'}.
         </Action>
+      )}
+      {state === 'failed' && finishedAt !== undefined && (
+        <ResendDeadLetter of={queue.name} letter={entry} isJob={queue.settings.jobs} />
       )}
       {finishedAt === undefined && (
         <Action label={`Cancel ${nounOf(queue)}`} kind="danger" dryRun={preview('cancel')} run={change('cancel')}>

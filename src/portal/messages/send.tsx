@@ -2,6 +2,7 @@
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { optionalNumber } from '../format.ts';
+import { parseHeader } from './edit.ts';
 
 export const MESSAGE_FIELDS: readonly Field[] = [
   { name: 'key', label: 'Key', optional: true },
@@ -14,12 +15,6 @@ export const MESSAGE_FIELDS: readonly Field[] = [
   { name: 'headers', label: 'Headers', type: 'multiline', optional: true, help: 'One name=text per line.' },
   { name: 'partition', label: 'Partition', type: 'number', optional: true },
 ];
-
-function parseHeader(line: string) {
-  const at = line.indexOf('=');
-  if (at < 1) throw new Error(`The header "${line}" must have the form name=text.`);
-  return { key: line.slice(0, at), value: line.slice(at + 1) };
-}
 
 export const messageOf = ({ key, value, format, headers = '', partition }: Values) => ({
   key: key || null,

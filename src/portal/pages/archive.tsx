@@ -93,7 +93,8 @@ function Results({ topic, url }: { topic: string; url: string }) {
           </button>
         )}
         <button type="button" disabled={items.length === 0} onClick={() => download(topic, items)}>
-          Download
+          Download {cursor === null ? '' : 'these '}
+          {count(items.length)}
         </button>
       </footer>
     </>

@@ -2,9 +2,11 @@
 import type { ConnectorStatus } from '../../model/connectors.ts';
 import { path, request } from '../api.ts';
 import { Action } from '../components/action.tsx';
-import { Badge, Empty, Facts, Links, Page } from '../components/layout.tsx';
+import { Badge, Empty, Links, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
-import { compact, count, time } from '../format.ts';
+import { age, compact, count } from '../format.ts';
+
+export type ListedConnector = ConnectorStatus & { unresolved: number | null };
 
 const TONES = {
   running: 'good',
@@ -15,9 +17,21 @@ const TONES = {
   stalled: 'bad',
   paused: undefined,
 } as const;
-const ERROR_CHARS_SHOWN = 80;
 
-function action({ name, state }: ConnectorStatus) {
+/** A connector keeps running while its target refuses messages, but it is not healthy until they are resolved. */
+export function ConnectorState({ state, unresolved, written, deadLetters }: ListedConnector) {
+  if (state !== 'running' || !unresolved) return <Badge tone={TONES[state]}>{state}</Badge>;
+  return written === 0 && deadLetters > 0 ? (
+    <Badge tone="bad">refusing all</Badge>
+  ) : (
+    <Badge tone="warn">has dead letters</Badge>
+  );
+}
+
+export const Unresolved = ({ group, unresolved }: ListedConnector) =>
+  unresolved ? <a href={`#${path`/dead-letters/${group}`}`}>{count(unresolved)}</a> : <span>{count(unresolved)}</span>;
+
+export function PauseOrResume({ name, state }: ConnectorStatus) {
   const label = state === 'paused' ? 'Resume' : 'Pause';
   return (
     <Action
@@ -30,32 +44,20 @@ function action({ name, state }: ConnectorStatus) {
   );
 }
 
-function detail({ nodes, problems, lastError, lastErrorAt, deadLetterTopic, deadLetters, ...status }: ConnectorStatus) {
-  const definitions = [...new Set(nodes.map(({ definition }) => definition))].filter((json) => json !== '');
+/** An earlier error would pass for the cause of the dead letters, so it is shown only without them. */
+function problemOf({ problems: [problem], unresolved, lastError, lastErrorAt }: ListedConnector) {
+  if (problem !== undefined) return <span title={problem}>{problem}</span>;
+  if (unresolved || lastError === '') return '–';
   return (
-    <Facts
-      of={[
-        ['Problems', problems.join('; ') || 'None'],
-        ...(status.stalledSince === undefined ? [] : [['No progress since', time(status.stalledSince)] as const]),
-        ['Last error', lastError === '' ? 'None' : `${time(lastErrorAt)}: ${lastError}`],
-        [
-          'Messages',
-          `${count(status.written)} written, ${count(status.filtered)} filtered out, ${count(deadLetters)} dead letters, ${count(status.missed)} missed`,
-        ],
-        [
-          'Dead-letter topic',
-          deadLetters > 0 ? <Links key="topic" to="topics" names={[deadLetterTopic]} /> : deadLetterTopic,
-        ],
-        ['Nodes', nodes.map(({ node, state, partitions }) => `${node}: ${state}, reads ${partitions}`).join('; ')],
-        ['Definition', definitions.map((json) => <pre key={json}>{JSON.stringify(JSON.parse(json), null, 2)}</pre>)],
-      ]}
-    />
+    <span class="muted" title={lastError}>
+      {age(lastErrorAt)} ago: {lastError}
+    </span>
   );
 }
 
 export const ConnectorsPage = () => (
   <Page title="Connectors" about="Rules and bridges that move messages between topics and other systems.">
-    <PagedTable<ConnectorStatus>
+    <PagedTable<ListedConnector>
       url="/connectors"
       noun="connectors"
       rowKey={({ name }) => name}
@@ -64,23 +66,16 @@ export const ConnectorsPage = () => (
           Add them under <code>connectors:</code> in each node's settings file. They start without a restart.
         </Empty>
       }
-      detail={detail}
       columns={[
-        ['Name', ({ name }) => <strong>{name}</strong>, '', 'name'],
-        ['State', ({ state }) => <Badge tone={TONES[state]}>{state}</Badge>, '', 'state'],
-        ['From', ({ from }) => from || '–', 'code'],
-        ['To', ({ to }) => to || '–', 'code'],
+        ['Name', ({ name }) => <Links to="connectors" names={[name]} />, '', 'name'],
+        ['State', (status) => <ConnectorState {...status} />, '', 'state'],
+        ['From', ({ from }) => <span title={from}>{from || '–'}</span>, 'id'],
+        ['To', ({ to }) => <span title={to}>{to || '–'}</span>, 'id'],
         ['Lag', ({ lag }) => count(lag), 'number', 'lag'],
         ['Rate', ({ rate }) => `${compact(rate)}/s`, 'number', 'rate'],
-        [
-          'Last error',
-          ({ lastError: text, lastErrorAt }) =>
-            text === ''
-              ? '–'
-              : `${time(lastErrorAt)}: ${text.slice(0, ERROR_CHARS_SHOWN)}${text.length > ERROR_CHARS_SHOWN ? '…' : ''}`,
-          'text',
-        ],
-        ['', action, 'actions'],
+        ['Dead letters', (status) => <Unresolved {...status} />, 'number', 'unresolved'],
+        ['Problem', problemOf, 'reason'],
+        ['', (status) => <PauseOrResume {...status} />, 'actions'],
       ]}
     />
   </Page>

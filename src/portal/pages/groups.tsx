@@ -3,19 +3,21 @@
 import type { GroupDescription, GroupMember, GroupPartition } from '../../client/admin.ts';
 import type { GroupState, GroupSummary } from '../../model/group.ts';
 import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
-import { dryRun, path, request, useApi } from '../api.ts';
+import { dryRun, path, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';
 import { Dependents } from '../components/dependents.tsx';
 import { Badge, Bar, Card, Empty, EmptyList, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
 import { ResetOffsets } from '../components/reset-offsets.tsx';
-import { PagedTable, Table } from '../components/table.tsx';
-import { compact, count, duration } from '../format.ts';
+import { type Column, PagedTable, Table } from '../components/table.tsx';
+import { age, compact, count, duration, time } from '../format.ts';
+import { BanMembers, BeforeMoving, precondition, SkipMessage } from './group-repairs.tsx';
 
-type Owned = Pick<GroupDescription, 'owner'>;
+type Owned = Pick<GroupDescription, 'owner' | 'isOwnerRemoved'>;
 
 /** A plugin commits offsets without joining its group, which therefore has no members. */
-function State({ owner, state }: Owned & { state: GroupState }) {
+function State({ owner, isOwnerRemoved, state }: Owned & { state: GroupState }) {
+  if (state === 'empty' && isOwnerRemoved) return <Badge>removed</Badge>;
   if (state === 'empty' && owner !== undefined) return <Badge tone="accent">{owner.kind}</Badge>;
   return <Badge tone={state === 'stable' ? 'good' : state === 'empty' ? undefined : 'warn'}>{state}</Badge>;
 }
@@ -47,43 +49,85 @@ export const GroupsPage = () => (
   </Page>
 );
 
+/** A busy group always has some lag, and needs no advice on skipping. */
+const BEHIND_SECONDS = 10;
+
 const lagOf = ({ lag }: GroupPartition) => (lag === 'unknown' ? undefined : lag);
 
-const Offsets = ({ partitions, members }: GroupDescription) => (
-  <Card>
-    <Table
-      rows={partitions}
-      rowKey={({ topic, partition }) => `${topic}/${partition}`}
-      empty={<Empty title="No committed offsets" />}
-      columns={[
-        ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />, '', 'topic'],
-        ['Partition', ({ partition }) => partition, '', 'partition'],
-        [
-          'Consumer',
-          (row) => members.find(({ member }) => member === row.member)?.client ?? <span class="muted">unassigned</span>,
-        ],
-        [
-          'Progress',
-          ({ begin, end, committed }) => (
-            <Bar value={committed >= end ? 1 : Math.max(0, committed - begin) / (end - begin)} />
-          ),
-        ],
-        ['Committed', ({ committed }) => count(committed), 'number', 'committed'],
-        ['End offset', ({ end }) => count(end), 'number', 'end'],
-        ['Lag', (row) => count(lagOf(row)?.messages), 'number', 'lag.messages'],
-      ]}
-    />
-  </Card>
-);
+function Consumer({ member }: { member: GroupMember | undefined }) {
+  if (member === undefined) return <span class="muted">unassigned</span>;
+  return (
+    <>
+      {member.client} <small class="block">{[member.user, member.host].filter(Boolean).join(' at ')}</small>
+    </>
+  );
+}
 
-const Members = ({ members }: { members: readonly GroupMember[] }) => (
-  <Card>
+/** The offset links to the message that the group reads next. */
+function Committed({ topic, partition, committed, end }: GroupPartition) {
+  if (committed < 0 || committed >= end) return <>{count(committed)}</>;
+  const href = `#${withQuery(path`/topics/${topic}`, { partition: `p${partition}`, start: 'offset', at: committed })}`;
+  return (
+    <a href={href} title="Show the message at this offset">
+      {count(committed)}
+    </a>
+  );
+}
+
+export function Offsets(group: GroupDescription) {
+  const { partitions, members, owner } = group;
+  const consumer: Column<GroupPartition> = [
+    'Consumer',
+    (row) => <Consumer member={members.find(({ member }) => member === row.member)} />,
+    'id',
+  ];
+  const skip: Column<GroupPartition> = [
+    '',
+    (row) => Boolean(lagOf(row)?.messages) && <SkipMessage group={group} at={row} />,
+    'actions',
+  ];
+  return (
+    <Card>
+      <Table
+        rows={partitions}
+        rowKey={({ topic, partition }) => `${topic}/${partition}`}
+        empty={<Empty title="No committed offsets" />}
+        columns={[
+          ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />, '', 'topic'],
+          ['Partition', ({ partition }) => partition, '', 'partition'],
+          ...(owner ? [] : [consumer]),
+          [
+            'Progress',
+            ({ begin, end, committed }) => (
+              <Bar value={committed >= end ? 1 : Math.max(0, committed - begin) / (end - begin)} />
+            ),
+          ],
+          ['Committed', (row) => <Committed {...row} />, 'number', 'committed'],
+          [
+            'Last moved',
+            ({ movedAt }) => (movedAt === undefined ? '–' : <span title={time(movedAt)}>{age(movedAt)} ago</span>),
+            '',
+            'movedAt',
+          ],
+          ['End offset', ({ end }) => count(end), 'number', 'end'],
+          ['Lag', (row) => count(lagOf(row)?.messages), 'number', 'lag.messages'],
+          ...(owner ? [] : [skip]),
+        ]}
+      />
+    </Card>
+  );
+}
+
+const Members = ({ group }: { group: GroupDescription }) => (
+  <Card title="Members" actions={<BanMembers group={group} />}>
     <Table
-      rows={members}
+      rows={group.members}
       rowKey={({ member }) => member}
       empty={<Empty title="No members">The group keeps its offsets while its consumers are stopped.</Empty>}
       columns={[
-        ['Client', ({ client }) => client, '', 'client'],
+        ['Client', ({ client }) => client, 'text', 'client'],
+        ['User', ({ user }) => user ?? '–', '', 'user'],
+        ['Address', ({ host }) => host || '–', 'code', 'host'],
         ['Member id', ({ member }) => member, 'code', 'member'],
         ['Topics', ({ topics }) => <Links to="topics" names={topics} />],
         ['Partitions', ({ owned }) => count(owned.length), 'number', 'owned.length'],
@@ -110,7 +154,7 @@ export function GroupPage({ name, tab }: { name: string; tab: string }) {
         Its committed offsets are deleted permanently.
       </Action>
       <ResetOffsets url={url} partitions={group.partitions}>
-        The group's consumers must be stopped.
+        {precondition(group)}
       </ResetOffsets>
     </>
   );
@@ -125,13 +169,14 @@ export function GroupPage({ name, tab }: { name: string; tab: string }) {
         <Stat label="Members" value={count(group.members.length)} />
         <Stat label="State" value={<State {...group} />} />
       </Stats>
-      <Dependents url={url} />
-      <Chart title="Lag" format={compact} lines={{ Messages: group.lagHistory }} />
+      <BeforeMoving group={group} isBehind={lags.some(({ seconds }) => seconds >= BEHIND_SECONDS)} />
       <Tabs
         base={`#${url}`}
         current={tab}
-        panels={{ Offsets: <Offsets {...group} />, Members: <Members members={group.members} /> }}
+        panels={{ Offsets: <Offsets {...group} />, Members: <Members group={group} /> }}
       />
+      <Chart title="Lag" format={compact} lines={{ Messages: group.lagHistory }} />
+      <Dependents url={url} />
     </Page>
   );
 }

@@ -7,8 +7,10 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { appendTo } from '../../model/collections.ts';
+import { DEAD_LETTER } from '../../model/properties.ts';
 import type { ReceivedMessage, SinkContext, TopicReader } from '../../plugins/index.ts';
 import type { ConnectorRecord, Sink, WriteContext } from './kind.ts';
+import { RedrivenMessage } from './record.ts';
 
 /** A longer search continues in the next call, so that other partitions get their turn. */
 const CALL_MS_MAX = 500;
@@ -23,6 +25,8 @@ export type Replay = (
 /** A redriven record that has a key. */
 interface Candidate extends Pick<ReceivedMessage, 'partition' | 'offset' | 'timestamp' | 'value'> {
   readonly isDeletion: boolean;
+  /** An operator has changed it, so its value is not the one in the log. */
+  readonly isEdited: boolean;
   /** Whether the log still has a message at its offset. */
   isInLog: boolean;
   isOutdated: boolean;
@@ -31,6 +35,9 @@ interface Candidate extends Pick<ReceivedMessage, 'partition' | 'offset' | 'time
   /** Why a later version cannot be ruled out. */
   doubt?: string;
 }
+
+const isEdited = (message: ReceivedMessage): boolean =>
+  message instanceof RedrivenMessage && message.letter.header(DEAD_LETTER.edited) !== undefined;
 
 const idOf = ({ message, index }: ConnectorRecord): string => `${message.offset}/${index}`;
 
@@ -60,6 +67,7 @@ class Search {
         timestamp: record.message.timestamp,
         value: record.message.value,
         isDeletion,
+        isEdited: isEdited(record.message),
         isInLog: false,
         isOutdated: false,
         isTaken: own.length > 1 ? false : undefined,
@@ -100,7 +108,8 @@ class Search {
     for (const candidate of this.#byOffset.get(offset) ?? []) {
       if (candidate.partition !== partition) continue;
       candidate.isInLog = true;
-      if (!isDeepStrictEqual(value, candidate.value)) candidate.doubt = 'its topic has been replaced';
+      if (!candidate.isEdited && !isDeepStrictEqual(value, candidate.value))
+        candidate.doubt = 'its topic has been replaced';
     }
   }
 

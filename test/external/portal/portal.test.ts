@@ -166,7 +166,7 @@ inBrowser("an operator creates a topic, sends and finds a message, and resets a 
   await button('Details').press('Enter');
   t.is(await page.locator('.message pre').textContent(), markup);
   t.is(await page.locator('img').count(), 0);
-  const [download] = await Promise.all([page.waitForEvent('download'), button('Download').click()]);
+  const [download] = await Promise.all([page.waitForEvent('download'), button('Download 1').click()]);
   t.like(JSON.parse(await text(await download.createReadStream())), {
     value: markup,
     headers: [{ key: 'source', value: 'portal' }],

@@ -5,6 +5,7 @@ export const READ_ONLY: readonly string[] = [
   ...['acl delegations', 'acl list', 'actor state', 'app describe', 'app list', 'archive find', 'archive get', 'audit'],
   ...['backup list', 'backup verify', 'ban list', 'business describe', 'cluster status', 'cluster tree', 'completion'],
   ...['config get', 'connector describe', 'connector list', 'connector outbox-sql', 'connector test', 'dlq list'],
+  ...['dlq causes'],
   ...['dlq show', 'export', 'find', 'group describe', 'group list', 'health', 'log dump', 'log verify', 'mirror list'],
   ...['mirror status', 'mirror verify', 'mqtt retained list', 'mqtt session describe', 'mqtt session list'],
   ...['plugin list', 'queue counts', 'queue describe', 'queue list', 'queue messages', 'queue show', 'repeat list'],
@@ -44,6 +45,9 @@ export const EXEMPT: Readonly<Record<string, readonly string[]>> = {
     ...['PUT /topics/{}/schema', 'DELETE /topics/{}/schema', 'POST /registry/subjects/{}/versions'],
     ...['PUT /registry/config/{}?', 'DELETE /registry/config/{}?'],
     ...['DELETE /registry/subjects/{}', 'DELETE /registry/subjects/{}/versions/{}'],
+  ],
+  'It publishes a message whose content the ledger of the test does not know, and then discards one dead letter.': [
+    'POST /dead-letters/{}/resend',
   ],
   'They change only alerts.': ['PUT /alerts/rules/{}', 'DELETE /alerts/rules/{}'],
 };

@@ -3,7 +3,7 @@ import { COMPONENT_KINDS } from '../../../model/components.ts';
 import type { DescribeGroupReply, DescribeGroupRequest, Lag } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName, groupPartitions, offsetOrNone, partitionFields } from '../common-shapes.ts';
-import { amount, anyString, integer, list, natural, oneOf, optional, struct, textOrMap } from '../shape.ts';
+import { amount, anyString, flag, integer, list, natural, oneOf, optional, struct, textOrMap } from '../shape.ts';
 import { groupState } from './groups.ts';
 
 const lag = textOrMap(
@@ -14,6 +14,8 @@ const member = struct<DescribeGroupReply['members'][number]>({
   member: anyString,
   instance: optional(anyString),
   client: anyString,
+  host: optional(anyString),
+  user: optional(anyString),
   epoch: integer(-2, Number.MAX_SAFE_INTEGER),
   topics: list(anyString, Number.MAX_SAFE_INTEGER),
   owned: groupPartitions,
@@ -23,6 +25,7 @@ const partition = struct<DescribeGroupReply['partitions'][number]>({
   ...partitionFields,
   topicName: anyString,
   committed: offsetOrNone,
+  movedAt: optional(natural()),
   begin: offsetOrNone,
   end: offsetOrNone,
   member: anyString,
@@ -40,6 +43,7 @@ export const describeGroup: Call<'describeGroup'> = {
       epoch: natural(),
       assignor: anyString,
       owner: optional(struct({ kind: oneOf(...COMPONENT_KINDS), name: anyString })),
+      isOwnerRemoved: optional(flag),
       members: list(member, Number.MAX_SAFE_INTEGER),
       partitions: list(partition, Number.MAX_SAFE_INTEGER),
     }),

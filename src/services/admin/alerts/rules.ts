@@ -45,7 +45,9 @@ const perNodeAndLabel =
 const groupLag =
   (unit: 'messages' | 'seconds') =>
   ({ groups }: Snapshot): Measurement => ({
-    values: new Map(groups?.map(({ group, topics }) => [group, topics && totalLag(topics)[unit]])),
+    values: new Map(
+      groups?.map(({ group, topics, isAbandoned }) => [group, isAbandoned ? 0 : topics && totalLag(topics)[unit]]),
+    ),
     complete: groups !== null,
   });
 

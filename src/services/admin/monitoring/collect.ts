@@ -21,6 +21,8 @@ export interface TopicLag {
 
 export interface GroupReading extends GroupSummary {
   readonly topics: readonly TopicLag[] | null;
+  /** It has no members, and its plugin or connector has been removed, so no consumer is waiting for its lag. */
+  readonly isAbandoned?: boolean;
 }
 
 /** Measuring a group costs a request per partition. Groups with members come first. */
@@ -91,7 +93,8 @@ export async function readGroups(broker: Broker, status: NodeReply): Promise<Gro
     async (summary) => {
       if (remaining-- <= 0 || performance.now() > deadline) return { ...summary, topics: null };
       const described = await broker.call({ call: 'describeGroup', group: summary.group }).catch(nullIfRefused);
-      return { ...summary, topics: described && lagByTopic(described) };
+      const isAbandoned = described?.isOwnerRemoved === true && summary.members === 0;
+      return { ...summary, topics: described && lagByTopic(described), isAbandoned };
     },
   );
 }

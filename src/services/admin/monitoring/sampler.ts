@@ -135,7 +135,7 @@ export const totalsOf = ({ rates, samples, groups, nodes }: Snapshot) => ({
   ),
   connections: total(samples, 'protocol_connections'),
   pending: total(samples, 'queue_pending_messages'),
-  lag: groups && totalLag(groups.flatMap(({ topics }) => topics ?? [])).messages,
+  lag: groups && totalLag(groups.flatMap(({ topics, isAbandoned }) => (isAbandoned ? [] : (topics ?? [])))).messages,
 });
 
 type ByApp = (snapshot: Snapshot) => (app: string) => number | null;
@@ -161,6 +161,15 @@ export const APP_SERIES = {
   storedBytes: appGauge('app_stored_bytes'),
 };
 
+/** Messages per second, by `connector/outcome`. */
+function connectorRates({ samples, rates }: Snapshot): Map<string, number | null> {
+  const found = new Map<string, number | null>();
+  for (const key of gaugesOf(samples, 'connector_messages').keys()) found.set(key, rates && 0);
+  for (const [name, labels, rate] of rates ?? [])
+    if (name === 'connector_messages') found.set(labels.join('/'), (found.get(labels.join('/')) ?? 0) + rate);
+  return found;
+}
+
 function chartValues(snapshot: Snapshot): Map<string, number | null> {
   const values = new Map(Object.entries(totalsOf(snapshot)));
   const apps = [...gaugesOf(snapshot.samples, 'app_full').keys()];
@@ -170,6 +179,7 @@ function chartValues(snapshot: Snapshot): Map<string, number | null> {
   }
   for (const { group, topics } of snapshot.groups ?? [])
     values.set(`group/${group}`, topics && totalLag(topics).messages);
+  for (const [key, rate] of connectorRates(snapshot)) values.set(`connector/${key}`, rate);
   for (const [queue, pending] of totalsBy(snapshot.samples, 'queue_pending_messages'))
     values.set(`queue/${queue}`, pending);
   return values;

@@ -1,10 +1,13 @@
 /** Lists and manages the connectors of all nodes. */
 import { Type } from '@sinclair/typebox';
+import { CallboardError } from '../../../client/errors.ts';
 import { replayConnector } from '../../../client/operations/connectors.ts';
-import { SAMPLES_MAX } from '../../../model/connectors.ts';
+import { type ConnectorStatus, SAMPLES_MAX } from '../../../model/connectors.ts';
 import { type Api, natural } from '../api.ts';
+import { nullIfRefused } from '../broker.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
+import { unresolvedIn } from '../monitoring/dead-letters.ts';
 
 const SAMPLE = Type.Object(
   {
@@ -19,8 +22,17 @@ const SAMPLE = Type.Object(
 
 export function connectorRoutes(api: Api): void {
   const access = 'delegated';
+  const { sampler } = api.core;
+  /** A connector gets its dead-letter topic with its first dead letter. */
+  const withUnresolved = async (status: ConnectorStatus) => ({
+    ...status,
+    unresolved: await unresolvedIn(api.broker, status.deadLetterTopic).catch((error: unknown) =>
+      error instanceof CallboardError && error.code === 'UNKNOWN_TOPIC' ? 0 : nullIfRefused(error),
+    ),
+  });
+
   api.get('/connectors', { summary: 'List connectors', access, query: PAGE }, async ({ session, query }) =>
-    page(await (await session.admin()).listConnectors(), query),
+    page(await Promise.all((await (await session.admin()).listConnectors()).map(withUnresolved)), query),
   );
   api.post(
     '/connectors/reload',
@@ -29,9 +41,12 @@ export function connectorRoutes(api: Api): void {
       items: await (await session.admin()).reloadConnectors(),
     }),
   );
-  api.get('/connectors/:name', { summary: 'Describe a connector', access }, async ({ session, params }) =>
-    (await session.admin()).describeConnector(params.name),
-  );
+  api.get('/connectors/:name', { summary: 'Describe a connector', access }, async ({ session, params }) => {
+    const status = await withUnresolved(await (await session.admin()).describeConnector(params.name));
+    await sampler.snapshot().catch(nullIfRefused);
+    const historyOf = (outcome: string) => sampler.history.get(`connector/${status.name}/${outcome}`);
+    return { ...status, writtenHistory: historyOf('written'), deadLetterHistory: historyOf('dead_letters') };
+  });
   api.post('/connectors/:name/pause', { summary: 'Pause a connector', access }, async ({ session, params }) =>
     (await session.admin()).pauseConnector(params.name),
   );

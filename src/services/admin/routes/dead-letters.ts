@@ -3,15 +3,21 @@
 import { Type } from '@sinclair/typebox';
 import { deleteDeadLetters, redriveDeadLetters } from '../../../client/operations/queue-messages.ts';
 import type { DeadLetter } from '../../../client/queue/dead-letters.ts';
+import { CAUSE_CHARS_MAX } from '../../../model/dead-letter-cause.ts';
 import { JOB_ID_CHARS_MAX } from '../../../model/job.ts';
 import type { Api } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
+import { notFound } from '../errors.ts';
 import { describedPage, PAGE } from '../lists.ts';
 import { MESSAGE_PAGE, messageJson } from '../messages/json.ts';
+import { CHANGES, resendDeadLetter } from '../messages/resend.ts';
 import { deadLetterSources, unresolvedIn } from '../monitoring/dead-letters.ts';
 
 const search = Type.String({ default: '', maxLength: 300, description: 'Text in the key, the value or the error.' });
+const cause = Type.Optional(
+  Type.String({ minLength: 1, maxLength: CAUSE_CHARS_MAX, description: 'Only those of this cause, from /causes.' }),
+);
 const SELECTION = {
   ids: Type.Optional(
     Type.Array(Type.String({ minLength: 1, maxLength: JOB_ID_CHARS_MAX }), {
@@ -20,6 +26,7 @@ const SELECTION = {
     }),
   ),
   search,
+  cause,
   limit: Type.Optional(Type.Integer({ minimum: 1 })),
   ...DRY_RUN,
 };
@@ -66,6 +73,49 @@ export function deadLetterRoutes(api: Api): void {
       const end = offset + limit;
       const letters = await (await session.admin()).deadLetters.list(params.name, { search, limit: end + 1 });
       return { items: letters.slice(offset, end).map(letterJson), total: letters.length, more: letters.length > end };
+    },
+  );
+
+  api.get(
+    '/dead-letters/:name/causes',
+    { summary: 'Count the first 10,000 unresolved dead letters by cause', access, query: { search } },
+    async ({ session, params, query }) => (await session.admin()).deadLetters.causes(params.name, { ...query }),
+  );
+
+  api.get(
+    '/dead-letters/:name/messages',
+    {
+      summary: 'Read all unresolved dead letters in pages; while there is a cursor, more may follow',
+      access,
+      query: {
+        search,
+        cause,
+        cursor: Type.Optional(Type.String({ pattern: '^\\d{1,5}:\\d{1,15}$', description: 'From the previous page.' })),
+        limit: Type.Integer({ default: 50, minimum: 1, maximum: 1_000 }),
+      },
+    },
+    async ({ session, params, query }) => {
+      const { letters, cursor } = await (await session.admin()).deadLetters.page(params.name, { ...query });
+      return { items: letters.map(letterJson), cursor };
+    },
+  );
+
+  api.post(
+    '/dead-letters/:name/resend',
+    {
+      summary: 'Redrive one dead letter with another key, value or headers',
+      access,
+      exactNumbers: true,
+      body: {
+        id: Type.String({ minLength: 1, maxLength: JOB_ID_CHARS_MAX, description: "From a list, or a job's id." }),
+        to: REDRIVE.to,
+        ...CHANGES,
+      },
+    },
+    async ({ session, params: { name }, body: { id, to, ...changes } }) => {
+      const sent = await resendDeadLetter(session, name, id, to, changes);
+      if (sent === undefined) throw notFound(`an unresolved dead letter ${id} of ${name}`);
+      return sent;
     },
   );
 

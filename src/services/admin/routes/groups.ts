@@ -48,6 +48,7 @@ export function groupRoutes(api: Api): void {
           return {
             ...summary,
             ...(described?.owner && { owner: described.owner }),
+            ...(described?.isOwnerRemoved && { isOwnerRemoved: true }),
             topics: topics?.map(({ topic }) => topic) ?? [],
             lag: topics?.length ? totalLag(topics) : null,
           };

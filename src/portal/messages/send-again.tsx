@@ -1,0 +1,93 @@
+/** The dialogs that send a changed copy of a message, a dead letter or a failed job. */
+import { JOB } from '../../model/job.ts';
+import { isJson } from '../../model/json.ts';
+import type { MessageJson } from '../../services/admin/messages/json.ts';
+import { path, request } from '../api.ts';
+import { Action, type Field, type Values } from '../components/action.tsx';
+import { plural } from '../format.ts';
+import { changesOf, type Editable, isBinary, keptHeaders, textsOf } from './edit.ts';
+
+type Stored = { partition: number; offset: number };
+
+const TITLE = 'Send again with changes';
+
+function fieldsOf(message: Editable, valueLabel = 'Value'): Field[] {
+  const { key, value, headers } = textsOf(message);
+  const kept = keptHeaders(message);
+  const valueHelp = isBinary(message.value, message.valueEncoding)
+    ? 'Binary, as base64. For Avro or Protobuf, encode the new value elsewhere and paste it here.'
+    : message.value === null
+      ? 'A tombstone, unless you type a value.'
+      : undefined;
+  return [
+    { name: 'value', label: valueLabel, type: 'multiline', initial: value, optional: value === '', help: valueHelp },
+    {
+      name: 'key',
+      label: 'Key',
+      type: key.includes('\n') ? 'multiline' : undefined,
+      initial: key,
+      optional: true,
+      help: isBinary(message.key, message.keyEncoding) ? 'Binary, as base64.' : undefined,
+    },
+    {
+      name: 'headers',
+      label: 'Headers',
+      type: 'multiline',
+      initial: headers,
+      optional: true,
+      help: `One name=text per line.${kept > 0 ? ` The copy also keeps ${plural(kept, 'binary or internal header')}.` : ''}`,
+    },
+  ];
+}
+
+export function SendAgain({ message }: { message: MessageJson }) {
+  async function send({ topic = '', ...texts }: Values): Promise<string> {
+    const changes = changesOf(message, texts);
+    // The producer may have had its own partitioner, and the messages of a key must stay together.
+    const partition = topic === message.topic && changes.key === undefined ? message.partition : undefined;
+    const { key, keyEncoding, value, valueEncoding, ...copy } = { ...message, ...changes };
+    // With the token of the original, a job queue would not check whether the job's id is in use.
+    const headers = copy.headers.filter((header) => header.key !== JOB.token);
+    const { results } = await request<{ results: [Stored] }>('POST', path`/topics/${topic}/messages`, {
+      messages: [{ key, keyEncoding, value, valueEncoding, headers, partition }],
+    });
+    return `Stored in partition ${results[0].partition} at offset ${results[0].offset}`;
+  }
+  const topic = { name: 'topic', label: 'To topic', initial: message.topic };
+  return (
+    <Action label="Send again" title={TITLE} fields={[...fieldsOf(message), topic]} run={send}>
+      The copy is a new message, which every consumer of the topic gets. The original stays.
+    </Action>
+  );
+}
+
+/** @param of the queue or group. */
+export function ResendDeadLetter({ of, letter, isJob }: { of: string; letter: MessageJson; isJob?: boolean }) {
+  async function send({ to, ...texts }: Values): Promise<string> {
+    const changes = changesOf(letter, texts);
+    if (isJob && changes.valueEncoding === 'utf8' && isJson(letter.value ?? '') && !isJson(changes.value ?? ''))
+      throw new Error('The data must be JSON.');
+    const id = `${letter.partition}:${letter.offset}`;
+    await request('POST', path`/dead-letters/${of}/resend`, { id, to: to || undefined, ...changes });
+    return isJob ? 'The job runs again' : 'The copy is sent, and the dead letter is resolved';
+  }
+  return (
+    <Action
+      label="Send again"
+      title={TITLE}
+      fields={isJob ? fieldsOf(letter, 'Data') : [...fieldsOf(letter), TARGET]}
+      run={send}
+    >
+      {isJob
+        ? 'The job runs again with all its attempts, and is no longer listed as failed.'
+        : 'The copy is delivered in place of the dead letter, which a later redrive does not repeat.'}
+    </Action>
+  );
+}
+
+export const TARGET: Field = {
+  name: 'to',
+  label: 'To topic',
+  optional: true,
+  help: "By default only this queue's or group's native consumers receive them.",
+};
