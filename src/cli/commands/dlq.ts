@@ -83,8 +83,8 @@ function list(name: string, options: SelectOptions & { limit: string }): AdminWo
       key: cell(message.key),
       value: cell(message.value),
     }));
-    const more = rows.length === limit ? `\nShowing the first ${limit}; raise --limit for more.` : '';
-    return [letters.map(toJson), table(rows) + more || 'No dead letters found.'];
+    const more = rows.length === limit ? `Showing the first ${limit}; raise --limit for more.` : '';
+    return [letters.map(toJson), table(rows) || 'No dead letters found.', more];
   };
 }
 

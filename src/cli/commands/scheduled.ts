@@ -44,8 +44,8 @@ function list(topic: string | undefined, options: { limit: string }): AdminWork 
   return async ({ scheduled }, limits) => {
     const listed = await scheduled.list({ topic, limit, ...limits });
     const total = (await scheduled.count({ topic, ...limits })).reduce((sum, { messages }) => sum + messages, 0);
-    const more = total > limit ? `\nShowing ${listed.length} of ${total}; raise --limit for more.` : '';
-    return [listed.map(showContent), table(listed.map(toRow)) + more || 'No messages are scheduled.'];
+    const more = total > limit ? `Showing ${listed.length} of ${total}; raise --limit for more.` : '';
+    return [listed.map(showContent), table(listed.map(toRow)) || 'No messages are scheduled.', more];
   };
 }
 

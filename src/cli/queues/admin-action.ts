@@ -5,7 +5,11 @@ import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, globalsOf, print } from '../command.ts';
 import { plain } from '../record.ts';
 
-export type AdminWork = (admin: Admin, limits: RequestLimits) => Promise<readonly [json: unknown, text: string]>;
+/** `omission` says that a list is incomplete. It follows the text, and goes to standard error beside JSON. */
+export type AdminWork = (
+  admin: Admin,
+  limits: RequestLimits,
+) => Promise<readonly [json: unknown, text: string, omission?: string]>;
 
 /** @param prepare takes the command's arguments and options. It runs before connecting, so usage errors come first. */
 export function adminAction<Arguments extends unknown[]>(
@@ -15,8 +19,12 @@ export function adminAction<Arguments extends unknown[]>(
 ): Command {
   return withTimeout(self).action(async (...given) => {
     const work = prepare(...(given as Arguments));
-    const [json, text] = await withTimedClient(self, context, (client, limits) => work(client.admin(), limits));
-    print(context, globalsOf(self, context).json, json, () => text);
+    const [json, text, omission] = await withTimedClient(self, context, (client, limits) =>
+      work(client.admin(), limits),
+    );
+    const isJson = globalsOf(self, context).json;
+    print(context, isJson, json, () => (omission ? `${text}\n${omission}` : text));
+    if (isJson && omission) context.console.errors.write(`${omission}\n`);
   });
 }
 

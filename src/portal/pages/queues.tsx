@@ -55,10 +55,11 @@ const COLUMNS: readonly Column<QueueDescription>[] = [
 
 /** Nothing if no queue reads the topic. */
 export function TopicQueues({ url }: { url: string }) {
-  const queues = useApi<{ items: QueueDescription[] }>(`${url}?limit=500`, 4_000).data?.items ?? [];
+  const { items: queues = [], total = 0 } =
+    useApi<{ items: QueueDescription[]; total: number }>(`${url}?limit=500`, 4_000).data ?? {};
   if (queues.length === 0) return null;
   return (
-    <Card title="Queues">
+    <Card title={total > queues.length ? `The first ${count(queues.length)} of ${count(total)} queues` : 'Queues'}>
       <Table rows={queues} rowKey={({ name }) => name} columns={COLUMNS} />
     </Card>
   );

@@ -171,7 +171,7 @@ test('dead letters are counted by cause, all are downloaded, and one cause is re
 
 test('a failed job runs again with corrected data', async (t) => {
   const { visit, problems } = portal;
-  const jobs = client.jobs<{ to: string }>('invoices', { onError() {} });
+  const jobs = client.jobs<{ send: (data: { to: string }) => string }>('invoices', { onError() {} });
   void jobs.work(({ data }) => {
     if (!data.to.includes('@')) throw new UnrecoverableError(`${data.to} is not an address`);
     return data.to;

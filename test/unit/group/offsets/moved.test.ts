@@ -1,10 +1,11 @@
 /** The time at which a committed offset last changed. */
 import test from 'ava';
 import { Group } from '../../../../src/core/group/group.ts';
+import type { GroupRecord } from '../../../../src/core/group/record.ts';
 
-function replay(records: Iterable<Parameters<Group['apply']>[0]>): Group {
+function replay(records: Iterable<GroupRecord>): Group {
   const group = new Group('billing');
-  for (const record of records) group.apply(record);
+  for (const record of records) group.apply(record as Parameters<Group['apply']>[0]);
   return group;
 }
 const commit = (offset: number, at: number) =>
