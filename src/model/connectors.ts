@@ -72,6 +72,8 @@ export interface ConnectorStatus extends ConnectorProgress {
   readonly to: string;
   readonly group: string;
   readonly deadLetterTopic: string;
+  /** Its dead letters that are neither redriven nor discarded, or null if unknown. Only the admin API counts them. */
+  readonly unresolved?: number | null;
   /** The live nodes whose settings name the connector. */
   readonly nodes: readonly ConnectorNodeStatus[];
 }

@@ -98,7 +98,9 @@ const PLACE = /^(\d{1,5}):(\d{1,15})$/;
 const PAGE_MESSAGES = 200;
 const PAGE_BYTES = 4 * MIB;
 const CAUSES_MAX = 100;
-const SURVEY = { budget: 10_000, bytes: 64 * MIB, unexamined: 0 };
+const SURVEYED_MAX = 10_000;
+const SURVEYED_BYTES_MAX = 64 * MIB;
+const SURVEY = { budget: SURVEYED_MAX, bytes: SURVEYED_BYTES_MAX, unexamined: 0 };
 const LIST_OPTIONS = callOptions('ids search cause jobName before limit');
 /** An ignored condition would select every dead letter. */
 const DELETE_OPTIONS = callOptions('ids search cause jobName before limit undo', { strict: true });

@@ -1,6 +1,6 @@
 /** One connector: its state, its progress, its definition and its repairs. */
 import type { GroupDescription } from '../../client/admin.ts';
-import type { SetAsideResult } from '../../model/connectors.ts';
+import type { ConnectorStatus, SetAsideResult } from '../../model/connectors.ts';
 import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import { dryRun, path, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
@@ -10,11 +10,10 @@ import { Card, Empty, Facts, Links, Page, Pending, Stat, Stats, Tabs } from '../
 import { Table } from '../components/table.tsx';
 import { age, compact, count, time } from '../format.ts';
 import { ConnectorTest } from './connector-test.tsx';
-import { ConnectorState, type ListedConnector, PauseOrResume, Unresolved } from './connectors.tsx';
+import { ConnectorState, PauseOrResume, Unresolved } from './connectors.tsx';
 import { DeadLetters } from './dead-letters.tsx';
 import { Offsets } from './groups.tsx';
 
-type Connector = ListedConnector & { writtenHistory: TimeSeries; deadLetterHistory: TimeSeries };
 type Side = { topic?: unknown };
 type Definition = { from?: Side; to?: Side; where?: unknown; map?: unknown };
 
@@ -85,7 +84,13 @@ function SetAside({ url }: { url: string }) {
   );
 }
 
-const Nodes = ({ nodes }: Connector) => (
+function Rates({ url }: { url: string }) {
+  const none = { times: [], values: [] };
+  const { written = none, deadLetters = none } = useApi<Record<string, TimeSeries>>(`${url}/history`).data ?? {};
+  return <Chart title="Messages per second" format={compact} lines={{ Written: written, Refused: deadLetters }} />;
+}
+
+const Nodes = ({ nodes }: ConnectorStatus) => (
   <Card>
     <Table
       rows={nodes}
@@ -106,7 +111,7 @@ const Nodes = ({ nodes }: Connector) => (
   </Card>
 );
 
-function Definitions({ nodes }: Connector) {
+function Definitions({ nodes }: ConnectorStatus) {
   const texts = [...new Set(nodes.map(({ definition }) => definition))].filter(Boolean);
   if (texts.length === 0) return <Empty title="No node has a valid definition" />;
   const idsOf = (text: string) => nodes.filter(({ definition }) => definition === text).map(({ node }) => node);
@@ -124,7 +129,7 @@ function Definitions({ nodes }: Connector) {
 
 export function ConnectorPage({ name, tab }: { name: string; tab: string }) {
   const url = path`/connectors/${name}`;
-  const { data: status, error } = useApi<Connector>(url);
+  const { data: status, error } = useApi<ConnectorStatus>(url);
   const readsTopics = status?.from.startsWith('topic') === true;
   const offsets = useApi<GroupDescription>(readsTopics ? path`/groups/${status.group}` : null, 4_000);
   if (status === undefined) return <Pending error={error} />;
@@ -145,11 +150,7 @@ export function ConnectorPage({ name, tab }: { name: string; tab: string }) {
   const progress = (
     <>
       <div class="grid">
-        <Chart
-          title="Messages per second"
-          format={compact}
-          lines={{ Written: status.writtenHistory, Refused: status.deadLetterHistory }}
-        />
+        <Rates url={url} />
         <Card title="Details">
           <Facts
             of={[

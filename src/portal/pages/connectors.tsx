@@ -6,8 +6,6 @@ import { Badge, Empty, Links, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { age, compact, count } from '../format.ts';
 
-export type ListedConnector = ConnectorStatus & { unresolved: number | null };
-
 const TONES = {
   running: 'good',
   starting: 'warn',
@@ -19,7 +17,7 @@ const TONES = {
 } as const;
 
 /** A connector keeps running while its target refuses messages, but it is not healthy until they are resolved. */
-export function ConnectorState({ state, unresolved, written, deadLetters }: ListedConnector) {
+export function ConnectorState({ state, unresolved, written, deadLetters }: ConnectorStatus) {
   if (state !== 'running' || !unresolved) return <Badge tone={TONES[state]}>{state}</Badge>;
   return written === 0 && deadLetters > 0 ? (
     <Badge tone="bad">refusing all</Badge>
@@ -28,7 +26,7 @@ export function ConnectorState({ state, unresolved, written, deadLetters }: List
   );
 }
 
-export const Unresolved = ({ group, unresolved }: ListedConnector) =>
+export const Unresolved = ({ group, unresolved }: ConnectorStatus) =>
   unresolved ? <a href={`#${path`/dead-letters/${group}`}`}>{count(unresolved)}</a> : <span>{count(unresolved)}</span>;
 
 export function PauseOrResume({ name, state }: ConnectorStatus) {
@@ -45,7 +43,7 @@ export function PauseOrResume({ name, state }: ConnectorStatus) {
 }
 
 /** An earlier error would pass for the cause of the dead letters, so it is shown only without them. */
-function problemOf({ problems: [problem], unresolved, lastError, lastErrorAt }: ListedConnector) {
+function problemOf({ problems: [problem], unresolved, lastError, lastErrorAt }: ConnectorStatus) {
   if (problem !== undefined) return <span title={problem}>{problem}</span>;
   if (unresolved || lastError === '') return '–';
   return (
@@ -57,7 +55,7 @@ function problemOf({ problems: [problem], unresolved, lastError, lastErrorAt }: 
 
 export const ConnectorsPage = () => (
   <Page title="Connectors" about="Rules and bridges that move messages between topics and other systems.">
-    <PagedTable<ListedConnector>
+    <PagedTable<ConnectorStatus>
       url="/connectors"
       noun="connectors"
       rowKey={({ name }) => name}

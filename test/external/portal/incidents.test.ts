@@ -172,9 +172,11 @@ test('dead letters are counted by cause, all are downloaded, and one cause is re
 test('a failed job runs again with corrected data', async (t) => {
   const { visit, problems } = portal;
   const jobs = client.jobs<{ send: (data: { to: string }) => string }>('invoices', { onError() {} });
-  void jobs.work(({ data }) => {
-    if (!data.to.includes('@')) throw new UnrecoverableError(`${data.to} is not an address`);
-    return data.to;
+  void jobs.work({
+    send: ({ data }) => {
+      if (!data.to.includes('@')) throw new UnrecoverableError(`${data.to} is not an address`);
+      return data.to;
+    },
   });
   await jobs.add('send', { to: 'ada' }, { id: 'first' });
   await visit('queues/invoices?state=failed');

@@ -57,7 +57,7 @@ const nodeStatus = struct<ConnectorNodeStatus>({
   definition: anyString,
 });
 
-const status = struct<ConnectorStatus>({
+const status = struct<Omit<ConnectorStatus, 'unresolved'>>({
   name: anyString,
   from: anyString,
   to: anyString,

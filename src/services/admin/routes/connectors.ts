@@ -24,7 +24,7 @@ export function connectorRoutes(api: Api): void {
   const access = 'delegated';
   const { sampler } = api.core;
   /** A connector gets its dead-letter topic with its first dead letter. */
-  const withUnresolved = async (status: ConnectorStatus) => ({
+  const withUnresolved = async (status: ConnectorStatus): Promise<ConnectorStatus> => ({
     ...status,
     unresolved: await unresolvedIn(api.broker, status.deadLetterTopic).catch((error: unknown) =>
       error instanceof CallboardError && error.code === 'UNKNOWN_TOPIC' ? 0 : nullIfRefused(error),
@@ -41,12 +41,19 @@ export function connectorRoutes(api: Api): void {
       items: await (await session.admin()).reloadConnectors(),
     }),
   );
-  api.get('/connectors/:name', { summary: 'Describe a connector', access }, async ({ session, params }) => {
-    const status = await withUnresolved(await (await session.admin()).describeConnector(params.name));
-    await sampler.snapshot().catch(nullIfRefused);
-    const historyOf = (outcome: string) => sampler.history.get(`connector/${status.name}/${outcome}`);
-    return { ...status, writtenHistory: historyOf('written'), deadLetterHistory: historyOf('dead_letters') };
-  });
+  api.get('/connectors/:name', { summary: 'Describe a connector', access }, async ({ session, params }) =>
+    withUnresolved(await (await session.admin()).describeConnector(params.name)),
+  );
+  api.get(
+    '/connectors/:name/history',
+    { summary: "Get a connector's recent messages per second", access },
+    async ({ session, params }) => {
+      const { name } = await (await session.admin()).describeConnector(params.name);
+      await sampler.snapshot();
+      const historyOf = (outcome: string) => sampler.history.get(`connector/${name}/${outcome}`);
+      return { written: historyOf('written'), deadLetters: historyOf('dead_letters') };
+    },
+  );
   api.post('/connectors/:name/pause', { summary: 'Pause a connector', access }, async ({ session, params }) =>
     (await session.admin()).pauseConnector(params.name),
   );
