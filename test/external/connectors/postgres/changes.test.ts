@@ -1,5 +1,7 @@
 /** The PostgreSQL connector when its database is restored or migrated, and when its topic is replayed. */
 import { replayConnector } from '../../../../src/client/operations/connectors.ts';
+import { startConnectors } from '../../../support/connectors/harness.ts';
+import { folderFor } from '../../../support/connectors/peers.ts';
 import { server, start, trigger, withServer } from '../../../support/connectors/postgres/fixture.ts';
 import { until } from '../../../support/until.ts';
 
@@ -61,6 +63,34 @@ withServer('messages that a restored database lacks and the topic no longer has 
   t.like(await status('entries', ({ written }) => written === 12), { missed: 7 });
   t.deepEqual(await column('SELECT id FROM books.entries ORDER BY id'), [0, 1, 2, 10, 11]);
 });
+
+withServer(
+  'messages that a shortened retention has hidden from the connector are written after its undo',
+  async (t) => {
+    await server.query('CREATE TABLE visits (id int)');
+    const connectors = {
+      visits: { from: { topic: 'visits' }, to: { postgres: { url: server.url, table: 'visits' } } },
+    };
+    const { send, admin, caughtUp, status } = await startConnectors(t, connectors, {
+      engine: undefined,
+      data: folderFor(t),
+    } as never);
+    await send('visits', rowsOf(2));
+    await caughtUp('visits');
+    await admin.pauseConnector('visits');
+    await send('visits', rowsOf(3, 2));
+    await admin.alterTopic('visits', { settings: { retentionMs: 1 } });
+    await until(async () => (await admin.offsets('visits', 'begin'))[0]?.offset === 5);
+    await admin.resumeConnector('visits');
+    await status('visits', ({ missed }) => missed === 3);
+    await admin.pauseConnector('visits');
+    await admin.undo.apply((await admin.undo.list())[0]?.id ?? '');
+    await admin.resumeConnector('visits');
+    await send('visits', rowsOf(1, 5));
+    await caughtUp('visits');
+    t.deepEqual(await column('SELECT id FROM visits ORDER BY id'), range(6));
+  },
+);
 
 withServer('a row is made for the columns that its table has at that moment', async (t) => {
   await server.query('CREATE TABLE prices (id int, price numeric(10, 3))');

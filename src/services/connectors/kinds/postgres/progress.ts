@@ -33,6 +33,8 @@ interface Origin {
   readonly resetAt?: number | undefined;
   /** The table that had the rows has been replaced by an empty one. */
   readonly isGone?: boolean;
+  /** The messages from this offset on were gone, and none has been written since. An undo may bring them back. */
+  readonly skippedFrom?: number;
 }
 
 interface LoadOptions {
@@ -70,7 +72,7 @@ export class Progress {
   /** `isNew` tells that the partition had no row. */
   async load(client: ClientBase, table: Table, options: LoadOptions): Promise<{ isNew: boolean }> {
     const { notesVersions } = options;
-    const { offset } = this.#partition;
+    const { offset, begin } = this.#partition;
     await ensureTable(client, this.#name, COLUMNS);
     // This covers all partitions, because some may never be opened again.
     if (notesVersions)
@@ -86,9 +88,14 @@ export class Progress {
       `INSERT INTO ${this.#name} VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`,
       [...this.#place, offset],
     );
-    const [stored] = await this.#read(client, '=');
+    let [stored] = await this.#read(client, '=');
     if (stored === undefined) throw this.#movedError();
     this.position = stored;
+    const { skippedFrom = stored.next } = stored.mark ?? {};
+    if (Math.max(skippedFrom, begin) < stored.next) {
+      stored = { ...stored, next: Math.max(skippedFrom, begin) };
+      await this.#moveNow(client, stored);
+    }
     const isOutdated = this.#isBeforeReset(stored) || (stored.mark?.isGone === true && stored.next > offset);
     const other =
       (await this.#findCopied(client, table)) ??
@@ -99,7 +106,9 @@ export class Progress {
   }
 
   async skipTo(client: ClientBase, next: number): Promise<void> {
-    if (next > this.position.next) await this.#moveNow(client, { ...this.position, next });
+    const { position } = this;
+    const mark = { offset: -1, fingerprint: '', skippedFrom: position.next, ...position.mark };
+    if (next > position.next) await this.#moveNow(client, { ...position, next, mark });
   }
 
   async #moveNow(client: ClientBase, position: Position): Promise<void> {
