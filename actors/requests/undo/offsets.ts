@@ -2,7 +2,9 @@
  * Keeps a group's positions before an operator resets or deletes them, and commits them again. They are in the entry
  * itself, which is stored before the change and deleted again if the change is refused.
  */
+
 import type { Action } from '../../../src/model/access.ts';
+import { groupBy } from '../../../src/model/collections.ts';
 import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import type { Impact } from '../../../src/model/impact.ts';
@@ -162,7 +164,7 @@ export function* keepOffsets(
 }
 
 function pack(positions: readonly Position[], withMetadata: boolean): OffsetsUndo['offsets'] {
-  const byTopic = Map.groupBy(positions, ({ topic }) => topic);
+  const byTopic = groupBy(positions, ({ topic }) => topic);
   const packed = ({ partition, offset, leaderEpoch = -1, metadata }: Position): KeptOffset =>
     withMetadata && (leaderEpoch >= 0 || metadata !== '')
       ? [partition, offset, leaderEpoch, metadata]

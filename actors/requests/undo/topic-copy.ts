@@ -1,8 +1,10 @@
 /** Appends the records of the topic that has taken a kept topic's name to the kept one. It can be repeated, also at once. */
+
 import { needsTicket } from '../../../src/core/delivery/order.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/core/delivery/record-decoding.ts';
 import { absorbedPartition, copiedTo, copierFields, copierOf, PARTITIONERS } from '../../../src/model/absorption.ts';
 import { BatchBuilder, recordBytesMax } from '../../../src/model/batch-builder.ts';
+import { groupBy } from '../../../src/model/collections.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
@@ -143,7 +145,7 @@ export class TopicCopy {
         if (frozen === undefined) end = Math.min(end, stable);
         if (next <= from && from < end)
           return failed('UNAVAILABLE', `partition ${index} of ${this.#from.name} is behind`);
-        for (const [target, part] of Map.groupBy(messages, ({ key }) => absorbedPartition(this.#to, index, key))) {
+        for (const [target, part] of groupBy(messages, ({ key }) => absorbedPartition(this.#to, index, key))) {
           const appended = yield* this.#append(log, target, part);
           if (!appended.ok) return appended;
         }

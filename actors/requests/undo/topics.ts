@@ -1,10 +1,12 @@
 /** Keeps a deleted topic for undo, and brings it back. src/core/catalog/topic-undo.ts has the catalog's side. */
+
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
 import { permits } from '../../../src/core/access/rules.ts';
 import { isKeepable, type Keeping } from '../../../src/core/catalog/kept-topics.ts';
 import type { TopicUndoStep } from '../../../src/core/catalog/topic-undo.ts';
 import { CLUSTER, type Principal } from '../../../src/model/access.ts';
 import { appOfTopic } from '../../../src/model/app.ts';
+import { groupBy } from '../../../src/model/collections.ts';
 import { handlesMessages, NO_ANSWER } from '../../../src/model/dependents.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
@@ -64,13 +66,13 @@ function* isUnused({ metadata, tracker, node, shards, monotonic }: RequestContex
       return { log, cache: metadataCacheAddress(holder, log % count) };
     });
   });
-  const byCache = [...Map.groupBy(places, ({ cache }) => `${cache.node} ${cache.name}`).values()];
+  const byCache = [...groupBy(places, ({ cache }) => `${cache.node} ${cache.name}`).values()];
   const answers = yield* wait<readonly boolean[]>((resume) =>
     gatherEach(
       byCache,
       (own, done: (areUnused: boolean) => void) =>
         void tracker.ask<MetadataRequest, UnusedReport>(
-          (own[0] as (typeof own)[0]).cache,
+          own[0].cache,
           (request) => ({ type: 'checkUnused', request, partitions: own.map(({ log }) => log) }),
           (response) => done(response.type === 'unusedReport' && response.areUnused),
           monotonic() + UNUSED_MS_MAX,
