@@ -20,7 +20,7 @@ test('a deleted topic is hidden from those who could not read it, also once they
   for (const stranger of [cleaner.admin(), heir.admin()]) {
     t.deepEqual(await stranger.undo.list(), []);
     await t.throwsAsync(stranger.undo.apply(id));
-    await stranger.undo.forget(id).catch(() => {});
+    await t.throwsAsync(stranger.undo.forget(id));
   }
   await t.throwsAsync(undo.apply(id), { message: /heir has got the name salaries since/ });
   await heir.admin().deleteTopic('salaries');

@@ -13,6 +13,7 @@ function setUp(...followers: Follower[][]) {
   const engine = {
     state: { routed, followers: new Map(followers.map((some, topic) => [topic, new Set(some)])) },
     client: { topics: { get: topicOf, ownerOf: (log: number) => ({ topic: topicOf(log) }) } },
+    kept: { hasLog: () => false },
     selections: { demand: () => {}, expectDemand: () => {} },
     reader: {
       isAbsent: () => false,

@@ -94,6 +94,7 @@ export class ConnectionWorld {
     const listen = { host: '127.0.0.1', port: 0, shared: false };
     const facts = { version: '1.2.3', cluster: 'test', startedAt: id<never>(5), folder: '/data', direct: true };
     const { metadata } = this;
+    metadata.loaded = true;
     metadata.topic = (key) => this.topics.find((topic) => topic.id === key || topic.name === key);
     this.#init = {
       listeners: { native: listen },
