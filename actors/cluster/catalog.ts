@@ -434,6 +434,7 @@ class ClusterCatalog implements Actor<Inbox> {
     this.#reconciler.reconcile(draft, {
       controller: this.#context.node,
       now: this.#context.monotonic(),
+      wallTime: Math.floor(this.#context.now()),
       failureTimeoutMs,
       mayForm,
       isAlive,

@@ -118,7 +118,7 @@ const impairmentOf = ({ node: self, cluster, impairment }: ShardMetadata, node: 
   (node === self ? impairment : undefined) ?? cluster.nodes.get(node)?.impaired;
 
 function nodeStatus({ metadata, isReachable, roundTripMs }: RequestContext, node: ClusterNode): NodeStatus {
-  const { id, name, rack, version, state, alive, setAside, shardTokens } = node;
+  const { id, name, rack, version, state, alive, downSince, setAside, shardTokens } = node;
   const { cluster } = metadata;
   const impaired = impairmentOf(metadata, id);
   const ms = roundTripMs(id);
@@ -131,6 +131,7 @@ function nodeStatus({ metadata, isReachable, roundTripMs }: RequestContext, node
     version,
     state,
     alive,
+    ...(!alive && downSince !== undefined && { downSince }),
     ...(impaired && { impaired }),
     ...(setAside && { setAside }),
     reachable: isReachable(id),

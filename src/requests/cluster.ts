@@ -13,6 +13,8 @@ export interface NodeStatus extends Pick<ClusterNode, 'name' | 'rack' | 'version
   readonly node: number;
   /** As seen by the responding node. `alive` is the controller's opinion, which is stale without a quorum. */
   readonly reachable: boolean;
+  /** When the controller found that the node was no longer `alive`, in Unix ms. Absent if that is unknown. */
+  readonly downSince?: number;
   /** Why a running node cannot do its job. It is then not `alive` if the others can replace it. */
   readonly impaired?: string;
   /** The number of files in which the node keeps committed records that the cluster has lost. */

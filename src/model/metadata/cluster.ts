@@ -38,6 +38,8 @@ export interface ClusterNode extends NodeRegistration {
   readonly state: 'active' | 'draining' | 'removing' | 'removed';
   /** The controller's opinion. False also for a node that is shutting down, or impaired and therefore fenced. */
   readonly alive: boolean;
+  /** When the controller found that it was no longer alive, in Unix ms. Meaningless while it is alive. */
+  readonly downSince?: number | undefined;
   /** It ceased to be alive by shutting down, and may still be completing its requests. */
   readonly stopping?: boolean | undefined;
   readonly impaired?: Impairment | undefined;

@@ -6,21 +6,36 @@ import { dryRun, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Bar, Card, Empty, Page, Pending } from '../components/layout.tsx';
 import { Table } from '../components/table.tsx';
-import { bytes, count } from '../format.ts';
+import { age, bytes, count, time } from '../format.ts';
 
 const HEALTH = { healthy: 'good', 'under-replicated': 'warn', unavailable: 'bad' } as const;
+
+function outageOf({ alive, reachable, impaired }: NodeStatus): string | undefined {
+  if (impaired) return impaired;
+  if (!alive) return 'down';
+  return reachable ? undefined : 'unreachable';
+}
 
 export const Replicas = ({
   replicas,
   leader,
   inSync = [],
+  nodes = [],
 }: {
   replicas: readonly number[];
   leader?: number;
   inSync?: readonly number[];
+  nodes?: readonly NodeStatus[];
 }) => (
   <span class="links">
     {replicas.map((node) => {
+      const status = nodes.find((one) => one.node === node);
+      if (status && outageOf(status))
+        return (
+          <Badge key={node} tone="bad">
+            {node} · {outageOf(status)}
+          </Badge>
+        );
       if (node === leader)
         return (
           <Badge key={node} tone="accent">
@@ -52,9 +67,19 @@ const Moves = ({ moves }: { moves: readonly MoveStatus[] }) => (
   />
 );
 
-function nodeState({ alive, reachable, impaired, state }: NodeStatus) {
-  if (impaired) return <Badge tone="bad">{impaired}</Badge>;
-  if (!alive || !reachable) return <Badge tone="bad">{alive ? 'unreachable' : 'down'}</Badge>;
+function nodeState(status: NodeStatus) {
+  const { state, downSince } = status;
+  if (outageOf(status))
+    return (
+      <>
+        <Badge tone="bad">{outageOf(status)}</Badge>
+        {downSince !== undefined && (
+          <div class="muted">
+            for {age(downSince)}, since {time(downSince)}
+          </div>
+        )}
+      </>
+    );
   return <Badge tone={state === 'active' ? 'good' : 'warn'}>{state}</Badge>;
 }
 
@@ -214,7 +239,7 @@ export function ClusterPage() {
           columns={[
             ['Group', ({ group }) => group, '', 'group'],
             ['Health', ({ health }) => <Badge tone={HEALTH[health]}>{health}</Badge>, '', 'health'],
-            ['Replicas', (group) => <Replicas {...group} />],
+            ['Replicas', (group) => <Replicas {...group} nodes={nodes} />],
             ['Storage', ({ storage }) => storage, '', 'storage'],
             ['Epoch', ({ epoch }) => epoch, 'number', 'epoch'],
             ['Partitions', ({ partitions }) => count(partitions), 'number', 'partitions'],

@@ -181,9 +181,15 @@ test('an alert fires once and clears once, although the webhook and then the con
   await api('PUT /alerts/rules/missing-replicas', { measure: 'underReplicatedPartitions', above: 0, forMs: 0 });
 
   const { controller } = (await api('GET /cluster')).quorum;
+  const killedAt = Date.now();
   await cluster.kill(controller);
   if (controller === 1) api = apiClient(cluster.node(2).adminUrl);
   await notified('missing-replicas', 'firing');
+  const killed = async () =>
+    (await api('GET /cluster')).nodes.find(({ node }: { node: number }) => node === controller);
+  await until('the node to be down', async () => !(await killed()).alive);
+  const { downSince } = await killed();
+  t.true(downSince >= killedAt && downSince <= Date.now());
   await api('DELETE /alerts/rules/later');
   await notified('later', 'cleared');
   t.deepEqual(statesOf('lag', (await api('GET /alerts')).items), ['firing']);

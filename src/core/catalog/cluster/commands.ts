@@ -92,6 +92,7 @@ function register(
     incarnation: draft.version,
     state: joins ? 'active' : before.state,
     alive: before?.alive ?? false,
+    ...(before?.downSince !== undefined && { downSince: before.downSince }),
     setAside: before?.setAside,
   });
   if (before === undefined) return null;

@@ -20,6 +20,8 @@ const MOVES_PER_NODE_MAX = 64;
 export interface Observations extends NodeObservations {
   /** The initial nodes have registered and the voters are in place. */
   readonly mayForm: boolean;
+  /** Unix ms. Only for display. */
+  readonly wallTime?: number;
   /** The node has applied the last committed change of any node's state, so it was running after that change. */
   isConfirmed(node: NodeId): boolean;
   isStopping?(node: ClusterNode): boolean;
@@ -40,11 +42,12 @@ export class Reconciler {
       const { alive, impaired } = verdictOn(node.id);
       const setAside = observed.setAsideBy(node);
       const stopping = (!alive && observed.isStopping?.(node)) || undefined;
+      const downSince = alive ? undefined : node.alive ? observed.wallTime : node.downSince;
       const holdsReplicas = (): boolean => [...draft.groups.values()].some((group) => nodesOf(group).includes(node.id));
       if (node.state === 'removing' && node.id !== observed.controller && !holdsReplicas())
         draft.nodes.set(node.id, { ...node, state: 'removed', alive: false });
       else if (alive !== node.alive || impaired !== node.impaired || setAside !== node.setAside)
-        draft.nodes.set(node.id, { ...node, alive, stopping, impaired, setAside });
+        draft.nodes.set(node.id, { ...node, alive, downSince, stopping, impaired, setAside });
     }
     if (!draft.info.formed) {
       if (!observed.mayForm) return;

@@ -70,6 +70,7 @@ const nodeStatus = struct<NodeStatus>({
   state: oneOf('active', 'draining', 'removing', 'removed'),
   alive: flag,
   reachable: flag,
+  downSince: optional(amount),
   impaired: optional(anyString),
   setAside: optional(count),
   roundTripMs: optional(amount),
