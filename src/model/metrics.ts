@@ -22,7 +22,10 @@ export const METRICS = {
   protocol_connections: gauge(['protocol'], 'Open connections.'),
   protocol_enqueued_messages: counter(['protocol'], 'Messages received from clients, including rejected ones.'),
   protocol_enqueued_bytes: counter(['protocol'], 'Message bytes received from clients.'),
-  protocol_dequeued_messages: counter(['protocol'], 'Messages sent to clients.'),
+  protocol_dequeued_messages: counter(
+    ['protocol'],
+    'Messages sent to clients. Plugins and connectors count as the protocol plugin.',
+  ),
   protocol_dequeued_bytes: counter(['protocol'], 'Message bytes sent to clients.'),
   protocol_unroutable_messages: counter(['protocol', 'outcome'], 'Messages without a queue: returned or dropped.'),
   user_produced_messages: counter(['user', 'protocol'], 'Messages accepted from the user.'),

@@ -110,10 +110,17 @@ export interface Unfinished {
   readonly waits: readonly Wait[];
 }
 
+export interface Consumed {
+  messages: number;
+  bytes: number;
+}
+
 export interface WorkerReport {
   readonly memoryBytes: number;
   readonly metrics: readonly PluginMetric[];
   readonly partitions: number;
+  /** What it has consumed since it started. */
+  readonly consumed?: Consumed;
   /** Its singleton runs in this process. */
   readonly runsSingleton?: boolean;
   /** The failures first, and then the longest waits. */

@@ -24,6 +24,7 @@ import type { Identity, Login } from '../index.ts';
 import { BATCH_MEMORY_SHARE, contentsOf, rebuildBatch } from '../worker/records.ts';
 import { type InterceptOutcome, machineMs } from '../worker-protocol.ts';
 import { PluginAdministration } from './administration.ts';
+import { ConsumedTotal } from './consumed-total.ts';
 import { Declarations } from './declarations.ts';
 import type { HostServices } from './instance.ts';
 import { Remainders, remainderOf } from './remainders.ts';
@@ -50,6 +51,7 @@ export class PluginHost {
   readonly #services: HostServices;
   readonly #batchBytesMax: number;
   #remainders: Remainders;
+  readonly #consumed = new ConsumedTotal();
   readonly #roster: Roster;
   readonly #hooks: HookTable;
   readonly #administration: PluginAdministration;
@@ -166,7 +168,8 @@ export class PluginHost {
       ...metrics.map(({ name, kind, value }): Sample => [`plugin_${kind}`, [status.name, name], value]),
     ]);
     const actors = [...plugins, ...this.#roster.attached].map(({ actor }) => actor);
-    return { samples: [...samples, ...(this.#connectors?.samples() ?? [])], actors };
+    for (const { lastInstance } of [...plugins, ...this.#roster.attached]) this.#consumed.add(lastInstance);
+    return { samples: [...samples, ...this.#consumed.samples, ...(this.#connectors?.samples() ?? [])], actors };
   }
 
   /** After a change has returned, the next command finds the declarations in line with it. */

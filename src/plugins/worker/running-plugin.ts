@@ -148,6 +148,7 @@ export class RunningPlugin {
     return {
       metrics: [...this.metrics.values()],
       partitions: this.consumption ? (this.#tailers[0] as Tailer).partitions : 0,
+      ...(this.consumption && { consumed: { ...(this.#tailers[0] as Tailer).consumed } }),
       runsSingleton: this.singleton?.isRunning === true,
       waits: [...this.#tailers, this.singleton, this.#unread]
         .flatMap((part) => part?.waits ?? [])

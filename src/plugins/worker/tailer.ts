@@ -8,7 +8,7 @@ import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
 import { type Broker, faultOf, LONG_POLL_MS } from '../broker.ts';
-import type { Wait } from '../worker-protocol.ts';
+import type { Consumed, Wait } from '../worker-protocol.ts';
 import { Progress, type Turns } from './progress.ts';
 import type { Publisher } from './publisher.ts';
 import { committedMessages } from './records.ts';
@@ -63,6 +63,14 @@ interface Outcome {
   readonly isHeldBack: boolean;
 }
 
+function* counted(messages: Iterable<ReceivedMessage>, total: Consumed): Generator<ReceivedMessage> {
+  for (const message of messages) {
+    total.messages++;
+    total.bytes += message.value?.length ?? 0;
+    yield message;
+  }
+}
+
 /** Decides whether a partition is still waiting, after its cursor has handled a read. */
 function noteOutcome(progress: Progress, cursor: Cursor, isCaughtUp: boolean, outcome: Outcome): void {
   const { offset, obstacle } = cursor;
@@ -75,6 +83,8 @@ function noteOutcome(progress: Progress, cursor: Cursor, isCaughtUp: boolean, ou
 }
 
 export class Tailer {
+  /** The records that the cursors have moved past. */
+  readonly consumed: Consumed = { messages: 0, bytes: 0 };
   readonly #broker: Broker;
   readonly #publisher: Publisher;
   readonly #source: TailedSource;
@@ -225,9 +235,14 @@ export class Tailer {
     progress.awaits("the partition's leader");
     const read = await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax });
     progress.awaits('its messages to be handled');
-    const waitMs = await cursor.advance(committedMessages(read, topic.name, index, offset), read.next);
+    const taken = { messages: 0, bytes: 0 };
+    const waitMs = await cursor.advance(counted(committedMessages(read, topic.name, index, offset), taken), read.next);
     const [hasMoved, isCaughtUp] = [cursor.offset > offset, cursor.offset >= read.stable];
     if (hasMoved) {
+      // The cursor may have taken more than it has finished. It gets the rest again.
+      const finished = Math.min(taken.messages, cursor.offset - offset);
+      this.consumed.messages += finished;
+      if (finished > 0) this.consumed.bytes += Math.round((taken.bytes * finished) / taken.messages);
       progress.advanced();
       progress.rest();
     }
