@@ -7,12 +7,14 @@
 import type { Actor, Address, Context, Timer } from '../runtime/actor.ts';
 import { ANONYMOUS } from '../src/model/access.ts';
 import { appMetrics } from '../src/model/activity/app-metrics.ts';
+import type { ClientTraffic } from '../src/model/activity/client-traffic.ts';
 import { unsavedUses } from '../src/model/activity/saved-uses.ts';
 import { SINCE, USE_DOCUMENTS } from '../src/model/activity/use.ts';
-import { VHOST_TOPIC_MARK } from '../src/model/amqp/mapping.ts';
+import { VHOST_TOPIC_MARK, vhostOf } from '../src/model/amqp/mapping.ts';
 import { findApp } from '../src/model/app.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
 import { supports } from '../src/model/features.ts';
+import type { TopicId } from '../src/model/ids.ts';
 import { type EmitMetric, isNewMetric, OTHER, type Sample, SampleSet } from '../src/model/metrics.ts';
 import { sortItems } from '../src/model/sort.ts';
 import type { Topic } from '../src/model/topic.ts';
@@ -47,6 +49,15 @@ const SELF = { user: '(node)', address: '', encrypted: true };
 
 const isOneOf = (users: ClientQuery['users'], user: string | undefined): boolean =>
   users === undefined || (user !== undefined && users.includes(user));
+
+/** An AMQP connection knows only its exchanges. Those without a topic of their own write to the virtual host's. */
+function producesTo({ producesTo = [], exchanges = [], vhost }: ClientReport, { name, settings }: Topic): boolean {
+  if (producesTo.includes(name)) return true;
+  if (exchanges.length === 0 || vhost !== vhostOf(settings)) return false;
+  return (
+    settings.amqpExchange === VHOST_TOPIC_MARK || exchanges.some((one) => one !== '' && one === settings.amqpExchange)
+  );
+}
 
 class Monitor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
@@ -190,7 +201,12 @@ class Monitor implements Actor<Inbox> {
     return set.samples.filter(([name]) => takesAll || !isNewMetric(name));
   }
 
-  #clients({ search, slow, users, inDetail, sort, offset, limit }: ClientQuery): MonitorResults['clients'] {
+  #clients(query: ClientQuery): MonitorResults['clients'] {
+    const { search, slow, users, inDetail, sort, offset, limit } = query;
+    const { metadata } = this.#init.requests;
+    const topic = query.topic === undefined ? undefined : metadata.topic(query.topic);
+    const now = this.#context.now();
+    const nameOf = (id: TopicId): string | undefined => metadata.storedTopic(id)?.name;
     const items: ClientReport[] = [];
     const wanted = search.toLowerCase();
     const matches = ({ protocol, remote, client, user, unsentBytes = 0 }: ClientReport): boolean =>
@@ -199,11 +215,13 @@ class Monitor implements Actor<Inbox> {
       [protocol, remote, client, user].join(' ').toLowerCase().includes(wanted);
     let total = 0;
     this.#context.visitActors(({ name }, actor) => {
-      if (!CONNECTION.test(name)) return;
+      if (!CONNECTION.test(name) || name !== (query.actor ?? name)) return;
       const report = (isDetailed = false): ClientReport => ({
         ...(actor.inspect?.(isDetailed) as object),
+        ...(actor as { traffic?: ClientTraffic }).traffic?.report(now, nameOf),
         actor: name,
       });
+      if (query.topic !== undefined && !(topic && producesTo(report(), topic))) return;
       if ((slow || search !== '' || users) && !matches(report())) return;
       if ((total++ >= offset && items.length < limit) || sort) items.push(report(inDetail));
     });

@@ -413,7 +413,9 @@ export class Channel implements PublishingChannel {
     const message = this.#messageOf(incoming, body);
     const sequence = this.#confirms.next();
     const entry = { channel: this, message, mandatory: method.mandatory, sequence, bytes, number: 0 };
-    this.#owner.link.services.meter?.received(1, body.length);
+    const { services, traffic } = this.#owner.link;
+    services.meter?.received(traffic, 1, body.length);
+    traffic.produced.noteName(method.exchange);
     this.#count(message, method.mandatory);
     this.#owner.link.publishedBytes += contentBytes({ key: null, value: body, headers }) + method.routingKey.length;
     if (this.#transaction === null) this.#publisher.add(entry);
@@ -649,7 +651,7 @@ export class Channel implements PublishingChannel {
     const { output, link } = this.#owner;
     const omitted = output.content(this.number, headers, body);
     if (omitted > 0) link.context.count('amqp_properties_omitted', omitted);
-    link.services.meter?.sent(1, body.length);
+    link.services.meter?.sent(link.traffic, 1, body.length);
   }
 
   #settle(tag: number, multiple: boolean, action: SettledRange['action']): void {

@@ -8,6 +8,7 @@
 import type { Actor, Context, Down, Drain, Lease, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
 import { originOf, type Principal } from '../../src/model/access.ts';
+import { ClientTraffic } from '../../src/model/activity/client-traffic.ts';
 import { HTTP_CLIENT_ID, type UseProtocol } from '../../src/model/activity/use.ts';
 import { assert } from '../../src/model/assert.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -90,6 +91,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   readonly #context: Context<Inbox>;
   readonly #socket: Socket;
   readonly #session: ProtocolSession;
+  readonly traffic: ClientTraffic;
   readonly #services: RequestServices;
   readonly #login: Login;
   readonly #openedAt: number;
@@ -136,6 +138,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     this.#session = session;
     this.#writer = new ResponseWriter(this);
     this.#services = services;
+    this.traffic = new ClientTraffic(services.activity);
     this.#login = new Login(context, services.security, originOf(socket), this);
     session.useAccess?.(this.#login);
     this.#openedAt = context.now();
@@ -369,9 +372,9 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     // A refusal may end the login.
     const sender = this.#login.user;
     const startedAt = this.#context.monotonic();
-    this.#services.meter?.started(request);
+    this.#services.meter?.started(this.traffic, request);
     const reply = (reply: Reply | null, holds: readonly Lease[]): void => {
-      this.#services.meter?.completed(call, reply, this.#context.monotonic() - startedAt);
+      this.#services.meter?.completed(call, reply, this.#context.monotonic() - startedAt, this.traffic);
       const { activity } = this.#services;
       const { user } = this.#login;
       if (activity && reply && user !== undefined) countUses(activity, user, this.protocol, request, reply);

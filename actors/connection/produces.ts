@@ -5,6 +5,7 @@
 
 import type { Context, Lease } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access.ts';
+import type { ClientTraffic } from '../../src/model/activity/client-traffic.ts';
 import type { UseProtocol } from '../../src/model/activity/use.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
@@ -22,6 +23,7 @@ export interface ProducesOwner {
   readonly throttle: Requests | null;
   readonly origin: RecordOrigin;
   readonly protocol: UseProtocol;
+  readonly traffic: ClientTraffic;
   /** The request's frame is no longer in flight. */
   finished(frameBytes: number): void;
   /** The views must be written or copied at once. */
@@ -112,7 +114,7 @@ export class ConnectionProduces {
     this.#frameBytes += frameBytes;
     if (pending.ask.acks === 'none') this.silent++;
     if (this.#isSerial) this.#enlist(pending);
-    this.#meter?.started(pending.ask);
+    this.#meter?.started(this.#owner.traffic, pending.ask);
     this.#context.count('requests', 1);
     return pending;
   }

@@ -7,6 +7,7 @@
 import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
+import { ClientTraffic } from '../../src/model/activity/client-traffic.ts';
 import { findApp } from '../../src/model/app.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import {
@@ -148,6 +149,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   #hasPublished = false;
   /** No output is written while this many waits for the produce quota are in progress. */
   #outputHolds = 0;
+  readonly traffic: ClientTraffic;
   /** The handler adds the size of each message from its client. It is charged at the end of the turn. */
   publishedBytes = 0;
   /** The user against whose share the connection and its memory count. Set by {@link PushConnection.admit}. */
@@ -157,6 +159,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.context = context;
     this.socket = socket;
     this.services = services;
+    this.traffic = new ClientTraffic(services.activity);
     this.openedAt = context.now();
     this.#isPulled = protocol.isPulled === true;
     this.#idleAt = context.monotonic() + HELLO_MS_MAX;
@@ -257,9 +260,9 @@ export class PushConnection implements Actor<Inbox>, Writer {
   request(request: ControlRequest, done: Done): void {
     this.context.count('requests', 1);
     const startedAt = this.context.monotonic();
-    this.services.meter?.started(request);
+    this.services.meter?.started(this.traffic, request);
     this.#requestLayer().start(request, (reply, holds) => {
-      this.services.meter?.completed(request.call, reply, this.context.monotonic() - startedAt);
+      this.services.meter?.completed(request.call, reply, this.context.monotonic() - startedAt, this.traffic);
       done(reply, holds);
     });
   }

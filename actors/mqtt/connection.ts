@@ -161,7 +161,8 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
         this.#flush();
         this.#link.send([message.packets]);
         this.#session.link.forwarded(message);
-        if (message.messages > 0) this.#link.services.meter?.sent(message.messages, message.packets.length);
+        if (message.messages > 0)
+          this.#link.services.meter?.sent(this.#link.traffic, message.messages, message.packets.length);
         return true;
       case 'mqttMappings':
         this.remap(message.mappings);
@@ -241,6 +242,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   }
 
   relay(messages: readonly NewMessage[], followsLog: boolean, done: () => void): void {
+    for (const { topic } of messages) this.#link.traffic.produced.noteTopic(topic);
     this.#link.services.activity?.published(this.user as string, 'mqtt', messages);
     relay(this.#link, messages, followsLog, done);
   }
@@ -255,6 +257,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   }
 
   respond({ response, packetId, name = '', message, outcome }: Entry): void {
+    if (message !== null) this.#link.traffic.produced.noteTopic(message.topic);
     if (message !== null && outcome === REASON.success)
       this.#link.services.activity?.produced(this.user as string, 'mqtt', message.topic, 1, message.value?.length ?? 0);
     if (response === 'pingresp') this.#encoder.pingresp();
@@ -468,7 +471,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     switch (packet.type) {
       case 'publish':
         this.#now ||= this.#link.context.now();
-        this.#link.services.meter?.received(1, size);
+        this.#link.services.meter?.received(this.#link.traffic, 1, size);
         publisher.publish(packet, size, this.#now);
         this.#link.publishedBytes += size;
         break;

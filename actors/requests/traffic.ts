@@ -1,10 +1,11 @@
 /** Counts a shard's client traffic by protocol and topic. It reads only the headers of batches. */
 
+import type { ClientTraffic, Target } from '../../src/model/activity/client-traffic.ts';
 import { batchEnd, CONTROL_FLAG, readAttributes, readRecordCount } from '../../src/model/batch.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { type EmitMetric, LATENCY_BOUNDS_MS } from '../../src/model/metrics.ts';
-import type { AcquireReply } from '../../src/requests/queues.ts';
+import type { ReceivedPart } from '../../src/requests/named-queues.ts';
 import type { FetchReply, ProduceReply, ProduceRequest, Reply, Request, TopicKey } from '../../src/requests/request.ts';
 
 export class Volume {
@@ -55,11 +56,13 @@ export class ProtocolMeter {
     this.#sentByTopic = sentByTopic;
   }
 
-  received(messages: number, bytes: number): void {
+  received(client: ClientTraffic, messages: number, bytes: number, topic?: Target): void {
+    client.produced.add(messages, bytes, topic);
     this.#received.add(messages, bytes);
   }
 
-  sent(messages: number, bytes: number, topic?: TopicId): void {
+  sent(client: ClientTraffic, messages: number, bytes: number, topic?: TopicId): void {
+    client.consumed.add(messages, bytes, topic);
     this.#sent.add(messages, bytes);
     if (topic === undefined) return;
     if (!this.#sentByTopic.has(topic) && this.#sentByTopic.size < TOPICS_MAX)
@@ -72,43 +75,52 @@ export class ProtocolMeter {
   }
 
   /** Call before a request is executed: afterwards the memory of its batches may be in other use. */
-  started(request: Request | ProduceRequest<TopicKey>): void {
-    if (request.call === 'produce') this.#producing(request);
-    else if (request.call === 'schedule') this.received(request.times.length, request.batch.length);
-    else if (request.call === 'enqueue') for (const { value } of request.messages) this.received(1, value?.length ?? 0);
+  started(client: ClientTraffic, request: Request | ProduceRequest<TopicKey>): void {
+    if (request.call === 'produce') this.#producing(client, request);
+    else if (request.call === 'schedule')
+      this.received(client, request.times.length, request.batch.length, request.topic);
+    else if (request.call === 'enqueue')
+      for (const { value, topic } of request.messages) this.received(client, 1, value?.length ?? 0, topic);
+    else if (request.call === 'addJobs')
+      for (const { value } of request.messages) this.received(client, 1, value?.length ?? 0, request.topic);
+    else if (request.call === 'acquire') client.consumed.noteName(request.queue.name);
+    else if (request.call === 'receive') client.consumed.noteName(request.name);
   }
 
-  completed(call: Request['call'], reply: Reply | null, ms: number): void {
+  /** @param client needed for the requests whose reply has messages. */
+  completed(call: Request['call'], reply: Reply | null, ms: number, client?: ClientTraffic): void {
     if (call === 'produce' || call === 'enqueue') this.#latency.produce.record(ms);
     else if (call === 'fetch' || call === 'acquire') this.#latency.fetch.record(ms);
     else this.#latency.other.record(ms);
     if (reply?.call === 'produce') this.#produced(reply);
-    else if (reply?.call === 'fetch') this.#fetched(reply);
-    else if (reply?.call === 'acquire') this.#acquired(reply);
     else if (reply?.call === 'refused') this.failed(reply.fault);
+    else if (client === undefined) return;
+    else if (reply?.call === 'fetch') this.#fetched(client, reply);
+    else if (reply?.call === 'acquire') this.#acquired(client, reply);
+    else if (reply?.call === 'receive') for (const part of reply.parts) this.#acquired(client, part);
   }
 
-  #producing({ parts }: ProduceRequest<TopicKey>): void {
-    for (const { batch } of parts)
-      if (batchEnd(batch, 0) > 0) this.received(Math.max(0, readRecordCount(batch)), batch.length);
+  #producing(client: ClientTraffic, { parts }: ProduceRequest<TopicKey>): void {
+    for (const { batch, topic } of parts)
+      if (batchEnd(batch, 0) > 0) this.received(client, Math.max(0, readRecordCount(batch)), batch.length, topic);
   }
 
   #produced({ parts }: ProduceReply): void {
     for (const part of parts) if ('fault' in part) this.failed(part.fault);
   }
 
-  #acquired({ messages, batches, leases }: AcquireReply): void {
-    for (const { value, topic } of messages) this.sent(1, value?.length ?? 0, topic);
+  #acquired(client: ClientTraffic, { messages, batches = [], leases = [] }: Omit<ReceivedPart, 'queue'>): void {
+    for (const { value, topic } of messages) this.sent(client, 1, value?.length ?? 0, topic);
     if (batches.length === 0) return;
-    for (const { first, last } of leases) this.sent(last - first + 1, 0);
-    for (const batch of batches) this.sent(0, batch.length);
+    for (const { first, last } of leases) this.sent(client, last - first + 1, 0);
+    for (const batch of batches) this.sent(client, 0, batch.length);
   }
 
-  #fetched({ parts }: FetchReply): void {
+  #fetched(client: ClientTraffic, { parts }: FetchReply): void {
     for (const { topic, bytes, fault } of parts) {
       if (fault !== undefined) this.failed(fault);
       const messages = recordsIn(bytes);
-      if (messages > 0) this.sent(messages, bytes.length, topic);
+      if (messages > 0) this.sent(client, messages, bytes.length, topic);
     }
   }
 

@@ -346,7 +346,7 @@ export class Session {
         valueBytes += message.value?.length ?? 0;
         bytes += contentBytes(message);
       }
-      this.connection.services.meter?.received(next - first, valueBytes);
+      this.connection.services.meter?.received(this.connection.traffic, next - first, valueBytes, topic);
       this.received(topic, next - first, bytes);
       this.connection.publishedBytes += bytes;
     }

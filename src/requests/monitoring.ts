@@ -1,5 +1,6 @@
 /** The messages between the admin server and the `monitor` actor of a shard. */
 
+import type { FlowReport } from '../model/activity/client-traffic.ts';
 import type { ShardRefusal } from '../model/activity/refusals.ts';
 import type { Use, UseProtocol, UseRates } from '../model/activity/use.ts';
 import type { AppUsage } from '../model/app-storage.ts';
@@ -23,6 +24,13 @@ export interface ClientReport {
   readonly user?: string;
   readonly openedAt?: number;
   readonly unsentBytes?: number;
+  /** These six are absent on a node of an earlier release. The lists have the latest names. */
+  readonly produced?: FlowReport;
+  readonly consumed?: FlowReport;
+  readonly producesTo?: readonly string[];
+  readonly consumesFrom?: readonly string[];
+  readonly exchanges?: readonly string[];
+  readonly queues?: readonly string[];
   /** Protocols add their own details. */
   readonly [detail: string]: unknown;
 }
@@ -32,6 +40,9 @@ export interface ClientQuery {
   readonly slow: boolean;
   /** Only the connections of these users. Needs the feature `ownParts`, also in `disconnect`. */
   readonly users?: readonly string[];
+  /** Only this connection, or the producers of this topic. A node of an earlier release ignores both. */
+  readonly actor?: string;
+  readonly topic?: string;
   /** Adds the channels and consumers of AMQP connections. */
   readonly inDetail?: boolean;
   /** See `sortItems`. */

@@ -143,7 +143,7 @@ function select({ fields, peer }: Exchange, topic: Topic, page: Page, { matches 
     } else if (used % 16 === 0 && context.monotonic() > deadline) break;
   }
   peer.reader.keep(page, used);
-  services.meter?.sent(messages.length, bytes, topic.id);
+  services.meter?.sent(peer.session.connection.traffic, messages.length, bytes, topic.id);
   peer.session.quotas?.chargeRead(bytes);
   return { messages, bytes, next: page.messages[used]?.offset ?? page.next, scanned: used === page.messages.length };
 }

@@ -60,6 +60,15 @@ export class ShardActivity {
     return this.#entries;
   }
 
+  get window(): number {
+    return this.#window;
+  }
+
+  /** The time that rates cover. */
+  secondsAt(now: number): number {
+    return Math.max(WINDOW_MS, now - this.#olderWindowAt) / 1_000;
+  }
+
   /** Call about once a second, with the wall clock. */
   tick(now: number): void {
     this.#now = Math.floor(now);
@@ -109,7 +118,7 @@ export class ShardActivity {
   }
 
   report(now: number): (Use & UseRates)[] {
-    const seconds = Math.max(WINDOW_MS, now - this.#olderWindowAt) / 1_000;
+    const seconds = this.secondsAt(now);
     return [...this.#entries].map((entry) => {
       this.#advance(entry);
       const { topic, user, protocol, role, via, lastAt } = entry;

@@ -78,7 +78,7 @@ export const Bar = ({ value, tone = 'accent', children }: { value: number; tone?
 export const Empty = ({ title, command, children }: { title: string; command?: string; children?: Content }) => (
   <div class="empty">
     <Icon name="tray" />
-    <h3>{title}</h3>
+    <h2>{title}</h2>
     {children && <p>{children}</p>}
     {command && <pre>{command}</pre>}
   </div>

@@ -2,7 +2,7 @@
 
 import { parseBackoff, showBackoff } from '../../model/backoff.ts';
 import type { Backoff } from '../../model/queue.ts';
-import { parseQuantity, showQuantity, unitsOf } from '../../model/units.ts';
+import { parseQuantity, showQuantity, unitsHelp, unitsOf } from '../../model/units.ts';
 import { request } from '../api.ts';
 import { Action, type Values } from './action.tsx';
 import type { Previewed } from './impact.tsx';
@@ -19,6 +19,13 @@ function parse(name: string, text: string, current: unknown): unknown {
   if (name === 'backoff') return parseBackoff(text) ?? text;
   if (typeof current === 'number') return parseQuantity(text, unitsOf(name)) ?? Number(text);
   return typeof current === 'string' ? text : JSON.parse(text);
+}
+
+/** Names the units that the field takes, and leaves out an upper limit that no value reaches. */
+function helpOf(name: string, current: unknown, allowed?: string): string | undefined {
+  const units = typeof current === 'number' ? unitsHelp(unitsOf(name)) : '';
+  if (units === '') return allowed;
+  return (allowed ?? 'a number').replace(` to ${Number.MAX_SAFE_INTEGER}`, '') + units;
 }
 
 export function SettingsTable({
@@ -51,7 +58,7 @@ export function SettingsTable({
           name: 'value',
           label: 'Value',
           initial: show(name, current),
-          help: allowed?.[name],
+          help: helpOf(name, current, allowed?.[name]),
           optional: typeof current === 'string' && !allowed,
           options: typeof current === 'boolean' ? ['true', 'false'] : undefined,
         },

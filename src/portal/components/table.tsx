@@ -64,7 +64,7 @@ function Heading<Row>({ column: [title, , kind, field], sorting }: { column: Col
   if (field === undefined || sorting === undefined)
     return (
       <th scope="col" class={kind}>
-        {title}
+        {title || <span class="unseen">Actions</span>}
       </th>
     );
   const [sort, onChange] = sorting;
@@ -97,7 +97,11 @@ export function Rows<Row>({
       <table class="rows">
         <thead>
           <tr>
-            {detail && <th />}
+            {detail && (
+              <th scope="col">
+                <span class="unseen">Details</span>
+              </th>
+            )}
             {columns.map((column) => (
               <Heading key={column[0]} column={column} sorting={sorting} />
             ))}

@@ -38,27 +38,41 @@ function Excerpt({ text, encoding, length = 300 }: { text: string | null; encodi
   );
 }
 
-export const VALUE_COLUMN: Column<MessageContent> = [
-  'Value',
-  ({ value, valueEncoding }) => <Excerpt text={value} encoding={valueEncoding} />,
-  'wide',
-];
+function ValueExcerpt({ value, valueEncoding }: MessageContent) {
+  const decoded = useSchemaView(value, valueEncoding);
+  if (decoded === undefined) return <Excerpt text={value} encoding={valueEncoding} />;
+  return <Excerpt text={JSON.stringify(JSON.parse(decoded))} />;
+}
+
+export const VALUE_COLUMN: Column<MessageContent> = ['Value', (message) => <ValueExcerpt {...message} />, 'wide'];
 
 export const CONTENT_COLUMNS: readonly Column<MessageContent>[] = [
   ['Key', ({ key, keyEncoding }) => <Excerpt text={key} encoding={keyEncoding} length={28} />, 'code'],
   VALUE_COLUMN,
 ];
 
+/** The values of a list are decoded one after the other, so that they do not hold up the page's other requests. */
+let decoding = Promise.resolve();
+
 /** Asks the registry to decode a value that starts with a zero byte and a schema id. */
-function useSchemaView(content: Uint8Array): string | undefined {
+function useSchemaView(value: string | null, encoding?: string): string | undefined {
   const [text, setText] = useState<string>();
   useEffect(() => {
-    if (content[0] !== 0 || content.length < 5) return;
-    request<{ value: unknown }>('POST', '/schemas/decode', { value: base64(content) }).then(
-      ({ value }) => setText(JSON.stringify(value, null, 2)),
-      () => setText(undefined),
-    );
-  }, []);
+    setText(undefined);
+    const head = bytesOf(value?.slice(0, 8) ?? '', encoding);
+    if (value === null || head[0] !== 0 || head.length < 5) return;
+    let isShown = true;
+    const decode = async (): Promise<void> => {
+      if (!isShown) return;
+      const body = { value: base64(bytesOf(value, encoding)) };
+      const decoded = await request<{ value: unknown }>('POST', '/schemas/decode', body).catch(() => undefined);
+      if (isShown && decoded) setText(JSON.stringify(decoded.value, null, 2));
+    };
+    decoding = decoding.then(decode);
+    return () => {
+      isShown = false;
+    };
+  }, [value, encoding]);
   return text;
 }
 
@@ -66,7 +80,7 @@ export function MessageDetail({ message, traceable }: { message: MessageContent;
   const { key, keyEncoding, value, valueEncoding, headers } = message;
   const [chosen, setView] = useState<string>();
   const content = bytesOf(value ?? '', valueEncoding);
-  const decoded = useSchemaView(content);
+  const decoded = useSchemaView(value, valueEncoding);
   const plainView = valueEncoding ? 'Hex' : isJson(value ?? '') ? 'JSON' : 'Text';
   const view = chosen ?? (decoded ? 'Schema' : plainView);
   const text = view === 'Schema' ? decoded : DECODERS[view]?.(content.subarray(0, SHOWN_CHARS_MAX));
@@ -97,11 +111,11 @@ export function MessageDetail({ message, traceable }: { message: MessageContent;
         )}
       </div>
       <div class="stack">
-        <h3>Key</h3>
+        <h2>Key</h2>
         <code>
           <Excerpt text={key} encoding={keyEncoding} length={2_000} />
         </code>
-        <h3>Headers</h3>
+        <h2>Headers</h2>
         {headers.length === 0 && <span class="muted">None</span>}
         <Facts
           of={headers.map((header) => [

@@ -169,7 +169,7 @@ function Page({
 
 const Section = ({ title, children }: { title: string; children: Content }) => (
   <section class="stack" aria-label={title}>
-    <h3>{title}</h3>
+    <h2>{title}</h2>
     {children}
   </section>
 );

@@ -29,9 +29,21 @@ const userActions = ({ name, admin }: UserDescription) => (
       title={`Edit ${name}`}
       fields={[
         { ...PASSWORD, label: 'New password', optional: true },
+        {
+          name: 'grace',
+          label: 'Grace period',
+          optional: true,
+          help: 'How long the old password stays valid, for example 1h. Without one, it ends at once.',
+          when: ({ password }) => Boolean(password),
+        },
         { ...ROLE, initial: admin ? 'admin' : 'user' },
       ]}
-      run={(values) => request('PATCH', path`/users/${name}`, accountOf(values))}
+      run={(values) =>
+        request('PATCH', path`/users/${name}`, {
+          ...accountOf(values),
+          graceMs: values.password && values.grace ? parseDuration(values.grace) : undefined,
+        })
+      }
     />
     <Action
       label="Delete"

@@ -2,17 +2,19 @@
 
 import { showQuantity } from '../../model/units.ts';
 import type { AlertRule, Measure } from '../../services/admin/alerts/rules.ts';
-import type { ListedAlert } from '../../services/admin/routes/alerts.ts';
+import type { FiringAlert, ListedAlert } from '../../services/admin/routes/alerts.ts';
 import { path, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Card, Empty, Page, Tabs } from '../components/layout.tsx';
 import { type Column, PagedTable, Table } from '../components/table.tsx';
 import { duration, parseDuration, time } from '../format.ts';
 import { hrefOf } from './amqp-object.tsx';
+import { BUSIEST_CLIENTS } from './clients.tsx';
 
 type Rule = AlertRule & { builtIn: boolean };
 
 const groupPage = (group: string): string => path`#/groups/${group}`;
+const connectorPage = (name: string): string => path`#/connectors/${name}`;
 const clusterPage = (): string => '#/cluster';
 /** The subject may go on after a slash, with a topic, a cause or a limit. */
 const firstOf = (subject: string): string => subject.split('/')[0] as string;
@@ -42,14 +44,14 @@ const MEASURES: Readonly<Record<Measure, readonly [label: string, page?: (subjec
   appsFull: ['Apps at their storage limit', appLimitPage],
   appRefusalsPerMinute: ['Refusals of an app per minute', (app) => path`#/apps/${app}/refusals`],
   shardsOutOfMemory: ['Shards that lack memory', () => '#/overview/refusals'],
-  shardLoadPercent: ['Load of a shard in percent', () => '#/actors'],
+  shardLoadPercent: ['Load of a shard in percent', () => BUSIEST_CLIENTS],
   diskUsedPercent: ['Disk use in percent', () => '#/topics?sort=-bytes'],
   errorsPerMinute: ['Server errors per minute', () => '#/overview/refusals'],
   underReplicatedPartitions: ['Under-replicated partitions', clusterPage],
   unavailablePartitions: ['Unavailable partitions', clusterPage],
   nodesDown: ['Nodes down', clusterPage],
   setAsideFiles: ['Files of set-aside records', clusterPage],
-  connectorsFailing: ['Nodes on which a connector is failing', searchIn('connectors')],
+  connectorsFailing: ['Nodes on which a connector is failing', connectorPage],
   pluginsFailing: ['Nodes on which a plugin is down or stalled', searchIn('plugins')],
   certificatesExpiring: [
     'Certificates that expire within 14 days',
@@ -130,16 +132,25 @@ const RULES: readonly Column<Rule>[] = [
   ['', ruleActions, 'actions'],
 ];
 
+/** An event's text has the form `RULE STATE: SUBJECT has VALUE UNIT (threshold N)`, with the value of that time. */
+function detailsOf({ text, subject, valueNow }: ListedAlert & Partial<FiringAlert>): string {
+  const details = text.slice(text.indexOf(':') + 2);
+  const [, value, rest] = /^ has (\S+) (.*)$/s.exec(details.slice(subject.length)) ?? [];
+  if (value === undefined || !details.startsWith(subject)) return details;
+  if (typeof valueNow !== 'number') return `Had ${value} ${rest}`;
+  return `Has ${Number(valueNow.toFixed(1))} ${rest}. It had ${value} when the alert fired.`;
+}
+
 const EVENTS: readonly Column<ListedAlert>[] = [
   ['Time', ({ at }) => time(at), '', 'at'],
   ['State', (event) => (event.state === 'cleared' ? <Badge tone="good">cleared</Badge> : severity(event))],
   ['Rule', ({ rule }) => <strong>{rule}</strong>, '', 'rule'],
   ['Subject', subjectOf, '', 'subject'],
-  ['Details', ({ text }) => text.slice(text.indexOf(':') + 1), 'text'],
+  ['Details', detailsOf, 'text'],
 ];
 
 export function AlertsPage({ tab }: { tab: string }) {
-  const firing = useApi<{ items: ListedAlert[] }>('/alerts?limit=500').data?.items;
+  const firing = useApi<{ items: FiringAlert[] }>('/alerts?limit=500&measured=true').data?.items;
   return (
     <Page
       title="Alerts"

@@ -1,28 +1,63 @@
 /** The clients that are connected to any node. */
 
-import type { ClientReport } from '../../requests/monitoring.ts';
-import { path, request } from '../api.ts';
+import { path, useApi, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
-import { Action, Select } from '../components/action.tsx';
-import { Badge, EmptyList, Facts, Page, Tabs } from '../components/layout.tsx';
-import { PagedTable } from '../components/table.tsx';
-import { age, bytes } from '../format.ts';
+import { Select } from '../components/action.tsx';
+import { Badge, Card, Empty, EmptyList, Page, Pending, Tabs } from '../components/layout.tsx';
+import { type Column, PagedTable, Rows } from '../components/table.tsx';
+import { age, bytes, compact } from '../format.ts';
 import { useUrlState } from '../url-state.ts';
+import { type Client, ClientPage, Disconnect, nameOf } from './client.tsx';
 import { MqttRetained } from './mqtt-retained.tsx';
 import { MqttSessions } from './mqtt-sessions.tsx';
 
-type Client = ClientReport & { id: string; node: number; slow: boolean };
+const BY_RATE = '-produced.messagesPerSecond';
+export const BUSIEST_CLIENTS = `#/clients?sort=${BY_RATE}`;
 
-const disconnect = ({ id, client, remote }: Client) => (
-  <Action
-    label="Disconnect"
-    kind="danger"
-    title={`Disconnect ${client || remote}`}
-    run={() => request('DELETE', path`/clients/${id}`)}
-  >
-    Most clients reconnect at once. To keep one out, ban its user or address.
-  </Action>
+const clientLink = (client: Client) => (
+  <span class="links">
+    <a href={path`#/clients/${client.id}`}>{nameOf(client)}</a>
+    {client.slow && <Badge tone="warn">slow</Badge>}
+  </span>
 );
+
+const COLUMNS: readonly Column<Client>[] = [
+  ['Client', clientLink, 'fill', 'client'],
+  ['Protocol', ({ protocol }) => <Badge>{protocol}</Badge>, '', 'protocol'],
+  ['User', ({ user }) => user ?? '–', 'id', 'user'],
+  ['Address', ({ remote }) => remote, 'code', 'remote'],
+  ['Node', ({ node }) => node, 'number', 'node'],
+  ['In/s', ({ produced }) => compact(produced?.messagesPerSecond), 'number', 'produced.messagesPerSecond'],
+];
+
+/** The clients that send the most messages, among all or among the producers of a topic. */
+export function BusiestClients({ topic }: { topic?: string }) {
+  const url = withQuery('/clients', { topic, sort: BY_RATE, limit: topic ? 10 : 5 });
+  const { data, error } = useApi<{ items: Client[] }>(url, 5_000);
+  const about = topic && 'The rates include what a client sends to other topics.';
+  return (
+    <Card
+      title={topic ? 'Busiest producers' : 'Busiest clients'}
+      actions={
+        <>
+          <span class="muted">{about}</span>
+          <a href={BUSIEST_CLIENTS}>All clients</a>
+        </>
+      }
+    >
+      {data === undefined ? (
+        <Pending error={error} />
+      ) : (
+        <Rows<Client>
+          rows={data.items.filter(({ produced }) => produced?.messagesPerSecond)}
+          rowKey={({ id }) => id}
+          empty={<Empty title="No client that you may see is sending right now" />}
+          columns={[...COLUMNS, ['Bytes/s', ({ produced }) => bytes(produced?.bytesPerSecond), 'number']]}
+        />
+      )}
+    </Card>
+  );
+}
 
 function Connections() {
   const [slow, setSlow] = useUrlState('slow', 'false');
@@ -40,36 +75,18 @@ function Connections() {
         />
       }
       empty={slow === 'true' ? <EmptyList of="slow clients" /> : <EmptyList of="connected clients" />}
-      detail={(client) => (
-        <Facts
-          of={Object.entries(client).map(([name, value]) => [
-            name,
-            typeof value === 'string' ? value : JSON.stringify(value),
-          ])}
-        />
-      )}
       columns={[
-        [
-          'Client id',
-          ({ client, slow }) => (
-            <>
-              <strong>{client?.slice(0, 60) || '–'}</strong> {slow && <Badge tone="warn">slow</Badge>}
-            </>
-          ),
-        ],
-        ['Protocol', ({ protocol }) => <Badge>{protocol}</Badge>, '', 'protocol'],
-        ['User', ({ user }) => user ?? '–', '', 'user'],
-        ['Address', ({ remote }) => remote, 'code', 'remote'],
-        ['Node', ({ node }) => node, 'number', 'node'],
-        ['Connected for', ({ openedAt }) => age(openedAt), 'number', 'openedAt'],
+        ...COLUMNS,
+        ['Out/s', ({ consumed }) => compact(consumed?.messagesPerSecond), 'number', 'consumed.messagesPerSecond'],
+        ['Age', ({ openedAt }) => age(openedAt), 'number', 'openedAt'],
         ['Unsent', ({ unsentBytes }) => bytes(unsentBytes), 'number', 'unsentBytes'],
-        ['', disconnect, 'actions'],
+        ['', (client) => <Disconnect client={client} />, 'actions'],
       ]}
     />
   );
 }
 
-export const ClientsPage = ({ tab }: { tab: string }) => (
+const ClientLists = ({ tab }: { tab: string }) => (
   <Page
     title="Clients"
     about={
@@ -89,3 +106,7 @@ export const ClientsPage = ({ tab }: { tab: string }) => (
     />
   </Page>
 );
+
+/** A client's id has colons, and the name of a tab has none. */
+export const ClientsPage = ({ tab }: { tab: string }) =>
+  tab.includes(':') ? <ClientPage id={tab} /> : <ClientLists tab={tab} />;

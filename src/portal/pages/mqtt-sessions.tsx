@@ -27,7 +27,7 @@ export const PageButtons = <Row,>(page: { after?: Row; last?: Row; onChange: (af
   </>
 );
 
-function Subscriptions({ clientId }: { clientId: string }) {
+export function Subscriptions({ clientId }: { clientId: string }) {
   const { data, error } = useApi<SessionDetails>(path`/mqtt/sessions/${clientId}`, 5_000);
   if (data === undefined) return <Pending error={error} />;
   return (

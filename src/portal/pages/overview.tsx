@@ -6,6 +6,7 @@ import { Badge, Bar, Card, Empty, Links, Page, Pending, Stat, Stats, type Tone }
 import { FirstRefusals, FullApps, RefusalTable, useRefusals } from '../components/refusals.tsx';
 import { Table } from '../components/table.tsx';
 import { age, bytes, compact, count, duration, plural } from '../format.ts';
+import { BUSIEST_CLIENTS, BusiestClients } from './clients.tsx';
 
 type Node = Overview['nodes'][number];
 
@@ -111,7 +112,11 @@ export function OverviewPage({ tab }: { tab: string }) {
       )}
       <FullApps names={data.fullApps} />
       <Stats>
-        <Stat label="Messages in" value={`${compact(current.messagesIn)}/s`} note={`${bytes(current.bytesIn)}/s`} />
+        <Stat
+          label="Messages in"
+          value={`${compact(current.messagesIn)}/s`}
+          note={<a href={BUSIEST_CLIENTS}>{bytes(current.bytesIn)}/s, by client</a>}
+        />
         <Stat label="Messages out" value={`${compact(current.messagesOut)}/s`} note={`${bytes(current.bytesOut)}/s`} />
         <Stat
           label="Consumer lag"
@@ -145,6 +150,7 @@ export function OverviewPage({ tab }: { tab: string }) {
         />
         <Chart title="Durable writes" format={duration} lines={{ 'Slowest disk': history.diskWriteMs }} />
       </div>
+      <BusiestClients />
       <Lists {...data} />
     </Page>
   );

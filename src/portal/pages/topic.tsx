@@ -5,21 +5,25 @@ import { TOPIC_MODES } from '../../model/access.ts';
 import type { Fault } from '../../model/faults.ts';
 import { TOPIC_SETTINGS } from '../../model/topic.ts';
 import type { TopicAccess } from '../../requests/access.ts';
+import type { ClusterStatus } from '../../requests/cluster.ts';
 import type { PartitionReport } from '../../requests/request.ts';
+import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import type { TopicSummary } from '../../services/admin/routes/topics.ts';
-import { path, request, useApi } from '../api.ts';
+import { dryRun, path, request, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Values } from '../components/action.tsx';
+import { Chart } from '../components/chart.tsx';
 import { Dependents } from '../components/dependents.tsx';
 import { Badge, Card, Facts, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
 import { FullApps, RefusalTable, RefusingNotice, useRefusals } from '../components/refusals.tsx';
 import { SettingsTable } from '../components/settings-table.tsx';
 import { PagedTable } from '../components/table.tsx';
-import { bytes, count } from '../format.ts';
+import { bytes, compact, count } from '../format.ts';
 import { MessageBrowser } from '../messages/browser.tsx';
 import { MessageLookup } from '../messages/lookup.tsx';
 import { SendMessage } from '../messages/send.tsx';
 import { MessageTracer } from '../messages/trace.tsx';
+import { BusiestClients } from './clients.tsx';
 import { Replicas } from './cluster.tsx';
 import { GroupTable } from './groups.tsx';
 import { TopicQueues } from './queues.tsx';
@@ -41,6 +45,7 @@ function health({ fault, damaged = [] }: Partition) {
 }
 
 function Partitions({ url, total }: { url: string; total: number }) {
+  const nodes = useApi<ClusterStatus>(useCaller().seesCluster ? '/cluster' : null, 4_000).data?.nodes;
   const move = ({ partition, replicas }: Partition) =>
     replicas && (
       <Action
@@ -71,7 +76,11 @@ function Partitions({ url, total }: { url: string; total: number }) {
       columns={[
         ['Partition', ({ partition }) => partition, '', 'partition'],
         ['State', health],
-        ['Replicas', ({ replicas, ...rest }) => (replicas ? <Replicas replicas={replicas} {...rest} /> : 'This node')],
+        [
+          'Replicas',
+          ({ replicas, ...rest }) =>
+            replicas ? <Replicas replicas={replicas} {...rest} nodes={nodes} /> : 'This node',
+        ],
         ['First offset', ({ begin }) => count(begin), 'number', 'begin'],
         ['End offset', ({ end }) => count(end), 'number', 'end'],
         ['Size', (partition) => bytes(partition.bytes), 'number', 'bytes'],
@@ -82,12 +91,27 @@ function Partitions({ url, total }: { url: string; total: number }) {
   );
 }
 
+type Rates = Record<'messages' | 'bytes', TimeSeries>;
+
+const Traffic = ({ topic, rates }: { topic: string; rates?: Rates }) => (
+  <>
+    {rates && (
+      <div class="grid">
+        <Chart title="Messages per second" format={compact} lines={{ In: rates.messages }} />
+        <Chart title="Bytes per second" format={bytes} lines={{ In: rates.bytes }} />
+      </div>
+    )}
+    <BusiestClients topic={topic} />
+  </>
+);
+
 function Settings({ url, topic }: { url: string; topic: TopicSummary }) {
   return (
     <SettingsTable
       url={url}
       hasDryRun
       {...topic}
+      settings={{ ...topic.settings, protected: topic.settings.protected ?? false }}
       about={Object.fromEntries(Object.entries(TOPIC_SETTINGS).map(([name, { about }]) => [name, about]))}
       allowed={useApi<Values>('/topic-settings', 600_000).data}
     />
@@ -129,11 +153,23 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
   const { seesCluster } = useCaller();
   const { data: topic, error } = useApi<TopicSummary>(url, 4_000);
   const refusals = useRefusals({ topic: name });
+  const rates = useApi<Rates>(`${url}/rates`, 4_000).data;
   const [sent, setSent] = useState(0);
   if (topic === undefined) return <Pending error={error} />;
   const { engine, durability } = topic.settings;
   const actions = (
     <>
+      {topic.mirror === null && (
+        <Action
+          label="Empty topic"
+          kind="danger"
+          confirm={name}
+          dryRun={() => dryRun('POST', `${url}/empty`)}
+          run={() => request('POST', `${url}/empty`, {}).then(() => setSent(sent + 1))}
+        >
+          All its messages are deleted for good. The topic, its settings and its consumers stay.
+        </Action>
+      )}
       <Action
         label="Delete topic"
         kind="danger"
@@ -141,7 +177,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         dryRun={() => request('DELETE', `${url}?dryRun=true`)}
         run={() => request('DELETE', url).then(() => location.assign('#/topics'))}
       >
-        All its messages are deleted permanently.
+        The topic is deleted with all its messages.
       </Action>
       {topic.mirror === null && <SendMessage topic={name} onSent={() => setSent(sent + 1)} />}
     </>
@@ -152,6 +188,11 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
       <RefusingNotice refusals={refusals} href={`#${url}/refusals`} />
       <Stats>
         <Stat label="Messages" value={messageCount(topic)} />
+        <Stat
+          label="Messages in"
+          value={`${compact(rates?.messages.values.at(-1))}/s`}
+          note={<a href={`#${url}/traffic`}>By client</a>}
+        />
         <Stat label="Size" value={bytes(topic.bytes)} />
         <Stat label="Partitions" value={count(topic.partitions)} />
         <Stat
@@ -174,6 +215,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
           Messages: <MessageBrowser topic={name} partitions={topic.partitions} version={sent} />,
           Find: <MessageLookup topic={name} indexed={topic.settings.keyIndex === true} />,
           Trace: <MessageTracer topic={name} />,
+          Traffic: <Traffic topic={name} rates={rates} />,
           Partitions: <Partitions url={url} total={topic.partitions} />,
           Consumers: (
             <>

@@ -1,11 +1,11 @@
 /** What can be undone: the list, and the offer that follows an action. */
 import { useEffect, useState } from 'preact/hooks';
 import type { Impact } from '../../model/impact.ts';
+import { impactLines } from '../../model/impact-text.ts';
 import { showTime } from '../../model/units.ts';
 import type { Undoable } from '../../requests/undo.ts';
 import { dryRun, onUndoable, path, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
-import { ImpactLines } from '../components/impact.tsx';
 import { Badge, Empty, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { bytes, count, time } from '../format.ts';
@@ -28,10 +28,12 @@ function Undo({ entry, onDone }: { entry: Undoable; onDone: (impact: Impact) => 
 
 const Outcome = ({ impact }: { impact?: Impact }) =>
   impact ? (
-    <div class="card" role="status">
+    <span role="status">
       <strong>The action was taken back.</strong>
-      <ImpactLines impact={impact} />
-    </div>
+      {impactLines(impact).map((line) => (
+        <span key={line}> {line}</span>
+      ))}
+    </span>
   ) : null;
 
 /** Stays above every page, because a deletion leaves the page of its subject. */
@@ -78,7 +80,11 @@ export function UndoPage() {
   const about = `A deletion, a purge, a reset or a shortened retention can be taken back for ${showTime(keepMs || 1)}, unless the broker needs the room.`;
   return (
     <Page title="Undo" about={keepMs ? about : undefined}>
-      <Outcome impact={impact} />
+      {impact && (
+        <div class="notice good">
+          <Outcome impact={impact} />
+        </div>
+      )}
       <PagedTable<Undoable>
         url="/undo"
         noun="actions"

@@ -57,6 +57,7 @@ const MONITOR_SUFFIXES: Partial<Record<ControlRequest['call'], string>> = {
   describeCluster: '.cluster',
   groups: '.groups',
   describeGroup: '.groups',
+  deleteRecords: '.records',
 };
 
 export class Broker {
@@ -85,13 +86,14 @@ export class Broker {
     at: Partial<ShardRef> = {},
   ): Promise<MonitorResults[Query['kind']]> {
     const suffix = (query.kind === 'call' && MONITOR_SUFFIXES[query.request.call]) || '';
+    const timeoutMs = query.kind === 'call' && query.request.call === 'deleteRecords' ? undefined : MONITOR_MS_MAX;
     type Response = { result: MonitorResults[Query['kind']] };
     return (
-      await this.ask<Response>(`monitor/${at.shard ?? 0}${suffix}`, { type: 'monitor', query }, at.node, MONITOR_MS_MAX)
+      await this.ask<Response>(`monitor/${at.shard ?? 0}${suffix}`, { type: 'monitor', query }, at.node, timeoutMs)
     ).result;
   }
 
-  /** Executes a request that only reads state, without opening a connection. */
+  /** Executes a request without opening a connection. A caller that changes state must check rights and audit it. */
   call<R extends ControlRequest>(request: R, node = this.settings.node): Promise<ReplyOf<R['call']>> {
     return this.monitor({ kind: 'call', request }, { node }) as Promise<ReplyOf<R['call']>>;
   }

@@ -276,7 +276,7 @@ inBrowser('the forms for schemas, queues, delays, alerts and rights take effect'
     messages: [{ value: Buffer.of(0, 0, 0, 0, 1, 84).toString('base64'), valueEncoding: 'base64' }],
   });
   await visit('topics/jobs');
-  await button('Details').click();
+  await button('Details').first().click();
   await page.locator('.message').getByText('42', { exact: true }).waitFor();
   t.deepEqual(problems, []);
 });
@@ -660,6 +660,114 @@ inBrowser('alerts link to their queue, dead letters and AMQP queue', async (t) =
   for (const index of rules.keys()) await api(`DELETE /alerts/rules/linked-${index}`);
 });
 
+inBrowser('an operator finds the client that floods a topic, and bans it', async (t) => {
+  const { page, visit, problems, accessibilityProblems } = portal;
+  const app = await api('POST /apps', { name: 'flood' });
+  const login = { server: node.native, user: 'flood', password: app.password, clientId: '<b>loop</b>' };
+  await using client = await connect(login);
+  const producer = client.producer({ onError() {}, deliveryTimeoutMs: 5_000 });
+  const batch = Array.from({ length: 100 }, () => ({ topic: 'flood.events', value: 'x' }));
+  await producer.sendBatch(batch);
+  const timer = setInterval(() => void Promise.allSettled([producer.sendBatch(batch)]), 200);
+  t.teardown(() => clearInterval(timer));
+  await visit('overview');
+  await page.getByRole('link', { name: '<b>loop</b>' }).waitFor();
+  await visit('clients');
+  await visit('topics/flood.events/traffic');
+  await page.getByRole('link', { name: '<b>loop</b>' }).waitFor();
+  await until('a rate', async () => (await api('GET /topics/flood.events/rates')).messages.values.at(-1) > 0);
+  t.deepEqual(await accessibilityProblems(), []);
+  await page.getByRole('link', { name: '<b>loop</b>' }).click();
+  await page.getByRole('link', { name: 'flood.events' }).waitFor();
+  t.deepEqual(await accessibilityProblems(), []);
+  await act('Ban', { Duration: '10m' });
+  clearInterval(timer);
+  await page.getByText('This connection has ended.').waitFor();
+  t.like(await api('GET /bans'), { items: [{ type: 'user', name: 'flood' }] });
+  t.deepEqual(problems, []);
+});
+
+inBrowser('an operator empties a topic once it is no longer protected', async (t) => {
+  const { page, visit } = portal;
+  await api('POST /topics', { name: 'drafts', partitions: 2 });
+  await api.send('readable', ['x']);
+  await api.send('drafts', ['a', 'b', 'c']);
+  async function protect(value: string): Promise<void> {
+    await page
+      .getByRole('row', { name: /^protected/ })
+      .getByRole('button', { name: 'Edit' })
+      .click();
+    await page.getByRole('dialog').getByLabel('Value').selectOption(value);
+    await submitButton().click();
+    await page.getByRole('dialog').waitFor({ state: 'detached' });
+  }
+  await api('POST /queues', { name: 'proofs', topics: ['readable'] });
+  await visit('queues/proofs/settings');
+  await protect('true');
+  t.true((await api('GET /queues/proofs')).settings.protected);
+  await visit('topics/drafts/settings');
+  await protect('true');
+  await button('Empty topic').click();
+  await page.getByText(/The dry run failed: topic drafts is protected/).waitFor();
+  await button('Cancel').click();
+  await protect('false');
+  await button('Empty topic').click();
+  await page.getByText('This cannot be undone.').waitFor();
+  await button('Cancel').click();
+  t.is((await api('GET /topics/drafts')).messages, 3);
+  await act('Empty topic', { Type: 'drafts' });
+  t.is((await api('GET /topics/drafts')).messages, 0);
+});
+
+inBrowser('an operator takes back the deletion of a topic, and makes a second one final', async (t) => {
+  const { page, visit, problems, accessibilityProblems } = portal;
+  await api('POST /topics', { name: 'ledger', settings: { engine: 'local' } });
+  await api.send('ledger', ['a', 'b']);
+  await visit('topics/ledger');
+  await act('Delete topic', { Type: 'ledger' });
+  await page.getByText(/You can take back/).waitFor();
+  t.deepEqual(await accessibilityProblems(), []);
+  await act('Undo', {});
+  await page.getByText('The action was taken back.').waitFor();
+  t.is((await api('GET /topics/ledger')).messages, 2);
+  await button('Dismiss').click();
+  await api('DELETE /topics/ledger');
+  await visit('undo');
+  const row = page.getByRole('row').filter({ hasText: 'ledger' });
+  await row.waitFor();
+  await row.getByRole('button', { name: 'Forget' }).click();
+  await submitButton().click();
+  await row.waitFor({ state: 'detached' });
+  t.deepEqual(problems, []);
+});
+
+inBrowser('the list of messages shows an Avro value decoded', async (t) => {
+  const schema = JSON.stringify({ type: 'record', name: 'Tip', fields: [{ name: 'cents', type: 'int' }] });
+  const response = await fetch(`${api.url}/registry/subjects/tips-value/versions`, {
+    method: 'POST',
+    headers: { ...basic('admin', password), 'content-type': 'application/json' },
+    body: JSON.stringify({ schema }),
+  });
+  const { id } = (await response.json()) as { id: number };
+  const value = Buffer.of(0, 0, 0, 0, id, 14).toString('base64');
+  await api('POST /topics/tips/messages', { messages: [{ value, valueEncoding: 'base64' }] });
+  await portal.visit('topics/tips');
+  await t.notThrowsAsync(portal.page.getByRole('cell', { name: '{"cents":7}' }).waitFor());
+});
+
+inBrowser('axe-core finds nothing on any page of the menu, or in the details of a message', async (t) => {
+  const { page, visit, accessibilityProblems } = portal;
+  await api.send('readable', ['{"a":1}']);
+  const found: string[] = [];
+  for (const link of await page.locator('aside nav a').all()) {
+    await visit(String(await link.getAttribute('href')).slice(2));
+    found.push(...(await accessibilityProblems()));
+  }
+  await visit('topics/readable');
+  await button('Details').first().click();
+  t.deepEqual([...found, ...(await accessibilityProblems())], []);
+});
+
 inBrowser('every page fits a phone, and is reached through the menu', async (t) => {
   const { page, problems } = portal;
   await api.send('a-topic-with-a-name-that-is-much-too-long-for-a-narrow-screen', ['x']);
@@ -687,12 +795,19 @@ inBrowser("the plugins page shows the code's digest and a keyed actor's state, a
   t.true(x + width < 1330, 'the buttons fit in the card');
   for (const [key, shown] of [
     ['absent', /absent/],
-    ['hall/1', /"readings": 1/],
+    ['hall/', /^hall\/1$/],
   ] as const) {
-    await page.getByLabel('Key', { exact: true }).fill(key);
-    await button('Show').click();
+    await page.getByLabel('Key or prefix').fill(key);
+    await button('List').click();
     await page.getByText(shown).waitFor();
   }
+  await page.getByText('hall/1').click();
+  await page.getByText(/"readings": 1/).waitFor();
+  t.deepEqual(await portal.accessibilityProblems(), []);
+  await until('the read of the plugin in the metrics', async () => {
+    const metrics = await fetch(`${api.url}/metrics`, { headers: basic('admin', password) });
+    return /protocol_dequeued_messages_total\{[^}]*protocol="plugin"/.test(await metrics.text());
+  });
   await page.setViewportSize({ width: 375, height: 800 });
   t.is(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), 0);
   t.deepEqual(problems, []);

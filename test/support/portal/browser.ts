@@ -1,5 +1,6 @@
 /** Opens the portal in headless Chromium. */
 import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { findProgram } from '../find-program.ts';
 import { root } from '../source.ts';
@@ -49,5 +50,20 @@ export async function openPortal(url: string) {
       .first()
       .waitFor({ state: 'detached' });
   }
-  return { page, problems, logIn, visit, close: () => browser.close() };
+
+  /** Returns what axe-core finds on the current view, in both themes. */
+  async function accessibilityProblems(): Promise<string[]> {
+    if (await page.evaluate('typeof axe === "undefined"'))
+      await page.evaluate(readFileSync(new URL(import.meta.resolve('axe-core/axe.min.js')), 'utf8'));
+    return page.evaluate(`(async () => {
+      const found = [];
+      for (const [theme, options] of [['dark', { runOnly: ['color-contrast'] }], ['light', {}]]) {
+        document.documentElement.dataset.theme = theme;
+        for (const { id, nodes } of (await axe.run({ ...options, resultTypes: ['violations'] })).violations)
+          found.push([location.hash, theme, id, nodes[0].html, nodes[0].failureSummary].join(' '));
+      }
+      return found;
+    })()`);
+  }
+  return { page, problems, logIn, visit, accessibilityProblems, close: () => browser.close() };
 }

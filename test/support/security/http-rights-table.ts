@@ -87,6 +87,7 @@ const API: Record<string, HttpRow> = {
   'GET /topics': ['describe topic t', { lists: 't' }],
   'GET /topic-settings': [''],
   'GET /topics/:name': ['describe topic t'],
+  'GET /topics/:name/rates': ['describe topic t'],
   'PATCH /topics/:name': ['alterConfigs topic t', { body: { settings: { retentionMs: 3_600_000 } } }],
   'GET /topics/:name/partitions': ['describe topic t'],
   'GET /topics/:name/usage': ['describe topic t'],
@@ -157,6 +158,7 @@ const API: Record<string, HttpRow> = {
   'GET /refusals': [''],
   // Without a right on the cluster these cover the caller's part, which test/node/apps/own-parts.test.ts checks.
   'GET /clients': [DESCRIBE, { lists: 'admin' }],
+  'GET /clients/:id': ['', MISSING],
   'DELETE /clients/:id': ['', MISSING],
   'GET /mqtt/sessions': [''],
   'GET /mqtt/sessions/:clientId': ['', MISSING],
@@ -217,6 +219,7 @@ const API: Record<string, HttpRow> = {
   'POST /mirrors/:name/reverse': [ALTER, { body: { from: ['no-port'] }, status: 400 }],
   'GET /plugins': [DESCRIBE],
   'GET /plugins/:name/actor': ['describe topic plugin.p.state', { query: 'key=k', ...MISSING }],
+  'GET /plugins/:name/actors': ['describe topic plugin.p.state', MISSING],
   'POST /plugins': [ALTER, { body: { file: 'none.ts' }, status: 400 }],
   'DELETE /plugins/:name': [ALTER, MISSING],
   'POST /plugins/:name/reload': [ALTER, MISSING],
@@ -246,6 +249,7 @@ const API: Record<string, HttpRow> = {
   'GET /audit': [ALTER],
   'GET /topics/:name/access': [DESCRIBE],
   'PUT /topics/:name/access': [`alterConfigs topic t, ${DESCRIBE}`, { body: { mode: 'read-write' } }],
+  'POST /topics/:name/empty': ['delete topic t', { body: {} }],
   'DELETE /topics/:name': ['delete topic t'],
 };
 

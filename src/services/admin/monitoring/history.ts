@@ -30,6 +30,15 @@ export class History {
     }
   }
 
+  get isFull(): boolean {
+    return this.#series.size >= SERIES_MAX;
+  }
+
+  /** The series that have a value above 0. */
+  activeKeys(): string[] {
+    return [...this.#series].flatMap(([key, { values }]) => (values.some(Boolean) ? key : []));
+  }
+
   get(key: string): TimeSeries {
     return this.#series.get(key) ?? { times: [], values: [] };
   }

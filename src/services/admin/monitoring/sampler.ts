@@ -17,7 +17,7 @@ import {
   totalLag,
   totalsBy,
 } from './collect.ts';
-import { History } from './history.ts';
+import { History, type TimeSeries } from './history.ts';
 
 export interface Snapshot {
   readonly at: number;
@@ -36,8 +36,12 @@ const REUSE_MS_MIN = 1_500;
 const REUSE_MS_MAX = 30_000;
 const REUSE_MS_PER_ITEM = 1;
 
+const TOPIC_RATES = ['topic_enqueued_messages', 'topic_enqueued_bytes'] as const;
+
 export class Sampler {
   readonly history = new History();
+  /** Has only the topics with recent traffic, so that they cannot crowd out other series. */
+  readonly #topicHistory = new History();
   readonly #broker: Broker;
   #latest: Snapshot | null = null;
   #latestAt = 0;
@@ -54,6 +58,23 @@ export class Sampler {
       this.#taking = null;
     });
     return this.#taking;
+  }
+
+  /** A topic's messages or bytes per second, at the times of the cluster's own series. */
+  topicSeries(topic: string, metric: (typeof TOPIC_RATES)[number]): TimeSeries {
+    const all = this.history.get('messagesIn');
+    const own = this.#topicHistory.get(`${metric}/${topic}`);
+    const byTime = new Map(own.times.map((at, index) => [at, own.values[index]]));
+    const absent = this.#topicHistory.isFull ? null : 0;
+    const values = all.times.map((at, index) => (all.values[index] === null ? null : (byTime.get(at) ?? absent)));
+    return { times: all.times, values };
+  }
+
+  #recordTopics({ at, rates }: Snapshot): void {
+    const values = new Map(this.#topicHistory.activeKeys().map((key) => [key, 0]));
+    for (const metric of TOPIC_RATES)
+      for (const [topic, rate] of totalsBy(rates ?? [], metric)) if (rate > 0) values.set(`${metric}/${topic}`, rate);
+    this.#topicHistory.record(at, values, true);
   }
 
   async #take(): Promise<Snapshot> {
@@ -87,6 +108,7 @@ export class Sampler {
     const items = samples.length + (local?.status.topics ?? 0) + 20 * (groups?.length ?? 0);
     this.#reuseMs = Math.min(REUSE_MS_MAX, Math.max(REUSE_MS_MIN, items * REUSE_MS_PER_ITEM));
     this.history.record(snapshot.at, chartValues(snapshot), groups !== null && complete);
+    this.#recordTopics(snapshot);
     return snapshot;
   }
 }

@@ -3,6 +3,7 @@ import { Type } from '@sinclair/typebox';
 import type { AlertEvent } from '../alerts/evaluator.ts';
 import { DEFAULT_RULES, MEASURES, type Measure } from '../alerts/rules.ts';
 import { type Api, oneOf } from '../api.ts';
+import { nullIfRefused } from '../broker.ts';
 import { invalid, notFound } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 
@@ -35,8 +36,11 @@ export function checkRuleName(name: string): void {
 /** The measure tells what kind of thing the subject is. It is null if the rule has been deleted. */
 export type ListedAlert = AlertEvent & { readonly measure: Measure | null };
 
+/** `value` and `text` are from when the alert fired. `valueNow` is null if it cannot be measured, or was not asked for. */
+export type FiringAlert = ListedAlert & { readonly valueNow: number | null };
+
 export function alertRoutes(api: Api): void {
-  const { alerts } = api.core;
+  const { alerts, sampler } = api.core;
   const list = { access: 'describe', query: PAGE } as const;
 
   async function withMeasures(events: readonly AlertEvent[]): Promise<ListedAlert[]> {
@@ -44,8 +48,23 @@ export function alertRoutes(api: Api): void {
     return events.map((event) => ({ ...event, measure: measures.get(event.rule) ?? null }));
   }
 
-  api.get('/alerts', { summary: 'List the firing alerts', ...list }, async ({ query }) =>
-    page(await withMeasures((await alerts.state()).firing), query),
+  const measured = Type.Boolean({ default: false, description: 'Measure the present value of each, as valueNow.' });
+  api.get(
+    '/alerts',
+    { summary: 'List the firing alerts', ...list, query: { ...PAGE, measured } },
+    async ({ query }) => {
+      const firing = await withMeasures((await alerts.state()).firing);
+      const snapshot = query.measured && firing.length > 0 ? await sampler.snapshot().catch(nullIfRefused) : null;
+      const measures = new Set(firing.map(({ measure }) => measure));
+      const readings = new Map([...measures].map((one) => [one, one && snapshot && MEASURES[one]?.read(snapshot)]));
+      const items = firing.map(
+        (alert): FiringAlert => ({
+          ...alert,
+          valueNow: readings.get(alert.measure)?.values.get(alert.subject) ?? null,
+        }),
+      );
+      return page(items, query);
+    },
   );
 
   api.get('/alerts/events', { summary: 'List recent alert events, newest first', ...list }, async ({ query }) =>

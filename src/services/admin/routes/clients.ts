@@ -8,11 +8,17 @@ import { notFound } from '../errors.ts';
 import { mergedPage, PAGE } from '../lists.ts';
 import { shardsOf } from '../monitoring/collect.ts';
 import { isLimitedToOwnPart } from '../own-part.ts';
+import type { Session } from '../session.ts';
 
-const SORTED_BY = ['client', 'protocol', 'user', 'remote', 'node', 'openedAt', 'unsentBytes'];
+const RATES = ['produced', 'consumed'].flatMap((flow) => [`${flow}.messagesPerSecond`, `${flow}.bytesPerSecond`]);
+const SORTED_BY = ['client', 'protocol', 'user', 'remote', 'node', 'openedAt', 'unsentBytes', ...RATES];
+/** A node of an earlier release cannot look up one client, so its first ones are searched. */
+const SEARCHED_MAX = 500;
 
 /** Unlike `Omit` and a spread, this keeps both the known fields and the details that protocols add. */
-type ClientJson = { [Field in keyof ClientReport as Exclude<Field, 'actor'>]: ClientReport[Field] } & ShardRef & {
+export type ClientJson = {
+  [Field in keyof ClientReport as Exclude<Field, 'actor'>]: ClientReport[Field];
+} & ShardRef & {
     id: string;
     slow: boolean;
   };
@@ -20,8 +26,27 @@ type ClientJson = { [Field in keyof ClientReport as Exclude<Field, 'actor'>]: Cl
 /** A client's id is this prefix and the name of its actor. */
 const prefixOf = ({ node, shard }: ShardRef): string => `${node}:${shard}:`;
 
+/** Leaves out the topics that the caller may not describe. */
+function clientJson(session: Session, at: ShardRef, { actor, ...client }: ClientReport): ClientJson {
+  const visible = (names: readonly string[]) =>
+    names.filter((name) => session.may('describe', { type: 'topic', name }));
+  return {
+    ...client,
+    ...at,
+    ...(client.producesTo && { producesTo: visible(client.producesTo) }),
+    ...(client.consumesFrom && { consumesFrom: visible(client.consumesFrom) }),
+    id: prefixOf(at) + actor.replace('/', ':'),
+    slow: (client.unsentBytes ?? 0) > SLOW_CLIENT_BYTES,
+  };
+}
+
 export function clientRoutes(api: Api): void {
   const { broker } = api;
+  async function locate(id: string): Promise<{ at: ShardRef; actor: string } | undefined> {
+    const at = (await shardsOf(broker)).find((shard) => id.startsWith(prefixOf(shard)));
+    return at && { at, actor: id.slice(prefixOf(at).length).replace(':', '/') };
+  }
+
   const access = 'delegated';
   const slow = Type.Boolean({ default: false, description: 'Only clients that are behind in reading their socket.' });
 
@@ -34,29 +59,38 @@ export function clientRoutes(api: Api): void {
         ...PAGE,
         sort: oneOf(['', ...SORTED_BY.flatMap((field) => [field, `-${field}`])], { default: '' }),
         slow,
+        topic: Type.Optional(
+          Type.String({ maxLength: 249, description: 'Only clients that have produced to this topic.' }),
+        ),
       },
     },
     async ({ session, query }) => {
       const own = (await isLimitedToOwnPart(broker, session, 'describe')) && { users: session.users };
+      if (query.topic !== undefined) session.require('describe', { type: 'topic', name: query.topic });
       return mergedPage(await shardsOf(broker), query, async (at, part) => {
         const found = await broker.monitor({ kind: 'clients', ...query, ...part, ...own }, at).catch(nullIfRefused);
-        const items = (found?.items ?? []).map(
-          ({ actor, ...client }): ClientJson => ({
-            ...client,
-            ...at,
-            id: prefixOf(at) + actor.replace('/', ':'),
-            slow: (client.unsentBytes ?? 0) > SLOW_CLIENT_BYTES,
-          }),
-        );
+        const items = (found?.items ?? []).map((client) => clientJson(session, at, client));
+        // A node of an earlier release does not know its clients' topics.
+        if (query.topic !== undefined && items.some(({ produced }) => !produced)) return { items: [], total: 0 };
         return { items, total: found?.total ?? 0 };
       });
     },
   );
 
+  api.get('/clients/:id', { summary: 'Describe a connected client', access }, async ({ session, params: { id } }) => {
+    const own = (await isLimitedToOwnPart(broker, session, 'describe')) && { users: session.users };
+    const place = await locate(id);
+    if (place === undefined) throw notFound(`client ${id}`);
+    const { at, actor } = place;
+    const query = { search: '', slow: false, offset: 0, limit: SEARCHED_MAX, inDetail: true, actor, ...own };
+    const found = (await broker.monitor({ kind: 'clients', ...query }, at)).items.find((one) => one.actor === actor);
+    if (found === undefined) throw notFound(`client ${id}`);
+    return clientJson(session, at, found);
+  });
+
   api.delete('/clients/:id', { summary: 'Disconnect a client', access }, async ({ session, params: { id } }) => {
     const own = (await isLimitedToOwnPart(broker, session, 'alter')) && { users: session.users };
-    const at = (await shardsOf(broker)).find((shard) => id.startsWith(prefixOf(shard)));
-    const actor = at && id.slice(prefixOf(at).length).replace(':', '/');
+    const { at, actor } = (await locate(id)) ?? {};
     const found = actor && (await broker.monitor({ kind: 'disconnect', actor, ...own }, at));
     // A caller who can list the clients of other users must not be told that they are gone.
     if (!found && session.may('describe', CLUSTER)) session.require('alter', CLUSTER);

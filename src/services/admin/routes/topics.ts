@@ -14,7 +14,8 @@ import type { DescribeTopicReply } from '../../../requests/request.ts';
 import type { Api } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
-import { DRY_RUN } from '../dry-run.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
+import { emptyTopic } from '../empty-topic.ts';
 import { invalid } from '../errors.ts';
 import { DESCRIBED_MAX, describedPage, PAGE, page } from '../lists.ts';
 import { sum, totalsBy } from '../monitoring/collect.ts';
@@ -173,6 +174,28 @@ export function topicRoutes(api: Api): void {
         ? client.admin().deleteTopic(name, { dryRun })
         : deleteTopic(client, name, NO_IMPACT, {}));
       return { dryRun, impact };
+    },
+  );
+
+  api.post(
+    '/topics/:name/empty',
+    { summary: "Delete all of a topic's messages for good, and keep the topic", access, body: DRY_RUN },
+    async ({ session, params: { name }, body }) =>
+      reporting(await emptyTopic(api.broker, session, name, body.dryRun), body),
+  );
+
+  api.get(
+    '/topics/:name/rates',
+    { summary: 'Get the messages and bytes per second that a topic has recently received', access },
+    async ({ session, params: { name } }) => {
+      session.require('describe', { type: 'topic', name });
+      await session.topic(name);
+      const { sampler } = api.core;
+      await sampler.snapshot();
+      return {
+        messages: sampler.topicSeries(name, 'topic_enqueued_messages'),
+        bytes: sampler.topicSeries(name, 'topic_enqueued_bytes'),
+      };
     },
   );
 

@@ -239,7 +239,7 @@ export const TOPIC_ACTIONS: readonly Action[] = [
   },
   {
     name: 'delete records',
-    covers: [],
+    covers: ['POST /topics/{}/empty'],
     async run(operator, { topic }) {
       const length = operator.app.topics.get(topic);
       if (length === undefined) return;
@@ -248,6 +248,7 @@ export const TOPIC_ACTIONS: readonly Action[] = [
       if (
         await operator.run({
           kafka: [typed, (admin) => admin.deleteRecords({ topics: [{ name: topic, partitions }] })],
+          api: ['POST', `/topics/${topic}/empty`, {}],
         })
       )
         recordsDeleted(operator, topic);
