@@ -323,11 +323,9 @@ test('messages go to the new topic after it is recreated', async (t) => {
   t.is(old.offset, 0);
   node.partitions.clear();
   node.createTopic('a');
-  await t.throwsAsync(clock.until(producer.send({ topic: 'a', partition: 0, value: 'lost' })), {
-    instanceOf: CallboardError,
-  });
+  await clock.until(producer.send({ topic: 'a', partition: 0, value: 'resent' }));
   await clock.until(producer.send({ topic: 'a', partition: 0, value: 'new' }));
-  t.deepEqual(valuesOf(node.partition('a', 0)), ['new']);
+  t.deepEqual(valuesOf(node.partition('a', 0)), ['resent', 'new']);
 });
 
 test('after UNKNOWN_PRODUCER, a batch is resent under a new id only if it cannot have been stored', async (t) => {
