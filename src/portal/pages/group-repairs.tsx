@@ -51,8 +51,10 @@ export function BeforeMoving({ group, isBehind }: Props & { isBehind: boolean })
   if (owner?.kind === 'connector')
     return (
       <p class="notice accent">
-        These are the offsets of connector <Links to="connectors" names={[owner.name]} /> Its page can replay messages,
-        or set aside one that blocks it.
+        <span>
+          These are the offsets of connector <Links to="connectors" names={[owner.name]} />. Its page can replay
+          messages, or set aside one that blocks it.
+        </span>
       </p>
     );
   if (isOwnerRemoved && members.length === 0)

@@ -64,12 +64,13 @@ function Consumer({ member }: { member: GroupMember | undefined }) {
 }
 
 /** The offset links to the message that the group reads next. */
-function Committed({ topic, partition, committed, end }: GroupPartition) {
-  if (committed < 0 || committed >= end) return <>{count(committed)}</>;
-  const href = `#${withQuery(path`/topics/${topic}`, { partition: `p${partition}`, start: 'offset', at: committed })}`;
+function Committed({ topic, partition, committed, begin, end }: GroupPartition) {
+  const at = Math.max(begin, committed);
+  if (at >= end) return <>{count(committed)}</>;
+  const href = `#${withQuery(path`/topics/${topic}`, { partition: `p${partition}`, start: 'offset', at })}`;
   return (
-    <a href={href} title="Show the message at this offset">
-      {count(committed)}
+    <a href={href} title={committed < 0 ? 'Show the oldest message' : 'Show the message at this offset'}>
+      {committed < 0 ? 'none' : count(committed)}
     </a>
   );
 }

@@ -1,7 +1,11 @@
 /** The routes with which an operator finds and repairs a stuck group or dead letters. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import test from 'ava';
 import { startConnectors } from '../../support/connectors/harness.ts';
+import { folderFor } from '../../support/connectors/peers.ts';
 import { apiClient, basic } from '../../support/http.ts';
+import { callboard, TestNode } from '../../support/node.ts';
 import { responseCheck } from '../../support/openapi.ts';
 import { PASSWORD, secureNode } from '../../support/secure-node.ts';
 import { until } from '../../support/until.ts';
@@ -86,6 +90,11 @@ test('a keyed connector accepts a changed copy, also at the second attempt', asy
   await producer.send({ topic: 'in', key: 'a', value: '{"amount":"many"}' });
   await deadLetters('c', 1);
   t.like((await own('GET /connectors')).items, [{ unresolved: 1 }]);
+  const dlq = (...args: string[]) => callboard(['dlq', ...args], { server: `${node.native.host}:${node.native.port}` });
+  const [{ cause }] = JSON.parse((await dlq('causes', 'plugin.connector-c', '--json')).stdout).causes;
+  const listed = await dlq('list', 'plugin.connector-c', '--cause', cause, '--limit', '1', '--json');
+  t.like(JSON.parse(listed.stdout), [{ id: '0:0' }]);
+  t.regex(listed.stderr, /raise --limit/);
   await own('POST /dead-letters/plugin.connector-c/resend', { id: '0:0', value: '{"amount":"few"}' });
   const [, second] = await deadLetters('c', 2);
   t.is(second?.header('dlq.edited'), 'true');
@@ -106,4 +115,23 @@ test("a group's description has each member's address and user, and the time whe
   const group = await until(() => api('GET /groups/billing'), { accept: ({ members }) => members[0]?.user });
   t.like(group.members, [{ host: '127.0.0.1', user: 'admin' }]);
   t.true(group.partitions[0].movedAt >= before - 1_000);
+});
+
+test("the group of a removed connector has no owner, and is not part of the overview's lag", async (t) => {
+  const config = join(folderFor(t), 'callboard.yaml');
+  writeFileSync(config, 'connectors: { former: { from: { topic: in }, to: { topic: out } } }');
+  const node = await TestNode.start({ flags: ['--config', config] });
+  t.teardown(() => node.dispose());
+  const own = apiClient(`http://127.0.0.1:${node.adminPort}`);
+  const group = (
+    accept: (found: { lagHistory: { values: number[] }; partitions: { committed: number }[] }) => boolean,
+  ) => until(() => own('GET /groups/plugin.connector-former'), { accept, retryErrors: true });
+  await own('POST /topics', { name: 'in', partitions: 1 });
+  await own.send('in', [1]);
+  await group(({ partitions }) => partitions.some(({ committed }) => committed === 1));
+  writeFileSync(config, 'connectors: {}');
+  await own('POST /connectors/reload');
+  await own.send('in', [2, 3]);
+  t.like(await group(({ lagHistory }) => lagHistory.values.at(-1) === 2), { owner: undefined, isOwnerRemoved: true });
+  t.is((await own('GET /overview')).current.lag, 0);
 });
