@@ -128,3 +128,20 @@ test('it follows the undo of a purge and of a deleted queue, and its promotion n
     shipping: 2,
   });
 });
+
+test('after a final deletion, the primary copies the topic back, and its queue skips nothing', async (t) => {
+  const { primary, standby, isEqual } = await pair(t);
+  await consume(primary);
+  await isEqual();
+  await until(async () => (await offsetAt(standby)) === 1, { retryErrors: true });
+  await run(primary, undoOf(await run(primary, 'topic delete orders --yes')).replace('apply', 'forget'));
+  await until(async () => (await problemOf(standby.client, 'dr')).cause === 'deleted');
+
+  // The commands of the guide to mistakes.
+  for (const words of [`mirror create back --from ${standby.from} --topics orders`, 'mirror promote back'])
+    t.like(await run(primary, words), { code: 0 }, words);
+  t.deepEqual(await recordsIn(primary.client, 'orders'), ['0:a', '1:b', '2:c']);
+  t.is(await offsetAt(primary), 1);
+  await primary.admin.queues.declare('shipping', { topics: 'orders' });
+  t.like(await primary.admin.queues.describe('shipping'), { ready: 3 });
+});
