@@ -38,13 +38,6 @@ export function keepTopic(catalog: Catalog, topic: Topic, keeping: Keeping): Res
   return stored.ok ? ok([...stored.value, { type: 'topic', topic: kept }]) : stored;
 }
 
-/** Gives a kept topic its name back, and deletes its entry. */
-export function bringBack(catalog: Catalog, topic: Topic): Result<CatalogRecord[]> {
-  if (catalog.topic(topic.name) !== undefined) return failed('TOPIC_EXISTS', `${topic.name} exists`);
-  const { kept: _, ...live } = topic;
-  return ok([{ type: 'topic', topic: nextVersion(topic, live) }, ...withoutEntry(catalog, topic)]);
-}
-
 /** Deletes a kept topic's entry, but does not release the topic. */
 export const withoutEntry = (catalog: Catalog, { kept = '' }: Topic): CatalogRecord[] =>
   giveUp(catalog, [kept]).filter(({ type }) => type === 'documents');

@@ -138,8 +138,8 @@ export class Draft {
     this.#assignments.set(assignment.partition, assignment);
   }
 
-  assignWithNewEpoch(assignment: PartitionAssignment): void {
-    this.assign({ ...assignment, minEpoch: this.takeEpoch() });
+  assignWithNewEpoch(assignment: PartitionAssignment, minEpoch = this.takeEpoch()): void {
+    this.assign({ ...assignment, minEpoch });
     this.groups.set(assignment.group, { ...this.group(assignment.group), version: this.version });
   }
 

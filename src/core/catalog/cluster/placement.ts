@@ -228,6 +228,12 @@ export function placeTopic(
     if (storage !== current.storage || replicas.length !== current.replicas.length)
       draft.queueMove(assignment, draft.groupFor(replicas, storage).id);
   }
+  // A topic that returns from undo is new to the clients that have known another one by its name meanwhile.
+  if (before?.kept !== undefined && topic.kept === undefined) {
+    const minEpoch = firstEpoch(draft);
+    for (const { partition } of existing)
+      draft.assignWithNewEpoch(draft.assignment(partition) as PartitionAssignment, minEpoch);
+  }
   const added = topic.partitions.slice(existing.length);
   if (explicit === undefined) {
     if (added.length > 0) place(draft, added, count, storage, existing);
