@@ -17,7 +17,7 @@ import {
   type OffsetsUndo,
   undoEntries,
 } from '../../../src/model/undo.ts';
-import type { Reply, ReplyOf } from '../../../src/requests/request.ts';
+import type { Reply, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { GroupRequest } from '../../coordinator/contract.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
@@ -42,8 +42,8 @@ const WITH_METADATA_CHARS_MAX = 256 * KIB;
 /** The default client id of Kafka's admin client, and so of `kafka-consumer-groups`. */
 const ADMIN_CLIENT = /^adminclient-/;
 
-/** Whether a connection has described a group before its first commit. Tools do that, and consumers do not. */
-const hasDescribedFirst = new WeakMap<RequestContext, boolean>();
+/** An admin tool commits like a consumer that assigns its own partitions, so each connection is judged by how it begins. */
+const roles = new WeakMap<RequestContext, 'tool' | 'application' | 'undecided'>();
 
 function* ask<R extends GroupRequest>(context: RequestContext, request: R): Task<Result<ReplyOf<R['call']>>> {
   const reply = yield* wait<Reply | null>((resume) => groupCallWithRocketmq(context, request, resume));
@@ -58,7 +58,20 @@ const faultsIn = (reply: object | null): (Fault | undefined)[] =>
 /** Serves the calls that change a group's positions, and the one by which an admin tool shows itself. */
 export function undoableGroupCall(context: RequestContext, request: GroupRequest, done: Done): void {
   const { call } = request;
-  if (!hasDescribedFirst.has(context)) hasDescribedFirst.set(context, call === 'inspectGroup');
+  if (!roles.has(context))
+    roles.set(context, call === 'inspectGroup' || ADMIN_CLIENT.test(context.client()) ? 'tool' : 'undecided');
+  if (
+    call === 'commitOffsets' &&
+    isFromOutside(request) &&
+    roles.get(context) === 'undecided' &&
+    keepMsOf(context) > 0
+  ) {
+    runTask(isReset(context, request), (isTool) => {
+      roles.set(context, isTool ? 'tool' : 'application');
+      undoableGroupCall(context, request, done);
+    });
+    return;
+  }
   const isChange =
     call === 'resetGroup' || call === 'deleteGroup' || call === 'dropOffsets' || call === 'commitOffsets';
   const change = isChange ? operatorsChange(context, request) : null;
@@ -69,6 +82,17 @@ export function undoableGroupCall(context: RequestContext, request: GroupRequest
     runTask(changeUndoably(context, allowed, change), (reply) =>
       reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault),
     );
+}
+
+/** Whether a commit from outside is for a group that consumers have joined, or moves an offset back. */
+function* isReset(context: RequestContext, { group, offsets }: RequestOf<'commitOffsets'>): Task<boolean> {
+  const inspected = yield* ask(context, { call: 'inspectGroup', group });
+  if (!inspected.ok) return false;
+  const { report } = inspected.value;
+  if (report.kind === 'consumer' || report.protocolType !== '') return true;
+  const committed = yield* ask(context, { call: 'committed', group });
+  const present = new Map(committed.ok ? committed.value.parts.map((part) => [keyOf(part), part.offset]) : []);
+  return offsets.some((place) => place.offset < (present.get(keyOf(place)) ?? -1));
 }
 
 const entriesOf = ({ metadata }: RequestContext, group: string): OffsetsUndo[] =>
@@ -84,7 +108,7 @@ function operatorsChange(context: RequestContext, request: Change): OffsetsChang
   const { group } = request;
   if (request.call === 'dropOffsets') return { group, needs: 'delete', places: request.places };
   if (request.call === 'commitOffsets') {
-    const isTool = isFromOutside(request) && (hasDescribedFirst.get(context) || ADMIN_CLIENT.test(context.client()));
+    const isTool = isFromOutside(request) && roles.get(context) === 'tool';
     return isTool ? { group, needs: 'read', places: request.offsets } : null;
   }
   const { undo } = request;

@@ -101,6 +101,26 @@ test("Kafka's admin calls are taken back, and a reset is audited", async (t) => 
   );
 });
 
+test('a reset by an admin client that does not announce itself is taken back', async (t) => {
+  const consumer = new kafkajs.Kafka({ brokers, sasl: { mechanism: 'plain', ...login }, logLevel: 0 }).consumer({
+    groupId: 'joined',
+    maxWaitTimeInMs: 50,
+  });
+  await consumer.subscribe({ topic: 'orders' });
+  await consumer.run({ eachMessage: async () => {} });
+  await consumer.disconnect();
+  for (const [group, offset] of [
+    ['joined', 9n],
+    ['rewound', 1n],
+  ] as const) {
+    const kafka = kafkaAdmin('rdkafka');
+    await commit(group, 4);
+    await moveTo(kafka, group, offset).finally(() => kafka.close());
+    await undoLatest(group);
+    t.deepEqual(await positionOf(group), [4]);
+  }
+});
+
 test("an application's commits and deletions leave no entries, and a program that advances a group leaves one", async (t) => {
   const [application, syncer] = [kafkaAdmin('application'), kafkaAdmin('adminclient-1')];
   t.teardown(() => Promise.all([application.close(), syncer.close()]));
