@@ -14,6 +14,7 @@ import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
 import { messagesText } from '../../../src/model/impact-text.ts';
 import { nodesOf } from '../../../src/model/metadata/cluster.ts';
 import { coordinatorOfPartition } from '../../../src/model/queue.ts';
+import { shorteningsOf } from '../../../src/model/shortened-retention.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { newUndoId, type TopicUndo } from '../../../src/model/undo.ts';
 import type { QueueReply } from '../../../src/requests/queues.ts';
@@ -47,7 +48,10 @@ export function* keepingOf(context: RequestContext, { name, undo }: DeleteTopicR
   // This shard may not know a new topic yet. What cannot be measured is kept.
   const spans = topic === undefined || (yield* isUnused(context, topic)) ? [] : yield* survey.measure([topic]);
   const messages = lengthOf(spans);
-  if (topic !== undefined && messages === 0) {
+  // A topic whose retention was shortened only looks empty.
+  const hidesRecords =
+    topic && spans.some(({ begin }) => begin > 0) && shorteningsOf(metadata.documents, topic).length > 0;
+  if (topic !== undefined && messages === 0 && !hidesRecords) {
     yield* survey.addSchedules([topic]);
     const { dependents, notes } = survey.result();
     if (dependents.length === 0 && !notes.some((note) => note.includes(NO_ANSWER))) return undefined;

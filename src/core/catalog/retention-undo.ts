@@ -15,8 +15,11 @@ export function decideRetentionUndo(catalog: Catalog, id: string, defaults: Topi
   const { documents } = catalog.shared;
   const entry = undoEntry(documents, id);
   if (entry?.kind !== 'retention') return failed('UNKNOWN_UNDO', `${id} is no longer kept`);
-  if (entry.topic !== undefined && catalog.topicById(entry.topic) === undefined)
-    return failed('UNKNOWN_TOPIC', `topic ${entry.subject} was deleted; undo its deletion first`);
+  if (entry.topic !== undefined && catalog.topicById(entry.topic) === undefined) {
+    const deletion = catalog.storedTopic(entry.topic)?.kept;
+    const way = deletion === undefined ? ', and is not kept' : `; first run "callboard undo apply ${deletion}"`;
+    return failed('INVALID_REQUEST', `topic ${entry.subject} was deleted${way}`);
+  }
   const topics = [...catalog.topics()].filter(({ shortened }) => shortened?.some(({ undo }) => undo === id));
   for (const topic of topics) {
     const latest = shorteningsOf(documents, topic).at(-1)?.undo;

@@ -10,7 +10,7 @@ import type { TopicId } from '../../model/ids.ts';
 import { nextVersion, startingAt } from '../../model/mapping-starts.ts';
 import { writeRefusal } from '../../model/mirror/link.ts';
 import type { Absorbed, Topic } from '../../model/topic.ts';
-import { undoEntry } from '../../model/undo.ts';
+import { type UndoEntry, undoEntries, undoEntry } from '../../model/undo.ts';
 import { checkAppChange } from './apps.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogDecision, checkReturn } from './decide.ts';
@@ -102,11 +102,25 @@ function finish(catalog: Catalog, kept: Topic, ends: readonly number[], newer?: 
 function checkUndo(catalog: Catalog, kept: Topic, newer: Topic | undefined, allowance?: Allowance): Fault | null {
   const { name } = kept;
   // Like any restore, that of a single topic is exempt from the limits of apps.
-  const ignoresAppLimit = undoEntry(catalog.shared.documents, kept.kept as string)?.action !== 'topic delete';
+  const entry = undoEntry(catalog.shared.documents, kept.kept as string);
+  const ignoresAppLimit = entry?.action !== 'topic delete';
   return (
+    (ignoresAppLimit ? null : checkLaterDeletion(catalog, entry)) ??
     checkReturn(catalog, kept, newer, allowance) ??
     checkAppChange(catalog, { type: 'alter', name, settings: {}, ignoresAppLimit }, kept) ??
     (newer === undefined ? null : checkNewer(catalog, kept, newer))
+  );
+}
+
+/** Undone afterwards, a later deletion would append this topic's whole history to its own few records. */
+function checkLaterDeletion(catalog: Catalog, { action, subject, at }: UndoEntry): Fault | null {
+  const later = [...undoEntries(catalog.shared.documents).values()].findLast(
+    (one) => one.action === action && one.subject === subject && one.at > at,
+  );
+  if (later === undefined) return null;
+  return fault(
+    'INVALID_REQUEST',
+    `topic ${subject} was deleted again; first run "callboard undo apply ${later.id}" or "callboard undo forget ${later.id}"`,
   );
 }
 

@@ -6,6 +6,7 @@ import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import mqtt from 'mqtt';
 import { connect, type ReceivedMessage } from '../../../src/client/index.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
+import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { recordsIn, runCli, site } from '../../support/mirror/support.ts';
@@ -178,6 +179,33 @@ test('the records, delayed messages and consumers of a topic that has taken the 
     ),
   );
   t.like(await admin.repeats.list({ topic: 'prices' }), [{ name: 'refresh' }]);
+});
+
+test('two deletions of a name are undone newest first, and the leader epoch never goes back', async (t) => {
+  const epochs: number[] = [];
+  async function noteEpoch() {
+    const wire = await Wire.connect(node.kafkaPort);
+    const { topics } = await wire.request(metadata, 9, { topics: [{ name: 'twice' }] }).finally(() => wire.end());
+    epochs.push(topics[0].partitions[0].leaderEpoch);
+  }
+  const deletions: string[] = [];
+  for (const value of ['a', 'b', 'c']) {
+    await admin.createTopic('twice');
+    await send('twice', value);
+    await noteEpoch();
+    if (value !== 'c') deletions.push(/undo apply \w+/.exec((await run('topic delete twice --yes')).text)?.[0] ?? '');
+  }
+  t.true((await run(deletions[0])).text.includes(deletions[1]));
+  for (const deletion of deletions.reverse()) {
+    t.is((await run(deletion)).code, 0);
+    await noteEpoch();
+  }
+  t.deepEqual(await valuesIn('twice'), ['a', 'b', 'c']);
+  // librdkafka ignores metadata with a lower epoch, even for another topic id.
+  t.deepEqual(
+    epochs,
+    epochs.toSorted((one, other) => one - other),
+  );
 });
 
 test('running producers, consumers, workers and tables carry on through a deletion and its undo', async (t) => {
