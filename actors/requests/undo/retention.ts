@@ -17,6 +17,9 @@ import type { UndoKind } from './kind.ts';
 /** For more topics, the commands that rewind consumers are not listed. */
 const COMMAND_TOPICS_MAX = 20;
 
+type Named = Pick<Dependent, 'kind' | 'name'>;
+const isSame = (one: Named, other: Named): boolean => one.kind === other.kind && one.name === other.name;
+
 export const RETENTION_KIND: UndoKind<RetentionUndo> = {
   refusal({ security, principal, metadata }, { topic, subject }) {
     const user = principal?.();
@@ -49,8 +52,7 @@ export const RETENTION_KIND: UndoKind<RetentionUndo> = {
       .filter(({ begin, before }) => before > begin);
     survey.note(`${messagesText(lengthOf(spans))} can be read again.`);
     const effects = yield* skippedBy(context, survey, entry, topics, spans);
-    if (lengthOf(spans) > entry.messages)
-      survey.note('More messages expired after the change. A consumer that lagged behind may have skipped those too.');
+    if (lengthOf(spans) > entry.messages) yield* noteLaterExpiry(context, survey, entry, topics, spans, effects);
     return ok({ deleted: 0, effects, notes: survey.result().notes });
   },
 };
@@ -66,8 +68,7 @@ function* skippedBy(
   const topics = all.filter(({ id }) => spans.some(({ topic }) => topic === id));
   if (topics.length === 0 || entry.dropped.length === 0) return [];
   const waiting = yield* survey.consumers(topics, spans, false);
-  const isNamed = ({ kind, name }: Dependent): boolean =>
-    entry.dropped.some((one) => one.kind === kind && one.name === name);
+  const isNamed = (consumer: Dependent): boolean => entry.dropped.some((one) => isSame(one, consumer));
   const skipped = entry.dropped.flatMap(({ dropped, repeated: _, ...consumer }): Dependent[] => {
     const own = waiting.filter(
       (one) => one.kind === consumer.kind && (one.name === consumer.name || (consumer.name === '' && !isNamed(one))),
@@ -80,6 +81,30 @@ function* skippedBy(
   return shown.map(droppedFor);
 }
 
+/** Nothing records whether a running consumer got a record before it expired, so all that have moved past one are named. */
+function* noteLaterExpiry(
+  context: RequestContext,
+  survey: Survey,
+  entry: RetentionUndo,
+  all: readonly Topic[],
+  spans: readonly OffsetSpan[],
+  named: readonly Effect[],
+): Task {
+  survey.note('More messages expired after the change, possibly before a running consumer got them.');
+  const topics = all.filter(({ id }) => spans.some(({ topic }) => topic === id));
+  if (topics.length > COMMAND_TOPICS_MAX) return;
+  for (const topic of topics) {
+    const own = spans.filter((span) => span.topic === topic.id);
+    const later = Math.min(lengthOf(own), lengthOf(spans) - entry.messages);
+    for (const consumer of survey.shown((yield* survey.backlogs([topic], own, true)).dependents)) {
+      if (consumer.unconsumed >= later || named.some((one) => isSame(one, consumer))) continue;
+      const command = rewindCommand(context, consumer, topic, String(Math.floor(entry.at)));
+      const way = command === null ? 'They can be read from the topic.' : `To be sure, run ${command}.`;
+      survey.note(`Of those, ${consumerText(consumer)} may have skipped some. ${way}`);
+    }
+  }
+}
+
 function* adviceFor(
   context: RequestContext,
   survey: Survey,
@@ -87,22 +112,30 @@ function* adviceFor(
   topics: readonly Topic[],
   spans: readonly OffsetSpan[],
 ): Task<string> {
-  const { kind, name } = consumer;
   const skipped = `Meanwhile, ${consumerText(consumer)} skipped ${messagesText(consumer.unconsumed)}.`;
-  const hasOffsets = kind === 'queue' && definitionOf(context.metadata.documents, name).kind === 'partition';
-  if (name === '' || (kind !== 'group' && !hasOffsets) || topics.length > COMMAND_TOPICS_MAX)
-    return `${skipped} They can be read from the topic.`;
   const commands: string[] = [];
-  for (const topic of topics) {
-    const { dependents } = yield* survey.backlogs(
-      [topic],
-      spans.filter((span) => span.topic === topic.id),
-      true,
-    );
-    if (dependents.some((one) => one.kind === kind && one.name === name))
-      commands.push(`"callboard ${kind} reset ${name} --topic ${topic.name} --to beginning"`);
+  for (const topic of topics.length > COMMAND_TOPICS_MAX ? [] : topics) {
+    const command = rewindCommand(context, consumer, topic, 'beginning');
+    if (command === null) break;
+    const own = spans.filter((span) => span.topic === topic.id);
+    const { dependents } = yield* survey.backlogs([topic], own, true);
+    if (dependents.some((one) => isSame(one, consumer))) commands.push(command);
   }
   return commands.length === 0
-    ? skipped
+    ? `${skipped} They can be read from the topic.`
     : `${skipped} To get them, and the others again, run ${commands.join(' and ')}.`;
+}
+
+/** Null for a consumer that has no offsets to rewind. */
+function rewindCommand(
+  { metadata }: RequestContext,
+  { kind, name }: Dependent,
+  topic: Topic,
+  to: string,
+): string | null {
+  if (name === '') return null;
+  if (kind === 'connector') return `"callboard connector replay ${name} --topic ${topic.name} --from ${to}"`;
+  const hasOffsets =
+    kind === 'group' || (kind === 'queue' && definitionOf(metadata.documents, name).kind === 'partition');
+  return hasOffsets ? `"callboard ${kind} reset ${name} --topic ${topic.name} --to ${to}"` : null;
 }

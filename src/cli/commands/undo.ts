@@ -46,8 +46,8 @@ const rowOf = ({ id, action, subject, user, messages, bytes, at, until, isApplyi
   action,
   subject,
   user: user ?? '',
-  messages,
-  size: showBytes(bytes),
+  'kept messages': messages,
+  'kept bytes': showBytes(bytes),
   at: minuteText(at),
   until: isApplying ? 'being undone' : minuteText(until),
 });

@@ -87,6 +87,34 @@ test('two shortenings are undone newest first, and a deletion of records in betw
   t.deepEqual(await recordsIn(client, 'twice'), ['1:b', '2:c']);
 });
 
+test('a topic that a short retention has emptied is kept when it is deleted', async (t) => {
+  await aged('both');
+  const shortened = await run('topic alter both --set retentionMs=7');
+  const deleted = await run('topic delete both --yes');
+  t.true((await run(undoOf(shortened))).text.includes(undoOf(deleted)));
+  await run(undoOf(deleted));
+  await run(undoOf(shortened));
+  t.deepEqual(await recordsIn(client, 'both'), ['0:a', '1:b', '2:c']);
+});
+
+test('a consumer that may have missed a later record is named, with the command that rewinds it', async (t) => {
+  await aged('brief');
+  const { id: topic } = (await admin.describeTopic('brief')).topic;
+  const commit = (group: string, offset: number) => {
+    const offsets = [{ topic, partition: id<PartitionIndex>(0), offset: id<Offset>(offset) }];
+    return client.call({ call: 'commit', group, member: '', epoch: -1, offsets });
+  };
+  await Promise.all([commit('running', 3), commit('stopped', 3)]);
+  const mistake = await run('topic alter brief --set retentionMs=7');
+  await node.send('brief', 'd');
+  await startsAt('brief', 4);
+  await commit('running', 4);
+  const { text } = await run(undoOf(mistake));
+  t.notRegex(text, /stopped/);
+  await run(/"callboard (group reset running [^"]+)"/.exec(text)?.[1] ?? text);
+  t.like((await admin.describeGroup('running')).partitions, [{ committed: 3 }]);
+});
+
 test('a default is undone for all topics that follow it, also for one that was created meanwhile', async (t) => {
   await aged('older');
   const mistake = await run('config set topics.retentionMs 30');
