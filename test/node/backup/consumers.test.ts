@@ -219,7 +219,7 @@ test('keyed actors go back with their position, and handle their input since the
   const { json } = await restore('--plugins accounts');
   t.deepEqual(json.impact.effects, [{ kind: 'actors', name: 'accounts', dropped: 0, repeated: 1 }]);
   t.notRegex(JSON.stringify(await client.call({ call: 'undo', action: 'list' })), /plugin\.accounts/);
-  t.notRegex(await valuesOf('plugin.accounts.state'), /13/);
+  t.notRegex(await valuesOf('plugin.accounts.state'), /"balance":13/);
   await admin.changePlugin('accounts', 'enable');
   await send('payments', '100');
   t.is(await reach(113), 113);

@@ -26,7 +26,9 @@ await secure.addUser('app');
 await secure.admin.admin().createTopic('t');
 await secure.admin
   .producer()
-  .sendBatch(['redriven', 'discarded'].map((value) => ({ topic: 'q.dlq', value, headers: { 'dlq.queue': 'q' } })));
+  .sendBatch(
+    ['resent', 'redriven', 'discarded'].map((value) => ({ topic: 'q.dlq', value, headers: { 'dlq.queue': 'q' } })),
+  );
 const declared = { durable: true, autoDelete: false, arguments: {} };
 await new Management(secure.admin).changeAll('/', [
   { change: 'queue', name: 'a', ...declared },

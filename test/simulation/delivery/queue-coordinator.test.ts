@@ -74,9 +74,8 @@ for (const kind of ['partition', 'indexed'] as const) {
       t.deepEqual(node.acquire(queue, { waitMs }), []);
     }
     node.powerCut();
-    const histories = node
-      .read('work.dlq')
-      .map(({ headers }) => Object.values(DEAD_LETTER).map((name) => headerText(headers, name)));
+    const names = Object.values(DEAD_LETTER).filter((name) => name !== DEAD_LETTER.edited);
+    const histories = node.read('work.dlq').map(({ headers }) => names.map((name) => headerText(headers, name)));
     t.deepEqual(histories, [
       ['work', 'orders', '0', '0', undefined, 'delivery-limit', 'no stock', '3', '1 no stock\n2 no stock\n3 no stock'],
     ]);

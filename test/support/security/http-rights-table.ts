@@ -43,6 +43,7 @@ export const PARAMETERS: Readonly<Record<string, string>> = {
   nodes: '1',
   ids: '1',
   versions: '1',
+  undo: '0123abcd',
 };
 
 const REGISTRY: Record<string, HttpRow> = {
@@ -125,6 +126,12 @@ const API: Record<string, HttpRow> = {
   'POST /queues/:name/purge': ['delete group q, read topic t'],
   'GET /dead-letters': ['describe topic q.dlq', { lists: 'q.dlq' }],
   'GET /dead-letters/:name': ['read group *, read topic q.dlq'],
+  'GET /dead-letters/:name/causes': ['read group *, read topic q.dlq'],
+  'GET /dead-letters/:name/messages': ['read group *, read topic q.dlq'],
+  'POST /dead-letters/:name/resend': [
+    'read group *, read topic q.dlq, write topic t',
+    { body: { id: '0:0', to: 't', value: 'edited' } },
+  ],
   'POST /dead-letters/:name/redrive': [
     'read group *, read topic q.dlq, write topic t',
     { body: { to: 't', limit: 1 } },
@@ -204,6 +211,9 @@ const API: Record<string, HttpRow> = {
   'GET /connectors': [DESCRIBE],
   'POST /connectors/reload': [ALTER],
   'GET /connectors/:name': [DESCRIBE, MISSING],
+  'GET /connectors/:name/history': [DESCRIBE, MISSING],
+  'POST /connectors/:name/replay': [ALTER, { body: { from: 'begin' }, ...MISSING }],
+  'POST /connectors/:name/set-aside': [ALTER, { body: {}, ...MISSING }],
   'POST /connectors/:name/pause': [ALTER, MISSING],
   'POST /connectors/:name/resume': [ALTER, MISSING],
   'POST /connectors/:name/test': [ALTER, { body: { samples: [] }, status: 404 }],
@@ -251,6 +261,10 @@ const API: Record<string, HttpRow> = {
   'PUT /topics/:name/access': [`alterConfigs topic t, ${DESCRIBE}`, { body: { mode: 'read-write' } }],
   'POST /topics/:name/empty': ['delete topic t', { body: {} }],
   'DELETE /topics/:name': ['delete topic t'],
+  // An entry needs the rights of its action, which the tests in test/node/undo check.
+  'GET /undo': [''],
+  'POST /undo/:id/apply': ['', { body: {}, ...MISSING }],
+  'DELETE /undo/:id': ['', MISSING],
 };
 
 const under = (prefix: string, rows: Record<string, HttpRow>) =>
