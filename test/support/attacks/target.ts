@@ -221,6 +221,15 @@ export class Target {
     }
   }
 
+  /** Makes the test's deletions final, so that their files must go. */
+  async forgetUndo(): Promise<void> {
+    const connection = await RawClient.greeted(this.port);
+    const { fields } = await connection.request('undo', { action: 'list' });
+    for (const { id } of fields.entries as readonly Fields[])
+      await connection.request('undo', { action: 'forget', id });
+    await connection.close();
+  }
+
   /** Polls until the state matches or the timeout expires, since files are deleted asynchronously. */
   async untilState(expected: State): Promise<State> {
     const deadline = Date.now() + SETTLE_MS_MAX;
@@ -273,6 +282,7 @@ export function attacks(
     await Promise.all([attack(t, on), on.canary.advance(ROUNDS)]).finally(() => RawClient.closeAll());
     await on.canary.advance(ROUNDS);
     await on.untilAlone();
+    await on.forgetUndo();
     const after = await on.untilState(before);
     t.deepEqual(after, before, 'no thread died, nothing is stored');
     let held = on.maxEventLoopDelay();
