@@ -1,4 +1,5 @@
 /** Starts MQTT's coordinators before a client of another protocol writes to one of their topics, perhaps a retained message. */
+import type { Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
@@ -9,6 +10,11 @@ import type { RequestContext } from './request-context.ts';
 
 /** Each shard asks once. */
 const started = new WeakSet<ShardMetadata>();
+/** The start loads modules, creates topics and starts every coordinator, which takes seconds on a busy node. */
+const START_MS_MAX = 15_000;
+/** Counts from a shard's first attempt, so that a start that keeps failing delays later lookups only briefly. */
+const deadlines = new WeakMap<ShardMetadata, number>();
+const RETRY_WAIT_MS = 2_000;
 
 /** Calls `then` also if the start fails, because the topic serves its own protocol either way. */
 export function withMqttStarted(context: RequestContext, { settings, mirror }: Topic, then: () => void): void {
@@ -19,10 +25,22 @@ export function withMqttStarted(context: RequestContext, { settings, mirror }: T
     !started.has(metadata) &&
     facts.listeners?.some(({ name }) => name.startsWith('mqtt')) &&
     supports(metadata.cluster, 'mqttStart');
-  if (!isDue) then();
-  else
-    askBriefly(context, coordinatorOfScope(RETAINED_SCOPE), START_MQTT, (reply) => {
-      if (reply.ok || !reply.fault.retryable) started.add(metadata);
-      then();
-    });
+  if (!isDue) {
+    then();
+    return;
+  }
+  const now = context.monotonic();
+  const deadline = deadlines.get(metadata) ?? now + START_MS_MAX;
+  deadlines.set(metadata, deadline);
+  const answered = (reply: Result<unknown>): void => {
+    if (reply.ok || !reply.fault.retryable) started.add(metadata);
+    then();
+  };
+  askBriefly(
+    context,
+    coordinatorOfScope(RETAINED_SCOPE),
+    START_MQTT,
+    answered,
+    Math.max(deadline, now + RETRY_WAIT_MS),
+  );
 }
