@@ -3,16 +3,15 @@
  * arguments go to `npm pack`, such as `--pack-destination DIR`.
  */
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, sep } from 'node:path';
+import { join } from 'node:path';
 import { type BuildOptions, build, type Plugin } from 'rolldown';
+import { dts } from 'rolldown-plugin-dts';
 
 const root = join(import.meta.dirname, '..', '..');
 const client = (path: string): string => join(root, 'src', 'client', path);
 const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');
-const require = createRequire(import.meta.url);
 const manifest = JSON.parse(read(root, 'package.json'));
 const folder = mkdtempSync(join(tmpdir(), 'callboard-client-'));
 const write = (name: string, text: string): void => writeFileSync(join(folder, name), text);
@@ -63,16 +62,10 @@ function licenseOf(path: string): string {
   return `${name} ${version} (${license})\n\n${file === undefined ? '' : read(path, file)}`;
 }
 
-/** The path in such an import, without its extension. */
-const RELATIVE_IMPORT = /(?<=(?:from |import\()['"])(\.[^'"]*)(?=\.[jt]s['"])/g;
-
-/** Emits the declarations of everything that the entry imports, and keeps those that its own declarations reach. */
-function writeTypes(): void {
-  const all = join(folder, 'all-types');
+/** Bundles the declarations that the entry's exports reach. */
+async function writeTypes(): Promise<void> {
   const compilerOptions = {
-    outDir: all,
     rootDir: join(root, 'src'),
-    emitDeclarationOnly: true,
     noCheck: true,
     typeRoots: [join(root, 'node_modules', '@types')],
   };
@@ -80,21 +73,16 @@ function writeTypes(): void {
     'tsconfig.json',
     JSON.stringify({ extends: join(root, 'tsconfig.build.json'), compilerOptions, include: [client('index.ts')] }),
   );
-  const compiler = join(require.resolve('typescript/package.json'), '..', 'bin', 'tsc');
-  execFileSync(process.execPath, [compiler, '-p', folder], { stdio: 'inherit' });
-  // Each folder would take a block of the disk, so all files are in one, with their paths as names.
-  const flat = (path: string): string => path.split(sep).join('.');
-  const reached = new Set([join('client', 'index')]);
-  mkdirSync(join(folder, 'types'));
-  for (const module of reached) {
-    const text = read(all, `${module}.d.ts`).replace(RELATIVE_IMPORT, (_, path: string) => {
-      const imported = join(module, '..', path);
-      reached.add(imported);
-      return `./${flat(imported)}`;
-    });
-    write(join('types', `${flat(module)}.d.ts`), text);
-  }
-  write('index.d.mts', "export * from './types/client.index.js';\n");
+  await build({
+    input: client('index.ts'),
+    checks: { bundlerTimings: false },
+    platform: 'node',
+    external: /^[^./]/,
+    plugins: [dts({ dtsOnly: true, tsconfig: join(folder, 'tsconfig.json') })],
+    experimental: { attachDebugInfo: 'none' },
+    output: { file: join(folder, 'index.d.ts') },
+  });
+  write('index.d.mts', "export * from './index.js';\n");
 }
 
 try {
@@ -151,7 +139,7 @@ try {
     'index.mjs',
     `import client from './node/index.js';\n\nexport const { ${node.exports.join(', ')} } = client;\n`,
   );
-  writeTypes();
+  await writeTypes();
   write(
     'THIRD-PARTY-LICENSES',
     [...new Set([...node.packages, ...browser.packages])].sort().map(licenseOf).join('\n\n'),
@@ -163,7 +151,7 @@ try {
     read(root, 'docs', 'guides', 'client-package.md').replace(/\[([^\]]+)\]\((?!https?:|#)[^)]+\)/g, '$1'),
   );
   const ranges = { ...manifest.devDependencies, ...manifest.dependencies, ...manifest.optionalDependencies };
-  const types = './types/client.index.d.ts';
+  const types = './index.d.ts';
   const packed = {
     name: 'callboard-client',
     version: manifest.version,
@@ -184,7 +172,7 @@ try {
       './browser': { types: './index.d.mts', default: './browser.mjs' },
       './package.json': './package.json',
     },
-    files: ['node', 'module', 'types', 'browser.mjs', 'index.mjs', 'index.d.mts', 'THIRD-PARTY-LICENSES'],
+    files: ['node', 'module', 'browser.mjs', 'index.mjs', 'index.d.ts', 'index.d.mts', 'THIRD-PARTY-LICENSES'],
     peerDependencies: Object.fromEntries(
       OPTIONAL_PACKAGES.map((name) => [name, name === '@types/node' ? '*' : ranges[name]]),
     ),
