@@ -36,6 +36,8 @@ export interface Condition {
   sources: readonly string[];
   /** Since when nothing keeps its offsets from expiring. */
   absentSince: number | null;
+  /** When its client was last stopped. */
+  stoppedAt?: number;
   /** It may have no offsets, so `keepUnconsumed` may not spare its messages. */
   mayLackOffsets: boolean;
   /** Its queue, session or subscription is gone, and the application has to create it again. */
@@ -117,7 +119,8 @@ export class Application {
     this.#cleanups.push(() => this.#disconnect());
     const admin = this.client.admin();
     await Promise.all([
-      admin.createTopic('effects', { partitions: 1 }),
+      // The ledger reads this topic, so it must not follow a default that a step shortens.
+      admin.createTopic('effects', { partitions: 1, settings: { retentionMs: -1 } }),
       ...Object.entries(TOPICS).map(([name, settings]) =>
         admin.createTopic(name, { partitions: PARTITIONS, settings }),
       ),
@@ -250,6 +253,7 @@ export class Application {
   }
 
   async stopClient(consumer: Consumer): Promise<void> {
+    if (this.#clients.has(consumer.name)) this.conditionOf(consumer).stoppedAt = performance.now();
     await patiently(this.#clients.get(consumer.name)?.close(), this.site.isDown ? CLOSE_MS_MAX / 10 : CLOSE_MS_MAX);
     this.#clients.delete(consumer.name);
   }
@@ -350,7 +354,11 @@ export class Application {
       const least = (distinct.get(`${name} ${key}`) ?? 0) + Number(isNew);
       distinct.set(`${name} ${key}`, least);
       if (!mayLoseState && (mayMiscount ? isNew && count < least : count !== before + 1))
-        this.report('wrong state', name, `the count of key ${key} went from ${before} to ${count}`);
+        this.report(
+          'wrong state',
+          name,
+          `the count of key ${key} went from ${before} to ${count} at message ${id} of ${this.ledger.size}`,
+        );
       this.ledger.handle(consumer, id);
     }
   }

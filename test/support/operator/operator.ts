@@ -136,6 +136,19 @@ export class Operator {
     condition.absentSince = unread.length > 0 ? (absentSince ?? performance.now()) : null;
   }
 
+  /** On a busy machine, a step that stops a group's client can outlast the retention of its offsets. */
+  noteLongStops(since: number): void {
+    for (const consumer of CONSUMERS) {
+      const condition = this.app.conditionOf(consumer);
+      const { stoppedAt = 0 } = condition;
+      if (consumer.kind !== 'group' || stoppedAt < since || performance.now() - stoppedAt < OFFSET_RETENTION_MS)
+        continue;
+      this.note(`${consumer.name} has been stopped for so long that its offsets may have expired`);
+      condition.absentSince = stoppedAt;
+      this.noteAbsence(consumer);
+    }
+  }
+
   /** The last command has dropped the consumer's unfinished messages, and must have said how many. */
   drops(consumer: Consumer, select: Selection = ALL): void {
     for (const report of this.#reports) checkDropped(this.app, report, consumer, select);

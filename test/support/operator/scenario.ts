@@ -76,8 +76,10 @@ async function runSteps(app: Application, steps: readonly Step[], transcript: st
     const isSettled = step.manner.mode !== 'busy' && (await quieten());
     app.ledger.beginStep();
     transcript.push(`# step ${step.number}: ${step.action.name}`);
+    const startedAt = performance.now();
     await step.action.run(new Operator(app, step.manner, transcript, isSettled), drawOf(step));
     await app.refreshTopics();
+    new Operator(app, PLAIN, transcript).noteLongStops(startedAt);
     await app.reconnect();
     if (step.consumer === accounts && app.isWorking(accounts) && responsive.includes(accounts)) {
       await quieten();
