@@ -275,6 +275,9 @@ function* impactOf(context: RequestContext, newer: Topic): Task<Impact> {
     effects,
     notes: [
       `Topic ${newer.name} was created again. Its ${messagesText(offsets)} follow the former ones, and its settings and partitions are replaced.`,
+      ...(effects.some(({ kind }) => kind === 'group')
+        ? ['A running Kafka consumer can get further messages twice, until it has joined its group again.']
+        : []),
       ...(isMapped ? ['AMQP queues and MQTT sessions that have received some of these messages get them again.'] : []),
       ...notes,
     ],

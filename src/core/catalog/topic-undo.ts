@@ -9,6 +9,7 @@ import { type Fault, failed, fault, ok, type Result } from '../../model/faults.t
 import type { TopicId } from '../../model/ids.ts';
 import { nextVersion, startingAt } from '../../model/mapping-starts.ts';
 import { writeRefusal } from '../../model/mirror/link.ts';
+import { descendsFrom } from '../../model/restored-topics.ts';
 import type { Absorbed, Topic } from '../../model/topic.ts';
 import { type UndoEntry, undoEntries, undoEntry } from '../../model/undo.ts';
 import { checkAppChange } from './apps.ts';
@@ -105,7 +106,7 @@ function checkUndo(catalog: Catalog, kept: Topic, newer: Topic | undefined, allo
   const entry = undoEntry(catalog.shared.documents, kept.kept as string);
   const ignoresAppLimit = entry?.action !== 'topic delete';
   return (
-    (ignoresAppLimit ? null : checkLaterDeletion(catalog, entry)) ??
+    (ignoresAppLimit ? null : (checkLaterDeletion(catalog, entry) ?? checkRestored(kept, newer))) ??
     checkReturn(catalog, kept, newer, allowance) ??
     checkAppChange(catalog, { type: 'alter', name, settings: {}, ignoresAppLimit }, kept) ??
     (newer === undefined ? null : checkNewer(catalog, kept, newer))
@@ -122,6 +123,14 @@ function checkLaterDeletion(catalog: Catalog, { action, subject, at }: UndoEntry
     'INVALID_REQUEST',
     `topic ${subject} was deleted again; first run "callboard undo apply ${later.id}" or "callboard undo forget ${later.id}"`,
   );
+}
+
+function checkRestored(kept: Topic, newer: Topic | undefined): Fault | null {
+  if (newer === undefined || !descendsFrom(newer, kept)) return null;
+  return {
+    ...fault('INVALID_REQUEST', `topic ${kept.name} has been restored since, so the undo would repeat its history`),
+    hint: 'To go back to the deletion instead, save the newer messages, delete the topic, forget that deletion, and repeat this undo.',
+  };
 }
 
 function checkNewer(catalog: Catalog, kept: Topic, newer: Topic): Fault | null {

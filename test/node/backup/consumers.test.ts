@@ -240,6 +240,16 @@ test('the right to alter the cluster is needed, and is enough for a topic', asyn
   t.regex((await asKeeper('--queues audit')).error, /right to describe topic ledger/);
 });
 
+test('a deletion is not undone on top of a restored copy', async (t) => {
+  await send('stock', 'a');
+  await backUp();
+  await admin.deleteTopic('stock');
+  t.like(await restore('--topics stock'), { code: 0 });
+  const entry = (await admin.undo.list()).find(({ subject }) => subject === 'stock');
+  await t.throwsAsync(admin.undo.apply(entry?.id ?? ''), { message: /has been restored since/ });
+  t.is(await valuesOf('stock'), 'a');
+});
+
 test('--no-retention is refused for a topic that was restored before', async (t) => {
   await send('clicks', 'a');
   await backUp();

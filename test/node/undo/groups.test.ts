@@ -21,7 +21,7 @@ test.after.always(site.stop);
 const brokers = [`127.0.0.1:${portOf(node, 'kafka')}`];
 const login = { username: 'admin', password: PASSWORD };
 const kafkaAdmin = (clientId: string) =>
-  new Admin({ clientId, bootstrapBrokers: brokers, sasl: { mechanism: 'PLAIN', ...login } });
+  new Admin({ clientId, connectTimeout: 30_000, bootstrapBrokers: brokers, sasl: { mechanism: 'PLAIN', ...login } });
 const moveTo = (kafka: Admin, groupId: string, offset: bigint) =>
   kafka.alterConsumerGroupOffsets({
     groupId,

@@ -185,8 +185,10 @@ test('two deletions of a name are undone newest first, and the leader epoch neve
   const epochs: number[] = [];
   async function noteEpoch() {
     const wire = await Wire.connect(node.kafkaPort);
-    const { topics } = await wire.request(metadata, 9, { topics: [{ name: 'twice' }] }).finally(() => wire.end());
-    epochs.push(topics[0].partitions[0].leaderEpoch);
+    const reply = await wire
+      .request(metadata, 9, { topics: [{ name: 'twice', topicId: '' }] })
+      .finally(() => wire.end());
+    epochs.push(reply?.topics[0]?.partitions[0]?.leaderEpoch ?? Number.NaN);
   }
   const deletions: string[] = [];
   for (const value of ['a', 'b', 'c']) {
@@ -195,12 +197,14 @@ test('two deletions of a name are undone newest first, and the leader epoch neve
     await noteEpoch();
     if (value !== 'c') deletions.push(/undo apply \w+/.exec((await run('topic delete twice --yes')).text)?.[0] ?? '');
   }
-  t.true((await run(deletions[0])).text.includes(deletions[1]));
+  const [first = '', second = ''] = deletions;
+  t.regex((await run(first)).text, new RegExp(`deleted again.*${second}`));
   for (const deletion of deletions.reverse()) {
     t.is((await run(deletion)).code, 0);
     await noteEpoch();
   }
   t.deepEqual(await valuesIn('twice'), ['a', 'b', 'c']);
+  t.true(epochs.every(Number.isInteger));
   // librdkafka ignores metadata with a lower epoch, even for another topic id.
   t.deepEqual(
     epochs,
