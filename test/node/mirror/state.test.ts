@@ -142,8 +142,10 @@ test.serial("a queue that also consumes the standby's own topic is not replaced"
   const { primary, standby } = t.context;
   await primary.admin.createTopic('disputed');
   await primary.admin.queues.declare('rival', { topics: ['disputed'] });
-  await standby.admin.queues.declare('rival', { topics: ['local'], settings: { priorityMax: 2 } });
-  await standby.send('local', 'own');
+  // A write to the mapped topic would create the standby's own MQTT topics, which the next test mirrors.
+  await standby.admin.createTopic('unmapped');
+  await standby.admin.queues.declare('rival', { topics: ['unmapped'], settings: { priorityMax: 2 } });
+  await standby.send('unmapped', 'own');
   await standby.mirrors.create('rival', { from: primary.from, topics: ['disputed'] });
   await t.throwsAsync(standby.mirrors.promote('rival', NOW), { message: /queue rival.*: a queue of that name/ });
   t.regex((await standby.run('promote', 'rival', '--force')).text, /Not copied: queue rival/);
