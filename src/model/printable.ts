@@ -14,6 +14,13 @@ export const printable = (text: string): string => text.replace(UNSAFE, escaped)
 export const printableLines = (text: string): string =>
   text.replace(UNSAFE, (char) => (char === '\n' || char === '\t' ? char : escaped(char)));
 
+/** Escapes only the characters that reorder text, for pages. */
+export const withoutReordering = (text: string): string => text.replace(/[\u202a-\u202e\u2066-\u2069]/g, escaped);
+
+/** Quotes a word for a command line that someone will copy. */
+export const shellWord = (word: string): string =>
+  /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+
 export const HIDDEN = '(hidden)';
 
 /** Hides the credentials, query and fragment of a URL, even of one that is malformed. Other text is unchanged. */

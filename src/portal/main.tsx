@@ -1,6 +1,7 @@
 /** The portal's frame: login, navigation, theme and the current page. */
-import { render } from 'preact';
+import { options, render } from 'preact';
 import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
+import { withoutReordering } from '../model/printable.ts';
 import { refresh, request, useApi } from './api.ts';
 import { type Caller, CallerContext } from './caller.ts';
 import { Icon } from './components/icon.tsx';
@@ -126,6 +127,11 @@ addEventListener('keydown', (event) => {
   event.preventDefault();
   document.querySelector<HTMLElement>('input[type=search]')?.focus();
 });
+// Text from clients is often part of a sentence of the portal, which it could otherwise turn around.
+options.vnode = (vnode) => {
+  const text: unknown = vnode.props;
+  if (typeof text === 'string') Object.assign(vnode, { props: withoutReordering(text) });
+};
 const root = document.getElementById('app') as HTMLElement;
 const show = (refusal?: Error): void => render(<App refusal={refusal} />, root);
 if (isBackFromProvider()) {

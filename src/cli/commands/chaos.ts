@@ -1,4 +1,5 @@
 /** `callboard chaos`: runs the chaos harness and reports the outcome as text, JSON, HTML and an exit code. */
+
 import { access, constants, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { Command } from 'commander';
@@ -9,6 +10,7 @@ import {
   LINK_SCENARIOS,
   PROGRAM_SCENARIOS,
 } from '../../model/chaos.ts';
+import { shellWord } from '../../model/printable.ts';
 import { chaosHtml } from '../chaos-html.ts';
 import { chaosText } from '../chaos-report.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
@@ -119,9 +121,6 @@ function optionsOf(flags: Flags, self: Command): ChaosOptions {
     ...(flags.seed !== undefined && { seed: parseCount(flags.seed, 0, 'seed') }),
   };
 }
-
-const shellWord = (word: string): string =>
-  /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 
 /** The command line with the run's seed. Reports are passed around, so it leaves out secret settings. */
 function repeatCommand(self: Command, program: readonly string[], seed: number): string {

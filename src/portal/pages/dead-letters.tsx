@@ -91,7 +91,7 @@ function Tools({ name, selection, scope }: Props & { scope: string }) {
     <>
       <Download key={`${search} ${cause}`} name={name} selection={selection} label={`Download${scope}`} />
       <Action label={`Discard${scope}`} kind="danger" confirm={name} {...resolving(name, 'discard', selection)}>
-        {which} is resolved, and can no longer be redriven.
+        {which} is resolved without being delivered again.
       </Action>
       <Action
         label={`Redrive${scope}`}
@@ -161,7 +161,7 @@ function Letters({ name, selection, cursors, onTurn }: Props & { cursors: string
       <Action label="Redrive" fields={[TARGET]} {...resolving(name, 'redrive', { ids: [letter.id] })} />
       <ResendDeadLetter of={name} letter={letter} />
       <Action label="Discard" kind="danger" {...resolving(name, 'discard', { ids: [letter.id] })}>
-        The message can no longer be redriven.
+        The dead letter is resolved without being delivered again.
       </Action>
     </>
   );

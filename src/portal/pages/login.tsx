@@ -26,26 +26,28 @@ export function LoginPage({ refusal }: { refusal?: Error }) {
     }, setError);
   }
   return (
-    <form class="login card stack" onSubmit={submit}>
-      <h1 class="brand">Callboard</h1>
-      {hasProvider && (
-        <>
-          <button type="button" class="primary" disabled={isLeaving} onClick={leave}>
-            Log in with single sign-on
-          </button>
-          <p class="muted">or with a password</p>
-        </>
-      )}
-      <Input field={{ name: 'user', label: 'User' }} value={user} onChange={setUser} />
-      <Input
-        field={{ name: 'password', label: 'Password', type: 'password' }}
-        value={password}
-        onChange={setPassword}
-      />
-      <Problem error={error} />
-      <button type="submit" class={hasProvider ? undefined : 'primary'}>
-        Log in
-      </button>
-    </form>
+    <main>
+      <form class="login card stack" onSubmit={submit}>
+        <h1 class="brand">Callboard</h1>
+        {hasProvider && (
+          <>
+            <button type="button" class="primary" disabled={isLeaving} onClick={leave}>
+              Log in with single sign-on
+            </button>
+            <p class="muted">or with a password</p>
+          </>
+        )}
+        <Input field={{ name: 'user', label: 'User' }} value={user} onChange={setUser} />
+        <Input
+          field={{ name: 'password', label: 'Password', type: 'password' }}
+          value={password}
+          onChange={setPassword}
+        />
+        <Problem error={error} />
+        <button type="submit" class={hasProvider ? undefined : 'primary'}>
+          Log in
+        </button>
+      </form>
+    </main>
   );
 }

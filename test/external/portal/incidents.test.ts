@@ -102,6 +102,18 @@ test('the message at which a group has stopped is opened, sent again with a chan
   t.like(await api('GET /groups/billing'), { partitions: [{ committed: 2 }] });
 });
 
+test('the login is accessible, and text cannot turn a sentence of the portal around', async (t) => {
+  const stranger = await openPortal(api.url);
+  t.teardown(stranger.close);
+  await stranger.page.goto('/');
+  await stranger.page.getByLabel('Password').waitFor();
+  t.deepEqual(await stranger.accessibilityProblems(), []);
+  await api('POST /topics', { name: 'turned' });
+  await client.producer().send({ topic: 'turned', value: 'left\u202eright' });
+  await portal.visit('topics/turned');
+  await t.notThrowsAsync(portal.page.getByText('left\\u202eright').first().waitFor());
+});
+
 test("a webhook's poison message is set aside and corrected, its rule is tested, and its topic replayed", async (t) => {
   const { page, visit } = portal;
   await api('POST /topics', { name: 'signups' });
