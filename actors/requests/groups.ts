@@ -119,6 +119,9 @@ function list(context: RequestContext, request: ListRequest, done: Done): void {
     askGroupCoordinator(context, key, request, 0, (response) => settle(index, response));
 }
 
+/** From these calls, the coordinator learns a member's user. */
+const MEMBER_CALLS: ReadonlySet<GroupRequest['call']> = new Set(['heartbeat', 'syncGroup', 'keepAlive']);
+
 export function askGroupCoordinator(
   context: RequestContext,
   coordinator: number,
@@ -127,7 +130,7 @@ export function askGroupCoordinator(
   then: (response: Result<GroupReply>) => void,
   deadline = context.monotonic() + waitMs + RESPONSE_MS_MAX,
 ): void {
-  const principal = request.call === 'heartbeat' ? context.principal?.() : undefined;
+  const principal = MEMBER_CALLS.has(request.call) ? context.principal?.() : undefined;
   const allowance = CREATING_CALLS.has(request.call) ? creatorOf(context) : undefined;
   const number = context.tracker.ask<CoordinatorRequest, Answered>(
     leaderAddress(context.metadata, coordinator, coordinatorAddress),

@@ -5,6 +5,7 @@ import { ok, type Result } from '../../../src/model/faults.ts';
 import type { Effect } from '../../../src/model/impact.ts';
 import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
 import { definitionOf } from '../../../src/model/named-queue.ts';
+import { shellWord } from '../../../src/model/printable.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { RetentionUndo } from '../../../src/model/undo.ts';
 import { askCatalog } from '../../messaging/ask-catalog.ts';
@@ -137,5 +138,5 @@ function rewindCommand(
   if (kind === 'connector') return `"callboard connector replay ${name} --topic ${topic.name} --from ${to}"`;
   const hasOffsets =
     kind === 'group' || (kind === 'queue' && definitionOf(metadata.documents, name).kind === 'partition');
-  return hasOffsets ? `"callboard ${kind} reset ${name} --topic ${topic.name} --to ${to}"` : null;
+  return hasOffsets ? `"callboard ${kind} reset ${shellWord(name)} --topic ${topic.name} --to ${to}"` : null;
 }

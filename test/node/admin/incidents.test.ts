@@ -2,11 +2,13 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
+import { Kafka } from 'kafkajs';
 import { startConnectors } from '../../support/connectors/harness.ts';
 import { folderFor } from '../../support/connectors/peers.ts';
 import { apiClient, basic } from '../../support/http.ts';
 import { callboard, TestNode } from '../../support/node.ts';
 import { responseCheck } from '../../support/openapi.ts';
+import { portOf } from '../../support/rocketmq-wire.ts';
 import { PASSWORD, secureNode } from '../../support/secure-node.ts';
 import { until } from '../../support/until.ts';
 
@@ -115,6 +117,25 @@ test("a group's description has each member's address and user, and the time whe
   const group = await until(() => api('GET /groups/billing'), { accept: ({ members }) => members[0]?.user });
   t.like(group.members, [{ host: '127.0.0.1', user: 'admin' }]);
   t.true(group.partitions[0].movedAt >= before - 1_000);
+});
+
+test('a Kafka group with any name shows its user and lag, and can be reset and deleted', async (t) => {
+  const groupId = 'team:billing <b>/é';
+  const route = `/groups/${encodeURIComponent(groupId)}`;
+  await client.admin().createTopic('bills', { partitions: 1 });
+  await api.send('bills', ['a', 'b']);
+  const sasl = { mechanism: 'plain', username: 'admin', password: PASSWORD } as const;
+  const kafka = new Kafka({ brokers: [`127.0.0.1:${portOf(secure.node, 'kafka')}`], sasl, logLevel: 0 });
+  const consumer = kafka.consumer({ groupId, maxWaitTimeInMs: 50 });
+  await consumer.subscribe({ topic: 'bills', fromBeginning: true });
+  await consumer.run({ eachMessage: async () => {} });
+  const group = await until(() => api(`GET ${route}`), { accept: ({ partitions }) => partitions[0]?.committed === 2 });
+  t.like(group.members, [{ user: 'admin' }]);
+  await consumer.disconnect();
+  await api(`POST ${route}/reset`, { topic: 'bills', to: 'begin' });
+  t.like((await api('GET /groups?search=team')).items, [{ group: groupId, lag: { messages: 2 }, topics: ['bills'] }]);
+  await api(`DELETE ${route}`);
+  t.is((await api.attempt(`GET ${route}`)).status, 404);
 });
 
 test("the group of a removed connector has no owner, and is not part of the overview's lag", async (t) => {

@@ -1,7 +1,7 @@
 /** committed: returns a group's committed offsets. */
 import type { CommittedReply, CommittedRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
-import { clientId, groupName, partitionFields, places } from '../common-shapes.ts';
+import { anyGroupName, clientId, partitionFields, places } from '../common-shapes.ts';
 import { anyString, flag, integer, list, natural, optional, struct } from '../shape.ts';
 
 export const committed: Call<'committed'> = {
@@ -9,7 +9,7 @@ export const committed: Call<'committed'> = {
   request: plain<'committed', CommittedRequest>(
     'committed',
     struct<Omit<CommittedRequest, 'call' | 'isRocketmq' | 'reportsVacancy'>>({
-      group: groupName,
+      group: anyGroupName,
       places: optional(places),
       member: optional(clientId),
       epoch: optional(natural()),

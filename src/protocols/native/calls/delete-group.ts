@@ -2,7 +2,7 @@
 
 import type { DeleteGroupReply, DeleteGroupRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
-import { groupName } from '../common-shapes.ts';
+import { anyGroupName } from '../common-shapes.ts';
 import { anyString, flag, optional, struct } from '../shape.ts';
 import { undoId } from './undo.ts';
 
@@ -11,7 +11,7 @@ export const deleteGroup: Call<'deleteGroup'> = {
   request: plain<'deleteGroup', DeleteGroupRequest>(
     'deleteGroup',
     struct<Omit<DeleteGroupRequest, 'call'>>({
-      group: groupName,
+      group: anyGroupName,
       validateOnly: optional(flag),
       undo: optional(undoId),
     }),

@@ -2,7 +2,7 @@
 import { COMPONENT_KINDS } from '../../../model/components.ts';
 import type { DescribeGroupReply, DescribeGroupRequest, Lag } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
-import { groupName, groupPartitions, offsetOrNone, partitionFields } from '../common-shapes.ts';
+import { anyGroupName, groupPartitions, offsetOrNone, partitionFields } from '../common-shapes.ts';
 import { amount, anyString, flag, integer, list, natural, oneOf, optional, struct, textOrMap } from '../shape.ts';
 import { groupState } from './groups.ts';
 
@@ -34,7 +34,7 @@ const partition = struct<DescribeGroupReply['partitions'][number]>({
 
 export const describeGroup: Call<'describeGroup'> = {
   kind: 15,
-  request: plain<'describeGroup', DescribeGroupRequest>('describeGroup', struct({ group: groupName })),
+  request: plain<'describeGroup', DescribeGroupRequest>('describeGroup', struct({ group: anyGroupName })),
   reply: plain<'describeGroup', DescribeGroupReply>(
     'describeGroup',
     struct<Omit<DescribeGroupReply, 'call'>>({

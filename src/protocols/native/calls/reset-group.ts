@@ -5,7 +5,7 @@ import type { Offset } from '../../../model/ids.ts';
 import type { ResetGroupReply, ResetGroupRequest } from '../../../requests/request.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
-import { groupName, offsetAt, offsetOrNone, partitionFault, partitionFields, parts } from '../common-shapes.ts';
+import { anyGroupName, offsetAt, offsetOrNone, partitionFault, partitionFields, parts } from '../common-shapes.ts';
 import { byField, flag, natural, optional, struct } from '../shape.ts';
 import { undoId } from './undo.ts';
 
@@ -18,7 +18,7 @@ export const resetGroup: Call<'resetGroup'> = {
   request: plain<'resetGroup', ResetGroupRequest>(
     'resetGroup',
     struct<Omit<ResetGroupRequest, 'call' | 'creates'>>({
-      group: groupName,
+      group: anyGroupName,
       places: parts(struct<ResetGroupRequest['places'][number]>({ ...partitionFields, to })),
       dryRun: flag,
       undo: optional(undoId),
