@@ -1,7 +1,6 @@
 /** The portal's frame: login, navigation, theme and the current page. */
-import { options, render } from 'preact';
+import { render } from 'preact';
 import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
-import { withoutReordering } from '../model/printable.ts';
 import { refresh, request, useApi } from './api.ts';
 import { type Caller, CallerContext } from './caller.ts';
 import { Icon } from './components/icon.tsx';
@@ -9,6 +8,7 @@ import { Badge, Empty, Pending, Problem } from './components/layout.tsx';
 import { plural } from './format.ts';
 import { LoginPage } from './pages/login.tsx';
 import { UndoOffer } from './pages/undo.tsx';
+import { installRenderRules } from './render-rules.ts';
 import { menuOf, SECTIONS } from './routes.ts';
 import { completeLogin, isBackFromProvider, noteLogout } from './single-sign-on.ts';
 import { splitHash } from './url-state.ts';
@@ -102,6 +102,7 @@ function App({ refusal }: { refusal?: Error }) {
   if (caller === undefined)
     return (
       <main>
+        <h1 class="stand-in">Callboard</h1>
         <Pending error={error} />
       </main>
     );
@@ -113,6 +114,7 @@ function App({ refusal }: { refusal?: Error }) {
       </button>
       <Sidebar caller={caller} current={path} />
       <main tabIndex={-1}>
+        <h1 class="stand-in">Callboard</h1>
         <UndoOffer />
         <GuardedPage key={`${path}/${segments[0]}`} path={path} segments={segments} />
       </main>
@@ -127,11 +129,7 @@ addEventListener('keydown', (event) => {
   event.preventDefault();
   document.querySelector<HTMLElement>('input[type=search]')?.focus();
 });
-// Text from clients is often part of a sentence of the portal, which it could otherwise turn around.
-options.vnode = (vnode) => {
-  const text: unknown = vnode.props;
-  if (typeof text === 'string') Object.assign(vnode, { props: withoutReordering(text) });
-};
+installRenderRules();
 const root = document.getElementById('app') as HTMLElement;
 const show = (refusal?: Error): void => render(<App refusal={refusal} />, root);
 if (isBackFromProvider()) {

@@ -153,7 +153,7 @@ function listText(all: readonly ConnectorStatus[]): string {
       to: to || '-',
       lag: lag ?? '-',
       rate: `${rate}/s`,
-      'dead letters': deadLetters,
+      refused: deadLetters,
     },
     'last error': lastError === '' ? '-' : `${new Date(lastErrorAt).toISOString()} ${shortened(lastError)}`,
   }));

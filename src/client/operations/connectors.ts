@@ -22,10 +22,13 @@ interface Rewind {
 }
 
 const NOTES_BY_TARGET: Readonly<Record<string, string>> = {
-  postgres: 'Without upsert, the rows that the table still has are inserted a second time.',
+  postgres:
+    'The rows that the table still has are replaced if the connector has upsert, and otherwise inserted a second time.',
   files: 'The records go to new files, and the earlier files stay.',
   http: 'The requests get new idempotency keys.',
 };
+
+const UNDO_NOTE = 'An undo ends the replay early, and needs the connector to be paused.';
 
 /** A replay only goes back: a partition that has not reached the position yet stays where it is. */
 async function rewindsOf(
@@ -90,7 +93,8 @@ export async function replayConnector(client: Client, name: string, replay: Repl
       const request = { call: 'resetGroup', group: status.group, places, dryRun: false, ...undo } as const;
       for (const part of (await client.call(request, limits)).parts)
         if ('fault' in part) throw CallboardError.from(part.fault);
-      return impactOf(status, rewinds);
+      const impact = impactOf(status, rewinds);
+      return undo.undo ? { ...impact, notes: [...impact.notes, UNDO_NOTE] } : impact;
     } finally {
       // A command that was cancelled or has timed out must not leave the connector paused.
       if (status.state !== 'paused') await admin.resumeConnector(name);

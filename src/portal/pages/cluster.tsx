@@ -74,8 +74,8 @@ function nodeState(status: NodeStatus) {
       <>
         <Badge tone="bad">{outageOf(status)}</Badge>
         {downSince !== undefined && (
-          <div class="muted">
-            for {age(downSince)}, since {time(downSince)}
+          <div class="muted" title={`Since ${time(downSince)}`}>
+            for {age(downSince)}
           </div>
         )}
       </>

@@ -121,7 +121,7 @@ export function OverviewPage({ tab }: { tab: string }) {
         <Stat
           label="Consumer lag"
           value={compact(current.lag)}
-          note={data.groups !== null && `in ${plural(data.groups, 'group')}`}
+          note={data.groups !== null && <a href="#/groups?sort=-lag.seconds">in {plural(data.groups, 'group')}</a>}
         />
         <Stat
           label="Topics"

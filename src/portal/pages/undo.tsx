@@ -6,7 +6,7 @@ import { showTime } from '../../model/units.ts';
 import type { Undoable } from '../../requests/undo.ts';
 import { dryRun, onUndoable, path, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
-import { Badge, Empty, Page } from '../components/layout.tsx';
+import { Badge, Empty, Links, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { bytes, count, time } from '../format.ts';
 
@@ -15,6 +15,7 @@ const titleOf = ({ action, subject }: Undoable): string => `“${action} ${subje
 /** The undo removes the entry together with this dialog, so `onDone` shows the outcome elsewhere. */
 function Undo({ entry, onDone }: { entry: Undoable; onDone: (impact: Impact) => void }) {
   const url = path`/undo/${entry.id}/apply`;
+  const connector = entry.action.startsWith('group') && /^plugin\.connector-(.+)/.exec(entry.subject)?.[1];
   return (
     <Action
       label="Undo"
@@ -22,7 +23,13 @@ function Undo({ entry, onDone }: { entry: Undoable; onDone: (impact: Impact) => 
       kind="primary"
       dryRun={() => dryRun('POST', url)}
       run={async () => onDone((await request<{ impact: Impact }>('POST', url, {})).impact)}
-    />
+    >
+      {connector && (
+        <>
+          Connector <Links to="connectors" names={[connector]} /> must be paused for this, which its page can do.
+        </>
+      )}
+    </Action>
   );
 }
 
@@ -102,7 +109,7 @@ export function UndoPage() {
           ['Action', ({ action }) => action, '', 'action'],
           ['Subject', ({ subject }) => subject, 'code', 'subject'],
           ['User', ({ user }) => user, '', 'user'],
-          ['Messages', ({ messages }) => count(messages), 'number', 'messages'],
+          ['Kept messages', ({ messages }) => count(messages), 'number', 'messages'],
           ['Size', (entry) => bytes(entry.bytes), 'number', 'bytes'],
           ['Time', ({ at }) => time(at), '', 'at'],
           ['Kept until', (one) => (one.isApplying ? <Badge tone="warn">being undone</Badge> : time(one.until))],

@@ -186,11 +186,18 @@ test('a failed job runs again with corrected data', async (t) => {
   const jobs = client.jobs<{ send: (data: { to: string }) => string }>('invoices', { onError() {} });
   void jobs.work({
     send: ({ data }) => {
-      if (!data.to.includes('@')) throw new UnrecoverableError(`${data.to} is not an address`);
+      if (!data.to.includes('@')) throw new UnrecoverableError(`${data.to} is not an address${'\nat all'.repeat(40)}`);
       return data.to;
     },
   });
   await jobs.add('send', { to: 'ada' }, { id: 'first' });
+  await visit('queues/invoices?state=failed&id=first');
+  await portal.page.getByText('Attempt 1 failed').waitFor();
+  t.deepEqual(await portal.accessibilityProblems(), []);
+  await visit('groups/unknown');
+  await portal.page.getByRole('alert').waitFor();
+  t.deepEqual(await portal.accessibilityProblems(), []);
+  problems.length = 0;
   await visit('queues/invoices?state=failed');
   await button('Send again').click();
   await dialog().getByLabel('Data').fill('{"to":"ada@example.com"}');
