@@ -269,8 +269,8 @@ const mirror = caughtBy('mirror', [
   {
     name: 'clients may write',
     file: 'actors/partition/write/appends.ts',
-    old: 'this.mirror.writeRefusal',
-    planted: 'null',
+    old: 'return writeRefusal;',
+    planted: 'return null;',
     why: "a client's record takes the offset of a source record",
   },
   {
