@@ -31,10 +31,7 @@ test.serial(`nothing acknowledged is lost in ${CUTS} power cuts`, async (t) => {
     t.deepEqual(verdict.wrong, [], `cut ${moment} of ${recording.trace.now}, seed ${SEED}`);
   });
   t.true(acked > 0, 'some records were acknowledged');
-  t.is(
-    JSON.parse(readFileSync(join(recording.folder, 'recorded', 'node.json'), 'utf8')).format,
-    FEATURES.denseJournal.format,
-  );
+  t.is(JSON.parse(readFileSync(join(recording.folder, 'recorded', 'node.json'), 'utf8')).format, FEATURES.undo.format);
   const changes = recording.trace.events.flatMap((event) => (event.type === 'begun' ? event.changes : []));
   t.true(
     changes.some((change) => change.type === 'names' && change.names.some(([name]) => parsePackName(name))),
