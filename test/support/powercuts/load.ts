@@ -170,8 +170,11 @@ export class Load {
       if (history === undefined) throw new Error('the topic is missing from the history');
       const deleted = history.deleted as { asked: number; told: number };
       deleted.asked = this.#trace.now;
-      await this.#link.call({ call: 'deleteTopic', name: history.name });
+      const undo = String(round).padStart(8, '0');
+      await this.#link.call({ call: 'deleteTopic', name: history.name, undo });
       deleted.told = this.#trace.now;
+      // The other topics stay kept for undo, so their files are not removed.
+      if (round % 2 === 0) await this.#link.call({ call: 'undo', action: 'forget', id: undo });
       await new Promise((resolve) => setTimeout(resolve, 30));
     }
   }
