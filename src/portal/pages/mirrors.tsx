@@ -123,7 +123,7 @@ const Decision = (props: { name: string; label: string; action: string; body: ob
 function Actions({ name, state, problems }: MirrorStatus) {
   if (state === 'rehearsing')
     return (
-      <Decision name={name} label="End rehearsal" action="resume" body={{}}>
+      <Decision key="end" name={name} label="End rehearsal" action="resume" body={{}}>
         Everything that the rehearsal has written is deleted, and the topics follow the source again. Stop its clients
         first.
       </Decision>

@@ -27,6 +27,7 @@ needs('chromium').serial("the portal shows a mirror's lag and problems, rehearse
     await page.getByRole('button', { name, exact: true }).click();
     await page.getByRole('dialog').getByRole('textbox').fill('old');
     await page.getByRole('dialog').getByRole('button', { name }).click();
+    await page.getByRole('dialog').waitFor({ state: 'detached' });
   }
   await page.getByRole('button', { name: 'Rehearse' }).waitFor();
   await page
