@@ -4,7 +4,7 @@
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
-import { expiryWith } from '../../../src/core/log/partition/retention.ts';
+import { expiryWith, uploadedTo } from '../../../src/core/log/partition/retention.ts';
 import { eraseWithinMsOf } from '../../../src/model/erasure.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { isReadOnly } from '../../../src/model/mirror/link.ts';
@@ -52,7 +52,10 @@ export class HiddenRecords {
     const start = topic.hiddenBefore?.[identity.index] ?? 0;
     const isUndone = known?.shortened?.some(({ undo }) => !topic.shortened?.some((one) => one.undo === undo));
     const hasOtherRules = known !== topic && (isUndone || isReadOnly(topic.mirror));
-    log.hiddenTo = Math.max(hasOtherRules ? 0 : log.hiddenTo, start);
+    if (hasOtherRules) log.hiddenTo = 0;
+    // A log that has lost its files must continue after the start, whatever its archive has.
+    if (start > log.logEndOffset) log.hiddenTo = Math.max(log.hiddenTo, start);
+    else this.#hideTo(start);
 
     const mayKeep = topic.shortened !== undefined && eraseWithinMsOf(metadata, topic) === undefined;
     const shortenings = mayKeep ? shorteningsOf(metadata.documents, topic) : [];
@@ -92,7 +95,7 @@ export class HiddenRecords {
     if (!this.isKeeping || this.#topic === undefined || isReadOnly(this.#topic.mirror)) return;
     const { settings } = this.#topic;
     const inTier = log.remote?.expiredTo(settings) ?? 0;
-    log.hiddenTo = Math.max(log.hiddenTo, inTier, settings.keepUnconsumed ? 0 : this.expiredTo);
+    this.#hideTo(Math.max(inTier, settings.keepUnconsumed ? 0 : this.expiredTo));
   }
 
   /** Hides the whole segments below an offset that no consumer needs. A tier would still have those that have not expired. */
@@ -102,6 +105,12 @@ export class HiddenRecords {
     const last = log.segments.findLast(
       (segment) => segment.end <= to && (segment !== log.active || to <= this.expiredTo),
     );
-    log.hiddenTo = Math.max(log.hiddenTo, last?.end ?? 0);
+    this.#hideTo(last?.end ?? 0);
+  }
+
+  /** Like a deletion, this waits for the archive, so that a record is always found in one of the two. */
+  #hideTo(offset: number): void {
+    const { log } = this.#owner;
+    log.hiddenTo = Math.max(log.hiddenTo, log.settings.archive ? Math.min(offset, uploadedTo(log)) : offset);
   }
 }
