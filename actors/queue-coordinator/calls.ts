@@ -138,9 +138,16 @@ export class QueueCalls {
   }
 
   /** An unavailable partition leaves its queues' counts incomplete instead of failing the list. */
-  #list({ name, extension, brief, dropsDormant }: RequestOf<'listQueues'>, { commit, recheck }: Caller): void {
-    const { state } = this.#engine;
-    for (const part of dropsDormant ? state.named(name ?? '', true) : []) if (part.isDormant) this.#engine.delete(part);
+  #list({ name, extension, brief, dropsDormant }: RequestOf<'listQueues'>, caller: Caller): void {
+    const { state, keeper } = this.#engine;
+    const { recheck } = caller;
+    const dormant = dropsDormant ? [...state.named(name ?? '', true)].filter(({ isDormant }) => isDormant) : [];
+    const undo = dormant.length > 0 ? dropsDormant?.undo : undefined;
+    for (const part of dormant) {
+      if (undo !== undefined) keeper.keepAll(part, { undo, isWhole: true });
+      this.#engine.delete(part);
+    }
+    const commit = (reply: QueueReply | Fault): void => this.#commitKept(undo, caller, reply);
     const candidates = name !== undefined && extension === undefined ? state.named(name) : state.visible();
     const queues = [...candidates].filter(
       (queue) => queue.extension === extension && (name ?? queue.ref.name) === queue.ref.name,
@@ -438,13 +445,15 @@ export class QueueCalls {
     if (this.#awaitsEntry(queue, request, caller, 'queue delete')) return;
     if (undo !== undefined) {
       const progressIn = (topic: TopicId) => {
-        const offsets = engine.client.topics
-          .get(topic)
-          ?.partitions.map((log) => this.#router.routedTo(queue.id, log) ?? 0);
+        const offsets = (engine.client.topics.get(topic) ?? engine.client.metadata.storedTopic(topic))?.partitions.map(
+          (log) => this.#router.routedTo(queue.id, log) ?? 0,
+        );
         const binding = engine.state.following.bindings.get(queue.id)?.get(topic);
         return binding ? ([topic, offsets ?? [], binding] as const) : ([topic, offsets ?? []] as const);
       };
-      const topics = queue.window.backlog.indexed && { topics: bindings.map(progressIn) };
+      // Unlike the bindings, these include the topics that are kept for undo.
+      const followed = [...engine.state.followers].flatMap(([topic, all]) => (all.has(queue.id) ? topic : []));
+      const topics = queue.window.backlog.indexed && { topics: followed.map(progressIn) };
       engine.keeper.keepAll(queue, { undo, isWhole: true, ...topics });
     }
     for (const topic of bindings) this.#router.unfollow(queue.id, topic);

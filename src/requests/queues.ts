@@ -223,7 +223,7 @@ export type QueueRequest =
       readonly extension?: string;
       readonly brief?: true;
       /** Internal: the queue is being deleted, and so are its parts in topics that are kept for undo. */
-      readonly dropsDormant?: true;
+      readonly dropsDormant?: { readonly undo: string | undefined };
     }
   | { readonly call: 'queueCommand'; readonly extension: string; readonly scope: string; readonly command: unknown };
 

@@ -10,6 +10,7 @@ import { RECORD_OVERHEAD_BYTES } from '../../../src/core/delivery/index/entry.ts
 import { type ContentChange, endOfProgress, keepAll, keepOne, logsOf } from '../../../src/core/delivery/kept-queue.ts';
 import type { Kept, Queue } from '../../../src/core/delivery/queue.ts';
 import type { QueueRecord } from '../../../src/core/delivery/queue-state.ts';
+import { topicOfKept } from '../../../src/core/delivery/shelves.ts';
 import { FreeSpace } from '../../../src/core/log/free-space.ts';
 import type { Principal } from '../../../src/model/access.ts';
 import { fullAppRefusal } from '../../../src/model/app-storage.ts';
@@ -216,9 +217,11 @@ export class Keeper {
   #topicsOf(id: string): readonly TopicId[] {
     const { client, state } = this.#owner;
     const standing = this.#standingOf(id);
-    const of = ({ window, kept }: Queue): TopicId[] => [
+    const of = ({ ref, window, kept }: Queue): TopicId[] => [
+      ...('topic' in ref ? [ref.topic] : []),
       ...[...logsOf(window)].flatMap((log) => client.topics.ownerOf(log)?.topic.id ?? []),
       ...(kept?.topics?.map(([topic]) => topic) ?? []),
+      ...[...(window.shelves?.kept.byName.keys() ?? [])].map(topicOfKept),
     ];
     standing.topics ??= [...new Set([...(state.kept.get(id) ?? [])].flatMap(of))];
     return standing.topics;

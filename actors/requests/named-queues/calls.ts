@@ -253,7 +253,7 @@ function drop(context: RequestContext, name: string, undo: string | undefined, d
     () => ok(null),
     done,
     () =>
-      withParts(context, { name, dropsDormant: true }, done, (parts) => {
+      withParts(context, { name, dropsDormant: { undo } }, done, (parts) => {
         if (!existed && parts.length === 0) refuse(done, fault('UNKNOWN_QUEUE', `queue ${name} does not exist`));
         else
           askQueues(
@@ -276,7 +276,7 @@ function checkDrop(context: RequestContext, name: string, done: Done): void {
 
 function withParts(
   context: RequestContext,
-  query: { name: string; dropsDormant?: true },
+  query: { name: string; dropsDormant?: { undo: string | undefined } },
   done: Done,
   then: (parts: QueueRef[]) => void,
 ): void {

@@ -63,7 +63,8 @@ export function* keepAll(queue: Queue, { isWhole, end = 0 }: Kept): Generator<Co
   yield* slotChanges([...window.slots].filter(isKept).map(unleased));
   const isDropped = (shelf = ''): boolean =>
     isDeadShelf(shelf) ? queue.parkedOnShelves > 0 : isWhole === true || asideKindOf(shelf) !== 'delayed';
-  for (const index of window.indexes) if (isDropped(index.shelf)) yield* splices(index, 0);
+  for (const index of isWhole ? window.storedIndexes : window.indexes)
+    if (isDropped(index.shelf)) yield* splices(index, 0);
   if (backlog.indexed) yield { ends: backlog.lanes.map((lane) => lane.end) };
   else yield* rangeChanges(0, backlog.rangesUpTo(end));
 }
