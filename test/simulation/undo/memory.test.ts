@@ -1,0 +1,34 @@
+/** What is kept only for undo is given up before memory is full. */
+import test from 'ava';
+import { SimulatedCluster } from '../../../src/testing/simulation/cluster.ts';
+import { Run } from '../cluster/run.ts';
+import { Broker } from '../queues/broker.ts';
+
+test('a nearly full budget gives up the oldest entries, and no more once it has room', (t) => {
+  const cluster = new SimulatedCluster({ seed: 1, standalone: true, settings: { 'undo.keepMs': 3_600_000 } });
+  function* script() {
+    const client = cluster.client('operator');
+    const broker = new Broker(new Run(cluster));
+    const names = [...'abcdefgh'];
+    for (const name of names) {
+      yield* broker.publish(yield* broker.createTopic(name), 1);
+      yield* cluster.call(client, { call: 'deleteTopic', name });
+    }
+    function* kept() {
+      const { entries } = yield* cluster.call(client, { call: 'undo', action: 'list' });
+      return entries.map(({ subject }) => subject).reverse();
+    }
+    t.deepEqual(yield* kept(), names);
+    const [init] = cluster.nodes.flatMap(({ inits }) => inits);
+    const budget = init?.heap.budgets.queues ?? t.fail();
+    const bytes = 0.95 * budget.limit;
+    budget.note(bytes);
+    while ((yield* kept()).length === names.length) yield* cluster.sleep(100);
+    budget.note(-bytes);
+    yield* cluster.sleep(10_000);
+    t.deepEqual(yield* kept(), names.slice(2));
+    t.is(budget.refusals, 0);
+  }
+  cluster.runUntil(cluster.spawn(script()), 120_000, 'the script');
+  t.deepEqual(cluster.violations, []);
+});
