@@ -287,6 +287,10 @@ export class QueueCalls {
   #awaitsEntry(queue: Queue, request: SingleQueueRequest, caller: Caller, action: string): boolean {
     const { keeper } = this.#engine;
     const { undo: id, ...final } = request as SingleQueueRequest & { readonly undo?: string };
+    if (id !== undefined && keeper.isUndone(id)) {
+      caller.respond(fault('INVALID_REQUEST', `this command was undone as ${id} while it was under way`));
+      return true;
+    }
     const isOpen = id === undefined || keeper.isOpen(id, queue);
     if (isOpen === false) this.#locate(final as SingleQueueRequest, caller);
     else if (isOpen === undefined)

@@ -47,6 +47,7 @@ interface Standing {
   /** This node's metadata has had the entry, so its absence is not a lag. */
   wasSeen: boolean;
   isReported: boolean;
+  isUndone?: true;
   /** The callbacks of the report in flight, and of the next one. */
   reports: (() => void)[][];
 }
@@ -80,6 +81,15 @@ export class Keeper {
   isOpen(id: string, { ref }: Pick<Queue, 'ref'>): boolean | undefined {
     const state = this.#standings.get(id)?.opened.get(ref.name);
     return typeof state === 'boolean' ? state : undefined;
+  }
+
+  /** A command that has timed out may still be under way when it is undone. The rest of it would not be kept. */
+  noteUndone(id: string): void {
+    this.#standingOf(id).isUndone = true;
+  }
+
+  isUndone(id: string): boolean {
+    return this.#standings.get(id)?.isUndone === true;
   }
 
   /** Stores the entry of a native queue. It calls back with a fault if the action must be tried again later. */

@@ -40,6 +40,7 @@ export class Returns {
       const refusal = this.#refusalOf(kept, command);
       if (refusal !== null) return refusal;
     }
+    if (!command.validateOnly) this.#engine.keeper.noteUndone(command.undo);
     const total = { returned: 0, repeated: 0, skipped: 0 };
     for (const kept of all) {
       const counts = kept.window.backlog.indexed ? this.#returnIndexed(kept, command) : this.#returnPart(kept, command);

@@ -16,6 +16,7 @@ import {
   newUndoId,
   type OffsetsUndo,
   undoEntries,
+  undoEntry,
 } from '../../../src/model/undo.ts';
 import type { Reply, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
@@ -127,7 +128,10 @@ function* changeUndoably(context: RequestContext, request: GroupRequest, change:
   const faults = reply.ok ? faultsIn(reply.value) : [reply.fault];
   // After a timeout or a failover, the change may have been made.
   const isRefused = faults.every((one) => one?.retryable === false || one?.code === 'GROUP_NOT_EMPTY');
-  if (isRefused && created !== undefined) yield* changeEntries(context, { action: 'forget', ids: [created] });
+  if (isRefused && created !== undefined) yield* changeEntries(context, { action: 'forget', ids: [created.id] });
+  // An undo of a command that was slow may have used the entry up before the change.
+  else if (created !== undefined && undoEntry(context.metadata.documents, created.id) === undefined)
+    yield* changeEntries(context, { action: 'keep', entry: created });
   const principal = context.principal?.();
   if (request.call === 'commitOffsets' && principal !== undefined && previous.length > 0)
     context.security.audit(principal, {
@@ -144,12 +148,12 @@ function* changeUndoably(context: RequestContext, request: GroupRequest, change:
 
 /**
  * Stores the positions that a change will replace. If the entry cannot be stored, the change goes ahead without one.
- * @returns those positions, or none for a routine change, and the id of the entry if this call has created it.
+ * @returns those positions, or none for a routine change, and the entry if this call has created it.
  */
 export function* keepOffsets(
   context: RequestContext,
   { group, needs, places, id: given }: OffsetsChange,
-): Task<Result<{ readonly previous: readonly Position[]; readonly created?: string }>> {
+): Task<Result<{ readonly previous: readonly Position[]; readonly created?: OffsetsUndo }>> {
   const isKept = keepMsOf(context) > 0;
   if (!isKept && !context.security.audits) return ok({ previous: [] });
   const committed = yield* ask(context, { call: 'committed', group });
@@ -184,7 +188,7 @@ export function* keepOffsets(
   };
   const stored = yield* changeEntries(context, { action: 'keep', entry });
   if (!stored.ok && !mayProceedUnkept(stored.fault)) return stored;
-  return ok({ previous, ...(stored.ok && { created: entry.id }) });
+  return ok({ previous, ...(stored.ok && { created: entry }) });
 }
 
 function pack(positions: readonly Position[], withMetadata: boolean): OffsetsUndo['offsets'] {

@@ -135,7 +135,8 @@ function* apply(context: RequestContext, entry: QueueUndo, validateOnly: boolean
     }
   if (!validateOnly) {
     const defined = definition === undefined ? ok(null) : yield* define(context, definition);
-    const finished = defined.ok ? yield* changeEntries(context, { action: 'forget', ids: [id] }) : defined;
+    const shares = Object.keys(entry.shares).length;
+    const finished = defined.ok ? yield* changeEntries(context, { action: 'finish', id, shares }) : defined;
     if (!finished.ok) return finished;
   }
   const isWhole = amqp === undefined && /delete|reset/.test(entry.action);

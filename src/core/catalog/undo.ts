@@ -32,6 +32,8 @@ export type UndoStep =
       readonly coordinator: number;
       readonly share: QueueShare;
     }
+  /** Deletes the entry of a queue's undo that has asked this many coordinators. It fails if another has joined since. */
+  | { readonly action: 'finish'; readonly id: string; readonly shares: number }
   /** Gives entries up, and ignores unknown ids. Only `force` removes one that is being applied. */
   | { readonly action: 'forget'; readonly ids: readonly string[]; readonly force?: boolean };
 
@@ -40,6 +42,12 @@ export function decideUndoStep(catalog: Catalog, step: UndoStep): Result<Catalog
   if (step.action === 'forget') {
     const ids = step.ids.filter((id) => step.force || !undoEntry(documents, id)?.isApplying);
     return ok(giveUp(catalog, ids));
+  }
+  if (step.action === 'finish') {
+    const entry = undoEntry(documents, step.id);
+    return entry?.kind === 'queue' && Object.keys(entry.shares).length > step.shares
+      ? failed('UNAVAILABLE', 'the command was still under way; repeat the undo')
+      : ok(giveUp(catalog, [step.id]));
   }
   if (step.action === 'share') return decideShare(catalog, step);
   const isStored = undoEntry(documents, step.entry.id) !== undefined;

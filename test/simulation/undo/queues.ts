@@ -96,6 +96,15 @@ class Operator {
       if (!isSettled && recreate !== undefined) yield* recreate();
     }
   }
+
+  /** A node that lags may have hidden an earlier entry, whose undo would now be a mistake. Returns 1 if it has undone one. */
+  *undoLatest(): Task<number> {
+    const id = `${this.#subject}${this.#mistakes}`;
+    for (let count = 0; ; count = 1) {
+      if ((yield* this.call({ call: 'undo', action: 'list', id })).entries.length === 0) return count;
+      yield* this.attempt({ call: 'undo', action: 'apply', id });
+    }
+  }
 }
 
 class Subject {
@@ -246,7 +255,7 @@ function* group(broker: Broker, topic: Topic): Task {
     yield* run.cluster.sleep(isMade ? 0 : 35_000, isMade ? 1_000 : 35_001);
     // A node's list of entries may lag.
     for (let left = 20; ; left--, yield* run.cluster.sleep(1_000)) {
-      run.mark(MARKS.group, yield* operator.settleAll('apply'));
+      run.mark(MARKS.group, yield* operator.undoLatest());
       const [part] = (yield* operator.call({ call: 'committed', group: name, places: [place] })).parts;
       if (operator.wasFull || part?.offset === offset) break;
       if (left === 0) return run.cluster.violate(`the group is at ${part?.offset} instead of ${offset}`);
