@@ -245,6 +245,9 @@ export const OFFSETS_KIND: UndoKind<OffsetsUndo> = {
     if (offsets.length > 0) requests.push({ call: 'commitOffsets', group, member: '', generation: -1, offsets });
     if (places.length > 0 && described.ok) requests.push({ call: 'dropOffsets', group, places });
     for (const request of requests) {
+      // A repeat may have overtaken this attempt, and the group may have moved on since.
+      if (undoEntry(context.metadata.documents, entry.id) === undefined)
+        return failed('UNKNOWN_UNDO', `${entry.id} was undone or given up meanwhile`);
       const reply = yield* ask(context, request);
       const fault = reply.ok ? faultsIn(reply.value).find(Boolean) : reply.fault;
       if (fault?.code === 'UNKNOWN_MEMBER') return failed('GROUP_NOT_EMPTY', `group ${group} has members`);
