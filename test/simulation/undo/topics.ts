@@ -12,6 +12,7 @@ import type { ClusterWorkload } from '../cluster/workload.ts';
 import { Broker, textOf } from '../queues/broker.ts';
 
 const FIRST = id<PartitionIndex>(0);
+const RESUBSCRIBE_MS = 250;
 const DELAY_MS_MAX = 15_000;
 
 /** One topic from its creation to the checks. */
@@ -119,7 +120,10 @@ class Story {
 
   /** The queue goes on with its other topic. */
   *#checkHidden(): Task {
-    const shown = (yield* this.#broker.messagesOf(this.#indexed)).filter(({ topic }) => topic === this.#topic.id);
+    const isOwn = ({ topic }: { topic: number }): boolean => topic === this.#topic.id;
+    // A coordinator whose metadata cache has crashed hears of any deletion only when it has subscribed again.
+    if ((yield* this.#broker.messagesOf(this.#indexed)).some(isOwn)) yield* this.#run.cluster.sleep(RESUBSCRIBE_MS);
+    const shown = (yield* this.#broker.messagesOf(this.#indexed)).filter(isOwn);
     this.#run.check(shown.length === 0, `${this.#indexed.name} shows ${shown.length} messages of a deleted topic`);
     yield* this.#consume(this.#indexed, this.#acked.indexed);
     this.#run.mark('topics: hidden');
