@@ -2,7 +2,7 @@
 
 import { showQuantity } from '../../model/units.ts';
 import type { AlertRule, Measure } from '../../services/admin/alerts/rules.ts';
-import type { FiringAlert, ListedAlert } from '../../services/admin/routes/alerts.ts';
+import type { ListedAlert } from '../../services/admin/routes/alerts.ts';
 import { path, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Card, Empty, Page, Tabs } from '../components/layout.tsx';
@@ -133,7 +133,7 @@ const RULES: readonly Column<Rule>[] = [
 ];
 
 /** An event's text has the form `RULE STATE: SUBJECT has VALUE UNIT (threshold N)`, with the value of that time. */
-function detailsOf({ text, subject, valueNow }: ListedAlert & Partial<FiringAlert>): string {
+function detailsOf({ text, subject, valueNow }: ListedAlert): string {
   const details = text.slice(text.indexOf(':') + 2);
   const [, value, rest] = /^ has (\S+) (.*)$/s.exec(details.slice(subject.length)) ?? [];
   if (value === undefined || !details.startsWith(subject)) return details;
@@ -150,7 +150,7 @@ const EVENTS: readonly Column<ListedAlert>[] = [
 ];
 
 export function AlertsPage({ tab }: { tab: string }) {
-  const firing = useApi<{ items: FiringAlert[] }>('/alerts?limit=500&measured=true').data?.items;
+  const firing = useApi<{ items: ListedAlert[] }>('/alerts?limit=500&measured=true').data?.items;
   return (
     <Page
       title="Alerts"

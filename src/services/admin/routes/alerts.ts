@@ -34,10 +34,11 @@ export function checkRuleName(name: string): void {
 }
 
 /** The measure tells what kind of thing the subject is. It is null if the rule has been deleted. */
-export type ListedAlert = AlertEvent & { readonly measure: Measure | null };
-
-/** `value` and `text` are from when the alert fired. `valueNow` is null if it cannot be measured, or was not asked for. */
-export type FiringAlert = ListedAlert & { readonly valueNow: number | null };
+export type ListedAlert = AlertEvent & {
+  readonly measure: Measure | null;
+  /** `value` and `text` are from when the alert fired. `valueNow` is null if it cannot be measured, or was not asked for. */
+  readonly valueNow?: number | null;
+};
 
 export function alertRoutes(api: Api): void {
   const { alerts, sampler } = api.core;
@@ -58,7 +59,7 @@ export function alertRoutes(api: Api): void {
       const measures = new Set(firing.map(({ measure }) => measure));
       const readings = new Map([...measures].map((one) => [one, one && snapshot && MEASURES[one]?.read(snapshot)]));
       const items = firing.map(
-        (alert): FiringAlert => ({
+        (alert): ListedAlert => ({
           ...alert,
           valueNow: readings.get(alert.measure)?.values.get(alert.subject) ?? null,
         }),
