@@ -134,6 +134,6 @@ export const topicResponse = struct<{ readonly topic: Topic }>({ topic });
 export const topicName = name('topic');
 export const groupName = name('group');
 /** An existing group. One that Kafka's clients have created may have any printable name. */
-export const anyGroupName = text(1, CLIENT_ID_CHARS_MAX);
+export const anyGroupName = text(1, CLIENT_ID_CHARS_MAX, 'INVALID_NAME');
 /** `{}`, for calls without fields. */
 export const nothing = struct<Record<never, never>>({});

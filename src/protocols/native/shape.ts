@@ -131,13 +131,13 @@ export const flag: Shape<boolean> = {
 };
 
 /** Well-formed text without control characters, safe for logs and terminals. */
-export function text(charsMin: number, charsMax: number): Shape<string> {
+export function text(charsMin: number, charsMax: number, code?: FaultCode): Shape<string> {
   const read = (value: unknown, context: ValidationContext): string | undefined => {
-    if (typeof value !== 'string') return context.refuse('not a string');
+    if (typeof value !== 'string') return context.refuse('not a string', code);
     if (value.length < charsMin || value.length > charsMax)
-      return context.refuse(`must be ${charsMin} to ${charsMax} characters long, got ${value.length}`);
+      return context.refuse(`must be ${charsMin} to ${charsMax} characters long, got ${value.length}`, code);
     if (hasControls(value) || !value.isWellFormed())
-      return context.refuse('has control characters or is not well-formed');
+      return context.refuse('has control characters or is not well-formed', code);
     return value;
   };
   return { read };

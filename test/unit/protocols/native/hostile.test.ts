@@ -209,18 +209,23 @@ const nameFields: readonly (readonly [string, number, (name: string) => unknown]
   ['heartbeat.group', 11, (group) => ({ ...heartbeat, group })],
   ['heartbeat.topics', 11, (name) => ({ ...heartbeat, topics: [name] })],
   ['commit.group', 12, (group) => ({ ...commit, group })],
+];
+/** These also reach the groups of Kafka's clients, which may have any printable name. */
+const anyGroupFields: typeof nameFields = [
   ['committed.group', 13, (group) => ({ group })],
   ['describeGroup.group', 15, (group) => ({ group })],
   ['resetGroup.group', 16, (group) => ({ group, places: [], dryRun: false })],
   ['deleteGroup.group', 17, (group) => ({ group })],
 ];
 
-for (const [field, kind, fields] of nameFields) {
+for (const [field, kind, fields] of [...nameFields, ...anyGroupFields]) {
+  const printable = ['.', '..', '../x', 'a/b', 'a b', 'ä'];
+  const [refused, accepted] = anyGroupFields.some(([one]) => one === field) ? [[], printable] : [printable, []];
   test(`${field}: invalid names are rejected, and Object.prototype keys are accepted`, (t) => {
     const take = (name: string): SessionAction => action(establishedSession(), frame(kind, encode(fields(name))));
-    for (const bad of ['', '.', '..', '../x', 'a/b', 'a\0b', '\0', 'a b', 'ä', 'x'.repeat(10_000), '\ud800'])
+    for (const bad of ['', 'a\0b', '\0', 'x'.repeat(10_000), '\ud800', ...refused])
       t.like(faultOf(take(bad)), { code: 'INVALID_NAME', ends: false }, JSON.stringify(bad.slice(0, 20)));
-    for (const ordinary of ['__proto__', 'constructor', 'toString', 'hasOwnProperty', 'CON', '-', '_'])
+    for (const ordinary of ['__proto__', 'constructor', 'toString', 'hasOwnProperty', 'CON', '-', '_', ...accepted])
       t.is(take(ordinary).type, 'ask', ordinary);
   });
 }
