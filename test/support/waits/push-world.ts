@@ -195,7 +195,11 @@ export class PushWorld {
       const lengths = new Set<number>();
       this.finish(
         (function* () {
-          for (const queue of queues) lengths.add((yield* broker.call({ call: 'deleteQueue', queue })).count);
+          for (const queue of queues) {
+            // A deletion whose reply is lost in a failover cannot be repeated, so a read waits for the coordinator first.
+            yield* broker.call({ call: 'peekQueue', queue, from: 0, messagesMax: 1 });
+            lengths.add((yield* broker.call({ call: 'deleteQueue', queue })).count);
+          }
         })(),
       );
       deepStrictEqual([...lengths], [length]);
