@@ -39,6 +39,8 @@ const FORBIDDEN = [
   '$(reboot)',
 ];
 
+const FORBIDDEN_TO_KAFKA = ['', 'a\0b', 'a\nb', 'x'.repeat(10_000), '\ud800'];
+
 /** Builds the request fields of each call that takes a topic name. */
 const withTopic: Readonly<Partial<Record<NativeCallName, (name: unknown) => Fields>>> = {
   createTopic: (name) => ({ name, settings: {} }),
@@ -51,6 +53,9 @@ const withTopic: Readonly<Partial<Record<NativeCallName, (name: unknown) => Fiel
 const withGroup: Readonly<Partial<Record<NativeCallName, (name: unknown) => Fields>>> = {
   heartbeat: (group) => ({ group, member: 'm', epoch: 0, topics: [], waitMs: 0 }),
   commit: (group) => ({ group, member: '', epoch: -1, offsets: [] }),
+};
+/** These also reach the groups of Kafka's clients, which may have any printable name. */
+const withAnyGroup: typeof withGroup = {
   committed: (group) => ({ group }),
   describeGroup: (group) => ({ group }),
   resetGroup: (group) => ({ group, places: [], dryRun: false }),
@@ -61,9 +66,9 @@ test.serial(
   'invalid names are rejected in every call',
   attacks(target, SMALL, async (t, { port }) => {
     const client = await RawClient.greeted(port);
-    for (const table of [withTopic, withGroup]) {
+    for (const table of [withTopic, withGroup, withAnyGroup]) {
       for (const [call, fieldsOf] of Object.entries(table)) {
-        for (const name of FORBIDDEN) {
+        for (const name of table === withAnyGroup ? FORBIDDEN_TO_KAFKA : FORBIDDEN) {
           const response = await client.request(call as NativeCallName, fieldsOf(name));
           t.is(codeOf(response), 'INVALID_NAME', `${call} of ${JSON.stringify(name).slice(0, 40)}`);
         }

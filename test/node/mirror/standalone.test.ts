@@ -210,7 +210,11 @@ test("a promotion waits while members here keep their group's offsets from being
   const promoted = own.mirrors.promote('held', { timeoutMs: 60_000, onProgress: (doing) => progress.push(doing) });
   await until('the wait', () => progress.some((doing) => /"held": it has members here/.test(doing)));
   await Promise.all([member.close(), running]);
-  t.deepEqual((await promoted).notes, []);
+  // Other tests reset groups at the same source, and a mirror of all groups names those resets.
+  t.deepEqual(
+    (await promoted).notes.filter((note) => !note.startsWith('what the source could still undo')),
+    [],
+  );
   const offsets = await withWire(own.kafkaPort, (wire) =>
     wire.request(offsetFetch, 7, { groupId: 'held', topics: null }),
   );
