@@ -60,7 +60,7 @@ export interface Consumed {
 const CONNECTOR_PREFIX = namesOfConnector('').plugin;
 const TOPIC_PREFIX = 'plugin.';
 /** A wildcard leaves out the topics of components, which would feed a consumer its own output. */
-const COMPONENT_TOPIC = /^plugin\.[\w-]+\.(dlq|repartition|(retry|state|inbox)(\..+)?)$/;
+const COMPONENT_TOPIC = /^plugin\.[\w-]+\.(dlq|repartition|control|(retry|state|inbox)(\..+)?)$/;
 
 export const groupOfPlugin = (plugin: string): string => TOPIC_PREFIX + plugin;
 
@@ -71,10 +71,10 @@ export function declare(kind: ComponentKind, plugin: string, consumed?: Consumed
   const common = { kind, name, group, deadLetterTopic: consumed?.deadLetterTopic ?? deadLetterTopicOf(group) };
   if (consumed === undefined) return { ...common, reads: [], state: [], inputs: [], outputs: [] };
   const retry = retryTopicOf(group);
-  const { inbox, reply, repartition, state } = actorTopicsOf(plugin);
+  const { inbox, reply, repartition, state, control } = actorTopicsOf(plugin);
   const reads = [...new Set(consumed.patterns)];
   if (kind === 'actors')
-    return { ...common, reads, state: [state, repartition], inputs: [inbox, retry], outputs: [reply] };
+    return { ...common, reads, state: [state, repartition], inputs: [inbox, retry, control], outputs: [reply] };
   const stores = consumed.hasStore || kind === 'connector' ? [state, `${state}.*`] : [];
   return { ...common, reads, state: stores, inputs: [retry, `${retry}.*`], outputs: [] };
 }

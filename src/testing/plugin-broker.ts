@@ -10,6 +10,7 @@ import type { Address, Message } from '../../runtime/actor.ts';
 import { ReceivedMessage } from '../client/received-message.ts';
 import { admit } from '../core/delivery/admission.ts';
 import { type Fault, fault, ok } from '../model/faults.ts';
+import { FEATURE_LEVEL } from '../model/features.ts';
 import { id, type Offset, type PartitionId, type TopicId } from '../model/ids.ts';
 import { isInbox } from '../model/keyed-actors.ts';
 import type { NewMessage, PublishOutcome } from '../model/message.ts';
@@ -35,6 +36,7 @@ export class MemoryBroker {
   readonly published: ReceivedMessage[] = [];
   /** Those that the plugin has committed. */
   readonly offsets = new Map<PartitionId, Offset>();
+  featureLevel = FEATURE_LEVEL;
   readonly #partitions: number;
   readonly #now: () => number;
   readonly #topics = new Map<string, Topic>();
@@ -136,6 +138,8 @@ export class MemoryBroker {
         return { type: 'pluginResult', result: ok(node) };
       case 'leads':
         return { type: 'pluginResult', result: ok(true) };
+      case 'featureLevel':
+        return { type: 'pluginResult', result: ok(this.featureLevel) };
       case 'clusterId':
         return { type: 'pluginResult', result: ok('test') };
       case 'liveNodes':

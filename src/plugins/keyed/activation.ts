@@ -80,7 +80,7 @@ export class Activation {
     this.#scope = scope;
     this.key = key;
     this.stored = stored;
-    this.before = decodeActor(stored);
+    this.before = { ...decodeActor(stored) };
     this.record = this.before;
     const { retry } = this.before;
     this.#queue = retry?.messages.map(queuedOf) ?? [];
@@ -101,7 +101,7 @@ export class Activation {
     const place = { topic: topics.repartition, partition: -1, offset: -1, timestamp: clock.now() };
     const message = new ReceivedMessage({ ...place, key: Buffer.from(this.key), value: null, headers: [] });
     this.add({ message, id: this.record.alarm, arrivedAt: now });
-    this.before.alarm = 0;
+    Object.assign(this.before, { alarm: 0 });
   }
 
   /** Handles the messages that need not wait. Synchronous handlers cost no promise. */
@@ -118,7 +118,7 @@ export class Activation {
   repeated(): Activation {
     const again = new Activation(this.#scope, this.key, this.stored);
     for (const queued of this.#queue.slice(again.#queue.length)) again.add(queued);
-    again.before.alarm = this.before.alarm;
+    Object.assign(again.before, { alarm: this.before.alarm });
     again.#checksOutputs = true;
     return again;
   }

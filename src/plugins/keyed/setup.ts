@@ -73,6 +73,7 @@ export class Setup {
     const settings = { ...STATE_SETTINGS, batchBytesMax: STATE_BATCH_BYTES };
     const state = await broker.ensureTopic(topics.state, partitions, settings, { [STORE_SOURCE]: topics.repartition });
     await broker.ensureTopic(topics.reply, 1, SHORT_LIVED);
+    await broker.ensureTopic(topics.control, 1, { ...SHORT_LIVED, timestamps: 'append', batchBytesMax: MIB });
     // Each partition of the inbox costs transactions of its own, and an operator can add more at any time.
     const inbox =
       existing.find((topic) => topic?.name === topics.inbox) ??

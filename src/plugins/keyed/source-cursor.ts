@@ -137,7 +137,7 @@ export class SourceCursor implements Cursor {
       throw new RangeError('its dead letter was truncated');
     // Of the dead letters that name this topic, only alarms have no offset.
     if (topic === topics.repartition && offset >= 0) throw new TypeError(`only the plugin may write to ${topic}`);
-    if (behavior.from?.key !== undefined && topic !== topics.inbox && topic !== topics.repartition) {
+    if (behavior.from?.key !== undefined && ![topics.inbox, topics.control, topics.repartition].includes(topic)) {
       const chosen = behavior.from.key(message);
       if (chosen === null) return null;
       if (!isActorKey(chosen)) expect(false, 'the result of from.key', chosen, `${ACTOR_KEY_HELP}, or null`);

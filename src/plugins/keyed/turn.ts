@@ -77,7 +77,7 @@ export class Turn implements Self {
   }
 
   get alarmAt(): number | null {
-    return alarmTimeOf(this.#alarm, this.#time.steppedMs);
+    return this.#alarm === 0 ? null : alarmTimeOf(this.#alarm, this.#time.steppedMs);
   }
 
   get options(): unknown {

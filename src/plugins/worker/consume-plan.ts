@@ -61,9 +61,9 @@ export function declarationOf(plugin: AnyPlugin, isConnector: boolean): Declarat
 }
 
 function actorPlanOf(name: string, actors: NonNullable<AnyPlugin['actors']>): ConsumePlan {
-  const { inbox, repartition } = actorTopicsOf(name);
+  const { inbox, repartition, control } = actorTopicsOf(name);
   const { from, retry = true } = actors;
-  const reading = { topics: [...listOf(from?.topics), inbox, repartition], from: from?.start ?? 'begin' };
+  const reading = { topics: [...listOf(from?.topics), inbox, control, repartition], from: from?.start ?? 'begin' };
   return { ...consumePlanOf(name, { ...actors, ...reading, retry, store: true, handle: () => undefined }), actors };
 }
 
