@@ -64,28 +64,28 @@ export type { FindOptions } from './fetch/find.ts';
 export type { BatchOptions, WorkerCloseOptions } from './handlers.ts';
 export type { Interceptor, SendOutcome } from './interceptors.ts';
 export { type JobScheduleOptions, Jobs, type WorkOptions } from './jobs/jobs.ts';
-export {
-  type Job,
-  type JobData,
-  type JobEvent,
-  type JobEventName,
-  type JobEvents,
-  type JobHandlers,
-  type JobInfo,
-  type JobName,
-  type JobOptions,
-  type JobResult,
-  type JobResultOptions,
-  type JobState,
-  type JobsOptions,
-  type JobTypes,
-  type KeepJobs,
-  type NewJob,
-  type RunningJob,
-  UnrecoverableError,
-  type UntypedJobs,
-  type WorkerListeners,
+export type {
+  Job,
+  JobData,
+  JobEvent,
+  JobEventName,
+  JobEvents,
+  JobHandlers,
+  JobInfo,
+  JobName,
+  JobOptions,
+  JobResult,
+  JobResultOptions,
+  JobState,
+  JobsOptions,
+  JobTypes,
+  KeepJobs,
+  NewJob,
+  RunningJob,
+  UntypedJobs,
+  WorkerListeners,
 } from './jobs/types.ts';
+export { UnrecoverableError } from './jobs/unrecoverable.ts';
 export type { Deduplication, Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export type { MirrorAdmin, MirrorCallOptions } from './mirrors.ts';
 export { parseServer } from './network/address.ts';

@@ -13,7 +13,7 @@ export const REPLY_REFUSED = 'reply-refused';
 
 /** The value of a record of the state topic that remembers a request. */
 export interface KeptReply {
-  /** In Unix ms. */
+  /** In the partition's steady time. */
   readonly until: number;
   /** Of the request's value. */
   readonly checksum: number;

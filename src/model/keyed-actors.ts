@@ -98,10 +98,13 @@ export interface ActorFailure {
 /** JSON.stringify writes no line breaks, so a record can be split here without parsing its state. */
 const MARK = '\n,';
 
-export function encodeActor({ alarm, version, state, retry, extra }: ActorRecord): string {
-  if (retry === undefined && extra === undefined) return `[${alarm},${version},${state}]`;
-  const rest = extra === undefined ? '{}' : JSON.stringify(extra);
-  if (rest !== '{}') return `[${alarm},${version},${state}${MARK}${JSON.stringify(retry ?? null)},${rest}]`;
+export const needsNewFormat = ({ extra }: ActorRecord): boolean =>
+  extra !== undefined && (extra.alarms ?? extra.held ?? extra.changes ?? extra.failure) !== undefined;
+
+export function encodeActor(record: ActorRecord): string {
+  const { alarm, version, state, retry, extra } = record;
+  if (needsNewFormat(record))
+    return `[${alarm},${version},${state}${MARK}${JSON.stringify(retry ?? null)},${JSON.stringify(extra)}]`;
   return `[${alarm},${version},${state}${retry === undefined ? '' : MARK + JSON.stringify(retry)}]`;
 }
 

@@ -7,9 +7,21 @@ import type { Credentials, Identity, Origin } from '../model/access.ts';
 import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
 import type { Backoff } from '../model/queue.ts';
 import type { Layout } from '../model/values/layout.ts';
-import type { KeyedActor, KeyedBehavior } from './keyed/api.ts';
+import type { AlarmOptions, KeyedActor, KeyedBehavior } from './keyed/api.ts';
 
-export type { Backoff, BrokerEvent, KeyedActor, KeyedBehavior, OutgoingMessage, ReceivedMessage, RecordOrigin, Sent };
+export { UnrecoverableError } from '../client/jobs/unrecoverable.ts';
+export type { ActorAlarm } from '../model/keyed-actors.ts';
+export type {
+  AlarmOptions,
+  Backoff,
+  BrokerEvent,
+  KeyedActor,
+  KeyedBehavior,
+  OutgoingMessage,
+  ReceivedMessage,
+  RecordOrigin,
+  Sent,
+};
 
 type Awaitable<T> = T | Promise<T>;
 
@@ -415,7 +427,7 @@ export interface ActorsDefinition<State, Options = UntypedOptions>
 }
 
 /**
- * Makes a plugin that has a durable actor for each key, with its own state and one alarm.
+ * Makes a plugin that has a durable actor for each key, with its own state and alarms.
  * @example
  * export default defineActors({
  *   name: 'counters',

@@ -9,6 +9,7 @@ import type { PluginGatewayRequest } from '../../actors/plugins/contract.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
 import { ReceivedMessage } from '../client/received-message.ts';
 import { admit } from '../core/delivery/admission.ts';
+import { writeInt64 } from '../model/bytes.ts';
 import { type Fault, fault, ok } from '../model/faults.ts';
 import { FEATURE_LEVEL } from '../model/features.ts';
 import { id, type Offset, type PartitionId, type TopicId } from '../model/ids.ts';
@@ -18,7 +19,7 @@ import type { MetadataDocument } from '../model/metadata/documents.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../model/topic.ts';
 import type { Ask } from '../plugins/broker.ts';
 import type { ActorAddress } from '../plugins/index.ts';
-import { toBuffer } from '../plugins/worker/records.ts';
+import { buildBatch, runsOf, toBuffer } from '../plugins/worker/records.ts';
 import type { CommittedRequest } from '../requests/groups.ts';
 
 /** The only request to a group's coordinator: that for its committed offsets. */
@@ -30,6 +31,8 @@ type Request =
   | MetadataRequest
   | PartitionRequest
   | PluginGatewayRequest;
+
+const READ_MESSAGES_MAX = 1_000;
 
 export class MemoryBroker {
   readonly sent: { readonly to: ActorAddress; readonly message: unknown }[] = [];
@@ -128,6 +131,8 @@ export class MemoryBroker {
       }
       case 'writeDocuments':
         return this.#write(request);
+      case 'read':
+        return { type: 'records', ...this.#read(id(Number(actor.split('/')[1])), request) };
       case 'confirm':
       case 'find':
         return {
@@ -153,6 +158,13 @@ export class MemoryBroker {
       default:
         throw new Error(`testPlugin has no answer to ${request.type}`);
     }
+  }
+
+  #read(partition: PartitionId, { offset, bytesMax }: Extract<PartitionRequest, { type: 'read' }>): object {
+    const [run = []] = runsOf(this.log(partition).slice(offset, offset + READ_MESSAGES_MAX), bytesMax);
+    const bytes = buildBatch(run, { producerId: id(0), producerEpoch: id(0), baseSequence: 0 });
+    writeInt64(bytes, 0, offset);
+    return { bytes, next: offset + run.length };
   }
 
   #write({ namespace, writes }: Extract<CatalogRequest, { type: 'writeDocuments' }>): object {

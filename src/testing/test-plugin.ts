@@ -6,9 +6,16 @@ import { CallboardError } from '../client/errors.ts';
 import type { OutgoingMessage } from '../client/message.ts';
 import type { ReceivedMessage } from '../client/received-message.ts';
 import { ANONYMOUS } from '../model/access.ts';
+import { REQUEST_ID } from '../model/actor-requests.ts';
 import { BATCH_HEADER_BYTES } from '../model/batch.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../model/ids.ts';
-import { type ActorSnapshot, actorTopicsOf, PARTITION_KEY, snapshotOf } from '../model/keyed-actors.ts';
+import {
+  type ActorAlarm,
+  type ActorSnapshot,
+  actorTopicsOf,
+  PARTITION_KEY,
+  snapshotOf,
+} from '../model/keyed-actors.ts';
 import { MIB } from '../model/limits.ts';
 import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
 import { PROPERTY, REPLY_ERROR } from '../model/properties.ts';
@@ -52,13 +59,16 @@ export interface Interception {
 export interface TestedActor<State = unknown> {
   /** A copy of its committed state. Undefined if it has none. */
   readonly state: State | undefined;
-  /** When its alarm is due, on the manual clock. Null if none is set. */
+  /** When its alarm without a name is due, on the manual clock. Null if it is not set. */
   readonly alarmAt: number | null;
+  /** All its alarms, the earliest first. */
+  readonly alarms: readonly ActorAlarm[];
   /** Set while a failed message or alarm waits for the clock to advance. */
   readonly retry: ActorSnapshot['retry'];
-  send(value?: unknown): Promise<void>;
+  readonly lastFailure: ActorSnapshot['lastFailure'];
+  send(value?: unknown, options?: { readonly requestId?: string }): Promise<void>;
   /** Resolves with the reply. Rejects with RESPONDER_FAILED if the handler fails, without waiting for the retries. */
-  ask(value?: unknown): Promise<ReceivedMessage>;
+  ask(value?: unknown, options?: { readonly requestId?: string }): Promise<ReceivedMessage>;
 }
 
 const NODE = id<NodeId>(1);
@@ -188,8 +198,10 @@ export class TestedPlugin<Inbox = never> {
       const store = [...this.#stores.values()].find((values) => values.has(key));
       return store && snapshotOf(key, store.get(key) as string, store.get(PARTITION_KEY));
     };
-    const send = async (value: unknown, headers = {}) =>
-      this.consume({ topic: inbox, key, value: payloadOf(value, 'value'), headers });
+    const send = async (value: unknown, requestId: string | undefined, others = {}) => {
+      const headers = { ...others, ...(requestId !== undefined && { [REQUEST_ID]: requestId }) };
+      await this.consume({ topic: inbox, key, value: payloadOf(value, 'value'), headers });
+    };
     return {
       get state() {
         return read()?.version ? read()?.state : undefined;
@@ -197,13 +209,20 @@ export class TestedPlugin<Inbox = never> {
       get alarmAt() {
         return read()?.alarmAt ?? null;
       },
+      get alarms() {
+        const { alarms, alarmAt = null } = read() ?? {};
+        return alarms ?? (alarmAt === null ? [] : [{ name: '', at: alarmAt }]);
+      },
+      get lastFailure() {
+        return read()?.lastFailure;
+      },
       get retry() {
         return read()?.retry;
       },
-      send: (value) => send(value),
-      ask: async (value) => {
+      send: (value, options) => send(value, options?.requestId),
+      ask: async (value, options) => {
         const asked = String(++this.#asks);
-        await send(value, { [PROPERTY.replyTo]: reply, [PROPERTY.correlationId]: asked });
+        await send(value, options?.requestId, { [PROPERTY.replyTo]: reply, [PROPERTY.correlationId]: asked });
         const answer = this.#broker.published.findLast(
           (one) => one.topic === reply && one.header(PROPERTY.correlationId) === asked,
         );
@@ -388,7 +407,19 @@ export class TestedPlugin<Inbox = never> {
     do {
       await setImmediate();
       if (this.#isDown) await this.#start();
-    } while (this.#plugin.actor.isBusy || (await this.#deliver()) || (await this.#wake()));
+    } while (
+      this.#plugin.actor.isBusy ||
+      (await this.#deliver()) ||
+      (await this.#wake()) ||
+      (await this.#awaitHandler())
+    );
+  }
+
+  /** Waits until a handler of keyed actors ends. Returns false if none is running. */
+  async #awaitHandler(): Promise<boolean> {
+    const results = [...this.#cursors.values()].flatMap(({ cursor }) => cursor.nextResult ?? []);
+    if (results.length > 0) await Promise.race([...results, this.#crashed]);
+    return results.length > 0 || [...this.#cursors.values()].some(({ cursor }) => cursor.dueInMs === 0);
   }
 
   /** Runs the due alarms of one partition. If there are none, it returns false, and makes the clock stop at the next ones. */

@@ -19,7 +19,8 @@ import type { Reporter } from '../reporter.ts';
 import { isInstance, thrownMessage, thrownStack } from '../thrown.ts';
 import { ignore } from '../wait.ts';
 import { toJson, validBackoff } from './record.ts';
-import { type JobEvent, type RunningJob, UnrecoverableError, type WorkerListeners } from './types.ts';
+import type { JobEvent, RunningJob, WorkerListeners } from './types.ts';
+import { isUnrecoverable, UnrecoverableError } from './unrecoverable.ts';
 
 /** With the longest error, these stay below REPORT_BYTES_MAX. They count JSON. */
 const RESULT_BYTES_MAX = 64 * KIB;
@@ -32,15 +33,6 @@ const REPORT_DELAY_MS = 250;
 const REPORT_BYTES_PER_MS = 4;
 
 const jsonBytes = (text: string): number => Buffer.byteLength(JSON.stringify(text)) + 1;
-
-/** By name, so that the classes of both module formats, and BullMQ's, count. */
-export function isUnrecoverable(error: unknown): boolean {
-  try {
-    return Object(error).name === 'UnrecoverableError';
-  } catch {
-    return false;
-  }
-}
 
 /** A producer of another protocol learns of its mistake only if the job fails. */
 function checkHeaders(message: QueueMessage): void {

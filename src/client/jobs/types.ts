@@ -178,8 +178,3 @@ export type JobHandlers<Types> = {
     job: RunningJob<JobData<Types[Name]>, Name>,
   ) => JobResult<Types[Name]> | Promise<JobResult<Types[Name]>>;
 };
-
-/** Thrown by a handler, it fails the job without further attempts. */
-export class UnrecoverableError extends Error {
-  override readonly name = 'UnrecoverableError';
-}

@@ -7,9 +7,10 @@ import { abortMessage, abortReasonOf } from '../handlers.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { WorkerHooks } from '../queue/queue-consumer.ts';
 import { announce, isAnnounced, isNew, placeOf, type QueueMessage } from '../queue/queue-message.ts';
-import { Attempt, cancellationOf, factsOf, isUnrecoverable, wasRetryRefused, whyLost } from './attempt.ts';
+import { Attempt, cancellationOf, factsOf, wasRetryRefused, whyLost } from './attempt.ts';
 import { RUN_MS_MAX } from './record.ts';
 import type { RunningJob, WorkerListeners } from './types.ts';
+import { isUnrecoverable } from './unrecoverable.ts';
 import { JobWatch } from './watch.ts';
 
 export type AnyHandler = (job: RunningJob) => unknown;

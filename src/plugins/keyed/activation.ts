@@ -1,47 +1,98 @@
 /**
- * One actor during one batch. It handles its messages in order. After a failure, the failed message and those behind it wait
- * in the actor's own record, so the partition's other actors go on.
+ * One actor while it is in memory. It runs one handler at a time, on the result of the previous one, whether or not that
+ * is committed yet. A failed commit ends all activations of the partition.
+ *
+ * What has happened since the last commit is its {@link Work}. A commit stores that work, and everything that is not
+ * finished as waiting, including the message whose handler is running. So no commit has to wait for a handler.
+ *
+ * The order of an actor's steps is: operators' changes, then alarms whose earlier messages are finished, then messages.
+ * After a failure, only changes pass the failed message.
  */
+import { crc32c } from '../../client/checksum.ts';
+import { isUnrecoverable } from '../../client/jobs/unrecoverable.ts';
 import { errorText } from '../../client/queue/content.ts';
-import { ReceivedMessage } from '../../client/received-message.ts';
-import { type ActorRecord, decodeActor, encodeActor } from '../../model/keyed-actors.ts';
+import type { ReceivedMessage } from '../../client/received-message.ts';
+import {
+  type ActorChange,
+  type ActorChanged,
+  CHANGE_VALID_MS,
+  type KeptReply,
+  REQUEST_ID,
+  REQUEST_ID_CHARS_MAX,
+  replyKeyOf,
+} from '../../model/actor-requests.ts';
+import { type ActorRecord, decodeActor, STATE_BYTES_MAX } from '../../model/keyed-actors.ts';
 import { KIB } from '../../model/limits.ts';
-import { contentBytes } from '../../model/message.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
 import { quoteShort } from '../../model/text.ts';
-import type { Progress } from '../worker/progress.ts';
 import type { Draft } from '../worker/publisher.ts';
 import type { Stall } from '../worker-protocol.ts';
+import { ALARM_REPEATS, afterFiring, alarmMessage, alarmNameOf, type DueLimits, firstDue } from './alarm-set.ts';
+import { applyChange } from './changes.ts';
 import type { CrashFinder } from './crash-finder.ts';
 import { type Queued, queuedOf, storedOf } from './envelope.ts';
+import { bytesOf, Mailbox, MESSAGE_OVERHEAD_BYTES } from './mailbox.ts';
 import { awaitsReply, type Failure, type Outputs, type Reply } from './outputs.ts';
-import type { PartitionClock } from './partition-clock.ts';
-import type { KeyedTools } from './tools.ts';
-import { Turn } from './turn.ts';
+import { Turn, type TurnScope } from './turn.ts';
 
-const WAITING_BYTES_MAX = 256 * KIB;
-const MESSAGE_OVERHEAD_BYTES = 256;
-const HEADER_OVERHEAD_BYTES = 16;
+/** Without {@link RecordFormat}, all waiting messages are copied. Beyond this size, they are then handled without pauses. */
+const ALL_COPIES_BYTES_MAX = 256 * KIB;
+const CHANGES_BYTES_MAX = 2 * STATE_BYTES_MAX + 64 * KIB;
+const NO_BYTES = new Uint8Array(0);
 
-/** What the actors of one batch share. */
-export interface BatchScope {
-  readonly tools: KeyedTools;
-  readonly time: PartitionClock;
-  readonly outputs: Outputs;
+/** An actor's due alarms fire once it has finished its messages before the offset. */
+export interface AlarmRelease extends DueLimits {
+  readonly offset: number;
+}
+
+/** What the activations of one partition share. */
+export interface ActivationScope extends TurnScope {
   /** Set while the cause of a crash is being searched. */
   readonly search: { readonly finder: CrashFinder; readonly stall: Stall } | undefined;
-  readonly progress?: Progress | undefined;
-  /** Whether the batch should be committed before more work starts. */
-  readonly isFull: boolean;
-  /** Counts bytes towards the size of the batch. */
+  /** By key. An entry outlasts the activation while the actor waits for a retry. */
+  readonly releases: Map<string, AlarmRelease>;
+  readonly replies: { readonly until: number };
+  committed(key: string): string | undefined;
+  newOutputs(): Outputs;
+  /** Counts bytes towards the size of the next commit. */
   charge(bytes: number): void;
 }
 
-const bytesOf = ({ message }: Queued): number =>
-  MESSAGE_OVERHEAD_BYTES + HEADER_OVERHEAD_BYTES * message.headers.length + contentBytes(message);
+/** The failures of the first waiting message. */
+interface Attempts {
+  readonly count: number;
+  readonly error: string;
+  /** In steady time. */
+  readonly nextAt: number;
+}
+
+export interface Work {
+  /** The actor before the work. */
+  readonly record: ActorRecord;
+  readonly attempts: Attempts | undefined;
+  readonly copies: number;
+  readonly finished: Queued[];
+  /** If a topic refuses one of these, the work is undone. */
+  readonly outgoing: (Draft | Reply)[];
+  /** Replies that no handler has made. One that is refused is dropped. */
+  notices?: Reply[];
+  failures?: Failure[];
+  release?: AlarmRelease;
+  fired?: Queued[];
+  changes?: Queued[];
+  /** By their keys in the store. */
+  replies?: Map<string, string>;
+}
+
+export type Status = 'running' | 'ready' | 'needsRead' | 'resting';
 
 const isPromise = (value: unknown): value is PromiseLike<unknown> =>
   typeof (value as PromiseLike<unknown> | undefined)?.then === 'function';
+
+const requestIdOf = (message: ReceivedMessage): string | undefined =>
+  message.headers.length === 0 ? undefined : message.header(REQUEST_ID) || undefined;
+
+const checksumOf = ({ value }: ReceivedMessage): number => crc32c(value ?? NO_BYTES, 0);
 
 /** A late handler cannot be cancelled, but its turn is abandoned, so nothing that it does is stored. */
 function within(deadlineMs: number, result: unknown): Promise<unknown> {
@@ -58,119 +109,232 @@ function within(deadlineMs: number, result: unknown): Promise<unknown> {
 
 export class Activation {
   readonly key: string;
-  /** The committed record, and its text. */
-  readonly before: ActorRecord;
-  readonly stored: string | undefined;
-  readonly outgoing: (Draft | Reply)[] = [];
-  readonly failures: Failure[] = [];
-  record: ActorRecord;
-  readonly #scope: BatchScope;
-  /** The stored messages and then those of this batch. Those before `#next` are finished. */
-  readonly #queue: Queued[];
-  #next = 0;
-  #waitingBytes = 0;
-  #attempts: number;
-  #error: string;
-  /** In steady time, or 0 if the actor does not wait. */
-  #retryAt: number;
-  #checksOutputs = false;
-  #running: Promise<void> | undefined;
+  readonly mailbox: Mailbox;
+  /** The record of the last commit. */
+  stored: ActorRecord;
+  work: Work | undefined;
+  readonly #scope: ActivationScope;
+  /** Its `retry`, `extra.held` and `extra.changes` are outdated; {@link toStore} derives them. */
+  #record: ActorRecord;
+  #attempts: Attempts | undefined;
+  #changes: Queued[] | undefined;
+  /** The work of the commit that is under way. */
+  #committing: Work | undefined;
+  #isRunning = false;
+  /** Counts the calls of {@link undo}. The result of a handler that has run across one is dropped. */
+  #undos = 0;
+  #followsDeadLetter = false;
 
-  constructor(scope: BatchScope, key: string, stored: string | undefined) {
+  constructor(scope: ActivationScope, key: string, text: string | undefined) {
+    const record = decodeActor(text);
+    const { retry } = record;
     this.#scope = scope;
     this.key = key;
-    this.stored = stored;
-    this.before = { ...decodeActor(stored) };
-    this.record = this.before;
-    const { retry } = this.before;
-    this.#queue = retry?.messages.map(queuedOf) ?? [];
-    for (const queued of this.#queue) this.#waitingBytes += bytesOf(queued);
-    this.#attempts = retry?.attempts ?? 0;
-    this.#error = retry?.error ?? '';
-    this.#retryAt = retry?.at ?? 0;
+    this.stored = record;
+    this.#record = record;
+    this.mailbox = new Mailbox(record);
+    if (retry?.attempts && this.mailbox.length > 0)
+      this.#attempts = { count: retry.attempts, error: retry.error, nextAt: retry.at };
+    this.#changes = record.extra?.changes?.map(queuedOf);
   }
 
-  add(queued: Queued): void {
-    this.#queue.push(queued);
-    this.#waitingBytes += bytesOf(queued);
+  get status(): Status {
+    if (this.#isRunning) return 'running';
+    if (this.#changes?.length) return 'ready';
+    const { time, releases } = this.#scope;
+    if (this.#attempts !== undefined && this.#attempts.nextAt > time.steadyNow() && !this.isTooLarge) return 'resting';
+    if (this.mailbox.head !== undefined) return 'ready';
+    if (this.mailbox.unread > 0) return 'needsRead';
+    return releases.size > 0 && releases.has(this.key) ? 'ready' : 'resting';
   }
 
-  /** Replaces the alarm by a message, which is retried like any other. It must be the actor's first work in the batch. */
-  addAlarm(now: number): void {
-    const { topics, clock } = this.#scope.tools;
-    const place = { topic: topics.repartition, partition: -1, offset: -1, timestamp: clock.now() };
-    const message = new ReceivedMessage({ ...place, key: Buffer.from(this.key), value: null, headers: [] });
-    this.add({ message, id: this.record.alarm, arrivedAt: now });
-    Object.assign(this.before, { alarm: 0 });
+  /** Whether it must handle messages before it can be stored. */
+  get isTooLarge(): boolean {
+    return !this.#scope.format.isAvailable && this.mailbox.bytes > ALL_COPIES_BYTES_MAX;
   }
 
-  /** Handles the messages that need not wait. Synchronous handlers cost no promise. */
-  run(): Promise<void> | undefined {
-    while (this.#running === undefined && this.#mayContinue())
-      this.#running = this.#attempt(this.#queue[this.#next] as Queued)?.then(() => {
-        this.#running = undefined;
-        return this.run();
-      });
-    return this.#running;
+  /** Returns the reason if the change is refused. */
+  addChange(change: Queued): string | undefined {
+    if (this.#scope.tools.clock.now() - change.message.timestamp > CHANGE_VALID_MS)
+      return `the change has not reached the actor within ${CHANGE_VALID_MS / 1_000} s`;
+    const changes = [...(this.#changes ?? []), change];
+    if (changes.reduce((sum, one) => sum + bytesOf(one), 0) > CHANGES_BYTES_MAX)
+      return 'the change is too large, or too many changes wait for the handler that is running';
+    this.#changes = changes;
+    return undefined;
   }
 
-  /** Starts again from the committed record, and checks the outputs of each turn, to find the one whose output is refused. */
-  repeated(): Activation {
-    const again = new Activation(this.#scope, this.key, this.stored);
-    for (const queued of this.#queue.slice(again.#queue.length)) again.add(queued);
-    Object.assign(again.before, { alarm: this.before.alarm });
-    again.#checksOutputs = true;
-    return again;
+  /** Gives up unread messages that the log no longer has. */
+  dropUnread(): void {
+    this.mailbox.unread = 0;
+    if (this.mailbox.length === 0) this.#attempts = undefined;
   }
 
-  /** Returns the text to store, or null to delete the actor. */
-  finish(): string | null {
-    if (this.#next < this.#queue.length) {
-      const messages = this.#queue.slice(this.#next).map(storedOf);
-      const at = this.#retryAt || this.#scope.time.steadyNow();
-      this.record = { ...this.record, retry: { at, attempts: this.#attempts, error: this.#error, messages } };
-    } else if (this.record.retry !== undefined) this.record = { ...this.record, retry: undefined };
-    return this.record.version === 0 && this.record.retry === undefined ? null : encodeActor(this.record);
+  /** Takes the next step of an activation that is `ready`. Synchronous handlers cost no promise. */
+  step(): Promise<void> | undefined {
+    const change = this.#changes?.shift();
+    if (change !== undefined) return void this.#change(change);
+    if (this.#scope.releases.size > 0) this.#fireAlarm();
+    const queued = this.mailbox.head;
+    const running = queued && this.#attempt(queued);
+    this.#isRunning = running !== undefined;
+    return running?.finally(() => {
+      this.#isRunning = false;
+    });
   }
 
-  #mayContinue(): boolean {
-    if (this.#next === this.#queue.length) return false;
-    if (this.#waitingBytes > WAITING_BYTES_MAX) return true;
-    if (this.#retryAt !== 0) return this.#retryAt <= this.#scope.time.steadyNow() && !this.#hasFailed;
-    // A long queue of slow messages takes turns with the partition's other actors.
-    return this.before.retry === undefined || !this.#scope.isFull;
+  /** Hands the work over to a commit. */
+  takeWork(): Work | undefined {
+    [this.#committing, this.work] = [this.work, undefined];
+    return this.#committing;
   }
 
-  /** Whether the first waiting message has already failed in this batch. */
-  get #hasFailed(): boolean {
-    return this.#attempts > (this.#next === 0 ? (this.before.retry?.attempts ?? 0) : 0);
+  committed(): void {
+    this.#committing = undefined;
+  }
+
+  /** Returns the record to commit with the work that was just taken. Its version is 0 and it has no `retry` if there is none. */
+  toStore(copyBytesMax: number): ActorRecord {
+    const record = this.#record;
+    const hasChanges = Boolean(this.#changes?.length);
+    const waits = this.mailbox.length > 0 || hasChanges;
+    if (!waits && record.retry === undefined) return record;
+    const { copies, held } = this.mailbox.store(copyBytesMax, this.#attempts !== undefined);
+    const { count = 0, error = '', nextAt } = this.#attempts ?? {};
+    const at = (!hasChanges && nextAt) || this.#scope.time.steadyNow();
+    return {
+      ...record,
+      retry: waits ? { at, attempts: count, error, messages: copies.map(storedOf) } : undefined,
+      extra: { ...record.extra, held, changes: hasChanges ? this.#changes?.map(storedOf) : undefined },
+    };
+  }
+
+  /**
+   * Goes back to before the work that was taken, because a topic has refused a part of it. From then on, the outputs of
+   * each handler are checked, to find the one that fails.
+   */
+  undo(): void {
+    const first = this.#committing as Work;
+    const both = this.work === undefined ? [first] : [first, this.work];
+    const all = (name: 'finished' | 'fired' | 'changes'): Queued[] => both.flatMap((work) => work[name] ?? []);
+    this.mailbox.restore(all('finished'), all('fired'), first.copies);
+    this.#changes = [...all('changes'), ...(this.#changes ?? [])];
+    const release = first.release ?? this.work?.release;
+    if (release !== undefined) this.#scope.releases.set(this.key, release);
+    [this.#record, this.#attempts] = [first.record, first.attempts];
+    [this.#committing, this.work] = [undefined, undefined];
+    this.#undos++;
+  }
+
+  /** Call it before the actor changes. */
+  #begin(): Work {
+    this.work ??= {
+      record: this.#record,
+      attempts: this.#attempts,
+      copies: this.mailbox.copies,
+      finished: [],
+      outgoing: [],
+    };
+    return this.work;
+  }
+
+  #notify(request: ReceivedMessage, reply: Omit<Reply, 'request' | 'key'>): void {
+    if (!awaitsReply(this.#scope.tools, request)) return;
+    const work = this.#begin();
+    work.notices ??= [];
+    work.notices.push({ request, key: this.key, ...reply });
+    this.#scope.charge(MESSAGE_OVERHEAD_BYTES + (reply.value?.length ?? 0));
+  }
+
+  #change(queued: Queued): void {
+    const { tools } = this.#scope;
+    const work = this.#begin();
+    work.changes = [...(work.changes ?? []), queued];
+    try {
+      const change = queued.message.json() as ActorChange;
+      const existed = this.#record.version > 0;
+      this.#record = { ...applyChange(this.#scope, this.key, this.#record, change), retry: this.#record.retry };
+      const retried = this.#attempts && this.mailbox.head && alarmNameOf(tools, this.mailbox.head.message);
+      const cleared = change.op === 'set' && change.alarm ? (change.alarm.name ?? '') : undefined;
+      if (retried !== undefined && (change.op === 'delete' || retried === cleared)) this.#pass();
+      if (change.op !== 'migrate') this.#attempts = undefined;
+      const changed: ActorChanged = { existed, waiting: this.mailbox.length };
+      this.#notify(queued.message, { value: Buffer.from(JSON.stringify(changed)) });
+    } catch (error) {
+      this.#notify(queued.message, { value: null, error: errorText(error), isRefused: true });
+    }
+  }
+
+  /** Puts a due alarm at the head of the mailbox, if its earlier messages are finished. */
+  #fireAlarm(): void {
+    const { tools, time, releases } = this.#scope;
+    const release = releases.get(this.key);
+    const { head } = this.mailbox;
+    if (release === undefined || this.#attempts !== undefined) return;
+    if (head !== undefined && (head.id < release.offset || alarmNameOf(tools, head.message) !== undefined)) return;
+    const work = this.#begin();
+    work.release ??= release;
+    const alarm = firstDue(this.#record, release);
+    if (alarm !== undefined) {
+      const fired = { message: alarmMessage(tools, this.key, alarm), id: alarm[1], arrivedAt: time.steadyNow() };
+      this.#record = afterFiring(this.#record, alarm, time);
+      this.mailbox.addAlarm(fired);
+      work.fired ??= [];
+      work.fired.push(fired);
+    }
+    if (firstDue(this.#record, release) === undefined) releases.delete(this.key);
   }
 
   #attempt(queued: Queued): Promise<void> | undefined {
     const { search } = this.#scope;
+    const undos = this.#undos;
+    const requestId = requestIdOf(queued.message);
+    if (requestId !== undefined && this.#answersFromMemory(queued.message, requestId)) return undefined;
     if (search === undefined) return this.#call(queued);
     const suspect = `${queued.id} ${this.key}`;
     const crash = search.finder.verdictOn(search.stall, suspect);
     if (crash === undefined)
-      return search.finder.alone(search.stall, suspect, () => this.#call(queued)) as Promise<void>;
+      return search.finder.alone(search.stall, suspect, () => (undos === this.#undos ? this.#call(queued) : undefined));
     this.#failed(queued, `the handler ended the plugin's process: ${crash}`, true);
     // The dead letter is committed at once, before another message can end the process.
     this.#scope.charge(Number.POSITIVE_INFINITY);
     return undefined;
   }
 
+  /** Finishes a message whose request id is known, or is invalid. */
+  #answersFromMemory(message: ReceivedMessage, requestId: string): boolean {
+    const { format } = this.#scope;
+    if (requestId.length > REQUEST_ID_CHARS_MAX || !format.isAvailable) {
+      const tooLong = `a request id can have up to ${REQUEST_ID_CHARS_MAX} characters`;
+      this.#refuse(message, format.isAvailable ? tooLong : format.refusal);
+      return true;
+    }
+    const key = replyKeyOf(this.key, requestId);
+    const text = this.work?.replies?.get(key) ?? this.#committing?.replies?.get(key) ?? this.#scope.committed(key);
+    if (text === undefined) return false;
+    const { checksum, value, error }: KeptReply = JSON.parse(text);
+    if (checksum !== checksumOf(message)) {
+      this.#refuse(message, `the request id ${quoteShort(requestId)} was used with another value`);
+      return true;
+    }
+    const bytes = value === null ? null : Buffer.from(value, 'base64');
+    this.#notify(message, { value: bytes, error, isRefused: error !== undefined, isRepeated: true });
+    this.#pass();
+    return true;
+  }
+
   #call(queued: Queued): Promise<void> | undefined {
-    const { tools, time } = this.#scope;
-    const { behavior, topics } = tools;
-    const isAlarm = queued.message.topic === topics.repartition;
+    const { tools } = this.#scope;
+    const { behavior } = tools;
+    const alarm = alarmNameOf(tools, queued.message);
     let turn: Turn | undefined;
     try {
-      if (isAlarm && behavior.alarm === undefined)
+      if (alarm !== undefined && behavior.alarm === undefined)
         throw new TypeError('an alarm is due, but there is no alarm handler');
-      turn = new Turn(tools, time, this.key, this.record, isAlarm);
-      const result = isAlarm ? behavior.alarm?.(turn) : behavior.receive(queued.message, turn);
-      if (this.#checksOutputs || isPromise(result)) return this.#await(queued, turn, result);
-      this.#succeeded(queued, turn.finish(), this.#outgoingOf(queued, turn));
+      turn = new Turn(this.#scope, this.key, this.#record, alarm !== undefined, (this.#attempts?.count ?? 0) + 1);
+      const result = alarm === undefined ? behavior.receive(queued.message, turn) : behavior.alarm?.(turn, alarm);
+      if (this.#undos > 0 || isPromise(result)) return this.#await(queued, turn, result);
+      this.#succeeded(queued, turn, turn.finish(), this.#outgoingOf(queued, turn));
     } catch (error) {
       turn?.abandon();
       this.#failed(queued, error);
@@ -179,61 +343,118 @@ export class Activation {
   }
 
   async #await(queued: Queued, turn: Turn, result: unknown): Promise<void> {
-    const { tools, outputs } = this.#scope;
+    const undos = this.#undos;
     let record: ActorRecord;
+    let outgoing: (Draft | Reply)[];
     try {
-      await within(tools.deadlineMs, result);
-      this.#scope.progress?.renew();
+      await within(this.#scope.tools.deadlineMs, result);
       record = turn.finish();
+      outgoing = this.#outgoingOf(queued, turn);
     } catch (error) {
       turn.abandon();
-      return this.#failed(queued, error);
+      if (undos === this.#undos) this.#failed(queued, error);
+      return;
     }
-    const outgoing = this.#outgoingOf(queued, turn);
-    for (const output of this.#checksOutputs ? await outputs.prepare(outgoing) : [])
+    const checked = undos > 0 ? await this.#scope.newOutputs().prepare(outgoing) : [];
+    if (undos !== this.#undos) return;
+    for (const output of checked)
       if (output !== null && 'code' in output) return this.#failed(queued, `cannot publish: ${output.message}`);
-    this.#succeeded(queued, record, outgoing);
+    this.#succeeded(queued, turn, record, outgoing);
   }
 
   #outgoingOf({ message }: Queued, { drafts, replied }: Turn): (Draft | Reply)[] {
     if (replied === undefined && !awaitsReply(this.#scope.tools, message)) return drafts;
+    if (replied && replied.length > STATE_BYTES_MAX && requestIdOf(message) !== undefined)
+      throw new RangeError(`the reply has ${replied.length} bytes; with a request id the limit is ${STATE_BYTES_MAX}`);
     return [...drafts, { request: message, key: this.key, value: replied ?? null }];
   }
 
-  #succeeded(queued: Queued, record: ActorRecord, outgoing: readonly (Draft | Reply)[]): void {
-    this.#scope.charge(record.state.length - this.record.state.length);
-    this.record = record;
-    for (const message of outgoing) {
-      this.outgoing.push(message);
-      this.#scope.charge(MESSAGE_OVERHEAD_BYTES + (message.value?.length ?? 0));
+  #succeeded({ message }: Queued, { replied }: Turn, record: ActorRecord, outgoing: readonly (Draft | Reply)[]): void {
+    const work = this.#begin();
+    this.#scope.charge(record.state.length - this.#record.state.length);
+    this.#record = record;
+    for (const output of outgoing) {
+      work.outgoing.push(output);
+      this.#scope.charge(MESSAGE_OVERHEAD_BYTES + (output.value?.length ?? 0));
     }
-    this.#pass(queued);
+    this.#keepReply(message, replied ?? null);
+    this.#pass();
   }
 
-  #failed(queued: Queued, error: unknown, isFinal = false): void {
-    const { plan, api, failures, topics } = this.#scope.tools;
-    const { message, arrivedAt } = queued;
-    api.count('consume_failures');
-    failures.report(
-      message.topic === topics.repartition ? 'alarm' : 'receive',
-      error,
-      `for the key ${quoteShort(this.key)}`,
-    );
-    this.#error = errorText(error);
-    if (++this.#attempts >= plan.deliveriesMax || isFinal) {
-      this.failures.push({ message, key: this.key, error: this.#error, attempts: this.#attempts });
-      this.#pass(queued);
+  #keepReply(message: ReceivedMessage, value: Buffer | null, error?: string): void {
+    const requestId = requestIdOf(message);
+    if (requestId === undefined) return;
+    const { until } = this.#scope.replies;
+    const kept: KeptReply = { until, checksum: checksumOf(message), value: value?.toString('base64') ?? null, error };
+    const [work, text] = [this.#begin(), JSON.stringify(kept)];
+    work.replies ??= new Map();
+    work.replies.set(replyKeyOf(this.key, requestId), text);
+    this.#scope.charge(MESSAGE_OVERHEAD_BYTES + text.length);
+  }
+
+  #failed(queued: Queued, thrown: unknown, isLast = false): void {
+    const { tools } = this.#scope;
+    const { message } = queued;
+    const error = errorText(thrown);
+    const isFinal = isUnrecoverable(thrown);
+    if (isFinal && awaitsReply(tools, message)) {
+      this.#keepReply(message, null, error);
+      this.#refuse(message, error);
       return;
     }
-    // Pauses count from the message's arrival, so a steady stream of bad messages does not fall ever further behind.
-    const from = this.#attempts === 1 ? arrivedAt : this.#retryAt;
-    this.#retryAt = Math.max(1, from + retryDelayMs(plan.backoff, this.#attempts, 0));
+    tools.api.count('consume_failures');
+    const handler = alarmNameOf(tools, message) === undefined ? 'receive' : 'alarm';
+    tools.failures.report(handler, thrown, `for the key ${quoteShort(this.key)}`);
+    const count = (this.#attempts?.count ?? 0) + 1;
+    if (count >= tools.plan.deliveriesMax || isLast || isFinal) this.#giveUp(message, error, count, isFinal);
+    else this.#pause(queued, error, count);
   }
 
-  #pass(queued: Queued): void {
-    this.#next++;
-    this.#waitingBytes -= bytesOf(queued);
-    this.#attempts = 0;
-    this.#retryAt = 0;
+  /**
+   * Behind a dead letter, the time that a message has already waited counts towards its pauses. Otherwise a steady stream
+   * of bad messages would fall ever further behind.
+   */
+  #pause({ arrivedAt }: Queued, error: string, count: number): void {
+    const { tools, time } = this.#scope;
+    const from = this.#followsDeadLetter ? (this.#attempts?.nextAt ?? arrivedAt) : time.steadyNow();
+    this.#begin();
+    this.#attempts = { count, error, nextAt: Math.max(1, from + retryDelayMs(tools.plan.backoff, count, 0)) };
+  }
+
+  /** Tells the caller. A message without one becomes a dead letter, so that it is not lost unseen. */
+  #refuse(message: ReceivedMessage, error: string): void {
+    const { tools } = this.#scope;
+    if (awaitsReply(tools, message)) {
+      tools.api.count('requests_refused');
+      this.#notify(message, { value: null, error, isRefused: true });
+      this.#pass();
+    } else this.#giveUp(message, error, 1, true);
+  }
+
+  #giveUp(message: ReceivedMessage, error: string, attempts: number, isRefused: boolean): void {
+    const { tools, format } = this.#scope;
+    const work = this.#begin();
+    const alarm = alarmNameOf(tools, message);
+    // The next tick of a repeating alarm does the same work, and a long outage would leave a dead letter for each tick.
+    if (alarm === undefined || !message.header(ALARM_REPEATS)) {
+      work.failures ??= [];
+      work.failures.push({ message, key: this.key, error, attempts, isRefused });
+    }
+    if (format.isAvailable && this.#record.version > 0) {
+      const failure = { at: tools.clock.now(), error, attempts, ...(alarm !== undefined && { alarm }) };
+      this.#record = { ...this.#record, extra: { ...this.#record.extra, failure } };
+    }
+    this.#pass();
+    this.#followsDeadLetter = !isRefused;
+  }
+
+  /** Finishes the first message. */
+  #pass(): void {
+    const work = this.#begin();
+    const queued = this.mailbox.shift();
+    work.finished.push(queued);
+    this.#scope.charge(bytesOf(queued) - MESSAGE_OVERHEAD_BYTES);
+    this.#attempts = undefined;
+    this.#followsDeadLetter = false;
   }
 }

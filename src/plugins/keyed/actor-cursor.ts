@@ -1,27 +1,51 @@
-/** Runs the actors of one partition of the repartition topic. Batches of messages and of alarms take turns, each in a transaction. */
+/**
+ * Runs the actors of one partition of the repartition topic. Rounds of messages and of alarms take turns, and each ends in a
+ * transaction with whatever has finished by then.
+ *
+ * {@link offset} is where reading continues. Every message before it is finished, or waits in its actor's record. The
+ * group's offset is the same, unless messages are held by position: then it is that of the first of them.
+ */
+import { setImmediate } from 'node:timers/promises';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset } from '../../model/ids.ts';
-import { PARTITION_KEY, type PartitionRecord } from '../../model/keyed-actors.ts';
+import {
+  type ActorRecord,
+  decodeActor,
+  encodeActor,
+  holdsActor,
+  needsNewFormat,
+  PARTITION_KEY,
+  type PartitionRecord,
+} from '../../model/keyed-actors.ts';
 import type { Stalls } from '../worker/consumer.ts';
 import type { Ledger } from '../worker/ledger.ts';
 import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';
 import type { StoreChanges, StoredValues } from '../worker/store.ts';
 import type { Cursor } from '../worker/tailer.ts';
+import type { ActivationScope } from './activation.ts';
 import { Alarms } from './alarms.ts';
-import { Batch } from './batch.ts';
 import type { CrashFinder } from './crash-finder.ts';
+import { unseal } from './envelope.ts';
+import { HeldReader } from './held-reader.ts';
+import { HotKeys } from './hot-keys.ts';
+import { KeptReplies } from './kept-replies.ts';
 import { type ActorMemory, actorBytes } from './memory.ts';
-import { Outputs } from './outputs.ts';
+import { type Failure, Outputs, type Reply } from './outputs.ts';
 import { PartitionClock } from './partition-clock.ts';
+import { RecordFormat } from './record-format.ts';
+import { type Harvest, ROUND_MS, Scheduler } from './scheduler.ts';
 import { newerVersion } from './setup.ts';
 import type { KeyedTools } from './tools.ts';
 import type { Watermark } from './watermark.ts';
 
 /** Alarms within the shorter time share a transaction. The longer one bounds how late a step of the clock is noticed. */
 const IDLE_MS = { min: 40, max: 1_000 };
+/** The time that older messages get in a round that also has new ones, whose replies wait for its commit. */
+const BACKLOG_MS = 20;
 const SEARCHED_OFFSETS_MIN = 100;
+const LOADED_PER_TURN = 20_000;
 
 export interface PartitionServices {
   readonly stalls: Stalls;
@@ -30,6 +54,9 @@ export interface PartitionServices {
   readonly watermark: Watermark;
   committed(): void;
 }
+
+const textOf = (record: ActorRecord): string | null =>
+  record.version === 0 && record.retry === undefined ? null : encodeActor(record);
 
 export class ActorCursor implements Cursor {
   offset: Offset;
@@ -41,138 +68,322 @@ export class ActorCursor implements Cursor {
   readonly #ledger: Ledger;
   readonly #store: StoredValues;
   readonly #time: PartitionClock;
+  readonly #scope: { -readonly [Name in keyof ActivationScope]: ActivationScope[Name] };
+  readonly #scheduler: Scheduler;
   readonly #alarms: Alarms;
-  #storedStepsMs: number;
+  readonly #replies: KeptReplies;
+  readonly #hotKeys = new HotKeys();
+  /** By key, the offset of the first message that the actor holds by position. */
+  readonly #heldFrom = new Map<string, number>();
+  readonly #openedAt = performance.now();
+  /** As last committed. */
+  #record: Omit<PartitionRecord, 'at'>;
+  #committedOffset: Offset;
+  /** The records that no actor has taken. */
+  #failures: Failure[] = [];
+  #notices: Reply[] = [];
+  /** Since when a commit has been put off, in the hope that a handler finishes. */
+  #putOffAt: number | undefined;
+  /** Withdraws the announcement that handlers are running. */
+  #withdraw: (() => void) | undefined;
   #isLoaded = false;
+  #isIntact = true;
   #hasMoreAlarms = false;
-  #lastBatchOffsets = 0;
+  #lastReadOffsets = 0;
 
   /** @throws if newer code has written to the partition. */
   constructor(tools: KeyedTools, services: PartitionServices, partition: LedPartition, ledger: Ledger) {
+    const store = ledger.store as StoredValues;
+    const text = store.get(PARTITION_KEY);
+    const stored: PartitionRecord | undefined = text === undefined ? undefined : JSON.parse(text);
+    if (stored !== undefined && stored.version > tools.version) throw newerVersion(stored.version, tools.version);
+    const time = new PartitionClock(tools.clock, stored);
     this.#tools = tools;
     this.#services = services;
     this.#partition = partition;
     this.#ledger = ledger;
-    this.offset = ledger.offset;
-    this.#store = ledger.store as StoredValues;
-    const text = this.#store.get(PARTITION_KEY);
-    const stored: PartitionRecord | undefined = text === undefined ? undefined : JSON.parse(text);
-    if (stored !== undefined && stored.version > tools.version) throw newerVersion(stored.version, tools.version);
-    this.#storedStepsMs = stored?.steppedMs ?? 0;
-    this.#time = new PartitionClock(tools.clock, stored);
-    this.#alarms = new Alarms(tools, this.#time, services.watermark, this.#store);
+    this.#store = store;
+    this.#time = time;
+    this.#record = stored ?? { steppedMs: 0, version: 1 };
+    this.offset = (this.#keepsHeld ? stored?.held?.readTo : ledger.offset) as Offset;
+    this.#committedOffset = this.offset;
+    this.#replies = new KeptReplies(tools, time);
+    this.#scope = {
+      ...{ tools, time, format: new RecordFormat(tools.broker), replies: this.#replies },
+      search: undefined,
+      releases: new Map(),
+      committed: (key) => store.get(key),
+      newOutputs: () => new Outputs(tools, partition.topic, partition.index),
+      charge: (bytes) => this.#scheduler.charge(bytes),
+    };
+    const reader = new HeldReader(tools, time, partition);
+    this.#scheduler = new Scheduler(this.#scope, reader, partition.topic.partitions.length);
+    this.#alarms = new Alarms(this.#scope, services.watermark, store, this.#scheduler.residents);
   }
 
   get dueInMs(): number {
-    return this.#isLoaded ? this.#alarms.dueInMs : 0;
+    return this.#isLoaded && !this.#scheduler.hasWork ? Math.min(this.#alarms.dueInMs, this.#replies.dueInMs) : 0;
   }
 
   get idleMs(): number | undefined {
-    const { dueInMs } = this;
-    if (this.#hasMoreAlarms) return 0;
+    if (this.#hasMoreAlarms || this.#scheduler.hasWork) return 0;
+    const dueInMs = Math.min(this.dueInMs, this.#scheduler.running > 0 ? ROUND_MS : Number.POSITIVE_INFINITY);
     if (dueInMs === Number.POSITIVE_INFINITY) return undefined;
     // The watermark costs a request for each source partition, so it is polled less often if there are many.
     return Math.min(IDLE_MS.max, Math.max(IDLE_MS.min, this.#services.watermark.sourceCount, dueInMs));
   }
 
+  get nextResult(): Promise<void> | undefined {
+    return this.#scheduler.nextEnd;
+  }
+
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
-    const { stalls } = this.#services;
-    const { id } = this.#partition;
-    await this.#ledger.exclusively(async () => {
-      if (!this.#isLoaded) await this.#alarms.load();
-      this.#isLoaded = true;
-      if (next > this.offset) await this.#run((batch) => this.#deliver(batch, messages, next), false);
+    const scheduler = this.#scheduler;
+    const { format } = this.#scope;
+    await this.#exclusively(async () => {
+      if (!format.isAvailable) await format.refresh();
+      if (!this.#isLoaded) await this.#load();
+      // Before anything that needs memory, because the partition may have stopped for lack of it.
+      if (this.#replies.dueInMs <= 0) await this.#commit(this.#replies.takeExpired());
+      if (next > this.offset || scheduler.hasWork) await this.#round(() => this.#deliver(messages, next), true);
       this.#hasMoreAlarms = false;
-      const wakes = await this.#alarms.release(id, this.offset);
-      if (wakes) await this.#run((batch) => this.#wake(batch), true);
-      this.obstacle = wakes || this.dueInMs > 0 ? undefined : this.#describeLateAlarms();
-      if (this.#time.steppedMs !== this.#storedStepsMs) await this.#commit(new Map(), []);
-      // The search for a crash's cause ends with the batch that crashed. A batch of alarms has no offsets.
-      const until = stalls.get(id)?.aloneUntil ?? 0;
-      if (until === 0 ? wakes || this.dueInMs > 0 : this.offset >= Math.min(next, until)) stalls.end(id);
+      const wakes = await this.#alarms.release(this.#partition.id, this.offset);
+      if (wakes) await this.#round(() => this.#wake(), false);
+      if (this.#isCommitDue) await this.#commit();
+      this.obstacle = this.#findObstacle(wakes);
+      this.#endSearch(next, wakes);
     });
     return 0;
   }
 
-  #describeLateAlarms(): string {
+  /** Lets the running handlers end, so that a key never has two. What they have done is committed, unless the partition has failed. */
+  async close(): Promise<void> {
+    await this.#scheduler.stop();
+    if (this.#isIntact && this.#scheduler.hasChanged)
+      await Promise.allSettled([this.#exclusively(() => this.#commit())]);
+    this.#withdraw?.();
+  }
+
+  /** False after a reset of the group. The held messages are then read again like all others, or are skipped. */
+  get #keepsHeld(): boolean {
+    return this.#record.held?.from === this.#ledger.offset;
+  }
+
+  async #exclusively(work: () => Promise<void>): Promise<void> {
+    try {
+      await this.#ledger.exclusively(() => this.#tools.failures.within('an actor', work));
+    } catch (error) {
+      this.#isIntact = false;
+      void this.#scheduler.stop();
+      throw error;
+    }
+  }
+
+  async #load(): Promise<void> {
+    const replies: [string, string][] = [];
+    const changes: StoreChanges = new Map();
+    let count = 0;
+    for (const [key, text] of this.#store) {
+      if (holdsActor(key)) {
+        let record = decodeActor(text);
+        const from = record.extra?.held?.[0];
+        if (from !== undefined && this.#keepsHeld) this.#heldFrom.set(key, from);
+        else if (from !== undefined) {
+          record = withoutHeld(record);
+          changes.set(key, textOf(record));
+        }
+        this.#alarms.add(key, record);
+      } else if (key !== PARTITION_KEY) replies.push([key, text]);
+      // Lets the process answer pings.
+      if (++count % LOADED_PER_TURN === 0) await setImmediate();
+    }
+    this.#replies.add(replies);
+    if (changes.size > 0) await this.#commit(changes);
+    this.#isLoaded = true;
+  }
+
+  /** Runs handlers, and commits their results. If the process ends meanwhile, the host knows where to search for the cause. */
+  async #round(start: () => Promise<void>, isReading: boolean): Promise<void> {
+    const { finder, stalls } = this.#services;
+    const scheduler = this.#scheduler;
+    const until = isReading ? this.offset + SEARCHED_OFFSETS_MIN + this.#lastReadOffsets : 0;
+    const stall = finder.stallOf(this.#partition, this.offset, until);
+    const earlier = this.#withdraw;
+    this.#scope.search = finder.isSearching ? { finder, stall } : undefined;
+    this.#withdraw = finder.isSearching ? undefined : await stalls.announce(stall);
+    earlier?.();
+    this.progress?.awaits("its actors' handlers");
+    scheduler.beginRound();
+    await start();
+    await scheduler.work(this.offset);
+    // Handlers that await nothing slow finish in time for this commit.
+    if (scheduler.running > 0) await setImmediate();
+    if (this.#isCommitDue) await this.#commit();
+    if (scheduler.running > 0) return;
+    this.#withdraw?.();
+    this.#withdraw = undefined;
+  }
+
+  async #deliver(records: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
+    const scheduler = this.#scheduler;
+    const now = this.#time.steadyNow();
+    let end = Math.max(next, this.offset) as Offset;
+    let isFirst = true;
+    for (const record of records) {
+      const envelope = unseal(record);
+      if (envelope === undefined) {
+        const error = `only the plugin may write to ${record.topic}; send to ${this.#tools.topics.inbox}`;
+        this.#failures.push({ message: record, key: '', error, attempts: 1 });
+        continue;
+      }
+      const hasRoom = (isFirst || !scheduler.isFull) && scheduler.hasRoom('reader');
+      if (
+        !hasRoom &&
+        !scheduler.isBehind(envelope.key) &&
+        (scheduler.isFull || !(await scheduler.awaitRoom('reader')))
+      ) {
+        end = record.offset as Offset;
+        break;
+      }
+      isFirst = false;
+      const error = scheduler.deliver(envelope, record, now);
+      if (error !== undefined)
+        this.#notices.push({ request: envelope.message, key: envelope.key, value: null, error, isRefused: true });
+    }
+    if (end === this.offset) return;
+    this.#lastReadOffsets = end - this.offset;
+    this.offset = end;
+    if (this.#scope.search === undefined) scheduler.beginRound(BACKLOG_MS);
+  }
+
+  async #wake(): Promise<void> {
+    const scheduler = this.#scheduler;
+    const keys = this.#alarms.take(this.offset);
+    while (scheduler.hasRoom('due') || (await scheduler.awaitRoom('due'))) {
+      const { done, value: key } = keys.next();
+      if (done) return;
+      scheduler.wake(key);
+      if (scheduler.isFull) break;
+    }
+    this.#hasMoreAlarms = true;
+  }
+
+  /** While only handlers are running, a commit would store their messages as waiting, so it is put off for a round. */
+  get #isCommitDue(): boolean {
+    const { hasResults, hasChanged, running } = this.#scheduler;
+    if (hasResults || this.#time.steppedMs !== this.#record.steppedMs) return true;
+    if (!hasChanged && this.offset === this.#committedOffset) return false;
+    this.#putOffAt ??= performance.now();
+    return running === 0 || performance.now() - this.#putOffAt >= ROUND_MS;
+  }
+
+  /** The transaction is fenced like any other, also if it has only alarms and leaves the offset as it is. */
+  async #commit(changes: StoreChanges = new Map()): Promise<void> {
+    const { memory } = this.#services;
+    const scheduler = this.#scheduler;
+    if (!this.#scope.format.isAvailable) await scheduler.shrink();
+    const harvests = scheduler.harvest(memory.hasRoomForCopies);
+    if (scheduler.running > 0) scheduler.beginRound();
+    const { outputs, deadLetters } = await this.#outputsOf(harvests);
+    const record = await this.#addChanges(harvests, changes);
+    if (changes.size > 0 || record.held || this.#record.held || record.steppedMs !== this.#record.steppedMs) {
+      changes.set(PARTITION_KEY, JSON.stringify({ ...record, at: this.#tools.clock.now() } satisfies PartitionRecord));
+    }
+    this.progress?.awaits('the commit');
+    await this.#ledger.commit((record.held?.from ?? this.offset) as Offset, changes, outputs);
+    [this.#record, this.#committedOffset, this.#putOffAt] = [record, this.offset, undefined];
+    for (const harvest of harvests)
+      if (scheduler.release(harvest)) this.#alarms.addRetry(harvest.activation.key, harvest.record);
+    this.#alarms.compact();
+    if (harvests.some(({ work }) => work !== undefined)) this.progress?.advanced();
+    this.#tools.api.count('dead_letters', deadLetters);
+    this.#services.committed();
+  }
+
+  /** Undoes the work of the actors whose outputs are refused. */
+  async #outputsOf(harvests: readonly Harvest[]): Promise<{ outputs: Output[]; deadLetters: number }> {
+    const [failures, notices] = [this.#failures.splice(0), this.#notices.splice(0)];
+    const maker = this.#scope.newOutputs();
+    const senders = harvests.filter(({ work }) => work?.outgoing.length);
+    const results = await maker.prepare(senders.flatMap(({ work }) => work?.outgoing ?? []));
+    const outputs: Output[] = [];
+    let at = 0;
+    for (const sender of senders) {
+      const own = results.slice(at, at + (sender.work?.outgoing.length ?? 0));
+      at += own.length;
+      if (own.some((result) => result !== null && 'code' in result))
+        this.#scheduler.undo(sender, this.#services.memory.hasRoomForCopies);
+      else for (const result of own) if (result !== null) outputs.push(result as Output);
+    }
+    for (const { work } of harvests) {
+      if (work?.failures) for (const failure of work.failures) failures.push(failure);
+      if (work?.notices) for (const notice of work.notices) notices.push(notice);
+    }
+    const letters = await maker.deadLetters(failures, 'delivery-limit');
+    return { outputs: outputs.concat(letters, await maker.notices(notices)), deadLetters: failures.length };
+  }
+
+  /** Returns the partition's new record. The indexes change ahead of the commit, because a failed commit ends the cursor. */
+  async #addChanges(harvests: readonly Harvest[], changes: StoreChanges): Promise<Omit<PartitionRecord, 'at'>> {
+    let { version } = this.#record;
+    let grownBytes = 0;
+    let isNewFormat = false;
+    this.#hotKeys.advance(this.#tools.clock.monotonic());
+    for (const { activation, record, work, arrivals, wasWoken } of harvests) {
+      const { key } = activation;
+      const [stored = null, text] = [this.#store.get(key), textOf(record)];
+      const wasTaken = wasWoken || work?.release !== undefined;
+      this.#alarms.update(key, record, wasTaken ? undefined : activation.stored);
+      if (record.extra?.held !== undefined) this.#heldFrom.set(key, record.extra.held[0]);
+      else if (activation.stored.extra?.held !== undefined) this.#heldFrom.delete(key);
+      activation.stored = record;
+      if (arrivals > 0) this.#hotKeys.add(key, arrivals);
+      if (work?.replies !== undefined) {
+        for (const [replyKey, reply] of work.replies) {
+          changes.set(replyKey, reply);
+          grownBytes += actorBytes(replyKey, reply);
+        }
+        this.#replies.add(work.replies);
+        isNewFormat = true;
+      }
+      if (text === stored) continue;
+      changes.set(key, text);
+      version = Math.max(version, record.version);
+      isNewFormat ||= needsNewFormat(record);
+      if (text?.length !== stored?.length) grownBytes += actorBytes(key, text) - actorBytes(key, stored);
+    }
+    this.#services.memory.checkGrowth(grownBytes);
+    if (isNewFormat) await this.#scope.format.use();
+    // A version is stored for the first time here if `version > this.#record.version`.
+    let from = Number.POSITIVE_INFINITY;
+    for (const offset of this.#heldFrom.values()) from = Math.min(from, offset);
+    const held = this.#heldFrom.size > 0 ? { from, readTo: this.offset } : undefined;
+    return { steppedMs: this.#time.steppedMs, version, held, hot: this.#hotKeys.report };
+  }
+
+  #findObstacle(hasWoken: boolean): string | undefined {
+    if (hasWoken || this.#alarms.dueInMs > 0) return this.#scheduler.running > 0 ? "its actors' handlers" : undefined;
     const { obstacle } = this.#services.watermark;
     return `the messages that precede its due alarms${obstacle === undefined ? '' : `: ${obstacle}`}`;
   }
 
-  async #deliver(batch: Batch, messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
-    let end = next;
-    for (const message of messages) {
-      const room = batch.deliver(message);
-      if (room !== undefined) await room;
-      if (!batch.isFull) continue;
-      end = (message.offset + 1) as Offset;
-      break;
-    }
-    this.#lastBatchOffsets = end - this.offset;
-    this.offset = end;
+  /**
+   * The search for a crash's cause ends with the round that crashed. A round of alarms has no offsets. Messages that were
+   * already waiting have none either, so they are searched for a time.
+   */
+  #endSearch(next: Offset, hasWoken: boolean): void {
+    const { stalls } = this.#services;
+    const { id } = this.#partition;
+    const until = stalls.get(id)?.aloneUntil;
+    if (until === undefined) return;
+    const hasPassed = until === 0 ? hasWoken || this.dueInMs > 0 : this.offset >= Math.min(next, until);
+    const isOver = performance.now() - this.#openedAt >= 2 * this.#tools.deadlineMs;
+    if (hasPassed && (this.#scheduler.residents.size === 0 || isOver)) stalls.end(id);
   }
+}
 
-  async #wake(batch: Batch): Promise<void> {
-    for (const key of this.#alarms.take()) {
-      const room = batch.wake(key);
-      if (room !== undefined) await room;
-      this.#hasMoreAlarms = batch.isFull;
-      if (this.#hasMoreAlarms) return;
-    }
-  }
-
-  async #run(fill: (batch: Batch) => Promise<void>, isWaking: boolean): Promise<void> {
-    const { finder, stalls } = this.#services;
-    const [tools, partition] = [this.#tools, this.#partition];
-    const until = isWaking ? 0 : this.offset + SEARCHED_OFFSETS_MIN + this.#lastBatchOffsets;
-    const stall = finder.stallOf(partition, this.offset, until);
-    const search = finder.isSearching ? { finder, stall } : undefined;
-    const work = async () => {
-      const outputs = new Outputs(tools, partition.topic, partition.index);
-      const batch = new Batch({ tools, time: this.#time, outputs, search, progress: this.progress }, this.#store);
-      await fill(batch);
-      return {
-        outputs: await batch.finish(),
-        changes: this.#takeChanges(batch, isWaking),
-        deadLetters: batch.failures.length,
-      };
-    };
-    this.progress?.awaits("its actors' handlers");
-    const { changes, outputs, deadLetters } = await tools.failures.within('an actor', () =>
-      search === undefined ? stalls.during(stall, work) : work(),
-    );
-    await this.#commit(changes, outputs);
-    this.progress?.advanced();
-    this.#alarms.compact();
-    tools.api.count('dead_letters', deadLetters);
-  }
-
-  /** The index may change ahead of the commit, because a failed commit ends the cursor. */
-  #takeChanges({ activations }: Batch, wereWoken: boolean): StoreChanges {
-    const changes: StoreChanges = new Map();
-    let grownBytes = 0;
-    for (const activation of activations.values()) {
-      const { key, stored = null, before } = activation;
-      const text = activation.finish();
-      this.#alarms.update(key, activation.record, wereWoken ? undefined : before);
-      if (text === stored) continue;
-      changes.set(key, text);
-      if (text?.length !== stored?.length) grownBytes += actorBytes(key, text) - actorBytes(key, stored);
-    }
-    activations.clear();
-    this.#services.memory.checkGrowth(grownBytes);
-    return changes;
-  }
-
-  /** The transaction is fenced like any other, also if it has only alarms and leaves the offset as it is. */
-  async #commit(changes: StoreChanges, outputs: readonly Output[]): Promise<void> {
-    const { clock, version } = this.#tools;
-    const { steppedMs } = this.#time;
-    if (changes.size > 0 || steppedMs !== this.#storedStepsMs)
-      changes.set(PARTITION_KEY, JSON.stringify({ steppedMs, at: clock.now(), version } satisfies PartitionRecord));
-    this.progress?.awaits('the commit');
-    await this.#ledger.commit(this.offset, changes, outputs);
-    this.#storedStepsMs = steppedMs;
-    this.#services.committed();
-  }
+function withoutHeld(record: ActorRecord): ActorRecord {
+  const { retry, extra } = record;
+  const waits = retry?.messages.length || extra?.changes;
+  return { ...record, retry: waits ? retry : undefined, extra: { ...extra, held: undefined } };
 }

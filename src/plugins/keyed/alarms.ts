@@ -1,20 +1,19 @@
 /** Decides which actors of a partition to wake: those whose retry is due, and those whose alarm no earlier message can move. */
-import { setImmediate } from 'node:timers/promises';
 import type { PartitionId } from '../../model/ids.ts';
-import { type ActorRecord, decodeActor, PARTITION_KEY } from '../../model/keyed-actors.ts';
+import type { ActorRecord } from '../../model/keyed-actors.ts';
 import type { StoredValues } from '../worker/store.ts';
+import type { ActivationScope } from './activation.ts';
+import { firstTimeOf } from './alarm-set.ts';
 import { DueIndex, NEVER } from './due-index.ts';
 import type { PartitionClock } from './partition-clock.ts';
 import type { KeyedTools } from './tools.ts';
 import { confirmedEnd, type Watermark } from './watermark.ts';
 
-const LOADED_PER_TURN = 20_000;
-
 export class Alarms {
   readonly #tools: KeyedTools;
   readonly #time: PartitionClock;
   readonly #watermark: Watermark;
-  readonly #store: StoredValues;
+  readonly #releases: ActivationScope['releases'];
   readonly #retries: DueIndex;
   readonly #delays: DueIndex;
   readonly #dates: DueIndex;
@@ -23,15 +22,27 @@ export class Alarms {
   /** The next value of `#handledTo`, which applies from an offset on. */
   #goal: { readonly at: number; readonly offset: number } | undefined;
 
-  constructor(tools: KeyedTools, time: PartitionClock, watermark: Watermark, store: StoredValues) {
+  /** @param residents the actors that are in memory, and look after their own retries. */
+  constructor(
+    { tools, time, releases }: ActivationScope,
+    watermark: Watermark,
+    store: StoredValues,
+    residents: ReadonlyMap<string, unknown>,
+  ) {
     this.#tools = tools;
     this.#time = time;
     this.#watermark = watermark;
-    this.#store = store;
-    // An alarm also waits for the messages that its own actor is retrying.
-    this.#retries = new DueIndex(store, ({ retry }) => retry?.at ?? NEVER);
-    this.#delays = new DueIndex(store, ({ alarm, retry }) => (alarm > 0 && retry === undefined ? alarm : NEVER));
-    this.#dates = new DueIndex(store, ({ alarm, retry }) => (alarm < 0 && retry === undefined ? -alarm : NEVER));
+    this.#releases = releases;
+    // An actor whose alarms are released leaves the index until they have fired.
+    const alarmIndex = (sign: 1 | -1): DueIndex =>
+      new DueIndex(store, (record, key) =>
+        releases.size > 0 && releases.has(key) ? NEVER : firstTimeOf(record, sign),
+      );
+    this.#retries = new DueIndex(store, ({ retry }, key) =>
+      retry === undefined || residents.has(key) ? NEVER : retry.at,
+    );
+    this.#delays = alarmIndex(1);
+    this.#dates = alarmIndex(-1);
   }
 
   /** No actor is due sooner. */
@@ -43,20 +54,20 @@ export class Alarms {
     );
   }
 
-  async load(): Promise<void> {
-    let count = 0;
-    for (const [key, text] of this.#store) {
-      if (key !== PARTITION_KEY) this.update(key, decodeActor(text));
-      // Lets the process answer pings.
-      if (++count % LOADED_PER_TURN === 0) await setImmediate();
-    }
+  add(key: string, record: ActorRecord): void {
+    this.update(key, record);
+    this.addRetry(key, record);
   }
 
   /** @param before the actor's previous record, unless it was woken. */
   update(key: string, record: ActorRecord, before?: ActorRecord): void {
-    this.#retries.update(key, record, before);
     this.#delays.update(key, record, before);
     this.#dates.update(key, record, before);
+  }
+
+  /** For an actor that has left memory. */
+  addRetry(key: string, record: ActorRecord): void {
+    this.#retries.update(key, record);
   }
 
   compact(): void {
@@ -80,14 +91,20 @@ export class Alarms {
     return this.#limits().some(([index, limit]) => index.hasDue(limit));
   }
 
-  /** Takes the keys to wake, the most overdue first. Each must then get an {@link update}. */
-  *take(): Generator<string> {
+  /**
+   * Takes the keys to wake, the most overdue first. Each must then get an {@link update}.
+   * @param offset the partition's read offset.
+   */
+  *take(offset: number): Generator<string, undefined> {
     const limits = this.#limits();
+    const release = { offset, delays: limits[1][1], dates: limits[2][1] };
     for (;;) {
       const due = limits.filter(([index, limit]) => index.hasDue(limit));
       if (due.length === 0) return;
       const [index] = due.reduce((one, other) => (one[0].first - one[1] <= other[0].first - other[1] ? one : other));
-      yield index.take();
+      const key = index.take();
+      if (index !== this.#retries) this.#releases.set(key, release);
+      yield key;
     }
   }
 
@@ -99,13 +116,13 @@ export class Alarms {
   }
 
   /** Each index with the time up to which its actors may be woken. */
-  #limits(): (readonly [DueIndex, number])[] {
+  #limits() {
     const [steadyNow, dateNow] = [this.#time.steadyNow(), this.#time.dateNow()];
     const behindMs = Math.floor(this.#tools.clock.monotonic() - this.#handledTo);
     return [
       [this.#retries, steadyNow],
       [this.#delays, steadyNow - behindMs],
       [this.#dates, dateNow - behindMs],
-    ];
+    ] as const;
   }
 }

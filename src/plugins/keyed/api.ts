@@ -2,30 +2,46 @@
 import type { OutgoingMessage } from '../../client/message.ts';
 import type { Duration } from '../../client/options.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
+import type { ActorAlarm } from '../../model/keyed-actors.ts';
 import type { Backoff } from '../../model/queue.ts';
+
+export interface AlarmOptions {
+  /** An actor has one alarm without a name, and up to 100 with one. A name has up to 128 characters. */
+  readonly name?: string;
+  /** Makes the alarm repeat at this interval until it is cleared, also if its handler fails. Missed ticks are not made up. */
+  readonly every?: Duration;
+}
 
 /** The actor of one key. All that a handler does through it is committed together, or not at all if the handler throws. */
 export interface KeyedActor<State, Options = Readonly<Record<string, unknown>>> {
   readonly key: string;
   /** Change it in place, or assign to it. It must be JSON data of up to 256 KiB, without `Date`, `Map` or other classes. */
   state: State;
-  /** When the alarm is due, in Unix ms. Null if none is set, as at the start of the `alarm` handler. */
+  /** When the alarm without a name is due, in Unix ms. Null if it is not set, as in its own handler unless it repeats. */
   readonly alarmAt: number | null;
+  /** All alarms that are set, the earliest first. */
+  readonly alarms: readonly ActorAlarm[];
+  /** 1 when the message or the alarm is first handled, and one more after each failure. */
+  readonly attempt: number;
   /** The plugin's options. */
   readonly options: Options;
   readonly log: Readonly<Record<'debug' | 'info' | 'warn' | 'error', (message: string) => void>>;
   /** The broker's time, in Unix ms. Unlike `Date.now`, it follows the manual clock of `testPlugin`. */
   now(): number;
-  /** Replaces the actor's one alarm. It takes a delay of up to ten years, in ms or as text such as `5min`, or a `Date`. */
-  setAlarm(when: Duration | Date): void;
-  clearAlarm(): void;
+  /**
+   * Sets an alarm, and replaces the one with the same name. It takes a delay of up to ten years, in ms or as text such as
+   * `5min`, or a `Date`. With a negative delay or a past date, the alarm is due at once.
+   */
+  setAlarm(when: Duration | Date, options?: AlarmOptions): void;
+  /** Clears the alarm with this name, or the one without a name. */
+  clearAlarm(name?: string): void;
   /** Sends to the actor of another key, or with `actors` to one of another plugin. Values other than text and bytes are sent as JSON. */
   send(key: string, value?: unknown, options?: Pick<OutgoingMessage, 'headers'> & { readonly actors?: string }): void;
   /** Publishes to a topic. If the topic refuses the message, the handler counts as failed. */
   publish(message: OutgoingMessage): void;
   /** Answers the message, if its sender has asked. Values other than text and bytes are sent as JSON. */
   reply(value?: unknown): void;
-  /** Removes the state and the alarm when the handler returns. The key's next message starts again from `initial`. */
+  /** Removes the state and all alarms when the handler returns. The key's next message starts again from `initial`. */
   delete(): void;
 }
 
@@ -46,6 +62,8 @@ export interface KeyedBehavior<State, Options = Readonly<Record<string, unknown>
   readonly concurrency?: number;
   /** Only the failing key waits for a retry. Default: 5 attempts, with pauses that double from 100 ms. */
   readonly retry?: { readonly deliveriesMax?: number; readonly backoff?: Backoff | string };
+  /** For how long a repeat of a request id gets the first reply, from 1 s to 30 days. Default: `1h`. */
+  readonly keepRepliesFor?: Duration;
   /** Default: `plugin.NAME.dlq`. */
   readonly deadLetterTopic?: string;
   /** The version of the state's shape. Raising it needs `migrate`, and it can never be lowered. Default: 1. */
@@ -56,8 +74,8 @@ export interface KeyedBehavior<State, Options = Readonly<Record<string, unknown>
   initial(key: string): State;
   /** Converts the state that an older `version` has stored, when its key is next used. */
   migrate?(state: unknown, version: number): NoInfer<State>;
-  /** Handles one message. The handlers of one key run one at a time. */
+  /** Handles one message. The handlers of one key run one at a time. Throw an `UnrecoverableError` to refuse it without retries. */
   receive(message: ReceivedMessage, self: KeyedActor<NoInfer<State>, Options>): unknown;
-  /** Runs when the alarm is due, and after the messages that were stored before that time. */
-  alarm?(self: KeyedActor<NoInfer<State>, Options>): unknown;
+  /** Runs when an alarm is due, and after the messages that were stored before that time. The name is empty if it has none. */
+  alarm?(self: KeyedActor<NoInfer<State>, Options>, name: string): unknown;
 }

@@ -4,7 +4,7 @@
  * Each such actor has an entry that is no later than its time. Postponing an alarm therefore costs nothing: an outdated entry
  * is corrected from the store when it reaches the top.
  */
-import { type ActorRecord, decodeActor, PARTITION_KEY } from '../../model/keyed-actors.ts';
+import { type ActorRecord, decodeActor, holdsActor } from '../../model/keyed-actors.ts';
 import type { StoredValues } from '../worker/store.ts';
 
 export const NEVER = Number.POSITIVE_INFINITY;
@@ -14,12 +14,12 @@ const CORRECTIONS_MAX = 10_000;
 
 export class DueIndex {
   readonly #store: StoredValues;
-  readonly #timeOf: (record: ActorRecord) => number;
+  readonly #timeOf: (record: ActorRecord, key: string) => number;
   #times: number[] = [];
   #keys: string[] = [];
 
   /** @param timeOf returns {@link NEVER} for an actor that does not wait for this clock. */
-  constructor(store: StoredValues, timeOf: (record: ActorRecord) => number) {
+  constructor(store: StoredValues, timeOf: (record: ActorRecord, key: string) => number) {
     this.#store = store;
     this.#timeOf = timeOf;
   }
@@ -35,16 +35,17 @@ export class DueIndex {
 
   /** @param before the actor's previous record, unless its entry has been taken. */
   update(key: string, record: ActorRecord, before?: ActorRecord): void {
-    const time = this.#timeOf(record);
-    if (time < (before === undefined ? NEVER : this.#timeOf(before))) this.#push(time, key);
+    const time = this.#timeOf(record, key);
+    if (time < (before === undefined ? NEVER : this.#timeOf(before, key))) this.#push(time, key);
   }
 
   /** Whether an actor is due. It may be false although {@link first} has passed, if many entries were outdated. */
   hasDue(now: number): boolean {
     for (let left = CORRECTIONS_MAX; left > 0 && this.first <= now; left--) {
-      const time = this.#timeOf(decodeActor(this.#store.get(this.#keys[0] as string)));
+      const key = this.#keys[0] as string;
+      const time = this.#timeOf(decodeActor(this.#store.get(key)), key);
       if (time === this.first) return true;
-      const key = this.take();
+      this.take();
       if (time !== NEVER) this.#push(time, key);
     }
     return false;
@@ -72,7 +73,7 @@ export class DueIndex {
   compact(): void {
     if (this.size <= 1.25 * this.#store.size + SPARE_ENTRIES) return;
     [this.#times, this.#keys] = [[], []];
-    for (const [key, text] of this.#store) if (key !== PARTITION_KEY) this.update(key, decodeActor(text));
+    for (const [key, text] of this.#store) if (holdsActor(key)) this.update(key, decodeActor(text));
   }
 
   #push(time: number, key: string): void {

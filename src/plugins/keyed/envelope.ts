@@ -74,21 +74,23 @@ export function unseal({ key: sealed, value, headers }: Message): Envelope | und
 
 /** A message in its actor's queue. */
 export interface Queued {
-  readonly message: ReceivedMessage;
+  message: ReceivedMessage;
   /** Its offset in the repartition topic, or for an alarm the alarm's time. */
   readonly id: number;
   /** In steady time. */
   readonly arrivedAt: number;
+  /** Set once the message has its own memory. */
+  isDetached?: true;
 }
 
 type Base64 = string | null;
 type StoredMessage = Omit<Message, keyof MessageContent> &
-  Omit<Queued, 'message'> & { key: Base64; value: Base64; headers: [string, Base64][] };
+  Pick<Queued, 'id' | 'arrivedAt'> & { key: Base64; value: Base64; headers: [string, Base64][] };
 
 const toText = (bytes: Buffer | null): Base64 => bytes?.toString('base64') ?? null;
 const toBytes = (text: Base64): Buffer | null => (text === null ? null : Buffer.from(text, 'base64'));
 
-/** The JSON form in which an actor's record holds a message that waits for a retry. */
+/** The JSON form in which an actor's record holds a copy of a waiting message. */
 export const storedOf = ({
   message: { topic, partition, offset, timestamp, key, value, headers },
   id,

@@ -48,6 +48,11 @@ export class ActorMemory {
     return Math.floor(HEAP_SHARE * this.#memoryBytes - RESERVED_BYTES);
   }
 
+  /** Waiting messages are copied into the actors' records only while there is plenty of room. */
+  get hasRoomForCopies(): boolean {
+    return !(this.bytes > this.bytesMax / 2);
+  }
+
   /** @throws if a batch would take the stores over the limit. */
   checkGrowth(bytes: number): void {
     if (bytes > 0) this.#check(this.bytes + bytes);

@@ -1,9 +1,11 @@
 /** Turns what actors have published, sent, replied and given up on into the records of a transaction. */
 import type { ReceivedMessage } from '../../client/received-message.ts';
+import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/actor-requests.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { isInbox } from '../../model/keyed-actors.ts';
 import { headerBytes, PROPERTY, REPLY_ERROR, textHeader } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
+import type { RecordHeader } from '../../model/record.ts';
 import { quoteShort } from '../../model/text.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import { deadLettersOf } from '../worker/dead-letters.ts';
@@ -16,7 +18,9 @@ export interface Reply {
   /** The actor's. */
   readonly key: string;
   readonly value: Buffer | null;
-  readonly error?: string;
+  readonly error?: string | undefined;
+  readonly isRefused?: boolean | undefined;
+  readonly isRepeated?: boolean;
 }
 
 export interface Failure {
@@ -24,11 +28,15 @@ export interface Failure {
   readonly key: string;
   readonly error: string;
   readonly attempts: number;
+  /** Another attempt would not have helped. */
+  readonly isRefused?: boolean;
 }
 
-/** A request in a topic of `from` may be meant for another responder, so only those in the inbox always get a reply. */
+/** A request in a topic of `from` may be meant for another responder, so only those in the plugin's own topics always get a reply. */
 export const awaitsReply = ({ topics }: KeyedTools, { topic, headers }: ReceivedMessage): boolean =>
-  headers.length > 0 && topic === topics.inbox && headerBytes(headers, PROPERTY.replyTo) !== undefined;
+  headers.length > 0 &&
+  (topic === topics.inbox || topic === topics.control) &&
+  headerBytes(headers, PROPERTY.replyTo) !== undefined;
 
 /**
  * The record key with which the reply topic's mapping delivers to an MQTT name or AMQP routing key. It must lie below the
@@ -86,20 +94,24 @@ export class Outputs {
     if (failures.length === 0) return [];
     const { broker, plan, publisher, clock } = this.#tools;
     const drafts: Draft[] = [];
-    for (const count of new Set(failures.map(({ attempts }) => attempts))) {
-      const errors = failures
-        .filter(({ attempts }) => attempts === count)
-        .map(({ message, error }) => [message, error] as const);
-      for (const letter of await deadLettersOf(broker, plan, errors, reason, count))
-        drafts.push(draftOf(letter, clock.now()));
-    }
+    for (const count of new Set(failures.map(({ attempts }) => attempts)))
+      for (const isRefused of [false, true]) {
+        const errors = failures
+          .filter((one) => one.attempts === count && Boolean(one.isRefused) === isRefused)
+          .map(({ message, error }) => [message, error] as const);
+        if (errors.length === 0) continue;
+        for (const letter of await deadLettersOf(broker, plan, errors, isRefused ? 'rejected' : reason, count))
+          drafts.push(draftOf(letter, clock.now()));
+      }
     const asked = failures.filter(({ message }) => awaitsReply(this.#tools, message));
-    const replies = await this.prepare(
-      asked.map(({ message, key, error }) => ({ request: message, key, value: null, error })),
-    );
-    return (await publisher.prepare(drafts)).concat(
-      replies.filter((reply): reply is Output => reply !== null && !('code' in reply)),
-    );
+    const replies = asked.map(({ message, key, error }) => ({ request: message, key, value: null, error }));
+    return (await publisher.prepare(drafts)).concat(await this.notices(replies));
+  }
+
+  /** Prepares replies that no handler has made, and drops those that are refused. */
+  async notices(replies: readonly Reply[]): Promise<Output[]> {
+    if (replies.length === 0) return [];
+    return (await this.prepare(replies)).filter((reply): reply is Output => reply !== null && !('code' in reply));
   }
 
   /** Publishing would create the inbox of a misspelt name, which nothing reads. */
@@ -110,12 +122,14 @@ export class Outputs {
       : fault('UNKNOWN_TOPIC', `no plugin named ${name} has started keyed actors`);
   }
 
-  async #draftOf({ request, key, value, error }: Reply): Promise<Draft | null> {
+  async #draftOf({ request, key, value, error, isRefused, isRepeated }: Reply): Promise<Draft | null> {
     const recipient = await this.#recipientOf(request, key);
     if (recipient === null) return null;
-    const headers = request.headers.filter((header) => header.key === PROPERTY.correlationId);
-    const all = error === undefined ? headers : [...headers, textHeader(REPLY_ERROR, error)];
-    return { ...recipient, value, headers: all, timestamp: this.#tools.clock.now() };
+    const headers: RecordHeader[] = request.headers.filter((header) => header.key === PROPERTY.correlationId);
+    if (error !== undefined) headers.push(textHeader(REPLY_ERROR, error));
+    if (isRefused) headers.push(textHeader(REPLY_REFUSED, 'true'));
+    if (isRepeated) headers.push(textHeader(REPLY_REPEATED, 'true'));
+    return { ...recipient, value, headers, timestamp: this.#tools.clock.now() };
   }
 
   /** A record does not say who wrote it, so a reply never leaves the plugin's own reply topics. */

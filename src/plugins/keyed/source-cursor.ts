@@ -135,6 +135,8 @@ export class SourceCursor implements Cursor {
       throw new Error('it may have bypassed an interceptor');
     if (this.#partition.topic.name !== topic && message.header(OMITTED_HEADER))
       throw new RangeError('its dead letter was truncated');
+    if (topic === topics.control && this.#partition.topic.name !== topic)
+      throw new TypeError(`a change cannot be redriven; send it to ${topic} again`);
     // Of the dead letters that name this topic, only alarms have no offset.
     if (topic === topics.repartition && offset >= 0) throw new TypeError(`only the plugin may write to ${topic}`);
     if (behavior.from?.key !== undefined && ![topics.inbox, topics.control, topics.repartition].includes(topic)) {
@@ -143,7 +145,8 @@ export class SourceCursor implements Cursor {
       if (!isActorKey(chosen)) expect(false, 'the result of from.key', chosen, `${ACTOR_KEY_HELP}, or null`);
       return Buffer.from(chosen);
     }
-    const isValid = key !== null && key.length > 0 && isUtf8(key) && (key.length <= KIB || isActorKey(key.toString()));
+    const isPlain = key !== null && key.length <= KIB && key[0] !== 0;
+    const isValid = key !== null && key.length > 0 && isUtf8(key) && (isPlain || isActorKey(key.toString()));
     expect(isValid, "the message's key", key, ACTOR_KEY_HELP);
     return key;
   }

@@ -4,22 +4,31 @@ import type { OutgoingMessage } from '../../client/message.ts';
 import { type Duration, duration } from '../../client/options.ts';
 import {
   ACTOR_KEY_HELP,
+  type ActorAlarm,
   type ActorRecord,
   actorTopicsOf,
-  alarmTimeOf,
-  decodeActor,
+  alarmsOf,
+  describeAlarms,
   isActorKey,
+  NO_ACTOR,
+  STATE_BYTES_MAX,
 } from '../../model/keyed-actors.ts';
-import { KIB } from '../../model/limits.ts';
 import { PLUGIN_NAME } from '../../model/plugins.ts';
 import { payloadOf, strictJson } from '../../model/strict-json.ts';
 import { expect } from '../worker/definition.ts';
 import { type Draft, draftOf } from '../worker/publisher.ts';
-import type { KeyedActor } from './api.ts';
+import { checkAlarmName, withAlarm } from './alarm-set.ts';
+import type { AlarmOptions, KeyedActor } from './api.ts';
 import type { PartitionClock } from './partition-clock.ts';
+import type { RecordFormat } from './record-format.ts';
 import type { KeyedTools } from './tools.ts';
 
-const STATE_BYTES_MAX = 256 * KIB;
+export interface TurnScope {
+  readonly tools: KeyedTools;
+  readonly time: PartitionClock;
+  readonly format: RecordFormat;
+}
+
 /** A larger number is probably a time in Unix ms. */
 const DELAY_MS_MAX = 3_653 * 24 * 3_600_000;
 
@@ -37,27 +46,40 @@ function delayMsOf(delay: Duration): number {
   return ms;
 }
 
+/** @throws if the state cannot be stored faithfully. */
+export function stateTextOf(state: unknown): string {
+  const text = strictJson(state, 'state');
+  const bytes = 3 * text.length > STATE_BYTES_MAX ? Buffer.byteLength(text) : 0;
+  if (bytes > STATE_BYTES_MAX) throw new RangeError(`the state has ${bytes} bytes; the limit is ${STATE_BYTES_MAX}`);
+  return text;
+}
+
 export class Turn implements Self {
   readonly key: string;
+  readonly attempt: number;
   readonly drafts: Draft[] = [];
   /** Undefined unless the handler has replied. */
   replied: Buffer | null | undefined;
   readonly #tools: KeyedTools;
   readonly #time: PartitionClock;
+  readonly #format: RecordFormat;
   readonly #isAlarm: boolean;
   #state: unknown;
-  #alarm: number;
+  /** Has the alarms as the handler has left them so far. */
+  #record: ActorRecord;
   #isDeleted = false;
   #isOpen = true;
 
   /** @throws if `initial` or `migrate` does. */
-  constructor(tools: KeyedTools, time: PartitionClock, key: string, record: ActorRecord, isAlarm: boolean) {
+  constructor({ tools, time, format }: TurnScope, key: string, record: ActorRecord, isAlarm: boolean, attempt: number) {
     const { behavior, version } = tools;
     this.key = key;
     this.#tools = tools;
     this.#time = time;
     this.#isAlarm = isAlarm;
-    this.#alarm = record.alarm;
+    this.attempt = attempt;
+    this.#format = format;
+    this.#record = record;
     // These results are copied, because the code may return one object for all keys.
     let json = record.state;
     if (record.version === 0) json = strictJson(behavior.initial(key), 'initial()');
@@ -77,7 +99,11 @@ export class Turn implements Self {
   }
 
   get alarmAt(): number | null {
-    return this.#alarm === 0 ? null : alarmTimeOf(this.#alarm, this.#time.steppedMs);
+    return this.alarms.find(({ name }) => name === '')?.at ?? null;
+  }
+
+  get alarms(): readonly ActorAlarm[] {
+    return describeAlarms(alarmsOf(this.#record), this.#time.steppedMs);
   }
 
   get options(): unknown {
@@ -92,23 +118,29 @@ export class Turn implements Self {
     return this.#tools.clock.now();
   }
 
-  setAlarm(when: Duration | Date): void {
+  setAlarm(when: Duration | Date, options?: AlarmOptions): void {
     this.#checkExists('set an alarm');
     if (this.#tools.behavior.alarm === undefined) throw new TypeError('setAlarm needs an alarm handler');
-    // An alarm that sets itself again must let time pass, or a manual clock could never advance.
-    if (when instanceof Date) {
-      expect(!Number.isNaN(when.getTime()), 'the alarm', when, 'a valid date');
-      this.#alarm = -Math.max(when.getTime(), this.#isAlarm ? this.#time.dateNow() + 1 : 1);
-    } else {
-      const delayMs = delayMsOf(when);
-      expect(delayMs <= DELAY_MS_MAX, 'the alarm', when, 'a delay of up to ten years, or a Date');
-      this.#alarm = Math.max(1, this.#time.steadyNow() + Math.max(delayMs, this.#isAlarm ? 1 : 0));
+    const time = this.#timeOf(when);
+    if (options === undefined) {
+      this.#record = withAlarm(this.#record, '', time);
+      return;
     }
+    expect(typeof options === 'object' && options !== null, 'the options of setAlarm', options, '{ name, every }');
+    const { name = '', every, ...unknown } = options;
+    const [misplaced] = Object.keys(unknown);
+    expect(misplaced === undefined, 'an option of setAlarm', misplaced, 'name or every');
+    checkAlarmName(name);
+    const everyMs = every === undefined ? 0 : duration('every', every);
+    expect(every === undefined || (everyMs >= 1 && everyMs <= DELAY_MS_MAX), 'every', every, '1 ms to ten years');
+    if ((name !== '' || everyMs > 0) && !this.#format.isAvailable) throw new Error(this.#format.refusal);
+    this.#record = withAlarm(this.#record, name, time, everyMs);
   }
 
-  clearAlarm(): void {
+  clearAlarm(name = ''): void {
     this.#checkOpen();
-    this.#alarm = 0;
+    checkAlarmName(name);
+    this.#record = withAlarm(this.#record, name, 0);
   }
 
   send(key: string, value?: unknown, options: Parameters<Self['send']>[2] = {}): void {
@@ -138,22 +170,33 @@ export class Turn implements Self {
   }
 
   delete(): void {
-    this.clearAlarm();
+    this.#checkOpen();
+    this.#record = { ...NO_ACTOR, retry: this.#record.retry };
     this.#isDeleted = true;
   }
 
   /** Returns the actor's new record. @throws if the state cannot be stored faithfully. */
   finish(): ActorRecord {
     this.#isOpen = false;
-    if (this.#isDeleted) return decodeActor(undefined);
-    const state = strictJson(this.#state, 'state');
-    const bytes = 3 * state.length > STATE_BYTES_MAX ? Buffer.byteLength(state) : 0;
-    if (bytes > STATE_BYTES_MAX) throw new RangeError(`the state has ${bytes} bytes; the limit is ${STATE_BYTES_MAX}`);
-    return { alarm: this.#alarm, version: this.#tools.version, state, retry: undefined };
+    if (this.#isDeleted) return this.#record;
+    const { alarm, retry, extra } = this.#record;
+    return { alarm, version: this.#tools.version, state: stateTextOf(this.#state), retry, extra };
   }
 
   abandon(): void {
     this.#isOpen = false;
+  }
+
+  /** An alarm that sets itself again must let time pass, or a manual clock could never advance. */
+  #timeOf(when: Duration | Date): number {
+    if (when instanceof Date) {
+      expect(!Number.isNaN(when.getTime()), 'the alarm', when, 'a valid date');
+      return -Math.max(when.getTime(), this.#isAlarm ? this.#time.dateNow() + 1 : 1);
+    }
+    // A delay that was computed from a deadline is negative if its message was handled late.
+    const delayMs = Number.isFinite(when) && (when as number) < 0 ? 0 : delayMsOf(when);
+    expect(delayMs <= DELAY_MS_MAX, 'the alarm', when, 'a delay of up to ten years, or a Date');
+    return Math.max(1, this.#time.steadyNow() + Math.max(delayMs, this.#isAlarm ? 1 : 0));
   }
 
   #checkOpen(): void {

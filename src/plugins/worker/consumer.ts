@@ -97,15 +97,25 @@ export class Stalls {
     this.#keeper.keep(this.all);
   }
 
-  /** For calls that may overlap. If the process ends, the host keeps the stall of the latest one that is still running. */
-  async during<T>(stall: Stall, call: () => Promise<T>): Promise<T> {
+  /**
+   * For calls that may overlap. If the process ends, the host keeps the stall of the latest one that is still running.
+   * @returns the function that withdraws the announcement.
+   */
+  async announce(stall: Stall): Promise<() => void> {
     this.#running.add(stall);
+    await this.#keeper.attempt(stall);
+    return () => {
+      const wasLatest = [...this.#running].at(-1) === stall;
+      if (this.#running.delete(stall) && wasLatest) void this.#keeper.attempt([...this.#running].at(-1) ?? null);
+    };
+  }
+
+  async during<T>(stall: Stall, call: () => Promise<T>): Promise<T> {
+    const withdraw = await this.announce(stall);
     try {
-      await this.#keeper.attempt(stall);
       return await call();
     } finally {
-      this.#running.delete(stall);
-      void this.#keeper.attempt([...this.#running].at(-1) ?? null);
+      withdraw();
     }
   }
 

@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
+import { type Duration, duration } from '../../client/options.ts';
 import { parseBackoff } from '../../model/backoff.ts';
 import { actorTopicsOf } from '../../model/keyed-actors.ts';
 import { PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/plugins.ts';
@@ -117,6 +118,10 @@ const actorMembers = object({
   partitions: optional(integer(1, 256)),
   concurrency: optional(integer(1, 1_000)),
   retry: optional(object({ deliveriesMax: optional(integer(1, 100)), backoff })),
+  keepRepliesFor: optional((value, path) => {
+    const ms = duration(path, value as Duration);
+    expect(ms >= 1_000 && ms <= 30 * 86_400_000, path, value, '1s to 30d');
+  }),
   deadLetterTopic,
   version: optional(integer(1, 2 ** 31 - 1)),
   acceptForcedPromotion: optional(rule("a mirror's name", (value) => typeof value === 'string')),
@@ -129,7 +134,8 @@ const actors: Check = (value, path) => {
   actorMembers(value, path);
   const { version = 1, migrate, from, deadLetterTopic: dead = '' } = value as NonNullable<AnyPlugin['actors']>;
   expect(version === 1 || migrate !== undefined, `${path}.migrate`, migrate, 'a function, because version is above 1');
-  const isRead = listOf(from?.topics).includes(dead) || /^plugin\.[\w-]+\.(inbox|repartition|state|retry)$/.test(dead);
+  const isRead =
+    listOf(from?.topics).includes(dead) || /^plugin\.[\w-]+\.(inbox|repartition|state|retry|control)$/.test(dead);
   expect(!isRead, `${path}.deadLetterTopic`, dead, 'a topic that actors do not read');
 };
 

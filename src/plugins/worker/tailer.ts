@@ -30,6 +30,8 @@ export interface Cursor {
   readonly idleMs?: number | undefined;
   /** The time until it has work without new messages. */
   readonly dueInMs?: number;
+  /** Resolves when work that runs beside `advance` has ended, which then needs another call. Undefined if there is none. */
+  readonly nextResult?: Promise<void> | undefined;
   /** What the last call of `advance` has left work waiting for, if the cursor knows that. */
   readonly obstacle?: string | undefined;
   /** Set by the tailer. The cursor adds its steps, and the progress within a call of `advance`. */
@@ -94,7 +96,8 @@ export class Tailer {
   readonly #turns: Turns = { advancedAt: 0 };
   /** They apply until the partitions are assigned. */
   #inherited: readonly Wait[] = [];
-  readonly #cursors = new Set<Cursor>();
+  /** Each has a promise once it is being closed. */
+  readonly #cursors = new Map<Cursor, Promise<void> | undefined>();
   readonly #slots: Promise<unknown>[] = [];
   #refreshes = { started: 0, applied: 0 };
   #stopped = false;
@@ -147,7 +150,7 @@ export class Tailer {
   async stop(): Promise<void> {
     this.#stopped = true;
     await Promise.all(this.#slots);
-    await Promise.all([...this.#cursors].map((cursor) => this.#close(cursor)));
+    await Promise.all([...this.#cursors.keys()].map((cursor) => this.#close(cursor)));
   }
 
   #assign(partitions: readonly LedPartition[]): void {
@@ -183,7 +186,7 @@ export class Tailer {
         const opened = await this.#source.open(partition, restartAt);
         cursor = opened;
         opened.progress = progress;
-        this.#cursors.add(opened);
+        this.#cursors.set(opened, undefined);
         while (this.#isTailed(partition)) {
           await this.#publisher.whenCharged();
           const outcome = await this.#inSlot(id, () => this.#read(partition, opened, progress));
@@ -211,14 +214,19 @@ export class Tailer {
    * Resolves with whether messages have arrived. In a quiet partition, that includes uncommitted ones, so that the start
    * of an open transaction is noticed. A busy partition would pay for that with a second read of each transaction.
    */
-  #awaitMessages(partition: PartitionId, { offset, idleMs }: Cursor, outcome: Outcome): Promise<boolean> {
+  #awaitMessages(partition: PartitionId, cursor: Cursor, outcome: Outcome): Promise<boolean> {
+    const { offset, idleMs, nextResult } = cursor;
     const uncommitted = idleMs === undefined && !outcome.hasMoved && !outcome.isHeldBack;
     const waitMs = idleMs ?? (outcome.hasMoved ? QUIET_MS : LONG_POLL_MS);
-    return this.#broker.gateway({ type: 'awaitOffset', partition, offset, uncommitted, waitMs });
+    const arrival = this.#broker.gateway<boolean>({ type: 'awaitOffset', partition, offset, uncommitted, waitMs });
+    return nextResult === undefined ? arrival : Promise.race([arrival, nextResult.then(() => false)]);
   }
 
   async #close(cursor: Cursor | undefined): Promise<void> {
-    if (cursor && this.#cursors.delete(cursor)) await cursor.close?.();
+    if (cursor === undefined || !this.#cursors.has(cursor)) return;
+    const closing = this.#cursors.get(cursor) ?? Promise.resolve(cursor.close?.());
+    this.#cursors.set(cursor, closing);
+    await closing.finally(() => this.#cursors.delete(cursor));
   }
 
   #inSlot<T>(id: PartitionId, work: () => Promise<T>): Promise<T> {

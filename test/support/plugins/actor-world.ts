@@ -3,7 +3,7 @@ import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { BrokerTime } from '../../../runtime/broker-time.ts';
 import type { OutgoingMessage } from '../../../src/client/message.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../../../src/model/ids.ts';
-import { type ActorSnapshot, PARTITION_KEY, snapshotOf } from '../../../src/model/keyed-actors.ts';
+import { type ActorSnapshot, holdsActor, PARTITION_KEY, snapshotOf } from '../../../src/model/keyed-actors.ts';
 import { Broker } from '../../../src/plugins/broker.ts';
 import type { Consumption } from '../../../src/plugins/worker/consumption.ts';
 import { checkDefinition } from '../../../src/plugins/worker/definition.ts';
@@ -77,7 +77,7 @@ export class ActorWorld {
   actors<State>(): ActorSnapshot<State>[] {
     return [...this.#stores.values()].flatMap((store) =>
       [...store].flatMap(([key, text]) =>
-        key === PARTITION_KEY ? [] : snapshotOf<State>(key, text, store.get(PARTITION_KEY)),
+        holdsActor(key) ? snapshotOf<State>(key, text, store.get(PARTITION_KEY)) : [],
       ),
     );
   }

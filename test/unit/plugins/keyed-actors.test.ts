@@ -89,9 +89,13 @@ test('a failing message holds back only its own key, leaves nothing behind, and 
   t.regex(plugin.logs[0]?.text ?? '', /key "x".*keyed-actors\.test\.ts:\d/s);
 });
 
-test('the messages that wait behind a failing one are bounded, and none is lost', async (t) => {
+test('any number of messages wait behind a failing one, which keeps its pauses', async (t) => {
   const plugin = await testPlugin(appender());
   await plugin.consume(to('x', 'bad', ...numbers(2_000)));
+  await plugin.restart();
+  await plugin.advance(1_499);
+  t.deepEqual(plugin.actor('x').retry, { attempts: 4, error: 'not good', waiting: 2_001 });
+  await plugin.advance(1);
   t.deepEqual([texts(plugin.published), texts(plugin.deadLetters)], [numbers(2_000), ['bad']]);
 });
 
@@ -260,7 +264,8 @@ test('records and envelopes are read back as they were written', (t) => {
     t.notThrows(() => unseal(message));
     const queued = { message, id: 1, arrivedAt: 2 };
     const retry = { at: 1, attempts: 2, error: `\n,${actor}`, messages: [storedOf(queued)] };
-    const record = { alarm: number, version: 1, state: strictJson(state, 'state'), retry };
+    const extra = number % 2 === 0 ? undefined : { alarms: [[`\n,${actor}`, number, 1]] as const };
+    const record = { alarm: number, version: 1, state: strictJson(state, 'state'), retry, extra };
     t.deepEqual(decodeActor(encodeActor(record)), record);
     t.deepEqual(queuedOf(JSON.parse(encodeActor(record))[3].messages[0]), queued);
   });

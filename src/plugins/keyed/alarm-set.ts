@@ -1,0 +1,75 @@
+/** The alarms of one actor, as functions of its record. */
+import { ReceivedMessage } from '../../client/received-message.ts';
+import { type ActorRecord, alarmsOf, type StoredAlarm } from '../../model/keyed-actors.ts';
+import { expect } from '../worker/definition.ts';
+import type { PartitionClock } from './partition-clock.ts';
+import type { KeyedTools } from './tools.ts';
+
+const ALARMS_MAX = 100;
+const NAME_CHARS_MAX = 128;
+/** The headers of the message that stands for an alarm. Part of the data format. */
+export const [ALARM_NAME, ALARM_REPEATS] = ['alarm-name', 'alarm-repeats'];
+
+/** The times up to which delays and dates are due. */
+export interface DueLimits {
+  readonly delays: number;
+  readonly dates: number;
+}
+
+export const checkAlarmName = (name: unknown): void =>
+  expect(
+    typeof name === 'string' && name.length <= NAME_CHARS_MAX && name.isWellFormed(),
+    "the alarm's name",
+    name,
+    `text of up to ${NAME_CHARS_MAX} characters`,
+  );
+
+/** Returns the record with the alarm of this name replaced, or for the time 0 removed. */
+export function withAlarm(record: ActorRecord, name: string, time: number, everyMs = 0): ActorRecord {
+  const { version, state, retry, extra } = record;
+  const isPlain = name === '' && everyMs === 0;
+  const plainTime = isPlain ? time : 0;
+  const alarm = name === '' ? plainTime : record.alarm;
+  if (isPlain && extra?.alarms === undefined) return { alarm, version, state, retry, extra };
+  const alarms = (extra?.alarms ?? []).filter(([other]) => other !== name);
+  if (!isPlain && time !== 0) alarms.push([name, time, everyMs]);
+  if (alarms.length > ALARMS_MAX) throw new RangeError(`an actor can have ${ALARMS_MAX} named alarms`);
+  return { alarm, version, state, retry, extra: { ...extra, alarms: alarms.length > 0 ? alarms : undefined } };
+}
+
+/** The time of the first delay (for the sign 1) or date (for -1), or infinity. */
+export function firstTimeOf({ alarm, extra }: ActorRecord, sign: 1 | -1): number {
+  let first = sign * alarm > 0 ? sign * alarm : Number.POSITIVE_INFINITY;
+  if (extra?.alarms !== undefined)
+    for (const [, time] of extra.alarms) if (sign * time > 0) first = Math.min(first, sign * time);
+  return first;
+}
+
+/** The most overdue alarm, if any is due. */
+export function firstDue(record: ActorRecord, { delays, dates }: DueLimits): StoredAlarm | undefined {
+  const overdueMs = ([, time]: StoredAlarm): number => (time > 0 ? delays - time : dates + time);
+  let first: StoredAlarm | undefined;
+  for (const alarm of alarmsOf(record))
+    if (first === undefined ? overdueMs(alarm) >= 0 : overdueMs(alarm) > overdueMs(first)) first = alarm;
+  return first;
+}
+
+/** Removes an alarm that fires. One that repeats moves to its first tick in the future, whatever its handler does. */
+export function afterFiring(record: ActorRecord, [name, time, everyMs]: StoredAlarm, clock: PartitionClock) {
+  if (everyMs === 0) return withAlarm(record, name, 0);
+  const lateMs = Math.max(0, time > 0 ? clock.steadyNow() - time : clock.dateNow() + time);
+  return withAlarm(record, name, time + Math.sign(time) * everyMs * (Math.floor(lateMs / everyMs) + 1), everyMs);
+}
+
+/** An alarm is handled and retried as a message whose topic is the repartition topic. */
+export function alarmMessage({ topics, clock }: KeyedTools, key: string, [name, , everyMs]: StoredAlarm) {
+  const headers = [];
+  if (name !== '') headers.push({ key: ALARM_NAME, value: Buffer.from(name) });
+  if (everyMs > 0) headers.push({ key: ALARM_REPEATS, value: Buffer.from('true') });
+  const place = { topic: topics.repartition, partition: -1, offset: -1, timestamp: clock.now() };
+  return new ReceivedMessage({ ...place, key: Buffer.from(key), value: null, headers });
+}
+
+/** Undefined unless the message stands for an alarm. */
+export const alarmNameOf = ({ topics }: KeyedTools, message: ReceivedMessage): string | undefined =>
+  message.topic === topics.repartition ? (message.header(ALARM_NAME) ?? '') : undefined;
