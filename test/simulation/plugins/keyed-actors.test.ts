@@ -131,10 +131,9 @@ test.serial('while a step back is pending, a date waits for both clocks', async 
 test.serial('many alarms that are due at once take turns with messages', async (t) => {
   const world = await timersFor([...Array(15_000).keys()].map(String));
   world.elapsedMs += 3 * HOUR;
-  const named = (suffix: string) => world.partitions.find(({ topic }) => topic.name.endsWith(suffix)) as LedPartition;
-  await world.run(named('repartition'));
+  await world.run(world.named('repartition'));
   world.append({ topic: 'plugin.timers.inbox', key: 'message' });
-  await world.run(named('inbox'));
+  await world.run(world.named('inbox'));
   await world.settle();
   const fired = world.texts('fired');
   t.deepEqual([fired.length, new Set(fired).size], [15_001, 15_001]);

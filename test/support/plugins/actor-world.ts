@@ -4,7 +4,7 @@ import { BrokerTime } from '../../../runtime/broker-time.ts';
 import type { OutgoingMessage } from '../../../src/client/message.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { type ActorSnapshot, holdsActor, PARTITION_KEY, snapshotOf } from '../../../src/model/keyed-actors.ts';
-import { Broker } from '../../../src/plugins/broker.ts';
+import { type Ask, Broker } from '../../../src/plugins/broker.ts';
 import type { Consumption } from '../../../src/plugins/worker/consumption.ts';
 import { checkDefinition } from '../../../src/plugins/worker/definition.ts';
 import type { Ledger } from '../../../src/plugins/worker/ledger.ts';
@@ -24,6 +24,8 @@ export class ActorWorld {
   readonly broker = new MemoryBroker(3, () => this.time.now());
   /** Decides whether a commit fails, before or after it has taken effect. */
   fault: () => 'before' | 'after' | undefined = () => undefined;
+  /** How often actors have read messages that they hold by position. */
+  reads = 0;
   readonly #plugin: unknown;
   readonly #stores = new Map<PartitionId, StoredValues>();
   readonly #cursors = new Map<PartitionId, Cursor>();
@@ -47,7 +49,7 @@ export class ActorWorld {
     const running = new RunningPlugin(
       { definition: checkDefinition(this.#plugin), options: {} },
       {
-        broker: new Broker(NODE, this.broker.ask),
+        broker: new Broker(NODE, this.#ask),
         log: { debug: String, info: String, warn: String, error: String },
         clock: {
           now: () => time.now(),
@@ -64,6 +66,24 @@ export class ActorWorld {
     this.#consumption = running.consumption as Consumption;
     this.#cursors.clear();
     return this;
+  }
+
+  /** Retention may delete any record before the group's offset. */
+  readonly #ask: Ask = (to, request) => {
+    const { offset } = request as { offset?: number };
+    if (request.type === 'read' && Number(offset) < (this.broker.offsets.get(id(Number(to.name.split('/')[1]))) ?? 0))
+      throw new Error(`offset ${offset} is read after it was committed`);
+    if (request.type === 'read') this.reads++;
+    return this.broker.ask(to, request);
+  };
+
+  named(suffix: string): LedPartition {
+    return this.partitions.find(({ topic }) => topic.name.endsWith(suffix)) as LedPartition;
+  }
+
+  /** The keys of the state topic. */
+  get storedKeys(): string[] {
+    return [...this.#stores.values()].flatMap((store) => [...store.keys()]);
   }
 
   append(message: OutgoingMessage): void {
@@ -93,7 +113,7 @@ export class ActorWorld {
     });
   }
 
-  /** Moves the clock, and runs until nothing is left to do. */
+  /** Moves the clock, and runs until nothing is left to do but to wait for handlers. */
   async settle(ms = 0): Promise<void> {
     this.elapsedMs += ms;
     const hasWork = ({ id }: LedPartition): boolean => {
