@@ -3,13 +3,14 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { measureLateness, measureMillion } from './actors.ts';
+import { measureAsks } from './asks.ts';
 import { measureCounting } from './counting.ts';
 import { measureInterceptors } from './interceptors.ts';
 
 const HELP = `Usage: npm run bench -- plugins [SECONDS] [options]
 SECONDS is the length of each run through an interceptor (default 6).
 
-  --only NAME     interceptors, counting, million or lateness; may be repeated
+  --only NAME     interceptors, counting, asks, million or lateness; may be repeated
   --runs N        measured rounds of counting, after two for warming up (default 5)
   --no-peers      leave out Kafka Streams, which needs the programs of "bench kafka"
   --tools FOLDER  where Kafka is installed (default ~/.cache/callboard-bench)`;
@@ -28,6 +29,7 @@ const { values, positionals } = parseArgs({
 const WORKLOADS: Record<string, () => Promise<void>> = {
   interceptors: () => measureInterceptors(1_000 * Number(positionals[0] ?? 6)),
   counting: () => measureCounting(Number(values.runs), values['no-peers'] ? undefined : values.tools),
+  asks: measureAsks,
   million: measureMillion,
   lateness: measureLateness,
 };

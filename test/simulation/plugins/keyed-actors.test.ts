@@ -77,7 +77,8 @@ test.serial(
         if (tick % 23 !== 0) expected[tick % 2]?.push(tick);
         world.append({ topic: 'beats', key: `device-${tick % 2}`, value: String(tick) });
       });
-      for (let round = 0; round < 3; round++) await world.settle(HOUR);
+      while (world.actors().some(({ waiting }) => waiting)) await world.settle(HOUR);
+      await world.settle(HOUR);
       t.deepEqual(world.texts('silent').sort(), expected.map(String).sort(), replay(seed));
       t.is(world.texts('plugin.watchdog.dlq').length, 9, replay(seed));
     }
