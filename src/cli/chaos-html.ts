@@ -1,7 +1,7 @@
 /** Renders a chaos report as a self-contained page without scripts. */
 import type { ChaosExplanation, ChaosFault, ChaosReport } from '../model/chaos.ts';
 import { printableLines } from '../model/printable.ts';
-import { headlineOf, manualUrl, summaryOf, timeText, titleOf } from './chaos-report.ts';
+import { cureOf, headlineOf, summaryOf, timeText, titleOf } from './chaos-report.ts';
 
 const HEIGHT = 200;
 const WIDTH_MIN = 960;
@@ -59,21 +59,51 @@ ${[...axes, ...bands, ...labels, ...lines].join('\n')}
 </svg></div>`;
 }
 
-const story = (one: ChaosExplanation): string => `<article class="${one.party}">
+/** Links become plain text, because the reader may not have the manual. */
+const inline = (markdown: string): string =>
+  escaped(markdown.replace(/\[([^\]]+)\]\([^)]+\)/g, '$1')).replace(/`([^`]+)`/g, '<code>$1</code>');
+
+/** Renders a section of the manual, which has a title, paragraphs and tables of two columns. */
+function cureSection({ cause, manual }: ChaosExplanation, markdown: string): string {
+  const [title = '', ...blocks] = markdown.trim().split('\n\n');
+  const tableRow = (line: string): string => {
+    const [, label = '', text = ''] = line.split('|');
+    return `<dt>${inline(label.trim())}</dt><dd>${inline(text.trim())}</dd>`;
+  };
+  const body = blocks.map((block) =>
+    block.startsWith('|')
+      ? `<dl class="advice">${block.split('\n').slice(2).map(tableRow).join('\n')}</dl>`
+      : `<p>${inline(block)}</p>`,
+  );
+  return `<h3 id="${cause}">${inline(title)}</h3>\n${body.join('\n')}\n<p>From <code>${escaped(manual)}</code> in the Callboard package.</p>`;
+}
+
+const story = (one: ChaosExplanation, hasCure: boolean): string => `<article class="${one.party}">
 <h3>${escaped(titleOf(one))}</h3>
 <p>${escaped(one.summary)}</p>
 ${rows(one.story.map(({ atMs, text }) => [timeText(atMs), text]))}
-<p>What to do: <a href="${escaped(manualUrl(one))}">${escaped(one.manual)}</a></p>
+<p>What to do: ${hasCure ? `<a href="#${one.cause}">see below</a>` : `see ${escaped(one.manual)} in the Callboard package`}</p>
 </article>`;
 
 /** @param repeat the command that repeats the run. */
 export function chaosHtml(report: ChaosReport, repeat = ''): string {
-  const { explanations, faults, programOutput, nodeLogs } = report;
+  const { explanations, faults, programOutput, nodeLogs, check } = report;
+  // A report is passed on, so it carries the advice itself.
+  const cures = new Map(
+    explanations.flatMap((one) => {
+      const markdown = cureOf(one);
+      return markdown === undefined ? [] : [[one.cause, cureSection(one, markdown)] as const];
+    }),
+  );
   const lasted = ({ fromMs, toMs }: ChaosFault): string =>
     toMs - fromMs < 10 ? '' : `, for ${timeText(toMs - fromMs)}`;
   const sections = [
     rows(summaryOf(report)),
-    explanations.length > 0 && `<h2>What happened</h2>\n${explanations.map(story).join('\n')}`,
+    check?.output.length &&
+      folded("The check's last output", `<pre>${escaped(check.output.join('\n'))}</pre>`, check.verdict !== 'passed'),
+    explanations.length > 0 &&
+      `<h2>What happened</h2>\n${explanations.map((one) => story(one, cures.has(one.cause))).join('\n')}`,
+    cures.size > 0 && `<h2>What to do</h2>\n${[...cures.values()].join('\n')}`,
     '<h2>Timeline</h2>',
     '<p>Messages per second: <b class="acknowledged">acknowledged</b> and <b class="processed">processed</b>. Faults are shaded.</p>',
     chart(report),
@@ -97,6 +127,7 @@ h1 { font-size: 1.5rem; margin-top: 0 }
 h2 { font-size: 1.2rem; margin-top: 2rem }
 h3 { font-size: 1rem }
 dl { display: grid; grid-template-columns: max-content 1fr; gap: .2rem 1rem }
+.advice { grid-template-columns: fit-content(30%) 1fr }
 dt { opacity: .7; font-variant-numeric: tabular-nums }
 dd { margin: 0 }
 pre { white-space: pre-wrap; background: #8882; padding: .75rem }

@@ -1,8 +1,10 @@
 /** Renders a chaos report as text, in words that the HTML report shares. */
+import { readFileSync } from 'node:fs';
 import type { ChaosAnomalies, ChaosExplanation, ChaosReport } from '../model/chaos.ts';
 import { printable } from '../model/printable.ts';
 
 const VERDICTS = { passed: 'PASSED', failed: 'FAILED', none: 'NO VERDICT' };
+const CHECK_VERDICTS = { passed: 'passed', failed: 'failed', none: 'no verdict' };
 const PARTIES = {
   application: 'The application broke its promise',
   broker: 'The broker broke its promise',
@@ -22,7 +24,19 @@ export const titleOf = ({ id, party }: ChaosExplanation): string =>
 export const timeText = (atMs: number | null): string =>
   atMs === null ? 'at the end' : `${(atMs / 1_000).toFixed(2)} s`;
 /** The page of the manual that is installed with this release. */
-export const manualUrl = ({ manual }: ChaosExplanation): string => new URL(manual, PACKAGE_ROOT).href;
+const manualUrl = ({ manual }: ChaosExplanation): URL => new URL(manual, PACKAGE_ROOT);
+
+/** The Markdown of the manual's section with the cure, from its title on. Undefined if the manual is not installed. */
+export function cureOf(explanation: ChaosExplanation): string | undefined {
+  try {
+    return readFileSync(manualUrl(explanation), 'utf8')
+      .replaceAll('\r', '')
+      .split('\n## ')
+      .find((section) => section.split('\n', 1)[0]?.toLowerCase().replaceAll(' ', '-') === explanation.cause);
+  } catch {
+    return undefined;
+  }
+}
 
 export function summaryOf(report: ChaosReport): [label: string, text: string][] {
   const { producer, faults } = report;
@@ -36,6 +50,7 @@ export function summaryOf(report: ChaosReport): [label: string, text: string][] 
     log: [`${report.acknowledged} acknowledged: ${describe(report.log)}`],
     consumer: [hasConsumer && `${report.processed} processed: ${describe(report.consumer)}`],
     producer: [producer && `${producer.sent} sent: ${producer.lost} lost, ${producer.duplicated} duplicated`],
+    check: [report.check && CHECK_VERDICTS[report.check.verdict]],
     'slowest ack': [`${report.unavailableMs} ms`],
     'longest wait': [hasConsumer && `${report.deliveryMs} ms from a send to its processing`],
     failure: report.failures,
@@ -47,11 +62,15 @@ export function summaryOf(report: ChaosReport): [label: string, text: string][] 
   );
 }
 
+const outputBlock = (title: string, output: readonly string[]): string[] =>
+  output.length === 0
+    ? []
+    : ['', title, ...output.slice(-OUTPUT_LINES).map((line) => `  ${line.replaceAll('\t', '  ')}`)];
+
 export function chaosText(report: ChaosReport, { repeat = '', html = '' } = {}): string {
-  const { explanations, programOutput, passed } = report;
+  const { explanations, programOutput, passed, check } = report;
   // Where a message's story explains the failure, the program's output is only in the HTML report.
-  const showsOutput =
-    programOutput.length > 0 && (explanations.length === 0 || explanations.some(({ id }) => id === null));
+  const showsOutput = explanations.length === 0 || explanations.some(({ id }) => id === null);
   const lines = [
     headlineOf(report),
     ...[...summaryOf(report), ...(html ? [['timeline', html] as const] : [])].map(
@@ -64,13 +83,8 @@ export function chaosText(report: ChaosReport, { repeat = '', html = '' } = {}):
       `  ${one.summary}`,
       `  See ${manualUrl(one)}`,
     ]),
-    ...(showsOutput
-      ? [
-          '',
-          "The program's last output:",
-          ...programOutput.slice(-OUTPUT_LINES).map((line) => `  ${line.replaceAll('\t', '  ')}`),
-        ]
-      : []),
+    ...outputBlock("The program's last output:", showsOutput ? programOutput : []),
+    ...outputBlock("The check's last output:", check?.output ?? []),
   ];
   return [
     ...lines.map(printable),

@@ -29,6 +29,7 @@ export type ChaosScenario =
   | (typeof CHAOS_SCENARIOS)[number]
   | (typeof LINK_SCENARIOS)[number]
   | (typeof PROGRAM_SCENARIOS)[number]
+  | 'kill-plugin'
   | 'rolling-restart';
 
 /** The faults that an application run injects by default. */
@@ -43,6 +44,15 @@ export const APPLICATION_SCENARIOS: readonly ChaosScenario[] = [
   'thin-link',
   'pause-program',
   'partition',
+];
+
+/** The faults that an application run injects by default if the application is a plugin. */
+export const PLUGIN_RUN_SCENARIOS: readonly ChaosScenario[] = [
+  'kill-plugin',
+  'kill-leader',
+  'partition',
+  'pause',
+  'restart',
 ];
 
 /** Any of these makes the run an application run, which has its own defaults for `scenarios` and `rate`. */
@@ -67,6 +77,12 @@ export interface ChaosApplicationOptions {
   readonly results?: string | (() => readonly (string | number)[] | Promise<readonly (string | number)[]>);
   /** The topic to which the program writes a message with the id of each message that it has processed. */
   readonly outputTopic?: string;
+  /**
+   * The application's own rule, which is checked once after the application has caught up, while the nodes still run. A shell
+   * command breaks the rule if it exits with a code other than 0. A function gets the environment variables of the run, and
+   * breaks the rule if it throws or returns false.
+   */
+  readonly check?: string | ((environment: Readonly<Record<string, string>>) => unknown);
   /** The program prints `sent ID` for messages of its own, in any topic. Each must be in the broker. */
   readonly producer?: boolean;
   /** How many copies of the program run, from 1 to 16. Default: 1. */
@@ -86,7 +102,8 @@ export interface ChaosOptions extends ChaosApplicationOptions {
   /**
    * Injected in turn, each on the leader of a random partition. Default: all but `rolling-restart`, which runs alone,
    * leaves the program running, and implies `exactlyOnce`. That default covers the faults of nodes; an application run
-   * has all faults of the program and its connections instead, with `kill-leader` and `partition`.
+   * has all faults of the program and its connections instead, with `kill-leader` and `partition`. A plugin
+   * that is the application gets `kill-plugin`, `kill-leader`, `partition`, `pause` and `restart`.
    */
   readonly scenarios?: readonly ChaosScenario[];
   /** A node that `rolling-restart` leaves running, for a program whose connection must stay open. */
@@ -103,7 +120,7 @@ export interface ChaosOptions extends ChaosApplicationOptions {
   readonly topic?: string;
   /** The run fails if an acknowledgement takes longer. Default: 15,000. */
   readonly unavailableMsMax?: number;
-  /** The command line of a program to test in place of the built-in consumer. */
+  /** The command line of a program to test in place of the built-in consumer. Without it, an application run tests the nodes' plugins. */
   readonly program?: readonly string[];
   /** Fail if the consumer processes a message twice. */
   readonly exactlyOnce?: boolean;
@@ -131,11 +148,12 @@ export interface ChaosOptions extends ChaosApplicationOptions {
 export interface ChaosFault {
   readonly kind:
     | (typeof CHAOS_SCENARIOS | typeof LINK_SCENARIOS | typeof PROGRAM_SCENARIOS)[number]
+    | 'kill-plugin'
     | 'rolling-restart';
   readonly node: number | null;
   /** The process that was killed, stopped or paused. The program's processes are numbered from 1, in the order of their starts. */
   readonly process?: number;
-  /** Since the start of the load. */
+  /** Since the start of the load. `kill-program` freezes the process at `fromMs`, and has killed it at `toMs`. */
   readonly fromMs: number;
   readonly toMs: number;
 }
@@ -159,6 +177,8 @@ export interface ChaosReport {
   readonly consumer: ChaosAnomalies;
   /** In an application run, the messages that the program has reported as sent, if there are any. */
   readonly producer?: { readonly sent: number; readonly lost: number; readonly duplicated: number };
+  /** The result of the option `check`, if the run got that far. `output` has the last lines of a command, or a function's error. */
+  readonly check?: { readonly verdict: 'passed' | 'failed' | 'none'; readonly output: readonly string[] };
   /** What happened to the first few bad messages, or to a program that stopped working. */
   readonly explanations: readonly ChaosExplanation[];
   /** Observations that do not decide the verdict. */
@@ -184,6 +204,7 @@ export interface ChaosAnomalies {
 export type ChaosCause =
   | 'acknowledged-before-the-work'
   | 'committed-before-the-work'
+  | 'marked-before-the-work'
   | 'processed-twice'
   | 'unclean-shutdown'
   | 'no-reconnection'

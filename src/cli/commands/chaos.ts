@@ -31,6 +31,7 @@ const PASSED_ON = [
   'mqttName',
   'results',
   'outputTopic',
+  'check',
   'producer',
   'setup',
   'defaultPorts',
@@ -77,7 +78,11 @@ function withApplicationFlags(target: Command): Command {
     .option('--exchange <name>', "send to the program's AMQP exchange")
     .option('--mqtt-name <template>', 'send to this MQTT topic name')
     .option('--results <command>', "a shell command that prints the ids in the application's database")
-    .option('--output-topic <name>', 'the topic to which the program writes its results')
+    .option('--output-topic <name>', 'the topic to which the program or plugin writes its results')
+    .option(
+      '--check <command>',
+      "a shell command that checks the application's own rule at the end; it must exit with 0",
+    )
     .option('--producer', 'check that the broker has each message for which the program prints "sent ID"')
     .option('--copies <count>', 'how many copies of the program run (default: 1)')
     .option('--restart', 'start the program again if it exits, as a supervisor would')
@@ -149,15 +154,16 @@ export function chaosCommand(context: CommandContext): Command {
     'callboard chaos --seed 7 -- node my-consumer.js',
     'callboard chaos --scenario rolling-restart -- node my-worker.js',
     'callboard chaos --plugins ./count.ts --shards 2 -- node my-consumer.js',
+    `callboard chaos --plugins ./orders.ts --topic orders --key 'order-{{id}}' --output-topic order-events`,
   ]);
   withNodeFlags(chaos, context)
     .argument(
       '[program...]',
-      'the program to test; without --results or --output-topic, it prints "processed ID" or "sent ID" for each message',
+      'the program to test, unless a plugin is the application; without --results or --output-topic, it prints "processed ID" or "sent ID" for each message',
     )
     .option(
       '--scenario <names>',
-      `comma-separated faults to inject in turn, or rolling-restart; with a program also ${[...LINK_SCENARIOS, ...PROGRAM_SCENARIOS].join(', ')}`,
+      `comma-separated faults to inject in turn, or rolling-restart; with a plugin also kill-plugin, and with a program ${[...LINK_SCENARIOS, ...PROGRAM_SCENARIOS].join(', ')}`,
       CHAOS_SCENARIOS.join(),
     )
     .option('--keep-node <id>', 'a node that rolling-restart leaves running')

@@ -30,6 +30,13 @@ const TIMES_MAX = 4;
 const SENT_MAX = 5_000_000;
 const OUTPUT_LINES_MAX = 100;
 const OUTPUT_CHARS_MAX = 500;
+/** With fewer faults, a bug that every third fault exposes passes more than one run in twenty. */
+const TELLING_FAULTS_MIN = 8;
+
+function noteOnFewFaults(count: number): string {
+  const percent = Math.round(100 * (2 / 3) ** count);
+  return `a pass with only ${count} ${count === 1 ? 'fault' : 'faults'} shows little: a bug that every third fault exposes passes ${percent}% of such runs; run again with a longer duration, such as --duration 3min, and with other seeds`;
+}
 
 /** Counts the values of one stream. Order is judged on each value's first appearance. */
 export class Observed {
@@ -101,6 +108,10 @@ export class History {
   readonly complete = { log: false, consumer: false };
   nodeLogs: readonly string[] = [];
   deadLettered = 0;
+  /** The messages that a plugin has given up on, each with its last error. */
+  deadLetters: ReadonlyMap<string, string> = new Map();
+  isCheckRunning = false;
+  check: ChaosReport['check'];
   /** The harness's own acknowledged messages that the consumer must process. */
   readonly produced: string[] = [];
   /** True until an application's first result. It may not have subscribed yet, so it need not process those messages. */
@@ -121,6 +132,7 @@ export class History {
   readonly #sentAtMs = new Map<string, number>();
   readonly #timeline: { acknowledged: number; processed: number }[] = [];
   #startedAt = performance.now();
+  #resultsReadAtMs: number | undefined;
 
   constructor({ isApplication = false, mustConsume = false, ordered = false, readsLines = true } = {}) {
     this.#isApplication = isApplication;
@@ -163,7 +175,7 @@ export class History {
 
   recordAcknowledged(value: string, sentAtMs: number, isRequired = true): void {
     this.acknowledged.push(value);
-    this.#thisSecond().acknowledged++;
+    this.#secondAt(this.elapsedMs).acknowledged++;
     if (isRequired) this.produced.push(value);
     this.#unavailableMs = Math.max(this.#unavailableMs, this.elapsedMs - sentAtMs);
   }
@@ -179,7 +191,7 @@ export class History {
       );
     this.sent.set(id, { at: performance.now(), process });
     if (!this.#isApplication) this.acknowledged.push(id);
-    this.#thisSecond().acknowledged++;
+    this.#secondAt(this.elapsedMs).acknowledged++;
     if (!this.hasConsumer) this.workedAtMs = this.elapsedMs;
   }
 
@@ -189,14 +201,25 @@ export class History {
 
   recordProcessed(id: string, process?: number): void {
     this.#noteProcessed(id, process);
+    this.#secondAt(this.elapsedMs).processed++;
     this.consumer.add(id);
   }
 
-  /** Takes the whole present content of the application's database or output. */
+  /**
+   * Takes the whole present content of the application's database or output. The new results were written at some time since the
+   * previous call, so the timeline spreads them evenly over that time.
+   */
   replaceResults(ids: readonly string[]): void {
     const before = this.consumer;
     this.consumer = new Observed(this.#isOrdered ? this.orderOf : () => undefined);
-    for (const id of ids) if (this.consumer.add(id) !== 'duplicated' && !before.values.has(id)) this.#noteProcessed(id);
+    const added = ids.filter((id) => this.consumer.add(id) !== 'duplicated' && !before.values.has(id));
+    const nowMs = this.elapsedMs;
+    const spanMs = nowMs - (this.#resultsReadAtMs ?? nowMs);
+    this.#resultsReadAtMs = nowMs;
+    for (const [index, id] of added.entries()) {
+      this.#noteProcessed(id);
+      this.#secondAt(nowMs - (spanMs * (index + 0.5)) / added.length).processed++;
+    }
   }
 
   recordOutput(process: number, line: string): void {
@@ -242,7 +265,9 @@ export class History {
         ...(exits > 0
           ? [`the program exited by itself ${exits === 1 ? 'once' : `${exits} times`}, and was started again`]
           : []),
+        ...(verdict === 'passed' && faults.length < TELLING_FAULTS_MIN ? [noteOnFewFaults(faults.length)] : []),
       ],
+      ...(this.check && { check: this.check }),
       programOutput: verdict === 'passed' ? [] : this.#output,
       nodeLogs: this.nodeLogs,
       seed,
@@ -263,7 +288,10 @@ export class History {
     { unavailableMsMax = 15_000, exactlyOnce, program, ordered = !program }: ChaosOptions,
   ): string[] {
     const { acknowledged, faults } = this;
-    const deadLetters = this.deadLettered > 0 ? `; queues moved ${this.deadLettered} to dead letters` : '';
+    const deadLetters =
+      this.deadLettered > 0
+        ? `; ${this.deadLetters.size > 0 ? 'plugins' : 'queues'} moved ${this.deadLettered} to dead letters`
+        : '';
     const examples = (ids: readonly string[]): string => ids.slice(0, 3).join(', ');
     return [
       ...this.errors,
@@ -292,14 +320,14 @@ export class History {
     this.workedAtMs = atMs;
     this.#deliveryMs = Math.max(this.#deliveryMs, atMs - (this.#sentAtMs.get(id) ?? Infinity));
     this.#sentAtMs.delete(id);
-    this.#thisSecond().processed++;
     const earlier = this.processings.get(id) ?? [];
     if (earlier.length < TIMES_MAX && this.processings.size < TIMED_MESSAGES_MAX)
       this.processings.set(id, [...earlier, { atMs, process }]);
   }
 
-  #thisSecond(): { acknowledged: number; processed: number } {
-    while (this.#timeline.length <= this.elapsedMs / 1_000) this.#timeline.push({ acknowledged: 0, processed: 0 });
-    return this.#timeline.at(-1) as { acknowledged: number; processed: number };
+  #secondAt(atMs: number): { acknowledged: number; processed: number } {
+    const second = Math.floor(atMs / 1_000);
+    while (this.#timeline.length <= second) this.#timeline.push({ acknowledged: 0, processed: 0 });
+    return this.#timeline[second] as { acknowledged: number; processed: number };
   }
 }

@@ -6,9 +6,11 @@ import {
   type ChaosApplicationOptions,
   type ChaosOptions,
   LINK_SCENARIOS,
+  PLUGIN_RUN_SCENARIOS,
   PROGRAM_SCENARIOS,
 } from '../../model/chaos.ts';
 import { checkName } from '../../model/topic.ts';
+import { mayHavePlugins } from './setup.ts';
 
 /** The history is kept in memory. */
 const MESSAGES_MAX = 5_000_000;
@@ -26,6 +28,7 @@ const APPLICATION_OPTIONS = {
   mqttName: 'string',
   results: 'string or function',
   outputTopic: 'string',
+  check: 'string or function',
   producer: 'boolean',
   copies: 'number',
   restarts: 'boolean',
@@ -33,6 +36,18 @@ const APPLICATION_OPTIONS = {
   env: 'object',
   defaultPorts: 'boolean',
 } satisfies Record<keyof ChaosApplicationOptions, string>;
+
+/** These also apply to a plugin. The others describe a program's processes, or the queues that it creates. */
+const PLUGIN_OPTIONS: readonly (keyof ChaosApplicationOptions)[] = [
+  'message',
+  'samples',
+  'key',
+  'headers',
+  'results',
+  'outputTopic',
+  'check',
+  'setup',
+];
 
 /** At most one option of each list may be given. */
 const EXCLUSIVE: readonly (readonly (keyof ChaosOptions)[])[] = [
@@ -50,6 +65,8 @@ export type Options = ChaosOptions &
   > & {
     readonly isRolling: boolean;
     readonly isApplication: boolean;
+    /** The application is a plugin of the nodes, and there is no program. */
+    readonly testsPlugin: boolean;
     /** The program's `processed` lines decide the verdict. */
     readonly readsLines: boolean;
     /** Otherwise a program may do nothing but send. */
@@ -63,8 +80,9 @@ const isGiven = (value: unknown): boolean => value !== undefined && value !== fa
 /** @throws RangeError */
 export function withDefaults(given: ChaosOptions): Options {
   const isApplication = checkApplicationOptions(given);
+  const testsPlugin = isApplication && !given.program?.length;
   const {
-    scenarios = isApplication ? APPLICATION_SCENARIOS : CHAOS_SCENARIOS,
+    scenarios = testsPlugin ? PLUGIN_RUN_SCENARIOS : isApplication ? APPLICATION_SCENARIOS : CHAOS_SCENARIOS,
     durationMs = 60_000,
     seed = randomInt(1e9),
     nodes = 3,
@@ -95,8 +113,12 @@ export function withDefaults(given: ChaosOptions): Options {
   if (!(waitMsMax >= 0)) throw new RangeError(`waitMsMax is ${waitMsMax}; expected 0 or more`);
   if (given.waitsForReady && !given.program) throw new RangeError('only a program can report that it is ready');
   const readsLines = (given.results ?? given.outputTopic) === undefined;
+  if (testsPlugin && readsLines)
+    throw new RangeError('a plugin prints no "processed" lines, so the run needs results or outputTopic');
   return {
     ...given,
+    testsPlugin,
+    ordered: given.ordered ?? !(given.program || testsPlugin),
     ...{ scenarios, durationMs, seed, nodes, rate, topic, waitMsMax, copies, isRolling, isApplication, readsLines },
     exactlyOnce: isRolling || given.exactlyOnce === true,
     mustConsume: !readsLines || (given.message ?? given.samples) !== undefined,
@@ -114,7 +136,9 @@ function checkApplicationOptions(given: ChaosOptions): boolean {
     const type = value === null ? 'null' : Array.isArray(value) ? 'array' : typeof value;
     if (!expected.includes(type)) throw new RangeError(`${name} has the type ${type}; expected ${expected}`);
     if (value === '' && name !== 'key' && name !== 'message') throw new RangeError(`${name} is empty`);
-    if (!given.program?.length) throw new RangeError(`${name} needs a program to test`);
+    if (given.program?.length) continue;
+    if (!PLUGIN_OPTIONS.includes(name)) throw new RangeError(`${name} needs a program to test`);
+    if (!mayHavePlugins(given)) throw new RangeError(`${name} needs a program or a plugin to test`);
   }
   for (const [one, other] of EXCLUSIVE.map((list) => list.filter((name) => isGiven(given[name]))))
     if (other !== undefined) throw new RangeError(`${one} and ${other} cannot be combined`);
@@ -122,15 +146,20 @@ function checkApplicationOptions(given: ChaosOptions): boolean {
   return names.length > 0;
 }
 
-function checkScenarios(scenarios: readonly string[], { program }: ChaosOptions): void {
+function checkScenarios(scenarios: readonly string[], given: ChaosOptions): void {
   const ofProgram: readonly string[] = [...LINK_SCENARIOS, ...PROGRAM_SCENARIOS];
-  const known = [...CHAOS_SCENARIOS, ...ofProgram];
+  const known = [...CHAOS_SCENARIOS, ...ofProgram, 'kill-plugin'];
   if (scenarios.length === 0 || scenarios.some((name) => !known.includes(name)))
     throw new RangeError(
       `scenario is "${scenarios}"; expected one or more of ${known.join(', ')}, or rolling-restart alone`,
     );
   const needing = scenarios.find((name) => ofProgram.includes(name));
-  if (needing && !program) throw new RangeError(`the scenario ${needing} needs a program to test`);
+  if (needing && !given.program?.length)
+    throw new RangeError(`the scenario ${needing} needs a program to test; kill-plugin kills the processes of plugins`);
+  if (scenarios.includes('kill-plugin') && !mayHavePlugins(given))
+    throw new RangeError('the scenario kill-plugin needs a plugin to test');
+  if (process.platform === 'win32' && scenarios.includes('kill-plugin'))
+    throw new RangeError('kill-plugin does not work on Windows; choose other scenarios, or use WSL');
   if (process.platform === 'win32' && scenarios.some((name) => name === 'sigterm' || name === 'pause-program'))
     throw new RangeError('Windows has no signals for sigterm and pause-program; choose other scenarios, or use WSL');
 }

@@ -13,6 +13,7 @@ import { Load } from './messages/load.ts';
 import { type Messages, NumberedMessages, sizeProblemOf, TemplateMessages } from './messages/messages.ts';
 import { type Options, withDefaults } from './options.ts';
 import type { Run, Stage } from './parts.ts';
+import { waitForPlugin, waitForPluginResult } from './plugin/waits.ts';
 import { Links } from './program/links.ts';
 import { type Environment, runCommand } from './program/process-group.ts';
 import { Program } from './program/program.ts';
@@ -20,6 +21,7 @@ import { Traffic } from './program/traffic.ts';
 import { reportExit, waitForDestination, waitForFirstResult } from './program/waits.ts';
 import { injectFaults, restartNodes } from './schedule.ts';
 import { nodeSettings, programEnvironment } from './setup.ts';
+import { checkApplicationRule } from './verdict/application-rule.ts';
 import { checkBroker, checkConsumer, explain } from './verdict/checks.ts';
 import { CommandResults, type Results, TopicResults } from './verdict/results.ts';
 import { recipientsOf } from './verdict/traces.ts';
@@ -41,11 +43,14 @@ export async function runChaos(given: ChaosOptions = {}): Promise<ChaosReport> {
   const history = new History(options);
   const traffic = new Traffic(messages, history);
   let program: Program | undefined;
-  const links = new Links((socket) => traffic.observe(() => program?.ownerOf(socket)));
+  // The user's commands can reach the links too, and what they read is no delivery to the application.
+  const links = new Links((socket) =>
+    program === undefined || history.isCheckRunning ? undefined : traffic.observe(() => program?.ownerOf(socket)),
+  );
   try {
     const settings = await nodeSettings(options, options.nodes, links);
     checkSize(messages, options, settings);
-    if (options.program) {
+    if (options.program && !options.testsPlugin) {
       const environments = Array.from({ length: options.copies }, (_, index) =>
         programEnvironment(settings, options, index + 1, links.frontOf),
       );
@@ -131,9 +136,9 @@ async function runProgram(parts: Plan & Pick<Stage, 'cluster' | 'client'>, envir
   try {
     history.restartClock();
     for (let copy = 1; copy <= options.copies; copy++) program?.start(copy);
-    const destination = await waitForDestination(stage, mqttTopic);
+    const destination = await (options.testsPlugin ? waitForPlugin(stage) : waitForDestination(stage, mqttTopic));
     if (!options.isApplication) history.restartClock();
-    if (destination !== undefined) await runLoad(withLoad(stage, destination, environment));
+    if (destination !== undefined) await runLoad(withLoad(stage, destination, environment), environment);
   } finally {
     history.hasEnded = true;
     clearInterval(progress);
@@ -151,38 +156,44 @@ function withLoad(stage: Stage, destination: Destination, environment: Environme
   if (options.results !== undefined) results = new CommandResults(options.results, environment, messages, history);
   if (options.outputTopic !== undefined)
     results = new TopicResults(options.outputTopic, client, load, messages, history, options);
+  const isOfApplication = (recipient: string): boolean =>
+    options.testsPlugin
+      ? recipient.startsWith('plugin.')
+      : recipient === (options.queue ?? recipient) && !/^(plugin|connector)\./.test(recipient);
   const trace: Run['trace'] = async (id) => {
     const place = load.placeOf(id);
     const all = place && (await recipientsOf(cluster.node(1).adminUrl, place));
     return (
       all && {
         atMs: history.elapsedMs,
-        recipients: all.filter(({ name }) => name === (options.queue ?? name) && !/^(plugin|connector)\./.test(name)),
+        recipients: all.filter(({ name }) => isOfApplication(name)),
       }
     );
   };
   return { ...stage, load, results, trace, tracesAtKill: new Map() };
 }
 
-async function runLoad(run: Run): Promise<void> {
+async function runLoad(run: Run, environment: Environment): Promise<void> {
   const { options, history, load, program } = run;
   const onError = history.failed('the consumer');
-  const consumer = program
-    ? undefined
-    : run.client.consumer({
-        group: 'chaos',
-        topics: [options.topic],
-        from: 'begin',
-        ...(options.isRolling && { onError }),
-      });
+  const consumer =
+    program || options.testsPlugin
+      ? undefined
+      : run.client.consumer({
+          group: 'chaos',
+          topics: [options.topic],
+          from: 'begin',
+          ...(options.isRolling && { onError }),
+        });
   try {
     load.start();
     consumer?.run((message) => history.recordProcessed(unquoted(message.text() ?? ''))).catch(onError);
-    await waitForFirstResult(run);
+    await (options.testsPlugin ? waitForPluginResult(run) : waitForFirstResult(run));
     if (history.isWarmingUp) return;
     await (options.isRolling ? restartNodes(run) : injectFaults(run));
     run.show('checking the history');
     await checkConsumer(run);
+    await checkApplicationRule(run, environment);
     await consumer?.close().catch(onError);
     await program?.stop();
     await checkBroker(run);

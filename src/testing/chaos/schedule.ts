@@ -3,8 +3,10 @@ import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { type ChaosScenario, type FaultScenario, LINK_SCENARIOS, PROGRAM_SCENARIOS } from '../../model/chaos.ts';
 import { CHECKS, ON_ALL_NODES, SCENARIOS } from './node-faults.ts';
 import { type Run, STALL_MS_MAX, STRAGGLER_MS } from './parts.ts';
+import { killPlugins } from './plugin/faults.ts';
+import { waitForPluginRecovery } from './plugin/waits.ts';
 import { injectLinkFault, injectProgramFault } from './program/faults.ts';
-import { waitForRecovery } from './program/waits.ts';
+import { waitForProgramRecovery } from './program/waits.ts';
 import { leadershipsReturned, restartInTurn } from './rolling-restart.ts';
 
 /** A rough time for one fault, with the pause before it and the recovery. */
@@ -12,6 +14,9 @@ const ROUND_MS = 8_000;
 
 const isIn = <Kind extends ChaosScenario>(kinds: readonly Kind[], kind: ChaosScenario): kind is Kind =>
   kinds.includes(kind as Kind);
+
+const waitForRecovery = (run: Run): Promise<void> =>
+  run.options.testsPlugin ? waitForPluginRecovery(run) : waitForProgramRecovery(run);
 
 export async function injectFaults(run: Run): Promise<void> {
   const { history } = run;
@@ -36,6 +41,9 @@ export async function injectFaults(run: Run): Promise<void> {
     } else if (isIn(PROGRAM_SCENARIOS, kind)) {
       run.show(`${kind}${progress}`);
       await injectProgramFault(run, kind, Math.round(pauseMs));
+    } else if (kind === 'kill-plugin') {
+      run.show(`${kind} on all nodes${progress}`);
+      await killPlugins(run);
     } else {
       if (run.program?.running) {
         run.show('kill-program, as before each fault of a node');

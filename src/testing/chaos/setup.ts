@@ -48,10 +48,20 @@ function checkSettings({ settings: flags = {}, config }: ChaosOptions): Partial<
   return Object.fromEntries(keys.map((key) => [key, settings[key as SettingKey]]));
 }
 
-/** The settings of each node. With a program, the nodes serve every protocol that is not switched off, behind the links. */
-export async function nodeSettings(options: ChaosOptions, nodes: number, links: Links): Promise<Partial<Settings>[]> {
+/** The setup command can add a plugin from the plugin folder. */
+export function mayHavePlugins(options: ChaosOptions): boolean {
+  const settings = checkSettings(options);
+  return Boolean(settings.plugins || (settings['plugin.folder'] && options.setup));
+}
+
+/** The settings of each node. For a program or an application, the nodes serve every protocol that is not switched off, behind the links. */
+export async function nodeSettings(
+  options: ChaosOptions & { readonly isApplication: boolean },
+  nodes: number,
+  links: Links,
+): Promise<Partial<Settings>[]> {
   const given = checkSettings(options);
-  if (options.program === undefined) return Array(nodes).fill(given);
+  if (options.program === undefined && !options.isApplication) return Array(nodes).fill(given);
   const all: Partial<Settings>[] = [];
   for (let node = 1; node <= nodes; node++) {
     const settings: Record<string, unknown> = { ...given, 'admin.port': await freePorts() };

@@ -37,6 +37,30 @@ test('a run without faults or messages fails', (t) => {
   t.deepEqual(new History().report(1, {}).failures, ['no fault was injected', 'no message was acknowledged']);
 });
 
+test('a pass with few faults says how little it shows', (t) => {
+  const notesAfter = (count: number): string => {
+    const history = new History();
+    history.recordAcknowledged('p0-0', 0);
+    history.faults.push(...Array(count).fill({ kind: 'pause', node: 1, fromMs: 0, toMs: 1 }));
+    return history.report(1, {}).notes.join();
+  };
+  t.regex(notesAfter(1), /only 1 fault shows little.*67%.*--duration 3min/);
+  t.is(notesAfter(8), '');
+});
+
+test('the timeline spreads the results over the time between two readings', (t) => {
+  const history = new History();
+  let nowMs = 0;
+  history.timeOf = () => nowMs;
+  history.replaceResults([]);
+  nowMs = 3_000;
+  history.replaceResults(['1', '2', '3', '4', '5', '6']);
+  t.deepEqual(
+    history.report(1, {}).timeline.map(({ processed }) => processed),
+    [2, 2, 2],
+  );
+});
+
 test('loss, duplicates, reordering and slow acknowledgements are reported, with values as text', (t) => {
   const history = new History();
   for (const value of ['p0-1', 'p0-2', '<script>']) history.recordAcknowledged(value, -20_000);

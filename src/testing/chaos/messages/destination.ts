@@ -14,13 +14,16 @@ export interface Destination {
 
 const AMQP_TOPIC = 'amqp';
 const NO_AMQP = 'the program has not connected with AMQP';
+/** Keyed actors create these themselves, with settings of their own. */
+const ACTOR_TOPIC = /^plugin\.[\w-]+\.inbox(\.reply)?$/;
 const PAGE_ITEMS = 500;
 
 /** Creates the topics that neither the set-up command nor the broker creates. */
 export async function createTopics(client: Client, options: Options, mqttTopic: string): Promise<void> {
   const { topic, outputTopic, program, queue, exchange, isApplication } = options;
   const existing = (await client.admin().listTopics()).map(({ name }) => name);
-  const isNew = (name: string): boolean => !isApplication || ![...existing, AMQP_TOPIC, mqttTopic].includes(name);
+  const isNew = (name: string): boolean =>
+    !isApplication || !([...existing, AMQP_TOPIC, mqttTopic].includes(name) || ACTOR_TOPIC.test(name));
   if ((queue ?? exchange ?? options.mqttName) === undefined && isNew(topic)) {
     const settings = program ? { mqttPrefix: topic, amqpExchange: topic } : {};
     await createTopic(client, topic, { partitions: PARTITIONS, settings });

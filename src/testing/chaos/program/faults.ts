@@ -73,13 +73,7 @@ export async function injectProgramFault(run: Run, kind: ProgramScenario, choice
     await (kind === 'sigterm' ? terminate(run, victim) : kill(run, victim, fromMs));
     program?.start(victim.copy);
   } finally {
-    history.faults.push({
-      kind,
-      node: null,
-      process: victim.number,
-      fromMs,
-      toMs: kind === 'kill-program' ? fromMs : history.elapsedMs,
-    });
+    history.faults.push({ kind, node: null, process: victim.number, fromMs, toMs: history.elapsedMs });
   }
 }
 
@@ -105,7 +99,7 @@ async function kill(run: Run, victim: ProgramProcess, frozenAtMs: number): Promi
   await Promise.all(
     [...traced].map(async (id) => {
       const trace = await run.trace(id);
-      if (trace !== undefined) tracesAtKill.set(id, { ...trace, frozenAtMs });
+      if (trace !== undefined) tracesAtKill.set(id, trace);
     }),
   );
   await victim.group.kill();

@@ -99,13 +99,13 @@ class Flow {
 }
 
 export class Links {
-  readonly #observe: ((socket: Socket) => ConnectionObserver) | undefined;
+  readonly #observe: ((socket: Socket) => ConnectionObserver | undefined) | undefined;
   readonly #line: Line = { condition: {}, freeAt: { up: 0, down: 0 } };
   readonly #relays: { readonly front: number; readonly port: number; readonly server: Server }[] = [];
   /** Each open socket, with the flow that writes to it. */
   readonly #flows = new Map<Socket, Flow>();
 
-  constructor(observe?: (socket: Socket) => ConnectionObserver) {
+  constructor(observe?: (socket: Socket) => ConnectionObserver | undefined) {
     this.#observe = observe;
   }
 

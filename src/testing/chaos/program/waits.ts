@@ -3,21 +3,22 @@ import { LINK_SCENARIOS } from '../../../model/chaos.ts';
 import type { ProcessEnd } from '../history.ts';
 import { type Destination, findDestination } from '../messages/destination.ts';
 import { type Run, STALL_MS_MAX, STRAGGLER_MS, type Stage } from '../parts.ts';
+import { pluginHolders } from '../plugin/backlog.ts';
 import { type Backlog, readBacklog } from '../verdict/backlog.ts';
 import { explainStall } from '../verdict/program-stories.ts';
 import { isOwed, spread } from '../verdict/traces.ts';
 
 const POLL_MS = 50;
 /** Work that goes on for this long after a fault is more than the rest of what the program had received. */
-const LEFTOVER_MS = 5_000;
+export const LEFTOVER_MS = 5_000;
 /** Time for the subscriptions and partitions that have not given a result yet. */
-const SUBSCRIBE_MS = 1_000;
+export const SUBSCRIBE_MS = 1_000;
 /** An application may write its results in batches. */
 const FLUSH_MS = 6_000;
 const TRACED_MAX = 3;
 const LINK_FAULTS: readonly string[] = LINK_SCENARIOS;
 
-const seconds = (ms: number): string => `${Math.round(ms / 1_000)} s`;
+export const seconds = (ms: number): string => `${Math.round(ms / 1_000)} s`;
 
 export function reportExit({ history, options }: Pick<Stage, 'history' | 'options'>, end: ProcessEnd): void {
   const text = `the program exited with ${end.outcome}`;
@@ -93,6 +94,11 @@ export async function waitForFirstResult(run: Run): Promise<void> {
         : `the program gave no result for ${took}: ${got}${deliveryMs >= 0 ? `, but ${results.problem}` : ''}`,
     );
   }
+  await endWarmUp(run);
+}
+
+export async function endWarmUp(run: Run): Promise<void> {
+  const { history, options, results } = run;
   run.waiting('');
   if (history.isWarmingUp && !history.isCutShort) await run.sleep(SUBSCRIBE_MS);
   const { values, repeated } = history.consumer;
@@ -104,7 +110,7 @@ export async function waitForFirstResult(run: Run): Promise<void> {
 }
 
 /** A fault tests nothing unless the program is at work, and a restart would hide that it has not recovered from the last one. */
-export async function waitForRecovery(run: Run): Promise<void> {
+export async function waitForProgramRecovery(run: Run): Promise<void> {
   const { history, traffic, options, program } = run;
   const fault = history.faults.at(-1);
   if (program === undefined || fault === undefined) return;
@@ -218,7 +224,7 @@ async function owingRecipients({ trace, options }: Run, missing: readonly string
   return [...new Set(owing.map(({ kind, name }) => `${kind} ${name} has unfinished messages`))];
 }
 
-function backlogOf({ load, cluster, client }: Run, ids: readonly string[]): Promise<Backlog> {
+async function backlogOf({ load, cluster, client, options }: Run, ids: readonly string[]): Promise<Backlog> {
   const { topic } = load.destination;
   const highest = topic.partitions.map(() => -1);
   for (const id of ids) {
@@ -226,5 +232,7 @@ function backlogOf({ load, cluster, client }: Run, ids: readonly string[]): Prom
     highest[partition] = Math.max(highest[partition] ?? -1, offset);
   }
   const adminUrls = cluster.nodes.map(({ adminUrl }) => adminUrl);
-  return readBacklog(client, adminUrls, topic, highest, AbortSignal.timeout(STALL_MS_MAX));
+  const backlog = await readBacklog(client, adminUrls, topic, highest, AbortSignal.timeout(STALL_MS_MAX));
+  const isHeld = backlog.holders.length > 0;
+  return options.testsPlugin && !isHeld ? { ...backlog, holders: await pluginHolders(client, options) } : backlog;
 }

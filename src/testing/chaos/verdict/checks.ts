@@ -1,5 +1,7 @@
 /** The checks that follow the last fault of a chaos run. */
 import { type Run, STALL_MS_MAX, STRAGGLER_MS } from '../parts.ts';
+import { readDeadLetters } from '../plugin/backlog.ts';
+import { waitForIdlePlugins } from '../plugin/waits.ts';
 import { waitForConsumer, waitForRedeliveries } from '../program/waits.ts';
 import { MessageStories } from './message-stories.ts';
 import { explainExit } from './program-stories.ts';
@@ -9,7 +11,8 @@ import { countStored } from './records.ts';
 export async function checkConsumer(run: Run): Promise<void> {
   const { history, options, results } = run;
   const isComplete = await waitForConsumer(run, await run.load.finish());
-  if (isComplete && options.isApplication && options.exactlyOnce) await waitForRedeliveries(run);
+  const seesRepeats = options.isApplication && (options.exactlyOnce || options.check !== undefined);
+  if (isComplete && seesRepeats) await (options.testsPlugin ? waitForIdlePlugins(run) : waitForRedeliveries(run));
   if (isComplete) await results?.conclude();
   const missing = history.consumer.missing(history.produced);
   const vanished = missing.find((id) => history.processings.has(id));
@@ -45,6 +48,10 @@ export async function checkBroker(run: Run): Promise<void> {
       history.unfinished.add(
         `no message in the broker has an id of the "sent" lines, such as ${JSON.stringify(first.slice(0, 100))}; print the key, a header, the value or one of its fields`,
       );
+  }
+  if (options.testsPlugin && history.lost.length > 0) {
+    history.deadLetters = await readDeadLetters(run);
+    history.deadLettered = history.deadLetters.size;
   }
   await checkPlugins(run);
 }

@@ -14,6 +14,10 @@ export interface Evidence {
   readonly wasPassedOver: boolean;
   /** The end of the process that got the message last, or first for a duplicate, if that followed the delivery. */
   readonly end: ProcessEnd | undefined;
+  /** The end of a process that got the message earlier, before it was delivered again. */
+  readonly earlierEnd?: ProcessEnd | undefined;
+  /** The share of all lost messages that reached the program more than once, from 0 to 1. */
+  readonly redeliveredShare?: number;
   /** The faults during the message's life. */
   readonly faults: readonly ChaosFault[];
   /** The number of the message's sample, if no message of that sample has a result. */
@@ -86,7 +90,18 @@ export function judgeLoss(evidence: Evidence): Judgement {
   ];
 }
 
-function judgeDelivered({ traceAtKill, end, output }: Evidence, trace: Trace, last: Delivery): Judgement {
+/**
+ * A program that marks an id as done before the work skips the message when it comes again, so it loses only redelivered messages.
+ * A program that acknowledges early or swallows errors loses first deliveries too.
+ */
+function seemsMarkedEarly({ deliveries, end, earlierEnd, redeliveredShare = 0 }: Evidence): boolean {
+  if (deliveries.filter(({ hasArrived }) => hasArrived).length < 2) return false;
+  // The end of the last process could explain the loss too, so that case needs stronger evidence.
+  return end === undefined ? redeliveredShare > 0.5 : earlierEnd !== undefined && redeliveredShare === 1;
+}
+
+function judgeDelivered(evidence: Evidence, trace: Trace, last: Delivery): Judgement {
+  const { traceAtKill, end, earlierEnd, output } = evidence;
   const isGroup = trace.recipients.every(({ kind }) => kind === 'group');
   const atKill = traceAtKill !== undefined && traceAtKill.atMs >= last.atMs ? traceAtKill.recipients : [];
   if (atKill.length > 0 && atKill.every(({ state }) => state === 'leased' || state === 'waiting')) {
@@ -122,6 +137,14 @@ function judgeDelivered({ traceAtKill, end, output }: Evidence, trace: Trace, la
   const [did, cause] = isGroup
     ? (['committed an offset beyond the message', 'committed-before-the-work'] as const)
     : (['acknowledged the message', 'acknowledged-before-the-work'] as const);
+  if (seemsMarkedEarly(evidence)) {
+    const first = earlierEnd ? 'A process got the message and ended without a result' : 'A delivery gave no result';
+    return [
+      'application',
+      'marked-before-the-work',
+      `${first}. After the next delivery, the program ${did}, still without a result. It may mark messages as done before the work, and skip those that it has marked.`,
+    ];
+  }
   if (end === undefined)
     return ['application', cause, `The program ${did} without a result. Its handler may have swallowed an error.`];
   const then = { kill: 'was then killed', sigterm: 'did not finish that work after SIGTERM', itself: 'then exited' }[
@@ -133,6 +156,39 @@ function judgeDelivered({ traceAtKill, end, output }: Evidence, trace: Trace, la
     `The program ${did} before its work was done, and ${then}.`,
   ];
 }
+
+/**
+ * For a message that is in the log, and for which a plugin has no result. The run cannot see the deliveries to a plugin.
+ * @param storedError that of the message's copy in `plugin.NAME.dlq`, if there is one.
+ */
+export function judgePluginLoss({ ignoredSample, trace }: Evidence, storedError: string | undefined): Judgement {
+  const lastError = storedError ?? trace?.recipients.find(({ state }) => state === 'dead-lettered')?.error;
+  if (lastError !== undefined)
+    return ['application', 'given-up', `The plugin made the message a dead letter, after the error: ${lastError}`];
+  if (ignoredSample !== undefined)
+    return [
+      'application',
+      'given-up',
+      `No message of sample ${ignoredSample} has a result, with or without faults. The plugin may skip or refuse that sample.`,
+    ];
+  return [
+    'unknown',
+    'committed-before-the-work',
+    'The plugin has no result for the message. Either its handler returned before the work was stored, or the broker has skipped the message.',
+  ];
+}
+
+export const PLUGIN_DUPLICATE: Judgement = [
+  'unknown',
+  'processed-twice',
+  "After a fault, a plugin's handler gets a message again, and repeats what it does outside its transaction. The broker is at fault only if the result is part of that transaction.",
+];
+
+export const PLUGIN_DISORDER: Judgement = [
+  'unknown',
+  'out-of-order',
+  'Either the plugin finished the later message first, or the broker has changed their order.',
+];
 
 /** For a message that is in the log once, and was processed more often. */
 export function judgeDuplicate({ deliveries, seesDeliveries, end, faults }: Evidence): Judgement {

@@ -4,8 +4,18 @@ import { RECIPIENT_KINDS, recipientName } from '../../../model/trace-text.ts';
 import type { ProcessEnd } from '../history.ts';
 import type { Run } from '../parts.ts';
 import type { Delivery, Upload } from '../program/traffic.ts';
-import { blameBroker, type Evidence, judgeDuplicate, judgeLoss, judgeOrder, judgeUnstored } from './judge.ts';
-import { endStep, explanation, faultStep, type Judgement, processName, type Step } from './story.ts';
+import {
+  blameBroker,
+  type Evidence,
+  judgeDuplicate,
+  judgeLoss,
+  judgeOrder,
+  judgePluginLoss,
+  judgeUnstored,
+  PLUGIN_DISORDER,
+  PLUGIN_DUPLICATE,
+} from './judge.ts';
+import { endStep, explanation, faultSteps, type Judgement, processName, type Step } from './story.ts';
 import { spread, type Trace } from './traces.ts';
 
 type Sources = Pick<Run, 'options' | 'history' | 'traffic' | 'messages' | 'tracesAtKill' | 'trace'> & {
@@ -42,14 +52,8 @@ export class MessageStories {
 
   /** An idempotent program prints no line for a message that it gets again, and its first line can be lost in a kill. */
   async findUnreported(): Promise<string[]> {
-    const { history, traffic } = this.#run;
-    const redelivered = history.lost.filter((id) => {
-      const arrivals = traffic.arrivalsOf(id);
-      return arrivals.some(
-        (one) =>
-          (this.#endAfter(one)?.atMs ?? Infinity) <= (arrivals.at(-1)?.atMs ?? 0) + NEAR_MS && one !== arrivals.at(-1),
-      );
-    });
+    const { history } = this.#run;
+    const redelivered = history.lost.filter((id) => this.#earlierEndOf(id) !== undefined);
     const unreported: string[] = [];
     for (const id of redelivered) {
       const isGivenUp =
@@ -115,6 +119,7 @@ export class MessageStories {
     const kinds = [lost.filter((id) => tracesAtKill.has(id)), lost.filter((id) => !traffic.deliveries.has(id)), lost];
     const sampleOf = (id: string): number => 1 + (messages.sequenceOf(id) % messages.period);
     const handled = new Set(lost.length > 0 ? [...history.consumer.values].map(sampleOf) : []);
+    const redeliveredShare = lost.filter((id) => traffic.arrivalsOf(id).length > 1).length / lost.length;
     const judged: [string, Evidence, Judgement][] = [];
     for (const id of new Set(kinds.flatMap((ids) => spread(ids, EXAMINED)))) {
       const output = options.outputTopic === undefined ? undefined : this.#uploadsOf(id).at(-1);
@@ -122,13 +127,11 @@ export class MessageStories {
         ...this.#evidenceOf(id),
         trace: await this.#run.trace(id),
         output,
+        earlierEnd: this.#earlierEndOf(id),
+        redeliveredShare,
         ignoredSample: handled.has(sampleOf(id)) || options.samples === undefined ? undefined : sampleOf(id),
       };
-      judged.push([
-        id,
-        evidence,
-        options.program ? judgeLoss(evidence) : blameBroker("The run's own consumer never got the message."),
-      ]);
+      judged.push([id, evidence, this.#judgeLoss(id, evidence)]);
     }
     // Without a trace from before the kill, a lost delivery looks like an early acknowledgement. Better evidence of one overrules that.
     const isDoubtful = judged.some(
@@ -140,6 +143,12 @@ export class MessageStories {
       .map(([id, evidence, judgement]) =>
         this.#story(id, evidence, judgement, history.processings.has(id) ? 'no longer among the results' : ending),
       );
+  }
+
+  #judgeLoss(id: string, evidence: Evidence): Judgement {
+    const { options, history } = this.#run;
+    if (options.testsPlugin) return judgePluginLoss(evidence, history.deadLetters.get(id));
+    return options.program ? judgeLoss(evidence) : blameBroker("The run's own consumer never got the message.");
   }
 
   #ofUnreported(): ChaosExplanation[] {
@@ -160,6 +169,7 @@ export class MessageStories {
       : [];
     return spread(repeated, 2 * EXAMINED).map(([id, count]) => {
       const evidence = this.#evidenceOf(id, -2);
+      if (options.testsPlugin) return this.#story(id, evidence, PLUGIN_DUPLICATE, `processed ${count} times`);
       const judgement: Judgement = options.program
         ? judgeDuplicate(evidence)
         : [
@@ -173,11 +183,13 @@ export class MessageStories {
 
   #ofOrder(): ChaosExplanation[] {
     const { history, traffic, options } = this.#run;
-    const overtaken = (options.ordered ?? !options.program) ? [...history.consumer.overtaken] : [];
+    const overtaken = options.ordered ? [...history.consumer.overtaken] : [];
     return spread(overtaken, EXAMINED).map(([id, later]) => {
-      const judgement = options.program
-        ? judgeOrder(traffic.arrivalsOf(id)[0], traffic.arrivalsOf(later)[0])
-        : blameBroker("The run's own consumer got the message too late.");
+      const judgement = options.testsPlugin
+        ? PLUGIN_DISORDER
+        : options.program
+          ? judgeOrder(traffic.arrivalsOf(id)[0], traffic.arrivalsOf(later)[0])
+          : blameBroker("The run's own consumer got the message too late.");
       return this.#story(id, this.#evidenceOf(id), judgement, `processed after the later message ${later}`);
     });
   }
@@ -204,7 +216,7 @@ export class MessageStories {
       return explanation(id, judge(uploads, at), [
         { atMs, text: `${processName(process)} reported it as sent` },
         ...steps,
-        ...this.#faultsWithin(Math.min(atMs, steps[0]?.atMs ?? atMs), atMs + WORK_MS, [process]).map(faultStep),
+        ...this.#faultsWithin(Math.min(atMs, steps[0]?.atMs ?? atMs), atMs + WORK_MS, [process]).flatMap(faultSteps),
         uploads.length === 0 && seesUploads && isKept(id) && { atMs: null, text: 'it never left the program' },
         { atMs: null, text: ending },
       ]);
@@ -264,6 +276,15 @@ export class MessageStories {
     );
   }
 
+  /** The latest end of a process that had got the message, and after which the message was delivered again. */
+  #earlierEndOf(id: string): ProcessEnd | undefined {
+    const arrivals = this.#run.traffic.arrivalsOf(id);
+    const last = arrivals.pop();
+    return arrivals
+      .map((one) => this.#endAfter(one))
+      .findLast((end) => end !== undefined && end.atMs <= (last?.atMs ?? 0) + NEAR_MS);
+  }
+
   /** Whether the delivery's process went on to finish a message that it got well afterwards. */
   #hasMovedOn({ atMs, connection: { process } }: Delivery, end: ProcessEnd): boolean {
     const { history, traffic } = this.#run;
@@ -290,11 +311,12 @@ export class MessageStories {
 
   /** @param holder the index of the arrival whose process matters. */
   #evidenceOf(id: string, holder = -1): Evidence {
-    const { traffic, load, tracesAtKill } = this.#run;
+    const { traffic, load, tracesAtKill, options } = this.#run;
     const deliveries = traffic.deliveries.get(id) ?? [];
     const arrival = traffic.arrivalsOf(id).at(holder);
     const storedAtMs = load.placeOf(id)?.atMs ?? 0;
-    const lastMs = deliveries.at(-1)?.atMs ?? storedAtMs;
+    // A plugin's deliveries are not seen, so it counts as working on the message for a while.
+    const lastMs = deliveries.at(-1)?.atMs ?? storedAtMs + (options.testsPlugin ? WORK_MS : 0);
     let end = arrival && this.#endAfter(arrival);
     if (arrival && end && (holder === -1 ? this.#hasMovedOn(arrival, end) : end.atMs > lastMs + NEAR_MS))
       end = undefined;
@@ -328,15 +350,14 @@ export class MessageStories {
 
   #story(
     id: string,
-    { deliveries, seesDeliveries, faults, end, traceAtKill, trace, output }: Evidence,
+    { deliveries, seesDeliveries, faults, end, earlierEnd, traceAtKill, trace, output }: Evidence,
     judgement: Judgement,
     ending: string,
   ): ChaosExplanation {
     const { load, history } = this.#run;
     const place = load.placeOf(id);
     const processings = history.processings.get(id) ?? [];
-    const atKill =
-      traceAtKill && traceSteps(traceAtKill, Math.max(traceAtKill.frozenAtMs ?? 0, deliveries[0]?.atMs ?? 0));
+    const atKill = traceAtKill && traceSteps(traceAtKill, traceAtKill.atMs);
     const final = trace && traceSteps(trace, null).filter(({ text }) => !atKill?.some((step) => step.text === text));
     return explanation(id, judgement, [
       // The delivery can be quicker than the acknowledgement to the sender.
@@ -356,7 +377,8 @@ export class MessageStories {
       })),
       output && this.#uploadStep(output, 'its output'),
       ...(atKill ?? []),
-      ...faults.map(faultStep),
+      ...faults.flatMap(faultSteps),
+      earlierEnd !== undefined && earlierEnd.by !== 'kill' && earlierEnd !== end && endStep(earlierEnd),
       end !== undefined && end.by !== 'kill' && endStep(end),
       deliveries.length === 0 && seesDeliveries && { atMs: null, text: 'never delivered' },
       ...(final ?? []),

@@ -2,7 +2,7 @@
 import type { ChaosExplanation, ChaosFault } from '../../../model/chaos.ts';
 import type { History, ProcessEnd } from '../history.ts';
 import type { Traffic } from '../program/traffic.ts';
-import { endStep, explanation, faultStep, type Judgement } from './story.ts';
+import { endStep, explanation, faultSteps, type Judgement } from './story.ts';
 
 const RESTART_ADVICE = 'If a supervisor restarts it in production, pass --restart.';
 const MAY_WAIT_FOR_BROKER = 'Either it hangs in its own code or its client library, or it waits for the broker.';
@@ -10,6 +10,7 @@ const KEEPING_CONNECTIONS: readonly ChaosFault['kind'][] = [
   'delay',
   'thin-link',
   'kill-program',
+  'kill-plugin',
   'sigterm',
   'pause-program',
   'slow-disk',
@@ -25,7 +26,7 @@ export function explainExit(end: ProcessEnd, faults: readonly ChaosFault[]): Cha
           'no-reconnection',
           `The program exited after a fault of its connection, instead of connecting again. ${RESTART_ADVICE}`,
         ];
-  return explanation(null, judgement, [fault && faultStep(fault), endStep(end)]);
+  return explanation(null, judgement, [...(fault ? faultSteps(fault) : []), endStep(end)]);
 }
 
 /** @param hasOutput the program sends messages of its own. */
@@ -54,7 +55,7 @@ export function explainStall(
     ];
   };
   return explanation(null, judge(), [
-    faultStep(fault),
+    ...faultSteps(fault),
     latest.deliveryMs >= 0 && { atMs: latest.deliveryMs, text: 'the program got its last message' },
     { atMs: history.workedAtMs, text: "the run saw the program's last result" },
     { atMs: history.elapsedMs, text: `all nodes are ready, and the program has ${open.size} connections to them` },

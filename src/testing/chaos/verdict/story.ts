@@ -8,10 +8,16 @@ export type Judgement = readonly [party: ChaosExplanation['party'], cause: Chaos
 export const processName = (process: number | undefined): string =>
   process === undefined ? 'the program' : `process ${process}`;
 
-export function faultStep({ kind, node, process, fromMs, toMs }: ChaosFault): Step {
+export function faultSteps({ kind, node, process, fromMs, toMs }: ChaosFault): Step[] {
+  // The system still accepts bytes for a frozen process, so a delivery can fall between the two steps.
+  if (kind === 'kill-program')
+    return [
+      { atMs: fromMs, text: `the chaos run froze ${processName(process)}` },
+      { atMs: toMs, text: `the chaos run killed ${processName(process)} with kill -9` },
+    ];
   const length = `${((toMs - fromMs) / 1_000).toFixed(1)} s`;
   const texts: Partial<Record<ChaosScenario, string>> = {
-    'kill-program': `killed ${processName(process)} with kill -9`,
+    'kill-plugin': 'killed the processes of the plugins with kill -9',
     sigterm: `sent SIGTERM to ${processName(process)}`,
     'pause-program': `paused ${processName(process)} for ${length}`,
     reset: "reset the program's connections",
@@ -21,7 +27,7 @@ export function faultStep({ kind, node, process, fromMs, toMs }: ChaosFault): St
     'thin-link': `throttled the program's traffic for ${length}`,
   };
   const text = texts[kind] ?? `injected ${kind} on ${node === null ? 'all nodes' : `node ${node}`}, for ${length}`;
-  return { atMs: fromMs, text: `the chaos run ${text}` };
+  return [{ atMs: fromMs, text: `the chaos run ${text}` }];
 }
 
 export function endStep({ process, atMs, by, outcome }: ProcessEnd): Step {

@@ -4,8 +4,6 @@ import type { Place } from '../messages/load.ts';
 
 export interface Trace {
   readonly atMs: number;
-  /** For a trace before a kill: when the process ran last. */
-  readonly frozenAtMs?: number;
   readonly recipients: readonly (Recipient & Whereabouts)[];
 }
 

@@ -91,6 +91,8 @@ test('a row counts once, whatever surrounds its id, and the ids of other runs do
   t.deepEqual(messages.idsIn(`1${a}2`), [a]);
 });
 
+const PLUGIN = { program: undefined, settings: { plugins: 'orders.ts' }, outputTopic: 'out' };
+
 test('options that cannot be honoured are refused', (t) => {
   for (const [options, message] of [
     [{ message: '{"id": {id}}' }, /has no \{\{id\}\}/],
@@ -106,6 +108,12 @@ test('options that cannot be honoured are refused', (t) => {
     [{ pauseMs: 1 }, /only the scenario pause-program/],
     [{ results: 'cat x', program: undefined }, /needs a program/],
     [{ scenarios: ['reset'], program: undefined }, /needs a program/],
+    [{ check: '' }, /check is empty/],
+    [{ scenarios: ['kill-plugin'] }, /needs a plugin/],
+    [{ ...PLUGIN, scenarios: ['kill-program'] }, /needs a program to test; kill-plugin/],
+    [{ ...PLUGIN, copies: 2 }, /copies needs a program/],
+    [{ ...PLUGIN, env: { DATABASE: 'test' } }, /env needs a program/],
+    [{ ...PLUGIN, outputTopic: undefined, check: 'true' }, /needs results or outputTopic/],
   ] as const)
     t.throws(() => new TemplateMessages(withDefaults({ program: ['app'], ...(options as object) })), {
       instanceOf: RangeError,
@@ -119,6 +127,11 @@ test('only the new options change the default faults and rate', (t) => {
     scenarios: ['kill-leader', 'partition', 'pause'],
   });
   t.like(withDefaults({ program: ['app'], queue: 'orders' }), { rate: 50, scenarios: ['delay', 'reset'] });
+});
+
+test('a plugin without a program is the application, and need not keep the order', (t) => {
+  t.like(withDefaults({ ...(PLUGIN as object), scenarios: ['pause'] }), { testsPlugin: true, ordered: false });
+  t.like(withDefaults({ settings: PLUGIN.settings }), { testsPlugin: false, ordered: true });
 });
 
 test('a sent id is found in any field, and a small number only in the field of the ids', (t) => {

@@ -1,6 +1,7 @@
 /** Whom a chaos run blames, for scripted histories. */
 import { join } from 'node:path';
 import test from 'ava';
+import { chaosHtml } from '../../../../src/cli/chaos-html.ts';
 import type { ChaosOptions } from '../../../../src/model/chaos.ts';
 import type { Recipient, TraceState } from '../../../../src/model/trace.ts';
 import { History } from '../../../../src/testing/chaos/history.ts';
@@ -46,17 +47,15 @@ function scene(given: ChaosOptions = {}, kind: Recipient['kind'] = 'queue') {
     history,
     deliver,
     upload: (text: string, hasArrived = true) => connections[1]?.bytes('up', Buffer.from(text), hasArrived),
-    end(by: 'kill' | 'sigterm', state?: TraceState) {
-      nowMs += 100;
+    end(by: 'kill' | 'sigterm', state?: TraceState, { process = 1, whileFrozen = (): unknown => null } = {}) {
+      const fromMs = nowMs + 100;
+      nowMs += 110;
+      whileFrozen();
+      nowMs += 10;
       if (state) tracesAtKill.set(id, traceOf(state));
-      history.faults.push({
-        kind: by === 'kill' ? 'kill-program' : by,
-        node: null,
-        process: 1,
-        fromMs: nowMs,
-        toMs: nowMs,
-      });
-      history.ends.push({ process: 1, atMs: nowMs, by, outcome: 'SIGKILL' });
+      nowMs += 10;
+      history.faults.push({ kind: by === 'kill' ? 'kill-program' : by, node: null, process, fromMs, toMs: nowMs });
+      history.ends.push({ process, atMs: nowMs, by, outcome: 'SIGKILL' });
       nowMs += 3_000;
     },
     async report(state: TraceState | null = 'acknowledged') {
@@ -92,11 +91,69 @@ test('the story of an early acknowledgement is in order, and names the kill', as
     [
       'stored in orders, partition 0, offset 1',
       'delivered to process 1',
+      'the chaos run froze process 1',
       'queue work counts it as acknowledged',
       'the chaos run killed process 1 with kill -9',
       'never processed',
     ],
   );
+});
+
+test('a delivery to a frozen process comes before its kill', async (t) => {
+  const one = scene();
+  one.end('kill', 'leased', { whileFrozen: () => one.deliver(1) });
+  const story = (await one.report()).explanations[0]?.story.map(({ text }) => text).join();
+  t.regex(story ?? '', /froze process 1,delivered to process 1,.*killed process 1/);
+});
+
+for (const kind of ['queue', 'group', 'amqp-queue', 'mqtt-session'] as const)
+  for (const by of ['kill', 'sigterm'] as const)
+    test(`a message of a ${kind} that is skipped when it comes again after a ${by} was marked before the work`, async (t) => {
+      const one = scene({ results: 'cat rows' }, kind);
+      one.deliver(1);
+      one.end(by, by === 'kill' ? 'leased' : undefined);
+      one.deliver(2);
+      t.is(await blame(one), 'application marked-before-the-work');
+    });
+
+test('an early mark is also found if the second process is killed too', async (t) => {
+  const one = scene({ results: 'cat rows' });
+  one.deliver(1);
+  one.end('kill', 'leased');
+  one.deliver(2);
+  one.end('kill', 'acknowledged', { process: 2 });
+  t.is(await blame(one), 'application marked-before-the-work');
+});
+
+test('a program that also loses first deliveries is not suspected of an early mark', async (t) => {
+  const one = scene({ results: 'cat rows' });
+  one.history.consumer.values.delete(one.history.produced[0] as string);
+  one.deliver(1);
+  one.end('kill', 'leased');
+  one.deliver(2);
+  t.regex(await blame(one), /^(application acknowledged-before-the-work,?)+$/);
+});
+
+test('the HTML report has the advice itself, and links to no file', async (t) => {
+  const one = scene();
+  one.deliver(1);
+  one.end('kill', 'acknowledged');
+  const html = chaosHtml(await one.report());
+  t.deepEqual(html.match(/href="[^"]*"/g), ['href="#acknowledged-before-the-work"']);
+  t.regex(html, /id="acknowledged-before-the-work".*<dt>AMQP<\/dt><dd>Switch <code>noAck<\/code>/s);
+});
+
+test("a plugin's loss is not blamed on the broker, and its dead letter shows the error", async (t) => {
+  const plugin = {
+    program: undefined as never,
+    settings: { plugins: 'a.ts' },
+    results: 'cat rows',
+    scenarios: ['pause'],
+  } as const;
+  t.is(await blame(scene(plugin, 'group')), 'unknown committed-before-the-work');
+  const one = scene(plugin, 'group');
+  one.history.deadLetters = new Map([[one.id, 'no such account']]);
+  t.regex((await one.report()).explanations[0]?.summary ?? '', /dead letter, after the error: no such account/);
 });
 
 for (const [kind, atKill, atEnd, expected] of [
