@@ -6,7 +6,7 @@ import { setImmediate } from 'node:timers/promises';
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { REQUEST_ID } from '../../../src/model/actor-requests.ts';
-import { defineActors, UnrecoverableError } from '../../../src/plugins/index.ts';
+import { defineActors, type KeyedActor, UnrecoverableError } from '../../../src/plugins/index.ts';
 import { sized } from '../../support/long.ts';
 import { ActorWorld } from '../../support/plugins/actor-world.ts';
 
@@ -17,13 +17,16 @@ const KINDS = ['quick', 'quick', 'quick', 'slow', 'flaky', 'alarm', 'ask', 'ask'
 const SUCCEEDING = ['quick', 'slow', 'flaky', 'alarm', 'ask'];
 const [INBOX, REPLY] = ['plugin.box.inbox', 'plugin.box.inbox.reply'];
 
-async function simulate(seed) {
+type State = { count: number };
+type Order = { id: number; key: string; kind: string };
+
+async function simulate(seed: number) {
   const random = new SeededRandom(seed);
-  const pick = (list) => list[random.below(list.length)];
-  const running = [];
+  const pick = <T>(list: readonly T[]) => list[random.below(list.length)] as T;
+  const running: (() => void)[] = [];
   let isDraining = false;
-  const wait = () => (isDraining ? undefined : new Promise((resolve) => running.push(resolve)));
-  const handle = ({ id, kind }, self) => {
+  const wait = () => (isDraining ? undefined : new Promise<void>((resolve) => running.push(resolve)));
+  const handle = ({ id, kind }: Order, self: KeyedActor<State>) => {
     self.state.count++;
     self.publish({ topic: 'handled', value: `${self.key} ${id}` });
     if (kind === 'poison' || (kind === 'flaky' && self.attempt < 3)) throw new Error('failed');
@@ -39,7 +42,7 @@ async function simulate(seed) {
     concurrency: 1 + random.below(4),
     initial: () => ({ count: 0 }),
     receive(message, self) {
-      const order = message.json();
+      const order = message.json() as Order;
       const isSlow = order.kind === 'slow' || (order.kind !== 'quick' && order.id % 4 === 0);
       return isSlow ? Promise.resolve(wait()).then(() => handle(order, self)) : handle(order, self);
     },
@@ -51,25 +54,28 @@ async function simulate(seed) {
   });
   const world = await new ActorWorld(plugin).start();
   world.fault = () => (['before', 'after'] as const)[random.below(30)];
-  const orders = [];
-  const send = (order) => {
+  const orders: Order[] = [];
+  const send = (order: Order) => {
     const { id, kind, key } = order;
     const headers = kind === 'ask' ? { 'reply-to': REPLY, 'correlation-id': String(id), [REQUEST_ID]: `r${id}` } : {};
     world.append({ topic: INBOX, key, headers, value: JSON.stringify(order) });
   };
-  const add = (key, kind) => {
+  const add = (key: string, kind: string) => {
     const order = { id: orders.length, key, kind, padding: 'x'.repeat(random.below(8) === 0 ? 20_000 : 10) };
     orders.push(order);
     send(order);
   };
-  const repeats = [];
+  const repeats: Order[] = [];
   for (let tick = 0; tick < 120; tick++) {
     world.elapsedMs += 100;
     const key = `key-${random.below(6)}`;
     for (let count = random.below(4); count > 0; count--) add(`key-${random.below(6)}`, pick(KINDS));
     if (random.below(30) === 0) for (let count = 0; count < 500; count++) add(key, 'quick');
     const earlier = orders[random.below(orders.length + 1)];
-    if (earlier?.kind === 'ask') send(repeats[repeats.push(earlier) - 1]);
+    if (earlier?.kind === 'ask') {
+      repeats.push(earlier);
+      send(earlier);
+    }
     if (random.below(10) === 0) world.append({ topic: 'plugin.box.control', key, value: '{"op":"migrate"}' });
     if (random.below(25) === 0) await world.start();
     for (let steps = random.below(12); steps > 0; steps--)
@@ -87,9 +93,9 @@ test.serial('each message takes effect once and in the order of its key, whateve
   for (const seed of SEEDS) {
     const replay = `ACTOR_SEED=${seed} npx ava test/simulation/plugins/actor-mailboxes.test.ts`;
     const { world, orders, repeats } = await simulate(seed);
-    const idsOf = (kinds, key?) =>
+    const idsOf = (kinds: string[], key?: string) =>
       orders.flatMap((order) => (kinds.includes(order.kind) && (key ?? order.key) === order.key ? order.id : []));
-    const ascending = (ids) => ids.map(Number).sort((one, other) => one - other);
+    const ascending = (ids: unknown[]) => ids.map(Number).sort((one, other) => one - other);
     const replies = new Map();
     for (const reply of world.broker.published.filter(({ topic }) => topic === REPLY)) {
       const id = Number(reply.header('correlation-id'));
@@ -103,7 +109,7 @@ test.serial('each message takes effect once and in the order of its key, whateve
         expected,
         replay,
       );
-      t.is(world.actors().find((actor) => actor.key === key)?.state.count ?? 0, expected.length, replay);
+      t.is(world.actors<State>().find((actor) => actor.key === key)?.state.count ?? 0, expected.length, replay);
       for (const id of idsOf(['ask'], key)) {
         const asked = 1 + repeats.filter((order) => order.id === id).length;
         t.deepEqual(replies.get(id), Array(asked).fill(expected.indexOf(id) + 1), replay);

@@ -1,15 +1,17 @@
 /** A key delays only itself, whether its handler is slow, failing or flooded. The tests count, and measure no time. */
 import { setImmediate } from 'node:timers/promises';
 import test from 'ava';
-import { defineActors } from '../../../src/plugins/index.ts';
+import type { Payload } from '../../../src/client/message.ts';
+import { id } from '../../../src/model/ids.ts';
+import { defineActors, type KeyedActor } from '../../../src/plugins/index.ts';
 import { HotKeys } from '../../../src/plugins/keyed/hot-keys.ts';
 import { ActorWorld } from '../../support/plugins/actor-world.ts';
 import { numbers } from '../../support/plugins.ts';
 
 /** Publishes each value. While `gate` has a member for the key, the handler calls that first. */
 async function start(members = {}) {
-  const gate = {};
-  const report = (self, value) => {
+  const gate: Record<string, () => unknown> = {};
+  const report = (self: KeyedActor<number>, value: Payload) => {
     const finish = () => self.publish({ topic: `out-${self.key}`, value });
     const result = gate[self.key]?.();
     return result instanceof Promise ? result.then(finish) : finish();
@@ -23,11 +25,11 @@ async function start(members = {}) {
     ...members,
   });
   const world = await new ActorWorld(plugin).start();
-  const send = (key, ...values) => {
+  const send = (key: string, ...values: string[]) => {
     for (const value of values) world.append({ topic: 'plugin.a.inbox', key, value });
   };
-  const hold = (key) => {
-    const { promise, resolve } = Promise.withResolvers();
+  const hold = (key: string) => {
+    const { promise, resolve } = Promise.withResolvers<void>();
     gate[key] = () => promise;
     return async () => {
       delete gate[key];
@@ -35,8 +37,8 @@ async function start(members = {}) {
       await world.settle();
     };
   };
-  const actor = (key) => world.actors().find((one) => one.key === key);
-  return { world, gate, send, hold, actor, out: (key) => world.texts(`out-${key}`) };
+  const actor = (key: string) => world.actors().find((one) => one.key === key);
+  return { world, gate, send, hold, actor, out: (key: string) => world.texts(`out-${key}`) };
 }
 
 const fail = () => {
@@ -118,11 +120,11 @@ test('large messages wait through an outage by position, and hold back the offse
   send('down', ...values);
   for (let second = 0; second < 100; second++) await world.settle(1_000);
   t.like(actor('down'), { retry: { attempts: 7, waiting: 40 } });
-  t.is(world.broker.offsets.get(log), 0);
+  t.is(Number(world.broker.offsets.get(log)), 0);
   delete gate.down;
   await world.settle(60_000);
   t.deepEqual([out('down'), world.texts('plugin.a.dlq')], [values, []]);
-  t.is(world.broker.offsets.get(log), 40);
+  t.is(Number(world.broker.offsets.get(log)), 40);
 });
 
 test('a message that has waited behind slow ones gets all its pauses', async (t) => {
@@ -153,7 +155,7 @@ test('many keys read their interleaved messages in a few shared passes', async (
 for (const [where, offset, expected] of [
   ['back', 0, ['early', ...numbers(100)]],
   ['forward', 101, []],
-])
+] as const)
   test(`after a reset of the group that goes ${where}, held messages are read like all others`, async (t) => {
     const { world, send, hold, actor, out } = await start();
     send('key', 'early');
@@ -162,10 +164,10 @@ for (const [where, offset, expected] of [
     send('key', ...numbers(100));
     send('other', 'a');
     await world.settle();
-    world.broker.offsets.set(world.named('repartition').id, offset);
+    world.broker.offsets.set(world.named('repartition').id, id(offset));
     await world.start();
     await release();
-    t.deepEqual([out('key').slice(1), actor('key').waiting], [expected, undefined]);
+    t.deepEqual([out('key').slice(1), actor('key')?.waiting], [expected, undefined]);
   });
 
 test('while a node runs an earlier release, the records stay in its format', async (t) => {
@@ -181,7 +183,7 @@ test('while a node runs an earlier release, the records stay in its format', asy
   await world.settle(100);
   t.deepEqual(out('many'), numbers(2_000));
   t.deepEqual(world.broker.documents('formats'), []);
-  t.is(world.broker.offsets.get(world.named('repartition').id), 2_100);
+  t.is(Number(world.broker.offsets.get(world.named('repartition').id)), 2_100);
   world.broker.featureLevel = 10;
   send('few', 'more');
   await world.settle();
@@ -194,11 +196,11 @@ test('hot keys are found among any number of others, and cool down', (t) => {
   const keys = new HotKeys();
   keys.advance(0);
   for (let at = 0; at < 100_000; at++) keys.add(at % 100 === 0 ? 'hot' : `cold-${at}`, 1);
-  const [[key, rate], ...others] = keys.report;
+  const [[key, rate] = ['', 0], ...others] = keys.report ?? [];
   t.deepEqual([key, others], ['hot', []]);
   t.true(rate > 150 && rate <= 200);
   keys.advance(5_000);
-  t.is(keys.report.length, 1);
+  t.is(keys.report?.length, 1);
   keys.advance(10_000);
   t.is(keys.report, undefined);
 });

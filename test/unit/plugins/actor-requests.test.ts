@@ -1,16 +1,26 @@
 /** Named and repeating alarms, final errors, request ids and operators' changes, under `testPlugin`. */
 import test from 'ava';
-import { defineActors, UnrecoverableError } from '../../../src/plugins/index.ts';
+import {
+  type ActorsDefinition,
+  defineActors,
+  type KeyedActor,
+  type ReceivedMessage,
+  UnrecoverableError,
+} from '../../../src/plugins/index.ts';
 import { testPlugin } from '../../../src/testing/test-plugin.ts';
 import { ActorWorld } from '../../support/plugins/actor-world.ts';
 
 const [MINUTE, HOUR] = [60_000, 3_600_000];
 const REPLY = 'plugin.a.inbox.reply';
 
-const define = (members) => defineActors({ name: 'a', partitions: 1, initial: () => 0, receive: String, ...members });
-const start = (members) => testPlugin(define(members), { now: 0 });
-const texts = (messages) => messages.map((message) => message.text());
-const ring = (self, name) => self.publish({ topic: 'out', value: `${name}@${self.now()}` });
+type Members = Partial<ActorsDefinition<number>>;
+type Self = KeyedActor<number>;
+
+const define = (members: Members) =>
+  defineActors<number>({ name: 'a', partitions: 1, initial: () => 0, receive: String, ...members });
+const start = (members: Members) => testPlugin(define(members), { now: 0 });
+const texts = (messages: ReceivedMessage[]) => messages.map((message) => message.text());
+const ring = (self: Self, name: string) => self.publish({ topic: 'out', value: `${name}@${self.now()}` });
 
 test('named alarms fire in their order, and are replaced and cleared one by one', async (t) => {
   const plugin = await start({
@@ -50,13 +60,13 @@ test('a repeating alarm outlives an outage, leaves no dead letters, and keeps it
 });
 
 test('the ticks that a stopped plugin has missed become one', async (t) => {
-  const receive = (_, self) => self.setAlarm('1min', { name: 'poll', every: '1min' });
+  const receive = (_: unknown, self: Self) => self.setAlarm('1min', { name: 'poll', every: '1min' });
   const world = await new ActorWorld(define({ receive, alarm: ring })).start();
   world.append({ topic: 'plugin.a.inbox', key: 'x' });
   await world.settle();
   await world.settle(7 * 24 * HOUR + 1_000);
   t.is(world.texts('out').length, 1);
-  t.is(world.actors()[0].alarms[0].at, world.time.now() + 59_000);
+  t.is(world.actors()[0]?.alarms?.[0]?.at, world.time.now() + 59_000);
 });
 
 test('the dead letter of a named alarm is redriven under its name', async (t) => {
@@ -72,16 +82,16 @@ test('the dead letter of a named alarm is redriven under its name', async (t) =>
 });
 
 test('a negative delay is due at once, and invalid alarms fail the handler', async (t) => {
-  const cases = [
+  const cases: [(self: Self) => unknown, RegExp?][] = [
     [(self) => self.setAlarm(-5_000.5)],
     [(self) => self.setAlarm(Number.NaN), /the alarm/],
-    [(self) => self.setAlarm(1, 'name'), /options of setAlarm/],
-    [(self) => self.setAlarm(1, { repeat: true }), /'repeat'/],
+    [(self) => self.setAlarm(1, 'name' as never), /options of setAlarm/],
+    [(self) => self.setAlarm(1, { repeat: true } as never), /'repeat'/],
     [(self) => self.setAlarm(1, { every: 0 }), /1 ms to ten years/],
     [(self) => self.setAlarm(1, { name: 'n'.repeat(129) }), /128 characters/],
     [(self) => [...Array(101).keys()].map((at) => self.setAlarm(1, { name: `n${at}` })), /100 named alarms/],
   ];
-  const plugin = await start({ receive: (_, self) => void cases[self.key][0](self), alarm: ring });
+  const plugin = await start({ receive: (_, self) => void cases[Number(self.key)]?.[0](self), alarm: ring });
   await plugin.advance(5);
   for (const [index, [, message]] of cases.entries())
     if (message) await t.throwsAsync(plugin.actor(String(index)).ask(), { message });
@@ -90,7 +100,7 @@ test('a negative delay is due at once, and invalid alarms fail the handler', asy
 });
 
 test('a final error answers a caller at once, and only a message without a caller becomes a dead letter', async (t) => {
-  const attempts = [];
+  const attempts: number[] = [];
   const plugin = await start({
     receive(message, self) {
       self.state++;
@@ -119,7 +129,8 @@ test('a request id gets the first reply for an hour, for each actor, also after 
       self.delete();
     },
   });
-  const ask = async (key, value, requestId) => (await plugin.actor(key).ask(value, { requestId })).json();
+  const ask = async (key: string, value: string, requestId: string) =>
+    (await plugin.actor(key).ask(value, { requestId })).json();
   t.deepEqual([await ask('x', 'pay', 'r'), await ask('y', 'pay', 'r')], [1, 2]);
   await plugin.advance(HOUR - 1);
   await plugin.restart();
@@ -132,10 +143,13 @@ test('a request id gets the first reply for an hour, for each actor, also after 
   await t.throwsAsync(start({ keepRepliesFor: '1y' }), { message: /keepRepliesFor/ });
 });
 
-async function operated(members) {
+async function operated(members: Members) {
   const world = await new ActorWorld(define(members)).start();
-  const send = (value) => world.settle(world.append({ topic: 'plugin.a.inbox', key: 'x', value }));
-  const change = async (value, others = {}) => {
+  const send = (value: string) => {
+    world.append({ topic: 'plugin.a.inbox', key: 'x', value });
+    return world.settle();
+  };
+  const change = async (value: unknown, others = {}) => {
     const text = typeof value === 'string' ? value : JSON.stringify(value);
     world.append({ topic: 'plugin.a.control', key: 'x', value: text, headers: { 'reply-to': REPLY }, ...others });
     const before = world.texts(REPLY).length;
@@ -147,9 +161,9 @@ async function operated(members) {
 }
 
 test('a change passes a failing message, which is then tried at once', async (t) => {
-  const receive = (message, self) => {
+  const receive = (message: ReceivedMessage, self: Self) => {
     if (self.state < 0) throw new Error('broken');
-    self.state += message.json();
+    self.state += Number(message.text());
   };
   const { send, change, actor } = await operated({ receive, retry: { backoff: '1h' } });
   for (const value of ['-1', '2', '3']) await send(value);
@@ -160,12 +174,12 @@ test('a change passes a failing message, which is then tried at once', async (t)
 });
 
 test('a change waits for the running handler, also across a restart', async (t) => {
-  const { promise, resolve } = Promise.withResolvers();
-  const receive = (_, self) => promise.then(() => self.state++);
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const receive = (_: unknown, self: Self) => promise.then(() => self.state++);
   const { world, send, change, actor } = await operated({ receive });
   await send('');
   t.is(await change({ op: 'set', state: 10 }), undefined);
-  await world.settle(world.append({ topic: 'plugin.a.inbox', key: 'x' }));
+  await send('');
   while (actor() === undefined) await world.settle();
   await world.start();
   resolve();
@@ -183,12 +197,12 @@ test('a deletion also ends an alarm that is being retried', async (t) => {
 });
 
 test('a state keeps the version of its shape until it is migrated', async (t) => {
-  const { change, actor } = await operated({ version: 2, migrate: (old) => ({ old }) });
+  const { change, actor } = await operated({ version: 2, migrate: (old) => 10 * Number(old) });
   await change({ op: 'set', state: 1, version: 1 });
   await change({ op: 'set', state: 2 });
   t.like(actor(), { state: 2, version: 1 });
   await change({ op: 'migrate' });
-  t.like(actor(), { state: { old: 2 }, version: 2 });
+  t.like(actor(), { state: 20, version: 2 });
 });
 
 test('a change that is invalid, late or redriven is refused', async (t) => {
@@ -201,8 +215,8 @@ test('a change that is invalid, late or redriven is refused', async (t) => {
     [{ op: 'set', state: 1, other: 2 }, /'other'/],
     [{ op: 'set', state: 1, alarm: { at: 5 } }, /no alarm handler/],
     [{ op: 'set', state: 'x'.repeat(2 ** 18) }, /the limit is 262144/],
-  ])
-    t.regex(await change(value), reason);
+  ] as const)
+    t.regex(String(await change(value)), reason);
   world.append({ topic: 'plugin.a.control', key: 'x', value: '{"op":"set","state":1}' });
   await world.settle(2 * MINUTE);
   const headers = { 'dlq.topic': 'plugin.a.control', 'dlq.partition': '0', 'dlq.offset': '0' };
