@@ -10,6 +10,7 @@ import {
   decodeActor,
   isActorKey,
   PARTITION_KEY,
+  type PartitionRecord,
   snapshotOf,
 } from '../model/keyed-actors.ts';
 import { payloadOf } from '../model/strict-json.ts';
@@ -48,6 +49,7 @@ const ASK_OPTIONS = callOptions('headers replyTo', { strict: true });
 /** A search starts with this many offsets at the end of the log, and widens by the factor until it finds the key. */
 const [SEARCH_OFFSETS, SEARCH_FACTOR] = [64, 8];
 const COMMIT_WAIT_MS = { min: 2, max: 1_024 };
+const MOVE_WAIT_MS_MAX = 2_048;
 
 /** The keyed actors of one plugin. A value that is neither text nor bytes is sent as JSON. */
 export class Actors<State = unknown> {
@@ -86,23 +88,43 @@ export class Actors<State = unknown> {
     return this.#host.request(message, rest);
   }
 
-  /** Reads an actor's committed state and alarm, also while the plugin is down. Undefined if the actor does not exist. */
+  /**
+   * Reads an actor's committed state and alarm, also while the plugin is down. Undefined if the actor does not exist.
+   * @throws CallboardError UNAVAILABLE if the actors are moving to more partitions, and that takes more than a few seconds.
+   */
   async state(key: string, options: CallOptions = {}): Promise<ActorSnapshot<State> | undefined> {
     const { connection } = this.#host;
     checkOptions(connection.reporter, 'actors.state()', options, CALL_OPTIONS);
     checkKey(key);
-    const name = actorTopicsOf(this.name).state;
-    const { topic, partitions } = await connection.call({ call: 'describeTopic', name }, options).catch(this.#explain);
-    const place = {
-      topic: topic.id,
-      partition: partitionOfKey(Buffer.from(key), topic.partitions.length) as PartitionIndex,
-    };
+    // An actor is in one partition at a time. Its absence only counts if no move to more partitions has come between.
+    let count: number | undefined;
+    for (let waitMs = COMMIT_WAIT_MS.min; waitMs <= MOVE_WAIT_MS_MAX; waitMs *= 2) {
+      const { snapshot, growth } = await this.#lookUp(key, count, options);
+      const settled = growth?.step === 'done' ? growth.to : undefined;
+      if (growth === undefined || (settled !== undefined && settled === count)) return snapshot;
+      count = settled;
+      await pause(connection.options.world.clock, waitMs, options.signal);
+    }
+    throw new CallboardError('UNAVAILABLE', `the actors ${this.name} are moving to more partitions`);
+  }
+
+  /** Returns the actor, or else the latest growth. @param count the number of the actors' partitions, if it is known. */
+  async #lookUp(key: string, count: number | undefined, options: CallOptions) {
+    const request = { call: 'describeTopic', name: actorTopicsOf(this.name).state } as const;
+    const { topic, partitions } = await this.#host.connection.call(request, options).catch(this.#explain);
+    const placeOf = (index: number) => ({ topic: topic.id, partition: index as PartitionIndex });
+    const place = placeOf(partitionOfKey(Buffer.from(key), count ?? topic.partitions.length));
     const report = partitions[place.partition];
     const end = await this.#committedEnd(place, report && 'appended' in report ? report.appended : 0, options);
     const text = await this.#latest(place, key, end, options);
-    if (text === undefined) return undefined;
+    if (text === undefined) {
+      const first = placeOf(0);
+      const record = await this.#latest(first, PARTITION_KEY, await this.#committedEnd(first, 0, options), options);
+      return { growth: (JSON.parse(record ?? '{}') as Partial<PartitionRecord>).growth };
+    }
     const hasDelay = decodeActor(text).alarm > 0;
-    return snapshotOf(key, text, hasDelay ? await this.#latest(place, PARTITION_KEY, end, options) : undefined);
+    const partition = hasDelay ? await this.#latest(place, PARTITION_KEY, end, options) : undefined;
+    return { snapshot: snapshotOf<State>(key, text, partition) };
   }
 
   readonly #explain = (cause: unknown): never => {

@@ -42,6 +42,17 @@ export interface PartitionRecord {
   readonly held?: { readonly from: number; readonly readTo: number } | undefined;
   /** The busiest keys at the time `at`, each with its messages per second. */
   readonly hot?: readonly (readonly [string, number])[] | undefined;
+  /** Present once the number of partitions has been raised. */
+  readonly growth?: PartitionGrowth | undefined;
+}
+
+/** The latest rise of the number of partitions. That of partition 0 speaks for all, and only it has `pausing` and `done`. */
+export interface PartitionGrowth {
+  readonly from: number;
+  readonly to: number;
+  readonly step: 'pausing' | 'moving' | 'moved' | 'done';
+  /** Before this offset, the partition of the repartition topic also has messages of actors that have moved away. */
+  readonly end: number;
 }
 
 /** After this time without a commit, a partition has no hot keys. */

@@ -176,6 +176,12 @@ export class Broker {
     });
   }
 
+  /** Adds partitions to a topic of keyed actors. It is refused if the topic has gained some in the meantime. */
+  async growOwnTopic({ name, partitions: { length: growsFrom } }: Topic, partitions: number): Promise<void> {
+    const change = { type: 'alter', name, partitions, settings: {}, byOwner: true, growsFrom } as const;
+    await this.ask(catalogAddress(this.node), change);
+  }
+
   /** Null if no topic has the name, or none can have it. */
   findTopic(name: string): Promise<Topic | null> {
     if (!checkName('topic', name).ok) return Promise.resolve(null);

@@ -81,6 +81,8 @@ export type CatalogChange =
       readonly byDefault?: OwnSettings;
       /** The plugin or connector that owns the topic makes the change. */
       readonly byOwner?: true;
+      /** Keyed actors add partitions to their own topic, provided that it still has this many. */
+      readonly growsFrom?: number;
       /** The sender has found that the change deletes no record of a protected topic. */
       readonly isHarmless?: boolean;
     }
@@ -312,7 +314,7 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults, now: nu
   const error =
     checkCount(count) ??
     checkCapacity(catalog, 0, count - had) ??
-    checkGrowth(catalog, before, count) ??
+    checkGrowth(catalog, before, count, change.growsFrom) ??
     checkRemote(defaults, all, before.settings) ??
     checkConflicts(all) ??
     checkPrefix(catalog, change) ??

@@ -22,6 +22,7 @@ import { effectiveDefaults, namesOf, picked } from '../../model/topic-defaults.t
 import { type RetentionUndo, undoKeepMs } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
+import { isOfActors } from './owned-topics.ts';
 import { decideUndoStep, giveUp } from './undo.ts';
 
 export type MirrorStep =
@@ -190,7 +191,9 @@ function follow(
   const before = catalog.topic(change.name);
   const state = before?.mirror?.id === link.id ? before.mirror.state : undefined;
   if (before !== undefined && state === link.state) {
-    const altered = decideChange(catalog, { type: 'alter', ...change, byDefault }, defaults, now);
+    // Keyed actors have added the partitions at the source, and their move is copied too.
+    const growth = isOfActors(before) && { growsFrom: before.partitions.length };
+    const altered = decideChange(catalog, { type: 'alter', ...change, ...growth, byDefault }, defaults, now);
     return altered.ok && origin ? stored(nextVersion(before, { ...altered.value.topic, origin })) : altered;
   }
   if (before !== undefined)

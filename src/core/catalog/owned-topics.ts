@@ -2,6 +2,7 @@
 
 import { componentsOf, stopCommandOf, titleOf } from '../../model/components.ts';
 import { type Fault, fault } from '../../model/faults.ts';
+import { actorTopicsOf } from '../../model/keyed-actors.ts';
 import { whileRunning } from '../../model/ownership.ts';
 import { STORE_SOURCE } from '../../model/plugins.ts';
 import { mayExpire, type Topic, type TopicSettings } from '../../model/topic.ts';
@@ -36,15 +37,28 @@ function endangersState(before: TopicSettings, after: TopicSettings): boolean {
   );
 }
 
+/** The state topic and the repartition topic of keyed actors are marked as stores of each other. */
+export function isOfActors({ name, configText }: Topic): boolean {
+  const { state, repartition } = actorTopicsOf(name.split('.')[1] ?? '');
+  const source = configText?.[STORE_SOURCE];
+  return (name === state && source === repartition) || (name === repartition && source === state);
+}
+
 /** More partitions move keys away from their values in a plugin's store. Growing the state topic first accepts that. */
-export function checkGrowth(catalog: Catalog, { name, partitions }: Topic, count: number): Fault | null {
-  if (count <= partitions.length) return null;
+export function checkGrowth(catalog: Catalog, topic: Topic, count: number, growsFrom?: number): Fault | null {
+  const { name, partitions } = topic;
+  if (growsFrom !== undefined && growsFrom !== partitions.length)
+    return fault('UNAVAILABLE', `${name} has ${partitions.length} partitions by now, not ${growsFrom}`);
+  if (count <= partitions.length || growsFrom !== undefined) return null;
   const components = componentsOf(catalog.shared.documents);
   const actors = components.ownerOfState(name);
   if (actors?.kind === 'actors')
     return {
-      ...fault('INVALID_SETTING', `${name} belongs to the keyed actors ${actors.name}, whose partitions cannot change`),
-      hint: 'Each actor stays in the partition that has its state. For more partitions, add the actors under a new name.',
+      ...fault(
+        'INVALID_SETTING',
+        `${name} belongs to the keyed actors ${actors.name}; set partitions in their defineActors to a multiple of ${partitions.length}, and run "callboard plugin reload ${actors.name}"`,
+      ),
+      hint: 'The actors then pause, and move to the new partitions with their state.',
     };
   for (const store of catalog.topics()) {
     if (store.configText?.[STORE_SOURCE] !== name || store.partitions.length >= count) continue;

@@ -10,6 +10,7 @@ import type { Offset, PartitionId } from '../../model/ids.ts';
 import { actorTopicsOf, PARTITION_KEY } from '../../model/keyed-actors.ts';
 import { isReadOnly } from '../../model/mirror/link.ts';
 import { pluginOfGroup } from '../../model/plugins.ts';
+import type { Topic } from '../../model/topic.ts';
 import { faultOf } from '../broker.ts';
 import type { PluginTools } from '../worker/consumer.ts';
 import { Consumption } from '../worker/consumption.ts';
@@ -19,6 +20,7 @@ import type { StoreMeter } from '../worker/transaction-ledger.ts';
 import type { Stall } from '../worker-protocol.ts';
 import { ActorCursor, type PartitionServices } from './actor-cursor.ts';
 import { CrashFinder } from './crash-finder.ts';
+import { Growth } from './growth.ts';
 import { ActorMemory, MeteredValues } from './memory.ts';
 import { Setup } from './setup.ts';
 import { SourceCursor } from './source-cursor.ts';
@@ -28,9 +30,11 @@ import { Watermark } from './watermark.ts';
 const SETUP_RETRY_MS = 1_000;
 
 export class KeyedConsumption extends Consumption {
+  readonly reopensOnGrowth: string;
   protected override readonly meter: StoreMeter;
   readonly #tools: KeyedTools;
   readonly #services: PartitionServices;
+  readonly #growth: Growth;
   readonly #setup: Setup;
   /** Partitions that open at the same time share it. */
   #preparing: Promise<void> | undefined;
@@ -41,6 +45,8 @@ export class KeyedConsumption extends Consumption {
     const behavior = shared.plan.actors as KeyedTools['behavior'];
     const tools = { ...this.tools, name, behavior, version: behavior.version ?? 1, topics: actorTopicsOf(name) };
     const memory = new ActorMemory(tools.worker.memoryBytes, () => this.stores);
+    this.reopensOnGrowth = tools.topics.repartition;
+    this.#growth = new Growth(tools);
     this.#tools = tools;
     this.#setup = new Setup(tools);
     this.meter = { create: () => new MeteredValues(), check: () => memory.checkLoad() };
@@ -77,15 +83,21 @@ export class KeyedConsumption extends Consumption {
       this.#preparing = undefined;
     });
     await this.#preparing;
-    return super.open(partition, restartAt);
+    const ledger = await this.openLedger(partition, restartAt);
+    return this.#growth.cursorOn(partition, ledger, (repartition) => this.#run(partition, ledger, repartition));
   }
 
+  /** Skips the check for a move to more partitions, so it is only for a broker in memory. */
   override cursorOn(partition: LedPartition, ledger: Ledger): Cursor {
+    return this.#run(partition, ledger);
+  }
+
+  #run(partition: LedPartition, ledger: Ledger, repartition?: Topic): Cursor {
     this.#services.watermark.topicsChanged();
     this.#measure();
     return partition.topic.name === this.#tools.topics.repartition
-      ? new ActorCursor(this.#tools, this.#services, partition, ledger)
-      : new SourceCursor(this.#tools, this.#services, partition, ledger);
+      ? new ActorCursor(this.#tools, this.#services, { ...partition, topic: repartition ?? partition.topic }, ledger)
+      : new SourceCursor(this.#tools, this.#services, partition, ledger, repartition?.partitions.length);
   }
 
   /** A cluster that is starting cannot create topics yet, and without them no partition would be opened to try again. */

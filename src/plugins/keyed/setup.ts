@@ -39,7 +39,7 @@ export class Setup {
   }
 
   /**
-   * Returns the number of partitions.
+   * Returns the number of partitions that the actors have, or start with.
    * @throws CallboardError INVALID_PLUGIN if the code would lose or misread the stored state.
    */
   async check(): Promise<number> {
@@ -47,19 +47,31 @@ export class Setup {
     // The state topic is created last, so it is looked up first.
     const state = await broker.findTopic(topics.state);
     const repartition = await broker.findTopic(topics.repartition);
-    const partitions = behavior.partitions ?? (repartition ?? state)?.partitions.length ?? PARTITIONS_DEFAULT;
+    const partitions = (repartition ?? state)?.partitions.length ?? behavior.partitions ?? PARTITIONS_DEFAULT;
     const reset = `to start again without state, disable the plugin, and delete all topics ${plan.group}.* and the group ${plan.group}; the actors then read from.topics again, and repeat their effects`;
     const holdsActors = state?.configText?.[STORE_SOURCE] === topics.repartition;
     if (state !== null && repartition === null && !holdsActors && !isReadOnly(state.mirror))
       throw refusal(`${topics.state} exists without ${topics.repartition}, so it may not hold keyed actors; ${reset}`);
-    for (const topic of [state, repartition])
-      if (topic !== null && topic.partitions.length !== partitions)
-        throw refusal(
-          `partitions is ${partitions}, but ${topic.name} has ${topic.partitions.length}, and actors cannot move; ${reset}`,
-        );
+    if (state !== null && !isReadOnly(state.mirror) && !(await this.#fits(state, partitions)))
+      throw refusal(
+        `${topics.repartition} has ${partitions} partitions, but ${topics.state} has ${state.partitions.length}; ${reset}`,
+      );
+    // A lower number is that of the code before a rise, which must keep running.
+    const { partitions: wanted = partitions } = behavior;
+    if (wanted > partitions && wanted % partitions !== 0)
+      throw refusal(
+        `partitions is ${wanted}, but the actors have ${partitions}, which can only be raised to a multiple, such as ${partitions * Math.ceil(wanted / partitions)}`,
+      );
     const [topic, newest = 0] = (await this.#marks.get<[number, number]>('version')) ?? [];
     if (topic === state?.id && newest > version) throw newerVersion(newest, version);
     return partitions;
+  }
+
+  /** The state topic grows first, and may have grown since it was looked up. */
+  async #fits({ name, partitions: { length } }: Topic, partitions: number): Promise<boolean> {
+    if (length === partitions) return true;
+    const state = await this.#tools.broker.topic(name, false);
+    return state.partitions.length >= partitions && state.grownAt !== undefined;
   }
 
   /** Returns the state topic, or null on a standby, where the mirror creates the topics. */
@@ -68,7 +80,7 @@ export class Setup {
     const partitions = await this.check();
     const existing = await Promise.all(Object.values(topics).map((name) => broker.findTopic(name)));
     if (existing.some((topic) => isReadOnly(topic?.mirror))) return null;
-    // Each of the two is marked as a store of the other, so neither can gain partitions, even after the actors' removal.
+    // Each of the two is marked as a store of the other, so no client can add partitions, even after the actors' removal.
     await broker.ensureTopic(topics.repartition, partitions, REPARTITION_SETTINGS, { [STORE_SOURCE]: topics.state });
     const settings = { ...STATE_SETTINGS, batchBytesMax: STATE_BATCH_BYTES };
     const state = await broker.ensureTopic(topics.state, partitions, settings, { [STORE_SOURCE]: topics.repartition });

@@ -38,12 +38,16 @@ interface Sealed {
 export class SourceCursor implements Cursor {
   offset: Offset;
   progress: Progress | undefined;
+  isEnded = false;
   readonly #tools: KeyedTools;
   readonly #services: PartitionServices;
   readonly #partition: LedPartition;
   readonly #ledger: Ledger;
+  readonly #count: number | undefined;
 
-  constructor(tools: KeyedTools, services: PartitionServices, partition: LedPartition, ledger: Ledger) {
+  /** @param count the number of the actors' partitions. The cursor ends when the repartition topic has another. */
+  constructor(tools: KeyedTools, services: PartitionServices, partition: LedPartition, ledger: Ledger, count?: number) {
+    this.#count = count;
     this.#tools = tools;
     this.#services = services;
     this.#partition = partition;
@@ -61,6 +65,8 @@ export class SourceCursor implements Cursor {
   async #copy(messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
     const { broker, topics, api } = this.#tools;
     const target = await broker.topic(topics.repartition, false);
+    this.isEnded = this.#count !== undefined && this.#count !== target.partitions.length;
+    if (this.isEnded) return;
     const iterator = messages[Symbol.iterator]();
     await this.#ledger.exclusively(async () => {
       while (this.offset < next) {

@@ -109,7 +109,7 @@ export class Consumption implements TailedSource {
   }
 
   async open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor> {
-    return this.cursorOn(partition, await this.#openLedger(partition, restartAt), restartAt);
+    return this.cursorOn(partition, await this.openLedger(partition, restartAt), restartAt);
   }
 
   /** @param restartAt the tailer has reported the messages before it as missed. */
@@ -143,7 +143,7 @@ export class Consumption implements TailedSource {
     return isOwn || plan.from === 'begin' ? 'begin' : startIn(partition, await firstStartOf(broker, plan));
   }
 
-  async #openLedger(partition: ReadPartition, restartAt: Offset | null): Promise<Ledger> {
+  protected async openLedger(partition: ReadPartition, restartAt: Offset | null): Promise<Ledger> {
     const { broker, plan, publisher, worker } = this.tools;
     const from = await this.#startOf(partition);
     if (!plan.isTransactional) return openGroupLedger(broker, { ...plan, from }, partition, restartAt);

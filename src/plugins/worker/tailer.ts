@@ -36,6 +36,8 @@ export interface Cursor {
   readonly obstacle?: string | undefined;
   /** Set by the tailer. The cursor adds its steps, and the progress within a call of `advance`. */
   progress?: Progress | undefined;
+  /** Once it is true, a new cursor is opened at once. */
+  readonly isEnded?: boolean;
   close?(): Promise<void>;
   /**
    * Handles the messages and advances to `next`, or less far. Also called without messages while the partition is idle.
@@ -50,6 +52,8 @@ export interface TailedSource {
   reads?(topic: LedPartition['topic']): boolean;
   /** The partitions to read together with the selected ones, whichever node leads them. */
   alsoReads?(partitions: readonly LedPartition[]): Promise<readonly LedPartition[]>;
+  /** The partitions of this topic are opened again when it gains partitions. */
+  readonly reopensOnGrowth?: string;
   assigned?(partitions: ReadonlySet<PartitionId>): void;
   /** Retention has overtaken the cursor. */
   missed?(partition: LedPartition, from: Offset, to: Offset): void;
@@ -156,6 +160,8 @@ export class Tailer {
   #assign(partitions: readonly LedPartition[]): void {
     const ids = new Set(partitions.map(({ id }) => id));
     for (const id of this.#tailed.keys()) if (!ids.has(id)) this.#tailed.delete(id);
+    for (const { id, topic } of partitions.filter(({ topic }) => topic.name === this.#source.reopensOnGrowth))
+      if (this.#tailed.get(id)?.topic.partitions.length !== topic.partitions.length) this.#tailed.delete(id);
     this.#source.assigned?.(ids);
     for (const partition of partitions.filter(({ id }) => !this.#tailed.has(id))) {
       this.#tailed.set(partition.id, partition);
@@ -187,15 +193,16 @@ export class Tailer {
         cursor = opened;
         opened.progress = progress;
         this.#cursors.set(opened, undefined);
-        while (this.#isTailed(partition)) {
+        while (this.#isTailed(partition) && !opened.isEnded) {
           await this.#publisher.whenCharged();
           const outcome = await this.#inSlot(id, () => this.#read(partition, opened, progress));
           retryMs = RETRY_MS_MIN;
           if (outcome.waitMs > 0) await setTimeout(Math.min(outcome.waitMs, LONG_POLL_MS));
-          if (outcome.hasMore || opened.idleMs === 0) continue;
+          if (outcome.hasMore || opened.idleMs === 0 || opened.isEnded) continue;
           const isReadable = await this.#awaitMessages(id, opened, outcome);
           if (outcome.isHeldBack && isReadable) progress.rest();
         }
+        await this.#close(opened);
       } catch (error) {
         await this.#close(cursor);
         const { code, message } = faultOf(error);

@@ -67,6 +67,17 @@ export interface TaskTools {
   readonly timeoutMs: number;
 }
 
+const transactionOf = ({ group, isSingleton }: ConsumePlan, { topic, index }: LedPartition): string =>
+  isSingleton ? group : `${group}/${topic.name}/${index}`;
+
+/** Opens the transactional id of a partition's task. Its previous owner can then commit no more. */
+export function fence(
+  { broker, plan, timeoutMs }: Pick<TaskTools, 'broker' | 'plan' | 'timeoutMs'>,
+  source: LedPartition,
+): Promise<Writer> {
+  return broker.transact({ call: 'open', transaction: transactionOf(plan, source), timeoutMs, before: NO_WRITER });
+}
+
 export class Task {
   readonly #tools: TaskTools;
   readonly #transaction: string;
@@ -76,11 +87,9 @@ export class Task {
   #tail: Promise<unknown> = Promise.resolve();
 
   constructor(tools: TaskTools, source: LedPartition) {
-    const { topic, index } = source;
-    const { group, isSingleton } = tools.plan;
     this.#tools = tools;
     this.#source = source;
-    this.#transaction = isSingleton ? group : `${group}/${topic.name}/${index}`;
+    this.#transaction = transactionOf(tools.plan, source);
   }
 
   get store(): StoredValues | undefined {
@@ -90,6 +99,8 @@ export class Task {
   open(partition: LedPartition, from: StartAt, restartAt: Offset | null): Promise<Ledger> {
     const { broker, plan } = this.#tools;
     return this.#inTurn(async () => {
+      // While keyed actors gain partitions, other tasks fence this one and write to its store.
+      if (plan.actors !== undefined) this.#session = null;
       const session = this.#session ?? (await this.#openSession(this.#source));
       const start = await findStart(broker, { ...plan, from }, partition, restartAt);
       const ledger = {
@@ -135,20 +146,26 @@ export class Task {
   }
 
   async #openSession(partition: LedPartition): Promise<Session> {
-    const { broker, plan, timeoutMs } = this.#tools;
-    const stateTopic = stateTopicOf(plan, partition.topic.name);
-    const [index, count] = plan.isSingleton ? [0, 1] : [partition.index, partition.topic.partitions.length];
-    // A sink's store describes its progress in a partition, so its topic may grow.
-    const mark = plan.isSingleton || plan.sink !== undefined ? {} : { [STORE_SOURCE]: partition.topic.name };
-    if (stateTopic !== null && STORE_SOURCE in mark) await checkPartitions(broker, partition.topic, stateTopic);
-    const topic = stateTopic === null ? null : await broker.ensureTopic(stateTopic, count, STATE_SETTINGS, mark);
+    const topic = await this.#stateTopicOf(partition);
     if (topic !== null && topic.settings.cleanup !== 'compact')
       throw new Error(`the cleanup of ${topic.name} is ${topic.settings.cleanup}; a store needs compact`);
-    const transaction = this.#transaction;
-    const writer = await broker.transact({ call: 'open', transaction, timeoutMs, before: NO_WRITER });
+    const writer = await fence(this.#tools, partition);
+    const index = this.#tools.plan.isSingleton ? 0 : partition.index;
     if (topic !== null) await this.#restore(topic, topic.partitions[index] as PartitionId);
     this.#session = { writer, ledgers: new Map() };
     return this.#session;
+  }
+
+  async #stateTopicOf(partition: LedPartition): Promise<Topic | null> {
+    const { broker, plan } = this.#tools;
+    const name = stateTopicOf(plan, partition.topic.name);
+    if (name === null) return null;
+    // Keyed actors create and grow their topics themselves.
+    if (plan.actors !== undefined) return broker.topic(name, false);
+    // A sink's store describes its progress in a partition, so its topic may grow.
+    const mark = plan.isSingleton || plan.sink !== undefined ? {} : { [STORE_SOURCE]: partition.topic.name };
+    if (STORE_SOURCE in mark) await checkPartitions(broker, partition.topic, name);
+    return broker.ensureTopic(name, plan.isSingleton ? 1 : partition.topic.partitions.length, STATE_SETTINGS, mark);
   }
 
   async #restore(topic: Topic, log: PartitionId): Promise<void> {

@@ -172,7 +172,7 @@ test('the topics of running actors cannot be deleted, grown or made to expire', 
     await t.throwsAsync(admin.deleteTopic(`plugin.sums.${name}`), advice);
   for (const name of ['state', 'repartition'])
     await t.throwsAsync(admin.alterTopic(`plugin.sums.${name}`, { partitions: 2 }), {
-      message: /keyed actors sums, whose partitions cannot change$/,
+      message: /keyed actors sums; set partitions in their defineActors .* "callboard plugin reload sums"$/,
     });
   for (const [name, settings] of [
     ['state', { cleanup: 'delete' }],

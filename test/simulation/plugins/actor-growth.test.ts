@@ -1,0 +1,70 @@
+/** Keyed actors gain partitions twice, while their processes fail, freeze, end, and run code with different numbers. */
+import { isDeepStrictEqual } from 'node:util';
+import test from 'ava';
+import { SeededRandom } from '../../../runtime/simulated/random.ts';
+import { sized } from '../../support/long.ts';
+import { ActorCluster, type Process } from '../../support/plugins/actor-cluster.ts';
+import sequences from '../../support/plugins/fixtures/sequences.ts';
+import { actorsIn, SequenceWorkload } from '../../support/plugins/sequences.ts';
+
+const { ACTOR_SEED } = process.env;
+const SEEDS = ACTOR_SEED ? [Number(ACTOR_SEED)] : [...Array(sized(5, 200)).keys()];
+const NODES = [0, 1, 2];
+const STEP_MS = 5;
+const STEPS = 4_000;
+
+const codeWith = (partitions: number) => ({ ...sequences, actors: { ...sequences.actors, partitions } });
+
+async function run(cluster: ActorCluster, steps: number, each?: (step: number) => void): Promise<void> {
+  for (let step = 0; step < steps; step++) {
+    cluster.elapsedMs += STEP_MS;
+    each?.(step);
+    await cluster.step();
+  }
+}
+
+test('each message is handled once and in order, and each actor ends in its new partition', async (t) => {
+  t.timeout(600_000);
+  for (const seed of SEEDS) {
+    const replay = `ACTOR_SEED=${seed} npx ava test/simulation/plugins/actor-growth.test.ts`;
+    const random = new SeededRandom(seed);
+    const cluster = new ActorCluster(random);
+    const workload = new SequenceWorkload(random.below(STEPS * STEP_MS));
+    const first = 1 + random.below(2);
+    const counts = [first, 2 * first, 6 * first] as const;
+    cluster.topic('numbers', 2);
+    for (const node of NODES) cluster.start(node, codeWith(first));
+    await run(cluster, 200);
+
+    cluster.failureRate = 0.004;
+    await run(cluster, STEPS, (step) => {
+      if (step % 10 === 0) cluster.append(workload.next(`key-${random.below(30)}`));
+      // A key that retries gets more messages than its record can hold.
+      if (step % 1_000 === 0) {
+        const [key, notBefore] = [`stuck-${random.below(4)}`, cluster.time.now() + random.below(STEPS * STEP_MS)];
+        for (let count = 0; count < 40; count++)
+          cluster.append(workload.next(key, { notBefore, padding: 'x'.repeat(2_000) }));
+      }
+      const node = random.below(NODES.length);
+      const process = cluster.processes[node] as Process;
+      const event = random.below(400);
+      // A restart mostly brings the newest code of its time, and sometimes the one before.
+      const newest = Math.min(2, Math.ceil((3 * step) / STEPS - 0.3));
+      if (event < 2) cluster.start(node, codeWith(counts[Math.max(0, newest - Number(random.chance(0.3)))] as number));
+      else if (event < 4) {
+        process.isFrozen = true;
+        if (random.chance(0.7)) cluster.failOver(node, (node + 1) % NODES.length);
+      } else if (event < 12) process.isFrozen = false;
+    });
+
+    cluster.failureRate = 0;
+    for (const node of NODES) cluster.start(node, codeWith(counts[2]));
+    const expected = workload.expected(counts[2]);
+    const actors = () => actorsIn(cluster.records('plugin.sequences.state'));
+    for (let round = 0; round < 100 && !isDeepStrictEqual(actors(), expected); round++) await run(cluster, 500);
+    await run(cluster, 500);
+    t.deepEqual(cluster.errors, [], replay);
+    t.deepEqual(actors(), expected, replay);
+    t.deepEqual(cluster.records('plugin.sequences.dlq'), [], replay);
+  }
+});
