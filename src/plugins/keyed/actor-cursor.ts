@@ -27,7 +27,7 @@ import type { Cursor } from '../worker/tailer.ts';
 import type { ActivationScope } from './activation.ts';
 import { Alarms } from './alarms.ts';
 import type { CrashFinder } from './crash-finder.ts';
-import { unseal } from './envelope.ts';
+import { partitionOfActor, unseal } from './envelope.ts';
 import { HeldReader } from './held-reader.ts';
 import { HotKeys } from './hot-keys.ts';
 import { KeptReplies } from './kept-replies.ts';
@@ -55,7 +55,7 @@ export interface PartitionServices {
   committed(): void;
 }
 
-const textOf = (record: ActorRecord): string | null =>
+export const textOf = (record: ActorRecord): string | null =>
   record.version === 0 && record.retry === undefined ? null : encodeActor(record);
 
 export class ActorCursor implements Cursor {
@@ -236,6 +236,7 @@ export class ActorCursor implements Cursor {
         this.#failures.push({ message: record, key: '', error, attempts: 1 });
         continue;
       }
+      if (this.#hasMovedAway(envelope.key, record.offset)) continue;
       const hasRoom = (isFirst || !scheduler.isFull) && scheduler.hasRoom('reader');
       if (
         !hasRoom &&
@@ -254,6 +255,12 @@ export class ActorCursor implements Cursor {
     this.#lastReadOffsets = end - this.offset;
     this.offset = end;
     if (this.#scope.search === undefined) scheduler.beginRound(BACKLOG_MS);
+  }
+
+  /** Only a reset of the group leads back to the messages from before the partition was split. */
+  #hasMovedAway(key: string, offset: number): boolean {
+    const { topic, index } = this.#partition;
+    return offset < (this.#record.growth?.end ?? 0) && partitionOfActor(key, topic.partitions.length) !== index;
   }
 
   async #wake(): Promise<void> {
@@ -358,7 +365,7 @@ export class ActorCursor implements Cursor {
     let from = Number.POSITIVE_INFINITY;
     for (const offset of this.#heldFrom.values()) from = Math.min(from, offset);
     const held = this.#heldFrom.size > 0 ? { from, readTo: this.offset } : undefined;
-    return { steppedMs: this.#time.steppedMs, version, held, hot: this.#hotKeys.report };
+    return { steppedMs: this.#time.steppedMs, version, held, hot: this.#hotKeys.report, growth: this.#record.growth };
   }
 
   #findObstacle(hasWoken: boolean): string | undefined {
@@ -382,7 +389,7 @@ export class ActorCursor implements Cursor {
   }
 }
 
-function withoutHeld(record: ActorRecord): ActorRecord {
+export function withoutHeld(record: ActorRecord): ActorRecord {
   const { retry, extra } = record;
   const waits = retry?.messages.length || extra?.changes;
   return { ...record, retry: waits ? retry : undefined, extra: { ...extra, held: undefined } };

@@ -56,7 +56,7 @@ export interface KeyedBehavior<State, Options = Readonly<Record<string, unknown>
     /** With `end`, the messages from before the plugin's first start are skipped. Default: `begin`. */
     readonly start?: 'begin' | 'end';
   };
-  /** Over how many partitions, and so at most how many nodes, the actors are spread. It cannot change. Default: 6. */
+  /** Over how many partitions, and so at most how many nodes, the actors are spread. It can be raised to a multiple. Default: 6. */
   readonly partitions?: number;
   /** How many async handlers of different keys may run at once in each partition. Default: 32. */
   readonly concurrency?: number;

@@ -53,6 +53,9 @@ export function seal(
   };
 }
 
+export const partitionOfActor = (key: string, partitions: number): number =>
+  partitionOfKey(Buffer.from(key), partitions);
+
 /** Undefined for a record that the plugin has not written. */
 export function unseal({ key: sealed, value, headers }: Message): Envelope | undefined {
   if (sealed === null || sealed.length <= TEXTS) return undefined;

@@ -12,7 +12,6 @@
  * 4. When all have, it records `done`, and the partitions and sources continue with the new number.
  */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
-import { FORMATS_DOCUMENTS, markerOf, notSupported, supports } from '../../model/features.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { PARTITION_KEY, type PartitionGrowth, type PartitionRecord } from '../../model/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
@@ -22,6 +21,7 @@ import type { Ledger } from '../worker/ledger.ts';
 import { committedMessages } from '../worker/records.ts';
 import type { Cursor } from '../worker/tailer.ts';
 import { fence } from '../worker/transaction-ledger.ts';
+import { RecordFormat } from './record-format.ts';
 import { commitGrowth, partitionRecordOf, SplitCursor } from './split-cursor.ts';
 import type { KeyedTools } from './tools.ts';
 import { confirmedEnd } from './watermark.ts';
@@ -117,10 +117,11 @@ export class Growth {
       api.log.error(`the actors keep ${from} partitions instead of ${to} until the plugin is reloaded: ${reason}`);
       return false;
     };
-    const featureLevel = await broker.gateway<number>({ type: 'featureLevel' });
-    if (!supports({ featureLevel }, 'actorRecords')) return refuse(notSupported('actorRecords').message);
+    const format = new RecordFormat(broker);
+    await format.refresh();
+    if (!format.isAvailable) return refuse(format.refusal);
+    await format.use();
     if (growth === undefined) {
-      await broker.writeDocuments(FORMATS_DOCUMENTS, [markerOf('actorRecords')]);
       await commitGrowth(this.#tools, ledger, { from, to: from, step: 'done', end: 0 });
       return true;
     }

@@ -9,10 +9,8 @@ import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import { ownerOfEntry } from '../../model/actor-requests.ts';
 import type { Offset, PartitionId, PartitionIndex } from '../../model/ids.ts';
-import { partitionOfKey } from '../../model/key-hash.ts';
 import {
   decodeActor,
-  encodeActor,
   holdsActor,
   PARTITION_KEY,
   type PartitionGrowth,
@@ -26,7 +24,8 @@ import type { Output } from '../worker/publisher.ts';
 import type { TimedContent } from '../worker/records.ts';
 import type { StoreChanges, StoredValues } from '../worker/store.ts';
 import type { Cursor } from '../worker/tailer.ts';
-import { unseal } from './envelope.ts';
+import { textOf, withoutHeld } from './actor-cursor.ts';
+import { type Envelope, partitionOfActor, queuedOf, storedOf, unseal } from './envelope.ts';
 import type { KeyedTools } from './tools.ts';
 import { confirmedEnd } from './watermark.ts';
 
@@ -36,7 +35,7 @@ const TRANSACTION_CHARS = 2 * MIB;
 
 export function partitionRecordOf({ clock }: KeyedTools, { store }: Ledger): PartitionRecord {
   const text = store?.get(PARTITION_KEY);
-  return text === undefined ? { steppedMs: 0, at: clock.now(), version: 0 } : JSON.parse(text);
+  return text === undefined ? { steppedMs: 0, at: clock.now(), version: 1 } : JSON.parse(text);
 }
 
 export function commitGrowth(tools: KeyedTools, ledger: Ledger, growth: PartitionGrowth): Promise<void> {
@@ -44,21 +43,22 @@ export function commitGrowth(tools: KeyedTools, ledger: Ledger, growth: Partitio
   return ledger.exclusively(() => ledger.commit(ledger.offset, new Map([[PARTITION_KEY, record]]), []));
 }
 
-export const partitionOfActor = (key: string, partitions: number): number =>
-  partitionOfKey(Buffer.from(key), partitions);
-
 const outputTo = (target: Topic, index: number, { key, value, headers, timestamp }: TimedContent): Output => ({
   ...{ key, value, headers, timestamp, target },
   partition: index as PartitionIndex,
   log: target.partitions[index] as PartitionId,
 });
 
-/** The held messages of an actor are unread again after the split. */
-function withoutHeld(text: string): string {
-  const record = decodeActor(text);
-  return record.extra?.held === undefined
-    ? text
-    : encodeActor({ ...record, extra: { ...record.extra, held: undefined } });
+/**
+ * Returns an actor's record after the split, or null if it needs none. Its held messages are then unread again.
+ * @param shift lowers the offsets of its copied messages, which must precede all those of its new partition.
+ */
+function afterSplit(text: string, shift: number): string | null {
+  const stored = decodeActor(text);
+  if (stored.retry === undefined) return text;
+  const record = withoutHeld(stored);
+  const messages = stored.retry.messages.map(queuedOf).map((queued) => storedOf({ ...queued, id: queued.id - shift }));
+  return textOf({ ...record, retry: record.retry && { ...record.retry, messages } });
 }
 
 export class SplitCursor implements Cursor {
@@ -120,9 +120,9 @@ export class SplitCursor implements Cursor {
     const copies: Output[] = [];
     for (const message of messages) {
       if (message.offset >= until) break;
-      const key = unseal(message)?.key;
-      if (message.offset < readTo && !this.#isHeld(key, message.offset)) continue;
-      const target = key === undefined ? index : partitionOfActor(key, this.#counts.to);
+      const envelope = unseal(message);
+      if (message.offset < readTo && !this.#isHeld(envelope, message.offset)) continue;
+      const target = envelope === undefined ? index : partitionOfActor(envelope.key, this.#counts.to);
       // After a reset, the log may show messages of actors that an earlier split has moved away.
       if (target % this.#counts.from === index) copies.push(outputTo(topic, target, message));
     }
@@ -130,8 +130,10 @@ export class SplitCursor implements Cursor {
     await this.#commit(until, new Map(), copies);
   }
 
-  #isHeld(key: string | undefined, offset: number): boolean {
-    const held = key === undefined ? undefined : decodeActor(this.#store.get(key)).extra?.held;
+  /** An operator's change is never held, because it passes the messages that wait. */
+  #isHeld(envelope: Envelope | undefined, offset: number): boolean {
+    if (envelope === undefined || envelope.message.topic === this.#tools.topics.control) return false;
+    const held = decodeActor(this.#store.get(envelope.key)).extra?.held;
     return held !== undefined && offset >= held[0];
   }
 
@@ -146,13 +148,13 @@ export class SplitCursor implements Cursor {
       if (entry.done) break;
       const [key, stored] = entry.value;
       if (key === PARTITION_KEY) continue;
-      const text = holdsActor(key) ? withoutHeld(stored) : stored;
       const target = partitionOfActor(ownerOfEntry(key), this.#counts.to);
       const stays = target === this.#partition.index;
+      const text = holdsActor(key) ? afterSplit(stored, stays ? 0 : growth.end) : stored;
       if (stays && text === stored) continue;
       changes.set(key, stays ? text : null);
-      if (!stays) outputs.push(this.#entryIn(target, key, text));
-      chars += key.length + text.length;
+      if (!stays && text !== null) outputs.push(this.#entryIn(target, key, text));
+      chars += key.length + stored.length;
     }
     const step = isLast ? 'moved' : 'moving';
     this.#record = { ...this.#record, held: undefined, hot: undefined, growth: { ...growth, step } };

@@ -2,6 +2,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
+import { REQUEST_ID } from '../../../src/model/actor-requests.ts';
+import { textHeader } from '../../../src/model/properties.ts';
 import { sized } from '../../support/long.ts';
 import { ActorCluster, type Process } from '../../support/plugins/actor-cluster.ts';
 import sequences from '../../support/plugins/fixtures/sequences.ts';
@@ -12,6 +14,8 @@ const SEEDS = ACTOR_SEED ? [Number(ACTOR_SEED)] : [...Array(sized(5, 200)).keys(
 const NODES = [0, 1, 2];
 const STEP_MS = 5;
 const STEPS = 4_000;
+
+type Request = Readonly<Parameters<ActorCluster['append']>>;
 
 const codeWith = (partitions: number) => ({ ...sequences, actors: { ...sequences.actors, partitions } });
 
@@ -36,9 +40,16 @@ test('each message is handled once and in order, and each actor ends in its new 
     for (const node of NODES) cluster.start(node, codeWith(first));
     await run(cluster, 200);
 
+    const requests: Request[] = [];
     cluster.failureRate = 0.004;
     await run(cluster, STEPS, (step) => {
-      if (step % 10 === 0) cluster.append(workload.next(`key-${random.below(30)}`));
+      if (step % 10 === 0) {
+        const request = [workload.next(`key-${random.below(30)}`), [textHeader(REQUEST_ID, String(step))]] as const;
+        requests.push(request);
+        cluster.append(...request);
+      }
+      // Only its kept reply stops a repeated request from counting twice.
+      if (step % 50 === 0) cluster.append(...(requests[random.below(requests.length)] as Request));
       // A key that retries gets more messages than its record can hold.
       if (step % 1_000 === 0) {
         const [key, notBefore] = [`stuck-${random.below(4)}`, cluster.time.now() + random.below(STEPS * STEP_MS)];

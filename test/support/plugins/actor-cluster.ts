@@ -104,9 +104,12 @@ export class ActorCluster {
     return this.#find(name) ?? this.#store({ name, partitions });
   }
 
-  append({ topic, key, value }: { topic: string; key: string; value: string }): void {
+  append(
+    { topic, key, value }: { topic: string; key: string; value: string },
+    headers: TimedContent['headers'] = [],
+  ): void {
     const { partitions } = this.topic(topic);
-    const record = { key: Buffer.from(key), value: Buffer.from(value), headers: [], timestamp: this.time.now() };
+    const record = { key: Buffer.from(key), value: Buffer.from(value), headers, timestamp: this.time.now() };
     this.#logs[partitions[partitionOfKey(record.key, partitions.length)] as number]?.push(record);
   }
 
