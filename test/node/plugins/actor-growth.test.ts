@@ -2,7 +2,13 @@
 import test from 'ava';
 import { start, temporaryFolder } from '../../support/backup/support.ts';
 import type { Sequences } from '../../support/plugins/fixtures/sequences.ts';
-import { checkSequences, deploySequences, SequenceWorkload } from '../../support/plugins/sequences.ts';
+import {
+  actorsIn,
+  checkSequences,
+  deploySequences,
+  SequenceWorkload,
+  stateRecordsOf,
+} from '../../support/plugins/sequences.ts';
 import { numbers } from '../../support/plugins.ts';
 import { until } from '../../support/until.ts';
 
@@ -44,4 +50,12 @@ test('a reload with more partitions keeps the state, the alarms and the waiting 
   await reload(2);
   await sendToAll();
   await checkSequences(t, client, workload.expected(6));
+
+  // The old partitions still have the earlier messages of the actors that have left them.
+  await admin.changePlugin('sequences', 'disable');
+  await admin.resetGroup('plugin.sequences', 'plugin.sequences.repartition', 'begin');
+  await admin.changePlugin('sequences', 'enable');
+  for (const key of keys) await actors.ask(key, { number: 9 }, { timeoutMs: 60_000 });
+  const places = Object.keys(actorsIn(await stateRecordsOf(client)));
+  t.deepEqual(places.sort(), Object.keys(workload.expected(6)).sort());
 });

@@ -66,6 +66,7 @@ test('each message is handled once and in order, and each actor ends in its new 
         process.isFrozen = true;
         if (random.chance(0.7)) cluster.failOver(node, (node + 1) % NODES.length);
       } else if (event < 12) process.isFrozen = false;
+      else if (event < 14) process.isLagging = !process.isLagging;
     });
 
     cluster.failureRate = 0;

@@ -62,6 +62,8 @@ interface Transaction {
 export interface Process {
   /** Its requests wait. */
   isFrozen: boolean;
+  /** It learns of no new partitions. */
+  isLagging?: boolean;
   consumption?: Consumption;
   /** The index of the catalog's version that it knows. */
   metadata: number;
@@ -169,7 +171,7 @@ export class ActorCluster {
   /** Does what the tailer does when partitions or their leaders have changed. */
   #refresh(node: number, process: Process): void {
     const { consumption, tailed } = process;
-    if (this.#random.below(5) === 0) process.metadata = this.#catalog.length - 1;
+    if (!process.isLagging && this.#random.below(5) === 0) process.metadata = this.#catalog.length - 1;
     if (consumption === undefined) return;
     const own = (this.#catalog[process.metadata] as Topic[])
       .filter((topic) => consumption.reads(topic))
