@@ -27,7 +27,7 @@ async function run(cluster: ActorCluster, steps: number, each?: (step: number) =
   }
 }
 
-test('each message is handled once and in order, and each actor ends in its new partition', async (t) => {
+test.serial('each message is handled once and in order, and each actor ends in its new partition', async (t) => {
   t.timeout(600_000);
   for (const seed of SEEDS) {
     const replay = `ACTOR_SEED=${seed} npx ava test/simulation/plugins/actor-growth.test.ts`;
@@ -79,4 +79,28 @@ test('each message is handled once and in order, and each actor ends in its new 
     t.deepEqual(actors(), expected, replay);
     t.deepEqual(cluster.records('plugin.sequences.dlq'), [], replay);
   }
+});
+
+test.serial('a source that has missed the whole move cannot route by the old number', async (t) => {
+  const cluster = new ActorCluster(new SeededRandom(0));
+  const workload = new SequenceWorkload(1);
+  const sendToAll = (): void => {
+    for (let number = 0; number < 10; number++) cluster.append(workload.next(`key-${number}`));
+  };
+  for (const node of [0, 1]) cluster.start(node, codeWith(1));
+  sendToAll();
+  await run(cluster, 500);
+  cluster.failOver(1, 0);
+  cluster.assign(cluster.topic('numbers'), 1);
+  await run(cluster, 500);
+
+  const lagging = cluster.processes[1] as Process;
+  lagging.isLagging = true;
+  cluster.start(0, codeWith(4));
+  await run(cluster, 2_000);
+  sendToAll();
+  await run(cluster, 500);
+  lagging.isLagging = false;
+  await run(cluster, 2_000);
+  t.deepEqual(actorsIn(cluster.records('plugin.sequences.state')), workload.expected(4));
 });

@@ -156,6 +156,10 @@ export class ActorCluster {
     for (const [partition, node] of this.#owners) if (node === from) this.#owners.set(partition, to);
   }
 
+  assign({ partitions }: Topic, node: number): void {
+    for (const partition of partitions) this.#owners.set(partition, node);
+  }
+
   /** Lets each process that is not frozen take a step. */
   async step(): Promise<void> {
     const random = this.#random;
