@@ -11,7 +11,7 @@ import { CallboardError } from '../../../src/client/errors.ts';
 import type { ReceivedMessage } from '../../../src/client/received-message.ts';
 import { readProducerEpoch } from '../../../src/model/batch.ts';
 import { writeInt64 } from '../../../src/model/bytes.ts';
-import { fault } from '../../../src/model/faults.ts';
+import { type FaultCode, fault } from '../../../src/model/faults.ts';
 import { id, type NodeId, type PartitionId } from '../../../src/model/ids.ts';
 import { partitionOfKey } from '../../../src/model/key-hash.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -72,7 +72,7 @@ export interface Process {
   readonly pending: (() => void)[];
 }
 
-const refused = (code: 'UNAVAILABLE' | 'UNKNOWN_TOPIC', text: string) => ({
+const refused = (code: FaultCode, text: string) => ({
   type: 'refused',
   fault: fault(code, text),
 });
@@ -85,11 +85,13 @@ export class ActorCluster {
   readonly processes: Process[] = [];
   /** The share of the requests that fail, before or after they have taken effect. */
   failureRate = 0;
+  /** The name of a topic that cannot gain partitions. */
+  fullTopic = '';
   /** The errors that no injected fault explains. */
   readonly errors: unknown[] = [];
   readonly #random: SeededRandom;
-  /** It keeps the documents. */
-  readonly #memory = new MemoryBroker(1, () => this.time.now());
+  /** It keeps the documents and the feature level. */
+  readonly memory = new MemoryBroker(1, () => this.time.now());
   readonly #catalog: (readonly Topic[])[] = [[]];
   readonly #logs: TimedContent[][] = [];
   readonly #offsets = new Map<string, Offsets>();
@@ -227,7 +229,7 @@ export class ActorCluster {
       isFailing && this.#random.chance(0.5)
         ? undefined
         : (this.#answer(process, Number(to.name.split('/')[1]), request as unknown as Request) ??
-          (await this.#memory.ask(to, request)));
+          (await this.memory.ask(to, request)));
     return (isFailing ? refused('UNAVAILABLE', 'injected') : response) as Message;
   }
 
@@ -245,6 +247,7 @@ export class ActorCluster {
         const before = this.#find(request.name);
         if (request.growsFrom !== undefined && request.growsFrom !== before?.partitions.length)
           return refused('UNAVAILABLE', 'it has grown');
+        if (request.name === this.fullTopic) return refused('INVALID_SETTING', 'too many partitions');
         const topic = before !== undefined && request.growsFrom === undefined ? before : this.#store(request);
         process.metadata = this.#catalog.length - 1;
         return { type: 'changed', topic };
