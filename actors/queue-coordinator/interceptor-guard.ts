@@ -31,7 +31,7 @@ type Patterns = readonly string[];
 /** Where an AMQP dead letter has left an intercepted topic: `TOPIC/PARTITION/OFFSET`. Consumers do not see it. */
 const AMQP_ORIGIN = 'amqp.origin';
 const TOPIC_OF_COPIES = /^\.(RETRY|DLQ)\.|\.(retry|dlq|results)$/;
-const INBOX = /^plugin\.[\w-]+\.inbox$/;
+const TOPIC_FOR_ACTORS = /^plugin\.[\w-]+\.(inbox|control)$/;
 const COPY_MARKS: readonly string[] = [DEAD_LETTER.queue, JOB.outcome, JOB.report];
 /** The headers in which a dead letter may differ from its original. */
 const REWRITTEN: readonly string[] = [...COPY_MARKS, ROUTE_HEADER, UNVERIFIED_ORIGIN, PROPERTY.expiresAt];
@@ -97,7 +97,7 @@ export class InterceptorGuard {
     const denyFor = (interceptors: readonly Patterns[]) => this.#denyFor(interceptors, user, source, copy, waiter);
     const to = this.#nameOf(copy);
     const plugin = pluginOfInput(to);
-    if (plugin === undefined) return denyFor(INBOX.test(to) ? this.interceptors : this.guarding);
+    if (plugin === undefined) return denyFor(TOPIC_FOR_ACTORS.test(to) ? this.interceptors : this.guarding);
     const denied = denyFor(this.interceptors);
     const isOpen = to === `plugin.${plugin}.retry` && !this.#tools.client.topics.get(actorTopicsOf(plugin).repartition);
     if (denied === null || denied.retryable || !isOpen) return denied;

@@ -2,13 +2,14 @@
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import { CLUSTER } from '../../src/model/access.ts';
+import { componentsOf, groupOfPlugin, startCommandOf } from '../../src/model/components.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
 import { withoutExpiry } from '../../src/model/principal.ts';
 import { withStalledState } from '../../src/model/stalls.ts';
 import type { ConnectorsReply, ConnectorsRequest } from '../../src/requests/connectors.ts';
-import type { PluginsRequest } from '../../src/requests/plugins.ts';
+import type { CheckActorsRequest, PluginsRequest } from '../../src/requests/plugins.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { RIGHTS, type Rights } from '../../src/requests/rights.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
@@ -70,6 +71,27 @@ export function pluginsCall(context: RequestContext, request: PluginsRequest, do
           ? done({ call: 'plugins', plugins: result.value.map(withStalledState) }, NO_HOLDS)
           : refuse(done, result.fault),
     );
+}
+
+export function checkActorsCall(context: RequestContext, request: CheckActorsRequest, done: Done): void {
+  const refusal = actorsRefusal(context, request);
+  if (refusal === null) done({ call: 'checkActors' }, NO_HOLDS);
+  else refuse(done, refusal);
+}
+
+function actorsRefusal({ metadata }: RequestContext, { name, action }: CheckActorsRequest): Fault | null {
+  if (!supports(metadata.cluster, 'actorRecords')) return notSupported('actorRecords');
+  // A message waits in the inbox for a plugin that is stopped, but a change would expire.
+  if (action === 'requestIds') return null;
+  const plugin = componentsOf(metadata.documents).declaredFor(groupOfPlugin(name));
+  if (plugin?.kind !== 'actors' || plugin.isRemoved)
+    return fault('UNKNOWN_TOPIC', `no plugin named ${name} has keyed actors`);
+  if (plugin.isEnabled) return null;
+  const reason = plugin.isAbsent ? 'is on no live node' : `is disabled; first run "${startCommandOf(plugin)}"`;
+  return {
+    ...fault('INVALID_REQUEST', `the plugin ${name} ${reason}`),
+    hint: 'The running plugin carries out each change of an actor.',
+  };
 }
 
 export function connectorsCall(

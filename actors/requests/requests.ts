@@ -36,7 +36,7 @@ import { mqttCall } from './mqtt.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
-import { connectorsCall, pluginsCall, scheduleIntercepted } from './plugins.ts';
+import { checkActorsCall, connectorsCall, pluginsCall, scheduleIntercepted } from './plugins.ts';
 import { queueCall } from './queues.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
 import {
@@ -113,6 +113,7 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   routes: clusterCall,
   connectors: connectorsCall,
   plugins: pluginsCall,
+  checkActors: checkActorsCall,
   mirror: mirrorCall,
   mirrorSource: mirrorSourceCall,
   acquire: queueCall,

@@ -18,7 +18,7 @@ import { isCompacted, type Topic } from '../model/topic.ts';
 import type { BackedUpQueue } from './contents.ts';
 import { call } from './job.ts';
 import { type Consumer, keyOf, repeatsOf } from './repeats.ts';
-import { groupOfState, planRewind, type Rewind, rewoundGroups } from './rewind.ts';
+import { groupOfState, holdsChangesFor, planRewind, type Rewind, rewoundGroups } from './rewind.ts';
 import { checkRetention, namesOf, offsetsOf, type Restore, refusal, repeatedFor } from './selective.ts';
 
 const TOPICS_PER_REQUEST = 100;
@@ -166,7 +166,8 @@ export class ConsumerPlan {
       else this.filled.set(topic.id, topic);
     for (const id of backup.groups.get(group)?.keys() ?? []) {
       const topic = backup.topics.get(id);
-      if (topic?.name.startsWith(`${group}.`) && !state.includes(topic)) this.#selectUnlessStaying(topic);
+      if (topic?.name.startsWith(`${group}.`) && !state.includes(topic) && !holdsChangesFor(group, topic.name))
+        this.#selectUnlessStaying(topic);
     }
     this.#rewound.add(group);
   }

@@ -5,6 +5,7 @@ import { componentsOf, groupOfPlugin } from '../model/components.ts';
 import { namesOfConnector } from '../model/connectors.ts';
 import { id, type TopicId } from '../model/ids.ts';
 import { consumerText } from '../model/impact-text.ts';
+import { actorTopicsOf } from '../model/keyed-actors.ts';
 import { pluginOfGroup } from '../model/plugins.ts';
 import type { RestoredOffsets } from '../model/restored-topics.ts';
 import { quoteShort } from '../model/text.ts';
@@ -35,6 +36,10 @@ interface Topics {
 export const groupOfState = (topic: string): string | undefined =>
   /^(plugin\.[\w-]+)\.(state(\..+)?|repartition)$/.exec(topic)?.[1];
 
+/** The changes of actors in this topic were meant for the state of their time, so a restore neither needs nor repeats them. */
+export const holdsChangesFor = (group: string, topic: string): boolean =>
+  topic === actorTopicsOf(pluginOfGroup(group)).control;
+
 /** The groups of the components that go back, each with whether its present state may be replaced. */
 export function rewoundGroups({ backup, choice }: Restore, topics: readonly Topic[]): Map<string, boolean> {
   const components = componentsOf(backup.documents);
@@ -63,6 +68,7 @@ export async function planRewind(restore: Restore, group: string, topics: Topics
     `The state and the positions of ${title} go back to the backup, and it handles its input since then again.`,
   ];
   for (const source of [...(positions?.keys() ?? [])].flatMap((topic) => backup.topics.get(topic) ?? [])) {
+    if (holdsChangesFor(group, source.name)) continue;
     topics.checkVisible(source);
     const standing = topics.standingOf(source);
     if (topics.filled.has(source.id) || topics.stayingFor(source) || standing === 'pending') continue;
@@ -80,6 +86,12 @@ export async function planRewind(restore: Restore, group: string, topics: Topics
   for (const live of cluster.topics.values()) {
     const source = sources.get(live.name);
     if (groupOfState(live.name) === group || (source && topics.filled.has(source.id))) continue;
+    if (kind === 'actors' && holdsChangesFor(group, live.name)) {
+      for (const [index, end] of (await offsetsOf(job, live, 'end')).entries())
+        offsets.push({ topic: live.id, partition: id(index), offset: id(end), metadata: '' });
+      notes.push('The commands "actor set" and "actor delete" since the backup are undone, and are not repeated.');
+      continue;
+    }
     // A backup has the offsets in a topic that it has excluded.
     const saved = source ? positions?.get(source.id) : cluster.isSource ? positions?.get(live.id) : undefined;
     const present = new Map(

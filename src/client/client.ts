@@ -8,7 +8,7 @@ import { resultsTopicOf } from '../model/job.ts';
 import { checkName } from '../model/topic.ts';
 import type { ReplyOf, Request } from '../requests/request.ts';
 import { Access } from './access.ts';
-import { Actors } from './actors.ts';
+import { Actors } from './actors/actors.ts';
 import { Admin } from './admin.ts';
 import {
   BROADCAST_OPTIONS,

@@ -82,6 +82,13 @@ export class CallboardError extends Error {
     readonly deliveryCount: number;
     readonly isFinal: boolean;
   };
+  /** With RESPONDER_FAILED: how the responder has answered. */
+  declare readonly reply?: {
+    /** A keyed actor has refused the request itself, so trying again would not help. Otherwise its handler has failed. */
+    readonly isRefused: boolean;
+    /** This is the outcome of an earlier request with the same `requestId`. */
+    readonly isRepeated: boolean;
+  };
 
   constructor(
     code: FaultCode | ClientCode,

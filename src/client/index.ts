@@ -2,6 +2,7 @@
 /// <reference types="node" preserve="true" />
 
 export type { AclRule, Ban, TopicMode } from '../model/access.ts';
+export type { ActorChanged } from '../model/actor-requests.ts';
 export type {
   ConnectorSample,
   ConnectorStatus,
@@ -14,7 +15,7 @@ export type { DelegationReport } from '../model/delegations.ts';
 export type { Dependent, Dependents } from '../model/dependents.ts';
 export type { GroupLimits } from '../model/group-limits.ts';
 export type { ConsumerKind, Effect, Impact } from '../model/impact.ts';
-export type { ActorSnapshot } from '../model/keyed-actors.ts';
+export type { ActorAlarm, ActorFailure, ActorSnapshot } from '../model/keyed-actors.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
 export type { MoveThrottle } from '../model/metadata/throttles.ts';
 export type {
@@ -40,7 +41,15 @@ export type {
 export type { Acks, GroupSummary, Lag } from '../requests/request.ts';
 export type { Undoable } from '../requests/undo.ts';
 export { Access, type DelegationSelection, type Delegations, type RuleOptions, type UserOptions } from './access.ts';
-export { type ActorAskOptions, type ActorSendOptions, Actors } from './actors.ts';
+export {
+  type ActorAskOptions,
+  type ActorSendOptions,
+  type ActorSent,
+  Actors,
+  type ActorUpdate,
+} from './actors/actors.ts';
+export type { ActorFilters, ActorListOptions, ActorPage, ListedActor } from './actors/list.ts';
+export type { ActorMigration } from './actors/migration.ts';
 export {
   Admin,
   type GroupDescription,

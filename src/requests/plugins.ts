@@ -1,4 +1,4 @@
-/** The request that lists and manages plugins on all nodes. */
+/** The requests that list and manage plugins on all nodes, and that precede requests to their keyed actors. */
 
 import type { PluginAction, PluginStatus } from '../model/plugins.ts';
 import type { ValidateOnly } from './validate-only.ts';
@@ -17,4 +17,23 @@ export interface PluginsRequest extends ValidateOnly {
 export interface PluginsReply {
   readonly call: 'plugins';
   readonly plugins: readonly PluginStatus[];
+}
+
+export const ACTOR_ACTIONS = ['requestIds', 'set', 'delete', 'migrate'] as const;
+
+/**
+ * A client sends this before a message that not every release understands: its first one with a request id, and each change
+ * of an actor. The node refuses it if that message would be ignored or would expire, and audits a change.
+ */
+export interface CheckActorsRequest extends ValidateOnly {
+  readonly call: 'checkActors';
+  /** The plugin's name. */
+  readonly name: string;
+  readonly action: (typeof ACTOR_ACTIONS)[number];
+  /** Absent for `requestIds`, and for a migration of all actors. */
+  readonly key?: string;
+}
+
+export interface CheckActorsReply {
+  readonly call: 'checkActors';
 }

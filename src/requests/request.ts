@@ -56,7 +56,7 @@ import type { FindMessagesReply, FindMessagesRequest } from './lookup.ts';
 import type { MirrorReply, MirrorRequest, MirrorSourceReply, MirrorSourceRequest } from './mirrors.ts';
 import type { MqttReply, MqttRequest } from './mqtt.ts';
 import type { NamedQueueReply, NamedQueueRequest, ShareGroupReply, ShareGroupRequest } from './named-queues.ts';
-import type { PluginsReply, PluginsRequest } from './plugins.ts';
+import type { CheckActorsReply, CheckActorsRequest, PluginsReply, PluginsRequest } from './plugins.ts';
 import type { QueueReply, QueueRequest } from './queues.ts';
 import type { SchedulingReply, SchedulingRequest } from './scheduling.ts';
 import type { AlterSettingsReply, AlterSettingsRequest, SettingsReply, SettingsRequest } from './settings.ts';
@@ -406,6 +406,7 @@ export type Request =
   | QueueRequest
   | ConnectorsRequest
   | PluginsRequest
+  | CheckActorsRequest
   | SettingsRequest
   | AlterSettingsRequest
   | AuthenticateRequest
@@ -444,6 +445,7 @@ export type Reply =
   | QueueReply
   | ConnectorsReply
   | PluginsReply
+  | CheckActorsReply
   | SettingsReply
   | AlterSettingsReply
   | AuthenticateReply

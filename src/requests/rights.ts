@@ -2,6 +2,7 @@
 
 import { type Action, CLUSTER, type ResourceType } from '../model/access.ts';
 import type { TopicId } from '../model/ids.ts';
+import { actorTopicsOf } from '../model/keyed-actors.ts';
 import { livenessOf } from '../model/live-settings.ts';
 import { isDryRun, optionsWithoutSecrets } from '../model/mirror/spec.ts';
 import { HIDDEN } from '../model/printable.ts';
@@ -308,6 +309,13 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
     audit: (r) => !['list', 'test', 'replay'].includes(r.action) && !r.setAside?.dryRun,
   },
   plugins: { needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(), audit: (r) => r.action !== 'list' },
+  checkActors: {
+    needs: ({ name, action }) => {
+      const { control, reply } = actorTopicsOf(name);
+      return action === 'requestIds' ? NO_NEEDS : [need('write', 'topic', control), need('read', 'topic', reply)];
+    },
+    audit: (r) => r.action !== 'requestIds',
+  },
   describeCluster: { needs: onCluster('describe') },
   clusterTree: { needs: onCluster('describe') },
   changeCluster: { needs: (r) => onCluster(r.change.kind === 'throttle' ? 'alterConfigs' : 'alter')(), audit: true },

@@ -54,6 +54,7 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'topics',
   'describeTopic',
   'dependents',
+  'checkActors',
   'previewDeleteTopics',
   'previewAlterTopic',
   'previewAlterSettings',

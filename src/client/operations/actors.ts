@@ -1,98 +1,93 @@
-/**
- * Lists the keyed actors of a plugin in the order of their keys. Their state topic has no sorted index, so each page reads
- * the whole topic, and remembers only the smallest keys. Memory therefore does not grow with the number of actors.
- */
-import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
-import { actorTopicsOf, PARTITION_KEY } from '../../model/keyed-actors.ts';
-import { MIB } from '../../model/limits.ts';
-import type { Topic } from '../../model/topic.ts';
+/** The operations that set, delete and migrate keyed actors. */
+import { isDeepStrictEqual } from 'node:util';
+import type { ActorChanged } from '../../model/actor-requests.ts';
+import type { Impact } from '../../model/impact.ts';
+import { messagesText } from '../../model/impact-text.ts';
+import type { ActorSnapshot } from '../../model/keyed-actors.ts';
+import { type ActorUpdate, changeOf, checkActors, checkKey } from '../actors/actors.ts';
+import type { ActorMigration } from '../actors/migration.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
-import { PartitionStream } from '../fetch/partition-stream.ts';
+import { noting, type Run, tryRead } from './operation.ts';
 
-export interface ActorQuery {
-  readonly prefix: string;
-  /** The `next` of the previous page, or the empty string. */
-  readonly after: string;
-  readonly limit: number;
-  /** Asked after each fetch. If it returns true, the page is incomplete. */
-  readonly mustStop?: () => boolean;
-}
-
-export interface ListedActor {
+export interface ActorAddress {
+  readonly plugin: string;
   readonly key: string;
-  /** The size of its stored record, and when that was written, in Unix ms. */
-  readonly bytes: number;
-  readonly changedAt: number;
 }
 
-export interface ActorPage {
-  readonly items: readonly ListedActor[];
-  /** Null on the last page. */
-  readonly next: string | null;
-  /** If false, the reading was stopped early. Actors may then be missing, or be listed although they have ended. */
-  readonly complete: boolean;
+export interface ActorOutcome extends ActorChanged {
+  /** What the actor had committed just before. Absent if it had nothing, or if the caller may not read it. */
+  readonly previous?: ActorSnapshot;
+  readonly impact: Impact;
 }
 
-/** Keys of actors that have ended take a place too, so more are kept than a page has. */
-const KEPT_KEYS = 2_000;
+export const NO_WAY_BACK = 'Once a state of the new version is stored, code with a lower version is refused.';
 
-/** The latest entries of the smallest keys. Null stands for an actor that has ended. */
-class SmallestKeys {
-  readonly #entries = new Map<string, ListedActor | null>();
-  /** Set once keys have been dropped. Nothing is known about the keys above it. */
-  #largest: string | null = null;
-
-  set(key: string, actor: ListedActor | null): void {
-    if (this.#largest !== null && key > this.#largest) return;
-    this.#entries.set(key, actor);
-    if (this.#entries.size < 2 * KEPT_KEYS) return;
-    const keys = [...this.#entries.keys()].sort();
-    for (const dropped of keys.slice(KEPT_KEYS)) this.#entries.delete(dropped);
-    this.#largest = keys[KEPT_KEYS - 1] as string;
-  }
-
-  page(limit: number): Omit<ActorPage, 'complete'> {
-    const live = [...this.#entries.keys()].sort().flatMap((key) => this.#entries.get(key) ?? []);
-    const items = live.slice(0, limit);
-    return { items, next: live.length > limit ? (items.at(-1) as ListedActor).key : this.#largest };
-  }
+/** A dry run cannot ask the plugin, so it reports on the committed state, if the caller may read that. */
+async function change(
+  client: Client,
+  { plugin, key }: ActorAddress,
+  action: 'set' | 'delete' | 'migrate',
+  run: Run,
+  apply: () => Promise<ActorChanged>,
+): Promise<ActorChanged & { previous?: ActorSnapshot; notes: string[] }> {
+  const actors = client.actors(plugin);
+  checkKey(key);
+  if (run.dryRun) await checkActors(client, { name: plugin, action, key, validateOnly: true }, run.limits);
+  const read = await tryRead(run, (limits) => actors.state(key, limits));
+  const previous = read instanceof CallboardError ? undefined : read;
+  const notes = read instanceof CallboardError ? [`The actor's state could not be read: ${read.message}.`] : [];
+  const changed = run.dryRun
+    ? { existed: (previous?.version ?? 0) > 0, waiting: previous?.waiting ?? 0 }
+    : await apply();
+  const isKnownAbsent = !changed.existed && !(run.dryRun && notes.length > 0);
+  if (isKnownAbsent) notes.push(`The actor ${run.dryRun ? 'has' : 'had'} no state.`);
+  return { ...changed, ...(previous && { previous }), notes };
 }
 
-/** Adds committed records to the stream. Returns false if there are no more. */
-async function fetchInto(client: Client, topic: Topic, partition: PartitionIndex, stream: PartitionStream) {
-  const add = [{ topic: topic.id, partition, offset: id<Offset>(stream.fetchOffset), bytesMax: MIB }];
-  const request = { call: 'fetch', session: 0, add, drop: [], bytesMin: 1, bytesMax: MIB, waitMs: 1_000 } as const;
-  const { session, parts } = await client.call(request);
-  await client.call({ ...request, session, add: [], close: true });
-  const [part] = parts;
-  if (part?.fault !== undefined) throw CallboardError.from(part.fault);
-  if (!part?.bytes.length) return false;
-  stream.add(part.bytes, part.aborted);
-  return true;
+export async function setActor(
+  client: Client,
+  actor: ActorAddress,
+  update: ActorUpdate,
+  run: Run,
+): Promise<ActorOutcome> {
+  changeOf(update);
+  const { notes, ...outcome } = await change(client, actor, 'set', run, () =>
+    client.actors(actor.plugin).set(actor.key, update, run.limits),
+  );
+  const { previous, waiting } = outcome;
+  if (run.dryRun && previous && update.ifState !== undefined && !isDeepStrictEqual(previous.state, update.ifState))
+    notes.push('The state differs from the expected one, so the change would be refused.');
+  if (waiting > 0) notes.push(`The actor then handles ${messagesText(waiting)} that had to wait.`);
+  return { ...outcome, impact: noting(...notes) };
 }
 
-export async function listActors(client: Client, plugin: string, query: ActorQuery): Promise<ActorPage> {
-  const { prefix, after, limit, mustStop } = query;
-  const { topic, partitions } = await client.call({ call: 'describeTopic', name: actorTopicsOf(plugin).state });
-  const smallest = new SmallestKeys();
-  let complete = true;
-  for (const report of partitions) {
-    if ('fault' in report) throw CallboardError.from(report.fault);
-    const stream = new PartitionStream(topic.name, topic.id, report.partition, report.begin);
-    while (stream.fetchOffset < report.end) {
-      if (mustStop?.()) return { ...smallest.page(limit), complete: false };
-      if (!(await fetchInto(client, topic, report.partition, stream))) {
-        complete = false;
-        break;
-      }
-      for (let message = stream.take(); message !== null; message = stream.take()) {
-        const { value, timestamp } = message;
-        const key = message.key?.toString() ?? PARTITION_KEY;
-        if (key !== PARTITION_KEY && key > after && key.startsWith(prefix))
-          smallest.set(key, value && { key, bytes: value.length, changedAt: timestamp });
-      }
-    }
-  }
-  return { ...smallest.page(limit), complete };
+export async function deleteActor(client: Client, actor: ActorAddress, run: Run): Promise<ActorOutcome> {
+  const { notes, ...outcome } = await change(client, actor, 'delete', run, () =>
+    client.actors(actor.plugin).delete(actor.key, run.limits),
+  );
+  if (outcome.waiting > 0)
+    notes.push(`A new actor with the initial state then handles ${messagesText(outcome.waiting)} that had to wait.`);
+  return { ...outcome, impact: noting(...notes) };
+}
+
+export async function migrateActor(client: Client, actor: ActorAddress, run: Run): Promise<ActorOutcome> {
+  const { notes, ...outcome } = await change(client, actor, 'migrate', run, () =>
+    client.actors(actor.plugin).migrate(actor.key, run.limits),
+  );
+  return { ...outcome, impact: noting(...notes, NO_WAY_BACK) };
+}
+
+export async function migrateAllActors(
+  client: Client,
+  plugin: string,
+  { dryRun, limits, stopAfterMs }: Run & { readonly stopAfterMs?: number },
+): Promise<ActorMigration & { readonly impact: Impact }> {
+  const actors = client.actors(plugin);
+  const impact = noting(NO_WAY_BACK);
+  if (!dryRun) return { ...(await actors.migrateAll({ ...limits, stopAfterMs })), impact };
+  await checkActors(client, { name: plugin, action: 'migrate', validateOnly: true }, limits);
+  // A migration needs the right to read the state too.
+  await actors.list({ ...limits, limit: 1, stopAfterMs: 1 });
+  return { migrated: 0, failures: [], complete: true, impact };
 }

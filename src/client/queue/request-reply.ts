@@ -1,5 +1,6 @@
 /** Request/reply over topics, with the `reply-to` and `correlation-id` headers that MQTT, AMQP and RocketMQ also use. */
 
+import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/actor-requests.ts';
 import { headerBytes, PROPERTY, REPLY_ERROR } from '../../model/properties.ts';
 import { Reader } from '../consumer/reader.ts';
 import { CallboardError, toError } from '../errors.ts';
@@ -41,6 +42,14 @@ interface Pending {
 const RESPONDER_CHECK_MS = 500;
 const REPLY_TOPIC_SETTINGS = { retentionMs: 3_600_000, segmentMs: 3_600_000 };
 
+function failureOf(reply: ReceivedMessage, message: string): CallboardError {
+  const isRefused = reply.header(REPLY_REFUSED) !== undefined;
+  const hint = isRefused ? 'The request was refused, and has changed nothing.' : '';
+  return Object.assign(new CallboardError('RESPONDER_FAILED', message, { hint }), {
+    reply: { isRefused, isRepeated: reply.header(REPLY_REPEATED) !== undefined },
+  });
+}
+
 export class RequestReply {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
@@ -75,7 +84,11 @@ export class RequestReply {
     const reply = new Promise<ReceivedMessage>((resolve, reject) => {
       this.#pending.set(id, { replyTo, resolve, reject });
       cancelTimeout = clock.after(timeoutMs, () =>
-        reject(new CallboardError('TIMED_OUT', `no reply to a request on ${message.topic} within ${timeoutMs} ms`)),
+        reject(
+          new CallboardError('TIMED_OUT', `no reply to a request on ${message.topic} within ${timeoutMs} ms`, {
+            hint: 'The request may still be handled, so a second one may repeat its effect.',
+          }),
+        ),
       );
       this.#listen(replyTo)
         .then(() => (this.#pending.has(id) ? this.#sender.send({ ...message, headers }) : undefined))
@@ -170,7 +183,7 @@ export class RequestReply {
       const pending = this.#pending.get(reply.header(PROPERTY.correlationId) ?? '');
       const error = reply.header(REPLY_ERROR);
       if (error === undefined) pending?.resolve(reply);
-      else pending?.reject(new CallboardError('RESPONDER_FAILED', error ?? ''));
+      else pending?.reject(failureOf(reply, error ?? ''));
     }
   }
 }

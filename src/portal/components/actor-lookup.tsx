@@ -1,12 +1,23 @@
-/** Lists the keyed actors of a plugin, and shows the state and alarm of each. */
+/** Lists the keyed actors of a plugin, shows each, and lets an operator correct or delete it. */
 import { useEffect, useState } from 'preact/hooks';
-import type { ActorPage, ListedActor } from '../../client/operations/actors.ts';
-import { type ActorSnapshot, actorTopicsOf } from '../../model/keyed-actors.ts';
+import type { ActorPage, ListedActor } from '../../client/actors/list.ts';
+import { type ActorFailure, type ActorSnapshot, actorTopicsOf } from '../../model/keyed-actors.ts';
 import type { PluginStatus } from '../../model/plugins.ts';
-import { path, request, useApi, withQuery } from '../api.ts';
-import { bytes, plural, time } from '../format.ts';
-import { Card, Empty, Facts, Pending } from './layout.tsx';
+import { dryRun, path, request, useApi, withQuery } from '../api.ts';
+import { bytes, count, plural, time } from '../format.ts';
+import { Action, type Values } from './action.tsx';
+import { Badge, Card, Empty, Facts, Pending } from './layout.tsx';
 import { Rows } from './table.tsx';
+
+/** The labels of the list's filters. */
+const FILTERS = { retrying: 'Retrying', overdue: 'Overdue', hot: 'Hot', failed: 'Failed' };
+
+interface Search {
+  readonly plugin: string;
+  readonly prefix: string;
+  /** Empty for all actors. */
+  readonly filter: string;
+}
 
 /** Shows nothing unless a plugin has keyed actors. */
 export function ActorLookup() {
@@ -14,7 +25,7 @@ export function ActorLookup() {
   const names = new Set(
     items.flatMap(({ name, consumes }) => (consumes.includes(actorTopicsOf(name).inbox) ? name : [])),
   );
-  const [search, setSearch] = useState<{ plugin: string; prefix: string; count: number }>();
+  const [search, setSearch] = useState<Search & { count: number }>();
   if (names.size === 0) return null;
   const submit = (event: SubmitEvent): void => {
     event.preventDefault();
@@ -22,6 +33,7 @@ export function ActorLookup() {
     setSearch({
       plugin: String(form.get('plugin')),
       prefix: String(form.get('prefix')),
+      filter: String(form.get('filter')),
       count: (search?.count ?? 0) + 1,
     });
   };
@@ -34,6 +46,14 @@ export function ActorLookup() {
           ))}
         </select>
         <input name="prefix" aria-label="Key or prefix" placeholder="Key or prefix" />
+        <select name="filter" aria-label="Filter">
+          <option value="">All actors</option>
+          {Object.entries(FILTERS).map(([value, label]) => (
+            <option key={value} value={value}>
+              {label}
+            </option>
+          ))}
+        </select>
         <button type="submit">List</button>
       </form>
       {search && <ActorList key={search.count} {...search} />}
@@ -42,12 +62,16 @@ export function ActorLookup() {
 }
 
 /** Each page reads the whole state topic, so it is loaded only on demand. */
-function ActorList({ plugin, prefix }: { plugin: string; prefix: string }) {
+function ActorList({ plugin, prefix, filter }: Search) {
   const [cursors, setCursors] = useState<readonly string[]>([]);
   const [{ page, error }, setLoaded] = useState<{ page?: ActorPage; error?: Error }>({});
   useEffect(() => {
     const controller = new AbortController();
-    const url = withQuery(path`/plugins/${plugin}/actors`, { prefix, after: cursors.at(-1) });
+    const url = withQuery(path`/plugins/${plugin}/actors`, {
+      prefix,
+      after: cursors.at(-1),
+      ...(filter && { [filter]: true }),
+    });
     setLoaded({});
     request<ActorPage>('GET', url, undefined, controller.signal).then(
       (page) => setLoaded({ page }),
@@ -57,7 +81,8 @@ function ActorList({ plugin, prefix }: { plugin: string; prefix: string }) {
   }, [cursors]);
   if (page === undefined) return <Pending error={error} />;
   const { items, next, complete } = page;
-  const stateOf = (key: string) => <Actor url={withQuery(path`/plugins/${plugin}/actor`, { key })} />;
+  const stateOf = (key: string) => <Actor plugin={plugin} name={key} onChange={() => setCursors([...cursors])} />;
+  const subject = filter ? `${filter} actors` : 'actors';
   return (
     <>
       {!complete && (
@@ -72,9 +97,11 @@ function ActorList({ plugin, prefix }: { plugin: string; prefix: string }) {
         rows={items}
         rowKey={({ key }) => key}
         detail={({ key }) => stateOf(key)}
-        empty={<Empty title={prefix ? `No actors whose key starts with “${prefix}”` : 'No actors'} />}
+        empty={<Empty title={prefix ? `No ${subject} whose key starts with “${prefix}”` : `No ${subject}`} />}
         columns={[
           ['Key', ({ key }) => key, 'wide'],
+          ['Condition', (actor) => <Condition key="condition" actor={actor} />],
+          ['Waiting', ({ waiting = 0 }) => count(waiting), 'number'],
           ['Size', (actor) => bytes(actor.bytes), 'number'],
           ['Last change', ({ changedAt }) => time(changedAt)],
         ]}
@@ -94,18 +121,76 @@ function ActorList({ plugin, prefix }: { plugin: string; prefix: string }) {
   );
 }
 
-function Actor({ url }: { url: string }) {
+function Condition({ actor: { retry, isOverdue, rate, lastFailure } }: { actor: ListedActor }) {
+  return (
+    <span class="row">
+      {retry && <Badge tone="warn">retrying</Badge>}
+      {isOverdue && <Badge tone="warn">overdue</Badge>}
+      {rate !== undefined && <Badge>{`${count(Math.round(rate))}/s`}</Badge>}
+      {lastFailure && <Badge tone="bad">failed</Badge>}
+    </span>
+  );
+}
+
+function failureText({ at, error, alarm }: ActorFailure): string {
+  return `${time(at)}, ${alarm === undefined ? 'a message' : `the alarm${alarm && ` “${alarm}”`}`}: ${error}`;
+}
+
+/** The change names the state that the dialog opened with, so that it cannot overwrite a newer one. */
+function updateOf({ state = '' }: Values, opened: Values): object {
+  const version = Number(opened.version);
+  const ifState = JSON.parse(opened.state as string);
+  try {
+    return { state: JSON.parse(state), ifState, ...(version > 0 && { version }) };
+  } catch {
+    throw new Error('The state is not valid JSON.');
+  }
+}
+
+function Actor({ plugin, name, onChange }: { plugin: string; name: string; onChange: () => void }) {
+  const url = withQuery(path`/plugins/${plugin}/actor`, { key: name });
   const { data, error } = useApi<ActorSnapshot>(url);
   if (error || !data) return <Pending error={error} />;
-  const { state, alarmAt, version, retry } = data;
+  const { state, alarmAt, version, waiting = 0, retry, lastFailure } = data;
+  const { alarms = alarmAt === null ? [] : [{ name: '', at: alarmAt }] } = data;
+  const json = JSON.stringify(state, null, 2);
+  const alarmTexts = alarms.map(
+    ({ name, at, everyMs }) => `${time(at)}${name && `, “${name}”`}${everyMs ? `, every ${everyMs / 1_000} s` : ''}`,
+  );
   return (
-    <Facts
-      of={[
-        ['State', <pre key="state">{JSON.stringify(state, null, 2)}</pre>],
-        ['Alarm', alarmAt === null ? 'None' : time(alarmAt)],
-        ['Version', String(version)],
-        ['Retry', retry ? `${plural(retry.waiting, 'message')} waiting: ${retry.error}` : 'None'],
-      ]}
-    />
+    <div class="stack">
+      <Facts
+        of={[
+          ['State', <pre key="state">{json}</pre>],
+          ...(alarms.length > 0 ? alarmTexts : ['None']).map((text) => ['Alarm', text] as const),
+          ['Version', String(version)],
+          ['Waiting', plural(waiting, 'message')],
+          ['Retry', retry ? `Attempt ${retry.attempts} failed: ${retry.error}` : 'None'],
+          ['Last failure', lastFailure ? failureText(lastFailure) : 'None'],
+        ]}
+      />
+      <div class="row">
+        <Action
+          label="Edit"
+          title="Edit the state"
+          fields={[
+            { name: 'state', label: 'State as JSON', type: 'multiline', initial: json },
+            { name: 'version', label: 'Version', initial: version, when: () => false },
+          ]}
+          run={(values, opened) => request('PATCH', url, updateOf(values, opened)).then(onChange)}
+        >
+          The change is refused if the state of {name} has changed since this dialog opened.
+        </Action>
+        <Action
+          label="Delete"
+          title="Delete the actor"
+          kind="danger"
+          dryRun={() => dryRun('DELETE', url)}
+          run={() => request('DELETE', url).then(onChange)}
+        >
+          This removes the state and the alarms of {name}, and cannot be undone.
+        </Action>
+      </div>
+    </div>
   );
 }

@@ -25,7 +25,7 @@ import { mirror } from './calls/mirror.ts';
 import { mqttCalls } from './calls/mqtt.ts';
 import { node } from './calls/node.ts';
 import { offsets } from './calls/offsets.ts';
-import { plugins } from './calls/plugins.ts';
+import { checkActors, plugins } from './calls/plugins.ts';
 import { produce } from './calls/produce.ts';
 import { producer } from './calls/producer.ts';
 import { queueMessageCalls } from './calls/queue-messages.ts';
@@ -74,6 +74,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   node,
   connectors,
   plugins,
+  checkActors,
   ...settingsCalls,
   ...clusterCalls,
 };

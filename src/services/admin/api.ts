@@ -31,6 +31,10 @@ interface RouteOptions<Query, Body> {
   readonly bodyBytesMax?: number;
   /** Numbers in the body that a double would change arrive as `ExactNumber`. */
   readonly exactNumbers?: true;
+  /** Describes a body of any type. The handler finds it as a Buffer in `request.body`, which is undefined without one. */
+  readonly rawBody?: string;
+  /** The request headers that the handler reads, each with its description. */
+  readonly headers?: Readonly<Record<string, string>>;
   /** The status of a success. By default 200, or 204 if the handler returns nothing. */
   readonly status?: number;
   /** Only a dry run gets the handler's result. A real request gets 204. */
@@ -132,7 +136,7 @@ export class Api {
   #method(method: Operation['method']): AddRoute {
     return (
       path,
-      { summary, access = 'admin', status, respondsToDryRun, exactNumbers, bodyBytesMax, ...fields },
+      { summary, access = 'admin', status, respondsToDryRun, exactNumbers, bodyBytesMax, rawBody, ...fields },
       handler,
     ) => {
       const query = exactly(fields.query ?? {});
@@ -146,13 +150,15 @@ export class Api {
         body: fields.body && body,
         status,
         respondsToDryRun,
+        rawBody,
+        headers: fields.headers,
       });
       this.fastify.route({
         method: method.toUpperCase(),
         url: `/api/v1${path}`,
         ...(access === 'public' ? { bodyLimit: PUBLIC_BODY_BYTES_MAX } : {}),
         ...(bodyBytesMax && { bodyLimit: bodyBytesMax }),
-        config: { exactNumbers },
+        config: { exactNumbers, rawBody },
         // This hook runs before the body is read.
         onRequest: async (request, reply) => {
           if (access !== 'public') this.#sessions.set(request, await this.sessionOf(request, reply, access));
@@ -161,7 +167,7 @@ export class Api {
           const input = {
             params: request.params as never,
             query: validated('query', query, request.query),
-            body: validated('body', body, request.body ?? {}),
+            body: validated('body', body, (rawBody ? undefined : request.body) ?? {}),
             session: this.#sessions.get(request) as Session,
             request,
             reply,

@@ -32,10 +32,11 @@ export function baseApp(core: Core, answerTo: (error: Error) => { status: number
     if (dryRun && request.method !== 'GET' && !request.url.startsWith('/api/v1/'))
       throw invalid(dryRun, 'is not supported by this API; only routes under /api/v1 have a dry run');
   });
-  // Every body is JSON, whatever its declared type, so that a plain `curl -d` works.
+  // Unless its route takes bytes, a body is JSON, whatever its declared type, so that a plain `curl -d` works.
   const parseJson = app.getDefaultJsonParser('error', 'error');
   app.removeAllContentTypeParsers();
   app.addContentTypeParser<Buffer>('*', { parseAs: 'buffer' }, (request, bytes, done) => {
+    if (Reflect.get(request.routeOptions.config, 'rawBody')) return done(null, bytes);
     const text = decodeTextFile(bytes);
     const wrongAt = text.search(UNDECODED);
     if (text === '') done(null, undefined);

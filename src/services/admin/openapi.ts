@@ -20,6 +20,8 @@ export interface Operation {
   readonly body: TObject | undefined;
   readonly status: number | undefined;
   readonly respondsToDryRun?: true | undefined;
+  readonly rawBody?: string | undefined;
+  readonly headers?: Readonly<Record<string, string>> | undefined;
 }
 
 /** What `npm run generate -- api` derives from the return types of the handlers. */
@@ -33,6 +35,7 @@ export const readResponses = async (): Promise<Responses> =>
   JSON.parse(await readFile(new URL('responses.json', import.meta.url), 'utf8'));
 
 const json = (schema: object) => ({ content: { 'application/json': { schema } } });
+const ANY_CONTENT = { content: { '*/*': {} } };
 const STRING = { type: 'string' };
 const OBJECTS = { type: 'array', items: { type: 'object', additionalProperties: {} } };
 const ERROR = {
@@ -46,7 +49,7 @@ const requiredOf = ({ required = [], properties }: TObject): string[] =>
   required.filter((name) => properties[name]?.default === undefined);
 
 function describe(
-  { method, path, summary, access, query, body, status, respondsToDryRun }: Operation,
+  { method, path, summary, access, query, body, status, respondsToDryRun, rawBody, headers = {} }: Operation,
   { routes }: Responses,
 ): object {
   const { [`${method.toUpperCase()} ${path}`]: response = {} } = routes;
@@ -64,14 +67,19 @@ function describe(
         required: requiredOf(query).includes(name),
         schema,
       })),
+      ...Object.entries(headers).map(([name, description]) => ({ name, in: 'header', description, schema: STRING })),
     ],
-    requestBody: body && json({ ...body, required: requiredOf(body) }),
+    requestBody: rawBody
+      ? { description: rawBody, ...ANY_CONTENT }
+      : body && json({ ...body, required: requiredOf(body) }),
     responses: {
       [status ?? (response ? 200 : 204)]: { description: 'Success', ...(response && json(response)) },
       ...(respondsToDryRun && {
         200: { description: 'A dry run', ...json(response ?? {}) },
         204: { description: 'Success' },
       }),
+      ...(rawBody &&
+        response && { 200: { description: 'Success', ...ANY_CONTENT }, 204: { description: 'No content' } }),
       default: { $ref: '#/components/responses/Error' },
     },
   };

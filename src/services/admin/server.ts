@@ -198,6 +198,7 @@ function watchBody(request: IncomingMessage): void {
 function kindOf({ url = '' }: IncomingMessage, isApi: boolean): RequestKind | null {
   const [path = ''] = url.split('?', 1);
   if (!isApi) return path === '/metrics' ? 'metrics' : null;
+  if (/\/actor\/ask\/?$/.test(path)) return 'waiting read';
   return Number(new URLSearchParams(url.slice(path.length)).get('waitMs')) > 0 ? 'waiting read' : 'API';
 }
 

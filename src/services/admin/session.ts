@@ -7,6 +7,7 @@ import type { Admin } from '../../client/admin.ts';
 import type { Client } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Producer } from '../../client/producer/producer.ts';
+import { ignore } from '../../client/wait.ts';
 import type { Action, Principal, Resource } from '../../model/access.ts';
 import type { Topic } from '../../model/topic.ts';
 import { type Budget, Usage } from '../../model/usage.ts';
@@ -16,6 +17,8 @@ import { REQUESTS_MAX } from './connections.ts';
 
 const IDLE_MS_MAX = 10_000;
 const IDLE_CLIENTS_MAX = 16;
+/** More only while requests use them. */
+const SHARED_CLIENTS_MAX = 64;
 
 const PLACES = {
   httpRequests: { name: 'httpRequests', size: REQUESTS_MAX.API },
@@ -25,12 +28,21 @@ const PLACES = {
 /** One producer per connection, so that a request does not use up a producer id. */
 const producers = new WeakMap<Client, Producer>();
 
+interface Shared {
+  readonly client: Promise<Client>;
+  /** The requests that use it now. */
+  users: number;
+  timer?: NodeJS.Timeout;
+}
+
 /** Keeps connections between the requests of a caller. */
 export class ClientPool {
   readonly host: AdminHost;
   /** The requests that each user has in progress. */
   readonly places = { httpRequests: new Usage(), waitingReads: new Usage() };
   readonly #idle = new Map<Client, { caller: string; timer: NodeJS.Timeout }>();
+  /** By caller, the least recently used first. */
+  readonly #shared = new Map<string, Shared>();
   #closed = false;
 
   constructor(host: AdminHost) {
@@ -55,6 +67,37 @@ export class ClientPool {
       });
   }
 
+  /** Runs `work` on a connection that all such requests of the caller use at once, and that outlives their failures. */
+  async share<T>(principal: Principal, work: (client: Client) => Promise<T>): Promise<T> {
+    const caller = JSON.stringify(principal);
+    const shared = this.#shared.get(caller) ?? { client: this.host.connect(principal), users: 0 };
+    this.#shared.delete(caller);
+    this.#shared.set(caller, shared);
+    clearTimeout(shared.timer);
+    shared.users++;
+    let client: Client | undefined;
+    try {
+      client = await shared.client;
+      return await work(client);
+    } finally {
+      if (--shared.users === 0) {
+        if (this.#closed || !client?.connected) this.#unshare(caller);
+        else shared.timer = setTimeout(() => this.#unshare(caller), IDLE_MS_MAX);
+      }
+      for (const [oldest, { users }] of this.#shared) {
+        if (this.#shared.size <= SHARED_CLIENTS_MAX) break;
+        if (users === 0) this.#unshare(oldest);
+      }
+    }
+  }
+
+  #unshare(caller: string): void {
+    const shared = this.#shared.get(caller);
+    clearTimeout(shared?.timer);
+    this.#shared.delete(caller);
+    shared?.client.then((client) => this.discard(client), ignore);
+  }
+
   /** Closes the client without waiting for its requests, whose callers then get an error. */
   discard(client: Client): void {
     this.#forget(client);
@@ -64,6 +107,7 @@ export class ClientPool {
   close(): void {
     this.#closed = true;
     for (const client of this.#idle.keys()) this.discard(client);
+    for (const caller of this.#shared.keys()) this.#unshare(caller);
   }
 
   #forget(client: Client): void {
@@ -77,6 +121,7 @@ export class Session {
   readonly #pool: ClientPool;
   #client: Promise<Client> | null = null;
   #ended = false;
+  #sharing: AbortController | undefined;
   #leavePlace = (): void => {};
 
   constructor(pool: ClientPool, principal: Principal) {
@@ -156,6 +201,14 @@ export class Session {
     return this.#client;
   }
 
+  /** For frequent requests that leave nothing behind on a connection. `signal` is aborted when the HTTP request ends. */
+  async withSharedClient<T>(work: (client: Client, signal: AbortSignal) => Promise<T>): Promise<T> {
+    if (this.#ended) throw new CallboardError('ABORTED', 'the HTTP request has ended');
+    this.#sharing ??= new AbortController();
+    const { signal } = this.#sharing;
+    return this.#pool.share(this.principal, (client) => work(client, signal));
+  }
+
   async admin(): Promise<Admin> {
     return (await this.client()).admin();
   }
@@ -182,6 +235,7 @@ export class Session {
   /** After a failure the connection is not reused, because requests may still be pending on it. */
   async end(succeeded: boolean): Promise<void> {
     this.#ended = true;
+    if (!succeeded) this.#sharing?.abort();
     this.#leavePlace();
     const client = await this.#client?.catch(() => null);
     if (client && succeeded) this.#pool.put(this.principal, client);

@@ -2,7 +2,17 @@
 
 /** They change nothing in a cluster. */
 export const READ_ONLY: readonly string[] = [
-  ...['acl delegations', 'acl list', 'actor state', 'app describe', 'app list', 'archive find', 'archive get', 'audit'],
+  ...[
+    'acl delegations',
+    'acl list',
+    'actor list',
+    'actor state',
+    'app describe',
+    'app list',
+    'archive find',
+    'archive get',
+    'audit',
+  ],
   ...['backup list', 'backup verify', 'ban list', 'business describe', 'cluster status', 'cluster tree', 'completion'],
   ...['config get', 'connector describe', 'connector list', 'connector outbox-sql', 'connector test', 'dlq list'],
   ...['dlq causes'],
@@ -22,6 +32,7 @@ export const EXEMPT: Readonly<Record<string, readonly string[]>> = {
   ],
   "They publish or consume as an application does, which the test's load and consumers cover.": [
     ...['actor ask', 'bench', 'sub', 'POST /amqp/exchange/publish', 'POST /groups/{}/commit', 'POST /scheduled'],
+    ...['POST /plugins/{}/actor/ask', 'POST /plugins/{}/actor/send'],
   ],
   'They need a fourth node, since each of the three has a replica of every partition.': [
     ...['node drain', 'node remove', 'POST /cluster/nodes/{}/drain', 'DELETE /cluster/nodes/{}'],

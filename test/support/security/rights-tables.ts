@@ -296,6 +296,13 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
       ['alter cluster', { action: 'pause', name: 'none', options: '{}' }],
       ['alter cluster', { action: 'verify', name: 'none', options: '{}' }],
     ],
+    checkActors: [
+      ['', { action: 'requestIds', name: 'none' }],
+      [
+        'write topic plugin.none.control, read topic plugin.none.inbox.reply',
+        { action: 'delete', name: 'none', key: 'a' },
+      ],
+    ],
     plugins: [
       ['describe cluster', { action: 'list', name: '' }],
       ['alter cluster', { action: 'reload', name: 'none' }],

@@ -1,8 +1,9 @@
-/** plugins: lists the plugins, or adds, removes, reloads, disables or enables one. */
+/** The calls that list and manage plugins, and that check a request to keyed actors. */
+import { KIB } from '../../../model/limits.ts';
 import { OPTIONS_CHARS_MAX, PLUGIN_ACTIONS, PLUGIN_STATES, type PluginStatus } from '../../../model/plugins.ts';
 import { withoutStalledState, withStalledState } from '../../../model/stalls.ts';
-import type { PluginsReply, PluginsRequest } from '../../../requests/plugins.ts';
-import { type Call, converted, plain } from '../call.ts';
+import { ACTOR_ACTIONS, type PluginsReply, type PluginsRequest } from '../../../requests/plugins.ts';
+import { type Call, converted, define, plain } from '../call.ts';
 import { anyString, flag, list, natural, oneOf, optional, struct, text } from '../shape.ts';
 
 const ITEMS_MAX = 10_000;
@@ -43,3 +44,10 @@ export const plugins: Call<'plugins'> = {
     (reply) => ({ ...reply, plugins: reply.plugins.map(withStalledState) }),
   ),
 };
+
+export const checkActors = define(
+  'checkActors',
+  24,
+  { name: text(1, 64), action: oneOf(...ACTOR_ACTIONS), key: optional(text(1, KIB)), validateOnly: optional(flag) },
+  {},
+);

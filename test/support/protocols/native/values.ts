@@ -6,6 +6,7 @@ import { fault, faultCodes } from '../../../../src/model/faults.ts';
 import { CONSUMER_KINDS } from '../../../../src/model/impact.ts';
 import { MIRROR_ACTIONS } from '../../../../src/model/mirror/spec.ts';
 import type { Hello, HelloAnswer } from '../../../../src/protocols/native/calls/hello.ts';
+import { ACTOR_ACTIONS } from '../../../../src/requests/plugins.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../../src/requests/request.ts';
 import { accessReplies, accessRequests } from './access-values.ts';
 import { backupReplies, backupRequests } from './backup-values.ts';
@@ -99,6 +100,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
     { noNullPrototype: true },
   ),
   plugins: pluginsRequest,
+  checkActors: call('checkActors', { name: fc.constant('orders'), action: fc.constantFrom(...ACTOR_ACTIONS) }),
   ...transactionRequests,
   produce: call('produce', {
     acks: fc.constantFrom('none', 'leader', 'all'),
@@ -193,6 +195,7 @@ export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   connectors: connectorsReply,
   mirror: fc.string().map((result) => ({ call: 'mirror' as const, result })),
   plugins: pluginsReply,
+  checkActors: call('checkActors', {}),
   ...transactionReplies,
   produce: call('produce', { parts: orFault({ baseOffset: safe, beginOffset: safe }) }),
   fetch: call('fetch', {

@@ -1,0 +1,318 @@
+/** Sends to the keyed actors of a plugin, changes them, and reads their state from its topic. */
+
+import {
+  type ActorChange,
+  type ActorChanged,
+  CHANGE_VALID_MS,
+  REQUEST_ID,
+  REQUEST_ID_CHARS_MAX,
+} from '../../model/actor-requests.ts';
+import { notSupported } from '../../model/features.ts';
+import {
+  ACTOR_KEY_HELP,
+  type ActorSnapshot,
+  actorTopicsOf,
+  alarmsOf,
+  decodeActor,
+  isActorKey,
+  PARTITION_KEY,
+  snapshotOf,
+} from '../../model/keyed-actors.ts';
+import { payloadOf, strictJson } from '../../model/strict-json.ts';
+import type { CheckActorsRequest } from '../../requests/plugins.ts';
+import { CallboardError, toError } from '../errors.ts';
+import { type OutgoingMessage, recordHeaders, type Sent } from '../message.ts';
+import type { CallOptions } from '../network/call.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { CALL_OPTIONS, callOptions, checkOptions, DESTRUCTIVE_CALL_OPTIONS, pick, rulesOf } from '../option-check.ts';
+import { positive } from '../options.ts';
+import type { RequestOptions } from '../queue/request-reply.ts';
+import type { ReceivedMessage } from '../received-message.ts';
+import type { Topics } from '../topics.ts';
+import { type ActorListOptions, type ActorPage, listActors, matcherOf } from './list.ts';
+import { type ActorMigration, migrateAll } from './migration.ts';
+import { StateTopic } from './state-topic.ts';
+
+export interface ActorSendOptions extends Pick<OutgoingMessage, 'headers' | 'deduplication'> {
+  /**
+   * Up to 256 characters. The actor handles only the first message with this id, for as long as the plugin's `keepRepliesFor`.
+   * It counts for each actor, whereas the ids of `deduplication` count for all actors of the plugin together.
+   */
+  readonly requestId?: string | undefined;
+}
+
+export interface ActorAskOptions
+  extends Pick<OutgoingMessage, 'headers'>,
+    Pick<RequestOptions, 'timeoutMs' | 'signal'> {
+  /** `plugin.NAME.inbox.reply`, which is the default, or a topic of your own named `plugin.NAME.inbox.reply.ANYTHING`. */
+  readonly replyTo?: string;
+  /**
+   * Up to 256 characters. For as long as the plugin's `keepRepliesFor`, a repeat with this id is not handled again. It gets
+   * the first reply, with the header `reply-repeated`.
+   */
+  readonly requestId?: string | undefined;
+}
+
+/** The result of `send`. It includes `void`, so that a program can treat the call as a `Promise<void>`. */
+// biome-ignore lint/suspicious/noConfusingVoidType: see above.
+export type ActorSent = Sent & void;
+
+/** What `set` changes. It needs a state, an alarm, or both. */
+export interface ActorUpdate<State = unknown> {
+  /** Plain JSON data. Without it, the actor must exist, and keeps its state. */
+  readonly state?: State | undefined;
+  /** The version whose shape `state` has. By default, that of the stored state, or that of the code for a new actor. */
+  readonly version?: number | undefined;
+  /** The change is refused unless the actor's state equals this. */
+  readonly ifState?: unknown;
+  /** Sets the alarm with this name, or the one without a name, to a time in Unix ms. Null clears it. */
+  readonly alarm?: { readonly name?: string | undefined; readonly at: number | null } | undefined;
+}
+
+/** @hidden */
+export interface ActorsHost {
+  readonly connection: ReconnectingConnection;
+  readonly topics: Topics;
+  send(message: OutgoingMessage): Promise<Sent>;
+  request(message: OutgoingMessage, options: RequestOptions): Promise<ReceivedMessage>;
+}
+
+const SEND_OPTIONS = rulesOf<ActorSendOptions>({ headers: 1, deduplication: 1, requestId: 1 }, { strict: true });
+const ASK_OPTIONS = callOptions('headers replyTo requestId', { strict: true });
+const LIST_OPTIONS = callOptions('prefix after limit stopAfterMs retrying overdue hot failed', { strict: true });
+const MIGRATE_ALL_OPTIONS = callOptions('stopAfterMs', { strict: true });
+const UPDATE_MEMBERS = rulesOf<ActorUpdate>({ state: 1, version: 1, ifState: 1, alarm: 1 }, { strict: true });
+const DATE_MAX = 8.64e15;
+
+const AFTER_TIMEOUT = {
+  ask: 'The actor may still handle the message. Only a request that has a request id can be repeated safely.',
+  identified: 'The actor may still handle the message. It is safe to repeat the request with the same request id.',
+  change: `The change may still take effect within ${CHANGE_VALID_MS / 1_000} s. Check "callboard plugin list" and the actor's state.`,
+};
+
+interface IdCheck {
+  /** The answer holds until the cluster is replaced. */
+  readonly generation: number;
+  readonly refusal: Promise<CallboardError | null>;
+  /** The messages that wait for the answer. */
+  waiting: number;
+}
+
+const idChecks = new WeakMap<ReconnectingConnection, IdCheck>();
+
+/** The keyed actors of one plugin. A value that is neither text nor bytes is sent as JSON. */
+export class Actors<State = unknown> {
+  readonly name: string;
+  readonly #host: ActorsHost;
+
+  /** Use `client.actors(name)` instead. */
+  constructor(host: ActorsHost, name: string) {
+    this.name = name;
+    this.#host = host;
+  }
+
+  /**
+   * Resolves once the message is stored. The actor handles it later. With `deduplication`, the result's `duplicate` tells
+   * whether the message was dropped.
+   * @throws CallboardError UNKNOWN_TOPIC if no plugin of this name has started keyed actors.
+   */
+  async send(key: string, value?: unknown, options: ActorSendOptions = {}): Promise<ActorSent> {
+    checkOptions(this.#host.connection.reporter, 'actors.send()', options, SEND_OPTIONS);
+    const { requestId, headers, ...rest } = options ?? {};
+    const message = { ...rest, ...this.#messageOf(key, value), headers: withRequestId(headers, requestId) };
+    return (await this.#afterIdCheck(requestId, () => this.#host.send(message)).catch(this.#explain)) as ActorSent;
+  }
+
+  /**
+   * Sends a message, and resolves with the reply once the actor's changes are committed.
+   * @throws CallboardError RESPONDER_FAILED if the message became a dead letter, or was refused, in which case the error's
+   * `reply.isRefused` is true. After TIMED_OUT, the actor may still handle the message.
+   */
+  async ask(key: string, value?: unknown, options: ActorAskOptions = {}): Promise<ReceivedMessage> {
+    checkOptions(this.#host.connection.reporter, 'actors.ask()', options, ASK_OPTIONS);
+    const { headers = [], requestId, ...rest } = options;
+    const { reply } = actorTopicsOf(this.name);
+    if (!`${rest.replyTo ?? reply}.`.startsWith(`${reply}.`))
+      throw invalid(`replyTo must be ${reply} or ${reply}.ANYTHING, not ${rest.replyTo}`);
+    const message = { ...this.#messageOf(key, value), headers: withRequestId(headers, requestId) };
+    const hint = requestId === undefined ? AFTER_TIMEOUT.ask : AFTER_TIMEOUT.identified;
+    return this.#afterIdCheck(requestId, () => this.#request(message, rest, hint));
+  }
+
+  /** Reads an actor's committed state and alarms, also while the plugin is down. Undefined if the actor does not exist. */
+  async state(key: string, options: CallOptions = {}): Promise<ActorSnapshot<State> | undefined> {
+    checkOptions(this.#host.connection.reporter, 'actors.state()', options, CALL_OPTIONS);
+    checkKey(key);
+    const topic = await this.#stateTopic(options);
+    const partition = await topic.partitionOf(key);
+    const text = await topic.latest(partition, key);
+    if (text === undefined) return undefined;
+    const hasDelay = alarmsOf(decodeActor(text)).some(([, time]) => time > 0);
+    return snapshotOf(key, text, hasDelay ? await topic.latest(partition, PARTITION_KEY) : undefined);
+  }
+
+  /**
+   * Returns one page of actors, sorted by key. Each page reads the whole state topic, and `timeoutMs` applies to each request.
+   * @example const { items } = await client.actors('orders').list({ retrying: true, overdue: true });
+   */
+  async list(options: ActorListOptions = {}): Promise<ActorPage> {
+    checkOptions(this.#host.connection.reporter, 'actors.list()', options, LIST_OPTIONS);
+    const { prefix = '', after = '', limit = 100, stopAfterMs } = options;
+    if (typeof prefix !== 'string' || typeof after !== 'string') throw invalid('prefix and after must be text');
+    if (!Number.isSafeInteger(limit) || limit < 1) throw invalid(`limit must be a positive integer, not ${limit}`);
+    const query = { prefix, after, limit, matches: matcherOf(options), ...this.#timing(stopAfterMs) };
+    return listActors(await this.#stateTopic(options), query);
+  }
+
+  /**
+   * Changes an actor's state or alarm between two of its handlers, ahead of the messages that wait. Resolves once that is committed.
+   * @throws CallboardError RESPONDER_FAILED if the plugin refuses the change, for example because of `ifState`.
+   * @example await client.actors('orders').set('A-17', { state: { status: 'paid' }, ifState: { status: 'open' } });
+   */
+  async set(key: string, update: ActorUpdate<State>, options: CallOptions = {}): Promise<ActorChanged> {
+    const { reporter } = this.#host.connection;
+    checkOptions(reporter, 'actors.set()', options, DESTRUCTIVE_CALL_OPTIONS);
+    checkOptions(reporter, 'the second argument of actors.set()', update, UPDATE_MEMBERS);
+    return this.#change(key, changeOf(update ?? {}), options);
+  }
+
+  /** Removes an actor's state and alarms. The messages that wait for it are then handled by a new actor. */
+  async delete(key: string, options: CallOptions = {}): Promise<ActorChanged> {
+    checkOptions(this.#host.connection.reporter, 'actors.delete()', options, DESTRUCTIVE_CALL_OPTIONS);
+    return this.#change(key, { op: 'delete' }, options);
+  }
+
+  /** Stores an actor's state in the shape of the running code. Code with a lower `version` is refused from then on. */
+  async migrate(key: string, options: CallOptions = {}): Promise<ActorChanged> {
+    checkOptions(this.#host.connection.reporter, 'actors.migrate()', options, DESTRUCTIVE_CALL_OPTIONS);
+    return this.#change(key, { op: 'migrate' }, options);
+  }
+
+  /** Calls `migrate` for every actor whose state is older than the running code. `timeoutMs` applies to each request. */
+  async migrateAll(options: CallOptions & Pick<ActorListOptions, 'stopAfterMs'> = {}): Promise<ActorMigration> {
+    checkOptions(this.#host.connection.reporter, 'actors.migrateAll()', options, MIGRATE_ALL_OPTIONS);
+    const limits = pick(options, CALL_OPTIONS);
+    const timing = this.#timing(options.stopAfterMs);
+    await checkActors(this.#host.connection, { name: this.name, action: 'migrate' }, limits);
+    return migrateAll(await this.#stateTopic(limits), {
+      ...timing,
+      migrate: (key) => this.#sendChange(key, { op: 'migrate' }, limits),
+      versionOf: async (key) => (await this.state(key, limits))?.version ?? 0,
+    });
+  }
+
+  readonly #explain = (cause: unknown): never => {
+    if (toError(cause).code !== 'UNKNOWN_TOPIC') throw cause;
+    throw new CallboardError('UNKNOWN_TOPIC', `no plugin named ${this.name} has started keyed actors`, { cause });
+  };
+
+  #messageOf(key: string, value: unknown): OutgoingMessage {
+    checkKey(key);
+    return { topic: actorTopicsOf(this.name).inbox, key, value: validated(() => payloadOf(value, 'value')) };
+  }
+
+  /**
+   * Before the first message with a request id, asks whether the cluster honours those. Later messages wait for the answer
+   * too, so that they keep their order.
+   */
+  async #afterIdCheck<T>(requestId: string | undefined, send: () => Promise<T>): Promise<T> {
+    const { connection } = this.#host;
+    const { generation } = connection.cluster;
+    let check = idChecks.get(connection);
+    if (requestId !== undefined && check?.generation !== generation) {
+      const passed = checkActors(connection, { name: this.name, action: 'requestIds' });
+      check = { generation, refusal: passed.then(() => null, toError), waiting: 0 };
+      idChecks.set(connection, check);
+    } else if (!check?.waiting) return send();
+    check.waiting++;
+    const refusal = await check.refusal;
+    check.waiting--;
+    if (refusal !== null) idChecks.delete(connection);
+    if (refusal !== null && requestId !== undefined) throw refusal;
+    return send();
+  }
+
+  async #request(message: OutgoingMessage, options: RequestOptions, hint: string): Promise<ReceivedMessage> {
+    const { topics } = this.#host;
+    // A request would create the topics of a misspelt name.
+    if (topics.known(message.topic) === undefined)
+      await topics.refresh(message.topic, { signal: options.signal }).catch(this.#explain);
+    return this.#host.request(message, options).catch((cause: unknown) => {
+      const error = toError(cause);
+      throw error.code === 'TIMED_OUT' ? new CallboardError(error.code, error.message, { hint }) : cause;
+    });
+  }
+
+  async #change(key: string, change: ActorChange, options: CallOptions): Promise<ActorChanged> {
+    checkKey(key);
+    await checkActors(this.#host.connection, { name: this.name, action: change.op, key }, options);
+    return this.#sendChange(key, change, options);
+  }
+
+  async #sendChange(key: string, change: ActorChange, options: CallOptions): Promise<ActorChanged> {
+    const { control, reply } = actorTopicsOf(this.name);
+    const message = { topic: control, key, value: JSON.stringify(change) };
+    return (await this.#request(message, { ...options, replyTo: reply }, AFTER_TIMEOUT.change)).json() as ActorChanged;
+  }
+
+  #stateTopic(options: CallOptions): Promise<StateTopic> {
+    return StateTopic.open(this.#host.connection, this.name, pick(options ?? {}, CALL_OPTIONS)).catch(this.#explain);
+  }
+
+  #timing(stopAfterMs: number | undefined) {
+    const { clock } = this.#host.connection.options.world;
+    const stopsAt =
+      stopAfterMs === undefined ? Number.POSITIVE_INFINITY : clock.monotonicMs() + positive('stopAfterMs', stopAfterMs);
+    return { now: clock.now(), mustStop: () => clock.monotonicMs() > stopsAt };
+  }
+}
+
+const invalid = (message: string): CallboardError => new CallboardError('INVALID_OPTION', message);
+
+function validated<T>(encode: () => T): T {
+  try {
+    return encode();
+  } catch (cause) {
+    throw new CallboardError('INVALID_OPTION', toError(cause).message, { cause });
+  }
+}
+
+export function checkKey(key: unknown): void {
+  if (!isActorKey(key))
+    throw invalid(`an actor's key must be ${ACTOR_KEY_HELP}, not the ${typeof key} "${String(key).slice(0, 40)}"`);
+}
+
+function withRequestId(headers: OutgoingMessage['headers'], id: string | undefined): OutgoingMessage['headers'] {
+  if (id === undefined) return headers;
+  if (typeof id !== 'string' || id === '' || id.length > REQUEST_ID_CHARS_MAX || !id.isWellFormed())
+    throw invalid(
+      `a request id must be text of 1 to ${REQUEST_ID_CHARS_MAX} characters, not the ${typeof id} "${String(id).slice(0, 40)}"`,
+    );
+  const others = recordHeaders(headers).filter(({ key }) => key !== REQUEST_ID);
+  return [...others.map(({ key, value }) => [key, value] as const), [REQUEST_ID, id]];
+}
+
+/** @throws CallboardError INVALID_OPTION */
+export function changeOf({ state, version, ifState, alarm }: ActorUpdate): ActorChange {
+  if (state === undefined && alarm === undefined) throw invalid('a change needs a state, an alarm, or both');
+  for (const [name, value] of Object.entries({ state, ifState }))
+    if (value !== undefined) validated(() => strictJson(value, name));
+  if (version !== undefined && (state === undefined || !Number.isSafeInteger(version) || version < 1))
+    throw invalid(`version must be a positive integer, and needs a state; it is ${version}`);
+  if (alarm === undefined) return { op: 'set', state, version, ifState };
+  const { name, at } = alarm ?? {};
+  if (at !== null && !(Number.isSafeInteger(at) && at > 0 && at <= DATE_MAX))
+    throw invalid(`alarm.at must be a time in Unix ms, or null to clear the alarm; it is ${at}`);
+  return { op: 'set', state, version, ifState, alarm: { name, at } };
+}
+
+/** @throws CallboardError if the caller lacks a right, or if the cluster or the plugin would not carry out the action. */
+export async function checkActors(
+  caller: Pick<ReconnectingConnection, 'call'>,
+  request: Omit<CheckActorsRequest, 'call'>,
+  options?: CallOptions,
+): Promise<void> {
+  await caller.call({ call: 'checkActors', ...request }, options).catch((error: unknown) => {
+    throw toError(error).code === 'UNKNOWN_CALL' ? CallboardError.from(notSupported('actorRecords')) : error;
+  });
+}

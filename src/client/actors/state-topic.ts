@@ -1,0 +1,118 @@
+/** Reads the committed records of a plugin's state topic, by key or partition by partition. */
+
+import { FOUND_PER_REQUEST_MAX } from '../../model/filter/query.ts';
+import type { Offset, PartitionIndex } from '../../model/ids.ts';
+import { partitionOfKey } from '../../model/key-hash.ts';
+import { actorTopicsOf, holdsActor, PARTITION_KEY } from '../../model/keyed-actors.ts';
+import { MIB } from '../../model/limits.ts';
+import type { FindMessagesReply } from '../../requests/lookup.ts';
+import type { ReplyOf } from '../../requests/request.ts';
+import { CallboardError } from '../errors.ts';
+import { PartitionStream } from '../fetch/partition-stream.ts';
+import type { CallOptions } from '../network/call.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { findOffsets } from '../position.ts';
+import type { ReceivedMessage } from '../received-message.ts';
+import { pause } from '../wait.ts';
+
+/** A search starts with this many offsets at the end of the log, and widens by the factor until it finds the key. */
+const [SEARCH_OFFSETS, SEARCH_FACTOR] = [64, 8];
+const COMMIT_WAIT_MS = { min: 2, max: 1_024 };
+
+/** One partition, up to the end that it had when it was opened. */
+export interface StatePartition {
+  readonly index: PartitionIndex;
+  readonly begin: Offset;
+  readonly end: number;
+}
+
+export class StateTopic {
+  readonly #connection: ReconnectingConnection;
+  readonly #described: ReplyOf<'describeTopic'>;
+  readonly #options: CallOptions;
+
+  /** @param options apply to each request. */
+  static async open(connection: ReconnectingConnection, plugin: string, options: CallOptions): Promise<StateTopic> {
+    const described = await connection.call({ call: 'describeTopic', name: actorTopicsOf(plugin).state }, options);
+    return new StateTopic(connection, described, options);
+  }
+
+  private constructor(connection: ReconnectingConnection, described: ReplyOf<'describeTopic'>, options: CallOptions) {
+    this.#connection = connection;
+    this.#described = described;
+    this.#options = options;
+  }
+
+  partitionOf(key: string): Promise<StatePartition> {
+    return this.#partition(partitionOfKey(Buffer.from(key), this.#described.topic.partitions.length));
+  }
+
+  async *partitions(): AsyncGenerator<StatePartition> {
+    for (const index of this.#described.topic.partitions.keys()) yield this.#partition(index);
+  }
+
+  /** A reply can become visible just before the state of its transaction, so this briefly waits for an open transaction. */
+  async #partition(number: number): Promise<StatePartition> {
+    const index = number as PartitionIndex;
+    const report = this.#described.partitions[index];
+    const { begin, appended } = report && 'appended' in report ? report : { begin: 0 as Offset, appended: 0 };
+    const place = { topic: this.#described.topic.id, partition: index };
+    for (let waitMs = COMMIT_WAIT_MS.min; ; waitMs *= 2) {
+      const [end = 0] = await findOffsets(this.#connection, [{ place, at: 'end' }], this.#options);
+      if (end >= appended || waitMs > COMMIT_WAIT_MS.max) return { index, begin, end };
+      await pause(this.#connection.options.world.clock, waitMs, this.#options.signal);
+    }
+  }
+
+  /** The latest value of a key, or undefined if it has none. */
+  async latest({ index, end }: StatePartition, key: string): Promise<string | undefined> {
+    const place = { topic: this.#described.topic.id, partition: index };
+    for (let count = SEARCH_OFFSETS; ; count *= SEARCH_FACTOR) {
+      let latest: FindMessagesReply['messages'][number] | undefined;
+      for (let offset: Offset | undefined = Math.max(0, end - count) as Offset; offset !== undefined; ) {
+        const { messages, next }: FindMessagesReply = await this.#connection.call(
+          { call: 'findMessages', ...place, key, offset, countMax: FOUND_PER_REQUEST_MAX },
+          this.#options,
+        );
+        latest = messages.at(-1) ?? latest;
+        offset = next;
+      }
+      if (latest !== undefined || count >= end) return latest?.value ? Buffer.from(latest.value).toString() : undefined;
+    }
+  }
+
+  /**
+   * Visits the records of actors, oldest first. A key may have several, and one without a value ends its actor.
+   * @param mustStop is asked before each fetch.
+   * @returns false if not all records were read.
+   */
+  async scan(
+    { index, begin, end }: StatePartition,
+    mustStop: () => boolean,
+    visit: (key: string, record: ReceivedMessage) => void,
+  ): Promise<boolean> {
+    const { name, id } = this.#described.topic;
+    const stream = new PartitionStream(name, id, index, begin);
+    while (stream.fetchOffset < end) {
+      if (mustStop() || !(await this.#fetchInto(stream))) return false;
+      for (let record = stream.take(); record !== null; record = stream.take()) {
+        const key = record.key?.toString() ?? PARTITION_KEY;
+        if (holdsActor(key)) visit(key, record);
+      }
+    }
+    return true;
+  }
+
+  /** Adds committed records to the stream. Returns false if none have arrived. */
+  async #fetchInto(stream: PartitionStream): Promise<boolean> {
+    const add = [{ topic: stream.topic, partition: stream.partition, offset: stream.fetchOffset, bytesMax: MIB }];
+    const request = { call: 'fetch', session: 0, add, drop: [], bytesMin: 1, bytesMax: MIB, waitMs: 1_000 } as const;
+    const { session, parts } = await this.#connection.call(request, this.#options);
+    await this.#connection.call({ ...request, session, add: [], close: true });
+    const [part] = parts;
+    if (part?.fault !== undefined) throw CallboardError.from(part.fault);
+    if (!part?.bytes.length) return false;
+    stream.add(part.bytes, part.aborted);
+    return true;
+  }
+}
