@@ -118,7 +118,7 @@ export class Actors<State = unknown> {
    */
   async send(key: string, value?: unknown, options: ActorSendOptions = {}): Promise<ActorSent> {
     checkOptions(this.#host.connection.reporter, 'actors.send()', options, SEND_OPTIONS);
-    const { requestId, headers, ...rest } = options ?? {};
+    const { requestId, headers = [], ...rest } = options ?? {};
     const message = { ...rest, ...this.#messageOf(key, value), headers: withRequestId(headers, requestId) };
     return (await this.#afterIdCheck(requestId, () => this.#host.send(message)).catch(this.#explain)) as ActorSent;
   }
@@ -282,7 +282,9 @@ export function checkKey(key: unknown): void {
     throw invalid(`an actor's key must be ${ACTOR_KEY_HELP}, not the ${typeof key} "${String(key).slice(0, 40)}"`);
 }
 
-function withRequestId(headers: OutgoingMessage['headers'], id: string | undefined): OutgoingMessage['headers'] {
+type Headers = NonNullable<OutgoingMessage['headers']>;
+
+function withRequestId(headers: Headers, id: string | undefined): Headers {
   if (id === undefined) return headers;
   if (typeof id !== 'string' || id === '' || id.length > REQUEST_ID_CHARS_MAX || !id.isWellFormed())
     throw invalid(
@@ -299,11 +301,12 @@ export function changeOf({ state, version, ifState, alarm }: ActorUpdate): Actor
     if (value !== undefined) validated(() => strictJson(value, name));
   if (version !== undefined && (state === undefined || !Number.isSafeInteger(version) || version < 1))
     throw invalid(`version must be a positive integer, and needs a state; it is ${version}`);
-  if (alarm === undefined) return { op: 'set', state, version, ifState };
-  const { name, at } = alarm ?? {};
+  const change = { op: 'set', state, ifState, ...(version !== undefined && { version }) } as const;
+  if (alarm === undefined) return change;
+  const { name = '', at } = alarm ?? {};
   if (at !== null && !(Number.isSafeInteger(at) && at > 0 && at <= DATE_MAX))
     throw invalid(`alarm.at must be a time in Unix ms, or null to clear the alarm; it is ${at}`);
-  return { op: 'set', state, version, ifState, alarm: { name, at } };
+  return { ...change, alarm: { name, at } };
 }
 
 /** @throws CallboardError if the caller lacks a right, or if the cluster or the plugin would not carry out the action. */

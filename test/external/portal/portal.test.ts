@@ -813,6 +813,46 @@ inBrowser("the plugins page shows the code's digest and a keyed actor's state, a
   t.deepEqual(problems, []);
 });
 
+inBrowser('an operator corrects a failed actor without overwriting a newer state, and deletes it', async (t) => {
+  const { page, visit } = portal;
+  await using client = await connect({ server: node.native, user: 'admin', password });
+  if ((await client.admin().listPlugins()).length === 0) await client.admin().addPlugin('devices.ts');
+  const [actors, key] = [client.actors('devices'), '<img src="x">'];
+  await actors.ask('healthy');
+  await actors.set(key, { state: '<b>down</b>' });
+  await t.throwsAsync(actors.ask(key));
+  await page.setViewportSize({ width: 1360, height: 900 });
+  await visit('plugins');
+  await page.getByLabel('Plugin', { exact: true }).selectOption('devices');
+  await page.getByLabel('Filter').selectOption('failed');
+  await button('List').click();
+  await page.getByRole('cell', { name: key, exact: true }).click();
+  await page.getByText(/a message: .*<b>down<\/b>/).waitFor();
+  t.is((await page.locator('main img, td b').count()) + (await page.getByText('healthy', { exact: true }).count()), 0);
+  t.deepEqual(await portal.accessibilityProblems(), []);
+  //SHOT1
+  await button('Edit').click();
+  await actors.set(key, { state: { error: 'still down' } });
+  await page.getByLabel('State as JSON').fill('{}');
+  await submitButton().click();
+  await page.getByRole('dialog').getByRole('alert').waitFor();
+  t.deepEqual(await portal.accessibilityProblems(), []);
+  //SHOT2
+  await button('Cancel').click();
+  await page.getByText(/"error": "still down"/).waitFor();
+  await act('Edit', { State: '{"readings":7}' });
+  t.like(await actors.state(key), { state: { readings: 7 } });
+
+  await page.getByLabel('Filter').selectOption('');
+  await button('List').click();
+  await page.getByRole('cell', { name: key, exact: true }).click();
+  await act('Delete', {});
+  t.is(await actors.state(key), undefined);
+  await page.getByRole('cell', { name: key, exact: true }).waitFor({ state: 'detached' });
+  // The browser logs the refusal.
+  portal.problems.length = 0;
+});
+
 inBrowser('an operator throttles the moves of a cluster, and removes the throttle', async (t) => {
   const cluster = await startCluster({ nodes: 1 });
   t.teardown(() => cluster.stop());

@@ -203,7 +203,7 @@ test('a restore that is interrupted before any step can be repeated, and keeps t
   t.deepEqual(await take('labels', ['prices'], 3), [...'bcd']);
 });
 
-test('keyed actors go back with their position, and handle their input since then once', async (t) => {
+test('keyed actors go back with their position, handle their input since then once, and repeat no change', async (t) => {
   const reach = (balance: number) =>
     until(async () => (await client.actors<{ balance: number }>('accounts').state('a'))?.state.balance ?? 0, {
       accept: (found) => found >= balance,
@@ -214,6 +214,7 @@ test('keyed actors go back with their position, and handle their input since the
   await backUp();
   await send('payments', '10');
   await reach(13);
+  await client.actors('accounts').set('b', { state: { balance: 5 } });
   t.regex((await restore('--plugins accounts')).error, /plugin disable accounts/);
   await admin.changePlugin('accounts', 'disable');
   const { json } = await restore('--plugins accounts');
@@ -223,6 +224,8 @@ test('keyed actors go back with their position, and handle their input since the
   await admin.changePlugin('accounts', 'enable');
   await send('payments', '100');
   t.is(await reach(113), 113);
+  // Changes are applied in order, so a repeated one would have come first.
+  t.like(await client.actors('accounts').delete('b'), { existed: false });
 });
 
 test('the right to alter the cluster is needed, and is enough for a topic', async (t) => {

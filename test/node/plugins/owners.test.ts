@@ -168,7 +168,7 @@ test('the topics of running actors cannot be deleted, grown or made to expire', 
   const ask = await addActors('sums');
   const advice = { message: /first run "callboard plugin disable sums"/ };
   t.is(await ask(), 1);
-  for (const name of ['state', 'repartition', 'inbox', 'inbox.reply'])
+  for (const name of ['state', 'repartition', 'inbox', 'inbox.reply', 'control'])
     await t.throwsAsync(admin.deleteTopic(`plugin.sums.${name}`), advice);
   for (const name of ['state', 'repartition'])
     await t.throwsAsync(admin.alterTopic(`plugin.sums.${name}`, { partitions: 2 }), {

@@ -56,7 +56,7 @@ export const CONSUMERS: readonly Consumer[] = [
     name: 'accounts',
     kind: 'actors',
     sources: ['payments'],
-    owns: ['plugin.accounts.state', 'plugin.accounts.repartition', 'plugin.accounts.inbox'],
+    owns: ['plugin.accounts.state', 'plugin.accounts.repartition', 'plugin.accounts.inbox', 'plugin.accounts.control'],
     group: 'plugin.accounts',
     isExactlyOnce: true,
   },

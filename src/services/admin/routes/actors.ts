@@ -197,15 +197,16 @@ function messageRoutes(api: Api): void {
         ),
       },
     },
-    async ({ session, params, query: { key, waitMs, replyTo }, request, reply }): Promise<unknown> => {
+    async ({ session, params, query, request, reply }): Promise<unknown> => {
       const { value, options } = messageOf(request);
       const topics = actorTopicsOf(params.name);
       session.require('write', { type: 'topic', name: topics.inbox });
-      session.require('read', { type: 'topic', name: replyTo ?? topics.reply });
+      const replyTo = query.replyTo ?? topics.reply;
+      session.require('read', { type: 'topic', name: replyTo });
       const answer = await session
         .waiting(() =>
           session.withSharedClient((client, signal) =>
-            client.actors(params.name).ask(key, value, { ...options, replyTo, timeoutMs: waitMs, signal }),
+            client.actors(params.name).ask(query.key, value, { ...options, replyTo, timeoutMs: query.waitMs, signal }),
           ),
         )
         .catch(failing(reply, 422));

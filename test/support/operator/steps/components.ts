@@ -1,7 +1,7 @@
 /** Steps on plugins and connectors. */
 import { TABLES } from '../application.ts';
 import { type Consumer, isComponent, isConnector, isPlugin } from '../consumers.ts';
-import type { Operator } from '../operator.ts';
+import type { Forms, Operator } from '../operator.ts';
 import type { Action } from './action.ts';
 
 export async function reloadConnectors(operator: Operator, change: string): Promise<void> {
@@ -35,6 +35,42 @@ export async function setRemoved(operator: Operator, consumer: Consumer, isRemov
 const isHeldBy = (operator: Operator, consumer: Consumer, hold: 'paused' | 'removed'): boolean =>
   operator.app.conditionOf(consumer).holds.has(hold);
 
+/** The load never uses this key, so the ledger need not know its count. */
+const REPAIRED_KEY = 'repaired';
+
+/** Sets, migrates and deletes one actor, which must answer with the result of each change. */
+async function repairActor(operator: Operator, consumer: Consumer, count: number): Promise<void> {
+  const { app } = operator;
+  const { name } = consumer;
+  const [actor, query] = [`/plugins/${name}/actor`, `?key=${REPAIRED_KEY}`];
+  const steps: readonly (readonly [Forms, expected: number])[] = [
+    [
+      {
+        cli: `actor set ${name} ${REPAIRED_KEY} {"count":${count}}`,
+        api: ['PATCH', actor + query, { state: { count } }],
+      },
+      count,
+    ],
+    [{ cli: `actor migrate ${name} ${REPAIRED_KEY}`, api: ['POST', `${actor}/migrate${query}`, {}] }, count],
+    [{ cli: `actor migrate ${name} --all`, api: ['POST', `${actor}s/migrate`, {}] }, count],
+    [{ cli: `actor delete ${name} ${REPAIRED_KEY}`, api: ['DELETE', actor + query] }, 0],
+  ];
+  // Actors that cannot run for another reason than a pause let a change time out, as the manual says.
+  const { holds } = app.conditionOf(consumer);
+  const ask = () =>
+    app.client
+      .actors(name)
+      .ask(REPAIRED_KEY, {}, { timeoutMs: 10_000 })
+      .catch(() => undefined);
+  if (!holds.has('paused') && !holds.has('removed') && (await ask()) === undefined) return;
+  for (const [forms, expected] of steps) {
+    if (!(await operator.run({ ...forms, hasPreview: true })) || operator.response.status !== 'done') return;
+    const answer = await ask();
+    if (answer !== undefined && answer.json() !== expected)
+      app.report('wrong state', name, `after "${forms.cli}", the actor says ${answer.text()}, and not ${expected}`);
+  }
+}
+
 export const COMPONENT_ACTIONS: readonly Action[] = [
   {
     name: 'pause or resume a component',
@@ -61,6 +97,16 @@ export const COMPONENT_ACTIONS: readonly Action[] = [
     fits: isPlugin,
     run: (operator, { consumer: { name } }) =>
       operator.run({ cli: `plugin reload ${name} --timeout 2min`, api: ['POST', `/plugins/${name}/reload`, {}] }),
+  },
+  {
+    name: 'repair an actor',
+    covers: [
+      ...['actor set', 'actor migrate', 'actor delete', 'PATCH /plugins/{}/actor', 'DELETE /plugins/{}/actor'],
+      ...['POST /plugins/{}/actor/migrate', 'POST /plugins/{}/actors/migrate'],
+    ],
+    weight: 2,
+    fits: ({ kind }) => kind === 'actors',
+    run: (operator, { consumer, pick }) => repairActor(operator, consumer, pick(7, 100)),
   },
   {
     name: "change a connector's definition",

@@ -58,7 +58,7 @@ function recordsDeleted(operator: Operator, topic: string, isReported = false): 
 /** Retention spares the messages of a topic with `keepUnconsumed` for every consumer that has a position in it. */
 export function retentionApplied(operator: Operator, topic: string): void {
   const { app } = operator;
-  if (/\.(state|repartition|inbox)/.test(topic)) return;
+  if (/\.(state|repartition|inbox|control)/.test(topic)) return;
   if (keepsUnconsumed(topic)) originalsDeleted(operator, topic);
   else recordsDeleted(operator, topic);
   for (const reader of readersOf(topic)) {

@@ -1,0 +1,108 @@
+/** The lists of keyed actors over a state topic in memory, and request ids in a cluster that lacks them. */
+import test from 'ava';
+import { Actors, type ActorsHost } from '../../../src/client/actors/actors.ts';
+import { type ActorFilters, listActors, matcherOf } from '../../../src/client/actors/list.ts';
+import type { StateTopic } from '../../../src/client/actors/state-topic.ts';
+import { CallboardError } from '../../../src/client/errors.ts';
+import type { OutgoingMessage } from '../../../src/client/message.ts';
+import { type ActorRecord, encodeActor, HOT_FOR_MS, type PartitionRecord } from '../../../src/model/keyed-actors.ts';
+
+const NOW = 1_800_000_000_000;
+type Entry = readonly [key: string, record: Partial<ActorRecord> | null];
+
+function topicOf(partitions: readonly (readonly Entry[])[], own: Partial<PartitionRecord> = {}): StateTopic {
+  const topic: Pick<StateTopic, 'latest' | 'scan'> & { partitions(): unknown } = {
+    partitions: () => partitions.map((_, index) => ({ index })),
+    latest: async ({ index }) => (index === 0 ? JSON.stringify(own) : undefined),
+    async scan({ index }, mustStop, visit) {
+      if (mustStop()) return false;
+      for (const [key, record] of partitions[index] ?? []) {
+        const value = record && Buffer.from(encodeActor({ alarm: 0, version: 1, state: '1', ...record }));
+        visit(key, { value, timestamp: NOW } as never);
+      }
+      return true;
+    },
+  };
+  return topic as StateTopic;
+}
+
+const list = (topic: StateTopic, filters: ActorFilters, rest: object = {}) =>
+  listActors(topic, {
+    prefix: '',
+    after: '',
+    limit: 100,
+    now: NOW,
+    matches: matcherOf(filters),
+    mustStop: () => false,
+    ...rest,
+  });
+const keysOf = async (...given: Parameters<typeof list>) => (await list(...given)).items.map(({ key }) => key);
+
+test('each filter finds its actors, and several find those of each', async (t) => {
+  const entries: Entry[] = [
+    ['plain', {}],
+    ['retrying', { retry: { at: 0, attempts: 1, error: 'down', messages: [0] } }],
+    ['flooded', { retry: { at: 0, attempts: 0, error: '', messages: [0] }, extra: { held: [0, 99] } }],
+    ['late date', { alarm: -(NOW - 11_000) }],
+    ['late delay', { extra: { alarms: [['poll', NOW + 60_000, 1_000]] } }],
+    ['just due', { alarm: -(NOW - 1_000) }],
+    ['failed', { extra: { failure: { at: NOW, error: 'broken', attempts: 5 } } }],
+  ];
+  const own = {
+    steppedMs: -3_600_000,
+    at: NOW,
+    hot: [
+      ['plain', 70],
+      ['stateless', 50],
+    ],
+  } as const;
+  const topic = topicOf([entries], own);
+  t.deepEqual(await keysOf(topic, { retrying: true, failed: true }), ['failed', 'retrying']);
+  t.deepEqual(await keysOf(topic, { overdue: true }), ['late date', 'late delay']);
+  t.like((await list(topic, { hot: true })).items, [
+    { key: 'flooded', waiting: 100 },
+    { key: 'plain', rate: 70 },
+    { key: 'stateless', rate: 50, bytes: 0 },
+  ]);
+  t.is((await keysOf(topic, {})).length, entries.length);
+  t.deepEqual(await keysOf(topicOf([entries], { ...own, at: NOW - HOT_FOR_MS - 1 }), { hot: true }), ['flooded']);
+});
+
+test('a match is found although more earlier records have matched than a list remembers', async (t) => {
+  const keys = Array.from({ length: 9_000 }, (_, index) => String(index).padStart(1_000, '0'));
+  const late = { alarm: -1 };
+  const staying = [keys[10], keys[5_000], keys[8_999]] as string[];
+  const history = [
+    ...keys.map((key): Entry => [key, late]),
+    ...keys.flatMap((key, index): Entry[] => (staying.includes(key) ? [] : [[key, index % 2 ? null : {}]])),
+  ];
+  const topic = topicOf([history, [['z', late]]]);
+  const first = await list(topic, { overdue: true }, { limit: 3 });
+  t.deepEqual([first.items.map(({ key }) => key), first.next, first.complete], [staying, staying[2], true]);
+  t.like(await list(topic, { overdue: true }, { after: first.next }), { items: [{ key: 'z' }], next: null });
+  t.like(await list(topic, {}, { mustStop: () => true }), { complete: false });
+});
+
+test('a node that lacks request ids gets no message with one, and the other messages keep their order', async (t) => {
+  for (const isOld of [true, false]) {
+    const sent: unknown[] = [];
+    let checks = 0;
+    const call = async () => {
+      checks++;
+      if (isOld) throw new CallboardError('UNKNOWN_CALL', 'unknown call');
+    };
+    const send = async ({ value }: OutgoingMessage) => void sent.push(value);
+    const actors = new Actors({ connection: { call, cluster: { generation: 0 } }, send } as unknown as ActorsHost, 'a');
+    const sending = ['1', '2', '3'].map((value) => actors.send('k', value, value === '2' ? {} : { requestId: value }));
+    const results = await Promise.all(
+      sending.map((one) =>
+        one.then(
+          () => 'sent',
+          ({ code }) => code,
+        ),
+      ),
+    );
+    t.deepEqual(results, isOld ? ['UNSUPPORTED_VERSION', 'sent', 'UNSUPPORTED_VERSION'] : ['sent', 'sent', 'sent']);
+    t.deepEqual([sent, checks], [isOld ? ['2'] : ['1', '2', '3'], 1]);
+  }
+});
