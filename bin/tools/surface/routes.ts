@@ -22,7 +22,7 @@ interface Schema {
   readonly items?: Schema;
   readonly anyOf?: Schema[];
 }
-type Body = { readonly content?: { readonly 'application/json': { readonly schema: Schema } } };
+type Body = { readonly content?: { readonly 'application/json'?: { readonly schema: Schema } } };
 interface Operation {
   readonly parameters: { name: string; in: string; required: boolean; schema: Schema }[];
   readonly requestBody?: Body;
@@ -33,7 +33,7 @@ interface OpenApi {
   readonly components: { schemas: Record<string, Schema>; responses: { Error: Body } };
 }
 
-const schemaOf = (body: Body | undefined): Schema => body?.content?.['application/json'].schema ?? {};
+const schemaOf = (body: Body | undefined): Schema => body?.content?.['application/json']?.schema ?? {};
 /** Clients do not see the names of path parameters. */
 const routeName = (method: string, path: string): string =>
   `${method.toUpperCase()} ${path.replace(/:\w+|\{\w+\}/g, '{}')}`;

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import anyTest from 'ava';
 import { type ActorListOptions, connect } from '../../../src/client/index.ts';
 import { runCli } from '../../support/mirror/support.ts';
-import { PASSWORD, rule } from '../../support/secure-node.ts';
+import { PASSWORD } from '../../support/secure-node.ts';
 import { startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
@@ -125,9 +125,11 @@ test('an app asks over one connection, and its right to send changes no actor', 
   const { password } = (await (await http('POST /apps', '{"name":"shop"}')).json()) as { password: string };
   const asShop = (route: string, body?: string) => outcomeOf(http(route, body, {}, `shop:${password}`));
   t.is(await asShop('POST actor/ask?key=app', '1'), '403 TOPIC_DENIED');
-  await client
-    .access()
-    .addRules([rule('shop', 'write topic plugin.sums.inbox'), rule('shop', 'read topic plugin.sums.inbox.reply')]);
+  for (const [access, topic] of [
+    ['produce', 'plugin.sums.inbox'],
+    ['consume', 'plugin.sums.inbox.reply'],
+  ])
+    await http('POST /apps/shop/grants', JSON.stringify({ access, topic }));
   t.is(await asShop('POST actor/ask?key=app', '1'), '200 {"sum":1}');
   const connections = async () => {
     const { items } = (await (await http('GET /clients?limit=500')).json()) as {
