@@ -67,8 +67,11 @@ export function restoreText(plugin: string, previous: ActorSnapshot, changed: Ac
   const alarms = alarmsIn(previous).filter(
     ({ name }) => changed === 'all' || (changed.alarm !== undefined && name === (changed.alarm.name ?? '')),
   );
+  // An alarm that is only moved keeps its interval.
+  const isCleared = changed === 'all' || changed.alarm?.at === null;
   const commands = alarms.map(
-    ({ name, at, everyMs }) => `${setAlarm(name, timeText(at))}${everyMs ? '  # It will not repeat.' : ''}`,
+    ({ name, at, everyMs }) =>
+      `${setAlarm(name, timeText(at))}${everyMs && isCleared ? '  # It will not repeat.' : ''}`,
   );
   if (changed !== 'all' && changed.alarm?.at && alarms.length === 0)
     commands.push(setAlarm(changed.alarm.name ?? '', 'none'));

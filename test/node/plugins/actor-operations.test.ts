@@ -33,7 +33,7 @@ const write = (members = '') =>
   );
 write();
 const node = await startNode({
-  ...{ engine: 'memory', 'auth.enabled': true, 'admin.password': PASSWORD, 'log.level': 'fatal' },
+  ...{ engine: 'memory', 'auth.enabled': true, 'admin.password': PASSWORD, 'log.level': 'error' },
   ...{ 'plugin.folder': folder, data: join(folder, 'data') },
 });
 const client = await connect({ server: node.native, user: 'admin', password: PASSWORD });
