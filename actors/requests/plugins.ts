@@ -85,7 +85,10 @@ function actorsRefusal({ metadata }: RequestContext, { name, action }: CheckActo
   if (action === 'requestIds') return null;
   const plugin = componentsOf(metadata.documents).declaredFor(groupOfPlugin(name));
   if (plugin?.kind !== 'actors' || plugin.isRemoved)
-    return fault('UNKNOWN_TOPIC', `no plugin named ${name} has keyed actors`);
+    return {
+      ...fault('UNKNOWN_TOPIC', `no plugin named ${name} has keyed actors`),
+      hint: 'Check the name with "callboard plugin list".',
+    };
   if (plugin.isEnabled) return null;
   const reason = plugin.isAbsent ? 'is on no live node' : `is disabled; first run "${startCommandOf(plugin)}"`;
   return {

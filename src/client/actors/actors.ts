@@ -203,7 +203,10 @@ export class Actors<State = unknown> {
 
   readonly #explain = (cause: unknown): never => {
     if (toError(cause).code !== 'UNKNOWN_TOPIC') throw cause;
-    throw new CallboardError('UNKNOWN_TOPIC', `no plugin named ${this.name} has started keyed actors`, { cause });
+    throw new CallboardError('UNKNOWN_TOPIC', `no plugin named ${this.name} has started keyed actors`, {
+      cause,
+      hint: 'Check the name, and the state of the plugin with "callboard plugin list".',
+    });
   };
 
   #messageOf(key: string, value: unknown): OutgoingMessage {

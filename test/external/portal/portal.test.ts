@@ -824,20 +824,19 @@ inBrowser('an operator corrects a failed actor without overwriting a newer state
   await page.setViewportSize({ width: 1360, height: 900 });
   await visit('plugins');
   await page.getByLabel('Plugin', { exact: true }).selectOption('devices');
-  await page.getByLabel('Filter').selectOption('failed');
+  await page.getByLabel('Key or prefix').fill('');
+    await page.getByLabel('Filter').selectOption('failed');
   await button('List').click();
-  await page.getByRole('cell', { name: key, exact: true }).click();
+  await page.getByText(key, { exact: true }).click();
   await page.getByText(/a message: .*<b>down<\/b>/).waitFor();
   t.is((await page.locator('main img, td b').count()) + (await page.getByText('healthy', { exact: true }).count()), 0);
   t.deepEqual(await portal.accessibilityProblems(), []);
-  //SHOT1
   await button('Edit').click();
   await actors.set(key, { state: { error: 'still down' } });
   await page.getByLabel('State as JSON').fill('{}');
   await submitButton().click();
   await page.getByRole('dialog').getByRole('alert').waitFor();
   t.deepEqual(await portal.accessibilityProblems(), []);
-  //SHOT2
   await button('Cancel').click();
   await page.getByText(/"error": "still down"/).waitFor();
   await act('Edit', { State: '{"readings":7}' });
@@ -845,10 +844,10 @@ inBrowser('an operator corrects a failed actor without overwriting a newer state
 
   await page.getByLabel('Filter').selectOption('');
   await button('List').click();
-  await page.getByRole('cell', { name: key, exact: true }).click();
+  await page.getByText(key, { exact: true }).click();
   await act('Delete', {});
   t.is(await actors.state(key), undefined);
-  await page.getByRole('cell', { name: key, exact: true }).waitFor({ state: 'detached' });
+  await page.getByText(key, { exact: true }).waitFor({ state: 'detached' });
   // The browser logs the refusal.
   portal.problems.length = 0;
 });
