@@ -14,7 +14,7 @@ import { root } from '../source.ts';
 const NODE_PORTS = [0, 1, 2, 3, 4].flatMap((node) => [7625 + 100 * node, 7626 + 100 * node, 9092 + node, 7680 + node]);
 const OTHER_PORTS = [1883, 5672, 15_672, 9874, 9876];
 /** These do not load ports.cjs, so a wrapper replaces the ports in their arguments. */
-const WRAPPED = ['curl', 'kcat', 'mosquitto_pub', 'mosquitto_sub', 'mosquitto_rr', 'openssl', 'psql'];
+const WRAPPED = ['curl', 'kcat', 'mosquitto_pub', 'mosquitto_sub', 'mosquitto_rr', 'openssl', 'psql', 'python3'];
 const ENTRIES = {
   '.': './src/client/index.ts',
   './testing': './src/testing/index.ts',
