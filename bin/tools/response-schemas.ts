@@ -24,7 +24,7 @@ const ROOT = join(import.meta.dirname, '..', '..');
 const ROUTE_FILES = /\/src\/services\/admin\/(app\.ts|routes\/.*)$/;
 const METHODS = ['get', 'post', 'put', 'patch', 'delete'];
 /** Spelled out, `Json` is a recursive union, for which openapi-typescript writes a type that does not compile. */
-const ANY_VALUE = ['Json', 'JsonText'];
+const ANY_VALUE = ['Json', 'JsonText', 'Bytes'];
 const ABSENT = TypeFlags.Undefined | TypeFlags.Void;
 const PRIMITIVES = [
   [TypeFlags.StringLike, 'string'],

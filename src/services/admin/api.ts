@@ -58,6 +58,9 @@ type AddRoute = <Path extends string, Query extends TProperties, Body extends TP
 /** A response that is already serialized. The OpenAPI document describes it as any value, not as a string. */
 export type JsonText = string & { readonly brand: 'JsonText' };
 
+/** A response that is sent as it is, with the content type that its handler has set. */
+export type Bytes = Buffer & { readonly brand: 'Bytes' };
+
 const PUBLIC_BODY_BYTES_MAX = 32 * 1024;
 
 /** How often an open request checks that its login has not ended. */

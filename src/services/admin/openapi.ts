@@ -78,8 +78,7 @@ function describe(
         200: { description: 'A dry run', ...json(response ?? {}) },
         204: { description: 'Success' },
       }),
-      ...(rawBody &&
-        response && { 200: { description: 'Success', ...ANY_CONTENT }, 204: { description: 'No content' } }),
+      ...(rawBody && response && { 200: { description: 'Success', ...ANY_CONTENT } }),
       default: { $ref: '#/components/responses/Error' },
     },
   };

@@ -825,7 +825,7 @@ inBrowser('an operator corrects a failed actor without overwriting a newer state
   await visit('plugins');
   await page.getByLabel('Plugin', { exact: true }).selectOption('devices');
   await page.getByLabel('Key or prefix').fill('');
-    await page.getByLabel('Filter').selectOption('failed');
+  await page.getByLabel('Filter').selectOption('failed');
   await button('List').click();
   await page.getByText(key, { exact: true }).click();
   await page.getByText(/a message: .*<b>down<\/b>/).waitFor();

@@ -93,7 +93,7 @@ test('a request id makes a repeat return the first reply, and send reports a dup
 
 test('each outcome of an ask over HTTP has its own status', async (t) => {
   t.is(await outcomeOf(http('POST actor/send?key=web', '1')), '202');
-  t.is(await outcomeOf(http('POST actor/ask?key=web', 'alarms')), '204');
+  t.is(await outcomeOf(http('POST actor/ask?key=web', 'alarms')), '200');
   t.is(await outcomeOf(http('POST actor/ask?key=web', 'invalid', { 'idempotency-key': 'x' })), '422 REQUEST_REFUSED');
   t.is(
     await outcomeOf(http('POST actor/ask?key=web', 'invalid', { 'idempotency-key': 'x' })),

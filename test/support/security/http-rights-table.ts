@@ -22,6 +22,7 @@ const QUEUE = 'read group q, read topic t';
 const DEAD_LETTERS = 'read group q.dlq, read topic q.dlq';
 const SCHEMA = { body: { schema: '"string"' } };
 const RESET = { body: { topic: 't', to: 'begin' } };
+const CHANGE_ACTORS = 'write topic plugin.p.control, read topic plugin.p.inbox.reply';
 const MISSING = { status: 404 };
 /** The node under test is not in a cluster. */
 const STANDALONE = { status: 400 };
@@ -230,6 +231,15 @@ const API: Record<string, HttpRow> = {
   'GET /plugins': [DESCRIBE],
   'GET /plugins/:name/actor': ['describe topic plugin.p.state', { query: 'key=k', ...MISSING }],
   'GET /plugins/:name/actors': ['describe topic plugin.p.state', MISSING],
+  'PATCH /plugins/:name/actor': [CHANGE_ACTORS, { query: 'key=k', body: { state: 1 }, ...MISSING }],
+  'DELETE /plugins/:name/actor': [CHANGE_ACTORS, { query: 'key=k', ...MISSING }],
+  'POST /plugins/:name/actor/migrate': [CHANGE_ACTORS, { query: 'key=k', ...MISSING }],
+  'POST /plugins/:name/actors/migrate': [CHANGE_ACTORS, MISSING],
+  'POST /plugins/:name/actor/send': ['write topic plugin.p.inbox', { query: 'key=k', ...MISSING }],
+  'POST /plugins/:name/actor/ask': [
+    'write topic plugin.p.inbox, read topic plugin.p.inbox.reply',
+    { query: 'key=k', ...MISSING },
+  ],
   'POST /plugins': [ALTER, { body: { file: 'none.ts' }, status: 400 }],
   'DELETE /plugins/:name': [ALTER, MISSING],
   'POST /plugins/:name/reload': [ALTER, MISSING],

@@ -9,7 +9,7 @@ import { isJson } from '../../../model/json.ts';
 import { actorTopicsOf } from '../../../model/keyed-actors.ts';
 import { KIB, MIB } from '../../../model/limits.ts';
 import { PROPERTY } from '../../../model/properties.ts';
-import { type Api, exactly } from '../api.ts';
+import { type Api, type Bytes, exactly } from '../api.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { PAGE } from '../lists.ts';
@@ -197,7 +197,7 @@ function messageRoutes(api: Api): void {
         ),
       },
     },
-    async ({ session, params, query, request, reply }): Promise<unknown> => {
+    async ({ session, params, query, request, reply }): Promise<Bytes> => {
       const { value, options } = messageOf(request);
       const topics = actorTopicsOf(params.name);
       session.require('write', { type: 'topic', name: topics.inbox });
@@ -211,9 +211,9 @@ function messageRoutes(api: Api): void {
         )
         .catch(failing(reply, 422));
       if (answer.header(REPLY_REPEATED) !== undefined) reply.header(REPEATED_HEADER, 'true');
-      if (answer.value === null) return undefined;
-      reply.type(contentTypeOf(answer.value));
-      return answer.value;
+      const bytes = answer.value ?? Buffer.alloc(0);
+      reply.type(contentTypeOf(bytes));
+      return bytes as Bytes;
     },
   );
 }
