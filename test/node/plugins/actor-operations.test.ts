@@ -152,8 +152,7 @@ test('an app asks over one connection, and its right to send changes no actor', 
 test('a redrive cannot pass a message off as a change', async (t) => {
   const history = { 'dlq.topic': 'plugin.sums.control', 'dlq.partition': '0', 'dlq.offset': '0' };
   await sums.ask('forged', '4');
-  const letters = async () =>
-    (await client.admin().describeTopic('plugin.sums.dlq')).partitions.map(({ end }) => end).join();
+  const letters = async () => JSON.stringify(await client.admin().offsets('plugin.sums.dlq', 'end'));
   const before = await letters();
   await client
     .producer()
