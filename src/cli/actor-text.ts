@@ -50,7 +50,11 @@ export function listText({ items, next, complete }: ActorPage): string {
   return [
     rows.length > 0 ? table(rows) : 'No actors were found.',
     ...(next === null ? [] : [`There are more. Continue with --after=${shellWord(next)}`]),
-    ...(complete ? [] : ['The list is incomplete, because a part of the state could not be read.']),
+    ...(complete
+      ? []
+      : [
+          'The list is incomplete, because a part of the state could not be read, or the actors are moving to more partitions.',
+        ]),
   ].join('\n');
 }
 

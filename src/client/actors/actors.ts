@@ -29,6 +29,7 @@ import { positive } from '../options.ts';
 import type { RequestOptions } from '../queue/request-reply.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
+import { pause } from '../wait.ts';
 import { type ActorListOptions, type ActorPage, listActors, matcherOf } from './list.ts';
 import { type ActorMigration, migrateAll } from './migration.ts';
 import { StateTopic } from './state-topic.ts';
@@ -82,6 +83,7 @@ const ASK_OPTIONS = callOptions('headers replyTo requestId', { strict: true });
 const LIST_OPTIONS = callOptions('prefix after limit stopAfterMs retrying overdue hot failed', { strict: true });
 const MIGRATE_ALL_OPTIONS = callOptions('stopAfterMs', { strict: true });
 const UPDATE_MEMBERS = rulesOf<ActorUpdate>({ state: 1, version: 1, ifState: 1, alarm: 1 }, { strict: true });
+const MOVE_WAIT_MS = { min: 2, max: 2_048 };
 const DATE_MAX = 8.64e15;
 
 const AFTER_TIMEOUT = {
@@ -139,16 +141,30 @@ export class Actors<State = unknown> {
     return this.#afterIdCheck(requestId, () => this.#request(message, rest, hint));
   }
 
-  /** Reads an actor's committed state and alarms, also while the plugin is down. Undefined if the actor does not exist. */
+  /**
+   * Reads an actor's committed state and alarms, also while the plugin is down. Undefined if the actor does not exist.
+   * @throws CallboardError UNAVAILABLE if the actors are moving to more partitions, and that takes more than a few seconds.
+   */
   async state(key: string, options: CallOptions = {}): Promise<ActorSnapshot<State> | undefined> {
     checkOptions(this.#host.connection.reporter, 'actors.state()', options, CALL_OPTIONS);
     checkKey(key);
-    const topic = await this.#stateTopic(options);
-    const partition = await topic.partitionOf(key);
-    const text = await topic.latest(partition, key);
-    if (text === undefined) return undefined;
-    const hasDelay = alarmsOf(decodeActor(text)).some(([, time]) => time > 0);
-    return snapshotOf(key, text, hasDelay ? await topic.latest(partition, PARTITION_KEY) : undefined);
+    // An actor is in one partition at a time. Its absence only counts if no move to more partitions has come between.
+    let count: number | undefined;
+    for (let waitMs = MOVE_WAIT_MS.min; waitMs <= MOVE_WAIT_MS.max; waitMs *= 2) {
+      const topic = await this.#stateTopic(options);
+      const partition = await topic.partitionOf(key, count);
+      const text = await topic.latest(partition, key);
+      if (text !== undefined) {
+        const hasDelay = alarmsOf(decodeActor(text)).some(([, time]) => time > 0);
+        return snapshotOf(key, text, hasDelay ? await topic.latest(partition, PARTITION_KEY) : undefined);
+      }
+      const growth = await topic.growth();
+      const settled = growth?.step === 'done' ? growth.to : undefined;
+      if (growth === undefined || (settled !== undefined && settled === count)) return undefined;
+      count = settled;
+      await pause(this.#host.connection.options.world.clock, waitMs, options.signal);
+    }
+    throw new CallboardError('UNAVAILABLE', `the actors ${this.name} are moving to more partitions`);
   }
 
   /**
@@ -161,7 +177,8 @@ export class Actors<State = unknown> {
     if (typeof prefix !== 'string' || typeof after !== 'string') throw invalid('prefix and after must be text');
     if (!Number.isSafeInteger(limit) || limit < 1) throw invalid(`limit must be a positive integer, not ${limit}`);
     const query = { prefix, after, limit, matches: matcherOf(options), ...this.#timing(stopAfterMs) };
-    return listActors(await this.#stateTopic(options), query);
+    const topic = await this.#stateTopic(options);
+    return topic.whileUnmoved(() => listActors(topic, query));
   }
 
   /**
@@ -194,11 +211,14 @@ export class Actors<State = unknown> {
     const limits = pick(options, CALL_OPTIONS);
     const timing = this.#timing(options.stopAfterMs);
     await checkActors(this.#host.connection, { name: this.name, action: 'migrate' }, limits);
-    return migrateAll(await this.#stateTopic(limits), {
-      ...timing,
-      migrate: (key) => this.#sendChange(key, { op: 'migrate' }, limits),
-      versionOf: async (key) => (await this.state(key, limits))?.version ?? 0,
-    });
+    const topic = await this.#stateTopic(limits);
+    return topic.whileUnmoved(() =>
+      migrateAll(topic, {
+        ...timing,
+        migrate: (key) => this.#sendChange(key, { op: 'migrate' }, limits),
+        versionOf: async (key) => (await this.state(key, limits))?.version ?? 0,
+      }),
+    );
   }
 
   readonly #explain = (cause: unknown): never => {

@@ -66,7 +66,7 @@ export interface ActorPage {
   readonly items: readonly ListedActor[];
   /** Pass it as `after` to get the next page. Null on the last page. */
   readonly next: string | null;
-  /** If false, the reading was stopped early. Actors may then be missing, or be listed as they were earlier. */
+  /** If false, the reading was stopped early, or the actors were moving to more partitions. Actors may then be missing, or be listed twice or as they were earlier. */
   readonly complete: boolean;
 }
 

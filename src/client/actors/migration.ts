@@ -8,7 +8,7 @@ export interface ActorMigration {
   readonly migrated: number;
   /** The actors that keep their old state, for example because `migrate` threw. */
   readonly failures: readonly { readonly key: string; readonly error: string }[];
-  /** If false, the migration has stopped early, after 100 failures or at `stopAfterMs`. Another one continues it. */
+  /** If false, the migration has stopped after 100 failures or at `stopAfterMs`, or has met a move to more partitions. Another one continues it. */
   readonly complete: boolean;
 }
 

@@ -3,7 +3,13 @@
 import { FOUND_PER_REQUEST_MAX } from '../../model/filter/query.ts';
 import type { Offset, PartitionIndex } from '../../model/ids.ts';
 import { partitionOfKey } from '../../model/key-hash.ts';
-import { actorTopicsOf, holdsActor, PARTITION_KEY } from '../../model/keyed-actors.ts';
+import {
+  actorTopicsOf,
+  holdsActor,
+  PARTITION_KEY,
+  type PartitionGrowth,
+  type PartitionRecord,
+} from '../../model/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
 import type { FindMessagesReply } from '../../requests/lookup.ts';
 import type { ReplyOf } from '../../requests/request.ts';
@@ -43,8 +49,25 @@ export class StateTopic {
     this.#options = options;
   }
 
-  partitionOf(key: string): Promise<StatePartition> {
-    return this.#partition(partitionOfKey(Buffer.from(key), this.#described.topic.partitions.length));
+  /** @param count the number of the actors' partitions, if it is known. */
+  partitionOf(key: string, count = this.#described.topic.partitions.length): Promise<StatePartition> {
+    return this.#partition(partitionOfKey(Buffer.from(key), count));
+  }
+
+  /** The latest rise of the number of partitions, as of now. */
+  async growth(): Promise<PartitionGrowth | undefined> {
+    const record = await this.latest(await this.#partition(0), PARTITION_KEY);
+    return (JSON.parse(record ?? '{}') as Partial<PartitionRecord>).growth;
+  }
+
+  /** Runs a reading of all partitions. It is not complete if actors may have moved between those meanwhile. */
+  async whileUnmoved<T extends { readonly complete: boolean }>(read: () => Promise<T>): Promise<T> {
+    const before = await this.growth();
+    const result = await read();
+    const after = await this.growth();
+    const isSettled =
+      before === undefined || (before.step === 'done' && before.to <= this.#described.topic.partitions.length);
+    return isSettled && before?.to === after?.to ? result : { ...result, complete: false };
   }
 
   async *partitions(): AsyncGenerator<StatePartition> {

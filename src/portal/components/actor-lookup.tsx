@@ -88,7 +88,8 @@ function ActorList({ plugin, prefix, filter }: Search) {
       {!complete && (
         <>
           <p class="notice warn">
-            <strong>Incomplete.</strong> Not all of the state could be read in time. An exact key is always found.
+            <strong>Incomplete.</strong> Not all of the state could be read in time, or the actors are moving to more
+            partitions. An exact key is always found.
           </p>
           {prefix && stateOf(prefix)}
         </>

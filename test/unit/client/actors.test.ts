@@ -2,10 +2,16 @@
 import test from 'ava';
 import { Actors, type ActorsHost } from '../../../src/client/actors/actors.ts';
 import { type ActorFilters, listActors, matcherOf } from '../../../src/client/actors/list.ts';
-import type { StateTopic } from '../../../src/client/actors/state-topic.ts';
+import { StateTopic } from '../../../src/client/actors/state-topic.ts';
 import { CallboardError } from '../../../src/client/errors.ts';
 import type { OutgoingMessage } from '../../../src/client/message.ts';
-import { type ActorRecord, encodeActor, HOT_FOR_MS, type PartitionRecord } from '../../../src/model/keyed-actors.ts';
+import {
+  type ActorRecord,
+  encodeActor,
+  HOT_FOR_MS,
+  type PartitionGrowth,
+  type PartitionRecord,
+} from '../../../src/model/keyed-actors.ts';
 
 const NOW = 1_800_000_000_000;
 type Entry = readonly [key: string, record: Partial<ActorRecord> | null];
@@ -105,4 +111,19 @@ test('a node that lacks request ids gets no message with one, and the other mess
     t.deepEqual(results, isOld ? ['UNSUPPORTED_VERSION', 'sent', 'UNSUPPORTED_VERSION'] : ['sent', 'sent', 'sent']);
     t.deepEqual([sent, checks], [isOld ? ['2'] : ['1', '2', '3'], 1]);
   }
+});
+
+test('a list is not complete if it overlaps a move to more partitions', async (t) => {
+  const described = { topic: { partitions: [0, 1, 2, 3] } };
+  const topic = await StateTopic.open({ call: async () => described } as never, 'a', {});
+  const isComplete = async (...growths: (readonly [to: number, step: PartitionGrowth['step']] | undefined)[]) => {
+    const answers = growths.map((growth) => growth && { from: 2, to: growth[0], step: growth[1], end: 0 });
+    topic.growth = async () => answers.shift();
+    return (await topic.whileUnmoved(async () => ({ complete: true }))).complete;
+  };
+  t.true(await isComplete(undefined, undefined));
+  t.true(await isComplete([4, 'done'], [4, 'done']));
+  t.false(await isComplete(undefined, [4, 'done']));
+  t.false(await isComplete([4, 'moving'], [4, 'done']));
+  t.false(await isComplete([8, 'done'], [8, 'done']));
 });
