@@ -36,8 +36,8 @@ import { type Failure, Outputs, type Reply } from './outputs.ts';
 import { PartitionClock } from './partition-clock.ts';
 import { RecordFormat } from './record-format.ts';
 import { type Harvest, ROUND_MS, Scheduler } from './scheduler.ts';
-import { newerVersion } from './setup.ts';
 import type { KeyedTools } from './tools.ts';
+import { newerVersion } from './versions.ts';
 import type { Watermark } from './watermark.ts';
 
 /** Alarms within the shorter time share a transaction. The longer one bounds how late a step of the clock is noticed. */

@@ -25,6 +25,7 @@ import { ActorMemory, MeteredValues } from './memory.ts';
 import { Setup } from './setup.ts';
 import { SourceCursor } from './source-cursor.ts';
 import type { KeyedTools } from './tools.ts';
+import { Versions } from './versions.ts';
 import { Watermark } from './watermark.ts';
 
 const SETUP_RETRY_MS = 1_000;
@@ -36,6 +37,7 @@ export class KeyedConsumption extends Consumption {
   readonly #services: PartitionServices;
   readonly #growth: Growth;
   readonly #setup: Setup;
+  readonly #versions: Versions;
   /** Partitions that open at the same time share it. */
   #preparing: Promise<void> | undefined;
 
@@ -49,6 +51,7 @@ export class KeyedConsumption extends Consumption {
     this.#growth = new Growth(tools);
     this.#tools = tools;
     this.#setup = new Setup(tools);
+    this.#versions = new Versions(tools);
     this.meter = { create: () => new MeteredValues(), check: () => memory.checkLoad() };
     this.#services = {
       stalls: this.stalls,
@@ -61,6 +64,7 @@ export class KeyedConsumption extends Consumption {
 
   protected override async checkActors(): Promise<void> {
     await this.#setup.check();
+    await this.#versions.check();
   }
 
   override async start(stalls: readonly Stall[]): Promise<void> {
@@ -83,6 +87,8 @@ export class KeyedConsumption extends Consumption {
       this.#preparing = undefined;
     });
     await this.#preparing;
+    await this.#versions.check();
+    await this.#versions.record();
     const ledger = await this.openLedger(partition, restartAt);
     return this.#growth.cursorOn(partition, ledger, (repartition) => this.#run(partition, ledger, repartition));
   }

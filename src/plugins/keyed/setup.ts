@@ -26,9 +26,6 @@ const STATE_BATCH_BYTES = 4 * MIB;
 
 const refusal = (message: string): CallboardError => new CallboardError('INVALID_PLUGIN', message);
 
-export const newerVersion = (stored: number, own: number): CallboardError =>
-  refusal(`the actors have state of version ${stored}, which this code of version ${own} cannot read`);
-
 export class Setup {
   readonly #tools: KeyedTools;
   readonly #marks: DurableState;
@@ -43,7 +40,7 @@ export class Setup {
    * @throws CallboardError INVALID_PLUGIN if the code would lose or misread the stored state.
    */
   async check(): Promise<number> {
-    const { broker, topics, behavior, version, plan } = this.#tools;
+    const { broker, topics, behavior, plan } = this.#tools;
     // The state topic is created last, so it is looked up first.
     const state = await broker.findTopic(topics.state);
     const repartition = await broker.findTopic(topics.repartition);
@@ -62,8 +59,6 @@ export class Setup {
       throw refusal(
         `partitions is ${wanted}, but the actors have ${partitions}, which can only be raised to a multiple, such as ${partitions * Math.ceil(wanted / partitions)}`,
       );
-    const [topic, newest = 0] = (await this.#marks.get<[number, number]>('version')) ?? [];
-    if (topic === state?.id && newest > version) throw newerVersion(newest, version);
     return partitions;
   }
 
@@ -98,13 +93,11 @@ export class Setup {
 
   /** Call before a partition is opened. @throws if the actors must not run. */
   async prepare(): Promise<void> {
-    const { version, plan } = this.#tools;
+    const { plan } = this.#tools;
     const state = await this.createTopics();
     if (state === null)
       throw refusal(`the topics ${plan.group}.* are read-only; promote them with the actors' other topics`);
     await this.#checkPromotion(state);
-    if (version > 1 && String(await this.#marks.get('version')) !== String([state.id, version]))
-      await this.#marks.set('version', [state.id, version]);
   }
 
   /** A mirror copies each partition and the offsets separately, so only a planned promotion keeps transactions whole. */
