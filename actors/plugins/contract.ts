@@ -83,6 +83,8 @@ export interface PartitionSelection {
   readonly patterns: readonly string[];
   /** Selects all partitions if this node leads the given log, instead of those that it leads. */
   readonly ledWith?: PartitionId;
+  /** Selects the partitions that these nodes lead, instead of this node's. */
+  readonly ledBy?: readonly NodeId[];
 }
 
 /** `isFailure`: the interceptor gave no verdict, because it threw or took too long. */

@@ -55,11 +55,13 @@ export class TopicEvents {
     return [{ kind: 'partitionsChanged' }, { kind: 'events', events: this.#events.splice(0) }];
   }
 
-  ledPartitions({ patterns, ledWith }: PartitionSelection): LedPartition[] {
+  ledPartitions({ patterns, ledWith, ledBy }: PartitionSelection): LedPartition[] {
+    const isSelected = (id: PartitionId): boolean =>
+      ledBy?.includes(this.#metadata.leaderOf(id) as NodeId) ?? this.#metadata.leads(ledWith ?? id);
     return [...this.#topics.values()]
       .filter(({ name }) => matchesTopic(patterns, name))
       .flatMap((topic) => topic.partitions.map((id, index) => ({ id, index: index as PartitionIndex, topic })))
-      .filter(({ id }) => this.#metadata.leads(ledWith ?? id));
+      .filter(({ id }) => isSelected(id));
   }
 
   #subscribe(): void {

@@ -3,9 +3,18 @@ import { failed, ok, type Result } from './faults.ts';
 import { isRecord, tryParseJson } from './json.ts';
 import { KIB } from './limits.ts';
 import type { MqttEvent } from './mqtt/events.ts';
+import { withoutStalledState, withStalledState } from './stalls.ts';
 import { isInternal } from './topic.ts';
 
-export const PLUGIN_STATES = ['starting', 'running', 'stalled', 'restarting', 'disabled', 'stopped'] as const;
+export const PLUGIN_STATES = [
+  'starting',
+  'running',
+  'waiting',
+  'stalled',
+  'restarting',
+  'disabled',
+  'stopped',
+] as const;
 export const PLUGIN_ACTIONS = ['list', 'reload', 'disable', 'enable', 'add', 'remove'] as const;
 export type PluginAction = (typeof PLUGIN_ACTIONS)[number];
 
@@ -67,7 +76,10 @@ export interface PluginStatus {
   readonly name: string;
   readonly node: number;
   readonly file: string;
-  /** `stalled`: its process runs, but some of its work has failed or has not advanced for `plugin.stallMs`. */
+  /**
+   * `stalled`: its process runs, but some of its work has failed or has not advanced for `plugin.stallMs`.
+   * `waiting`: its process runs, but other nodes run its keyed actors, because they still have an older `version`.
+   */
   readonly state: (typeof PLUGIN_STATES)[number];
   readonly restarts: number;
   /** Why the plugin last failed; empty if it never did. */
@@ -89,7 +101,21 @@ export interface PluginStatus {
   readonly stalledSince?: number;
   /** A hash of the loaded file and the files that it imports, apart from installed packages. Absent until they have loaded. */
   readonly digest?: string;
+  /** The `version` of its keyed actors in the loaded code. Absent if it has none. */
+  readonly version?: number;
+  /** For which nodes that version waits. Absent unless it does. */
+  readonly waiting?: string;
 }
+
+/** Reverses {@link withProcessState}. */
+export function withPluginState(sent: PluginStatus): PluginStatus {
+  const status = withStalledState(sent);
+  return status.state === 'running' && status.waiting !== undefined ? { ...status, state: 'waiting' } : status;
+}
+
+/** Like `stalled`, the state `waiting` is sent as `running`, because clients up to 0.5.0 would refuse it. */
+export const withProcessState = (status: PluginStatus): PluginStatus =>
+  status.state === 'waiting' ? { ...status, state: 'running' } : withoutStalledState(status);
 
 export type BrokerEvent =
   | MqttEvent

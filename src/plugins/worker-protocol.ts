@@ -45,6 +45,8 @@ export interface Manifest extends Pick<WorkerOptions, 'deadlineMs' | 'onFailure'
   readonly routesTo: readonly string[];
   readonly guardMoves?: boolean;
   readonly consumes: readonly string[];
+  /** The `version` of its keyed actors. Absent from a manifest that an earlier release has stored. */
+  readonly actorVersion?: number;
   readonly events: boolean;
   readonly receives?: boolean;
   readonly authenticates: boolean;
@@ -123,6 +125,8 @@ export interface WorkerReport {
   readonly consumed?: Consumed;
   /** Its singleton runs in this process. */
   readonly runsSingleton?: boolean;
+  /** Why its keyed actors run on other nodes for now. */
+  readonly waiting?: string | undefined;
   /** The failures first, and then the longest waits. */
   readonly waits: readonly Wait[];
 }

@@ -91,9 +91,13 @@ function pluginsText(plugins: readonly PluginStatus[]): string {
       .map((text) => `${name} on node ${node} is stalled at ${printable(text)}`)
       .concat(stalledSince === undefined ? [] : `${name} on node ${node} has been stalled${sinceText(stalledSince)}`),
   );
+  const waits = plugins.flatMap(({ name, node, waiting }) =>
+    waiting === undefined ? [] : `${name} on node ${node} is waiting: ${waiting}`,
+  );
+  const hasActors = plugins.some(({ version }) => version !== undefined);
   const rows = table(
     plugins.map(
-      ({ name, node, state, restarts, memoryBytes, intercepts, consumes, partitions, digest, lastError }) => ({
+      ({ name, node, state, restarts, memoryBytes, intercepts, consumes, partitions, version, digest, lastError }) => ({
         name,
         node,
         state,
@@ -102,6 +106,7 @@ function pluginsText(plugins: readonly PluginStatus[]): string {
         intercepts: intercepts.join() || '-',
         consumes: consumes.join() || '-',
         partitions: (consumes.length > 0 ? partitions : undefined) ?? '-',
+        ...(hasActors && { version: version ?? '-' }),
         digest: digest ?? '-',
         'last error': lastError || '-',
       }),
@@ -110,6 +115,7 @@ function pluginsText(plugins: readonly PluginStatus[]): string {
   const loaded = plugins.filter(({ digest, state }) => digest !== undefined && state !== 'disabled');
   const mismatches = loaded
     .filter((one) => loaded.some(({ name, digest }) => name === one.name && digest !== one.digest))
+    .filter((one) => !plugins.some(({ name, waiting }) => name === one.name && waiting !== undefined))
     .map(({ name }) => `The nodes have different code for ${name}. Give them the same files, and reload it.`);
-  return [rows, ...stalls, ...new Set(mismatches)].join('\n');
+  return [rows, ...stalls, ...waits, ...new Set(mismatches)].join('\n');
 }

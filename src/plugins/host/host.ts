@@ -17,6 +17,7 @@ import type { Sample } from '../../model/metrics.ts';
 import { matchesTopic, pluginOfInput, UNVERIFIED_ORIGIN } from '../../model/plugins.ts';
 import { textHeader } from '../../model/properties.ts';
 import { Refusal } from '../../model/refusal.ts';
+import { isClustered } from '../../settings/cluster.ts';
 import type { Settings } from '../../settings/settings.ts';
 import type { Ask } from '../broker.ts';
 import type { HookTable } from '../hook-table.ts';
@@ -24,6 +25,7 @@ import type { Identity, Login } from '../index.ts';
 import { BATCH_MEMORY_SHARE, contentsOf, rebuildBatch } from '../worker/records.ts';
 import { type InterceptOutcome, machineMs } from '../worker-protocol.ts';
 import { PluginAdministration } from './administration.ts';
+import { CodeReport } from './code-report.ts';
 import { ConsumedTotal } from './consumed-total.ts';
 import { Declarations } from './declarations.ts';
 import type { HostServices } from './instance.ts';
@@ -56,6 +58,7 @@ export class PluginHost {
   readonly #hooks: HookTable;
   readonly #administration: PluginAdministration;
   readonly #declarations: Declarations;
+  readonly #codeReport: CodeReport | undefined;
   #validator: PluginSupervisor | undefined;
   #loadingValidator: Promise<PluginSupervisor> | undefined;
   #stopping = false;
@@ -71,9 +74,11 @@ export class PluginHost {
     this.#roster = new Roster(settings, this.#services, () => {
       this.#publishHooks();
       this.#declarations.check();
+      this.#codeReport?.check();
     });
     this.#administration = new PluginAdministration(this.#roster, this.#services);
     this.#declarations = new Declarations(this.#roster, logger);
+    this.#codeReport = isClustered(settings) ? new CodeReport(this.#roster, logger) : undefined;
     this.#createConnectors = createConnectors;
     if (settings['plugin.watch']) void watchPlugins(this.#roster, this.#administration, logger);
   }
@@ -104,6 +109,7 @@ export class PluginHost {
   start(): void {
     this.#roster.follow();
     this.#declarations.start();
+    this.#codeReport?.start();
   }
 
   async stop(): Promise<void> {
@@ -158,6 +164,7 @@ export class PluginHost {
   /** Called every second. */
   report(): PluginReport {
     this.#declarations.check();
+    this.#codeReport?.check();
     const plugins = this.#roster.all.concat(this.#validator ?? []);
     const samples = plugins.flatMap(({ status, isFailing, metrics, bypassed }): Sample[] => [
       ['plugin_up', [status.name], Number(status.state === 'running')],

@@ -4,7 +4,7 @@ import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { Fifo } from '../../client/fifo.ts';
 import { failed, ok } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
-import type { PluginStatus } from '../../model/plugins.ts';
+import { type PluginStatus, withPluginState } from '../../model/plugins.ts';
 import { STALL_MS, stalledSinceOf, withStalledState } from '../../model/stalls.ts';
 import type { ActorStatus } from '../../requests/cluster.ts';
 import {
@@ -27,6 +27,8 @@ const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 30_000;
 /** After running this long, the next restart is quick again. */
 const STABLE_MS = 10_000;
+/** Other nodes take over the keyed actors of a plugin that has not run for this long. */
+const DOWN_MS = 10_000;
 /** The supervision tree counts the crashes of this period. */
 const CRASH_WINDOW_MS = 600_000;
 const QUEUE_BYTES_MAX = 64 * MIB;
@@ -37,7 +39,7 @@ const LANES_QUEUE_BYTES_MAX = 2 * QUEUE_BYTES_MAX;
 const LANES_IN_FLIGHT_BYTES_MAX = 16 * IN_FLIGHT_BYTES_MAX;
 const CALL_OVERHEAD_BYTES = 4 * KIB;
 
-type ProcessState = Exclude<PluginStatus['state'], 'stalled'>;
+type ProcessState = Exclude<PluginStatus['state'], 'stalled' | 'waiting'>;
 
 interface QueuedCall {
   readonly call: WorkerCall;
@@ -117,6 +119,8 @@ export class PluginSupervisor {
   #crashedAt: number[] = [];
   /** The first of the crashes between which the plugin has not run stably, in {@link machineMs}. */
   #crashingSince = 0;
+  /** When it last left the state `running`. */
+  #ranAt = Number.NEGATIVE_INFINITY;
   #stalls: readonly Stall[] = [];
   /** The waits of the process that has crashed. */
   #waits: readonly Wait[] = [];
@@ -194,11 +198,21 @@ export class PluginSupervisor {
     return { text: `its process has failed: ${this.#lastError}`, isFailure: true, since: dateOf(this.#crashingSince) };
   }
 
-  /** It is sent to other nodes, so a stalled plugin has the state `running`, and `stalledSince`. */
+  /** False while the manifest is one that another node has stored. */
+  get hasLoaded(): boolean {
+    return this.#digest !== undefined;
+  }
+
+  /** A short outage does not count, because the search for the message that ends the process must stay on one node. */
+  get isDown(): boolean {
+    return this.state === 'restarting' && performance.now() - this.#ranAt >= DOWN_MS;
+  }
+
+  /** It is sent to other nodes, so a stalled or waiting plugin has the state `running`, and `stalledSince` or `waiting`. */
   get status(): PluginStatus {
-    const { name, intercepts, consumes, onFailure } = this.manifest;
+    const { name, intercepts, consumes, onFailure, actorVersion } = this.manifest;
     const { worker, locate } = this.#source;
-    const { memoryBytes = 0, partitions = 0 } = this.#instance?.report ?? {};
+    const { memoryBytes = 0, partitions = 0, waiting } = this.#instance?.report ?? {};
     const { problems } = this;
     return {
       name,
@@ -214,6 +228,8 @@ export class PluginSupervisor {
       added: locate !== undefined,
       partitions,
       ...(this.#digest && { digest: this.#digest }),
+      ...(this.hasLoaded && actorVersion !== undefined && { version: actorVersion }),
+      ...(waiting !== undefined && { waiting }),
       stalled: problems.map(({ text }) => text),
       ...stalledSinceOf(problems.map(({ since }) => since)),
     };
@@ -230,7 +246,7 @@ export class PluginSupervisor {
     return {
       name: `plugin/${this.manifest.name}`,
       parent: 'plugin-gateway',
-      state: withStalledState(this.status).state,
+      state: withPluginState(this.status).state,
       directive: 'restart',
       mailbox: this.#calls,
       crashes: this.#recentCrashes().length,
@@ -524,6 +540,7 @@ export class PluginSupervisor {
   }
 
   #enter(state: ProcessState): void {
+    if (this.state === 'running') this.#ranAt = performance.now();
     this.state = state;
     this.#changed();
     this.#dispatch();

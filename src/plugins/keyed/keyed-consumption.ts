@@ -17,15 +17,16 @@ import { Consumption } from '../worker/consumption.ts';
 import type { Ledger } from '../worker/ledger.ts';
 import type { Cursor } from '../worker/tailer.ts';
 import type { StoreMeter } from '../worker/transaction-ledger.ts';
-import type { Stall } from '../worker-protocol.ts';
+import type { Stall, Wait } from '../worker-protocol.ts';
 import { ActorCursor, type PartitionServices } from './actor-cursor.ts';
 import { CrashFinder } from './crash-finder.ts';
 import { Growth } from './growth.ts';
 import { ActorMemory, MeteredValues } from './memory.ts';
 import { Setup } from './setup.ts';
 import { SourceCursor } from './source-cursor.ts';
+import { partitionRecordOf } from './split-cursor.ts';
 import type { KeyedTools } from './tools.ts';
-import { Versions } from './versions.ts';
+import { newerVersion, Versions } from './versions.ts';
 import { Watermark } from './watermark.ts';
 
 const SETUP_RETRY_MS = 1_000;
@@ -76,6 +77,22 @@ export class KeyedConsumption extends Consumption {
     return super.reads(topic) && !(isReadOnly(topic.mirror) && topic.name.startsWith(`${this.#tools.plan.group}.`));
   }
 
+  override async choose(led: readonly LedPartition[]): Promise<readonly LedPartition[]> {
+    return (await this.#versions.choose(led)).filter(({ topic }) => this.reads(topic));
+  }
+
+  override mustChooseAgain(): Promise<boolean> {
+    return this.#versions.poll();
+  }
+
+  override get waiting(): string | undefined {
+    return this.#versions.waiting;
+  }
+
+  override get waits(): Wait[] {
+    return this.#versions.waits;
+  }
+
   override assigned(partitions: ReadonlySet<PartitionId>): void {
     super.assigned(partitions);
     this.#services.watermark.topicsChanged();
@@ -87,9 +104,11 @@ export class KeyedConsumption extends Consumption {
       this.#preparing = undefined;
     });
     await this.#preparing;
-    await this.#versions.check();
-    await this.#versions.record();
     const ledger = await this.openLedger(partition, restartAt);
+    const { version } = partitionRecordOf(this.#tools, ledger);
+    // The cluster's mark lacks this version after a restore, or after a crash that followed the commit.
+    await this.#versions.record(version);
+    if (version > this.#tools.version) throw newerVersion(version, this.#tools.version);
     return this.#growth.cursorOn(partition, ledger, (repartition) => this.#run(partition, ledger, repartition));
   }
 

@@ -7,7 +7,7 @@ import type { Offset, PartitionId } from '../../model/ids.ts';
 import { actorTopicsOf } from '../../model/keyed-actors.ts';
 import { pluginOfGroup } from '../../model/plugins.ts';
 import { faultOf } from '../broker.ts';
-import type { Stall } from '../worker-protocol.ts';
+import type { Stall, Wait } from '../worker-protocol.ts';
 import { BatchLimit } from './batch-limit.ts';
 import { ConsumerCursor, type ConsumerTools, KEYED_ACTORS_HINT, type PluginTools, Stalls } from './consumer.ts';
 import { firstStartOf, noteStart, startIn } from './first-start.ts';
@@ -80,10 +80,25 @@ export class Consumption implements TailedSource {
     if (plan.from === 'end') await Promise.allSettled([noteStart(broker, plan)]);
   }
 
-  async alsoReads(partitions: readonly LedPartition[]): Promise<ReadPartition[]> {
+  async choose(led: readonly LedPartition[]): Promise<readonly ReadPartition[]> {
     const { broker, plan } = this.tools;
-    if (!hasStorePerPartition(plan) || (await broker.findTopic(plan.retryTopic)) === null) return [];
-    return redrivenFor(plan, partitions, await broker.topics());
+    if (!hasStorePerPartition(plan) || (await broker.findTopic(plan.retryTopic)) === null) return led;
+    return [...led, ...redrivenFor(plan, led, await broker.topics())];
+  }
+
+  /** Whether {@link choose} would decide otherwise now, although no topic or leader has changed. Called regularly. */
+  async mustChooseAgain(): Promise<boolean> {
+    return false;
+  }
+
+  /** Why this node leaves its partitions to other nodes for now, if it does. */
+  get waiting(): string | undefined {
+    return undefined;
+  }
+
+  /** The failures that concern all partitions. */
+  get waits(): Wait[] {
+    return [];
   }
 
   /** While the same plugin reads the source of a mirrored topic, the mirror brings its offsets, store and output. */

@@ -200,6 +200,7 @@ export const manifestOf = (definition: AnyPlugin, defaults: WorkerOptions): Mani
   consumes: listOf((definition.consume ?? definition.sink ?? definition.actors?.from)?.topics).concat(
     definition.actors ? actorTopicsOf(definition.name).inbox : [],
   ),
+  ...(definition.actors && { actorVersion: definition.actors.version ?? 1 }),
   events: definition.onEvent !== undefined,
   receives: definition.receive !== undefined,
   authenticates: definition.authenticate !== undefined,

@@ -150,16 +150,19 @@ export class RunningPlugin {
       partitions: this.consumption ? (this.#tailers[0] as Tailer).partitions : 0,
       ...(this.consumption && { consumed: { ...(this.#tailers[0] as Tailer).consumed } }),
       runsSingleton: this.singleton?.isRunning === true,
-      waits: [...this.#tailers, this.singleton, this.#unread]
+      waiting: this.consumption?.waiting,
+      waits: [...this.#tailers, this.singleton, this.#unread, this.consumption]
         .flatMap((part) => part?.waits ?? [])
         .sort((one, other) => Number(other.isFailure) - Number(one.isFailure) || one.since - other.since)
         .slice(0, WAITS_MAX),
     };
   }
 
-  /** Looks for messages that no node reads. Call it regularly. */
+  /** Looks for messages that no node reads, and for changes of the other nodes' code. Call it regularly. */
   checkOtherNodes(): void {
-    if (this.#startingConsumers !== undefined) void this.#unread?.check();
+    if (this.#startingConsumers === undefined) return;
+    void this.#unread?.check();
+    void this.consumption?.mustChooseAgain().then((must) => must && this.refreshPartitions());
   }
 
   /** The stalls and waits are those that the plugin's previous process left. */

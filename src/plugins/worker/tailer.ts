@@ -50,8 +50,8 @@ export interface TailedSource {
   readonly selection: PartitionSelection;
   /** Narrows the selection. */
   reads?(topic: LedPartition['topic']): boolean;
-  /** The partitions to read together with the selected ones, whichever node leads them. */
-  alsoReads?(partitions: readonly LedPartition[]): Promise<readonly LedPartition[]>;
+  /** Returns the partitions to read in place of the selected ones. Any node may lead them. */
+  choose?(selected: readonly LedPartition[]): Promise<readonly LedPartition[]>;
   /** The partitions of this topic are opened again when it gains partitions. */
   readonly reopensOnGrowth?: string;
   assigned?(partitions: ReadonlySet<PartitionId>): void;
@@ -140,10 +140,10 @@ export class Tailer {
         const refresh = ++this.#refreshes.started;
         const led = await this.#broker.gateway<LedPartition[]>({ type: 'ledPartitions', ...this.#source.selection });
         const selected = led.filter(({ topic }) => this.#source.reads?.(topic) ?? true);
-        const others = (await this.#source.alsoReads?.(selected)) ?? [];
+        const chosen = (await this.#source.choose?.(selected)) ?? selected;
         if (refresh < this.#refreshes.applied) return;
         this.#refreshes.applied = refresh;
-        return this.#assign([...selected, ...others]);
+        return this.#assign(chosen);
       } catch {
         await setTimeout(RETRY_MS_MIN);
       }

@@ -10,6 +10,7 @@ import { bytes, time } from '../format.ts';
 const TONES = {
   running: 'good',
   stalled: 'bad',
+  waiting: 'warn',
   starting: 'warn',
   restarting: 'bad',
   stopped: 'bad',
@@ -43,11 +44,13 @@ export const PluginsPage = () => (
           Name them in the node's settings, or run <code>callboard plugin add</code>.
         </Empty>
       }
-      detail={({ file, onFailure, lastError, added, partitions = 0, stalled = [], stalledSince }) => (
+      detail={({ file, onFailure, lastError, added, partitions = 0, stalled = [], stalledSince, version, waiting }) => (
         <Facts
           of={[
             ['File', added ? `${file}, added from plugin.folder` : file],
             ['Partitions it reads', String(partitions)],
+            ...(version === undefined ? [] : [['Version of its actors', String(version)] as const]),
+            ...(waiting === undefined ? [] : [['Waiting', waiting] as const]),
             ['Stalled', stalled.join('; ') || 'None'],
             ...(stalledSince === undefined ? [] : [['Stalled since', time(stalledSince)] as const]),
             ['While it is down', onFailure === 'open' ? 'Messages pass' : 'Messages are refused'],

@@ -1,7 +1,13 @@
 /** The calls that list and manage plugins, and that check a request to keyed actors. */
 import { KIB } from '../../../model/limits.ts';
-import { OPTIONS_CHARS_MAX, PLUGIN_ACTIONS, PLUGIN_STATES, type PluginStatus } from '../../../model/plugins.ts';
-import { withoutStalledState, withStalledState } from '../../../model/stalls.ts';
+import {
+  OPTIONS_CHARS_MAX,
+  PLUGIN_ACTIONS,
+  PLUGIN_STATES,
+  type PluginStatus,
+  withPluginState,
+  withProcessState,
+} from '../../../model/plugins.ts';
 import { ACTOR_ACTIONS, type PluginsReply, type PluginsRequest } from '../../../requests/plugins.ts';
 import { type Call, converted, define, plain } from '../call.ts';
 import { anyString, flag, list, natural, oneOf, optional, struct, text } from '../shape.ts';
@@ -24,6 +30,8 @@ const status = struct<PluginStatus>({
   partitions: optional(natural()),
   stalled: optional(list(anyString, ITEMS_MAX)),
   stalledSince: optional(natural()),
+  version: optional(natural()),
+  waiting: optional(anyString),
 });
 
 export const plugins: Call<'plugins'> = {
@@ -40,8 +48,8 @@ export const plugins: Call<'plugins'> = {
   ),
   reply: converted(
     plain<'plugins', PluginsReply>('plugins', struct({ plugins: list(status, ITEMS_MAX) })),
-    (reply) => ({ ...reply, plugins: reply.plugins.map(withoutStalledState) }),
-    (reply) => ({ ...reply, plugins: reply.plugins.map(withStalledState) }),
+    (reply) => ({ ...reply, plugins: reply.plugins.map(withProcessState) }),
+    (reply) => ({ ...reply, plugins: reply.plugins.map(withPluginState) }),
   ),
 };
 

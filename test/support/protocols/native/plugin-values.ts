@@ -8,6 +8,9 @@ export const withMatchingTime = <T extends { state: string }>(status: T): T =>
     ? { ...status, stalledSince: 1_700_000_000_000 }
     : status;
 
+const withMatchingWait = <T extends { state: string }>(status: T): T =>
+  status.state === 'waiting' ? { ...status, waiting: 'for node 1' } : status;
+
 const PLAIN = { noNullPrototype: true } as const;
 const call = fc.constant('plugins' as const);
 const name = fc.stringMatching(/^[a-z]{0,20}$/);
@@ -24,6 +27,7 @@ const status = fc.record(
     onFailure: fc.constantFrom('open', 'closed'),
     memoryBytes: fc.nat(),
     digest: name,
+    version: fc.nat(),
     added: fc.boolean(),
     partitions: fc.nat(),
     stalled: fc.array(name),
@@ -35,4 +39,7 @@ export const pluginsRequest = fc.record(
   { call, action: fc.constantFrom(...PLUGIN_ACTIONS), name, file: fc.constant('a.ts'), options: fc.constant('{}') },
   { ...PLAIN, requiredKeys: ['call', 'action', 'name'] },
 );
-export const pluginsReply = fc.record({ call, plugins: fc.array(status.map(withMatchingTime)) }, PLAIN);
+export const pluginsReply = fc.record(
+  { call, plugins: fc.array(status.map(withMatchingTime).map(withMatchingWait)) },
+  PLAIN,
+);

@@ -1,0 +1,93 @@
+/** Keyed actors keep answering, and count each message once, through a rolling deployment of a new version and its rollback. */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { connect } from '../../../../src/client/index.ts';
+import { temporaryFolder } from '../../../support/backup/support.ts';
+import { NOTICES_FAILURES, startCluster } from '../../../support/start.ts';
+import { until } from '../../../support/until.ts';
+
+const SLOW = { timeoutMs: 120_000, retryErrors: true };
+const KEYS = Array.from({ length: 24 }, (_, index) => `key-${index}`);
+const OLD = `initial: () => 0, receive(_, self) { self.reply([1, ++self.state]) }`;
+const NEW = `version: 2, migrate: (count) => ({ count }), initial: () => ({ count: 0 }),
+  receive(_, self) { self.reply([2, ++self.state.count]) }`;
+
+for (const source of ['plugin.folder', 'plugins'] as const)
+  test.serial(`a rolling deployment and its rollback, with a plugin from ${source}`, async (t) => {
+    t.timeout(900_000);
+    const root = temporaryFolder(t);
+    const fileOf = (node: number): string => join(root, String(node), 'counter.ts');
+    const write = (node: number, actors: string, start = ''): void => {
+      mkdirSync(join(root, String(node)), { recursive: true });
+      writeFileSync(fileOf(node), `export default { name: 'counter', start() { ${start} }, actors: { ${actors} } };`);
+    };
+    for (const node of [1, 2, 3]) write(node, OLD);
+    const cluster = await startCluster({
+      settings: (node) => ({
+        ...NOTICES_FAILURES,
+        'plugin.deadlineMs': 60_000,
+        [source]: source === 'plugins' ? fileOf(node) : join(root, String(node)),
+      }),
+    });
+    t.teardown(async () => {
+      if (!t.passed) for (const { log } of cluster.nodes) t.log(log.slice(-3_000));
+      await cluster.stop();
+    });
+    await using client = await connect({ servers: cluster.servers, requestTimeoutMs: 120_000 });
+    const admin = client.admin();
+    if (source === 'plugin.folder') await admin.addPlugin('counter.ts');
+
+    let count = 0;
+    /** Waits for the nodes' states and versions, and then asks every actor. */
+    const expect = async (version: number, ...states: string[]): Promise<void> => {
+      const startedAt = performance.now();
+      const list = async () =>
+        (await admin.listPlugins())
+          .toSorted((one, other) => one.node - other.node)
+          .map((one) => `${one.state} ${one.version}`);
+      await until(states.join(), list, { ...SLOW, accept: (found) => String(found) === String(states) });
+      const replies = await Promise.all(
+        KEYS.map((key) => client.actors('counter').ask(key, '', { timeoutMs: 120_000 })),
+      );
+      count++;
+      for (const reply of replies) t.deepEqual(reply.json(), [version, count], states.join());
+      t.log(`${states.join(', ')}: ${Math.round(performance.now() - startedAt)} ms`);
+    };
+    const restart = async (node: number, actors: string, start = ''): Promise<void> => {
+      await cluster.node(node).stop();
+      write(node, actors, start);
+      await cluster.restart(node);
+      await until(async () => (await admin.describeCluster()).groups.every(({ health }) => health === 'healthy'), SLOW);
+    };
+
+    await expect(1, 'running 1', 'running 1', 'running 1');
+    await restart(3, NEW, `throw new Error('a bug')`);
+    await expect(1, 'running 1', 'running 1', 'restarting 2');
+    await restart(3, NEW);
+    await expect(1, 'running 1', 'running 1', 'waiting 2');
+    await cluster.kill(3);
+    await expect(1, 'running 1', 'running 1');
+    await cluster.restart(3);
+    await restart(2, NEW);
+    await expect(1, 'running 1', 'waiting 2', 'waiting 2');
+
+    await restart(3, OLD);
+    await expect(1, 'running 1', 'waiting 2', 'running 1');
+    write(2, OLD);
+    await admin.changePlugin('counter', 'reload');
+    await expect(1, 'running 1', 'running 1', 'running 1');
+
+    await restart(3, NEW);
+    await restart(2, NEW);
+    await cluster.node(1).stop();
+    await expect(2, 'running 2', 'running 2');
+    await restart(1, OLD);
+    await expect(2, 'restarting 1', 'running 2', 'running 2');
+    const refusal = /state of version 2, which this code of version 1 cannot read/;
+    t.regex(String((await admin.listPlugins()).find(({ node }) => node === 1)?.lastError), refusal);
+    for (const node of [2, 3]) write(node, OLD);
+    await t.throwsAsync(admin.changePlugin('counter', 'reload'), { message: refusal });
+    await restart(1, NEW);
+    await expect(2, 'running 2', 'running 2', 'running 2');
+  });
