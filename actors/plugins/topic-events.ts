@@ -56,8 +56,12 @@ export class TopicEvents {
   }
 
   ledPartitions({ patterns, ledWith, ledBy }: PartitionSelection): LedPartition[] {
+    const metadata = this.#metadata;
+    // Until a node has registered, its metadata may be that of its previous run.
     const isSelected = (id: PartitionId): boolean =>
-      ledBy?.includes(this.#metadata.leaderOf(id) as NodeId) ?? this.#metadata.leads(ledWith ?? id);
+      ledBy === undefined
+        ? metadata.leads(ledWith ?? id)
+        : metadata.registered && ledBy.includes(metadata.leaderOf(id) as NodeId);
     return [...this.#topics.values()]
       .filter(({ name }) => matchesTopic(patterns, name))
       .flatMap((topic) => topic.partitions.map((id, index) => ({ id, index: index as PartitionIndex, topic })))

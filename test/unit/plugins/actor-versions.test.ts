@@ -123,7 +123,7 @@ test('each partition has one owner, with the oldest code that can read the state
           t.is(versions.waits.length > 0, version < newest, where);
         }
 
-      const partition = cluster.partitions[below(stored.length)] as LedPartition;
+      const partition = cluster.partitions[random.below(stored.length)] as LedPartition;
       const [owner] = cluster.ownersOf(partition);
       if (owner === undefined || random.below(2) === 0) continue;
       if (owner.version > newest) commits++;

@@ -2,7 +2,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { connect } from '../../../../src/client/index.ts';
+import { connect, type PluginStatus } from '../../../../src/client/index.ts';
 import { temporaryFolder } from '../../../support/backup/support.ts';
 import { NOTICES_FAILURES, startCluster } from '../../../support/start.ts';
 import { until } from '../../../support/until.ts';
@@ -12,6 +12,13 @@ const KEYS = Array.from({ length: 24 }, (_, index) => `key-${index}`);
 const OLD = `initial: () => 0, receive(_, self) { self.reply([1, ++self.state]) }`;
 const NEW = `version: 2, migrate: (count) => ({ count }), initial: () => ({ count: 0 }),
   receive(_, self) { self.reply([2, ++self.state.count]) }`;
+const REFUSAL = /state of version 2, which this code of version 1 cannot read/;
+
+/** Old code is `stalled` if it has started before its node knew of the new state, and otherwise `restarting`. */
+function summaryOf({ state, version, lastError, stalled }: PluginStatus): string {
+  const isRefused = state !== 'running' && REFUSAL.test(`${lastError} ${stalled}`);
+  return `${isRefused ? 'refused' : state} ${version}`;
+}
 
 for (const source of ['plugin.folder', 'plugins'] as const)
   test.serial(`a rolling deployment and its rollback, with a plugin from ${source}`, async (t) => {
@@ -43,9 +50,7 @@ for (const source of ['plugin.folder', 'plugins'] as const)
     const expect = async (version: number, ...states: string[]): Promise<void> => {
       const startedAt = performance.now();
       const list = async () =>
-        (await admin.listPlugins())
-          .toSorted((one, other) => one.node - other.node)
-          .map((one) => `${one.state} ${one.version}`);
+        (await admin.listPlugins()).toSorted((one, other) => one.node - other.node).map(summaryOf);
       await until(states.join(), list, { ...SLOW, accept: (found) => String(found) === String(states) });
       const replies = await Promise.all(
         KEYS.map((key) => client.actors('counter').ask(key, '', { timeoutMs: 120_000 })),
@@ -83,11 +88,9 @@ for (const source of ['plugin.folder', 'plugins'] as const)
     await cluster.node(1).stop();
     await expect(2, 'running 2', 'running 2');
     await restart(1, OLD);
-    await expect(2, 'restarting 1', 'running 2', 'running 2');
-    const refusal = /state of version 2, which this code of version 1 cannot read/;
-    t.regex(String((await admin.listPlugins()).find(({ node }) => node === 1)?.lastError), refusal);
+    await expect(2, 'refused 1', 'running 2', 'running 2');
     for (const node of [2, 3]) write(node, OLD);
-    await t.throwsAsync(admin.changePlugin('counter', 'reload'), { message: refusal });
+    await t.throwsAsync(admin.changePlugin('counter', 'reload'), { message: REFUSAL });
     await restart(1, NEW);
     await expect(2, 'running 2', 'running 2', 'running 2');
   });
