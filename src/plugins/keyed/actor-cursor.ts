@@ -37,7 +37,7 @@ import { PartitionClock } from './partition-clock.ts';
 import { RecordFormat } from './record-format.ts';
 import { type Harvest, ROUND_MS, Scheduler } from './scheduler.ts';
 import type { KeyedTools } from './tools.ts';
-import { newerVersion } from './versions.ts';
+import { newerVersion, type Versions } from './versions.ts';
 import type { Watermark } from './watermark.ts';
 
 /** Alarms within the shorter time share a transaction. The longer one bounds how late a step of the clock is noticed. */
@@ -52,6 +52,7 @@ export interface PartitionServices {
   readonly finder: CrashFinder;
   readonly memory: ActorMemory;
   readonly watermark: Watermark;
+  readonly versions: Versions;
   committed(): void;
 }
 
@@ -296,6 +297,7 @@ export class ActorCursor implements Cursor {
     if (changes.size > 0 || record.held || this.#record.held || record.steppedMs !== this.#record.steppedMs) {
       changes.set(PARTITION_KEY, JSON.stringify({ ...record, at: this.#tools.clock.now() } satisfies PartitionRecord));
     }
+    const isNewVersion = record.version > this.#record.version;
     this.progress?.awaits('the commit');
     await this.#ledger.commit((record.held?.from ?? this.offset) as Offset, changes, outputs);
     [this.#record, this.#committedOffset, this.#putOffAt] = [record, this.offset, undefined];
@@ -305,6 +307,7 @@ export class ActorCursor implements Cursor {
     if (harvests.some(({ work }) => work !== undefined)) this.progress?.advanced();
     this.#tools.api.count('dead_letters', deadLetters);
     this.#services.committed();
+    if (isNewVersion) await this.#services.versions.record(record.version);
   }
 
   /** Undoes the work of the actors whose outputs are refused. */
@@ -361,7 +364,6 @@ export class ActorCursor implements Cursor {
     }
     this.#services.memory.checkGrowth(grownBytes);
     if (isNewFormat) await this.#scope.format.use();
-    // A version is stored for the first time here if `version > this.#record.version`.
     let from = Number.POSITIVE_INFINITY;
     for (const offset of this.#heldFrom.values()) from = Math.min(from, offset);
     const held = this.#heldFrom.size > 0 ? { from, readTo: this.offset } : undefined;

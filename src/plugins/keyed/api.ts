@@ -66,7 +66,7 @@ export interface KeyedBehavior<State, Options = Readonly<Record<string, unknown>
   readonly keepRepliesFor?: Duration;
   /** Default: `plugin.NAME.dlq`. */
   readonly deadLetterTopic?: string;
-  /** The version of the state's shape. Raising it needs `migrate`, and it can never be lowered. Default: 1. */
+  /** The version of the state's shape. Raising it needs `migrate`. Once such a state is stored, lower ones are refused. Default: 1. */
   readonly version?: number;
   /** The name of a mirror whose forced promotion the actors go on from, although its last moments may be lost or repeated. */
   readonly acceptForcedPromotion?: string;

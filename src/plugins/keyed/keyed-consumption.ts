@@ -59,6 +59,7 @@ export class KeyedConsumption extends Consumption {
       finder: new CrashFinder(this.stalls, tools.keeper),
       memory,
       watermark: new Watermark(tools, (topic) => topic.name !== tools.topics.repartition && this.reads(topic)),
+      versions: this.#versions,
       committed: () => this.#measure(),
     };
   }

@@ -183,6 +183,16 @@ test('state is migrated once when its key is next used, and older code refuses i
   await t.throwsAsync(plugin.reload(appender()), { message: /version 3, which this code of version 1/ });
 });
 
+test('older code runs again after a migration that has failed for every actor', async (t) => {
+  const plugin = await testPlugin(appender());
+  await plugin.consume(to('x', '1'));
+  await plugin.reload(appender({ version: 2, retry: { deliveriesMax: 1 }, migrate: () => JSON.parse('') }));
+  await plugin.consume(to('x', '2'));
+  await plugin.reload(appender());
+  await plugin.consume(to('x', '3'));
+  t.is(plugin.actor('x').state, '13');
+});
+
 test('actors do not share the object that initial returns, and configure sets members from the options', async (t) => {
   const shared = { count: 0 };
   const counters = defineActors<typeof shared, { topic: string }>({

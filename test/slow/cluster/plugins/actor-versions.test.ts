@@ -1,8 +1,10 @@
 /** Keyed actors keep answering, and count each message once, through a rolling deployment of a new version and its rollback. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
-import { connect, type PluginStatus } from '../../../../src/client/index.ts';
+import { connect } from '../../../../src/client/index.ts';
+import type { PluginStatus } from '../../../../src/model/plugins.ts';
 import { temporaryFolder } from '../../../support/backup/support.ts';
 import { NOTICES_FAILURES, startCluster } from '../../../support/start.ts';
 import { until } from '../../../support/until.ts';
@@ -48,7 +50,6 @@ for (const source of ['plugin.folder', 'plugins'] as const)
     let count = 0;
     /** Waits for the nodes' states and versions, and then asks every actor. */
     const expect = async (version: number, ...states: string[]): Promise<void> => {
-      const startedAt = performance.now();
       const list = async () =>
         (await admin.listPlugins()).toSorted((one, other) => one.node - other.node).map(summaryOf);
       await until(states.join(), list, { ...SLOW, accept: (found) => String(found) === String(states) });
@@ -57,16 +58,24 @@ for (const source of ['plugin.folder', 'plugins'] as const)
       );
       count++;
       for (const reply of replies) t.deepEqual(reply.json(), [version, count], states.join());
-      t.log(`${states.join(', ')}: ${Math.round(performance.now() - startedAt)} ms`);
     };
     const restart = async (node: number, actors: string, start = ''): Promise<void> => {
       await cluster.node(node).stop();
       write(node, actors, start);
       await cluster.restart(node);
       await until(async () => (await admin.describeCluster()).groups.every(({ health }) => health === 'healthy'), SLOW);
+      // Leaderships return by themselves, but only after a while.
+      await until(() => admin.transferLeader('plugin.counter.repartition', node, node).then(() => true), SLOW);
+      await until(() => admin.transferLeader('plugin.counter.inbox', 0, node).then(() => true), SLOW);
     };
 
     await expect(1, 'running 1', 'running 1', 'running 1');
+    let [isLoaded, rounds] = [true, 0];
+    const producer = client.producer({ deliveryTimeoutMs: 300_000 });
+    const round = KEYS.map((key) => ({ topic: 'plugin.counter.inbox', key: `busy-${key}`, value: '' }));
+    const load = (async () => {
+      for (; isLoaded; rounds++) await Promise.all([producer.sendBatch(round), setTimeout(200)]);
+    })();
     await restart(3, NEW, `throw new Error('a bug')`);
     await expect(1, 'running 1', 'running 1', 'restarting 2');
     await restart(3, NEW);
@@ -93,4 +102,8 @@ for (const source of ['plugin.folder', 'plugins'] as const)
     await t.throwsAsync(admin.changePlugin('counter', 'reload'), { message: REFUSAL });
     await restart(1, NEW);
     await expect(2, 'running 2', 'running 2', 'running 2');
+    isLoaded = false;
+    await load;
+    for (const { key } of round)
+      t.deepEqual((await client.actors('counter').ask(key, '', { timeoutMs: 120_000 })).json(), [2, rounds + 1]);
   });
