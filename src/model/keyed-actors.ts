@@ -60,7 +60,7 @@ export const HOT_FOR_MS = 20_000;
 
 /**
  * An actor's record is the JSON array `[alarm, version, state, retry, extra]`, without the last two if they are absent.
- * Releases before 0.6.0 cannot read `extra`.
+ * `extra` needs data format 10.
  */
 export interface ActorRecord {
   /** The alarm that has no name and does not repeat, or 0. A delay is positive, in steady time. A date is negative, in Unix ms. */
