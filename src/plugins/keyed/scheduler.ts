@@ -8,7 +8,7 @@
  * origin may have `concurrency` activations that wait for their first turn, and must then wait itself. That bounds memory,
  * and no origin can starve another.
  *
- * Handlers start only during a round, which ends after a time or a size. The cursor then commits, and begins the next.
+ * Handlers start during a round, which ends after a time or a size. The cursor then commits, and begins the next.
  */
 import { setImmediate } from 'node:timers/promises';
 import { Fifo } from '../../client/fifo.ts';
@@ -21,6 +21,8 @@ import type { HeldReader } from './held-reader.ts';
 
 const CONCURRENCY_DEFAULT = 32;
 export const ROUND_MS = 100;
+/** Bounds for how long a partition whose commit hangs, as after it was deposed, goes on calling other systems. */
+const LATE_MS = 1_000;
 const ROUND_BYTES = 4 * MIB;
 const ACTIVATION_BYTES = 512;
 /** A key that has had this share of a round's turns counts as flooded. */
@@ -310,7 +312,13 @@ export class Scheduler {
         this.#nextEnd?.resolve();
         this.#nextEnd = undefined;
         this.#pump();
+        if (this.#ready.size > 0 && this.#hasSlot) void setImmediate().then(() => this.#continueLate());
       });
+  }
+
+  /** A handler that has awaited something often ends after its round. Its slot need not stay empty during the commit. */
+  #continueLate(): void {
+    if (this.#roundBytes < ROUND_BYTES && performance.now() < this.#roundEndsAt + LATE_MS) this.#pump(1);
   }
 
   #stepped(resident: Resident): void {
