@@ -162,6 +162,11 @@ export class Session {
     throw CallboardError.from(denied);
   }
 
+  hasPlace(kind: keyof typeof PLACES): boolean {
+    const allowance = this.#pool.host.security.allowance(this.principal);
+    return this.#pool.places[kind].check(allowance, 1, PLACES[kind]) === null;
+  }
+
   /**
    * Counts the request against the caller's share of the admin port until the session ends, in place of any earlier kind.
    * @throws CallboardError if the caller has its share of such requests in progress.

@@ -16,12 +16,14 @@ const write = (members = '') =>
     join(folder, 'sums.ts'),
     `import { defineActors, UnrecoverableError } from 'callboard/plugin';
     export default defineActors({
-      name: 'sums', partitions: 2, initial: () => ({ sum: 0 }), retry: { deliveriesMax: 2, backoff: '1ms..2ms' },
+      name: 'sums', partitions: 2, deadlineMs: 60_000, initial: () => ({ sum: 0 }), retry: { deliveriesMax: 2, backoff: '1ms..2ms' },
       async receive(message, self) {
         const text = message.text() ?? '';
         if (text === 'invalid') throw new UnrecoverableError('not a number');
         if (text === 'throw') throw new Error('broken');
         if (text === 'slow') await new Promise((resolve) => setTimeout(resolve, 300));
+        if (text === 'hang') return new Promise((resolve) => (globalThis.release = resolve));
+        if (text === 'release') return globalThis.release();
         if (text === 'alarms') return self.setAlarm('1h', { name: 'later' });
         if (message.header('content-type') === 'x/echo') return self.reply(message.value);
         self.state.sum += text === 'slow' ? 1 : Number(text);
@@ -107,6 +109,21 @@ test('each outcome of an ask over HTTP has its own status', async (t) => {
   for (const verb of ['ask', 'send'])
     t.is(await outcomeOf(http(`POST /plugins/nope/actor/${verb}?key=web`, '1')), '404 UNKNOWN_TOPIC');
   t.is((await http('POST actor/ask?key=web', 'x'.repeat(2 ** 20 + 1))).status, 413);
+});
+
+test('the asks for a stuck key give up their places to those for other keys', async (t) => {
+  await sums.send('stuck', 'hang');
+  const waiting = Array.from({ length: 56 }, () => outcomeOf(http('POST actor/ask?key=stuck', '1')));
+  await until(async () => (await sums.state('stuck'))?.waiting === 57);
+  t.is(await outcomeOf(http('POST actor/ask?key=stuck', '1')), '503 OVERLOADED');
+  t.is(await outcomeOf(http('POST actor/ask?key=other', 'release')), '200');
+  const outcomes = await Promise.all(waiting);
+  t.deepEqual(
+    outcomes.filter((outcome) => !outcome.startsWith('200')),
+    ['504 TIMED_OUT'],
+  );
+  for (const key of ['stuck', 'other']) await sums.delete(key);
+  t.regex((await cli('delete', 'sums', 'other', '--yes')).text, /^Nothing was changed/);
 });
 
 test('a reply over HTTP keeps its bytes, and is never a page', async (t) => {
@@ -233,6 +250,6 @@ test('a migration stores every old state in the new shape, and names the actors 
     (await sums.list()).items.flatMap(({ key, version }) => (version === 1 ? key : [])),
     ['bad'],
   );
-  await sums.set('bad', { state: { sum: 0 } });
+  await sums.set('bad', { state: { sum: 0 }, version: 1 });
   t.regex(await outcomeOf(http('POST actors/migrate')), /^200 {"migrated":1,"failures":\[\],"complete":true/);
 });

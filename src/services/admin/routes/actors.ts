@@ -13,6 +13,7 @@ import { type Api, type Bytes, exactly } from '../api.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { PAGE } from '../lists.ts';
+import { WaitingAsks } from '../waiting-asks.ts';
 
 const READING_MS_MAX = 20_000;
 /** The server ends a request that is silent for a minute. */
@@ -167,6 +168,7 @@ function changingRoutes(api: Api): void {
 }
 
 function messageRoutes(api: Api): void {
+  const asks = new WaitingAsks();
   api.post(
     '/plugins/:name/actor/send',
     { ...MESSAGE, summary: 'Send a message to a keyed actor', query: KEY, status: 202 },
@@ -203,10 +205,13 @@ function messageRoutes(api: Api): void {
       session.require('write', { type: 'topic', name: topics.inbox });
       const replyTo = query.replyTo ?? topics.reply;
       session.require('read', { type: 'topic', name: replyTo });
-      const answer = await session
-        .waiting(() =>
-          session.withSharedClient((client, signal) =>
-            client.actors(params.name).ask(query.key, value, { ...options, replyTo, timeoutMs: query.waitMs, signal }),
+      const limits = { ...options, replyTo, timeoutMs: query.waitMs };
+      const answer = await asks
+        .run(session, `${params.name} ${query.key}`, (displaced) =>
+          session.withSharedClient((client, ended) =>
+            client
+              .actors(params.name)
+              .ask(query.key, value, { ...limits, signal: AbortSignal.any([displaced, ended]) }),
           ),
         )
         .catch(failing(reply, 422));
