@@ -34,6 +34,7 @@ import { KeptReplies } from './kept-replies.ts';
 import { type ActorMemory, actorBytes } from './memory.ts';
 import { type Failure, Outputs, type Reply } from './outputs.ts';
 import { PartitionClock } from './partition-clock.ts';
+import { readBytesAfter } from './read-size.ts';
 import { RecordFormat } from './record-format.ts';
 import { type Harvest, ROUND_MS, Scheduler } from './scheduler.ts';
 import type { KeyedTools } from './tools.ts';
@@ -132,6 +133,10 @@ export class ActorCursor implements Cursor {
     if (dueInMs === Number.POSITIVE_INFINITY) return undefined;
     // The watermark costs a request for each source partition, so it is polled less often if there are many.
     return Math.min(IDLE_MS.max, Math.max(IDLE_MS.min, this.#services.watermark.sourceCount, dueInMs));
+  }
+
+  get bytesMax(): number | undefined {
+    return this.#scheduler.hasRoom('reader') ? readBytesAfter(this.#lastReadOffsets) : undefined;
   }
 
   get nextResult(): Promise<void> | undefined {

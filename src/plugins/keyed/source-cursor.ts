@@ -21,6 +21,7 @@ import type { Stall } from '../worker-protocol.ts';
 import type { PartitionServices } from './actor-cursor.ts';
 import { seal } from './envelope.ts';
 import { type Failure, Outputs } from './outputs.ts';
+import { readBytesAfter } from './read-size.ts';
 import type { KeyedTools } from './tools.ts';
 
 /** A transaction takes no more messages beyond this age or size. */
@@ -38,6 +39,7 @@ interface Sealed {
 export class SourceCursor implements Cursor {
   offset: Offset;
   progress: Progress | undefined;
+  bytesMax: number | undefined;
   isEnded = false;
   readonly #tools: KeyedTools;
   readonly #services: PartitionServices;
@@ -57,6 +59,7 @@ export class SourceCursor implements Cursor {
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
     const { stalls } = this.#services;
+    this.bytesMax = readBytesAfter(next - this.offset);
     if (next > this.offset) await this.#copy(messages, next);
     stalls.end(this.#partition.id);
     return 0;

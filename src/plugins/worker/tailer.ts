@@ -26,7 +26,7 @@ export interface Cursor {
   /** The next offset to read. */
   readonly offset: Offset;
   /** The size of a read, and the longest wait for messages, if they differ from the defaults. */
-  readonly bytesMax?: number;
+  readonly bytesMax?: number | undefined;
   readonly idleMs?: number | undefined;
   /** The time until it has work without new messages. */
   readonly dueInMs?: number;
