@@ -39,7 +39,7 @@ export type ActorChange =
       readonly op: 'set';
       /** If absent, the actor must exist, and keeps its state. */
       readonly state?: unknown;
-      /** The shape of `state`. Default: the version of the stored state, or that of the code if there is none. */
+      /** The shape of `state`. Default: the code's version. It is required if the stored state is older. */
       readonly version?: number;
       /** The change is refused unless the present state equals this. */
       readonly ifState?: unknown;

@@ -84,8 +84,11 @@ export interface StoredRetry {
   readonly messages: readonly unknown[];
 }
 
-/** The time is like {@link ActorRecord.alarm}. `everyMs` is 0 for an alarm that does not repeat. */
-export type StoredAlarm = readonly [name: string, time: number, everyMs: number];
+/**
+ * The time is like {@link ActorRecord.alarm}. `everyMs` is 0 for an alarm that does not repeat. While a
+ * repeating alarm is set for a retry, it also has the failures of this tick and the time of its next one.
+ */
+export type StoredAlarm = readonly [name: string, time: number, everyMs: number, failures?: number, nextTick?: number];
 
 export interface ActorExtra {
   readonly alarms?: readonly StoredAlarm[] | undefined;
@@ -96,7 +99,7 @@ export interface ActorExtra {
   readonly failure?: ActorFailure | undefined;
 }
 
-/** The last message or alarm that an actor has given up on. */
+/** The last message or alarm that an actor has given up on, or the last failed attempt of a repeating alarm. */
 export interface ActorFailure {
   /** In Unix ms. */
   readonly at: number;

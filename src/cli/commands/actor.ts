@@ -123,7 +123,7 @@ function setCommand(context: CommandContext): Command {
     .argument('[state]', 'the new state as JSON')
     .option('--file <path>', 'read the state from this file, or from standard input with -')
     .option('--if-state <json>', "refuse the change unless the actor's state equals this")
-    .option('--state-version <number>', "the version whose shape the state has (default: the stored state's)")
+    .option('--state-version <number>', "the version whose shape the state has (needed if the stored state is older than the code)")
     .option('--alarm <when>', 'a delay such as 5min, a time such as 2027-03-01T08:00Z, now, or none to clear the alarm')
     .option('--alarm-name <name>', 'the alarm that --alarm changes (default: the one without a name)')
     .action(async (plugin: string, key: string, state: string | undefined, options: SetOptions, self: Command) => {
@@ -202,7 +202,8 @@ function migrateCommand(context: CommandContext): Command {
       await withTimedClient(self, context, async (client, limits) => {
         if (key !== undefined) {
           const { impact, ...result } = await migrateActor(client, { plugin, key }, { dryRun, limits });
-          return printOutcome(context, self, { result, impact, planned, done: `Migrated ${subject}.` });
+          const done = result.existed ? `Migrated ${subject}.` : `Nothing was changed for ${subject}.`;
+          return printOutcome(context, self, { result, impact, planned, done });
         }
         const { impact, ...result } = await migrateAllActors(client, plugin, { dryRun, limits });
         const { migrated, failures, complete } = result;
@@ -228,7 +229,8 @@ function printChange(
   printOutcome(context, self, {
     result,
     impact,
-    done: `${done} ${titleOf(actor)}.`,
+    done:
+      changed !== 'all' || result.existed ? `${done} ${titleOf(actor)}.` : `Nothing was changed for ${titleOf(actor)}.`,
     planned: `Would ${planned} ${titleOf(actor)}.`,
   });
   if (result.previous !== undefined && !self.opts().dryRun && !globalsOf(self, context).json)

@@ -16,6 +16,7 @@ import {
   decodeActor,
   isActorKey,
   PARTITION_KEY,
+  REPLY_KEY_PREFIX,
   snapshotOf,
 } from '../../model/keyed-actors.ts';
 import { payloadOf, strictJson } from '../../model/strict-json.ts';
@@ -62,7 +63,7 @@ export type ActorSent = Sent & void;
 export interface ActorUpdate<State = unknown> {
   /** Plain JSON data. Without it, the actor must exist, and keeps its state. */
   readonly state?: State | undefined;
-  /** The version whose shape `state` has. By default, that of the stored state, or that of the code for a new actor. */
+  /** The version whose shape `state` has. By default that of the code, but it is required if the stored state is older. */
   readonly version?: number | undefined;
   /** The change is refused unless the actor's state equals this. */
   readonly ifState?: unknown;
@@ -301,6 +302,8 @@ function validated<T>(encode: () => T): T {
 }
 
 export function checkKey(key: unknown): void {
+  if (typeof key === 'string' && key.startsWith(REPLY_KEY_PREFIX))
+    throw invalid(`the keys that start with ${JSON.stringify(REPLY_KEY_PREFIX)} are reserved`);
   if (!isActorKey(key))
     throw invalid(`an actor's key must be ${ACTOR_KEY_HELP}, not the ${typeof key} "${String(key).slice(0, 40)}"`);
 }

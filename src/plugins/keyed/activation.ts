@@ -6,7 +6,7 @@
  * finished as waiting, including the message whose handler is running. So no commit has to wait for a handler.
  *
  * The order of an actor's steps is: operators' changes, then alarms whose earlier messages are finished, then messages.
- * After a failure, only changes pass the failed message.
+ * After a failure, only changes pass the failed message, unless that is the tick of a repeating alarm.
  */
 import { crc32c } from '../../client/checksum.ts';
 import { isUnrecoverable } from '../../client/jobs/unrecoverable.ts';
@@ -27,7 +27,15 @@ import { retryDelayMs } from '../../model/queue-settings.ts';
 import { quoteShort } from '../../model/text.ts';
 import type { Draft } from '../worker/publisher.ts';
 import type { Stall } from '../worker-protocol.ts';
-import { ALARM_REPEATS, afterFiring, alarmMessage, alarmNameOf, type DueLimits, firstDue } from './alarm-set.ts';
+import {
+  afterFiring,
+  alarmMessage,
+  alarmNameOf,
+  type DueLimits,
+  firstDue,
+  tickFailuresOf,
+  withRetry,
+} from './alarm-set.ts';
 import { applyChange } from './changes.ts';
 import type { CrashFinder } from './crash-finder.ts';
 import { type Queued, queuedOf, storedOf } from './envelope.ts';
@@ -331,7 +339,7 @@ export class Activation {
     try {
       if (alarm !== undefined && behavior.alarm === undefined)
         throw new TypeError('an alarm is due, but there is no alarm handler');
-      turn = new Turn(this.#scope, this.key, this.#record, alarm !== undefined, (this.#attempts?.count ?? 0) + 1);
+      turn = new Turn(this.#scope, this.key, this.#record, alarm !== undefined, this.#attemptOf(queued.message));
       const result = alarm === undefined ? behavior.receive(queued.message, turn) : behavior.alarm?.(turn, alarm);
       if (this.#undos > 0 || isPromise(result)) return this.#await(queued, turn, result);
       this.#succeeded(queued, turn, turn.finish(), this.#outgoingOf(queued, turn));
@@ -405,9 +413,27 @@ export class Activation {
     tools.api.count('consume_failures');
     const handler = alarmNameOf(tools, message) === undefined ? 'receive' : 'alarm';
     tools.failures.report(handler, thrown, `for the key ${quoteShort(this.key)}`);
-    const count = (this.#attempts?.count ?? 0) + 1;
-    if (count >= tools.plan.deliveriesMax || isLast || isFinal) this.#giveUp(message, error, count, isFinal);
+    const count = this.#attemptOf(message);
+    const isOver = count >= tools.plan.deliveriesMax || isLast || isFinal;
+    if (tickFailuresOf(tools, message) !== undefined) this.#tickFailed(message, error, count, isOver);
+    else if (isOver) this.#giveUp(message, error, count, isFinal);
     else this.#pause(queued, error, count);
+  }
+
+  #attemptOf(message: ReceivedMessage): number {
+    return (this.#attempts?.count ?? tickFailuresOf(this.#scope.tools, message) ?? 0) + 1;
+  }
+
+  /**
+   * A repeating alarm may fail through a whole outage. So it waits for its retry outside the mailbox, where it would hold
+   * back the message or the deadline that ends it. It leaves no dead letter, because its next tick does the same work.
+   */
+  #tickFailed(message: ReceivedMessage, error: string, count: number, isOver: boolean): void {
+    const { tools, time } = this.#scope;
+    const name = alarmNameOf(tools, message) as string;
+    this.#noteFailure(message, error, count);
+    if (!isOver) this.#record = withRetry(this.#record, name, count, retryDelayMs(tools.plan.backoff, count, 0), time);
+    this.#pass();
   }
 
   /**
@@ -432,20 +458,22 @@ export class Activation {
   }
 
   #giveUp(message: ReceivedMessage, error: string, attempts: number, isRefused: boolean): void {
-    const { tools, format } = this.#scope;
     const work = this.#begin();
-    const alarm = alarmNameOf(tools, message);
-    // The next tick of a repeating alarm does the same work, and a long outage would leave a dead letter for each tick.
-    if (alarm === undefined || !message.header(ALARM_REPEATS)) {
-      work.failures ??= [];
-      work.failures.push({ message, key: this.key, error, attempts, isRefused });
-    }
-    if (format.isAvailable && this.#record.version > 0) {
-      const failure = { at: tools.clock.now(), error, attempts, ...(alarm !== undefined && { alarm }) };
-      this.#record = { ...this.#record, extra: { ...this.#record.extra, failure } };
-    }
+    work.failures ??= [];
+    work.failures.push({ message, key: this.key, error, attempts, isRefused });
+    this.#noteFailure(message, error, attempts);
     this.#pass();
     this.#followsDeadLetter = !isRefused;
+  }
+
+  /** An actor without a state gets no record for this, or each invalid key would take memory for good. */
+  #noteFailure(message: ReceivedMessage, error: string, attempts: number): void {
+    const { tools, format } = this.#scope;
+    if (!format.isAvailable || this.#record.version === 0) return;
+    const alarm = alarmNameOf(tools, message);
+    const failure = { at: tools.clock.now(), error, attempts, ...(alarm !== undefined && { alarm }) };
+    this.#begin();
+    this.#record = { ...this.#record, extra: { ...this.#record.extra, failure } };
   }
 
   /** Finishes the first message. */

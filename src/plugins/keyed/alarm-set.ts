@@ -8,7 +8,7 @@ import type { KeyedTools } from './tools.ts';
 const ALARMS_MAX = 100;
 const NAME_CHARS_MAX = 128;
 /** The headers of the message that stands for an alarm. Part of the data format. */
-export const [ALARM_NAME, ALARM_REPEATS] = ['alarm-name', 'alarm-repeats'];
+const [ALARM_NAME, TICK_FAILURES] = ['alarm-name', 'alarm-failures'];
 
 /** The times up to which delays and dates are due. */
 export interface DueLimits {
@@ -55,17 +55,31 @@ export function firstDue(record: ActorRecord, { delays, dates }: DueLimits): Sto
 }
 
 /** Removes an alarm that fires. One that repeats moves to its first tick in the future, whatever its handler does. */
-export function afterFiring(record: ActorRecord, [name, time, everyMs]: StoredAlarm, clock: PartitionClock) {
+export function afterFiring(record: ActorRecord, alarm: StoredAlarm, clock: PartitionClock): ActorRecord {
+  const [name, time, everyMs, , tick = time] = alarm;
   if (everyMs === 0) return withAlarm(record, name, 0);
-  const lateMs = Math.max(0, time > 0 ? clock.steadyNow() - time : clock.dateNow() + time);
-  return withAlarm(record, name, time + Math.sign(time) * everyMs * (Math.floor(lateMs / everyMs) + 1), everyMs);
+  const missed = Math.max(0, Math.floor(-msUntil(tick, clock) / everyMs) + 1);
+  return withAlarm(record, name, tick + Math.sign(tick) * everyMs * missed, everyMs);
+}
+
+const msUntil = (time: number, clock: PartitionClock): number =>
+  time > 0 ? time - clock.steadyNow() : -time - clock.dateNow();
+
+/** Sets a repeating alarm that has failed for a retry, unless its next tick comes first. */
+export function withRetry(record: ActorRecord, name: string, failures: number, pauseMs: number, clock: PartitionClock) {
+  const alarms = record.extra?.alarms?.map((alarm): StoredAlarm => {
+    const [other, tick, everyMs] = alarm;
+    const isRetried = other === name && everyMs > 0 && pauseMs < msUntil(tick, clock);
+    return isRetried ? [name, clock.steadyNow() + Math.max(1, pauseMs), everyMs, failures, tick] : alarm;
+  });
+  return { ...record, extra: { ...record.extra, alarms } };
 }
 
 /** An alarm is handled and retried as a message whose topic is the repartition topic. */
-export function alarmMessage({ topics, clock }: KeyedTools, key: string, [name, , everyMs]: StoredAlarm) {
+export function alarmMessage({ topics, clock }: KeyedTools, key: string, [name, , everyMs, failures = 0]: StoredAlarm) {
   const headers = [];
   if (name !== '') headers.push({ key: ALARM_NAME, value: Buffer.from(name) });
-  if (everyMs > 0) headers.push({ key: ALARM_REPEATS, value: Buffer.from('true') });
+  if (everyMs > 0) headers.push({ key: TICK_FAILURES, value: Buffer.from(String(failures)) });
   const place = { topic: topics.repartition, partition: -1, offset: -1, timestamp: clock.now() };
   return new ReceivedMessage({ ...place, key: Buffer.from(key), value: null, headers });
 }
@@ -73,3 +87,9 @@ export function alarmMessage({ topics, clock }: KeyedTools, key: string, [name, 
 /** Undefined unless the message stands for an alarm. */
 export const alarmNameOf = ({ topics }: KeyedTools, message: ReceivedMessage): string | undefined =>
   message.topic === topics.repartition ? (message.header(ALARM_NAME) ?? '') : undefined;
+
+/** The earlier failures of a repeating alarm's tick. Undefined for any other message. */
+export function tickFailuresOf({ topics }: KeyedTools, message: ReceivedMessage): number | undefined {
+  const failures = message.topic === topics.repartition && message.header(TICK_FAILURES);
+  return failures ? Number(failures) || 0 : undefined;
+}

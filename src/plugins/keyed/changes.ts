@@ -21,12 +21,17 @@ export function applyChange(scope: TurnScope, key: string, record: ActorRecord, 
 }
 
 function set({ tools }: TurnScope, record: ActorRecord, change: ActorChange & { op: 'set' }): ActorRecord {
-  const { op, state, version = record.version || tools.version, ifState, alarm, ...unknown } = change;
+  const { op, state, version = tools.version, ifState, alarm, ...unknown } = change;
   const [misplaced] = Object.keys(unknown);
   expect(misplaced === undefined, 'a member of the change', misplaced, 'state, version, ifState or alarm');
   const isKnown = Number.isInteger(version) && version >= 1 && version <= tools.version;
   expect(isKnown, 'version', version, `1 to ${tools.version}, which is that of the running code`);
   if (state === undefined && record.version === 0) throw new Error('the actor does not exist, so it needs a state');
+  const isOutdated = record.version !== 0 && record.version < tools.version;
+  if (state !== undefined && change.version === undefined && isOutdated)
+    throw new Error(
+      `the stored state has version ${record.version} and the code has version ${tools.version}; say which shape the new state has, with version or --state-version`,
+    );
   if (ifState !== undefined && !isDeepStrictEqual(JSON.parse(record.state), ifState))
     throw new Error('the state has changed meanwhile');
   const kept = { ...record, extra: record.extra && { ...record.extra, failure: undefined } };

@@ -59,6 +59,29 @@ test('a repeating alarm outlives an outage, leaves no dead letters, and keeps it
   t.deepEqual(plugin.actor('x').alarms, []);
 });
 
+test('a failing repeating alarm holds back neither messages nor a deadline, and is retried until its next tick', async (t) => {
+  const attempts: string[] = [];
+  const plugin = await start({
+    retry: { deliveriesMax: 10, backoff: '10s..1min' },
+    receive(message, self) {
+      if (message.text()) return self.reply(self.now());
+      self.setAlarm(new Date(MINUTE), { name: 'poll', every: '1min' });
+      return self.setAlarm('65s', { name: 'deadline' });
+    },
+    alarm(self, name) {
+      if (name === 'deadline') return ring(self, name);
+      attempts.push(`${self.attempt}@${self.now() / 1_000}`);
+      throw new Error('down');
+    },
+  });
+  await plugin.actor('x').send();
+  await plugin.advance(66_000);
+  t.deepEqual([texts(plugin.published), (await plugin.actor('x').ask('now')).json()], [['deadline@65000'], 66_000]);
+  await plugin.restart();
+  await plugin.advance(70_000);
+  t.deepEqual(attempts, ['1@60', '2@70', '3@90', '1@120', '2@130']);
+});
+
 test('the ticks that a stopped plugin has missed become one', async (t) => {
   const receive = (_: unknown, self: Self) => self.setAlarm('1min', { name: 'poll', every: '1min' });
   const world = await new ActorWorld(define({ receive, alarm: ring })).start();
@@ -199,7 +222,8 @@ test('a deletion also ends an alarm that is being retried', async (t) => {
 test('a state keeps the version of its shape until it is migrated', async (t) => {
   const { change, actor } = await operated({ version: 2, migrate: (old) => 10 * Number(old) });
   await change({ op: 'set', state: 1, version: 1 });
-  await change({ op: 'set', state: 2 });
+  t.regex(String(await change({ op: 'set', state: 2 })), /has version 1 and the code has version 2/);
+  await change({ op: 'set', state: 2, version: 1 });
   t.like(actor(), { state: 2, version: 1 });
   await change({ op: 'migrate' });
   t.like(actor(), { state: 20, version: 2 });
