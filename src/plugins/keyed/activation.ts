@@ -2,7 +2,7 @@
  * One actor while it is in memory. It runs one handler at a time, on the result of the previous one, whether or not that
  * is committed yet. A failed commit ends all activations of the partition.
  *
- * What has happened since the last commit is its {@link Work}. A commit stores that work, and everything that is not
+ * What has happened since the last commit, beyond changes of the state, is its {@link Work}. A commit stores the results, and everything that is not
  * finished as waiting, including the message whose handler is running. So no commit has to wait for a handler.
  *
  * The order of an actor's steps is: operators' changes, then alarms whose earlier messages are finished, then messages.
@@ -126,7 +126,7 @@ export class Activation {
   #record: ActorRecord;
   #attempts: Attempts | undefined;
   #changes: Queued[] | undefined;
-  /** The work of the commit that is under way. */
+  /** The work of the latest commit, which may be under way. */
   #committing: Work | undefined;
   #isRunning = false;
   /** Counts the calls of {@link undo}. The result of a handler that has run across one is dropped. */
@@ -195,10 +195,6 @@ export class Activation {
   takeWork(): Work | undefined {
     [this.#committing, this.work] = [this.work, undefined];
     return this.#committing;
-  }
-
-  committed(): void {
-    this.#committing = undefined;
   }
 
   /** Returns the record to commit with the work that was just taken. Its version is 0 and it has no `retry` if there is none. */
@@ -378,15 +374,14 @@ export class Activation {
   }
 
   #succeeded({ message }: Queued, { replied }: Turn, record: ActorRecord, outgoing: readonly (Draft | Reply)[]): void {
-    const work = this.#begin();
     this.#scope.charge(record.state.length - this.#record.state.length);
-    this.#record = record;
     for (const output of outgoing) {
-      work.outgoing.push(output);
+      this.#begin().outgoing.push(output);
       this.#scope.charge(MESSAGE_OVERHEAD_BYTES + (output.value?.length ?? 0));
     }
     this.#keepReply(message, replied ?? null);
     this.#pass();
+    this.#record = record;
   }
 
   #keepReply(message: ReceivedMessage, value: Buffer | null, error?: string): void {
@@ -476,11 +471,11 @@ export class Activation {
     this.#record = { ...this.#record, extra: { ...this.#record.extra, failure } };
   }
 
-  /** Finishes the first message. */
+  /** Finishes the first message. It stays in memory only if earlier work may still be undone. */
   #pass(): void {
-    const work = this.#begin();
+    const work = this.#committing?.outgoing.length ? this.#begin() : this.work;
     const queued = this.mailbox.shift();
-    work.finished.push(queued);
+    work?.finished.push(queued);
     this.#scope.charge(bytesOf(queued) - MESSAGE_OVERHEAD_BYTES);
     this.#attempts = undefined;
     this.#followsDeadLetter = false;

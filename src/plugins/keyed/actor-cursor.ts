@@ -46,6 +46,7 @@ const IDLE_MS = { min: 40, max: 1_000 };
 /** The time that older messages get in a round that also has new ones, whose replies wait for its commit. */
 const BACKLOG_MS = 20;
 const SEARCHED_OFFSETS_MIN = 100;
+const CROWD_KEYS = 256;
 const LOADED_PER_TURN = 20_000;
 
 export interface PartitionServices {
@@ -295,6 +296,7 @@ export class ActorCursor implements Cursor {
     const { memory } = this.#services;
     const scheduler = this.#scheduler;
     if (!this.#scope.format.isAvailable) await scheduler.shrink();
+    const { hasResults } = scheduler;
     const harvests = scheduler.harvest(memory.hasRoomForCopies);
     if (scheduler.running > 0) scheduler.beginRound();
     const { outputs, deadLetters } = await this.#outputsOf(harvests);
@@ -302,14 +304,15 @@ export class ActorCursor implements Cursor {
     if (changes.size > 0 || record.held || this.#record.held || record.steppedMs !== this.#record.steppedMs) {
       changes.set(PARTITION_KEY, JSON.stringify({ ...record, at: this.#tools.clock.now() } satisfies PartitionRecord));
     }
+    // Activations that outlived the commit would survive several garbage collections.
+    for (const harvest of harvests.splice(0))
+      if (scheduler.release(harvest)) this.#alarms.addRetry(harvest.activation.key, harvest.record);
     const isNewVersion = record.version > this.#record.version;
     this.progress?.awaits('the commit');
     await this.#ledger.commit((record.held?.from ?? this.offset) as Offset, changes, outputs);
     [this.#record, this.#committedOffset, this.#putOffAt] = [record, this.offset, undefined];
-    for (const harvest of harvests)
-      if (scheduler.release(harvest)) this.#alarms.addRetry(harvest.activation.key, harvest.record);
     this.#alarms.compact();
-    if (harvests.some(({ work }) => work !== undefined)) this.progress?.advanced();
+    if (hasResults) this.progress?.advanced();
     this.#tools.api.count('dead_letters', deadLetters);
     this.#services.committed();
     if (isNewVersion) await this.#services.versions.record(record.version);
@@ -343,6 +346,8 @@ export class ActorCursor implements Cursor {
     let { version } = this.#record;
     let grownBytes = 0;
     let isNewFormat = false;
+    // Among many keys, a single message makes none of them hot.
+    const arrivalsMin = harvests.length > CROWD_KEYS ? 2 : 1;
     this.#hotKeys.advance(this.#tools.clock.monotonic());
     for (const { activation, record, work, arrivals, wasWoken } of harvests) {
       const { key } = activation;
@@ -352,7 +357,7 @@ export class ActorCursor implements Cursor {
       if (record.extra?.held !== undefined) this.#heldFrom.set(key, record.extra.held[0]);
       else if (activation.stored.extra?.held !== undefined) this.#heldFrom.delete(key);
       activation.stored = record;
-      if (arrivals > 0) this.#hotKeys.add(key, arrivals);
+      if (arrivals >= arrivalsMin) this.#hotKeys.add(key, arrivals);
       if (work?.replies !== undefined) {
         for (const [replyKey, reply] of work.replies) {
           changes.set(replyKey, reply);

@@ -77,6 +77,7 @@ export class Mailbox {
     const queued = this.#messages[this.#next++] as Queued;
     this.bytes -= bytesOf(queued);
     if (this.copies > 0) this.copies--;
+    if (this.#next === this.#messages.length) this.#next = this.#messages.length = 0;
     return queued;
   }
 

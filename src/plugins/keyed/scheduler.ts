@@ -211,10 +211,9 @@ export class Scheduler {
     this.#schedule(resident);
   }
 
-  /** Call it after the commit. Returns true if the activation has left memory. */
+  /** Call it once the harvest cannot be undone, and add no work before its commit. Returns true if the activation has left memory. */
   release({ activation }: Harvest): boolean {
     const resident = activation as Resident;
-    resident.committed();
     if (resident.isTouched || resident.isQueued) return false;
     if (resident.status !== 'resting') {
       this.#schedule(resident);
