@@ -118,8 +118,9 @@ function within(deadlineMs: number, result: unknown): Promise<unknown> {
 export class Activation {
   readonly key: string;
   readonly mailbox: Mailbox;
-  /** The record of the last commit. */
+  /** The record of the last commit, and its text. */
   stored: ActorRecord;
+  storedText: string | null;
   work: Work | undefined;
   readonly #scope: ActivationScope;
   /** Its `retry`, `extra.held` and `extra.changes` are outdated; {@link toStore} derives them. */
@@ -139,6 +140,7 @@ export class Activation {
     this.#scope = scope;
     this.key = key;
     this.stored = record;
+    this.storedText = text ?? null;
     this.#record = record;
     this.mailbox = new Mailbox(record);
     if (retry?.attempts && this.mailbox.length > 0)
@@ -193,7 +195,8 @@ export class Activation {
 
   /** Hands the work over to a commit. */
   takeWork(): Work | undefined {
-    [this.#committing, this.work] = [this.work, undefined];
+    this.#committing = this.work;
+    this.work = undefined;
     return this.#committing;
   }
 

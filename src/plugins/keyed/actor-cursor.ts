@@ -350,13 +350,14 @@ export class ActorCursor implements Cursor {
     const arrivalsMin = harvests.length > CROWD_KEYS ? 2 : 1;
     this.#hotKeys.advance(this.#tools.clock.monotonic());
     for (const { activation, record, work, arrivals, wasWoken } of harvests) {
-      const { key } = activation;
-      const [stored = null, text] = [this.#store.get(key), textOf(record)];
+      const { key, storedText: stored } = activation;
+      const text = textOf(record);
       const wasTaken = wasWoken || work?.release !== undefined;
       this.#alarms.update(key, record, wasTaken ? undefined : activation.stored);
       if (record.extra?.held !== undefined) this.#heldFrom.set(key, record.extra.held[0]);
       else if (activation.stored.extra?.held !== undefined) this.#heldFrom.delete(key);
       activation.stored = record;
+      activation.storedText = text;
       if (arrivals >= arrivalsMin) this.#hotKeys.add(key, arrivals);
       if (work?.replies !== undefined) {
         for (const [replyKey, reply] of work.replies) {
