@@ -60,7 +60,8 @@ export interface ActivationScope extends TurnScope {
   /** By key. An entry outlasts the activation while the actor waits for a retry. */
   readonly releases: Map<string, AlarmRelease>;
   readonly replies: { readonly until: number };
-  committed(key: string): string | undefined;
+  /** The store's text for a key. */
+  stored(key: string): string | undefined;
   newOutputs(): Outputs;
   /** Counts bytes towards the size of the next commit. */
   charge(bytes: number): void;
@@ -118,7 +119,7 @@ function within(deadlineMs: number, result: unknown): Promise<unknown> {
 export class Activation {
   readonly key: string;
   readonly mailbox: Mailbox;
-  /** The record of the last commit, and its text. */
+  /** The record that the store has, and its text. */
   stored: ActorRecord;
   storedText: string | null;
   work: Work | undefined;
@@ -317,7 +318,7 @@ export class Activation {
       return true;
     }
     const key = replyKeyOf(this.key, requestId);
-    const text = this.work?.replies?.get(key) ?? this.#committing?.replies?.get(key) ?? this.#scope.committed(key);
+    const text = this.work?.replies?.get(key) ?? this.#committing?.replies?.get(key) ?? this.#scope.stored(key);
     if (text === undefined) return false;
     const { checksum, value, error }: KeptReply = JSON.parse(text);
     if (checksum !== checksumOf(message)) {

@@ -9,29 +9,21 @@ import { setImmediate } from 'node:timers/promises';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset } from '../../model/ids.ts';
-import {
-  type ActorRecord,
-  decodeActor,
-  encodeActor,
-  holdsActor,
-  needsNewFormat,
-  PARTITION_KEY,
-  type PartitionRecord,
-} from '../../model/keyed-actors.ts';
+import { PARTITION_KEY, type PartitionRecord } from '../../model/keyed-actors.ts';
 import type { Stalls } from '../worker/consumer.ts';
 import type { Ledger } from '../worker/ledger.ts';
 import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';
-import type { StoreChanges, StoredValues } from '../worker/store.ts';
+import type { StoredValues } from '../worker/store.ts';
 import type { Cursor } from '../worker/tailer.ts';
 import type { ActivationScope } from './activation.ts';
+import { ActorStore } from './actor-store.ts';
 import { Alarms } from './alarms.ts';
 import type { CrashFinder } from './crash-finder.ts';
 import { partitionOfActor, unseal } from './envelope.ts';
 import { HeldReader } from './held-reader.ts';
-import { HotKeys } from './hot-keys.ts';
 import { KeptReplies } from './kept-replies.ts';
-import { type ActorMemory, actorBytes } from './memory.ts';
+import type { ActorMemory } from './memory.ts';
 import { type Failure, Outputs, type Reply } from './outputs.ts';
 import { PartitionClock } from './partition-clock.ts';
 import { readBytesAfter } from './read-size.ts';
@@ -46,8 +38,6 @@ const IDLE_MS = { min: 40, max: 1_000 };
 /** The time that older messages get in a round that also has new ones, whose replies wait for its commit. */
 const BACKLOG_MS = 20;
 const SEARCHED_OFFSETS_MIN = 100;
-const CROWD_KEYS = 256;
-const LOADED_PER_TURN = 20_000;
 
 export interface PartitionServices {
   readonly stalls: Stalls;
@@ -58,9 +48,6 @@ export interface PartitionServices {
   committed(): void;
 }
 
-export const textOf = (record: ActorRecord): string | null =>
-  record.version === 0 && record.retry === undefined ? null : encodeActor(record);
-
 export class ActorCursor implements Cursor {
   offset: Offset;
   obstacle: string | undefined;
@@ -69,15 +56,12 @@ export class ActorCursor implements Cursor {
   readonly #services: PartitionServices;
   readonly #partition: LedPartition;
   readonly #ledger: Ledger;
-  readonly #store: StoredValues;
+  readonly #store: ActorStore;
   readonly #time: PartitionClock;
   readonly #scope: { -readonly [Name in keyof ActivationScope]: ActivationScope[Name] };
   readonly #scheduler: Scheduler;
   readonly #alarms: Alarms;
   readonly #replies: KeptReplies;
-  readonly #hotKeys = new HotKeys();
-  /** By key, the offset of the first message that the actor holds by position. */
-  readonly #heldFrom = new Map<string, number>();
   readonly #openedAt = performance.now();
   /** As last committed. */
   #record: Omit<PartitionRecord, 'at'>;
@@ -105,7 +89,6 @@ export class ActorCursor implements Cursor {
     this.#services = services;
     this.#partition = partition;
     this.#ledger = ledger;
-    this.#store = store;
     this.#time = time;
     this.#record = stored ?? { steppedMs: 0, version: 1 };
     this.offset = (this.#keepsHeld ? stored?.held?.readTo : ledger.offset) as Offset;
@@ -115,13 +98,14 @@ export class ActorCursor implements Cursor {
       ...{ tools, time, format: new RecordFormat(tools.broker), replies: this.#replies },
       search: undefined,
       releases: new Map(),
-      committed: (key) => store.get(key),
+      stored: (key) => store.get(key),
       newOutputs: () => new Outputs(tools, partition.topic, partition.index),
       charge: (bytes) => this.#scheduler.charge(bytes),
     };
     const reader = new HeldReader(tools, time, partition);
     this.#scheduler = new Scheduler(this.#scope, reader, partition.topic.partitions.length);
     this.#alarms = new Alarms(this.#scope, services.watermark, store, this.#scheduler.residents);
+    this.#store = new ActorStore(store, this.#alarms, this.#replies);
   }
 
   get dueInMs(): number {
@@ -146,12 +130,8 @@ export class ActorCursor implements Cursor {
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
     const scheduler = this.#scheduler;
-    const { format } = this.#scope;
     await this.#exclusively(async () => {
-      if (!format.isAvailable) await format.refresh();
-      if (!this.#isLoaded) await this.#load();
-      // Before anything that needs memory, because the partition may have stopped for lack of it.
-      if (this.#replies.dueInMs <= 0) await this.#commit(this.#replies.takeExpired());
+      await this.#prepare();
       if (next > this.offset || scheduler.hasWork) await this.#round(() => this.#deliver(messages, next), true);
       this.#hasMoreAlarms = false;
       const wakes = await this.#alarms.release(this.#partition.id, this.offset);
@@ -186,27 +166,14 @@ export class ActorCursor implements Cursor {
     }
   }
 
-  async #load(): Promise<void> {
-    const replies: [string, string][] = [];
-    const changes: StoreChanges = new Map();
-    let count = 0;
-    for (const [key, text] of this.#store) {
-      if (holdsActor(key)) {
-        let record = decodeActor(text);
-        const from = record.extra?.held?.[0];
-        if (from !== undefined && this.#keepsHeld) this.#heldFrom.set(key, from);
-        else if (from !== undefined) {
-          record = withoutHeld(record);
-          changes.set(key, textOf(record));
-        }
-        this.#alarms.add(key, record);
-      } else if (key !== PARTITION_KEY) replies.push([key, text]);
-      // Lets the process answer pings.
-      if (++count % LOADED_PER_TURN === 0) await setImmediate();
-    }
-    this.#replies.add(replies);
-    if (changes.size > 0) await this.#commit(changes);
+  /** Expired replies go before anything that needs memory, because the partition may have stopped for lack of it. */
+  async #prepare(): Promise<void> {
+    const { format } = this.#scope;
+    if (!format.isAvailable) await format.refresh();
+    if (!this.#isLoaded) await this.#store.load(this.#keepsHeld);
     this.#isLoaded = true;
+    if (this.#replies.dueInMs <= 0) this.#store.stageExpiredReplies();
+    if (this.#store.hasStaged) await this.#commit();
   }
 
   /** Runs handlers, and commits their results. If the process ends meanwhile, the host knows where to search for the cause. */
@@ -292,22 +259,22 @@ export class ActorCursor implements Cursor {
   }
 
   /** The transaction is fenced like any other, also if it has only alarms and leaves the offset as it is. */
-  async #commit(changes: StoreChanges = new Map()): Promise<void> {
-    const { memory } = this.#services;
+  async #commit(): Promise<void> {
+    const { memory, versions } = this.#services;
+    const { format } = this.#scope;
     const scheduler = this.#scheduler;
-    if (!this.#scope.format.isAvailable) await scheduler.shrink();
+    if (!format.isAvailable) await scheduler.shrink();
     const { hasResults } = scheduler;
     const harvests = scheduler.harvest(memory.hasRoomForCopies);
     if (scheduler.running > 0) scheduler.beginRound();
     const { outputs, deadLetters } = await this.#outputsOf(harvests);
-    const record = await this.#addChanges(harvests, changes);
-    if (changes.size > 0 || record.held || this.#record.held || record.steppedMs !== this.#record.steppedMs) {
+    this.#stage(harvests.splice(0));
+    const { changes, grownBytes, version, needsNewFormat } = this.#store.take();
+    memory.checkGrowth(grownBytes);
+    if (needsNewFormat) await format.use();
+    const [before, record] = [this.#record, this.#nextRecord(version)];
+    if (changes.size > 0 || record.held || before.held || record.steppedMs !== before.steppedMs)
       changes.set(PARTITION_KEY, JSON.stringify({ ...record, at: this.#tools.clock.now() } satisfies PartitionRecord));
-    }
-    // Activations that outlived the commit would survive several garbage collections.
-    for (const harvest of harvests.splice(0))
-      if (scheduler.release(harvest)) this.#alarms.addRetry(harvest.activation.key, harvest.record);
-    const isNewVersion = record.version > this.#record.version;
     this.progress?.awaits('the commit');
     await this.#ledger.commit((record.held?.from ?? this.offset) as Offset, changes, outputs);
     [this.#record, this.#committedOffset, this.#putOffAt] = [record, this.offset, undefined];
@@ -315,7 +282,25 @@ export class ActorCursor implements Cursor {
     if (hasResults) this.progress?.advanced();
     this.#tools.api.count('dead_letters', deadLetters);
     this.#services.committed();
-    if (isNewVersion) await this.#services.versions.record(record.version);
+    if (record.version > before.version) await versions.record(record.version);
+  }
+
+  /** Idle actors leave memory here, because they would survive several garbage collections during the commit. */
+  #stage(harvests: readonly Harvest[]): void {
+    this.#store.stage(harvests, this.#tools.clock.monotonic());
+    for (const harvest of harvests)
+      if (this.#scheduler.release(harvest)) this.#alarms.addRetry(harvest.activation.key, harvest.record);
+  }
+
+  #nextRecord(version: number): Omit<PartitionRecord, 'at'> {
+    const { heldFrom, hotKeys } = this.#store;
+    return {
+      ...this.#record,
+      steppedMs: this.#time.steppedMs,
+      version: Math.max(version, this.#record.version),
+      held: heldFrom === undefined ? undefined : { from: heldFrom, readTo: this.offset },
+      hot: hotKeys.report,
+    };
   }
 
   /** Undoes the work of the actors whose outputs are refused. */
@@ -341,46 +326,6 @@ export class ActorCursor implements Cursor {
     return { outputs: outputs.concat(letters, await maker.notices(notices)), deadLetters: failures.length };
   }
 
-  /** Returns the partition's new record. The indexes change ahead of the commit, because a failed commit ends the cursor. */
-  async #addChanges(harvests: readonly Harvest[], changes: StoreChanges): Promise<Omit<PartitionRecord, 'at'>> {
-    let { version } = this.#record;
-    let grownBytes = 0;
-    let isNewFormat = false;
-    // Among many keys, a single message makes none of them hot.
-    const arrivalsMin = harvests.length > CROWD_KEYS ? 2 : 1;
-    this.#hotKeys.advance(this.#tools.clock.monotonic());
-    for (const { activation, record, work, arrivals, wasWoken } of harvests) {
-      const { key, storedText: stored } = activation;
-      const text = textOf(record);
-      const wasTaken = wasWoken || work?.release !== undefined;
-      this.#alarms.update(key, record, wasTaken ? undefined : activation.stored);
-      if (record.extra?.held !== undefined) this.#heldFrom.set(key, record.extra.held[0]);
-      else if (activation.stored.extra?.held !== undefined) this.#heldFrom.delete(key);
-      activation.stored = record;
-      activation.storedText = text;
-      if (arrivals >= arrivalsMin) this.#hotKeys.add(key, arrivals);
-      if (work?.replies !== undefined) {
-        for (const [replyKey, reply] of work.replies) {
-          changes.set(replyKey, reply);
-          grownBytes += actorBytes(replyKey, reply);
-        }
-        this.#replies.add(work.replies);
-        isNewFormat = true;
-      }
-      if (text === stored) continue;
-      changes.set(key, text);
-      version = Math.max(version, record.version);
-      isNewFormat ||= needsNewFormat(record);
-      if (text?.length !== stored?.length) grownBytes += actorBytes(key, text) - actorBytes(key, stored);
-    }
-    this.#services.memory.checkGrowth(grownBytes);
-    if (isNewFormat) await this.#scope.format.use();
-    let from = Number.POSITIVE_INFINITY;
-    for (const offset of this.#heldFrom.values()) from = Math.min(from, offset);
-    const held = this.#heldFrom.size > 0 ? { from, readTo: this.offset } : undefined;
-    return { steppedMs: this.#time.steppedMs, version, held, hot: this.#hotKeys.report, growth: this.#record.growth };
-  }
-
   #findObstacle(hasWoken: boolean): string | undefined {
     if (hasWoken || this.#alarms.dueInMs > 0) return this.#scheduler.running > 0 ? "its actors' handlers" : undefined;
     const { obstacle } = this.#services.watermark;
@@ -400,10 +345,4 @@ export class ActorCursor implements Cursor {
     const isOver = performance.now() - this.#openedAt >= 2 * this.#tools.deadlineMs;
     if (hasPassed && (this.#scheduler.residents.size === 0 || isOver)) stalls.end(id);
   }
-}
-
-export function withoutHeld(record: ActorRecord): ActorRecord {
-  const { retry, extra } = record;
-  const waits = retry?.messages.length || extra?.changes;
-  return { ...record, retry: waits ? retry : undefined, extra: { ...extra, held: undefined } };
 }

@@ -2,7 +2,6 @@
 import { Fifo } from '../../client/fifo.ts';
 import { duration } from '../../client/options.ts';
 import { KEEP_REPLIES_MS, type KeptReply } from '../../model/actor-requests.ts';
-import type { StoreChanges } from '../worker/store.ts';
 import { NEVER } from './due-index.ts';
 import type { PartitionClock } from './partition-clock.ts';
 import type { KeyedTools } from './tools.ts';
@@ -35,13 +34,13 @@ export class KeptReplies {
     for (const entry of entries.sort((one, other) => one[1] - other[1])) this.#entries.push(entry);
   }
 
-  /** The deletions of the replies that have expired. */
-  takeExpired(): StoreChanges {
-    const changes: StoreChanges = new Map();
+  /** The keys of the replies that have expired. */
+  takeExpired(): string[] {
+    const keys: string[] = [];
     const now = this.#time.steadyNow();
-    while (changes.size < EXPIRED_MAX && (this.#entries.peek()?.[1] ?? NEVER) <= now)
-      changes.set(this.#entries.shift()?.[0] as string, null);
-    return changes;
+    while (keys.length < EXPIRED_MAX && (this.#entries.peek()?.[1] ?? NEVER) <= now)
+      keys.push(this.#entries.shift()?.[0] as string);
+    return keys;
   }
 }
 

@@ -191,15 +191,7 @@ export class Scheduler {
   harvest(mayCopy: boolean): Harvest[] {
     const touched = this.#touched;
     [this.#touched, this.#hasResults, this.#turns] = [[], false, 0];
-    return touched.map((resident) => {
-      const { arrivals, wasWoken } = resident;
-      resident.isTouched = false;
-      resident.wasWoken = false;
-      resident.arrivals = 0;
-      resident.turns = 0;
-      const work = resident.takeWork();
-      return { activation: resident, arrivals, wasWoken, work, record: this.#store(resident, mayCopy) };
-    });
+    return touched.map((resident) => this.#harvestOf(resident, mayCopy));
   }
 
   /** Takes the work out of a harvest whose outputs were refused. */
@@ -211,7 +203,7 @@ export class Scheduler {
     this.#schedule(resident);
   }
 
-  /** Call it once the harvest cannot be undone, and add no work before its commit. Returns true if the activation has left memory. */
+  /** Call it once the harvest is staged, and add no work before its commit. Returns true if the activation has left memory. */
   release({ activation }: Harvest): boolean {
     const resident = activation as Resident;
     if (resident.isTouched || resident.isQueued) return false;
@@ -244,7 +236,7 @@ export class Scheduler {
   #activate(key: string): Resident {
     let resident = this.residents.get(key);
     if (resident === undefined) {
-      const text = this.#scope.committed(key);
+      const text = this.#scope.stored(key);
       resident = new Resident(this.#scope, key, text);
       this.residents.set(key, resident);
       this.charge(ACTIVATION_BYTES + (text?.length ?? 0));
@@ -324,6 +316,16 @@ export class Scheduler {
     this.#hasResults = true;
     this.#touch(resident);
     this.#schedule(resident);
+  }
+
+  #harvestOf(resident: Resident, mayCopy: boolean): Harvest {
+    const { arrivals, wasWoken } = resident;
+    resident.isTouched = false;
+    resident.wasWoken = false;
+    resident.arrivals = 0;
+    resident.turns = 0;
+    const work = resident.takeWork();
+    return { activation: resident, arrivals, wasWoken, work, record: this.#store(resident, mayCopy) };
   }
 
   #store(resident: Resident, mayCopy: boolean): ActorRecord {

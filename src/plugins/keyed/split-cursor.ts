@@ -24,7 +24,7 @@ import type { Output } from '../worker/publisher.ts';
 import type { TimedContent } from '../worker/records.ts';
 import type { StoreChanges, StoredValues } from '../worker/store.ts';
 import type { Cursor } from '../worker/tailer.ts';
-import { textOf, withoutHeld } from './actor-cursor.ts';
+import { textOf, withoutHeld } from './actor-store.ts';
 import { type Envelope, partitionOfActor, queuedOf, storedOf, unseal } from './envelope.ts';
 import type { KeyedTools } from './tools.ts';
 import { confirmedEnd } from './watermark.ts';
