@@ -123,7 +123,10 @@ function setCommand(context: CommandContext): Command {
     .argument('[state]', 'the new state as JSON')
     .option('--file <path>', 'read the state from this file, or from standard input with -')
     .option('--if-state <json>', "refuse the change unless the actor's state equals this")
-    .option('--state-version <number>', "the version whose shape the state has (needed if the stored state is older than the code)")
+    .option(
+      '--state-version <number>',
+      'the version whose shape the state has (needed if the stored state is older than the code)',
+    )
     .option('--alarm <when>', 'a delay such as 5min, a time such as 2027-03-01T08:00Z, now, or none to clear the alarm')
     .option('--alarm-name <name>', 'the alarm that --alarm changes (default: the one without a name)')
     .action(async (plugin: string, key: string, state: string | undefined, options: SetOptions, self: Command) => {
