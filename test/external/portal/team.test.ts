@@ -158,7 +158,7 @@ test("a team member meets no refusal in her menu, and sees her app's objects but
   async function check(path: string, isTab = false): Promise<void> {
     await visit(path);
     if (isTab) await page.locator(`main [aria-current=page][href="#/${path}"]`).waitFor();
-    await page.locator('main h1').waitFor();
+    await page.locator('main h1:not(.stand-in)').waitFor();
     await until(() => pending === 0);
     const main = page.locator('main');
     await until(`${path} shows ${EXPECTED[path]}`, async () => EXPECTED[path]?.test(await main.innerText()) ?? true);
