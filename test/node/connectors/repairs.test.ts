@@ -61,7 +61,7 @@ test('each message that a web service fails on is found and set aside, despite a
   const outage = await cli('set-aside hook');
   t.regex(outage.stdout, /still blocked, and no single message is at fault/);
   t.not(outage.code, 0);
-  t.like(await status('hook', ({ deadLetters }) => deadLetters >= 2), { deadLetters: 2, lag: 1 });
+  t.like(await status('hook', ({ deadLetters }) => deadLetters >= 2), { written: 18, deadLetters: 2, lag: 1 });
 });
 
 test('a replay reaches a topic, a web service and files, and only goes back', async (t) => {

@@ -61,7 +61,7 @@ export class Connector {
   /** Also those of earlier definitions, whose process may still report errors. */
   readonly #secrets = new Secrets();
   readonly #totals = { written: 0, filtered: 0, deadLetters: 0, missed: 0 };
-  #counted = { process: {} as object | null, ...this.#totals };
+  #counted = { process: null as PluginSupervisor['lastInstance'], ...this.#totals };
   #history: { readonly at: number; readonly written: number }[] = [];
   #plugin: PluginSupervisor | undefined;
   /** Why the definition in the settings is not the one in force. */
@@ -113,7 +113,7 @@ export class Connector {
       this.#services.logger.info({}, 'the definition has changed');
       return this.#plugin.replace(source, manifest);
     }
-    this.#plugin = new PluginSupervisor(source, this.#services, () => undefined, manifest);
+    this.#plugin = new PluginSupervisor(source, this.#services, () => this.#count(), manifest);
     await this.#roster.attach(this.#plugin);
   }
 
@@ -210,11 +210,17 @@ export class Connector {
     this.#lastError = { text: this.#secrets.scrub(plain), at: brokerNow() };
   }
 
-  /** Each process counts from 0. */
+  /** Each process counts from 0, and reports once more when it stops. */
   #count(): void {
     const process = this.#plugin?.lastInstance ?? null;
-    if (process !== this.#counted.process)
-      this.#counted = { process, written: 0, filtered: 0, deadLetters: 0, missed: 0 };
+    this.#addReport();
+    if (process === this.#counted.process) return;
+    this.#counted = { process, written: 0, filtered: 0, deadLetters: 0, missed: 0 };
+    this.#addReport();
+  }
+
+  #addReport(): void {
+    const { process } = this.#counted;
     for (const [total, counter] of Object.entries(COUNTERS) as ['written', string][]) {
       const value = process?.report.metrics.find(({ name }) => name === counter)?.value ?? 0;
       this.#totals[total] += value - this.#counted[total];
