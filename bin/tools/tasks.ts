@@ -46,6 +46,7 @@ export const FAMILIES: Readonly<Record<string, Family>> = {
       amqp: node('test/bench/amqp/run.ts'),
       apps: node('test/bench/neighbours.ts'),
       client: node('--expose-gc', 'test/bench/client/run.ts'),
+      cliffs: node('test/bench/cliffs/run.ts'),
       cluster: node('test/bench/cluster/run.ts'),
       connectors: node('test/bench/connectors.ts'),
       disks: node('test/bench/disks/run.ts'),

@@ -16,6 +16,38 @@ export function cpuSecondsOf(pid: number | `${number}/task/${string}`): number {
   return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
 }
 
+/** The CPU time of these processes and their descendants, running or ended. It is exact until a thread or a child ends. */
+export function treeCpuSeconds(roots: readonly number[]): number {
+  const children = Map.groupBy(
+    readdirSync('/proc').filter((name) => /^\d+$/.test(name)),
+    (pid) => unlessEnded(() => Number(statFields(pid)[1])),
+  );
+  const below = (pid: number): number =>
+    unlessEnded(() => ownCpuSeconds(pid)) + sum((children.get(pid) ?? []).map((child) => below(Number(child))));
+  return sum(roots.map(below));
+}
+
+/** The scheduler counts nanoseconds, but only for running threads. The ticks also include those that have ended. */
+function ownCpuSeconds(pid: number): number {
+  const nanoseconds = readdirSync(`/proc/${pid}/task`).map((thread) =>
+    unlessEnded(() => Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'utf8'), 10)),
+  );
+  const endedChildren = sum(statFields(pid).slice(13, 15).map(Number)) / TICKS_PER_SECOND;
+  return Math.max(sum(nanoseconds) / 1e9, cpuSecondsOf(pid)) + endedChildren;
+}
+
+const sum = (values: readonly number[]): number => values.reduce((total, each) => total + each, 0);
+
+/** Returns 0 if the process or thread has ended since it was listed. */
+function unlessEnded(read: () => number): number {
+  try {
+    return read();
+  } catch (error) {
+    if (['ENOENT', 'ESRCH'].includes((error as NodeJS.ErrnoException).code ?? '')) return 0;
+    throw error;
+  }
+}
+
 /** The CPU time of each shard's thread, by thread id. Empty if the version of Node.js does not name its threads. */
 export function shardCpuSeconds(pid: number): Map<string, number> {
   const threads = readdirSync(`/proc/${pid}/task`).map((thread) => `${pid}/task/${thread}` as const);

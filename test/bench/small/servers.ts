@@ -64,7 +64,7 @@ export const kafkaCluster: StartServer = async ({ tools }) => {
 };
 
 /** Without the last two settings, Mosquitto would wait for Nagle's timer and for each subscriber's window of 20. */
-export const mosquitto: StartServer = async ({ below, env }) => {
+export const mosquitto = async ({ below, env }: Omit<Site, 'tools'>): Promise<Server> => {
   const [folder, port] = [mkdtempSync(join(below, 'mosquitto-')), await freePorts()];
   const settings = [
     `user ${userInfo().username}`,
