@@ -38,6 +38,11 @@ export const queueCounters = [
     kind: 'counter',
     help: 'Times that a record was compared with subscriptions or bindings.',
   },
+  {
+    name: 'lookup_read_bytes',
+    kind: 'counter',
+    help: 'Bytes of records and key indexes that were read to find messages and jobs.',
+  },
   { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },
   {
     name: 'queue_order_timeouts',

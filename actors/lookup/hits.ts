@@ -1,11 +1,13 @@
 /** Finds the offsets at which a replica may have given hashes: in its key index, and by hashing what that does not cover. */
 
-import { ANY_KEY, type KeyEntries } from '../../src/core/log/search/key-entries.ts';
-import { chainFrom, collectOffsets } from '../../src/core/log/search/key-run.ts';
+import { ANY_KEY } from '../../src/core/log/search/key-entries.ts';
+import { forEachEntry } from '../../src/core/log/search/key-run.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { Task } from '../messaging/task.ts';
+import type { LogBounds } from '../partition/contract.ts';
+import type { CachedIndex, IndexCache } from './index-cache.ts';
 import { TAIL_BYTES_MIN } from './indexing.ts';
 import { type LocalReplica, LookupFailure } from './local-replica.ts';
 import { probe } from './probe.ts';
@@ -18,39 +20,56 @@ export interface Hits {
 
 export interface HitSearch {
   readonly replica: LocalReplica;
+  readonly cache: IndexCache;
   readonly crc32c: Crc32c;
   readonly indexed: boolean;
   /** Called with the log start offset if the index is far from the end of the log. */
   onGap(begin: number): void;
 }
 
-/** Fills in the hits below `end`, and returns the log start offset. */
-export function* findHits(search: HitSearch, wanted: readonly Hits[], end: number): Task<number> {
-  const { replica, indexed } = search;
-  const begin = yield* replica.offsetAt('begin');
-  const indexedTo = indexed && begin < end ? yield* probeIndex(search, wanted, begin) : begin;
-  if ((yield* hashTail(replica, wanted, indexedTo, end)) >= TAIL_BYTES_MIN && indexed) search.onGap(begin);
-  for (const { hits } of wanted) while ((hits.at(-1) ?? -1) >= end) hits.pop();
-  return begin;
+/** Fills in the hits below `end`. Returns false if some stand for whole batches, which have too many keys for the index. */
+export function* findHits(search: HitSearch, wanted: readonly Hits[], bounds: LogBounds, end: number): Task<boolean> {
+  const { begin } = bounds;
+  if (begin >= end) return true;
+  const index = yield* search.cache.open(search.replica, bounds, search.indexed);
+  const unindexed: Hits = { hash: ANY_KEY, hits: [] };
+  const all = [unindexed, ...wanted];
+  const indexedTo = Math.max(begin, yield* probeIndex(search, index, all));
+  if ((yield* hashTail(search, index, all, indexedTo, end)) >= TAIL_BYTES_MIN && search.indexed) search.onGap(begin);
+  for (const one of wanted) {
+    one.hits = withUnindexed(one.hits, unindexed.hits);
+    while ((one.hits.at(-1) ?? -1) >= end) one.hits.pop();
+  }
+  return unindexed.hits.length === 0;
 }
 
+export const withUnindexed = (exact: number[], unindexed: readonly number[]): number[] =>
+  unindexed.length === 0 ? exact : exact.concat(unindexed).sort((a, b) => a - b);
+
 /** Returns the offset up to which the index has been searched. */
-function* probeIndex({ replica, crc32c }: HitSearch, wanted: readonly Hits[], begin: number): Task<number> {
-  const names = (yield* replica.listFiles()) ?? [];
+function* probeIndex(search: HitSearch, index: CachedIndex, wanted: readonly Hits[]): Task<number> {
   const hashes = wanted.map(({ hash }) => hash);
-  let position = begin;
-  for (const run of yield* replica.verified(chainFrom(names, begin))) {
-    const found = yield* probe(replica, run, hashes, crc32c);
-    if (found === null) break;
-    for (const [index, one] of wanted.entries()) addHits(one, found[index] as number[]);
-    position = run.next;
+  let position = index.first;
+  for (const cached of index.runs) {
+    const found = yield* probe(search, index, cached, hashes);
+    if (found === null) return position;
+    for (const [at, one] of wanted.entries()) addHits(one, found[at] as number[]);
+    position = cached.run.next;
   }
-  return position;
+  for (const one of wanted) addHits(one, index.tail.offsetsOf(one.hash));
+  return index.tail.next;
 }
 
 /** Returns the bytes read. A hit behind an open transaction cannot be read yet, and must not count as absent. */
-function* hashTail(replica: LocalReplica, wanted: readonly Hits[], from: number, end: number): Task<number> {
-  const byHash = new Map([ANY_KEY, ...wanted.map(({ hash }) => hash)].map((hash) => [hash, [] as number[]]));
+function* hashTail(
+  { replica, cache }: HitSearch,
+  index: CachedIndex,
+  wanted: readonly Hits[],
+  from: number,
+  end: number,
+): Task<number> {
+  if (from >= end) return 0;
+  const byHash = new Map(wanted.map(({ hash }) => [hash, [] as number[]]));
   let bytes = 0;
   for (let position = from; position < end; ) {
     const stable = yield* replica.read(position, MIB);
@@ -58,19 +77,17 @@ function* hashTail(replica: LocalReplica, wanted: readonly Hits[], from: number,
     if (read === null) position = yield* beginAfter(replica, position);
     else {
       bytes += read.bytes.length;
-      const { packed, next } = yield* replica.job<KeyEntries>('indexKeys', read.bytes, read);
-      collectOffsets(packed, (hash) => {
-        if (stable !== null || !byHash.has(hash)) return byHash.get(hash);
-        throw new LookupFailure(fault('UNAVAILABLE', 'the message is behind an open transaction'));
+      const entries = yield* replica.keyEntries(read);
+      if (stable !== null) cache.extendTail(index, position, entries);
+      forEachEntry(entries.packed, (hash, offset) => {
+        if (stable === null && byHash.has(hash))
+          throw new LookupFailure(fault('UNAVAILABLE', 'the message is behind an open transaction'));
+        byHash.get(hash)?.push(offset);
       });
-      position = next;
+      position = entries.next;
     }
   }
-  const unindexed = byHash.get(ANY_KEY) as number[];
-  for (const one of wanted) {
-    const exact = byHash.get(one.hash) as number[];
-    addHits(one, unindexed.length === 0 ? exact : exact.concat(unindexed).sort((a, b) => a - b));
-  }
+  for (const one of wanted) addHits(one, byHash.get(one.hash) as number[]);
   return bytes;
 }
 

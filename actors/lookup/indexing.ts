@@ -1,6 +1,5 @@
 /** Brings a replica's key index one run closer to the end of its log. The files are the only state. */
 
-import type { KeyEntries } from '../../src/core/log/search/key-entries.ts';
 import {
   chainFrom,
   ENTRY_BYTES,
@@ -39,7 +38,7 @@ export function* updateIndex(replica: LocalReplica, { begin, action }: UpdateInd
       read?.lease?.release();
       break;
     }
-    const { packed, next, lastCrc } = yield* replica.job<KeyEntries>('indexKeys', read.bytes, read);
+    const { packed, next, lastCrc } = yield* replica.keyEntries(read);
     added.push(packed);
     run = { first, next, lastCrc, entries: run.entries + packed.length / ENTRY_BYTES };
     hasMore = next < read.stable;

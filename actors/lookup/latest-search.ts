@@ -1,20 +1,14 @@
 /** Finds the last or first message with each of many ids. It hashes what the index does not cover, and then reads only the hits. */
 
-import {
-  MATCHED_BYTES_MAX,
-  type Match,
-  type Matches,
-  type SearchJob,
-} from '../../src/core/log/search/search-batches.ts';
+import { MATCHED_BYTES_MAX, type Match } from '../../src/core/log/search/search-batches.ts';
 import { readBaseOffset } from '../../src/model/batch.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import { hashKey } from '../../src/model/key-hash.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes } from '../../src/model/message.ts';
 import { headerText, PROPERTY } from '../../src/model/properties.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
 import type { Task } from '../messaging/task.ts';
-import { beginAfter, findHits, type Hits } from './hits.ts';
+import { beginAfter, findHits, type HitSearch, type Hits } from './hits.ts';
 import type { LocalReplica } from './local-replica.ts';
 
 /** The hit that is examined next is the last. */
@@ -33,19 +27,33 @@ const HITS_MAX = 16;
 const isIn = ({ range: [from = 0, end = Infinity] = [] }: Wanted, offset: number): boolean =>
   offset >= from && offset < end;
 
+/** The part of a batch that has the hits. */
+function spanOfHits(all: readonly Hits[], base: number, next: number): [from: number, to: number] {
+  let [from, to] = [next, base];
+  for (const { hits } of all)
+    for (let at = hits.length - 1; at >= 0; at--) {
+      const hit = hits[at] as number;
+      if (hit < base || hit >= next) break;
+      [from, to] = [Math.min(from, hit), Math.max(to, hit + 1)];
+    }
+  return [from, to];
+}
+
 export class LatestSearch {
   readonly #replica: LocalReplica;
   readonly #ask: FindMessagesRequest;
-  readonly #crc32c: Crc32c;
+  readonly #search: HitSearch;
   /** The reply covers these. The list is cut short when that would get too large. */
   readonly #wanted: Wanted[];
   #matchedBytes = 0;
+  /** Each hit is a record, and none stands for its whole batch. */
+  #isExact = false;
 
-  constructor(replica: LocalReplica, ask: FindMessagesRequest, crc32c: Crc32c) {
+  constructor(search: HitSearch, ask: FindMessagesRequest) {
     const encoder = new TextEncoder();
-    this.#replica = replica;
+    this.#replica = search.replica;
     this.#ask = ask;
-    this.#crc32c = crc32c;
+    this.#search = search;
     this.#wanted = (ask.latest ?? []).map((id, at) => ({
       id,
       range: ask.firstIn?.[at],
@@ -54,11 +62,11 @@ export class LatestSearch {
     }));
   }
 
-  /** @param onGap is called with the log start offset if the index is far from the end of the log. */
-  *run(indexed: boolean, onGap: (begin: number) => void): Task<FindMessagesReply> {
+  *run(): Task<FindMessagesReply> {
     const { call, topic, partition } = this.#ask;
-    const end = yield* this.#replica.offsetAt('end', true);
-    const begin = yield* findHits({ replica: this.#replica, crc32c: this.#crc32c, indexed, onGap }, this.#wanted, end);
+    const bounds = yield* this.#replica.bounds();
+    const { begin } = bounds;
+    this.#isExact = yield* findHits(this.#search, this.#wanted, bounds, bounds.end);
     if (this.#ask.hits) {
       const hits = this.#wanted.flatMap(({ hits }) =>
         hits.length > HITS_MAX ? [[hits[0] as number, hits.at(-1) as number]] : hits.map((hit) => [hit]),
@@ -92,12 +100,10 @@ export class LatestSearch {
     const job = { bytes: read.bytes, aborted: read.aborted ?? [], query: here.map(({ id }) => id), countMax: Infinity };
     const byId = new Map<string | undefined, Wanted>(here.map((wanted) => [wanted.id, wanted]));
     const latest = new Map<string | undefined, Match>();
+    const [start, to] = this.#isExact ? spanOfHits(here, base, read.next) : [base, read.next];
     try {
-      for (let from: number = base; from < read.next; ) {
-        const { matches, next } = yield* this.#replica.job<Matches>('findRecords', {
-          ...job,
-          from,
-        } satisfies SearchJob);
+      for (let from = start; from < to; ) {
+        const { matches, next } = yield* this.#replica.findRecords({ ...job, from, to });
         for (const match of matches) {
           const wanted = byId.get(headerText(match.headers, PROPERTY.messageId));
           if (wanted && isIn(wanted, match.offset) && !(wanted.range && latest.has(wanted.id)))

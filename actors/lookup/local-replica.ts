@@ -2,15 +2,25 @@
 
 import type { ActorDisk } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
+import { hasCompressedBatch } from '../../src/core/delivery/record-decoding.ts';
 import { partitionFolder } from '../../src/core/log/format/paths.ts';
+import { type KeyEntries, keyEntries } from '../../src/core/log/search/key-entries.ts';
 import { type ByteRange, isKeyIndexFile, type KeyRun } from '../../src/core/log/search/key-run.ts';
+import { type Matches, type SearchJob, searchBatches } from '../../src/core/log/search/search-batches.ts';
 import { readCrc, readNextOffset } from '../../src/model/batch.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { type Fault, fault, ok } from '../../src/model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../../src/model/ids.ts';
+import { KIB } from '../../src/model/limits.ts';
+import type { Decompress } from '../../src/model/record.ts';
 import type { BrokerClient, PartitionReply } from '../delivery/broker-client.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
 import { type Task, wait } from '../messaging/task.ts';
-import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
+import {
+  type LogBounds,
+  type PartitionRequest,
+  type PartitionResponse,
+  partitionAddress,
+} from '../partition/contract.ts';
 
 export type Read = Extract<PartitionResponse, { readonly type: 'records' }>;
 
@@ -18,6 +28,12 @@ type DiskCall<T> = (
   disk: ActorDisk<Continuation>,
   toMessage: (error: DiskError | null, value?: T) => Continuation,
 ) => void;
+
+/** Waking a job thread costs more than examining this much. */
+const INLINE_BYTES_MAX = 256 * KIB;
+const AS_IS: Decompress = (_codec, bytes) => ok(bytes);
+
+const isSmall = (batches: Uint8Array): boolean => batches.length <= INLINE_BYTES_MAX && !hasCompressedBatch(batches);
 
 /** Ends a search or an index update with an expected failure. */
 export class LookupFailure extends Error {
@@ -30,17 +46,28 @@ export class LookupFailure extends Error {
 }
 
 export class LocalReplica {
+  readonly log: PartitionId;
+  /** What has been read of the log and of the index files. */
+  readBytes = 0;
   readonly #client: BrokerClient;
-  readonly #log: PartitionId;
+  readonly #onFilesChanged: () => void;
 
-  constructor(client: BrokerClient, log: PartitionId) {
+  constructor(client: BrokerClient, log: PartitionId, onFilesChanged: () => void) {
+    this.#onFilesChanged = onFilesChanged;
     this.#client = client;
-    this.#log = log;
+    this.log = log;
   }
 
   /** Only a leader answers. */
-  *offsetAt(at: 'begin' | 'end' | Timestamp, uncommitted = false): Task<number> {
-    const found = yield* this.#ask<'found'>((request) => ({ type: 'find', request, at, uncommitted }));
+  *bounds(): Task<LogBounds> {
+    const found = yield* this.#ask<'found'>((request) => ({ type: 'find', request, at: 'end', withBounds: true }));
+    if (found.type === 'refused') throw new LookupFailure(found.fault);
+    return found.bounds as LogBounds;
+  }
+
+  /** Only a leader answers. */
+  *offsetAt(at: 'begin' | Timestamp): Task<number> {
+    const found = yield* this.#ask<'found'>((request) => ({ type: 'find', request, at }));
     if (found.type === 'refused') throw new LookupFailure(found.fault);
     return found.offset;
   }
@@ -55,7 +82,10 @@ export class LocalReplica {
       follower: true,
       uncommitted,
     }));
-    if (read.type === 'records') return read.bytes.length > 0 ? read : null;
+    if (read.type === 'records') {
+      this.readBytes += read.bytes.length;
+      return read.bytes.length > 0 ? read : null;
+    }
     if (read.fault.code === 'OFFSET_OUT_OF_RANGE') return null;
     throw new LookupFailure(read.fault);
   }
@@ -82,12 +112,25 @@ export class LocalReplica {
     return result as T;
   }
 
+  /** The caller releases the read. */
+  *findRecords(job: SearchJob): Task<Matches> {
+    return isSmall(job.bytes) ? searchBatches(job, AS_IS) : yield* this.job<Matches>('findRecords', job);
+  }
+
+  /** Releases the read. */
+  *keyEntries(read: Read): Task<KeyEntries> {
+    if (!isSmall(read.bytes)) return yield* this.job<KeyEntries>('indexKeys', read.bytes, read);
+    const entries = keyEntries(read.bytes, AS_IS);
+    read.lease?.release();
+    return entries;
+  }
+
   // ---- index files. One that cannot be read counts as missing, because the log has the same information.
 
   /** Undefined until the partition's first flush has created its directory. */
   *listFiles(): Task<string[] | undefined> {
     const entries = yield* this.#disk<readonly { name: string }[]>((disk, then) =>
-      disk.list(partitionFolder(this.#log), then),
+      disk.list(partitionFolder(this.log), then),
     );
     return entries?.map(({ name }) => name).filter(isKeyIndexFile);
   }
@@ -103,6 +146,7 @@ export class LocalReplica {
   /** A failed read leaves bytes that do not pass their checksum. */
   *readRange(file: DiskFile, { position, length }: ByteRange): Task<Uint8Array> {
     const bytes = new Uint8Array(length);
+    this.readBytes += length;
     if (length > 0) yield* this.#disk<number>((disk, then) => disk.read(file, bytes, position, then));
     return bytes;
   }
@@ -115,16 +159,18 @@ export class LocalReplica {
     const error = yield* this.#disk<DiskError | null>((disk, then) =>
       disk.replace(this.#path(name), bytes, (error) => then(null, error)),
     );
+    this.#onFilesChanged();
     if (error)
       throw new LookupFailure(fault('STORAGE_FAILED', `failed to write ${this.#path(name)}: ${error.message}`));
   }
 
   *removeFiles(names: readonly string[]): Task<void> {
     for (const name of names) yield* this.#disk((disk, then) => disk.remove(this.#path(name), then));
+    if (names.length > 0) this.#onFilesChanged();
   }
 
   #path(name: string): string {
-    return `${partitionFolder(this.#log)}/${name}`;
+    return `${partitionFolder(this.log)}/${name}`;
   }
 
   #disk<T>(call: DiskCall<T>): Task<T | undefined> {
@@ -134,6 +180,6 @@ export class LocalReplica {
   #ask<Type extends PartitionResponse['type']>(
     make: (request: number) => PartitionRequest,
   ): Task<PartitionReply<Type>> {
-    return wait((then) => this.#client.ask(partitionAddress(this.#client.context.node, this.#log), make, then));
+    return wait((then) => this.#client.ask(partitionAddress(this.#client.context.node, this.log), make, then));
   }
 }

@@ -13,7 +13,9 @@ export function* findMarkers(
 ): Task<FindMessagesReply> {
   const { replica } = search;
   const wanted: Hits = { hash: MARKER_KEY, hits: [] };
-  let next = Math.max(offset ?? 0, yield* findHits(search, [wanted], yield* replica.offsetAt('end')));
+  const bounds = yield* replica.bounds();
+  yield* findHits(search, [wanted], bounds, bounds.stable);
+  let next = Math.max(offset ?? 0, bounds.begin);
   const markers: number[] = [];
   let reads = 0;
   for (const last of wanted.hits) {

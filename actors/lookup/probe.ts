@@ -5,44 +5,80 @@ import {
   type ByteRange,
   bucketRange,
   fileBytes,
-  type KeyRun,
   offsetsIn,
   runName,
   slotRange,
 } from '../../src/core/log/search/key-run.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { Task } from '../messaging/task.ts';
-import type { LocalReplica } from './local-replica.ts';
+import type { HitSearch } from './hits.ts';
+import type { CachedIndex, CachedRun } from './index-cache.ts';
 
 /** Reading this much more of a file costs about as much as the two reads of one hash. */
 const BYTES_PER_PROBE = 128 * KIB;
 
-/** Returns the ascending offsets to examine for each hash, or null if the run was just merged into another, or is damaged. */
+type Found = (number[] | null)[];
+
+/** Returns the ascending offsets of each hash, or null if the run was just merged into another, or is damaged. */
 export function* probe(
-  replica: LocalReplica,
-  run: KeyRun,
+  search: HitSearch,
+  index: CachedIndex,
+  cached: CachedRun,
   hashes: readonly number[],
-  crc32c: Crc32c,
 ): Task<number[][] | null> {
-  const file = yield* replica.open(runName(run));
+  const found = cached.file
+    ? probeBytes(search, cached, cached.file, hashes)
+    : yield* probeFile(search, index, cached, hashes);
+  if (found !== null && !found.includes(null)) return found as number[][];
+  if (found !== null) yield* search.replica.removeFiles([runName(cached.run)]);
+  search.cache.forget(index.log);
+  return null;
+}
+
+function probeBytes({ crc32c }: HitSearch, cached: CachedRun, file: Uint8Array, hashes: readonly number[]): Found {
+  const { entries } = cached.run;
+  const part = ({ position, length }: ByteRange): Uint8Array => file.subarray(position, position + length);
+  return hashes.map((hash) => {
+    if (hash === ANY_KEY && cached.isExact) return [];
+    const slot = part(slotRange(entries, hash));
+    return noted(cached, hash, offsetsIn(slot, part(bucketRange(entries, slot)), hash, crc32c));
+  });
+}
+
+/** Reads the whole file once its probes have cost as much as that, so a single lookup reads only its buckets. */
+function* probeFile(
+  search: HitSearch,
+  index: CachedIndex,
+  cached: CachedRun,
+  hashes: readonly number[],
+): Task<Found | null> {
+  const { replica, cache, crc32c } = search;
+  const { entries } = cached.run;
+  const file = yield* replica.open(runName(cached.run));
   if (file === undefined) return null;
-  const length = fileBytes(run.entries);
-  const whole = length <= hashes.length * BYTES_PER_PROBE && (yield* replica.readRange(file, { position: 0, length }));
-  function* read(range: ByteRange): Task<Uint8Array> {
-    if (whole) return whole.subarray(range.position, range.position + range.length);
-    return yield* replica.readRange(file as NonNullable<typeof file>, range);
+  const length = fileBytes(entries);
+  const probesMin = length / BYTES_PER_PROBE;
+  const probes = hashes.filter((hash) => hash !== ANY_KEY).length;
+  cached.probes += probes;
+  if (probes >= probesMin || (cached.probes >= probesMin && cache.makeRoom(index, length))) {
+    const bytes = yield* replica.readRange(file, { position: 0, length });
+    replica.close(file);
+    cache.keepFile(index, cached, bytes);
+    return probeBytes(search, cached, bytes, hashes);
   }
-  const hits: (number[] | null)[] = [];
-  for (const hash of [ANY_KEY, ...hashes]) {
-    const slot = yield* read(slotRange(run.entries, hash));
-    hits.push(offsetsIn(slot, yield* read(bucketRange(run.entries, slot)), hash, crc32c));
-  }
+  const found: Found = [];
+  for (const hash of hashes)
+    if (hash === ANY_KEY && cached.isExact) found.push([]);
+    else {
+      const slot = yield* replica.readRange(file, slotRange(entries, hash));
+      const bucket = yield* replica.readRange(file, bucketRange(entries, slot));
+      found.push(noted(cached, hash, offsetsIn(slot, bucket, hash, crc32c)));
+    }
   replica.close(file);
-  if (hits.includes(null)) {
-    yield* replica.removeFiles([runName(run)]);
-    return null;
-  }
-  const [unindexed = [], ...exact] = hits as number[][];
-  return unindexed.length === 0 ? exact : exact.map((offsets) => offsets.concat(unindexed).sort((a, b) => a - b));
+  return found;
+}
+
+function noted(cached: CachedRun, hash: number, offsets: number[] | null): number[] | null {
+  if (hash === ANY_KEY) cached.isExact = offsets?.length === 0;
+  return offsets;
 }

@@ -1,53 +1,58 @@
-/** Serves one `findMessages` request. The index only selects the batches to read; what it does not cover is scanned. */
+/** Serves one `findMessages` request. The index only selects the records to read; what it does not cover is scanned. */
 
-import { chainFrom } from '../../src/core/log/search/key-run.ts';
-import {
-  MATCHED_BYTES_MAX,
-  type Match,
-  type Matches,
-  type SearchJob,
-} from '../../src/core/log/search/search-batches.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+import { ANY_KEY } from '../../src/core/log/search/key-entries.ts';
+import { MATCHED_BYTES_MAX, type Match } from '../../src/core/log/search/search-batches.ts';
+import { partitionPoint } from '../../src/model/collections.ts';
 import { id, type Offset, type Timestamp } from '../../src/model/ids.ts';
 import { hashKey } from '../../src/model/key-hash.ts';
-import { MIB } from '../../src/model/limits.ts';
+import { KIB, MIB } from '../../src/model/limits.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
 import type { Task } from '../messaging/task.ts';
-import type { LocalReplica } from './local-replica.ts';
+import type { LogBounds } from '../partition/contract.ts';
+import { type HitSearch, withUnindexed } from './hits.ts';
+import type { CachedIndex } from './index-cache.ts';
+import { TAIL_BYTES_MIN } from './indexing.ts';
+import type { Read } from './local-replica.ts';
 import { probe } from './probe.ts';
 
 /** A request returns its position after this many reads of the log. */
 const READS_MAX = 32;
+/** A scan begins with a read of this size, because a page of messages often needs no more. Its later reads grow. */
+const FIRST_SCAN_BYTES = 32 * KIB;
+const SCAN_GROWTH = 4;
+/** Where this many hits lie within that many offsets, a scan is cheaper than a read for each. */
+const [DENSE_HITS, DENSE_OFFSETS] = [4, 256];
+
+const encoder = new TextEncoder();
 
 export class PartitionSearch {
-  readonly #replica: LocalReplica;
+  readonly #search: HitSearch;
   readonly #ask: FindMessagesRequest;
-  readonly #crc32c: Crc32c;
   readonly #matches: Match[] = [];
   #bytes = 0;
   #reads = 0;
+  #scanBytes = FIRST_SCAN_BYTES;
   /** Every match below this offset has been collected. */
   #position = 0;
 
-  constructor(replica: LocalReplica, ask: FindMessagesRequest, crc32c: Crc32c) {
-    this.#replica = replica;
+  constructor(search: HitSearch, ask: FindMessagesRequest) {
+    this.#search = search;
     this.#ask = ask;
-    this.#crc32c = crc32c;
   }
 
-  /** @param onGap is called with the log start offset if the index does not reach the end of the log. */
-  *run(indexed: boolean, onGap: (begin: number) => void): Task<FindMessagesReply> {
+  *run(): Task<FindMessagesReply> {
     const { call, topic, partition, offset, since, messageId, key } = this.#ask;
-    const end = yield* this.#replica.offsetAt('end');
-    const begin = yield* this.#replica.offsetAt('begin');
+    const { replica } = this.#search;
+    const bounds = yield* replica.bounds();
+    const { begin, stable: end } = bounds;
     this.#position = Math.max(begin, offset ?? 0);
-    if (since && this.#position === begin) this.#position = yield* this.#replica.offsetAt(id<Timestamp>(since));
+    if (since && this.#position === begin) this.#position = yield* replica.offsetAt(id<Timestamp>(since));
     const term = messageId ?? key;
-    if (indexed && term !== undefined) {
-      yield* this.#followIndex(hashKey(new TextEncoder().encode(term)));
-      if (this.#position < end && !this.#isFull) onGap(begin);
+    if (term !== undefined && this.#position < end) yield* this.#followIndex(bounds, hashKey(encoder.encode(term)));
+    while (this.#position < end && !this.#isFull) {
+      const read = yield* this.#readNext();
+      if (read !== null) yield* this.#examine(read);
     }
-    while (this.#position < end && !this.#isFull) yield* this.#examine(this.#position, MIB);
     const messages = this.#matches.map((match) => ({ topic, partition, ...match }));
     return { call, messages, ...(this.#position < end && { next: id<Offset>(this.#position) }) };
   }
@@ -56,35 +61,84 @@ export class PartitionSearch {
     return this.#matches.length >= this.#ask.countMax || this.#bytes >= MATCHED_BYTES_MAX || this.#reads >= READS_MAX;
   }
 
-  *#followIndex(hash: number): Task<void> {
-    const names = (yield* this.#replica.listFiles()) ?? [];
-    for (const run of yield* this.#replica.verified(chainFrom(names, this.#position))) {
-      const [hits] = (yield* probe(this.#replica, run, [hash], this.#crc32c)) ?? [];
-      if (hits === undefined) return;
-      for (const hit of hits) {
-        if (hit >= this.#position) yield* this.#examine(hit, 1);
-        if (this.#isFull) return;
-      }
-      this.#position = Math.max(this.#position, run.next);
+  *#followIndex(bounds: LogBounds, hash: number): Task<void> {
+    const { replica, cache, indexed, onGap } = this.#search;
+    const index = yield* cache.open(replica, bounds, indexed, this.#position);
+    for (const cached of index.runs) {
+      if (cached.run.next <= this.#position) continue;
+      const [unindexed, exact = []] = (yield* probe(this.#search, index, cached, [ANY_KEY, hash])) ?? [];
+      if (unindexed === undefined) return void onGap(bounds.begin);
+      yield* this.#followHits(exact, unindexed, cached.run.next);
+      if (this.#isFull) return;
+    }
+    const { readBytes } = replica;
+    yield* this.#followTail(index, hash, bounds.stable);
+    const isScanned = this.#position < bounds.stable && !this.#isFull;
+    if (indexed && (isScanned || replica.readBytes - readBytes >= TAIL_BYTES_MIN)) onGap(bounds.begin);
+  }
+
+  /** Hashes the records that the tail lacks, for as long as it has room for them. */
+  *#followTail(index: CachedIndex, hash: number, end: number): Task<void> {
+    const { replica, cache } = this.#search;
+    const { tail } = index;
+    for (;;) {
+      // Another search may extend the tail meanwhile.
+      while (tail.next > this.#position && !this.#isFull)
+        yield* this.#followHits(tail.offsetsOf(hash, this.#position), tail.offsetsOf(ANY_KEY), tail.next);
+      const from = this.#position;
+      const read = from === tail.next && from < end && !this.#isFull ? yield* this.#readNext() : null;
+      if (read === null) return;
+      cache.extendTail(index, from, yield* replica.keyEntries(read));
+      if (tail.next === from) return;
     }
   }
 
-  /** Searches the batches from the one that contains `offset`. */
-  *#examine(offset: number, bytesMax: number): Task<void> {
-    const read = yield* this.#replica.read(offset, bytesMax);
+  /** Examines the hits of a range of the log that ends at `next`. */
+  *#followHits(exact: number[], unindexed: readonly number[], next: number): Task<void> {
+    const hits = withUnindexed(exact, unindexed);
+    const firstFrom = (offset: number): number => partitionPoint(hits.length, (at) => (hits[at] as number) < offset);
+    while (!this.#isFull) {
+      const hit = hits[firstFrom(this.#position)];
+      if (hit === undefined) break;
+      const isDense = (hits[firstFrom(hit) + DENSE_HITS] ?? Number.POSITIVE_INFINITY) < hit + DENSE_OFFSETS;
+      const read = yield* this.#read(hit, isDense ? this.#nextScanBytes() : 1);
+      if (read === null) return;
+      const lastHit = hits[firstFrom(read.next) - 1] as number;
+      if (unindexed.length === 0) this.#position = hit;
+      yield* this.#examine(read, unindexed.length === 0 ? lastHit + 1 : undefined);
+    }
+    if (!this.#isFull) this.#position = Math.max(this.#position, next);
+  }
+
+  #nextScanBytes(): number {
+    const bytes = this.#scanBytes;
+    this.#scanBytes = Math.min(MIB, SCAN_GROWTH * bytes);
+    return bytes;
+  }
+
+  #readNext(): Task<Read | null> {
+    return this.#read(this.#position, this.#nextScanBytes());
+  }
+
+  *#read(offset: number, bytesMax: number): Task<Read | null> {
+    const read = yield* this.#search.replica.read(offset, bytesMax);
     // Retention has overtaken the search. The next request starts at the new log start offset.
     this.#reads += read === null ? READS_MAX : 1;
-    if (read === null) return;
-    const job: SearchJob = {
-      bytes: read.bytes,
-      aborted: read.aborted ?? [],
-      query: this.#ask,
-      from: this.#position,
-      countMax: this.#ask.countMax - this.#matches.length,
-    };
-    const { matches, bytes, next } = yield* this.#replica.job<Matches>('findRecords', job, read);
-    this.#matches.push(...matches);
-    this.#bytes += bytes;
-    this.#position = next;
+    return read;
+  }
+
+  /** Searches a read from the present position on, and releases it. */
+  *#examine(read: Read, to?: number): Task<void> {
+    const { bytes, aborted = [] } = read;
+    const countMax = this.#ask.countMax - this.#matches.length;
+    try {
+      const job = { bytes, aborted, query: this.#ask, from: this.#position, to, countMax };
+      const found = yield* this.#search.replica.findRecords(job);
+      this.#matches.push(...found.matches);
+      this.#bytes += found.bytes;
+      this.#position = found.next;
+    } finally {
+      read.lease?.release();
+    }
   }
 }

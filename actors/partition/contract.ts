@@ -44,6 +44,15 @@ export interface ReplicaProgress {
   readonly inSync: boolean;
 }
 
+export interface LogBounds {
+  readonly begin: number;
+  readonly stable: number;
+  /** The high watermark. */
+  readonly end: number;
+  /** Changes whenever this replica's committed records may have been replaced or compacted. */
+  readonly version: string;
+}
+
 /** The request number with which nodes of release 0.1.0 forward an acks=0 append, to get a reply only on failure. */
 const REFUSALS_ONLY = -1;
 
@@ -145,6 +154,8 @@ type PartitionCall =
       readonly at: 'begin' | 'end' | 'newest' | Timestamp;
       /** The epoch of the replica on the sender's node, read for this request. It counts as that replica's confirmation. */
       readonly replicaEpoch?: Epoch | undefined;
+      /** With `end`, from the replica's own node: the reply also has the log's `bounds`. */
+      readonly withBounds?: true;
     } & Isolation)
   /**
    * Checks with a write quorum that this replica still leads → `found`, with the high watermark and the current epoch.
@@ -211,6 +222,7 @@ export type PartitionResponse =
       readonly offset: Offset;
       readonly timestamp: number;
       readonly epoch?: Epoch;
+      readonly bounds?: LogBounds;
       /** From partition 0 of an ordered topic. */
       readonly ticket?: Ticket;
     }

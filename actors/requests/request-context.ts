@@ -56,7 +56,7 @@ export interface RequestServices {
   readonly amqp?: AmqpOptions;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
-  /** For watches that are kept between requests. */
+  /** For the watches and key indexes that are kept between requests. */
   readonly watchBudget: HeapBudget;
   readonly activity?: ShardActivity;
   /** Added by each listener for its protocol. */

@@ -104,6 +104,22 @@ export class Records {
     return !reader.failed;
   }
 
+  /** Passes the records below an offset without reading their keys, values and headers. Call `next` afterwards. */
+  skipBefore(offset: number): void {
+    const reader = this.#reader;
+    for (; this.#left > 0 && !reader.failed; this.#left--) {
+      const at = reader.position;
+      const length = reader.varint();
+      const start = reader.position;
+      reader.byte();
+      reader.skipVarlong();
+      const isReached = this.#baseOffset + reader.varint() >= offset;
+      reader.position = isReached ? at : start;
+      if (isReached) return;
+      reader.skip(length);
+    }
+  }
+
   /** True if a record is malformed or the record count disagrees with the header. */
   get damaged(): boolean {
     return this.#reader.failed;

@@ -32,7 +32,13 @@ import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { creditAfter, NOTICE_BYTES } from '../../messaging/credit.ts';
-import type { PartitionIdentity, PartitionRequest, PartitionResponse, ReplicaProgress } from '../contract.ts';
+import type {
+  LogBounds,
+  PartitionIdentity,
+  PartitionRequest,
+  PartitionResponse,
+  ReplicaProgress,
+} from '../contract.ts';
 import type { PackedRecords } from './packed-records.ts';
 import { PartitionReader } from './reader.ts';
 import { Sequencer } from './sequencer.ts';
@@ -103,6 +109,11 @@ export class ReadHandler {
   /** The last stable offset. */
   get #stable(): Offset {
     return Math.max(this.#transactions.stable(this.#log.highWatermark), this.#log.readableFrom) as Offset;
+  }
+
+  get #bounds(): LogBounds {
+    const { firstOffset: begin, highWatermark: end, cleanedTo } = this.#log;
+    return { begin, stable: this.#stable, end, version: `${this.#context.self.incarnation}:${cleanedTo}` };
   }
 
   /** The exclusive read limit for an isolation level. */
@@ -349,6 +360,7 @@ export class ReadHandler {
         timestamp: isSeen ? timestamp : -1,
         ...(this.#log.replicated && { epoch: this.#epochAt(Math.min(offset, seen)) }),
         ...(ticket && { ticket }),
+        ...(message.withBounds && { bounds: this.#bounds }),
       });
     };
     const refuse = (problem: Fault): void => this.#refuse(from, request, problem);

@@ -1,4 +1,4 @@
-/** Extracts the key index's entries from batches. Runs in a job thread. */
+/** Extracts the key index's entries from batches. Runs in a job thread, unless they are small. */
 
 import { readCrc, readNextOffset, readRecordCount } from '../../../model/batch.ts';
 import { isControl } from '../../../model/control.ts';

@@ -155,13 +155,14 @@ export const bucketRange = (entries: number, slot: Uint8Array): ByteRange => ({
 export function offsetsIn(slot: Uint8Array, bucket: Uint8Array, hash: number, crc32c: Crc32c): number[] | null {
   if (!isIntact(slot, bucket, crc32c)) return null;
   const offsets: number[] = [];
-  collectOffsets(bucket, (found) => (found === hash ? offsets : undefined));
+  forEachEntry(bucket, (found, offset) => {
+    if (found === hash) offsets.push(offset);
+  });
   return offsets;
 }
 
-/** Adds the offset of each packed entry to the list of its hash, if there is one. */
-export function collectOffsets(packed: Uint8Array, listOf: (hash: number) => number[] | undefined): void {
+export function forEachEntry(packed: Uint8Array, visit: (hash: number, offset: number) => void): void {
   const view = viewOf(packed);
   for (let at = 0; at < packed.length; at += ENTRY_BYTES)
-    listOf(view.getUint32(at))?.push(view.getUint16(at + 4) * 2 ** 32 + view.getUint32(at + 6));
+    visit(view.getUint32(at), view.getUint16(at + 4) * 2 ** 32 + view.getUint32(at + 6));
 }

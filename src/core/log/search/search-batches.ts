@@ -1,4 +1,4 @@
-/** Finds the committed records of a read that match a query. Runs in a job thread. */
+/** Finds the committed records of a read that match a query. Runs in a job thread, unless the read is small. */
 
 import { readNextOffset } from '../../../model/batch.ts';
 import { committedIn } from '../../../model/committed-batches.ts';
@@ -17,6 +17,8 @@ export interface SearchJob {
   readonly query: MessageQuery | readonly string[];
   /** Earlier records are ignored. */
   readonly from: number;
+  /** Records from this offset on are not examined. */
+  readonly to?: number | undefined;
   readonly countMax: number;
 }
 
@@ -56,8 +58,10 @@ export function searchBatches(job: SearchJob, decompress: Decompress): Matches {
   for (const { batch, body } of openBatches(job.bytes, decompress)) {
     next = readNextOffset(batch);
     if (body === null || !committed.has(readNextOffset(batch))) continue;
-    for (const records = new Records(batch, body); records.next(); ) {
-      if (records.offset < job.from || !isMatch(records)) continue;
+    const records = new Records(batch, body);
+    for (records.skipBefore(job.from); records.next(); ) {
+      if (job.to !== undefined && records.offset >= job.to) return { matches, bytes, next: records.offset };
+      if (!isMatch(records)) continue;
       const { offset, timestamp } = records;
       const headers = records.headers.map(({ key, value }) => ({ key, value: copyOf(value) }));
       matches.push({ offset, timestamp, key: copyOf(records.key), value: copyOf(records.value), headers });
