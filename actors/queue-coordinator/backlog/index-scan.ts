@@ -23,6 +23,8 @@ export interface Found {
 export class OffsetRanges {
   #ranges: [first: number, last: number][] = [];
   #isSorted = true;
+  #lowest = Number.POSITIVE_INFINITY;
+  #highest = Number.NEGATIVE_INFINITY;
 
   get isEmpty(): boolean {
     return this.#ranges.length === 0;
@@ -31,10 +33,13 @@ export class OffsetRanges {
   add(first: number, last = first): this {
     this.#ranges.push([first, last]);
     this.#isSorted = false;
+    this.#lowest = Math.min(this.#lowest, first);
+    this.#highest = Math.max(this.#highest, last);
     return this;
   }
 
   overlaps(first: number, last = first): boolean {
+    if (last < this.#lowest || first > this.#highest) return false;
     if (!this.#isSorted) this.#merge();
     const at = partitionPoint(this.#ranges.length, (index) => (this.#ranges[index] as [number, number])[1] < first);
     return (this.#ranges[at]?.[0] ?? Number.POSITIVE_INFINITY) <= last;

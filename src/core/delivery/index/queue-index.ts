@@ -153,15 +153,21 @@ export class QueueIndex {
     while ((this.#pieces[end]?.position ?? Number.POSITIVE_INFINITY) <= last) end++;
     const [head, tail] = end === at ? [] : [this.#pieces[at], this.#pieces[end - 1]];
     const before = head instanceof Block && head.position < first ? head.entries() : [];
-    const after = tail instanceof Block && tail.last > last ? tail.entries() : [];
+    const isCut = tail instanceof Block && tail.last > last;
+    const after = !isCut ? [] : tail === head && before.length > 0 ? before : tail.entries();
     const survives = ({ transient, position }: IndexEntry): boolean => !transient || position >= this.recoveredEnd;
-    this.#replace(at, end - at, [
-      ...blocksOf(before.filter(({ position }) => position < first)),
-      ...pieces.flatMap((piece): Piece[] =>
-        piece instanceof Uint8Array ? blocksOf(unpackEntries(piece).filter(survives)) : [new Page(piece, this.shelf)],
-      ),
-      ...blocksOf(after.filter(({ position }) => position > last)),
-    ]);
+    const keptBefore = before.filter(({ position }) => position < first);
+    const keptAfter = after.filter(({ position }) => position > last);
+    // Removals would otherwise cut the index into ever smaller blocks, all of which a search has to decode.
+    if (pieces.length === 0 && head === tail) this.#replace(at, end - at, blocksOf([...keptBefore, ...keptAfter]));
+    else
+      this.#replace(at, end - at, [
+        ...blocksOf(keptBefore),
+        ...pieces.flatMap((piece): Piece[] =>
+          piece instanceof Uint8Array ? blocksOf(unpackEntries(piece).filter(survives)) : [new Page(piece, this.shelf)],
+        ),
+        ...blocksOf(keptAfter),
+      ]);
     this.end = Math.max(this.end, last + 1);
   }
 

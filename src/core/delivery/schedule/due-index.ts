@@ -265,6 +265,7 @@ export class DueIndex {
 
   /** Visits every hash, which takes about a millisecond for a million. */
   withHashes(wanted: ReadonlySet<number>): DueEntry[] {
+    if (this.#blocks.length === 0) return [];
     const filter = new Uint8Array(FILTER_MASK + 1);
     for (const hash of wanted) filter[hash & FILTER_MASK] = 1;
     const found: DueEntry[] = [];
