@@ -408,8 +408,10 @@ export class DeadLetters {
           scan.unexamined += Math.max(0, Math.min(end - from, report.ready - examined));
           break;
         }
+        // Where a condition hides messages, the reads grow with what has been examined.
+        const needed = wanted ? spanOf(wanted, from, messagesMax) : left + examined;
         const { messages } = await this.#connection.call(
-          { call: 'peekQueue', queue, from, messagesMax },
+          { call: 'peekQueue', queue, from, messagesMax: Math.min(messagesMax, Math.ceil(needed)) },
           options,
           generation,
         );
@@ -436,6 +438,10 @@ export class DeadLetters {
     }
   }
 }
+
+/** How many offsets from `from` on have the wanted ones that one read can reach. */
+const spanOf = (wanted: readonly number[], from: number, spanMax: number): number =>
+  (wanted.findLast((offset) => offset < from + spanMax) ?? from) - from + 1;
 
 const positionsOf = (letters: readonly DeadLetter[]): number[] => letters.map(({ message }) => message.offset);
 

@@ -281,7 +281,9 @@ export class QueueMessages {
     await Promise.all(FINAL_STATES.map((state) => countUnstored(view, state)));
     const finished = await findAllFinished(view, id);
     for (const [outcomes, { message }] of finished) await outcomes.remove(message.offset);
-    return isRemoved || (finished.length > 0 && (await findJobs(view, [id])).get(id)?.state !== 'running');
+    if (isRemoved || finished.length === 0) return isRemoved;
+    const { messages } = await view.call({ call: 'findJobs', queue: { name: queue }, ids: [id] });
+    return messages[0]?.state !== 'running';
   }
 
   /** Counts the messages that {@link clean} would remove. It reads at most 1,000 of them. */
