@@ -12,7 +12,7 @@ import {
 import { needsTicket } from '../../src/core/delivery/order.ts';
 import { absorbedPartition } from '../../src/model/absorption.ts';
 import { assert } from '../../src/model/assert.ts';
-import { readBaseSequence, readRecordCount } from '../../src/model/batch.ts';
+import { BATCH_HEADER_BYTES, readBaseSequence, readRecordCount } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
@@ -253,7 +253,7 @@ export class Mover {
     reader.readAll(
       messages.flatMap(({ valueFrom }) => valueFrom ?? []),
       (sources) => {
-        const builder = new BatchBuilder();
+        const builder = new BatchBuilder(messages.reduce((sum, { size }) => sum + size, BATCH_HEADER_BYTES));
         for (const message of messages) {
           const source = message.valueFrom === undefined ? message : sources.shift();
           const headers = source ? [...message.headers] : [...message.headers, VALUE_LOST];
@@ -263,6 +263,7 @@ export class Mover {
         const producerId = brokerProducerId(this.#owner.log);
         const batch = builder.finish(crc32c, {
           producer: { producerId, producerEpoch: id(target.epoch), baseSequence: target.sequence },
+          isOnly: true,
         });
         if (client.topics.ownerOf(log)?.topic.settings.timestamps === 'append')
           stampTime(batch, client.context.now(), crc32c);

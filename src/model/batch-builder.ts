@@ -26,6 +26,8 @@ export interface BatchOptions {
   readonly compression?: { readonly codec: Exclude<Codec, 'none'>; compress(records: Uint8Array): Uint8Array };
   /** Makes the batch idempotent. */
   readonly producer?: BatchProducer;
+  /** The builder is used for this batch only, so an uncompressed one can stay in its buffer. */
+  readonly isOnly?: boolean;
 }
 
 const NO_HEADERS: readonly RecordHeader[] = [];
@@ -96,7 +98,8 @@ export class BatchBuilder {
   /** Returns the batch, with base offset 0 and leader epoch 0, and resets the builder. */
   finish(crc32c: Crc32c, options: BatchOptions = {}): Uint8Array {
     assert(this.#count > 0, 'a batch has at least one record');
-    const batch = this.#assemble(options.compression);
+    const staysInPlace = options.isOnly && options.compression === undefined;
+    const batch = staysInPlace ? this.#buffer.subarray(0, this.#bytes) : this.#assemble(options.compression);
     writeInt32(batch, 8, batch.length - 12);
     batch[16] = BATCH_MAGIC;
     writeInt16(batch, 21, CODECS.indexOf(options.compression?.codec ?? 'none'));
