@@ -31,7 +31,7 @@ import type { RequestOptions } from '../queue/request-reply.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { pause } from '../wait.ts';
-import { type ActorListOptions, type ActorPage, listActors, matcherOf } from './list.ts';
+import { type ActorListOptions, type ActorPage, hasFilter, listActors, matcherOf, type Readings } from './list.ts';
 import { type ActorMigration, migrateAll } from './migration.ts';
 import { StateTopic } from './state-topic.ts';
 
@@ -101,6 +101,18 @@ interface IdCheck {
   waiting: number;
 }
 
+interface OpenList {
+  /** The cluster, the topic and the prefix. */
+  readonly subject: string;
+  /** On the monotonic clock. A list that is continued later may have missed a deletion that compaction has removed. */
+  readonly expiresAtMs: number;
+  readonly readings: Readings;
+}
+
+const OPEN_LIST_MS = 30_000;
+/** Each connection's latest list that has more pages. The garbage collector frees one that is not continued. */
+const openLists = new WeakMap<ReconnectingConnection, WeakRef<OpenList>>();
+
 const idChecks = new WeakMap<ReconnectingConnection, IdCheck>();
 
 /** The keyed actors of one plugin. A value that is neither text nor bytes is sent as JSON. */
@@ -169,7 +181,8 @@ export class Actors<State = unknown> {
   }
 
   /**
-   * Returns one page of actors, sorted by key. Each page reads the whole state topic, and `timeoutMs` applies to each request.
+   * Returns one page of actors, sorted by key. The first page reads the whole state topic, and so does each page with a filter.
+   * `timeoutMs` applies to each request.
    * @example const { items } = await client.actors('orders').list({ retrying: true, overdue: true });
    */
   async list(options: ActorListOptions = {}): Promise<ActorPage> {
@@ -179,7 +192,18 @@ export class Actors<State = unknown> {
     if (!Number.isSafeInteger(limit) || limit < 1) throw invalid(`limit must be a positive integer, not ${limit}`);
     const query = { prefix, after, limit, matches: matcherOf(options), ...this.#timing(stopAfterMs) };
     const topic = await this.#stateTopic(options);
-    return topic.whileUnmoved(() => listActors(topic, query));
+    if (hasFilter(options)) return topic.whileUnmoved(() => listActors(topic, query));
+    const { connection } = this.#host;
+    const nowMs = connection.options.world.clock.monotonicMs();
+    const subject = JSON.stringify([connection.cluster.generation, topic.id, prefix]);
+    const open = openLists.get(connection)?.deref();
+    // Concurrent calls must not share the readings.
+    openLists.delete(connection);
+    const readings: Readings = open?.subject === subject && nowMs < open.expiresAtMs ? open.readings : new Map();
+    const page = await topic.whileUnmoved(() => listActors(topic, query, readings));
+    if (page.complete && page.next !== null)
+      openLists.set(connection, new WeakRef({ subject, expiresAtMs: nowMs + OPEN_LIST_MS, readings }));
+    return page;
   }
 
   /**

@@ -1,7 +1,11 @@
 /**
- * Lists the keyed actors of a plugin in the order of their keys. Their state topic has no sorted index, so each page reads
- * the whole topic, and remembers only the smallest keys that match. Memory therefore does not grow with the number of actors.
+ * Lists the keyed actors of a plugin in the order of their keys. Their state topic has no sorted index, so a list reads the
+ * whole topic, and remembers only the smallest keys that match. Memory therefore does not grow with the number of actors.
+ * The following pages come from those keys, and read only the records that have been written since.
  */
+
+import { partitionPoint } from '../../model/collections.ts';
+import type { Offset } from '../../model/ids.ts';
 import {
   type ActorFailure,
   type ActorRecord,
@@ -80,12 +84,27 @@ export interface ActorQuery {
   mustStop(): boolean;
 }
 
+/** What a page has learnt of each partition, for the next page. Only for a list whose matches do not depend on the time. */
+export type Readings = Map<number, Reading>;
+
+interface Reading {
+  /** It has the keys above this one. */
+  readonly above: string;
+  readonly smallest: SmallestKeys;
+  readonly end: number;
+  readonly steppedMs: number;
+}
+
 const OVERDUE_MS = 10_000;
 const HOT_WAITING = 100;
 const KEPT_CHARS_MAX = 4 * MIB;
 
-export function matcherOf({ retrying, overdue, hot, failed }: ActorFilters): ActorQuery['matches'] {
-  if (!(retrying || overdue || hot || failed)) return (actor) => actor.bytes > 0;
+export const hasFilter = ({ retrying, overdue, hot, failed }: ActorFilters): boolean =>
+  Boolean(retrying || overdue || hot || failed);
+
+export function matcherOf(filters: ActorFilters): ActorQuery['matches'] {
+  const { retrying, overdue, hot, failed } = filters;
+  if (!hasFilter(filters)) return (actor) => actor.bytes > 0;
   return ({ retry, isOverdue, rate, waiting = 0, lastFailure }) =>
     Boolean(
       (retrying && retry) ||
@@ -105,6 +124,8 @@ class SmallestKeys {
   largest: string | null = null;
   readonly #actors = new Map<string, ListedActor>();
   #chars = 0;
+  /** Null after a key has come or gone. */
+  #sortedKeys: string[] | null = null;
 
   covers(key: string): boolean {
     return this.largest === null || key <= this.largest;
@@ -112,21 +133,56 @@ class SmallestKeys {
 
   /** @param actor undefined removes the key. */
   set(key: string, actor: ListedActor | undefined): void {
-    this.#chars += charsOf(actor) - charsOf(this.#actors.get(key));
+    const before = this.#actors.get(key);
+    if ((before === undefined) !== (actor === undefined)) this.#sortedKeys = null;
+    this.#chars += charsOf(actor) - charsOf(before);
     if (actor === undefined) this.#actors.delete(key);
     else this.#actors.set(key, actor);
-    if (this.#chars <= KEPT_CHARS_MAX) return;
-    const kept = this.sorted();
-    for (const dropped of kept.splice(Math.ceil(kept.length / 2))) {
-      this.#chars -= charsOf(dropped);
-      this.#actors.delete(dropped.key);
-    }
-    this.largest = (kept.at(-1) as ListedActor).key;
+    this.shrinkTo(KEPT_CHARS_MAX);
   }
 
-  sorted(): ListedActor[] {
-    return [...this.#actors.values()].sort(byKey);
+  shrinkTo(charsMax: number): void {
+    while (this.#chars > charsMax && this.#actors.size > 1) {
+      const keys = this.#keys;
+      for (const dropped of keys.splice(Math.ceil(keys.length / 2))) {
+        this.#chars -= charsOf(this.#actors.get(dropped));
+        this.#actors.delete(dropped);
+      }
+      this.largest = keys.at(-1) as string;
+    }
   }
+
+  /** The first actors above a key, in order. */
+  above(key: string, countMax: number): ListedActor[] {
+    const keys = this.#keys;
+    const first = partitionPoint(keys.length, (at) => (keys[at] as string) <= key);
+    return keys.slice(first, first + countMax).map((one) => this.#actors.get(one) as ListedActor);
+  }
+
+  get #keys(): string[] {
+    this.#sortedKeys ??= [...this.#actors.keys()].sort();
+    return this.#sortedKeys;
+  }
+}
+
+/** Renews the members that change without a new record. */
+function asOfNow(
+  { isOverdue: _, rate: __, ...actor }: ListedActor,
+  now: number,
+  rate: number | undefined,
+): ListedActor {
+  const isOverdue = (actor.nextAlarmAt ?? now) < now - OVERDUE_MS;
+  return { ...actor, ...(isOverdue && { isOverdue }), ...(rate !== undefined && { rate }) };
+}
+
+function continues(
+  { above, smallest, end, steppedMs }: Reading,
+  partition: StatePartition,
+  after: string,
+  step: number,
+) {
+  const hasKeys = above <= after && (smallest.largest === null || after < smallest.largest);
+  return hasKeys && steppedMs === step && partition.begin <= end && end <= partition.end;
 }
 
 function summaryOf(
@@ -155,6 +211,7 @@ export async function listPartition(
   topic: StateTopic,
   partition: StatePartition,
   { prefix, after, limit, now, matches, mustStop }: ActorQuery,
+  readings?: Readings,
 ): Promise<Omit<ActorPage, 'next'>> {
   const own = await topic.latest(partition, PARTITION_KEY);
   const { steppedMs = 0, at = 0, hot = [] }: Partial<PartitionRecord> = JSON.parse(own ?? '{}');
@@ -162,8 +219,11 @@ export async function listPartition(
   let items: ListedActor[] = [];
   let from: string | null = after;
   while (from !== null && items.length <= limit) {
-    const above = from;
-    const smallest = new SmallestKeys();
+    const previous = readings?.get(partition.index);
+    const known: Reading | undefined =
+      previous && continues(previous, partition, from, steppedMs) ? previous : undefined;
+    const above: string = from;
+    const smallest: SmallestKeys = known?.smallest ?? new SmallestKeys();
     const note = (key: string, value: Buffer | null, changedAt: number): void => {
       if (key <= above || !key.startsWith(prefix) || !smallest.covers(key)) return;
       const rate = rates.get(key);
@@ -172,21 +232,25 @@ export async function listPartition(
       smallest.set(key, matches(actor) ? actor : undefined);
     };
     // A hot actor need not have a record.
-    for (const key of rates.keys()) note(key, null, at);
-    const complete = await topic.scan(partition, mustStop, (key, { value, timestamp }) => note(key, value, timestamp));
-    items = items.concat(smallest.sorted());
+    if (known === undefined) for (const key of rates.keys()) note(key, null, at);
+    const unread = known === undefined ? partition : { ...partition, begin: known.end as Offset };
+    const complete = await topic.scan(unread, mustStop, (key, { value, timestamp }) => note(key, value, timestamp));
+    const found = smallest.above(above, readings === undefined ? Number.POSITIVE_INFINITY : limit + 1);
+    items = items.concat(known === undefined ? found : found.map((one) => asOfNow(one, now, rates.get(one.key))));
     if (!complete) return { items, complete };
+    readings?.set(partition.index, { above, smallest, end: partition.end, steppedMs });
     from = smallest.largest;
   }
   return { items, complete: true };
 }
 
-export async function listActors(topic: StateTopic, query: ActorQuery): Promise<ActorPage> {
+export async function listActors(topic: StateTopic, query: ActorQuery, readings?: Readings): Promise<ActorPage> {
   const { limit } = query;
   let first: ListedActor[] = [];
   let complete = true;
   for await (const partition of topic.partitions()) {
-    const part = await listPartition(topic, partition, query);
+    const part = await listPartition(topic, partition, query, readings);
+    readings?.get(partition.index)?.smallest.shrinkTo(KEPT_CHARS_MAX / topic.partitionCount);
     first = first
       .concat(part.items)
       .sort(byKey)

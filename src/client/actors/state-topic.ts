@@ -1,7 +1,7 @@
 /** Reads the committed records of a plugin's state topic, by key or partition by partition. */
 
 import { FOUND_PER_REQUEST_MAX } from '../../model/filter/query.ts';
-import type { Offset, PartitionIndex } from '../../model/ids.ts';
+import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { partitionOfKey } from '../../model/key-hash.ts';
 import {
   actorTopicsOf,
@@ -47,6 +47,14 @@ export class StateTopic {
     this.#connection = connection;
     this.#described = described;
     this.#options = options;
+  }
+
+  get id(): TopicId {
+    return this.#described.topic.id;
+  }
+
+  get partitionCount(): number {
+    return this.#described.topic.partitions.length;
   }
 
   /** @param count the number of the actors' partitions, if it is known. */

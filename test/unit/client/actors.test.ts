@@ -1,7 +1,7 @@
 /** The lists of keyed actors over a state topic in memory, and request ids in a cluster that lacks them. */
 import test from 'ava';
 import { Actors, type ActorsHost } from '../../../src/client/actors/actors.ts';
-import { type ActorFilters, listActors, matcherOf } from '../../../src/client/actors/list.ts';
+import { type ActorFilters, listActors, matcherOf, type Readings } from '../../../src/client/actors/list.ts';
 import { StateTopic } from '../../../src/client/actors/state-topic.ts';
 import { CallboardError } from '../../../src/client/errors.ts';
 import type { OutgoingMessage } from '../../../src/client/message.ts';
@@ -126,4 +126,36 @@ test('a list is not complete if it overlaps a move to more partitions', async (t
   t.false(await isComplete(undefined, [4, 'done']));
   t.false(await isComplete([4, 'moving'], [4, 'done']));
   t.false(await isComplete([8, 'done'], [8, 'done']));
+});
+
+test('later pages read only the new records, and show their changes', async (t) => {
+  const keyOf = (number: number): string => `k${String(number).padStart(4, '0')}`;
+  const log: Entry[] = Array.from({ length: 2_000 }, (_, number) => [keyOf((number * 7) % 2_000), {}]);
+  let visited = 0;
+  const topic = {
+    partitionCount: 1,
+    partitions: () => [{ index: 0, begin: 0, end: log.length }],
+    latest: async () => undefined,
+    scan(...[partition, mustStop, visit]: Parameters<StateTopic['scan']>) {
+      visited += partition.end - partition.begin;
+      return topicOf([log.slice(partition.begin)]).scan(partition, mustStop, visit);
+    },
+  } as unknown as StateTopic;
+  const readings: Readings = new Map();
+  for (let after: string | null = '', pages = 0; after !== null; pages++) {
+    const query = {
+      prefix: '',
+      after,
+      limit: 100,
+      now: NOW + 5_000 * pages,
+      matches: matcherOf({}),
+      mustStop: () => false,
+    };
+    const page = await listActors(topic, query, readings);
+    t.deepEqual(page, await listActors(topicOf([log]), query));
+    const ahead = 100 * pages + 150;
+    log.push([keyOf(ahead), null], [`${keyOf(ahead)}+`, {}], [keyOf(ahead + 400), { version: 2, alarm: -NOW }]);
+    after = page.next;
+  }
+  t.is(visited, log.length - 3);
 });
