@@ -142,3 +142,17 @@ test('a block that is being written takes no more entries', (t) => {
   spilling.add();
   t.like(spilling.index.pieces, [{ length: 1 }, { length: 1 }]);
 });
+
+test('removing single entries does not cut an index into more blocks', (t) => {
+  const spilling = new Spilling();
+  const { index } = spilling;
+  const entries = Array.from({ length: 3_000 }, () => spilling.add());
+  const blocks = index.pieces.length;
+  for (let position = 0; position < entries.length; position += 3)
+    index.splice(index.spliceOf({ position, last: position }, []));
+  t.is(index.pieces.length, blocks);
+  t.deepEqual(
+    [...index.from(0)],
+    entries.filter(({ position }) => position % 3 !== 0),
+  );
+});

@@ -1,8 +1,6 @@
 /** Questions about one job, and counts, in a long queue and in a short one. */
-import type { Client } from '../../../../src/client/index.ts';
+import type { Jobs } from '../../../../src/client/index.ts';
 import type { CallboardSpec, Case, Workload } from '../workload.ts';
-
-type Jobs = ReturnType<Client['jobs']>;
 
 const [FEW, MANY] = [50, 100_000];
 const PER_ADD = 50;
