@@ -104,7 +104,7 @@ class HeapKeeper implements Actor<Inbox> {
     const { metadata, heap, partitionMemory } = this.#init;
     const { cluster, counts, documents, clustered } = metadata;
     const budget = heap.budgets.metadata;
-    budget.note(metadataBytes({ ...counts, documentChars: documents.chars }, clustered) - budget.bytes);
+    budget.note(metadataBytes({ ...counts, documentChars: documents.chargedChars }, clustered) - budget.bytes);
     if (cluster.info.version === this.#clusterVersion) return;
     this.#clusterVersion = cluster.info.version;
     const { node, shard, shards } = this.#context;

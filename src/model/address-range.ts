@@ -36,3 +36,7 @@ export function parseRange(text: string): AddressRange | null {
 
 export const inRange = (range: AddressRange | null, address: bigint | null): boolean =>
   range !== null && address !== null && (range.address ^ address) >> range.hostBits === 0n;
+
+/** Names the range of this size that has the address. No key is the start of another. */
+export const rangeKey = (address: bigint, hostBits: bigint): string =>
+  `${hostBits}:${(address >> hostBits).toString(16)};`;

@@ -12,14 +12,15 @@ import {
   type TopicMode,
   type WildcardClients,
 } from '../../model/access.ts';
-import { type AddressRange, inRange, parseAddress, parseRange, UNKNOWN_ADDRESS } from '../../model/address-range.ts';
+import { parseAddress, UNKNOWN_ADDRESS } from '../../model/address-range.ts';
 import { type Fault, type FaultCode, fault } from '../../model/faults.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
 import { isStateTopic } from '../../model/mirror/link.ts';
 import type { ScramCredentials } from '../../model/password-hash.ts';
 import { SSO_GROUP, SSO_USER } from '../../model/principal.ts';
-import { isNamed } from './bans.ts';
-import { denyingRule, isWithheld, permits } from './rules.ts';
+import { ApplicableRules } from './applicable-rules.ts';
+import { BanIndex, endOf } from './bans.ts';
+import { decide, denyingRule } from './rules.ts';
 import { VersionedMap } from './versioned-map.ts';
 
 export const AUTH_NAMESPACE = 'auth';
@@ -76,9 +77,9 @@ interface Grants {
   readonly superuser: boolean;
   readonly stale: boolean;
   readonly bannedUntil: number;
-  /** The subject of the ban that lasts longest, such as `user ann`. */
-  readonly banned: string;
-  readonly rules: readonly AclRule[];
+  /** The subject of the ban that lasts longest. */
+  readonly banned: Ban['type'] | undefined;
+  readonly rules: ApplicableRules;
 }
 
 const DENIED: Partial<Record<ResourceType, FaultCode>> = {
@@ -92,7 +93,6 @@ const BLOCKING_MODE: Partial<Record<Action, TopicMode>> = { read: 'write-only', 
 type Changes<Value> = Map<string, Value | null>;
 export type StoredAccount = Account & { readonly version: number };
 type Team = { readonly app: string; readonly group: string };
-type StoredBan = { readonly ban: Ban; readonly range: AddressRange | null };
 
 export class Policy {
   readonly version: number;
@@ -105,7 +105,8 @@ export class Policy {
   readonly topicModes: VersionedMap<TopicMode>;
   readonly #teams: VersionedMap<Team>;
   /** By document key, like each user's rules. */
-  readonly #bans: VersionedMap<StoredBan>;
+  readonly #bans: VersionedMap<Ban>;
+  #banIndex: BanIndex | undefined;
   readonly #rulesByUser: VersionedMap<ReadonlyMap<string, AclRule>>;
   readonly #grants = new WeakMap<Principal, Grants>();
   readonly #options: PolicyOptions;
@@ -121,7 +122,7 @@ export class Policy {
     const accounts: Changes<StoredAccount> = new Map();
     const topicModes: Changes<TopicMode> = new Map();
     const teams: Changes<Team> = new Map();
-    const bans: Changes<StoredBan> = new Map();
+    const bans: Changes<Ban> = new Map();
     const rulesByUser: Changes<Map<string, AclRule>> = new Map();
     const rulesBefore = before === undefined ? new VersionedMap<ReadonlyMap<string, AclRule>>() : before.#rulesByUser;
     this.secret = before?.secret ?? null;
@@ -134,7 +135,7 @@ export class Policy {
       else if (kind === 'user') accounts.set(value?.name ?? name, value && { ...value, version });
       else if (kind === 'topic') topicModes.set(name, value);
       else if (kind === 'team') teams.set(name, value && { app: name, group: value });
-      else if (kind === 'ban') bans.set(key, value && { ban: value, range: parseRange(value.name) });
+      else if (kind === 'ban') bans.set(key, value);
       else if (kind === 'rule') {
         const user: string = value?.user ?? JSON.parse(name)[1];
         const rules = rulesByUser.get(user) ?? new Map(rulesBefore.get(user));
@@ -155,7 +156,8 @@ export class Policy {
     );
     this.topicModes = (before?.topicModes ?? new VersionedMap()).with(topicModes);
     this.#teams = (before === undefined ? new VersionedMap<Team>() : before.#teams).with(teams);
-    this.#bans = (before === undefined ? new VersionedMap<StoredBan>() : before.#bans).with(bans);
+    this.#bans = (before === undefined ? new VersionedMap<Ban>() : before.#bans).with(bans);
+    if (before !== undefined && bans.size === 0) this.#banIndex = before.#banIndex;
     this.#rulesByUser = rulesBefore.with(rulesByUser);
   }
 
@@ -170,7 +172,7 @@ export class Policy {
 
   /** Includes those that have ended. */
   get bans(): Ban[] {
-    return [...this.#bans.values()].map(({ ban }) => ban);
+    return [...this.#bans.values()];
   }
 
   /** False if every request is allowed. */
@@ -182,7 +184,8 @@ export class Policy {
     if (!this.restricts || principal.internal) return null;
     const { user, expiresAt } = principal;
     const { bannedUntil, banned, stale } = this.#grantsOf(principal);
-    if (bannedUntil > 0 && this.#options.now() < bannedUntil) return fault('BANNED', `${banned} is banned`);
+    if (bannedUntil > 0 && this.#options.now() < bannedUntil)
+      return fault('BANNED', `${banned} ${banned === 'user' ? user : principal.address} is banned`);
     if (stale)
       return fault(
         'AUTHENTICATION_REQUIRED',
@@ -202,11 +205,11 @@ export class Policy {
     // A mirror's copy of the state holds messages of all the source's topics, so no rule opens it.
     if (
       !superuser &&
-      (!permits(rules, principal, action, resource, implied) || (type === 'topic' && isStateTopic(name)))
+      (!decide(rules, principal, action, resource, implied) || (type === 'topic' && isStateTopic(name)))
     ) {
       const target = type === 'cluster' ? 'the cluster' : `${type} ${name.slice(0, 255)}`;
       // A filter can be refused for a part of it, which its name does not reveal.
-      const rule = type === 'mqtt' ? denyingRule(rules, principal, action, resource) : undefined;
+      const rule = type === 'mqtt' ? denyingRule(rules.stored(resource), principal, action, resource) : undefined;
       const cause = rule === undefined ? '' : `, because of the deny rule on ${patternOf(rule)}`;
       return fault(
         DENIED[type] ?? 'ACCESS_DENIED',
@@ -228,9 +231,15 @@ export class Policy {
   /** Whether a rule grants the action on at least one resource of the type (KIP-679) whose name has the prefix. */
   allowsAny(principal: Principal, action: Action, type: ResourceType, prefix = ''): boolean {
     const { superuser, rules } = this.#grantsOf(principal);
-    const grants = ({ name }: Resource): boolean =>
-      permits(rules, principal, action, { type, name: name.startsWith(prefix) ? name : prefix });
-    return superuser || [...rules, ...(principal.rules ?? [])].some((rule) => rule.type === type && grants(rule));
+    const grants = ({ name }: { name: string }): boolean => decide(rules, principal, action, { type, name });
+    return superuser || (prefix !== '' && grants({ name: prefix })) || rules.startingWith(type, prefix).some(grants);
+  }
+
+  /** Whether a stored rule allows the user something of this type, from some address. */
+  hasAllowRule(user: string, type: ResourceType): boolean {
+    return this.#rulesAnywhere(user)
+      .startingWith(type, '')
+      .some(({ effect }) => effect === 'allow');
   }
 
   /** Lists the known users who have the right from some address. */
@@ -247,8 +256,11 @@ export class Policy {
 
   #hasRight(user: string, action: Action, resource: Resource): boolean {
     if (this.#options.superusers.includes(user) || this.accounts.get(user)?.admin) return true;
-    const rules = this.#rulesOf([user]).filter(({ effect, address }) => effect === 'allow' || address === '*');
-    return permits(rules, { user }, action, resource);
+    return decide(this.#rulesAnywhere(user), { user }, action, resource);
+  }
+
+  #rulesAnywhere(user: string): ApplicableRules {
+    return new ApplicableRules(this.#rulesOf([user]), { user }, 'most favourable');
   }
 
   effectsOn(name: string): AclRule['effect'][] {
@@ -267,42 +279,34 @@ export class Policy {
     return this.#options.singleSignOn && (user.startsWith(SSO_USER) || user.startsWith(SSO_GROUP)) ? [] : [user];
   }
 
-  #rulesOf(names: readonly string[]): AclRule[] {
-    return [...names, '*'].flatMap((name) => [...(this.#rulesByUser.get(name)?.values() ?? [])]);
+  #rulesOf(names: readonly string[]): ReadonlyMap<string, AclRule>[] {
+    return [...names, '*'].flatMap((name) => this.#rulesByUser.get(name) ?? []);
   }
 
   #grantsOf(principal: Principal): Grants {
     const known = this.#grants.get(principal);
     if (known !== undefined) return known;
     const { user, stamp, internal } = principal;
-    const { enabled, superusers } = this.#options;
-    const address = parseAddress(principal.address);
-    // An unknown address may be any: every ban and deny rule of an address applies to it, and no such allow rule.
-    const isUnknown = principal.address === UNKNOWN_ADDRESS;
+    const { enabled, superusers, wildcardClients } = this.#options;
+    const address = principal.address === UNKNOWN_ADDRESS ? 'unknown' : parseAddress(principal.address);
     // An identity provider that issues the name of an administrator's account does not confer its status.
     const account = stamp === undefined && !principal.account ? undefined : this.accounts.get(user);
     const names = this.#namesOf(principal);
-    let bannedUntil = 0;
-    let banned = '';
-    for (const { ban, range } of this.#bans.values()) {
-      const until = ban.until ?? Number.POSITIVE_INFINITY;
-      const applies = ban.type === 'user' ? isNamed(principal, ban.name) : isUnknown || inRange(range, address);
-      if (until <= bannedUntil || !applies) continue;
-      bannedUntil = until;
-      banned = ban.type === 'user' ? `user ${user}` : `address ${principal.address}`;
-    }
+    this.#banIndex ??= new BanIndex(this.bans);
+    const ban = this.#banIndex.longest(principal, address);
     const grants = {
       superuser: Boolean(!enabled || internal || account?.admin || names.some((name) => superusers.includes(name))),
       stale: principal.account
         ? enabled && account === undefined
         : stamp !== undefined && !secretsOf(account).some((secrets) => secrets.stamp === stamp),
-      bannedUntil,
-      banned,
+      bannedUntil: ban === undefined ? 0 : endOf(ban),
+      banned: ban?.type,
       // A team has the rules of its app, but not its bans, so that it can still look into a banned app.
-      rules: this.#rulesOf([...names, ...this.teamsOf(principal)]).filter(
-        (rule) =>
-          (rule.address === '*' || (isUnknown ? rule.effect === 'deny' : inRange(parseRange(rule.address), address))) &&
-          !isWithheld(rule, principal, this.#options.wildcardClients),
+      rules: new ApplicableRules(
+        this.#rulesOf([...names, ...this.teamsOf(principal)]),
+        principal,
+        address,
+        wildcardClients,
       ),
     };
     this.#grants.set(principal, grants);

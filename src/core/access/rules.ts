@@ -21,11 +21,18 @@ const IMPLIED_BY: Partial<Record<Action, readonly string[]>> = {
 };
 
 /** What rules need to know of a principal. */
-type Subject = Pick<Principal, 'user' | 'client' | 'rules'>;
+export type Subject = Pick<Principal, 'user' | 'client' | 'rules'>;
+
+/** The rules to try for a resource. They include all that cover it, or for `partly` a part of it, in their order. */
+export interface Candidates {
+  /** Of those that apply to the user and the address. */
+  stored(resource: Resource): readonly LoginRule[];
+  ofLogin(resource: Resource): readonly LoginRule[];
+}
 
 /** Mosquitto's placeholders, and EMQX's names for them. */
-const PLACEHOLDER = /%[uc]|\$\{(?:username|clientid)\}/g;
-const ROOT_VHOST = vhostPrefix('/');
+export const PLACEHOLDER = /%[uc]|\$\{(?:username|clientid)\}/g;
+export const ROOT_VHOST = vhostPrefix('/');
 /** A level that no rule can name. */
 const OTHER_LEVEL = '\0';
 /** In a filled deny rule, makes its level stand for one or more levels. */
@@ -33,12 +40,21 @@ const ANY_LEVELS = '\x01';
 /** What `#` can stand for: no level, a few, and more than any rule has. */
 const TAILS = [0, 1, 2, 130].map((levels) => `/${OTHER_LEVEL}`.repeat(levels));
 
-/**
- * @param rules those that apply to the user and the address.
- * @param implied whether the action is allowed if no rule covers it.
- */
-export function permits(
+/** What the placeholders stand for. */
+export const valuesOf = ({ user, client }: Subject) => ({ user: user === ANONYMOUS ? undefined : user, client });
+
+/** Decides by trying every rule. @param rules those that apply to the user and the address. */
+export const permits = (
   rules: readonly LoginRule[],
+  subject: Subject,
+  action: Action,
+  resource: Resource,
+  implied = false,
+): boolean => decide({ stored: () => rules, ofLogin: () => subject.rules ?? [] }, subject, action, resource, implied);
+
+/** @param implied whether the action is allowed if no rule covers it. */
+export function decide(
+  rules: Candidates,
   subject: Subject,
   action: Action,
   resource: Resource,
@@ -46,12 +62,12 @@ export function permits(
 ): boolean {
   if (resource.partly) return permitsPart(rules, subject, action, resource.name);
   let allowed = implied;
-  for (const rule of rules) {
+  for (const rule of rules.stored(resource)) {
     if (!covers(rule, subject, action, resource)) continue;
     if (rule.effect === 'deny') return false;
     allowed = true;
   }
-  const first = subject.rules?.find((rule) => covers(rule, subject, action, resource));
+  const first = rules.ofLogin(resource).find((rule) => covers(rule, subject, action, resource));
   return first === undefined ? allowed : first.effect === 'allow';
 }
 
@@ -66,13 +82,14 @@ export function isWithheld(
 }
 
 /** Looks for a name that the filter matches and that is allowed, among the most general ones of each allow rule. */
-function permitsPart(rules: readonly LoginRule[], subject: Subject, action: Action, filter: string): boolean {
-  return [...rules, ...(subject.rules ?? [])].some((rule) => {
+function permitsPart(rules: Candidates, subject: Subject, action: Action, filter: string): boolean {
+  const asked = { type: 'mqtt', name: filter, partly: true } as const;
+  return [...rules.stored(asked), ...rules.ofLogin(asked)].some((rule) => {
     const own = rule.type === 'mqtt' && rule.effect === 'allow' && coversAction(rule, action) && filled(rule, subject);
     if (typeof own !== 'string') return false;
     const common = intersection(asFilter(own, rule.prefix, filter), filter)?.replaceAll('+', OTHER_LEVEL);
     const names = common?.endsWith('#') ? TAILS.map((tail) => `/${common}`.replace(/\/#$/, tail).slice(1)) : [common];
-    return names.some((name) => name && permits(rules, subject, action, { type: 'mqtt', name }));
+    return names.some((name) => name && decide(rules, subject, action, { type: 'mqtt', name }));
   });
 }
 
@@ -106,11 +123,11 @@ const coversAction = (rule: LoginRule, action: Action): boolean =>
  * subject without such a value. A value that would add levels or wildcards gets no right from it; in a deny rule it
  * becomes {@link ANY_LEVELS}.
  */
-function filled({ type, name, effect }: LoginRule, { user, client }: Subject): string | boolean {
+function filled({ type, name, effect }: LoginRule, subject: Subject): string | boolean {
   if ((type !== 'mqtt' && type !== 'mqttClient') || !/[%{]/.test(name)) return name;
   let verdict: boolean | undefined;
   const result = name.replace(PLACEHOLDER, (placeholder) => {
-    const value = placeholder.includes('u') ? (user === ANONYMOUS ? undefined : user) : client;
+    const value = valuesOf(subject)[placeholder.includes('u') ? 'user' : 'client'];
     if (value === undefined) verdict = false;
     else if (type === 'mqtt' && /[+#/]|^\*$/.test(value)) {
       if (effect === 'deny') return value[0] === '$' ? `$${ANY_LEVELS}` : ANY_LEVELS;

@@ -53,7 +53,7 @@ export function checkMetadataRoom(
   allowance?: Allowance,
 ): Fault | null {
   const { documents, cluster } = catalog.shared;
-  const size = { ...catalog.storedCounts, documentChars: documents.chars };
+  const size = { ...catalog.storedCounts, documentChars: documents.chargedChars };
   const isOfUndo = (record: CatalogRecord): boolean =>
     record.type === 'documents' && record.namespace === UNDO_DOCUMENTS;
   // What is released, and what is stored only for undo, is not the change's own growth.

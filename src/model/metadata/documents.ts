@@ -125,6 +125,11 @@ export class Documents {
     return [...this.#pools.values()].reduce((sum, { size }) => sum + size, 0);
   }
 
+  /** What the heap account is charged for. Rules count a quarter more, for their indexes. */
+  get chargedChars(): number {
+    return this.chars + Math.ceil(this.charsOfPool('ACL rules') / 4);
+  }
+
   charsOfPool(pool: Pool): number {
     return this.#pools.get(pool)?.size ?? 0;
   }

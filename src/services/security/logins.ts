@@ -63,8 +63,8 @@ function withClientId(policy: Policy, identity: Identity, { clientId }: Origin):
   const { user, rules = [] } = identity;
   if (clientId === undefined || !rules.some(({ type, effect }) => type === 'mqtt' && effect === 'allow'))
     return identity;
-  const all = [...rules, ...policy.rulesNaming(user).values(), ...policy.rulesNaming('*').values()];
-  if (all.some(({ type, effect }) => type === 'mqttClient' && effect === 'allow')) return identity;
+  const hasOwnRule = rules.some(({ type, effect }) => type === 'mqttClient' && effect === 'allow');
+  if (hasOwnRule || policy.hasAllowRule(user, 'mqttClient')) return identity;
   return { ...identity, rules: [...rules, ...loginRulesOf([OWN_CLIENT_ID])] };
 }
 
