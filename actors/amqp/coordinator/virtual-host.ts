@@ -26,7 +26,13 @@ import {
   routingTypeOf,
 } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
-import { type Binding, bindingId, createMatcher, type Matcher } from '../../../src/protocols/amqp/matchers.ts';
+import {
+  type Binding,
+  bindingId,
+  createMatcher,
+  type Matcher,
+  trieNodesOf,
+} from '../../../src/protocols/amqp/matchers.ts';
 import {
   type Governors,
   POLICIES_MAX,
@@ -200,14 +206,12 @@ export const countsOf = ({ handle, consumers, abandoned }: LocalQueue) => ({
 const TIMER_MS_MAX = 3_600_000;
 const NO_NAMES: readonly string[] = [];
 
-/** Heap estimates. A binding may need a trie node for each word. */
+/** Heap estimates. */
 const definitionBytes = ({ name, declaredArgs = '' }: Definition<unknown>): number =>
   1_400 + 2 * (name.length + declaredArgs.length);
 /** A local queue may have settings of its own, and a timer for `x-expires`. */
 const queueBytes = ({ definition, handle }: AmqpQueue): number => definitionBytes(definition) + (handle ? 600 : 0);
 const POLICY_BYTES = 6_000;
-const bindingBytes = (id: string, { routingKey, args }: Binding): number =>
-  400 * (1 + routingKey.split('.').length) + 3 * id.length + 8 * args.length;
 
 export class VirtualHost {
   readonly name: string;
@@ -663,7 +667,7 @@ export class VirtualHost {
         ? this.bindings.get(bindingId(assignee.binding))
         : this.exchange(assignee.exchange).definition;
     if (subject === undefined) return;
-    const bytes = 'source' in subject ? bindingBytes(bindingId(subject), subject) : definitionBytes(subject);
+    const bytes = 'source' in subject ? this.#bindingBytes(bindingId(subject), subject) : definitionBytes(subject);
     this.#host.charge(-bytes, subject.runAs?.user);
     this.#host.charge(bytes, runAs.user);
     subject.runAs = runAs;
@@ -735,7 +739,7 @@ export class VirtualHost {
     if (queue === undefined) this.reroutedAt = this.#host.context.now();
     else queue.boundAt = this.#host.context.now();
     for (const index of this.#indexesOf(binding)) index?.add(binding);
-    this.#host.charge(bindingBytes(id, binding), binding.runAs?.user);
+    this.#host.charge(this.#bindingBytes(id, binding), binding.runAs?.user);
   }
 
   #removeBinding(equal: Binding): void {
@@ -743,7 +747,12 @@ export class VirtualHost {
     const binding = this.bindings.get(id) as Binding;
     this.bindings.delete(id);
     for (const index of this.#indexesOf(binding)) index?.delete(binding);
-    this.#host.charge(-bindingBytes(id, binding), binding.runAs?.user);
+    this.#host.charge(-this.#bindingBytes(id, binding), binding.runAs?.user);
+  }
+
+  #bindingBytes(id: string, binding: Binding): number {
+    const nodes = trieNodesOf(routingTypeOf(this.exchange(binding.source).definition), binding);
+    return 400 * (1 + nodes) + 3 * id.length + 8 * binding.args.length;
   }
 
   #indexesOf({ source, destinationType, destination }: Binding) {

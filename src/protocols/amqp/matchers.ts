@@ -67,37 +67,81 @@ function directMatcher(): Matcher {
   };
 }
 
-/** A byte array equals the string of the same bytes. */
-const comparable = (field: Field): string => fingerprint(field.type === 'x' ? { ...field, type: 'S' } : field);
-
-function headersMatcher(): Matcher {
-  const tests = new Map<Binding, (values: ReadonlyMap<string, string>) => boolean>();
-  return {
-    add(binding) {
-      const mode = matchModeOf(binding.args);
-      const quantifier = mode.startsWith('any') ? 'some' : 'every';
-      // A void value asks only that the header is present.
-      const wanted = [...decodeTable(binding.args)]
-        .filter(([name]) => (mode.endsWith('-with-x') ? name !== 'x-match' : !name.startsWith('x-')))
-        .map(([name, field]) => ({ name, value: field.type === 'V' ? null : comparable(field) }));
-      tests.set(binding, (values) =>
-        wanted[quantifier](({ name, value }) => (value === null ? values.has(name) : values.get(name) === value)),
-      );
-    },
-    delete: (binding) => tests.delete(binding),
-    match(_keys, headers, found) {
-      const values = new Map([...tableOf(headers)].map(([name, field]) => [name, comparable(field)]));
-      for (const [binding, test] of tests) if (test(values)) found(binding);
-    },
-  };
-}
-
 interface TrieNode {
   readonly word: string;
   readonly parent: TrieNode | null;
   readonly children: Map<string, TrieNode>;
   readonly bindings: Set<Binding>;
 }
+
+const trieNode = (word = '', parent: TrieNode | null = null): TrieNode => ({
+  word,
+  parent,
+  children: new Map(),
+  bindings: new Set(),
+});
+
+/** A trie that has each binding at the end of each of its paths. */
+function trieOf(pathsOf: (binding: Binding) => string[][]): Omit<Matcher, 'match'> & { readonly root: TrieNode } {
+  const root = trieNode();
+  const nodeOf = (path: readonly string[]): TrieNode =>
+    path.reduce((parent, word) => {
+      const child = parent.children.get(word) ?? trieNode(word, parent);
+      parent.children.set(word, child);
+      return child;
+    }, root);
+  return {
+    root,
+    add(binding) {
+      for (const path of pathsOf(binding)) nodeOf(path).bindings.add(binding);
+    },
+    delete(binding) {
+      for (const path of pathsOf(binding)) {
+        let node = nodeOf(path);
+        node.bindings.delete(binding);
+        for (; node.parent !== null && node.bindings.size + node.children.size === 0; node = node.parent)
+          node.parent.children.delete(node.word);
+      }
+    },
+  };
+}
+
+/** Without a field, the condition is that the header is present. A byte array equals the string of the same bytes. */
+const conditionOf = (name: string, field?: Field): string =>
+  [name.length, ':', name, field && fingerprint(field.type === 'x' ? { ...field, type: 'S' } : field)].join('');
+
+/** A message matches if it meets every condition of one path. */
+function conditionPaths({ args }: Binding): string[][] {
+  const mode = matchModeOf(args);
+  const conditions = [...decodeTable(args)]
+    .filter(([name]) => (mode.endsWith('-with-x') ? name !== 'x-match' : !name.startsWith('x-')))
+    .map(([name, field]) => conditionOf(name, field.type === 'V' ? undefined : field));
+  return mode.startsWith('any') ? conditions.map((condition) => [condition]) : [conditions.sort()];
+}
+
+/** Visits only the nodes whose conditions the message meets. */
+function headersMatcher(): Matcher {
+  const { root, ...changes } = trieOf(conditionPaths);
+  return {
+    ...changes,
+    match(_keys, headers, found) {
+      const met = new Set<string>();
+      for (const [name, field] of tableOf(headers)) met.add(conditionOf(name)).add(conditionOf(name, field));
+      const reached = [root];
+      for (const { bindings, children } of reached) {
+        bindings.forEach(found);
+        for (const condition of children.size < met.size ? children.keys() : met) {
+          const child = children.get(condition);
+          if (child !== undefined && met.has(condition)) reached.push(child);
+        }
+      }
+    },
+  };
+}
+
+/** The trie nodes that a binding to an exchange of this type is charged for. */
+export const trieNodesOf = (type: string, binding: Binding): number =>
+  Math.max(binding.routingKey.split('.').length, type === 'headers' ? conditionPaths(binding).flat().length : 0);
 
 const wordsOf = (key: string): string[] => (key === '' ? [] : key.split('.'));
 
@@ -108,21 +152,9 @@ function enter(nodes: Set<TrieNode>, first: TrieNode | undefined): void {
 
 /** Follows all paths of a trie at once, so that patterns with many `#` cause no backtracking. */
 function topicMatcher(): Matcher {
-  const root: TrieNode = { word: '', parent: null, children: new Map(), bindings: new Set() };
-  const nodeOf = ({ routingKey }: Binding): TrieNode =>
-    wordsOf(routingKey).reduce((parent, word) => {
-      const child = parent.children.get(word) ?? { word, parent, children: new Map(), bindings: new Set() };
-      parent.children.set(word, child);
-      return child;
-    }, root);
+  const { root, ...changes } = trieOf(({ routingKey }) => [wordsOf(routingKey)]);
   return {
-    add: (binding) => nodeOf(binding).bindings.add(binding),
-    delete(binding) {
-      let node = nodeOf(binding);
-      node.bindings.delete(binding);
-      for (; node.parent !== null && node.bindings.size + node.children.size === 0; node = node.parent)
-        node.parent.children.delete(node.word);
-    },
+    ...changes,
     match(keys, _headers, found) {
       for (const key of keys) {
         let nodes = new Set<TrieNode>();
