@@ -29,8 +29,29 @@ const covers = (prefix: string, name: string): boolean =>
 export const prefixesOverlap = (a: string, b: string): boolean =>
   isPrefix(a) && isPrefix(b) && (covers(a, b) || covers(b, a));
 
-export const mappingOf = (mappings: readonly Mapping[], name: string): Mapping | undefined =>
-  mappings.find(({ prefix }) => prefix === '' || covers(prefix, name));
+/** @param mappings in descending order of their prefixes. */
+export function mappingOf(mappings: readonly Mapping[], name: string): Mapping | undefined {
+  let candidate = name;
+  for (;;) {
+    const mapping = firstUpTo(mappings, candidate);
+    if (mapping === undefined || mapping.prefix === '' || covers(mapping.prefix, name)) return mapping;
+    // A prefix that covers the name sorts before this one, so it is a part of what the two have in common.
+    let common = 0;
+    while (common < mapping.prefix.length && mapping.prefix[common] === name[common]) common++;
+    candidate = name.slice(0, Math.max(0, name.lastIndexOf('/', common)));
+  }
+}
+
+/** The first mapping whose prefix does not sort after the text. */
+function firstUpTo(mappings: readonly Mapping[], text: string): Mapping | undefined {
+  let [low, high] = [0, mappings.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((mappings[middle] as Mapping).prefix > text) low = middle + 1;
+    else high = middle;
+  }
+  return mappings[low];
+}
 
 /** A name that equals its prefix has no key. The result pins no pooled buffer, so a connection may keep it. */
 export function keyOf({ prefix }: Mapping, name: string): Uint8Array | null {
