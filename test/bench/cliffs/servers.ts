@@ -21,7 +21,8 @@ export interface Site {
 
 class Node extends ServerProcess<'callboard'> {
   async start({ checkout, nodeFlags }: Site, ports: Ports, settings: object): Promise<void> {
-    const listeners = Object.fromEntries(LISTENERS.map((name) => [`${name}.port`, ports[name]]));
+    const settingOf = (name: string): string => (name === 'management' ? 'amqp.managementPort' : `${name}.port`);
+    const listeners = Object.fromEntries(LISTENERS.map((name) => [settingOf(name), ports[name]]));
     const all = { data: join(this.folder, 'data'), shards: 1, 'log.level': 'warn', ...listeners, ...settings };
     const flags = Object.entries(all).map(([key, value]) => `${flagName(key)}=${value}`);
     const args = [...nodeFlags, join(checkout, 'bin', 'callboard.js'), 'start', ...flags];

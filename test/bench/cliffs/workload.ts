@@ -53,7 +53,8 @@ export const MOSQUITTO = 'mosquitto';
 
 export const PASSWORD = 'a-benchmark-password';
 
-export const LISTENERS = ['native', 'kafka', 'admin', 'mqtt', 'amqp', 'rocketmq'] as const;
+/** `management` has RabbitMQ's HTTP API. */
+export const LISTENERS = ['native', 'kafka', 'admin', 'mqtt', 'amqp', 'rocketmq', 'management'] as const;
 
 /** Ports on 127.0.0.1. Mosquitto has only `mqtt`. */
 export type Ports = Readonly<Record<(typeof LISTENERS)[number], number>>;
