@@ -33,6 +33,7 @@ import { useProtocolOf } from './connection/uses.ts';
 import type { ListenerInit } from './listener/listener.ts';
 import { type Continuation, resume } from './messaging/continuation.ts';
 import { type Enforcement, measureApps } from './requests/app-usage.ts';
+import { GroupReadings } from './requests/group-readings.ts';
 import { Requests, type RequestsMessage } from './requests/requests.ts';
 
 type Query = { readonly type: 'monitor'; readonly request: number; readonly query: MonitorQuery };
@@ -45,6 +46,9 @@ const PENDING_MAX = 128;
 const CLIENT_ID_CHARS = 60;
 const TICK_MS = 250;
 const CONNECTION = /^[^/]*connection\//;
+const HAS_TOPICS_OR_QUEUES = /^(partition|queue-coordinator)\//;
+/** Below the admin server's timeout, so that it gets the lag of the groups that have responded. */
+const GROUPS_MS_MAX = 3_000;
 const SELF = { user: '(node)', address: '', encrypted: true };
 
 const isOneOf = (users: ClientQuery['users'], user: string | undefined): boolean =>
@@ -138,7 +142,11 @@ class Monitor implements Actor<Inbox> {
         }));
         break;
       case 'samples':
-        call({ call: 'topics' }, ({ topics }) => this.#samples(topics, from));
+        if (query.isBrief) respond(this.#samples(null, from));
+        else call({ call: 'topics' }, ({ topics }) => this.#samples(topics, from));
+        break;
+      case 'groupReadings':
+        this.#readGroups(respond, refuse);
         break;
       case 'topicNames':
         call({ call: 'topics' }, ({ topics }) => topics.map(({ name }) => name));
@@ -184,21 +192,48 @@ class Monitor implements Actor<Inbox> {
     }
   }
 
-  #samples(topics: readonly Topic[], { node }: Address): Sample[] {
+  /** @param topics null leaves out the series of topics and queues. */
+  #samples(topics: readonly Topic[] | null, { node }: Address): Sample[] {
     const reader = this.#init.requests.metadata.cluster.nodes.get(node);
     const takesAll = reader === undefined || node === this.#context.node || supports(reader, 'newMetrics');
-    const names = new Map<number, string>(topics.map(({ id, name }) => [id, name]));
+    const names = new Map<number, string>(topics?.map(({ id, name }) => [id, name]));
     const set = new SampleSet(SERIES_MAX);
     const emit: EmitMetric = (name, given, value) => {
       const labels = given.map((label) => (typeof label === 'number' ? names.get(label) : label));
       if (labels.every((label) => label !== undefined)) set.add(name, labels, value);
     };
-    this.#init.traffic?.metrics(emit, (topic) => names.has(topic));
+    this.#init.traffic?.metrics(emit, (topic) => topics === null || names.has(topic));
     const { activity, metadata } = this.#init.requests;
     activity?.metrics(emit, (user) => findApp(metadata.documents, user) !== undefined);
-    if (this.#context.shard === 0 && this.#isOnController) appMetrics(emit, metadata, topics);
-    this.#context.visitActors((_address, actor) => actor.metrics?.(emit));
+    if (topics !== null && this.#context.shard === 0 && this.#isOnController) appMetrics(emit, metadata, topics);
+    this.#context.visitActors(({ name }, actor) => {
+      if (actor.metrics && (topics !== null || !HAS_TOPICS_OR_QUEUES.test(name))) actor.metrics(emit);
+    });
     return set.samples.filter(([name]) => takesAll || !isNewMetric(name));
+  }
+
+  #readGroups(respond: (result: unknown) => void, refuse: (fault: Fault) => void): void {
+    const deadline = this.#context.monotonic() + GROUPS_MS_MAX;
+    this.#pending++;
+    this.#requests.start({ call: 'groups' }, (reply) => {
+      if (reply?.call === 'refused') {
+        this.#pending--;
+        return refuse(reply.fault);
+      }
+      const readings = new GroupReadings(this.#requests.context, (reply as ReplyOf<'groups'>).groups);
+      let isAnswered = false;
+      const answer = (): void => {
+        if (!isAnswered) respond(readings.all);
+        isAnswered = true;
+        readings.cancel();
+      };
+      const timer = this.#context.after(Math.max(0, deadline - this.#context.monotonic()), resume(answer));
+      readings.measure(() => {
+        this.#pending--;
+        timer.cancel();
+        answer();
+      });
+    });
   }
 
   #clients(query: ClientQuery): MonitorResults['clients'] {
@@ -208,24 +243,33 @@ class Monitor implements Actor<Inbox> {
     const now = this.#context.now();
     const nameOf = (id: TopicId): string | undefined => metadata.storedTopic(id)?.name;
     const items: ClientReport[] = [];
-    const wanted = search.toLowerCase();
+    const wanted = query.protocol === undefined ? search.toLowerCase() : '';
     const matches = ({ protocol, remote, client, user, unsentBytes = 0 }: ClientReport): boolean =>
       isOneOf(users, user) &&
       (!slow || unsentBytes > SLOW_CLIENT_BYTES) &&
       [protocol, remote, client, user].join(' ').toLowerCase().includes(wanted);
     let total = 0;
+    let channels = 0;
     this.#context.visitActors(({ name }, actor) => {
       if (!CONNECTION.test(name) || name !== (query.actor ?? name)) return;
+      if (query.protocol !== undefined && !(actor as { protocol?: string }).protocol?.startsWith(query.protocol))
+        return;
       const report = (isDetailed = false): ClientReport => ({
         ...(actor.inspect?.(isDetailed) as object),
         ...(actor as { traffic?: ClientTraffic }).traffic?.report(now, nameOf),
         actor: name,
       });
       if (query.topic !== undefined && !(topic && producesTo(report(), topic))) return;
-      if ((slow || search !== '' || users) && !matches(report())) return;
+      if ((slow || wanted !== '' || users) && !matches(report())) return;
+      if (query.countsChannels) {
+        const { vhost, channels: own = 0 } = (actor.inspect?.() ?? {}) as { vhost?: string; channels?: number };
+        if (vhost === undefined) return;
+        channels += own;
+      }
       if ((total++ >= offset && items.length < limit) || sort) items.push(report(inDetail));
     });
-    return { total, items: sort ? sortItems(items, sort).slice(offset, offset + limit) : items };
+    const page = sort ? sortItems(items, sort).slice(offset, offset + limit) : items;
+    return { total, items: page, ...(query.countsChannels && { channels }) };
   }
 
   #uses(): MonitorResults['uses'] {

@@ -420,11 +420,15 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.services.heapBudget.noteConnection(-CONNECTION_BYTES);
   }
 
+  get protocol(): string | undefined {
+    return this.services.meter?.protocol;
+  }
+
   inspect(inDetail?: boolean): unknown {
     const { client } = this.#handler;
     const { unsentBytes, openedAt } = this;
     return {
-      protocol: this.services.meter?.protocol,
+      protocol: this.protocol,
       openedAt,
       remote: this.socket.remote,
       client,

@@ -123,6 +123,8 @@ export function queueSamples(name: string, { ready, delayed, parked, leased, tot
 /** The label value of the series that combines those beyond the limit. */
 export const OTHER = '(other)';
 
+const keyOf = (labels: readonly string[]): string => (labels.length === 1 ? (labels[0] as string) : labels.join('\0'));
+
 /** Adds up samples of the same series, and limits the series of each metric. */
 export class SampleSet {
   readonly #metrics = new Map<MetricName, Map<string, Sample>>();
@@ -133,11 +135,14 @@ export class SampleSet {
   }
 
   add(name: MetricName, given: readonly string[], value: number): void {
-    const series = this.#metrics.get(name) ?? new Map<string, Sample>();
-    this.#metrics.set(name, series);
-    const fits = series.size < this.#seriesMax || METRICS[name].kind === 'histogram' || series.has(given.join('\0'));
+    let series = this.#metrics.get(name);
+    if (series === undefined) {
+      series = new Map();
+      this.#metrics.set(name, series);
+    }
+    const fits = series.size < this.#seriesMax || METRICS[name].kind === 'histogram' || series.has(keyOf(given));
     const labels = fits ? given : given.map(() => OTHER);
-    const key = labels.join('\0');
+    const key = keyOf(labels);
     const known = series.get(key);
     if (known === undefined) series.set(key, [name, labels, value]);
     else known[2] = name === 'group_lag_seconds' ? Math.max(known[2], value) : known[2] + value;
@@ -145,6 +150,6 @@ export class SampleSet {
 
   /** The samples of each metric are adjacent. */
   get samples(): Sample[] {
-    return [...this.#metrics.values()].flatMap((series) => [...series.values()]);
+    return ([] as Sample[]).concat(...[...this.#metrics.values()].map((series) => [...series.values()]));
   }
 }

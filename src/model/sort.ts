@@ -25,3 +25,16 @@ export function sortItems<Item>(items: readonly Item[], sort = ''): readonly Ite
   });
   return keyed.map(({ item }) => item);
 }
+
+/** The first items in this order. Most others take one comparison, instead of those of a full sort. */
+export function firstOf<Item>(items: readonly Item[], count: number, compare: (a: Item, b: Item) => number): Item[] {
+  let kept: Item[] = [];
+  let last: Item | undefined;
+  for (const item of items) {
+    if (last !== undefined && compare(item, last) >= 0) continue;
+    if (kept.push(item) < 2 * count) continue;
+    kept = kept.sort(compare).slice(0, count);
+    last = kept.at(-1);
+  }
+  return kept.sort(compare).slice(0, count);
+}

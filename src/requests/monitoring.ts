@@ -6,10 +6,12 @@ import type { Use, UseProtocol, UseRates } from '../model/activity/use.ts';
 import type { AppUsage } from '../model/app-storage.ts';
 import type { Fault } from '../model/faults.ts';
 import type { Feature } from '../model/features.ts';
+import type { GroupSummary } from '../model/group.ts';
 import type { TopicId } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { Sample } from '../model/metrics.ts';
 import type { AuditEntry } from './access.ts';
+import type { TopicLag } from './group-lag.ts';
 import type { ControlRequest, Reply } from './request.ts';
 
 /** A client with more unsent output than this is not keeping up. */
@@ -43,12 +45,22 @@ export interface ClientQuery {
   /** Only this connection, or the producers of this topic. A node of an earlier release ignores both. */
   readonly actor?: string;
   readonly topic?: string;
+  /** Only the listeners whose name starts with this, in place of `search`, which a node of an earlier release still uses. */
+  readonly protocol?: string;
+  /** Only open AMQP connections, whose channels the result counts. That of an earlier release has no `channels`. */
+  readonly countsChannels?: boolean;
   /** Adds the channels and consumers of AMQP connections. */
   readonly inDetail?: boolean;
   /** See `sortItems`. */
   readonly sort?: string;
   readonly offset: number;
   readonly limit: number;
+}
+
+export interface GroupReading extends GroupSummary {
+  readonly topics: readonly TopicLag[] | null;
+  /** It has no members, and its plugin or connector has been removed, so no consumer is waiting for its lag. */
+  readonly isAbandoned?: boolean;
 }
 
 export const CLIENT_IDS_LISTED = 5;
@@ -72,7 +84,8 @@ export interface NodeResources {
 }
 
 export type MonitorQuery =
-  | { readonly kind: 'samples' }
+  /** A brief one leaves out the series of topics and queues, except on a node of an earlier release. */
+  | { readonly kind: 'samples'; readonly isBrief?: boolean }
   | { readonly kind: 'topicNames' }
   | { readonly kind: 'appUsage'; readonly names: readonly string[]; readonly reclaims: boolean }
   | ({ readonly kind: 'clients' } & ClientQuery)
@@ -88,7 +101,8 @@ export type MonitorQuery =
   /** Only for nodes with the feature `nodeReports`. */
   | { readonly kind: 'refusals' }
   | { readonly kind: 'auditLog'; readonly limit: number }
-  /** These two stay within a node. */
+  /** These three stay within a node. */
+  | { readonly kind: 'groupReadings' }
   | { readonly kind: 'nodesWithout'; readonly feature: Feature }
   | { readonly kind: 'httpRefusal'; readonly user: string; readonly topic: string; readonly fault: Fault }
   | { readonly kind: 'disconnect'; readonly actor: string; readonly users?: readonly string[] }
@@ -104,7 +118,8 @@ export interface MonitorResults {
   readonly samples: readonly Sample[];
   readonly topicNames: readonly string[];
   readonly appUsage: readonly AppUsage[];
-  readonly clients: { readonly total: number; readonly items: readonly ClientReport[] };
+  readonly clients: { readonly total: number; readonly items: readonly ClientReport[]; readonly channels?: number };
+  readonly groupReadings: readonly GroupReading[];
   readonly uses: {
     readonly uses: readonly (Use & UseRates)[];
     readonly connections: readonly ConnectionCount[];

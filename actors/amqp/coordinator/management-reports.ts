@@ -15,12 +15,13 @@ import { tableToJson } from '../../../src/protocols/amqp/json.ts';
 import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import { effectiveDefinition, type Governors } from '../../../src/protocols/amqp/policies.ts';
 import type { Client } from './client.ts';
-import { countAll, visibleTo } from './reports.ts';
+import { countAll, type RemoteCounts, visibleTo } from './reports.ts';
 import { NO_COUNTS } from './sync.ts';
 import type { QueueCounts } from './traffic.ts';
-import { NO_STATISTICS } from './traffic.ts';
+import { addTraffic, NO_STATISTICS, noTraffic } from './traffic.ts';
 import {
   type AmqpQueue,
+  countsOf,
   type Exchange,
   type ExchangeDefinition,
   isLocal,
@@ -83,6 +84,29 @@ function queueRow(
   };
 }
 
+function totalsRow(
+  { vhost, primary, environment }: Client,
+  queues: readonly AmqpQueue[],
+  remote: RemoteCounts,
+): ReportRows['queueTotals'] {
+  const row = { queues: 0, ready: 0, unacked: 0, held: 0, consumers: 0, totals: noTraffic(), rates: noTraffic() };
+  const now = environment.host.context.monotonic();
+  for (const queue of queues) {
+    const { name } = queue.definition;
+    if (vhost.queues.get(name) !== queue) continue;
+    const counts: QueueCounts = isLocal(queue) ? countsOf(queue) : (remote.get(queue) ?? NO_COUNTS);
+    const { totals, rates } = isLocal(queue) ? queue.traffic.report(now) : (counts.statistics ?? NO_STATISTICS);
+    row.queues++;
+    row.ready += counts.ready;
+    row.unacked += counts.unacked;
+    row.consumers += counts.consumers;
+    row.held += primary.held.waiting.get(name)?.messages ?? 0;
+    addTraffic(row.totals, totals);
+    addTraffic(row.rates, rates);
+  }
+  return row;
+}
+
 function exchangeRow({ vhost, environment }: Client, { definition, traffic }: Exchange): ReportRows['exchanges'] {
   const { name, type, internal } = definition;
   const topic = environment.sources.targetOf(vhost.name, name)?.topicName ?? '';
@@ -142,16 +166,21 @@ export function report(
     const scope = policyScope(vhost.name);
     const maySee = seesAll || security.authorize(principal, 'describeConfigs', scope) === null;
     respond(ok(page(maySee ? vhost.policies.all : [], ({ runAs: _, ...policy }) => policy)));
+  } else if (kind === 'queueTotals') {
+    const queues = [...vhost.queues.values()].filter(({ definition }) => sees('queue', definition.name));
+    countAll(client.primary, queues, (remote) =>
+      respond(remote.ok ? ok({ items: [totalsRow(client, queues, remote.value)], total: 1 }) : remote),
+    );
   } else {
     const { items, total } = page(visible('queue', vhost.queues), (name) => vhost.queues.get(name) as AmqpQueue);
     countAll(client.primary, items, (remote) => {
       if (!remote.ok) return respond(remote);
       const existing = items.filter((queue) => vhost.queues.get(queue.definition.name) === queue);
-      const countsOf = (queue: AmqpQueue): QueueCounts =>
+      const currentOf = (queue: AmqpQueue): QueueCounts =>
         isLocal(queue) ? vhost.statisticsOf(queue) : (remote.value.get(queue) ?? NO_COUNTS);
       const { waiting } = client.primary.held;
       const rowOf = (queue: AmqpQueue) =>
-        queueRow(client, queue, countsOf(queue), waiting.get(queue.definition.name)?.messages ?? 0);
+        queueRow(client, queue, currentOf(queue), waiting.get(queue.definition.name)?.messages ?? 0);
       respond(ok({ items: existing.map(rowOf), total }));
     });
   }

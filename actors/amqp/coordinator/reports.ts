@@ -15,7 +15,7 @@ import { NO_COUNTS } from './sync.ts';
 import { NO_STATISTICS, type QueueCounts } from './traffic.ts';
 import { type AmqpQueue, type Exchange, isLocal, type VirtualHost } from './virtual-host.ts';
 
-type RemoteCounts = Map<AmqpQueue, QueueCounts | undefined>;
+export type RemoteCounts = Map<AmqpQueue, QueueCounts | undefined>;
 
 /** Tells whether a user may see a queue or exchange. Without a user, all are visible but those of direct replies. */
 export function visibleTo(security: Security, principal: Principal | undefined, vhost: string) {

@@ -19,6 +19,23 @@ const NONE: Traffic = { published: 0, delivered: 0, acked: 0 };
 
 export const NO_STATISTICS: QueueStatistics = { readyBytes: 0, totals: NONE, rates: NONE };
 
+type TrafficSums = Record<keyof Traffic, number>;
+
+export const noTraffic = (): TrafficSums => ({
+  published: 0,
+  acked: 0,
+  gotEmpty: 0,
+  delivered: 0,
+  redelivered: 0,
+  consumedNoAck: 0,
+  got: 0,
+  gotNoAck: 0,
+});
+
+export function addTraffic(sums: TrafficSums, traffic: Traffic): void {
+  for (const kind in traffic) sums[kind as keyof Traffic] += traffic[kind as keyof Traffic] ?? 0;
+}
+
 export class QueueTraffic {
   published = 0;
   acked = 0;

@@ -7,6 +7,7 @@ import {
   sessionOrder,
 } from '../../../src/model/mqtt/reports.ts';
 import { OPTION } from '../../../src/model/mqtt/topics.ts';
+import { firstOf } from '../../../src/model/sort.ts';
 import { expiresAt } from './lifecycle.ts';
 import type { Session, SessionStore } from './session.ts';
 
@@ -66,15 +67,14 @@ export function listSessions(
     has(session.link?.outbox.principal.address) ||
     subscriptionsOf(store, session).some(({ filter }) => has(filter));
   const matching = [...store.sessions.values()].filter(
-    (session) => belongsTo(users, session) && STATES[state](session) && isFound(session),
+    (session) => belongsTo(users, session) && STATES[state](session) && (wanted === '' || isFound(session)),
   );
   const compare = sessionOrder(sort);
   const last = { clientId: after, queued: afterQueued };
   const later = matching
     .map((session) => ({ clientId: session.client, queued: queuedOf(session), session }))
-    .filter((key) => after === '' || compare(key, last) > 0)
-    .sort(compare);
-  return { total: matching.length, items: later.slice(0, limit).map(({ session }) => reportOf(session)) };
+    .filter((key) => after === '' || compare(key, last) > 0);
+  return { total: matching.length, items: firstOf(later, limit, compare).map(({ session }) => reportOf(session)) };
 }
 
 export function describeSession(

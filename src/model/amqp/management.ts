@@ -54,7 +54,15 @@ export interface Refused {
 export type ChangeOutcome = { readonly existed: boolean; readonly key?: string } | Refused;
 
 export const GET_MODES = ['release', 'ack', 'reject'] as const;
-export const REPORT_KINDS = ['queues', 'exchanges', 'bindings', 'policies', 'queueNames', 'exchangeNames'] as const;
+export const REPORT_KINDS = [
+  'queues',
+  'exchanges',
+  'bindings',
+  'policies',
+  'queueNames',
+  'exchangeNames',
+  'queueTotals',
+] as const;
 export const CHANGES_MAX = 200;
 export const REPORT_ROWS_MAX = 500;
 
@@ -147,6 +155,10 @@ export interface ReportRows {
     Partial<ExchangeStatistics> & { readonly type: string; readonly internal: boolean; readonly topic: string };
   readonly bindings: BindingEnds & { readonly routingKey: string; readonly arguments: Arguments; readonly key: string };
   readonly policies: Policy;
+  /** The sums of all queues, as one row. A coordinator of an earlier release returns its `queues`, which have no such count. */
+  readonly queueTotals: Pick<ReportRows['queues'], 'ready' | 'unacked' | 'held' | 'consumers' | 'totals' | 'rates'> & {
+    readonly queues?: number;
+  };
   readonly queueNames: string;
   readonly exchangeNames: string;
 }

@@ -3,7 +3,7 @@ import { CLUSTER } from '../../model/access.ts';
 import type { ConnectionDetails } from '../../model/amqp/reports.ts';
 import type { ClientReport } from '../../requests/monitoring.ts';
 import { type Broker, nullIfRefused, type ShardRef } from './broker.ts';
-import { shardsOf } from './monitoring/collect.ts';
+import { shardsOf, sum } from './monitoring/collect.ts';
 import type { Session } from './session.ts';
 
 export interface AmqpConnection extends ClientReport {
@@ -14,24 +14,45 @@ export interface AmqpConnection extends ClientReport {
 
 const PAGE_SIZE = 200;
 
+const AMQP_CLIENTS = { kind: 'clients', protocol: 'amqp', search: 'amqp', slow: false } as const;
+
 /** Without `describe` on the cluster, a user sees only its own and those of its teams' apps. */
-export async function amqpConnections(broker: Broker, session: Session, vhost?: string): Promise<AmqpConnection[]> {
+async function ofShard(broker: Broker, session: Session, at: ShardRef): Promise<AmqpConnection[]> {
   const seesAll = session.may('describe', CLUSTER);
   const { users } = session;
-  const ofShard = async (at: ShardRef): Promise<AmqpConnection[]> => {
-    const found: AmqpConnection[] = [];
-    for (let offset = 0, total = 1; offset < total; offset += PAGE_SIZE) {
-      const query = { kind: 'clients', search: 'amqp', slow: false, inDetail: true, offset, limit: PAGE_SIZE } as const;
-      const page = await broker.monitor(query, at).catch(nullIfRefused);
-      total = page?.total ?? 0;
-      for (const client of page?.items ?? [])
-        if (client.details && client.vhost !== undefined) found.push({ ...client, at } as AmqpConnection);
-    }
-    return found;
-  };
-  return (await Promise.all((await shardsOf(broker)).map(ofShard)))
+  const found: AmqpConnection[] = [];
+  for (let offset = 0, total = 1; offset < total; offset += PAGE_SIZE) {
+    const query = { ...AMQP_CLIENTS, inDetail: true, offset, limit: PAGE_SIZE };
+    const page = await broker.monitor(query, at).catch(nullIfRefused);
+    total = page?.total ?? 0;
+    for (const client of page?.items ?? [])
+      if (client.details && client.vhost !== undefined) found.push({ ...client, at } as AmqpConnection);
+  }
+  return found.filter(({ user = '' }) => seesAll || users.includes(user));
+}
+
+export async function amqpConnections(broker: Broker, session: Session, vhost?: string): Promise<AmqpConnection[]> {
+  return (await Promise.all((await shardsOf(broker)).map((at) => ofShard(broker, session, at))))
     .flat()
-    .filter((one) => (seesAll || users.includes(one.user ?? '')) && (vhost ?? one.vhost) === one.vhost);
+    .filter((one) => (vhost ?? one.vhost) === one.vhost);
+}
+
+/** Counts what {@link amqpConnections} would list. */
+export async function countAmqpConnections(
+  broker: Broker,
+  session: Session,
+): Promise<{ connections: number; channels: number }> {
+  const own = !session.may('describe', CLUSTER) && { users: session.users };
+  const query = { ...AMQP_CLIENTS, ...own, countsChannels: true, offset: 0, limit: 0 };
+  const count = async (at: ShardRef): Promise<{ total: number; channels: number }> => {
+    const { total, channels } = (await broker.monitor(query, at).catch(nullIfRefused)) ?? { total: 0, channels: 0 };
+    if (channels !== undefined) return { total, channels };
+    // A node of an earlier release can only list them.
+    const all = await ofShard(broker, session, at);
+    return { total: all.length, channels: sum(all.map(({ details }) => details.channels.length)) };
+  };
+  const counts = await Promise.all((await shardsOf(broker)).map(count));
+  return { connections: sum(counts.map(({ total }) => total)), channels: sum(counts.map(({ channels }) => channels)) };
 }
 
 export async function disconnect(broker: Broker, connections: readonly AmqpConnection[]): Promise<void> {

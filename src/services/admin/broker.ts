@@ -53,10 +53,11 @@ export interface ShardRef {
 const MONITOR_MS_MAX = 4_000;
 
 /** A monitor runs large requests one at a time, so those that can wait for other nodes go to monitors of their own. */
-const MONITOR_SUFFIXES: Partial<Record<ControlRequest['call'], string>> = {
+const MONITOR_SUFFIXES: Partial<Record<ControlRequest['call'] | MonitorQuery['kind'], string>> = {
   describeCluster: '.cluster',
   groups: '.groups',
   describeGroup: '.groups',
+  groupReadings: '.groups',
   deleteRecords: '.records',
 };
 
@@ -85,7 +86,7 @@ export class Broker {
     query: Query,
     at: Partial<ShardRef> = {},
   ): Promise<MonitorResults[Query['kind']]> {
-    const suffix = (query.kind === 'call' && MONITOR_SUFFIXES[query.request.call]) || '';
+    const suffix = MONITOR_SUFFIXES[query.kind === 'call' ? query.request.call : query.kind] ?? '';
     const timeoutMs = query.kind === 'call' && query.request.call === 'deleteRecords' ? undefined : MONITOR_MS_MAX;
     type Response = { result: MonitorResults[Query['kind']] };
     return (

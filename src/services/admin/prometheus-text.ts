@@ -10,6 +10,9 @@ export interface Family {
 
 const escaped = (text: string): string => text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n');
 
+const labelValueOf = (value: string | number): string | number =>
+  typeof value === 'string' && /[\\\n"]/.test(value) ? escaped(value).replaceAll('"', '\\"') : value;
+
 /** Collects samples in any order, and lists those of one family together, as the format requires. */
 export class PrometheusText {
   readonly #families = new Map<string, string>();
@@ -22,10 +25,9 @@ export class PrometheusText {
     suffix = '',
   ): void {
     const before = this.#families.get(name) ?? `# HELP ${name} ${escaped(help)}\n# TYPE ${name} ${kind}\n`;
-    const pairs = Object.entries(labels).map(
-      ([label, text]) => `${label}="${escaped(`${text}`).replaceAll('"', '\\"')}"`,
-    );
-    this.#families.set(name, `${before}${name}${suffix}${pairs.length > 0 ? `{${pairs}}` : ''} ${value}\n`);
+    let pairs = '';
+    for (const label in labels) pairs += `${pairs === '' ? '' : ','}${label}="${labelValueOf(labels[label] ?? '')}"`;
+    this.#families.set(name, `${before}${name}${suffix}${pairs === '' ? '' : `{${pairs}}`} ${value}\n`);
   }
 
   toString(): string {

@@ -73,7 +73,8 @@ export class Management {
           },
         );
         rows.push(...page.items);
-        offset += kind === 'queues' || page.items.length === 0 ? REPORT_ROWS_MAX : page.items.length;
+        offset +=
+          kind === 'queues' || kind === 'queueTotals' || page.items.length === 0 ? REPORT_ROWS_MAX : page.items.length;
         total = page.total;
       }
     return rows;

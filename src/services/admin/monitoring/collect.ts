@@ -1,10 +1,11 @@
 /** Reads the current state of nodes, consumer groups and replicas. Null stands for a part that did not respond. */
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { BACKUP_DOCUMENTS, RESTORED, SUCCEEDED } from '../../../model/backup.ts';
-import type { GroupSummary } from '../../../model/group.ts';
 import { type MetricName, queueSamples, type Sample } from '../../../model/metrics.ts';
 import type { ClusterStatus } from '../../../requests/cluster.ts';
-import type { DescribeGroupReply, NodeReply } from '../../../requests/request.ts';
+import type { TopicLag } from '../../../requests/group-lag.ts';
+import type { GroupReading } from '../../../requests/monitoring.ts';
+import type { NodeReply } from '../../../requests/request.ts';
 import { type Broker, mapConcurrently, nullIfRefused, type ShardRef } from '../broker.ts';
 import { deadLetterSources, unresolvedIn } from './dead-letters.ts';
 
@@ -13,33 +14,18 @@ export interface NodeReading {
   readonly samples: readonly Sample[];
 }
 
-export interface TopicLag {
-  readonly topic: string;
-  readonly messages: number;
-  readonly seconds: number;
-}
-
-export interface GroupReading extends GroupSummary {
-  readonly topics: readonly TopicLag[] | null;
-  /** It has no members, and its plugin or connector has been removed, so no consumer is waiting for its lag. */
-  readonly isAbandoned?: boolean;
-}
-
-/** Measuring a group costs a request per partition. Groups with members come first. */
-const GROUPS_MAX = 2_000;
 const DEAD_LETTER_TOPICS_MAX = 500;
-const GROUPS_MS_MAX = 3_000;
 
 export const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 
 export const total = (samples: readonly Sample[], metric: MetricName): number =>
-  sum(samples.map(([name, , value]) => (name === metric ? value : 0)));
+  samples.reduce((found, sample) => (sample[0] === metric ? found + sample[2] : found), 0);
 
 /** Adds up a metric's samples by the value of one label. */
 export function totalsBy(samples: readonly Sample[], metric: MetricName, label = 0): Map<string, number> {
   const totals = new Map<string, number>();
-  for (const [name, { [label]: key = '' }, value] of samples)
-    if (name === metric) totals.set(key, (totals.get(key) ?? 0) + value);
+  for (const [, { [label]: key = '' }, value] of samples.filter((sample) => sample[0] === metric))
+    totals.set(key, (totals.get(key) ?? 0) + value);
   return totals;
 }
 
@@ -50,11 +36,17 @@ export function gaugesOf(samples: readonly Sample[], metric: MetricName): Map<st
 
 export const diskUsed = ({ storage }: NodeReply): number => 1 - storage.freeBytes / Math.max(1, storage.totalBytes);
 
+/** @param isBrief leaves out the series of topics and queues. */
+export async function readSamples(broker: Broker, { node, shards }: NodeReply, isBrief = false): Promise<Sample[]> {
+  const parts = await Promise.all(
+    shards.map(({ shard }) => broker.monitor({ kind: 'samples', isBrief }, { node, shard })),
+  );
+  return ([] as Sample[]).concat(...parts);
+}
+
 export async function readNode(broker: Broker, node: number): Promise<NodeReading> {
   const status = await broker.call({ call: 'node' }, node);
-  const shards = await Promise.all(
-    status.shards.map(({ shard }) => broker.monitor({ kind: 'samples' }, { node, shard })),
-  );
+  const samples = await readSamples(broker, { ...status, node });
   const expiries = (status.certificates ?? []).map(
     ({ setting, expiresAt }): Sample => [
       'certificate_expiry_seconds',
@@ -62,19 +54,7 @@ export async function readNode(broker: Broker, node: number): Promise<NodeReadin
       Math.round((expiresAt - brokerNow()) / 1_000),
     ],
   );
-  return { status, samples: [...shards.flat(), ...expiries, ['disk_used_ratio', [], diskUsed(status)]] };
-}
-
-/** Partitions without a committed offset have no lag. */
-export function lagByTopic({ partitions }: DescribeGroupReply): TopicLag[] | null {
-  const topics = new Map<string, TopicLag>();
-  for (const { topicName: topic, lag, end } of partitions) {
-    if (end < 0) return null;
-    if (lag === 'unknown') continue;
-    const { messages = 0, seconds = 0 } = topics.get(topic) ?? {};
-    topics.set(topic, { topic, messages: messages + lag.messages, seconds: Math.max(seconds, lag.seconds) });
-  }
-  return [...topics.values()];
+  return { status, samples: [...samples, ...expiries, ['disk_used_ratio', [], diskUsed(status)]] };
 }
 
 export const totalLag = (topics: readonly TopicLag[]): Omit<TopicLag, 'topic'> => ({
@@ -82,22 +62,9 @@ export const totalLag = (topics: readonly TopicLag[]): Omit<TopicLag, 'topic'> =
   seconds: Math.max(0, ...topics.map(({ seconds }) => seconds)),
 });
 
-export async function readGroups(broker: Broker, status: NodeReply): Promise<GroupReading[]> {
-  // Listing groups starts their coordinators, which an unused node does not need.
-  if (status.topics === 0) return [];
-  const { groups } = await broker.call({ call: 'groups' });
-  const deadline = performance.now() + GROUPS_MS_MAX;
-  let remaining = GROUPS_MAX;
-  return mapConcurrently(
-    groups.toSorted((a, b) => Math.sign(b.members) - Math.sign(a.members)),
-    async (summary) => {
-      if (remaining-- <= 0 || performance.now() > deadline) return { ...summary, topics: null };
-      const described = await broker.call({ call: 'describeGroup', group: summary.group }).catch(nullIfRefused);
-      const isAbandoned = described?.isOwnerRemoved === true && summary.members === 0;
-      return { ...summary, topics: described && lagByTopic(described), isAbandoned };
-    },
-  );
-}
+/** Listing groups starts their coordinators, which an unused node does not need. */
+export const readGroups = async (broker: Broker, status: NodeReply): Promise<readonly GroupReading[]> =>
+  status.topics === 0 ? [] : await broker.monitor({ kind: 'groupReadings' });
 
 /** Native queues and share groups span nodes, and their backlog takes a request to each partition. */
 export async function readQueues(broker: Broker): Promise<Sample[]> {

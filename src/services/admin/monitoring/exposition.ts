@@ -1,7 +1,7 @@
 /** Renders a node's labelled metrics as Prometheus text. */
-import { LATENCY_BOUNDS_MS, METRICS, type Sample, SampleSet } from '../../../model/metrics.ts';
+import { LATENCY_BOUNDS_MS, METRICS, type MetricName, type Sample, SampleSet } from '../../../model/metrics.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
-import { PrometheusText } from '../prometheus-text.ts';
+import { type Family, PrometheusText } from '../prometheus-text.ts';
 import { readUnlimitedApps } from './apps.ts';
 import { readBackupAge, readGroups, readNode, readQueues, replicationOf } from './collect.ts';
 
@@ -38,10 +38,14 @@ export async function labelledMetrics(broker: Broker): Promise<string> {
 export function render(samples: readonly Sample[], node: number): string {
   const text = new PrometheusText();
   let count = 0;
+  const families: Partial<Record<MetricName, Family>> = {};
   for (const [metric, values, value] of samples) {
     const { kind, help, labels: names } = METRICS[metric];
-    const family = { name: `callboard_${metric}${kind === 'counter' ? '_total' : ''}`, kind, help };
-    const labels = { ...Object.fromEntries(names.map((label, index) => [label, values[index] ?? ''])), node };
+    families[metric] ??= { name: `callboard_${metric}${kind === 'counter' ? '_total' : ''}`, kind, help };
+    const family = families[metric];
+    const labels: Record<string, string | number> = {};
+    for (const [index, label] of names.entries()) labels[label] = values[index] ?? '';
+    labels.node = node;
     if (kind !== 'histogram') text.add(family, labels, value);
     else if (values.at(-1) === 'sum') {
       text.add(family, labels, value, '_sum');

@@ -2,9 +2,9 @@
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { LATENCY_BOUNDS_MS, METRICS, type MetricName, type Sample } from '../../../model/metrics.ts';
 import type { ClusterStatus } from '../../../requests/cluster.ts';
+import type { GroupReading } from '../../../requests/monitoring.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
 import {
-  type GroupReading,
   gaugesOf,
   membersOf,
   type NodeReading,
@@ -112,6 +112,21 @@ export class Sampler {
     return snapshot;
   }
 }
+
+/** Derives something once from each snapshot, so that a request does not go through all samples again. */
+export function perSnapshot<Derived>(derive: (snapshot: Snapshot) => Derived): (snapshot: Snapshot) => Derived {
+  const known = new WeakMap<Snapshot, Derived>();
+  return (snapshot) => {
+    if (!known.has(snapshot)) known.set(snapshot, derive(snapshot));
+    return known.get(snapshot) as Derived;
+  };
+}
+
+/** The messages per second of the topics that have any, the busiest first. */
+export const topicRatesOf = perSnapshot(({ rates }): ReadonlyMap<string, number> => {
+  const busy = [...totalsBy(rates ?? [], 'topic_enqueued_messages')].filter(([, rate]) => rate > 0);
+  return new Map(busy.sort(([, a], [, b]) => b - a));
+});
 
 function ratesOf(before: NodeReading | null | undefined, after: NodeReading | null, seconds: number): Sample[] {
   if (!before || !after) return [];

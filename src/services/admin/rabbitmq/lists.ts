@@ -31,6 +31,7 @@ function filtered<T extends object>(items: readonly T[], query: Fields): T[] {
   const text = query.text('name', '');
   const pattern = query.flag('use_regex', false) ? safePattern(text) : null;
   if (pattern?.ok === false) throw badRequest(pattern.fault.message);
+  if (text === '') return [...items];
   const expression = pattern && new RegExp(pattern.value, 'i');
   const deadline = performance.now() + FILTER_MS_MAX;
   return items.filter((item) => {
@@ -43,7 +44,7 @@ function filtered<T extends object>(items: readonly T[], query: Fields): T[] {
 function sorted<T extends object>(items: T[], query: Fields): T[] {
   const path = query.text('sort', '').split('.');
   const keyOf = (item: T) => (at(item, path) ?? '') as string;
-  items.sort((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)));
+  if (path[0] !== '') items.sort((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)));
   return query.flag('sort_reverse', false) ? items.reverse() : items;
 }
 

@@ -5,7 +5,7 @@ import type { NodeResources } from '../../../requests/monitoring.ts';
 import type { NodeReply } from '../../../requests/request.ts';
 import { missing } from '../../rabbitmq/errors.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
-import { membersOf, readNode, total, totalsBy } from '../monitoring/collect.ts';
+import { membersOf, readSamples, total, totalsBy } from '../monitoring/collect.ts';
 import { listed, withColumns } from './lists.ts';
 import type { Call, Router } from './router.ts';
 import { nodeName, RABBITMQ_VERSION } from './views.ts';
@@ -26,9 +26,10 @@ export async function readNodes(broker: Broker, name?: string): Promise<NodeStat
     members.map(async ({ node, reachable }) => {
       const query = { kind: 'call', request: { call: 'node' }, withResources: true } as const;
       const status = reachable ? await broker.monitor(query, { node }).catch(nullIfRefused) : null;
-      const reading = status && (await readNode(broker, node).catch(nullIfRefused));
+      const samples =
+        status && (await readSamples(broker, { ...(status as NodeReply), node }, true).catch(nullIfRefused));
       const drained = cluster.nodes.some((one) => one.node === node && one.state === 'draining');
-      return { node, status: status as NodeState['status'], samples: reading?.samples ?? [], drained };
+      return { node, status: status as NodeState['status'], samples: samples ?? [], drained };
     }),
   );
 }

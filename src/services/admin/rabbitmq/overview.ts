@@ -7,7 +7,7 @@ import type { NodeReply } from '../../../requests/request.ts';
 import { badRequest } from '../../rabbitmq/errors.ts';
 import { CLUSTER_NAME_KEY } from '../../rabbitmq/import.ts';
 import type { Management } from '../../rabbitmq/management.ts';
-import { amqpConnections } from '../amqp-connections.ts';
+import { countAmqpConnections } from '../amqp-connections.ts';
 import type { Broker } from '../broker.ts';
 import { sum, totalsBy } from '../monitoring/collect.ts';
 import { withColumns } from './lists.ts';
@@ -81,13 +81,13 @@ class UnroutableStats {
 
 async function overview(call: Call, unroutable: UnroutableStats): Promise<unknown> {
   const { broker, session, management } = call;
-  let queues: ReportRows['queues'][] = [];
+  let queues: ReportRows['queueTotals'][] = [];
   let exchanges = 0;
   for (const vhost of await call.vhosts()) {
-    queues = queues.concat(await management.rows(vhost, 'queues'));
+    queues = queues.concat(await management.rows(vhost, 'queueTotals'));
     exchanges += (await management.rows(vhost, 'exchangeNames')).length;
   }
-  const connections = await amqpConnections(broker, session);
+  const connections = await countAmqpConnections(broker, session);
   const nodes = session.may('describe', CLUSTER) ? await readNodes(broker) : [];
   const { counts, message_stats } = totalsOf(queues);
   const view = {
@@ -109,11 +109,10 @@ async function overview(call: Call, unroutable: UnroutableStats): Promise<unknow
     message_stats: { ...message_stats, ...unroutable.of(nodes) },
     queue_totals: counts,
     object_totals: {
-      connections: connections.length,
-      channels: sum(connections.map(({ details }) => details.channels.length)),
+      ...connections,
       consumers: sum(queues.map(({ consumers }) => consumers)),
       exchanges,
-      queues: queues.length,
+      queues: sum(queues.map(({ queues = 1 }) => queues)),
     },
     listeners: nodes.flatMap(({ status }) => (status ? listenersOf(status) : [])),
     contexts: [],

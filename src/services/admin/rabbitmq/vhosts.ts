@@ -14,7 +14,7 @@ import { type Call, created, type Router } from './router.ts';
 import { policyView, totalsOf, vhostDefinition } from './views.ts';
 
 async function withTotals(management: Management, vhost: Vhost): Promise<object> {
-  const { counts, message_stats } = totalsOf(await management.rows(vhost.name, 'queues'));
+  const { counts, message_stats } = totalsOf(await management.rows(vhost.name, 'queueTotals'));
   return {
     ...vhostDefinition(vhost),
     default_queue_type: vhost.defaultQueueType,

@@ -11,7 +11,7 @@ export const nodeName = (node: number): string => `callboard@node${node}`;
 export const withRate = (name: string, count: number, rate = 0) => ({ [name]: count, [`${name}_details`]: { rate } });
 
 /** The counts of one queue, or the sums of several. */
-export function totalsOf(queues: readonly ReportRows['queues'][]) {
+export function totalsOf(queues: readonly ReportRows['queueTotals'][]) {
   const [ready, unacked] = [sum(queues.map((queue) => queue.ready)), sum(queues.map((queue) => queue.unacked))];
   const rateOf = (kind: keyof Traffic): number => sum(queues.map(({ rates }) => rates[kind] ?? 0));
   const stat = (name: string, kind: keyof Traffic) =>

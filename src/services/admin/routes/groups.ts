@@ -5,13 +5,14 @@ import { CallboardError } from '../../../client/errors.ts';
 import { deleteGroup, resetGroup } from '../../../client/operations/groups.ts';
 import type { Position } from '../../../client/position.ts';
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
+import { lagByTopic } from '../../../requests/group-lag.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { invalid, toApiError } from '../errors.ts';
 import { describedPage, PAGE } from '../lists.ts';
 import { CURSOR, parseCursor } from '../messages/cursor.ts';
-import { lagByTopic, totalLag } from '../monitoring/collect.ts';
+import { totalLag } from '../monitoring/collect.ts';
 
 export const RESET = {
   topic: Type.String(),

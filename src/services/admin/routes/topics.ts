@@ -18,9 +18,10 @@ import { DRY_RUN, reporting } from '../dry-run.ts';
 import { emptyTopic } from '../empty-topic.ts';
 import { invalid } from '../errors.ts';
 import { DESCRIBED_MAX, describedPage, PAGE, page } from '../lists.ts';
-import { sum, totalsBy } from '../monitoring/collect.ts';
+import { sum } from '../monitoring/collect.ts';
 import { RecordCounts } from '../monitoring/record-counts.ts';
 import { reused } from '../monitoring/reused.ts';
+import { topicRatesOf } from '../monitoring/sampler.ts';
 
 const CHANGE = {
   partitions: Type.Optional(Type.Integer({ minimum: 1, maximum: 10_000 })),
@@ -113,11 +114,11 @@ export function topicRoutes(api: Api): void {
   const recentFigures = reused(() => figuresOfAll(api.broker), FIGURES_MS_MIN, FIGURES_MS_MAX);
 
   api.get('/topics', { summary: 'List topics by name', access, query: LIST }, async ({ session, query }) => {
-    const [names, { rates }] = await Promise.all([
+    const [names, snapshot] = await Promise.all([
       query.hideBuiltIn ? namesWithoutBuiltIn(api.broker) : api.broker.monitor({ kind: 'topicNames' }),
       api.core.sampler.snapshot(),
     ]);
-    const enqueued = totalsBy(rates ?? [], 'topic_enqueued_messages');
+    const enqueued = topicRatesOf(snapshot);
     const visible = names.filter((name) => session.may('describe', { type: 'topic', name })).sort();
     const isByFigure = FIGURES.some((field) => field === fieldsOfSort(query.sort)[0]);
     const figures = isByFigure && visible.length > DESCRIBED_MAX ? await recentFigures() : undefined;
