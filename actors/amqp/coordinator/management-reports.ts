@@ -168,8 +168,11 @@ export function report(
     respond(ok(page(maySee ? vhost.policies.all : [], ({ runAs: _, ...policy }) => policy)));
   } else if (kind === 'queueTotals') {
     const queues = [...vhost.queues.values()].filter(({ definition }) => sees('queue', definition.name));
+    const exchanges = [...vhost.exchanges.keys()].filter((name) => sees('exchange', name)).length;
     countAll(client.primary, queues, (remote) =>
-      respond(remote.ok ? ok({ items: [totalsRow(client, queues, remote.value)], total: 1 }) : remote),
+      respond(
+        remote.ok ? ok({ items: [{ ...totalsRow(client, queues, remote.value), exchanges }], total: 1 }) : remote,
+      ),
     );
   } else {
     const { items, total } = page(visible('queue', vhost.queues), (name) => vhost.queues.get(name) as AmqpQueue);

@@ -155,9 +155,10 @@ export interface ReportRows {
     Partial<ExchangeStatistics> & { readonly type: string; readonly internal: boolean; readonly topic: string };
   readonly bindings: BindingEnds & { readonly routingKey: string; readonly arguments: Arguments; readonly key: string };
   readonly policies: Policy;
-  /** The sums of all queues, as one row. A coordinator of an earlier release returns its `queues`, which have no such count. */
+  /** The sums of all queues, as one row. A coordinator of an earlier release returns its `queues`, which lack the two counts. */
   readonly queueTotals: Pick<ReportRows['queues'], 'ready' | 'unacked' | 'held' | 'consumers' | 'totals' | 'rates'> & {
     readonly queues?: number;
+    readonly exchanges?: number;
   };
   readonly queueNames: string;
   readonly exchangeNames: string;

@@ -1,8 +1,9 @@
 /** Finds and ends the AMQP connections of all nodes. */
 import { CLUSTER } from '../../model/access.ts';
 import type { ConnectionDetails } from '../../model/amqp/reports.ts';
-import type { ClientReport } from '../../requests/monitoring.ts';
+import type { ClientQuery, ClientReport } from '../../requests/monitoring.ts';
 import { type Broker, nullIfRefused, type ShardRef } from './broker.ts';
+import { mergedPage, type Page } from './lists.ts';
 import { shardsOf, sum } from './monitoring/collect.ts';
 import type { Session } from './session.ts';
 
@@ -11,6 +12,8 @@ export interface AmqpConnection extends ClientReport {
   readonly vhost: string;
   readonly details: ConnectionDetails;
 }
+
+type Part = Pick<ClientQuery, 'offset' | 'limit'>;
 
 const PAGE_SIZE = 200;
 
@@ -37,21 +40,32 @@ export async function amqpConnections(broker: Broker, session: Session, vhost?: 
     .filter((one) => (vhost ?? one.vhost) === one.vhost);
 }
 
-/** Counts what {@link amqpConnections} would list. */
+/** A part of one shard's connections, with the number of all of them and of their channels. */
+async function partOf(broker: Broker, session: Session, at: ShardRef, { offset, limit }: Part) {
+  const own = !session.may('describe', CLUSTER) && { users: session.users };
+  const query = { ...AMQP_CLIENTS, ...own, countsChannels: true, inDetail: true, offset, limit };
+  const { items = [], total = 0, channels } = (await broker.monitor(query, at).catch(nullIfRefused)) ?? { channels: 0 };
+  if (channels !== undefined) return { items: items.map((one) => ({ ...one, at }) as AmqpConnection), total, channels };
+  // A node of an earlier release can only list them all.
+  const all = await ofShard(broker, session, at);
+  const counts = all.map(({ details }) => details.channels.length);
+  return { items: all.slice(offset, offset + limit), total: all.length, channels: sum(counts) };
+}
+
+/** A page of what {@link amqpConnections} would list. */
+export const amqpConnectionsPage = async (
+  broker: Broker,
+  session: Session,
+  part: Part,
+): Promise<Page<AmqpConnection>> =>
+  mergedPage(await shardsOf(broker), { search: '', ...part }, (at, own) => partOf(broker, session, at, own));
+
 export async function countAmqpConnections(
   broker: Broker,
   session: Session,
 ): Promise<{ connections: number; channels: number }> {
-  const own = !session.may('describe', CLUSTER) && { users: session.users };
-  const query = { ...AMQP_CLIENTS, ...own, countsChannels: true, offset: 0, limit: 0 };
-  const count = async (at: ShardRef): Promise<{ total: number; channels: number }> => {
-    const { total, channels } = (await broker.monitor(query, at).catch(nullIfRefused)) ?? { total: 0, channels: 0 };
-    if (channels !== undefined) return { total, channels };
-    // A node of an earlier release can only list them.
-    const all = await ofShard(broker, session, at);
-    return { total: all.length, channels: sum(all.map(({ details }) => details.channels.length)) };
-  };
-  const counts = await Promise.all((await shardsOf(broker)).map(count));
+  const shards = await shardsOf(broker);
+  const counts = await Promise.all(shards.map((at) => partOf(broker, session, at, { offset: 0, limit: 0 })));
   return { connections: sum(counts.map(({ total }) => total)), channels: sum(counts.map(({ channels }) => channels)) };
 }
 

@@ -34,6 +34,7 @@ async function add(index: number): Promise<void> {
   connections.push(connection);
   const channel = await connection.createConfirmChannel();
   await channel.assertQueue(`queue-${index}`);
+  await channel.assertExchange(`exchange-${index}`, 'direct');
   channel.sendToQueue(`queue-${index}`, Buffer.from('a'));
   await channel.waitForConfirms();
 }
@@ -74,6 +75,8 @@ async function costsWith(count: number) {
     scrape: await costOf(node.admin.port, '/metrics'),
     overview: await costOf(managementPort, '/api/overview'),
     vhosts: await costOf(managementPort, '/api/vhosts'),
+    connections: await costOf(managementPort, '/api/connections?page=2&page_size=2'),
+    exchanges: await costOf(managementPort, '/api/exchanges?page=2&page_size=2'),
     nodes: await costOf(managementPort, '/api/nodes'),
   };
 }
@@ -93,14 +96,29 @@ test('a scrape has the lag of every group, without a request for each', (t) => {
 test("RabbitMQ's overview has the sums of all queues and connections", (t) => {
   const { object_totals, queue_totals, message_stats } = JSON.parse(many.overview.body);
   t.like(object_totals, { queues: MANY, connections: MANY, channels: MANY, consumers: 0 });
+  t.is(object_totals.exchanges, JSON.parse(many.exchanges.body).total_count);
   t.like(queue_totals, { messages: MANY, messages_ready: MANY, messages_unacknowledged: 0 });
   t.like(message_stats, { publish: MANY, deliver_get: 0 });
 });
 
-for (const name of ['overview', 'vhosts', 'nodes'] as const)
+for (const name of ['overview', 'vhosts', 'nodes', 'connections'] as const)
   test(`RabbitMQ's /api/${name} gets nothing from the shards for each topic, queue or connection`, (t) => {
     t.true(many[name].values - few[name].values < MANY - FEW, `${many[name].values} against ${few[name].values}`);
   });
+
+test("a page of RabbitMQ's exchanges gets only the names of the others", (t) => {
+  t.is(many.exchanges.values - few.exchanges.values, MANY - FEW);
+});
+
+test.serial("a page of RabbitMQ's connections is that part of the whole list", async (t) => {
+  const all = JSON.parse((await costOf(managementPort, '/api/connections')).body);
+  t.like(JSON.parse(many.connections.body), {
+    items: all.slice(2, 4),
+    item_count: 2,
+    total_count: MANY,
+    page_count: 20,
+  });
+});
 
 test("the portal's overview and a page of topics go through a snapshot's samples only once", async (t) => {
   let reads = 0;

@@ -3,8 +3,8 @@ import { CLUSTER } from '../../../model/access.ts';
 import type { ChannelDetails } from '../../../model/amqp/reports.ts';
 import { missing } from '../../rabbitmq/errors.ts';
 import type { Management } from '../../rabbitmq/management.ts';
-import { type AmqpConnection, amqpConnections, disconnect } from '../amqp-connections.ts';
-import { listed, withColumns } from './lists.ts';
+import { type AmqpConnection, amqpConnections, amqpConnectionsPage, disconnect } from '../amqp-connections.ts';
+import { isPlainPage, listed, pageOf, withColumns } from './lists.ts';
 import type { Call, Router } from './router.ts';
 import { nodeName } from './views.ts';
 
@@ -132,7 +132,15 @@ export function connectionRoutes(router: Router): void {
   const list = <Path extends string>(paths: Path[], items: (call: Call<Path>) => Promise<object[]>): void =>
     router.get(paths, 'delegated', async (call) => listed(await items(call), call.query));
 
-  list(['/connections', '/vhosts/:vhost/connections'], async (call) => (await visible(call)).map(connectionView));
+  router.get('/connections', 'delegated', async (call) => {
+    const { broker, session, query } = call;
+    if (!isPlainPage(query)) return listed((await visible(call)).map(connectionView), query);
+    return pageOf(query, async (offset, limit) => {
+      const { items, total } = await amqpConnectionsPage(broker, session, { offset, limit });
+      return { items: items.map((connection) => withColumns(connectionView(connection), query)), total };
+    });
+  });
+  list(['/vhosts/:vhost/connections'], async (call) => (await visible(call)).map(connectionView));
   list(['/connections/username/:user'], async (call) => (await ofUser(call)).map(connectionView));
   list(['/channels', '/vhosts/:vhost/channels'], async (call) => channelViews(await visible(call)));
   list(['/connections/:name/channels'], async (call) => channelViews([await named(call)]));

@@ -3,7 +3,7 @@ import type { BindingEnds, ReportRows } from '../../../model/amqp/management.ts'
 import { badRequest, missing } from '../../rabbitmq/errors.ts';
 import { bindingOf, exchangeOf, type Fields } from '../../rabbitmq/fields.ts';
 import type { Management } from '../../rabbitmq/management.ts';
-import { listed, withColumns } from './lists.ts';
+import { listByName, listed, withColumns } from './lists.ts';
 import { type Call, created, type Router } from './router.ts';
 import { bindingView, exchangeView } from './views.ts';
 
@@ -42,12 +42,7 @@ function payloadOf(body: Fields): string {
 }
 
 export function exchangeRoutes(router: Router): void {
-  router.get(['/exchanges', '/exchanges/:vhost'], 'delegated', async ({ management, query, vhosts }) => {
-    const all: object[] = [];
-    for (const vhost of await vhosts())
-      for (const row of await management.rows(vhost, 'exchanges')) all.push(exchangeView(vhost, row));
-    return listed(all, query);
-  });
+  router.get(['/exchanges', '/exchanges/:vhost'], 'delegated', (call) => listByName(call, 'exchanges', exchangeView));
 
   router.get('/exchanges/:vhost/:name', 'delegated', async ({ management, query, params: { vhost, name } }) =>
     withColumns(exchangeView(vhost, await management.row(vhost, 'exchanges', exchangeName(name))), query),

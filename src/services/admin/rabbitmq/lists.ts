@@ -1,7 +1,10 @@
 /** The query parameters of RabbitMQ's lists: `name`, `use_regex`, `sort`, `sort_reverse`, `page`, `page_size` and `columns`. */
+import type { ReportRows } from '../../../model/amqp/management.ts';
 import { safePattern } from '../../../model/safe-pattern.ts';
 import { badRequest } from '../../rabbitmq/errors.ts';
 import type { Fields } from '../../rabbitmq/fields.ts';
+import type { Page } from '../lists.ts';
+import type { Call } from './router.ts';
 
 const PAGE_SIZE_MAX = 500;
 /** For the matching of all names, on the node's main thread. */
@@ -60,18 +63,56 @@ export async function listed<T extends object>(
   const shown = async (some: object[]): Promise<unknown[]> =>
     (sortsByDetail ? some : await complete(some as T[])).map((item) => withColumns(item, query));
   if (!query.has('page')) return shown(items);
+  const load = async (offset: number, limit: number) => ({
+    items: await shown(items.slice(offset, offset + limit)),
+    total: items.length,
+  });
+  return pageOf(query, load, all.length);
+}
+
+/** Lists the names first, and then describes those that are shown. It leaves out any that was deleted meanwhile. */
+export async function listByName<Kind extends 'queues' | 'exchanges'>(
+  { management, query, vhosts }: Call,
+  kind: Kind,
+  viewOf: (vhost: string, row: ReportRows[Kind]) => object,
+): Promise<unknown> {
+  const all: { readonly vhost: string; readonly name: string }[] = [];
+  for (const vhost of await vhosts())
+    for (const name of await management.rows(vhost, kind === 'queues' ? 'queueNames' : 'exchangeNames'))
+      all.push({ vhost, name });
+  return listed(all, query, async (some) => {
+    const views = new Map<string, object>();
+    for (const vhost of new Set(some.map((one) => one.vhost))) {
+      const names = some.flatMap((one) => (one.vhost === vhost ? one.name : []));
+      for (const row of await management.rows(vhost, kind, names))
+        views.set(JSON.stringify([vhost, row.name]), viewOf(vhost, row));
+    }
+    return some.flatMap(({ vhost, name }) => views.get(JSON.stringify([vhost, name])) ?? []);
+  });
+}
+
+/** Whether the query asks for a page of the whole list in its own order, which the list's source can select. */
+export const isPlainPage = (query: Fields): boolean =>
+  query.has('page') && query.text('name', '') + query.text('sort', '') === '' && !query.flag('sort_reverse', false);
+
+/** @param unfiltered the length of the list before a filter, if there was one. */
+export async function pageOf(
+  query: Fields,
+  load: (offset: number, limit: number) => Promise<Page<unknown>>,
+  unfiltered?: number,
+): Promise<unknown> {
   const page = query.integer('page', 1, Number.MAX_SAFE_INTEGER);
   const size = query.integer('page_size', 1, PAGE_SIZE_MAX, 100);
-  const pages = Math.ceil(items.length / size);
+  const { items, total } = await load((page - 1) * size, size);
+  const pages = Math.ceil(total / size);
   if (page > Math.max(1, pages)) throw badRequest('page_out_of_range');
-  const some = await shown(items.slice((page - 1) * size, page * size));
   return {
-    filtered_count: items.length,
-    item_count: some.length,
-    items: some,
+    filtered_count: total,
+    item_count: items.length,
+    items,
     page,
     page_count: pages,
     page_size: size,
-    total_count: all.length,
+    total_count: unfiltered ?? total,
   };
 }

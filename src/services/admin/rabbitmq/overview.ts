@@ -84,8 +84,9 @@ async function overview(call: Call, unroutable: UnroutableStats): Promise<unknow
   let queues: ReportRows['queueTotals'][] = [];
   let exchanges = 0;
   for (const vhost of await call.vhosts()) {
-    queues = queues.concat(await management.rows(vhost, 'queueTotals'));
-    exchanges += (await management.rows(vhost, 'exchangeNames')).length;
+    const totals = await management.rows(vhost, 'queueTotals');
+    queues = queues.concat(totals);
+    exchanges += totals[0]?.exchanges ?? (await management.rows(vhost, 'exchangeNames')).length;
   }
   const connections = await countAmqpConnections(broker, session);
   const nodes = session.may('describe', CLUSTER) ? await readNodes(broker) : [];

@@ -3,17 +3,11 @@ import { isUtf8 } from 'node:buffer';
 import type { GotMessage } from '../../../model/amqp/management.ts';
 import { missing } from '../../rabbitmq/errors.ts';
 import { queueOf } from '../../rabbitmq/fields.ts';
-import type { Management } from '../../rabbitmq/management.ts';
 import { amqpConnections } from '../amqp-connections.ts';
 import { consumerViews } from './connections.ts';
-import { listed, withColumns } from './lists.ts';
+import { listByName, withColumns } from './lists.ts';
 import { created, type Router } from './router.ts';
 import { queueView } from './views.ts';
-
-interface Named {
-  readonly vhost: string;
-  readonly name: string;
-}
 
 const ACK_MODES = {
   ack_requeue_true: 'release',
@@ -21,17 +15,6 @@ const ACK_MODES = {
   ack_requeue_false: 'ack',
   reject_requeue_false: 'reject',
 } as const;
-
-/** Keeps the order, and leaves out queues that were deleted meanwhile. */
-async function describe(management: Management, queues: readonly Named[]): Promise<object[]> {
-  const views = new Map<string, object>();
-  for (const vhost of new Set(queues.map((queue) => queue.vhost))) {
-    const names = queues.flatMap((queue) => (queue.vhost === vhost ? queue.name : []));
-    for (const row of await management.rows(vhost, 'queues', names))
-      views.set(JSON.stringify([vhost, row.name]), queueView(vhost, row));
-  }
-  return queues.flatMap(({ vhost, name }) => views.get(JSON.stringify([vhost, name])) ?? []);
-}
 
 function messageView(message: GotMessage, prefersText: boolean) {
   const bytes = Buffer.from(message.payload, 'base64');
@@ -49,12 +32,9 @@ function messageView(message: GotMessage, prefersText: boolean) {
 }
 
 export function queueRoutes(router: Router): void {
-  router.get(['/queues', '/queues/detailed', '/queues/:vhost'], 'delegated', async ({ management, query, vhosts }) => {
-    const all: Named[] = [];
-    for (const vhost of await vhosts())
-      for (const name of await management.rows(vhost, 'queueNames')) all.push({ vhost, name });
-    return listed(all, query, (some) => describe(management, some));
-  });
+  router.get(['/queues', '/queues/detailed', '/queues/:vhost'], 'delegated', (call) =>
+    listByName(call, 'queues', queueView),
+  );
 
   router.get(
     '/queues/:vhost/:name',
