@@ -59,6 +59,7 @@ export interface QueueHandle {
   /** No message waits, and none is leased. */
   readonly isEmpty: boolean;
   readonly readyBytes: number;
+  readonly leasedCount: number;
   readonly leasedBytes: number;
   /** Bytes charged to queue memory, and to index memory. */
   readonly charged: number;

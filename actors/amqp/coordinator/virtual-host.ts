@@ -197,7 +197,7 @@ export const declarerOf = ({ handle, remote }: AmqpQueue): Principal | undefined
 
 export const countsOf = ({ handle, consumers, abandoned }: LocalQueue) => ({
   ready: handle.ready,
-  unacked: handle.report(0, []).leased,
+  unacked: handle.leasedCount,
   consumers: consumers.size,
   credit: handle.credit,
   abandoned,

@@ -251,6 +251,10 @@ export class Queue {
     return backlog.bytes + readyBytes + (shelves?.sum('bytes', shelves.waiting) ?? 0);
   }
 
+  get leasedCount(): number {
+    return this.window.counts.leased;
+  }
+
   get leasedBytes(): number {
     let bytes = 0;
     for (const { state, entry } of this.window.slots) if (state === 'leased') bytes += entry.size;

@@ -264,6 +264,8 @@ test('a group that only pops is listed with its lag, and can be reset and delete
   t.like(await listed(), { state: 'empty' });
   t.like(await admin.resetGroup(group, group, 'end', { dryRun: true }), [{ from: 1, to: 3 }]);
   t.deepEqual(await lags(), [2, 1]);
+  const scraped = await (await fetch(`http://127.0.0.1:${node.admin.port}/metrics`)).text();
+  t.regex(scraped, /^callboard_group_lag_messages\{group="administered",.* 3$/m);
   await admin.resetGroup(group, group, 'end');
   t.deepEqual(await lags(), [0, 0]);
   t.is((await (await open()).pop(group, { pollTime: 0 })).code, 210);
