@@ -18,7 +18,7 @@ import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
+import { FIRST_USER_PARTITION, id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
 import { BRIEF_FLUSH_MS, JOURNALED_BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
 import { ROUTE_HEADER } from '../../src/model/plugins.ts';
@@ -193,6 +193,18 @@ export class Mover {
       this.#sending.add(log);
       if (this.#owner.client.metadata.clustered || this.#compared.has(log)) this.#start(log, target);
       else this.#compare(log, target);
+    }
+  }
+
+  /** Forgets the sequences of the partitions that are gone. A topic that is kept for undo may return, and expects the next one. */
+  forgetDeleted(isKept: (log: PartitionId) => boolean): void {
+    const { topics } = this.#owner.client;
+    for (const [log, { messages }] of this.state.targets) {
+      if (log < FIRST_USER_PARTITION || messages.length > 0 || this.#sending.has(log)) continue;
+      if (topics.ownerOf(log) !== undefined || isKept(log)) continue;
+      this.#owner.propose({ type: 'moveDropped', target: log }, DEFERRED);
+      this.#compared.delete(log);
+      this.#tickets.delete(log);
     }
   }
 

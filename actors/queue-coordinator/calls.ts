@@ -36,6 +36,7 @@ import {
   COPIES_COMMAND,
   KEPT_PART_COMMAND,
   type KeptPart,
+  POP_USE_COMMAND,
   PROBE_COMMAND,
   PURGE_RETRY_MS,
   RETURN_COMMAND,
@@ -47,6 +48,7 @@ import { checkResultsTopic } from './job-records.ts';
 import { MessageCalls } from './messages/calls.ts';
 import { trimOutcomes } from './messages/job-keeper.ts';
 import { NamedBindings } from './named-bindings.ts';
+import { PopExpiry, type PopGroup } from './pop-expiry.ts';
 import { checkBoundTopics, declaringUser, reviewUsers } from './rights.ts';
 import type { RoutedPublisher } from './routed-publisher.ts';
 import type { Router } from './router.ts';
@@ -68,6 +70,7 @@ const queueFull = ({ ref }: Queue) => ({
 export class QueueCalls {
   readonly consumers: Consumers;
   readonly bindings: NamedBindings;
+  readonly popExpiry: PopExpiry;
   readonly #engine: Engine;
   readonly #router: Router;
   readonly #copies: StoredCopies;
@@ -88,6 +91,7 @@ export class QueueCalls {
     this.#messages = new MessageCalls(engine, router);
     this.consumers = new Consumers(engine);
     this.bindings = new NamedBindings(engine, router);
+    this.popExpiry = new PopExpiry(engine);
   }
 
   handle(request: QueueRequest, caller: Caller): void {
@@ -110,6 +114,8 @@ export class QueueCalls {
     const extension = this.#engine.extensions.get(name);
     if (name === PROBE_COMMAND) respond({ call: 'queueCommand', result: null });
     else if (name === COPIES_COMMAND) respond({ call: 'queueCommand', result: this.#copies.measure() });
+    else if (name === POP_USE_COMMAND)
+      commit({ call: 'queueCommand', result: this.popExpiry.areInUse(command as PopGroup[]) });
     else if (name === REVIEW_COMMAND)
       commit({ call: 'queueCommand', result: reviewUsers(this.#engine, command as ReviewQuery) });
     else if (name === BACKLOGS_COMMAND)
@@ -119,6 +125,7 @@ export class QueueCalls {
     else if (name === KEPT_PART_COMMAND) commit({ call: 'queueCommand', result: this.#keptParts(command) });
     else if (name === RETURN_COMMAND) {
       const result = new Returns(this.#engine, this.#router).run(command as ReturnCommand);
+      this.popExpiry.start();
       commit('code' in result ? result : { call: 'queueCommand', result });
     } else if (name === TRACE_COMMAND)
       traceMessage(this.#engine, command as TracedMessage, (result) => commit({ call: 'queueCommand', result }));
@@ -312,6 +319,8 @@ export class QueueCalls {
     const { from, respond, commit } = caller;
     const { consumers } = this;
     const { call } = request;
+    if (call === 'acquire' || call === 'settle' || call === 'declareQueue' || call === 'resetQueue')
+      this.popExpiry.used(queue);
     switch (call) {
       case 'acquire':
         if (request.waitMs > 0 || queue.ready > 0 || !queue.window.backlog.indexed)

@@ -25,6 +25,9 @@ export const PROBE_COMMAND = 'probe';
 /** In place of an extension's name: the result is the `TopicSizes` of the copies that count against the limits of apps. */
 export const COPIES_COMMAND = 'copies';
 
+/** In place of an extension's name: the command is a list of `PopGroup`s, and the result says which are in use. */
+export const POP_USE_COMMAND = 'popUse';
+
 /** In place of an extension's name: the command is a `BacklogQuery`, and the result its `Backlogs`. */
 export const BACKLOGS_COMMAND = 'backlogs';
 

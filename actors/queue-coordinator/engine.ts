@@ -30,6 +30,7 @@ import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
 import { RecordReader } from '../delivery/record-reader.ts';
 import { StoredFeatures } from '../delivery/stored-features.ts';
+import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { layoutPorts, SchemaLayouts } from '../messaging/schema-layouts.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
@@ -50,6 +51,8 @@ import { Keeper } from './undo/keeper.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
+  /** How long the queues of an unused POP group are kept. It can change at run time. */
+  readonly offsetRetentionMs: number;
   /** Absent on a standalone node. */
   readonly cluster?: { readonly failureTimeoutMs: number };
   /** These are shared by the coordinators of a shard. */
@@ -87,6 +90,7 @@ export interface JobHooks {
 
 /** Deferred records are written once there are this many, so that they never hold up routing. */
 const DEFERRED_RECORDS_MAX = 500;
+const DELETED_TARGETS_MS = 5_000;
 /** Changes nothing. Its fsync covers the earlier records. */
 const SYNC_RECORD: CoordinatorRecord = { type: 'routed', offsets: [] };
 /** Routing waits while the state log has more records to commit. */
@@ -156,6 +160,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly #waitingToShelve = new Set<Queue>();
   readonly #waitingToExtend = new Set<Queue>();
   readonly #atEndOfTurn: (() => void)[] = [];
+  readonly #targetsTimer: FirstDeadline;
   #mustCheckpoint = false;
   #checkpointing = false;
   #needsFsync = false;
@@ -195,6 +200,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
       plugins: init.requests.plugins,
     });
     this.deadLetters = new DeadLetterWriter(client, this.security, this.mover, this.guard, this.extensions);
+    this.#targetsTimer = new FirstDeadline(client.context, () => this.#forgetDeletedTargets());
     this.checkpoints = new Checkpoints(client, () => this.checkpoint());
   }
 
@@ -440,6 +446,20 @@ export class Engine implements QueueEnvironment, DispatchSource {
       this.client.topics.get(topic) === undefined &&
       !('topic' in ref && this.kept.has(ref.topic))
     );
+  }
+
+  /** It waits, because the metadata may already have a topic back that the coordinator still takes for deleted. */
+  topicDeleted(): void {
+    if (this.mover.state.targets.size > 0) this.#targetsTimer.within(DELETED_TARGETS_MS);
+  }
+
+  #forgetDeletedTargets(): void {
+    const { metadata } = this.client;
+    let stored: Set<PartitionId> | undefined;
+    this.mover.forgetDeleted((log) => {
+      stored ??= new Set([...metadata.keptTopics.keys()].flatMap((id) => metadata.storedTopic(id)?.partitions ?? []));
+      return stored.has(log) || this.kept.hasLog(log);
+    });
   }
 
   /** A worker outlives one of its topics, but not its queue, so it must be told which of them is gone. */

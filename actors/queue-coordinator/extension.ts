@@ -217,6 +217,8 @@ export interface ExtensionHost<Entry = unknown> {
   queue(ref: IndexedQueueRef | number): QueueHandle | undefined;
   /** The extension's own queues. */
   queues(): QueueHandle[];
+  /** The tags of the entries of each own queue, including deleted and kept ones. Null stands for a spilled page. */
+  tagsByQueue(): Iterable<readonly [QueueHandle, Iterable<number | null>]>;
   /** Creates a queue or changes its settings. */
   declare(ref: IndexedQueueRef, settings: Partial<QueueSettings>, options?: DeclareOptions): Result<QueueHandle>;
   delete(queue: QueueHandle, deadLetters?: DeadLetterTerms): void;
@@ -332,7 +334,9 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   /** Visits the objects that have a recorded user. */
   review?(review: Review): void;
   /** Called for every watched actor that ends, including those that other parts of the coordinator watch. */
-  down?(address: Address, hasMoved: boolean): void;
+  down?(address: Address, hasMoved: boolean, isUnreachable: boolean): void;
+  /** The consumer groups that have members here. A topic's id follows the name if they consume only that topic. */
+  occupiedGroups?(): Iterable<string>;
   /** A topic was created, changed or deleted. */
   topicsChanged?(): void;
 }

@@ -1,5 +1,6 @@
 /** Implements the interface that the coordinator offers to an extension. */
 
+import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { ok } from '../../src/model/faults.ts';
 import { HeapCharge } from '../../src/model/heap-charge.ts';
@@ -9,6 +10,12 @@ import type { Engine } from './engine.ts';
 import type { ExtensionHost } from './extension.ts';
 import type { RoutedPublisher } from './routed-publisher.ts';
 import type { Router } from './router.ts';
+
+function* tagsOf({ window }: Queue): Generator<number | null> {
+  for (const { entry } of window.slots) yield entry.tag;
+  for (const index of window.storedIndexes)
+    for (const entry of index.from(0)) yield entry instanceof Page ? null : entry.tag;
+}
 
 export function extensionHost(name: string, engine: Engine, router: Router, publisher: RoutedPublisher): ExtensionHost {
   const { client, state, init, log } = engine;
@@ -54,6 +61,9 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     watch: (address) => context.watch(address),
     queue: (ref) => (typeof ref === 'number' ? state.queues.get(ref) : state.find(ref)),
     queues: () => [...state.visible()].filter(({ extension }) => extension === name),
+    *tagsByQueue() {
+      for (const queue of state.queues.values()) if (queue.extension === name) yield [queue, tagsOf(queue)];
+    },
     declare: (ref, settings, options) => engine.declare(ref, settings, options),
     delete: (queue, deadLetters) => engine.delete(queue as Queue, deadLetters),
     keep(queue, undo, isDeletion) {

@@ -148,7 +148,8 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       const { address, reason } = message as Down;
       engine.arrivals.forget(address);
       calls.consumers.down(address);
-      for (const extension of engine.extensions.values()) extension.down?.(address, reason === 'moved');
+      for (const extension of engine.extensions.values())
+        extension.down?.(address, reason === 'moved', reason === 'unreachable');
     }
     engine.seal();
   }
@@ -295,6 +296,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     for (const queue of deleted ? engine.state.queues.values() : []) if (engine.isOrphaned(queue)) engine.delete(queue);
     engine.topicsVersion++;
     engine.kept.topicsChanged(deleted);
+    if (deleted) engine.topicDeleted();
     router.topicsChanged();
     calls.bindings.topicsChanged();
     if (this.#phase === 'starting') this.#start();
@@ -314,6 +316,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     engine.pages.refreshStale();
     router.start();
     calls.bindings.start();
+    calls.popExpiry.start();
     engine.keeper.start();
     eraseHistoryInRounds(engine, this.#log);
     for (const extension of engine.extensions.values()) extension.loaded?.();

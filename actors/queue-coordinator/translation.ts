@@ -228,7 +228,11 @@ class QueueRewriter {
           ...this.#shelfOf(record),
           pieces: (yield* this.#pieces(record.pieces)).map((piece) => piece.stored()),
         };
-      case 'summary':
+      // Consumers get a whole retention to find the queue in this cluster.
+      case 'summary': {
+        const { idleSince: _, ...summary } = record;
+        return { ...summary, id };
+      }
       case 'extended':
       case 'deleted':
         return { ...record, id };

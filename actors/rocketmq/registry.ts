@@ -165,6 +165,11 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
     this.#scheduleSweep();
   }
 
+  *occupiedGroups(): Generator<string> {
+    for (const roster of this.#rosters.keys())
+      if (roster.startsWith('consumer:') || roster.startsWith('pop:')) yield roster.slice(roster.indexOf(':') + 1);
+  }
+
   down({ name }: Address): void {
     this.#removeWhere(({ connection }) => connection.name === name);
   }

@@ -4,6 +4,7 @@
  */
 import type { Address } from '../../runtime/actor.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
+import { id, type TopicId } from '../../src/model/ids.ts';
 import type { ExtensionHost, QueueExtension } from '../queue-coordinator/extension.ts';
 import type { Counts, Period, StatisticsCommand, StatisticsKey } from './contract.ts';
 
@@ -98,6 +99,16 @@ export class RocketmqStatistics implements QueueExtension<never, StatisticsComma
     }
     this.#trim();
     respond(ok(null));
+  }
+
+  topicsChanged(): void {
+    for (const key of this.#series.keys()) {
+      const topic = key.split(' ')[1];
+      if (topic === undefined || this.#host.init.metadata.storedTopic(id<TopicId>(Number(topic))) !== undefined)
+        continue;
+      this.#series.delete(key);
+      this.#host.charge(-SERIES_BYTES);
+    }
   }
 
   #trim(): void {

@@ -88,6 +88,8 @@ export const FEATURES = {
   undo: { title: 'undo', level: 10, format: 10, marker: '10/undo' },
   /** An earlier release would ignore the setting. */
   protection: { title: 'the setting protected', level: 10, format: 10, marker: '10/protection' },
+  /** Only for a virtual host with several coordinators. */
+  retiredVhosts: { title: 'the release of deleted virtual hosts', level: 10, format: 10, marker: '10/retired-vhosts' },
   /** Named and repeating alarms, request ids, changes by operators, messages held by position, and last failures. */
   actorRecords: { title: 'this feature of keyed actors', level: 10, format: 10, marker: '10/actor-records' },
 } as const satisfies Record<string, Row>;

@@ -273,6 +273,10 @@ export class ChannelFeed {
   }
 
   /** @param autoDelete false if the consumers are about to be registered again. */
+  get consumed(): LocalQueue[] {
+    return [...this.#subscriptions.values()].map(({ queue }) => queue);
+  }
+
   close(autoDelete: boolean): void {
     this.#abortGet?.();
     for (const consumer of this.#subscriptions.keys()) this.cancel(consumer, autoDelete);

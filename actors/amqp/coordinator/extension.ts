@@ -18,6 +18,7 @@ import type {
   QueueHandle,
 } from '../../queue-coordinator/extension.ts';
 import type { Selector } from '../../queue-coordinator/selections.ts';
+import { RESPONSE_MS_MAX } from '../../requests/request-context.ts';
 import type { AttachCommand, RejoinCommand, SessionCommand } from '../contract.ts';
 import { addresseesOf } from './addressees.ts';
 import type { ChannelNote } from './channel-feed.ts';
@@ -30,6 +31,7 @@ import { inSteps } from './in-steps.ts';
 import { manage } from './management.ts';
 import { Primary } from './primary.ts';
 import { listTopology, reviewVirtualHost } from './reports.ts';
+import { type Retired, Retirement } from './retirement.ts';
 import { denySource } from './rights.ts';
 import type { Role } from './role.ts';
 import { type Add, type Elsewhere, Routing } from './routing.ts';
@@ -45,13 +47,15 @@ type RoleRecord = HistoryRecord | SecondaryRecord;
 export type AmqpRecord =
   | SourcesRecord
   | Reconfiguring
+  | Retired
   | (RoleRecord & { readonly vhost: string })
   | { readonly type: 'started'; readonly at: number };
 type Command = AttachCommand | RejoinCommand | SessionCommand | PeerCommand | AmqpQuery | ReviveCommand;
 type Respond = (result: Result<unknown>) => void;
 
-/** After a failover, connections have this long to reclaim their exclusive and auto-delete queues. */
+/** After a failover or the loss of a link, connections have this long to reclaim their exclusive and auto-delete queues. */
 const RECLAIM_MS = 10_000;
+const RECLAIM_POLL_MS = 250;
 
 export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   /** A secondary gets its selections with the primary's syncs, and cannot ask for one. */
@@ -64,11 +68,15 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   readonly #init: ExtensionHost['init'];
   readonly #environment: Environment;
   readonly #roles = new Map<string, Role>();
-  readonly #primaries: Primary[] = [];
+  readonly #primaries = new Set<Primary>();
+  readonly #retirement: Retirement;
   /** By the name of the connection's actor, which includes its node. */
   readonly #sessions = new Map<string, Session>();
+  /** The connections whose `attach` waits for the other coordinators or the topic, each with its latest command. */
+  readonly #attaching = new Map<string, AttachCommand>();
   readonly #routings = new Map<string, Routing>();
   #startedAt: number | null = null;
+  #isLoaded = false;
   /** The name of the session to which the next notes belong. */
   #restoring = '';
 
@@ -83,10 +91,16 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       sources: new Sources(host, metadata, this.#init.amqp, serves, () => {
         for (const role of this.#roles.values()) role.sourcesChanged();
         this.#advance();
+        this.#retirement.schedule();
       }),
       security: this.#init.requests.security,
       mayIntercept: () => this.#init.requests.plugins?.mayIntercept === true,
     };
+    this.#retirement = new Retirement(this.#environment, {
+      roles: this.#roles,
+      attached: () => [...this.#sessions.values()].map(({ client }) => client.vhost.name),
+      drop: (vhost) => this.#drop(vhost),
+    });
   }
 
   get marksRedeliveries(): boolean {
@@ -96,6 +110,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   apply(record: AmqpRecord): void {
     if (record.type === 'sources') this.#environment.sources.apply(record);
     else if (record.type === 'started') this.#startedAt = record.at;
+    else if (record.type === 'retired') this.#drop(record.vhost);
     else if (record.type === 'reconfiguring') this.#role(record.vhost).vhost.reconfiguring = record.topic;
     else this.#role(record.vhost).apply(record);
   }
@@ -110,8 +125,10 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   }
 
   loaded(): void {
+    this.#isLoaded = true;
     if (this.#startedAt === null && this.#roles.size === 0) return;
     this.#recover();
+    this.#retirement.schedule();
     this.#environment.sources.loaded();
     for (const primary of this.#primaries) primary.loaded();
     for (const { vhost } of this.#roles.values()) vhost.resumeReconfiguring();
@@ -149,12 +166,9 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       case 'list':
         listTopology(this.#roles.get(command.vhost) as Primary | undefined, command, respond);
         break;
-      case 'attach': {
-        const attach = unlessFailed(respond, () => this.#attach(command, from, respond));
-        const enlarge = (): void => this.#environment.sources.whenRoomy(command.vhost, attach);
-        this.#role(command.vhost).whenReady(unlessFailed(respond, enlarge));
+      case 'attach':
+        this.#attachWhenReady(command, from, respond);
         break;
-      }
       case 'rejoin':
         this.#rejoin(command, from, respond);
         break;
@@ -168,8 +182,14 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       case 'detach':
         this.#detach(from, respond);
         break;
-      case 'sync':
-        (this.#role(command.vhost) as Secondary).sync(command, respond);
+      case 'sync': {
+        const answer = this.#retirement.answerIfRetired(command);
+        if (answer === undefined) (this.#role(command.vhost) as Secondary).sync(command, respond);
+        else respond(ok(answer));
+        break;
+      }
+      case 'retire':
+        this.#retirement.retire(command, respond);
         break;
       case 'inspect':
         (this.#role(command.vhost) as Secondary).inspect(command, respond);
@@ -191,7 +211,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     }
   }
 
-  down(address: Address): void {
+  down(address: Address, _hasMoved = false, isUnreachable = false): void {
     const session = this.#sessions.get(address.name);
     if (session === undefined) {
       for (const primary of this.#primaries) primary.down(address);
@@ -199,8 +219,30 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     }
     const { role, vhost, connection } = session.client;
     this.#sessions.delete(address.name);
+    if (isUnreachable) {
+      this.#awaitReturn(session);
+      return;
+    }
     session.close(true);
     if (role instanceof Primary) inSteps(this.#environment.host, this.#deleteOwned(vhost, connection));
+  }
+
+  /** A connection outlives a broken link between two nodes, and attaches again without its client noticing. */
+  #awaitReturn(session: Session): void {
+    const { host, metadata } = this.#environment;
+    const { role, vhost, connection, address } = session.client;
+    const autoDeleted = session.consumed.filter(({ definition }) => definition.autoDelete);
+    session.close(false);
+    if (autoDeleted.length === 0 && !(role instanceof Primary && vhost.owned.has(connection))) return;
+    const deadline = host.context.monotonic() + RECLAIM_MS;
+    const check = (): void => {
+      const isBack = this.#sessions.get(address.name)?.client.connection === connection;
+      const mayReturn = host.context.monotonic() < deadline && metadata.cluster.nodes.get(address.node)?.alive === true;
+      if (!isBack && (mayReturn || this.#attaching.has(connection))) return void host.after(RECLAIM_POLL_MS, check);
+      for (const queue of autoDeleted) vhost.deleteIfUnused(queue);
+      if (!isBack && role instanceof Primary) inSteps(host, this.#deleteOwned(vhost, connection));
+    };
+    check();
   }
 
   *#deleteOwned(vhost: VirtualHost, connection: string): Generator<void> {
@@ -276,6 +318,23 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     return [role, role.vhost.queuesById.get(id) as AmqpQueue];
   }
 
+  #attachWhenReady(command: AttachCommand, from: Address, respond: Respond): void {
+    const { host, sources } = this.#environment;
+    const end = (): void => {
+      if (this.#attaching.get(command.connection) === command) this.#attaching.delete(command.connection);
+    };
+    // A first attach has nothing to reclaim. The connection gives up after this time.
+    if (command.epoch > 0) this.#attaching.set(command.connection, command);
+    const timer = command.epoch > 0 ? host.after(RESPONSE_MS_MAX, end) : undefined;
+    const answer: Respond = (result) => {
+      timer?.cancel();
+      end();
+      respond(result);
+    };
+    const attach = unlessFailed(answer, () => this.#attach(command, from, answer));
+    this.#role(command.vhost).whenReady(unlessFailed(answer, () => sources.whenRoomy(command.vhost, attach)));
+  }
+
   #attach(command: AttachCommand, from: Address, respond: Respond): void {
     const earlier = this.#sessions.get(from.name);
     const role = this.#role(command.vhost);
@@ -325,8 +384,16 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
           const expiresMs = queue.args['x-expires'];
           if (expiresMs !== undefined) vhost.touch(queue, Math.max(expiresMs, RECLAIM_MS));
         }
-      host.after(RECLAIM_MS, () => inSteps(host, this.#deleteUnclaimed()));
+      host.after(RECLAIM_MS, () => this.#endReclaim(new Set(this.#attaching.keys())));
     });
+  }
+
+  /** @param waiting the connections that have asked in time. After a failover, an attach may wait long for the secondaries. */
+  #endReclaim(waiting: ReadonlySet<string>): void {
+    const { host } = this.#environment;
+    if ([...waiting].some((connection) => this.#attaching.has(connection)))
+      host.after(RECLAIM_POLL_MS, () => this.#endReclaim(waiting));
+    else inSteps(host, this.#deleteUnclaimed());
   }
 
   #deleteTransient(): void {
@@ -339,7 +406,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
 
   *#deleteUnclaimed(): Generator<void> {
     const connections = new Set([...this.#sessions.values()].map(({ client }) => client.connection));
-    const unclaimed = this.#primaries.map(
+    const unclaimed = [...this.#primaries].map(
       ({ vhost }) => [vhost, [...vhost.owned.keys()].filter((owner) => !connections.has(owner))] as const,
     );
     for (const [vhost, owners] of unclaimed) for (const owner of owners) yield* this.#deleteOwned(vhost, owner);
@@ -358,7 +425,17 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     const role = new (isPrimary ? Primary : Secondary)(this.#environment, vhost);
     this.#roles.set(vhost, role);
     this.#routings.set(vhost, new Routing(role));
-    if (role instanceof Primary) this.#primaries.push(role);
+    if (role instanceof Primary) this.#primaries.add(role);
+    if (this.#isLoaded) this.#retirement.schedule();
     return role;
+  }
+
+  #drop(vhost: string): void {
+    const role = this.#roles.get(vhost);
+    this.#roles.delete(vhost);
+    this.#routings.delete(vhost);
+    this.#primaries.delete(role as Primary);
+    this.#environment.sources.forget(vhost);
+    role?.dispose();
   }
 }

@@ -51,6 +51,11 @@ export class Peer {
     return Math.max(this.applied, this.state.version) >= version || this.state.stalled;
   }
 
+  /** No sync is in flight, and none is due. */
+  get isIdle(): boolean {
+    return !this.#isBusy;
+  }
+
   follows(topic: TopicId): boolean {
     return this.state.follows.includes(topic);
   }

@@ -10,7 +10,7 @@ import { parallelismOf } from '../../../src/model/ordered-topics.ts';
 import { QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
 import { overflowsAsDeadLetters, rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
-import { gather } from '../../messaging/gather.ts';
+import { gather, gatherEach } from '../../messaging/gather.ts';
 import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
 import type { Publish } from '../contract.ts';
 import { type Cut, isSameCut, latestOf } from './cut.ts';
@@ -88,6 +88,36 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
 
   snapshot(): Iterable<HistoryRecord> {
     return this.#history.snapshot();
+  }
+
+  override dispose(): void {
+    this.#poll.cancel();
+    this.#lagTimer.cancel();
+    this.#history.apply({ type: 'synced', version: this.#history.version });
+    super.dispose();
+  }
+
+  /**
+   * Has the secondaries forget the deleted virtual host. Calls back if all have, and none was synced again meanwhile.
+   * A secondary starts again without a copy, so it must never get an earlier step afterwards.
+   */
+  dismissSecondaries(then: () => void): void {
+    const { version, base } = this.#history;
+    const states = this.#peers.map(({ state }) => state);
+    const isQuiet = (): boolean =>
+      this.#history.version === version &&
+      this.#peers.every((peer, index) => peer.isIdle && peer.state === states[index]);
+    if (!isQuiet() || states.length < this.#history.joined.size || states.some((state) => state.version < version))
+      return;
+    if (base < version) this.#log({ type: 'synced', version });
+    const command = { op: 'retire', vhost: this.vhost.name, version } as const;
+    this.environment.host.whenCommitted(() =>
+      gatherEach<PartitionId, Result<unknown>>(
+        isQuiet() ? this.secondaries : [],
+        (log, done) => askPeer(this.environment, log, command, done),
+        (answers) => isQuiet() && answers.length > 0 && answers.every((answer) => answer.ok) && then(),
+      ),
+    );
   }
 
   // ---- changes

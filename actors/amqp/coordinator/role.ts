@@ -70,6 +70,13 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   /** Whether every coordinator of the virtual host follows the topic. */
   abstract isAgreed(topic: TopicId): boolean;
 
+  /** Call once the role has left its coordinator. Its virtual host is empty. */
+  dispose(): void {
+    this.vhost.dispose();
+    const deleted = fault('UNAVAILABLE', `vhost '${this.vhost.name}' was deleted`);
+    for (const waiter of this.#waiting) if (this.#waiting.delete(waiter)) waiter.then(deleted);
+  }
+
   get full(): boolean {
     return this.environment.host.full || this.pressure.full;
   }
@@ -141,10 +148,10 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
     const { queues } = this.congestion;
     const rejecting = this.ownRejecting();
     if (!host.full && this.vhost.declarers.size + queues.length + rejecting.length === 0) return NO_PRESSURE;
-    const exceeding = [...this.vhost.declarers.values()].filter(
-      (user) => host.checkShare(user, 'deliveryMemory') !== null,
+    const users = [...this.vhost.declarers].flatMap(([user, { principal }]) =>
+      host.checkShare(principal, 'deliveryMemory') === null ? [] : user,
     );
-    return { full: host.full, users: exceeding.map(({ user }) => user), queues, rejecting };
+    return { full: host.full, users, queues, rejecting };
   }
 
   /**

@@ -43,6 +43,16 @@ export class Secondary extends Role<SecondaryRecord> {
   #expectsSync = false;
   readonly #abandoned = new Set<AmqpQueue>();
 
+  /** That of the last step that its copy includes. */
+  get version(): number {
+    return this.#version;
+  }
+
+  override dispose(): void {
+    this.#limit([]);
+    super.dispose();
+  }
+
   apply(record: SecondaryRecord): void {
     if (record.type === 'copied') this.#version = record.version;
     else this.vhost.apply(record);

@@ -22,7 +22,7 @@ import { Publishing } from './publishing.ts';
 import type { Done } from './role.ts';
 import { NO_COUNTS } from './sync.ts';
 import { dependsOnRouting, executeTopology, type Inspected, withoutLineEnds } from './topology.ts';
-import type { AmqpQueue } from './virtual-host.ts';
+import type { AmqpQueue, LocalQueue } from './virtual-host.ts';
 
 type Command = Exclude<SessionCommand, { op: 'detach' }>;
 
@@ -147,6 +147,11 @@ export class Session {
       role.whenReady(run, (exchange) => command.messages.some((message) => message[1] === exchange));
     else if (command.op === 'check' || command.op === 'topology') role.whenReady(run);
     else run(null);
+  }
+
+  /** The queues that it consumes. */
+  get consumed(): LocalQueue[] {
+    return [...this.#channels.values()].flatMap(({ consumed }) => consumed);
   }
 
   close(autoDelete: boolean): void {

@@ -4,7 +4,7 @@ import { mapsExchange, VHOST_TOPIC_MARK, vhostOf } from '../../../src/model/amqp
 import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
 import { findVhost } from '../../../src/model/amqp/vhosts.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
+import { id, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { withScaledLimits } from '../../../src/model/ordered-topics.ts';
@@ -37,6 +37,8 @@ type Done = (failure: Fault | null) => void;
 
 const UNMAPPED_GRACE_MS = 30_000;
 const RETRY_MS = 1_000;
+/** Part of the storage format. No topic has the id 0. */
+const VACANT: Source = { topic: id(0), topicName: '', vhost: '', exchange: null, swapsSeparators: false };
 
 const translated = ({ swapsSeparators }: Source, key: string): string =>
   swapsSeparators ? key.replace(/[./]/g, (separator) => (separator === '.' ? '/' : '.')) : key;
@@ -94,10 +96,11 @@ export class Sources {
     this.#mapped = new MappedTopics<Source, Source>(host, {
       protocol: 'amqp',
       graceMs: UNMAPPED_GRACE_MS,
-      tagOf: (source, all) => {
-        const tag = all.findLastIndex(({ topic }) => topic === source.topic);
-        return JSON.stringify(all[tag]) === JSON.stringify(source) ? tag : all.push(source) - 1;
-      },
+      vacant: VACANT,
+      nameOf: (source) => source,
+      indexIn: (tag) => tag,
+      mayHold: ({ ref }, { vhost }) => 'scope' in ref && ref.scope === vhost,
+      mayReturn: ({ vhost }) => findVhost(options, metadata.documents, vhost)?.deleting === false,
       needsRecords: () => true,
       hasReceivers: ({ vhost }) => this.followed(vhost).length > 0,
       propose: (all, routed) => host.propose({ type: 'sources', all, routed } satisfies SourcesRecord),
@@ -136,7 +139,17 @@ export class Sources {
   }
 
   latestOf(topic: TopicId): Source {
-    return this.#mapped.names.findLast((source) => source.topic === topic) as Source;
+    const { names, tags } = this.#mapped;
+    return names[tags.get(topic) ?? names.findLastIndex((source) => source.topic === topic)] as Source;
+  }
+
+  /** The virtual hosts that have a routed topic. */
+  get vhosts(): Set<string> {
+    return new Set([...this.#mapped.tags.values()].map((tag) => this.get(tag).vhost));
+  }
+
+  forget(vhost: string): void {
+    this.#roomy.delete(vhost);
   }
 
   /** Where the messages of an exchange are stored. */

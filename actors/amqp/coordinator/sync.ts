@@ -99,6 +99,14 @@ export interface ExpectCommand {
   readonly queue: string;
 }
 
+/** Primary to secondary: the virtual host is deleted. The response follows the commit. See retirement.ts. */
+export interface RetireCommand {
+  readonly op: 'retire';
+  readonly vhost: string;
+  /** The version of the last step. */
+  readonly version: number;
+}
+
 /** Secondary to primary: delete this queue if it is abandoned. */
 export interface AbandonCommand {
   readonly op: 'abandon';
@@ -129,7 +137,14 @@ export interface ManageCommand {
   readonly undo?: string;
 }
 
-export type PeerCommand = SyncCommand | InspectCommand | ExpectCommand | AbandonCommand | WakeCommand | ManageCommand;
+export type PeerCommand =
+  | SyncCommand
+  | InspectCommand
+  | ExpectCommand
+  | RetireCommand
+  | AbandonCommand
+  | WakeCommand
+  | ManageCommand;
 
 export const NO_PRESSURE: Pressure = { full: false, users: [], queues: [] };
 export const NO_COUNTS: QueueCounts = { ready: 0, unacked: 0, consumers: 0, credit: 0, abandoned: false };

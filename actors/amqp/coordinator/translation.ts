@@ -76,6 +76,7 @@ function translate(record: AmqpRecord, ids: IdMap): AmqpRecord {
     case 'history':
     case 'synced':
     case 'copied':
+    case 'retired':
       return record;
     default: {
       const { cut }: { readonly type: string; readonly cut?: Cut } = record;

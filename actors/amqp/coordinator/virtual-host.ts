@@ -156,6 +156,8 @@ export interface AmqpQueue {
   boundAt: number;
   /** The user whose share the definition counts against. */
   readonly chargedTo: string | undefined;
+  /** The user under whom a local queue is counted in {@link VirtualHost.declarers}. */
+  declarer: string | undefined;
   readonly incoming: Set<Binding>;
   readonly consumers: Set<QueueConsumer>;
   expiry: Timer | null;
@@ -221,8 +223,8 @@ export class VirtualHost {
   readonly queuesById = new Map<number, LocalQueue>();
   /** The number of queues of each coordinator. */
   readonly sizes = new Map<PartitionId, number>();
-  /** The users whose shares the local queues have counted against. */
-  readonly declarers = new Map<string, Principal>();
+  /** The users whose shares the local queues count against. */
+  readonly declarers = new Map<string, { principal: Principal; queues: number }>();
   readonly bindings = new Map<string, Binding>();
   /** The exclusive queues of each connection. */
   readonly owned = new Map<string, Set<AmqpQueue>>();
@@ -431,6 +433,17 @@ export class VirtualHost {
     for (const binding of this.bindings.values()) yield this.unbind(binding);
     for (const { name, operator } of this.policies.all)
       yield this.execute({ type: 'policy', name, operator, policy: null, topic: '' });
+  }
+
+  /** Whether it has only what a new virtual host has. */
+  get isEmpty(): boolean {
+    const definitions = this.queues.size + this.bindings.size + this.policies.all.length;
+    return definitions === 0 && this.exchanges.size === PREDECLARED_EXCHANGES.size && this.reconfiguring === null;
+  }
+
+  /** Releases the memory of an empty virtual host. */
+  dispose(): void {
+    for (const exchange of this.exchanges.values()) this.#removeExchange(exchange);
   }
 
   unbind(binding: Binding): void {
@@ -683,11 +696,11 @@ export class VirtualHost {
     const { name, owner, args } = definition;
     const at = remote?.at ?? this.primary;
     const handle = at === this.#host.log ? (this.#host.queue(id) as QueueHandle) : null;
-    if (handle?.runAs !== undefined) this.declarers.set(handle.runAs.user, handle.runAs);
     const existing = this.queues.get(name);
     if (existing !== undefined) {
       existing.definition = { ...existing.definition, ...definition };
       existing.remote = remote;
+      this.#setDeclarer(existing, handle?.runAs);
       this.#setArguments(existing);
       return;
     }
@@ -698,6 +711,7 @@ export class VirtualHost {
       handle,
       isStream: args['x-queue-type'] === 'stream',
       chargedTo: (handle ?? remote)?.runAs?.user,
+      declarer: undefined,
       boundAt: this.#host.context.now(),
       incoming: new Set(),
       consumers: new Set(),
@@ -709,6 +723,7 @@ export class VirtualHost {
       traffic: new QueueTraffic(this.#host.context.monotonic()),
     };
     this.queues.set(name, queue);
+    this.#setDeclarer(queue, handle?.runAs);
     this.#setArguments(queue);
     if (isLocal(queue)) this.queuesById.set(id, queue);
     this.#resize(queue, 1);
@@ -720,11 +735,20 @@ export class VirtualHost {
     const { name, owner } = queue.definition;
     for (const binding of queue.incoming) this.#removeBinding(binding);
     this.queues.delete(name);
+    this.#setDeclarer(queue, undefined);
     if (isLocal(queue) && this.queuesById.delete(queue.handle.id)) this.#limitedEarly.delete(queue);
     this.#resize(queue, -1);
     if (owner !== null && this.owned.get(owner)?.delete(queue) && this.owned.get(owner)?.size === 0)
       this.owned.delete(owner);
     this.#host.charge(-queueBytes(queue), queue.chargedTo);
+  }
+
+  #setDeclarer(queue: AmqpQueue, principal: Principal | undefined): void {
+    const former = queue.declarer === undefined ? undefined : this.declarers.get(queue.declarer);
+    if (former !== undefined && --former.queues === 0) this.declarers.delete(former.principal.user);
+    queue.declarer = principal?.user;
+    if (principal !== undefined)
+      this.declarers.set(principal.user, { principal, queues: (this.declarers.get(principal.user)?.queues ?? 0) + 1 });
   }
 
   #resize({ remote }: AmqpQueue, by: number): void {

@@ -43,7 +43,7 @@ import {
 import { RetainedSearches } from './retained-searches.ts';
 import { RetainedShares } from './retained-shares.ts';
 import { RetainedSuccession } from './retained-succession.ts';
-import type { Sources } from './sources.ts';
+import { RETAINED_QUEUE, type Sources } from './sources.ts';
 import { type Unsaved, UnsavedRetained } from './unsaved-retained.ts';
 
 /** A smaller store is snapshotted in the form that earlier releases read. */
@@ -62,7 +62,7 @@ interface Found {
   isComplete: boolean;
 }
 
-const QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RETAINED_SCOPE };
+const QUEUE = { name: RETAINED_QUEUE, extension: MQTT_EXTENSION, scope: RETAINED_SCOPE };
 const MOVE_RETRY_MS = 20;
 /** With less free memory, every publisher claims its names, so that it can be refused before the acknowledgement. */
 const CLAIMED_BELOW_BYTES = 2 * MIB;

@@ -12,6 +12,7 @@ import { headerText } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { flushIntervalOf } from '../../../src/model/topic.ts';
+import { tagPrefix } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import { names, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER } from '../../../src/protocols/mqtt/records.ts';
 import { gatherEach } from '../../messaging/gather.ts';
@@ -43,6 +44,8 @@ export interface SourcesOwner {
 
 type Done = (failure: Fault | null) => void;
 
+/** In the queue of the retained store, the whole tag is the index of the prefix. */
+export const RETAINED_QUEUE = 'retained';
 const FIRST_IDS_MAX = 1_000;
 const UNMAPPED_GRACE_MS = 10_000;
 
@@ -68,7 +71,11 @@ export class Sources {
       {
         protocol: 'mqtt',
         graceMs: UNMAPPED_GRACE_MS,
-        tagOf: ({ prefix }, all) => (all.includes(prefix) ? all.indexOf(prefix) : all.push(prefix) - 1),
+        vacant: '#',
+        nameOf: ({ prefix }) => prefix,
+        indexIn: (tag, { ref }) => (ref.name === RETAINED_QUEUE ? tag : tagPrefix(tag)),
+        mayHold: () => true,
+        mayReturn: () => true,
         needsRecords: () => owner.needsRecords(),
         hasReceivers: () => this.inUse,
         propose: (prefixes, topics) => host.propose({ type: 'sources', prefixes, topics } satisfies SourcesRecord),

@@ -9,6 +9,7 @@ import type { Engine } from '../../queue-coordinator/engine.ts';
 import { type Retag, recordsOf, TagTable } from '../../queue-coordinator/translation.ts';
 import { MQTT_EXTENSION } from '../contract.ts';
 import type { MqttRecord } from './extension.ts';
+import { RETAINED_QUEUE } from './sources.ts';
 
 /** What a promotion needs to know about a part of the state to plan its adoption. */
 export type MqttItem =
@@ -119,9 +120,8 @@ export class MqttMerge {
     return this.#indexes?.[index] ?? 0;
   }
 
-  /** In the queue of the retained store, the whole tag is the index of the prefix. */
   retagOf({ name }: IndexedQueueRef): Retag {
-    return (tag) => (name === 'retained' ? this.#prefixOf(tag) : withPrefix(tag, this.#prefixOf(tagPrefix(tag))));
+    return (tag) => (name === RETAINED_QUEUE ? this.#prefixOf(tag) : withPrefix(tag, this.#prefixOf(tagPrefix(tag))));
   }
 
   *adopt(engine: Engine, ids: IdMap): Generator<MqttRecord> {

@@ -41,6 +41,8 @@ export type QueueRecord =
       readonly id: number;
       readonly values: readonly [number[], number, boolean];
       readonly recentDeliveries?: RateSlices;
+      /** Earlier releases ignore it. */
+      readonly idleSince?: number;
     }
   /** The queue is extended. Only a snapshot has the window's `asideEnd`. */
   | {
@@ -108,12 +110,13 @@ export function keyOf(ref: QueueRef): string {
   return JSON.stringify('topic' in ref ? [ref.name, ref.topic, ref.partition] : [ref.name, ref.extension, ref.scope]);
 }
 
-function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer, recentDeliveries }: Queue): QueueRecord {
+function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer, recentDeliveries, idleSince }: Queue): QueueRecord {
   return {
     type: 'summary',
     id,
     values: [TOTALS.map((name) => totals[name]), lastLeaseId, hadUnloggedConsumer],
     ...(recentDeliveries.length > 0 && { recentDeliveries }),
+    ...(idleSince !== undefined && { idleSince }),
   };
 }
 
@@ -290,6 +293,7 @@ export class QueueState {
         const queue = this.queues.get(record.id) as Queue;
         [, queue.lastLeaseId, queue.hadUnloggedConsumer] = record.values;
         queue.recentDeliveries = record.recentDeliveries ?? NO_SLICES;
+        queue.idleSince = record.idleSince;
         for (const [index, name] of TOTALS.entries()) queue.totals[name] = record.values[0][index] ?? 0;
         break;
       }

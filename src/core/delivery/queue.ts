@@ -145,6 +145,8 @@ export class Queue {
   began: number | undefined;
   /** When a native indexed queue was last bound to a topic, or loaded. Unix ms. */
   boundAt = 0;
+  /** When a POP queue was found unused, in Unix ms. */
+  idleSince: number | undefined;
   /** The consumer whose turn is next comes first. */
   consumers: readonly Consumer[] = [];
   lastLeaseId = 0;

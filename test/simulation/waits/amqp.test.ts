@@ -2,6 +2,8 @@
 import anyTest from 'ava';
 import { REPLY_TO } from '../../../actors/amqp/contract.ts';
 import { AMQP_DOCUMENTS, PLAIN_VHOST } from '../../../src/model/amqp/management.ts';
+import { FORMATS_DOCUMENTS, markerOf } from '../../../src/model/features.ts';
+import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { decodeMethod, FRAME, PROTOCOL_HEADER } from '../../../src/protocols/amqp/frames.ts';
 import type { Method, MethodName } from '../../../src/protocols/amqp/methods.ts';
 import { booleanField, tableField } from '../../../src/protocols/amqp/table.ts';
@@ -459,4 +461,91 @@ test("connected clients go on after the virtual host's topic is deleted", (t) =>
   world.deleteTopic('amqp');
   t.is(root.call('confirm.select').publish(queue).outcome('basic.ack'), 'ok');
   t.is(client.count(), 3);
+});
+
+// ---- what has gone
+
+const QUEUES = ['first', 'second', 'third', 'fourth'];
+
+/** The AMQP records that the queue coordinators would write into their snapshots. */
+const storedText = (): string =>
+  world
+    .extensions()
+    .map((one) => JSON.stringify([...one.snapshot()]))
+    .join();
+
+function deleteVhost(name: string): void {
+  const client = connect(ROOT, name);
+  for (const queue of QUEUES) client.call('queue.delete', { queue });
+  client.call('connection.close');
+  world.write(AMQP_DOCUMENTS, [`vhost/${name}`, null]);
+  world.deleteTopic(`amqp.${name}`);
+}
+
+function useVhost(name: string): number[] {
+  world.write(AMQP_DOCUMENTS, [`vhost/${name}`, PLAIN_VHOST]);
+  world.pass();
+  const client = connect(ROOT, name);
+  for (const queue of QUEUES) client.declare(queue).publish(queue);
+  return QUEUES.map((queue) => client.ready(queue));
+}
+
+test('a deleted virtual host leaves all its coordinators, and its name works again at any point of that', (t) => {
+  world.write(FORMATS_DOCUMENTS, [markerOf('retiredVhosts').key, true]);
+  for (const [index, afterMs] of [0, 3_200, 3_700, 4_200, 6_000].entries()) {
+    t.deepEqual(useVhost('preview'), [1, 1, 1, 1]);
+    t.regex(storedText(), /"copied"[^}]*"preview"/);
+    deleteVhost('preview');
+    world.pass(afterMs);
+    if (index % 2 === 1) world.replaceCoordinators();
+  }
+  world.until(() => !storedText().includes('preview'));
+  world.replaceCoordinators();
+  world.pass(3_000);
+  t.notRegex(storedText(), /preview/);
+  t.deepEqual(useVhost('preview'), [1, 1, 1, 1]);
+});
+
+test('a former mapping is remembered only while a waiting message has it, however often others change', (t) => {
+  world.createTopic('renamed', { amqpExchange: 'former' });
+  const client = connect(ROOT).call('exchange.declare', { exchange: 'former', type: 'fanout' }).declare('patient');
+  client.call('queue.bind', { queue: 'patient', exchange: 'former' }).publish('', 1, 'former');
+  world.alterTopic('renamed', { amqpExchange: 'present' });
+  for (let index = 0; index < 8; index++) {
+    world.createTopic(`passing${index}`, { amqpExchange: `passing${index}` });
+    world.deleteTopic(`passing${index}`);
+  }
+  t.notRegex(storedText(), /passing0/);
+  world.replaceCoordinators();
+  world.pass(29_000);
+  world.pass(5_000);
+  t.like(client.send(['basic.get', { queue: 'patient', noAck: true }]).next('basic.get-ok'), { exchange: 'former' });
+  world.pass(20_000);
+  world.until(() => !storedText().includes('"exchange":"former"'));
+});
+
+/** Its node is not that of the primary. */
+function remoteOwnerOf(queue: string) {
+  const primary = `n${world.cluster.state.groupOf(coordinatorOfScope('/'))?.leader}`;
+  let client = connect(ROOT);
+  while (client.connection.host === primary) client = connect(ROOT);
+  return { primary, client: client.call('queue.declare', { queue, exclusive: true }) };
+}
+
+test('an exclusive queue outlasts a failover in which its connection waits long to be attached', (t) => {
+  const { client } = remoteOwnerOf('waited');
+  world.hold('sync');
+  world.replaceCoordinators();
+  world.pass(12_000);
+  world.reset();
+  t.is(client.send(['queue.bind', { queue: 'waited', exchange: 'amq.topic' }]).outcome('queue.bind-ok'), 'ok');
+});
+
+test('an exclusive queue outlasts a lost link to the node of its connection', (t) => {
+  const { client, primary } = remoteOwnerOf('linked');
+  for (const node of world.cluster.nodes)
+    for (const { router } of [primary, client.connection.host].includes(node.name) ? node.shards : [])
+      router.endWatches((target) => target.node !== node.id, 'unreachable');
+  world.pass(12_000);
+  t.is(client.send(['queue.bind', { queue: 'linked', exchange: 'amq.topic' }]).outcome('queue.bind-ok'), 'ok');
 });

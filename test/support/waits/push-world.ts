@@ -7,7 +7,7 @@ import { deepStrictEqual, strictEqual } from 'node:assert';
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { EXTENSIONS } from '../../../actors/extensions.ts';
 import type { NodeInit } from '../../../actors/node.ts';
-import type { ExtensionFactory, ExtensionHost } from '../../../actors/queue-coordinator/extension.ts';
+import type { ExtensionFactory, ExtensionHost, QueueExtension } from '../../../actors/queue-coordinator/extension.ts';
 import type { ConnectionSecurity } from '../../../actors/requests/security.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
 import type { AclRule } from '../../../src/model/access.ts';
@@ -49,6 +49,7 @@ export class PushWorld {
   readonly #holds = new Map<string, Hold>();
   readonly #expired = new Set<string>();
   readonly #metadata: ShardMetadata[] = [];
+  readonly #extensions = new Map<number, QueueExtension>();
   #names = 0;
 
   /** A process can have only one, because it replaces the workload's extension. */
@@ -96,6 +97,11 @@ export class PushWorld {
     this.until(() => hold.isReached);
     change();
     hold.release();
+  }
+
+  /** The workload's extension in the latest incarnation of each coordinator. */
+  extensions(): QueueExtension[] {
+    return [...this.#extensions.values()];
   }
 
   // ---- changes
@@ -236,7 +242,7 @@ export class PushWorld {
   }
 
   write(namespace: DocumentNamespace, ...documents: (readonly [key: string, value: unknown])[]): void {
-    const writes = documents.map(([key, value]) => ({ key, json: JSON.stringify(value) }));
+    const writes = documents.map(([key, value]) => ({ key, json: value === null ? null : JSON.stringify(value) }));
     let outcome = '';
     this.cluster.nodes[0]?.ask(
       catalogAddress(id(1)),
@@ -279,6 +285,7 @@ export class PushWorld {
             : null,
       } satisfies Partial<ExtensionHost>);
       const extension = create(host);
+      this.#extensions.set(host.log, extension);
       if (extension.topicsChanged) extension.topicsChanged = held('topics', extension.topicsChanged.bind(extension));
       const execute = extension.command.bind(extension);
       extension.command = (command, from, respond) => {

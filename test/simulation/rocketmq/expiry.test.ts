@@ -1,0 +1,56 @@
+/** The queues of a POP group expire like committed offsets, but never while the group has a consumer. */
+import anyTest from 'ava';
+import { bodiesOf } from '../../support/rocketmq-wire.ts';
+import { advance, call, cluster, createTopic, RemotingClient } from '../../support/waits/rocketmq-cluster.ts';
+
+const test = anyTest.serial;
+const RETENTION_MS = 10_000;
+
+call({
+  call: 'alterSettings',
+  changes: [{ key: 'groups.offsetRetentionMs', value: String(RETENTION_MS) }],
+  validateOnly: false,
+});
+advance(1_000);
+
+const queuesOf = (name: string): number => call({ call: 'listQueues', name }).queues.length;
+
+/** A topic with four partitions, from which a group of the same name has popped a message. */
+function popped(name: string): RemotingClient {
+  createTopic(name);
+  call({ call: 'alterTopic', name, partitions: 4, settings: {} });
+  advance();
+  const client = new RemotingClient(name);
+  client.send(name, 'first')();
+  bodiesOf(client.pop(name)());
+  return client;
+}
+
+function replaceCoordinators(): void {
+  for (const { router } of cluster.nodes.flatMap(({ shards }) => shards))
+    for (const cell of [...router.cells.values()])
+      if (cell.context !== null && cell.name.startsWith('queue-coordinator/'))
+        cell.crashed(new Error('injected crash'), 'injected');
+}
+
+test('an abandoned group expires although its coordinators keep failing, and those with consumers do not', (t) => {
+  const names = ['abandoned', 'joined', 'visiting', 'paused'];
+  const [, joined] = names.map((name) => {
+    const client = popped(name);
+    if (name !== 'joined') client.connection.close();
+    return client;
+  });
+  joined?.join('joined')();
+  call({ call: 'limitGroup', group: 'paused', paused: true });
+  advance(0.8 * RETENTION_MS);
+  t.deepEqual(names.map(queuesOf), [4, 4, 4, 4]);
+  for (let round = 0; round < 3; round++) {
+    const visitor = new RemotingClient('visiting');
+    visitor.pop('visiting', { queueId: 1, pollTime: 0 })();
+    visitor.connection.close();
+    advance();
+    replaceCoordinators();
+    advance(0.7 * RETENTION_MS);
+  }
+  t.deepEqual(names.map(queuesOf), [0, 4, 4, 4]);
+});
