@@ -7,11 +7,13 @@ import { coordinatorOf } from '../../src/core/group/hash.ts';
 import { componentsOf } from '../../src/model/components.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { ClassicReport, GroupSummary, MemberReport } from '../../src/model/group.ts';
+import { groupLimitsOf } from '../../src/model/group-limits.ts';
 import type { QueueReply, SingleQueueRequest } from '../../src/requests/queues.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { GroupRequest } from '../coordinator/contract.ts';
 import { gather } from '../messaging/gather.ts';
 import type { Member } from '../rocketmq/contract.ts';
+import { deleteGroupLimits } from './group-limits.ts';
 import { groupCall } from './groups.ts';
 import { queueCall } from './queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, redirection, refuse } from './request-context.ts';
@@ -203,6 +205,17 @@ function change(context: RequestContext, request: Change, done: Done): void {
   });
 }
 
+/** The limits of a group can be deleted even if nothing else is left of it. */
+function deleteWithLimits(context: RequestContext, request: RequestOf<'deleteGroup'>, done: Done): void {
+  const { call, group, validateOnly } = request;
+  change(context, request, (reply, holds) => {
+    const isDeleted = reply?.call === call || isUnknown(reply);
+    if (!isDeleted || groupLimitsOf(context.metadata.documents, group) === undefined) done(reply, holds);
+    else if (validateOnly) done({ call, group }, holds);
+    else deleteGroupLimits(context, group, () => done({ call, group }, holds));
+  });
+}
+
 /** Kafka's AlterConsumerGroupOffsets is a commit without a member. */
 export const isFromOutside = (request: RequestOf<'commitOffsets'>): boolean =>
   request.generation < 0 && request.member === '' && request.isRocketmq !== true;
@@ -213,7 +226,8 @@ export function groupCallWithRocketmq(context: RequestContext, request: GroupReq
   else if (call === 'describeGroup') describe(context, request, done);
   else if (call === 'committed' && !request.isRocketmq) committed(context, request, done);
   else if (call === 'inspectGroup') inspect(context, request, done);
-  else if (call === 'resetGroup' || call === 'deleteGroup' || call === 'dropOffsets') change(context, request, done);
+  else if (call === 'deleteGroup') deleteWithLimits(context, request, done);
+  else if (call === 'resetGroup' || call === 'dropOffsets') change(context, request, done);
   else if (call === 'commitOffsets' && isFromOutside(request)) change(context, request, done);
   else groupCall(context, request, done);
 }

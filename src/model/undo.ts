@@ -5,6 +5,7 @@
 
 import type { Fault } from './faults.ts';
 import { supports } from './features.ts';
+import type { GroupLimits } from './group-limits.ts';
 import type { PartitionIndex, TopicId } from './ids.ts';
 import type { Effect } from './impact.ts';
 import type { Documents } from './metadata/documents.ts';
@@ -89,6 +90,8 @@ export interface OffsetsUndo extends UndoBase {
   readonly needs: 'read' | 'delete';
   readonly offsets: readonly (readonly [TopicId, readonly KeptOffset[]])[];
   readonly lacksMetadata?: true;
+  /** The pause and rate limits of a deleted group. */
+  readonly limits?: GroupLimits;
   /** Set if the action only moved offsets forward: when its connection was opened. */
   readonly advancedBy?: number;
 }

@@ -1,4 +1,4 @@
-/** Creates, changes, lists and deletes named queues, and stores group limits. */
+/** Creates, changes, lists and deletes named queues. */
 
 import { delegate, needsSources } from '../../../src/core/access/queue-definitions.ts';
 import { redefine } from '../../../src/core/delivery/definition.ts';
@@ -7,13 +7,6 @@ import { unreachable } from '../../../src/model/assert.ts';
 import { failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports } from '../../../src/model/features.ts';
 import { needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
-import {
-  GROUP_LIMIT_DOCUMENTS,
-  type GroupLimits,
-  groupLimitsOf,
-  LIMITED_GROUPS_MAX,
-  NO_GROUP_LIMITS,
-} from '../../../src/model/group-limits.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
 import { JOB_DELAY_MS_MAX } from '../../../src/model/job.ts';
 import { keepSettingIn, limitedTopicsOf } from '../../../src/model/kept-jobs.ts';
@@ -28,12 +21,13 @@ import {
   startsAtEnd,
   WHOLE_BACKLOG,
 } from '../../../src/model/named-queue.ts';
-import { groupLimitRefusal, stateRefusal } from '../../../src/model/ownership.ts';
+import { stateRefusal } from '../../../src/model/ownership.ts';
 import { protectedQueue } from '../../../src/model/protection.ts';
 import { type QueueRef, wholeQueueSettingIn } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
+import type { DefineQueueRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
 import { runTask } from '../../messaging/task.ts';
+import { limitGroup } from '../group-limits.ts';
 import {
   allowanceOf,
   askCatalogOrRefuse,
@@ -43,6 +37,7 @@ import {
   type RequestContext,
   refuse,
 } from '../request-context.ts';
+import { groupCallWithRocketmq } from '../rocketmq-groups.ts';
 import { keepDefinition } from '../undo/queues.ts';
 import { askQueues, sourcesOf, updateDocument } from './parts.ts';
 import { receive } from './receive.ts';
@@ -101,7 +96,7 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
         );
       break;
     case 'limitGroup':
-      limitGroup(context, request, done);
+      limitGroup(context, request, (listed) => groupCallWithRocketmq(context, { call: 'groups' }, listed), done);
       break;
     default:
       unreachable(request);
@@ -282,21 +277,6 @@ function withParts(
 ): void {
   askQueues(context, [{ call: 'listQueues', ...query }], done, (lists) =>
     then(lists.flatMap(({ queues }) => queues.map(({ queue }) => queue))),
-  );
-}
-
-function limitGroup(context: RequestContext, { call, group, ...change }: LimitGroupRequest, done: Done): void {
-  const decide = (): Result<GroupLimits | null> => {
-    const limits = { ...NO_GROUP_LIMITS, ...groupLimitsOf(context.metadata.documents, group), ...change };
-    if (limits.messagesPerSecondMax === 0 || limits.bytesPerSecondMax === 0)
-      return failed('INVALID_SETTING', 'a rate limit is 0; expected at least 1, or -1 for none');
-    if (!limits.paused && limits.messagesPerSecondMax < 0 && limits.bytesPerSecondMax < 0) return ok(null);
-    const owned = groupLimitRefusal(context.metadata.documents, group);
-    if (owned !== null) return { ok: false, fault: owned };
-    return checkRoom(context, GROUP_LIMIT_DOCUMENTS, group, LIMITED_GROUPS_MAX) ?? ok(limits);
-  };
-  updateDocument(context, { namespace: GROUP_LIMIT_DOCUMENTS, key: group }, decide, done, (limits) =>
-    done({ call, ...(limits ?? NO_GROUP_LIMITS) }, NO_HOLDS),
   );
 }
 

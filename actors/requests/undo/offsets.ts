@@ -6,6 +6,7 @@
 import type { Action } from '../../../src/model/access.ts';
 import { groupBy } from '../../../src/model/collections.ts';
 import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
+import { groupLimitsOf } from '../../../src/model/group-limits.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import type { Impact } from '../../../src/model/impact.ts';
 import { countText } from '../../../src/model/impact-text.ts';
@@ -22,6 +23,7 @@ import type { Reply, ReplyOf, RequestOf } from '../../../src/requests/request.ts
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { GroupRequest } from '../../coordinator/contract.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
+import { restoreGroupLimits } from '../group-limits.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { denyAfterWait } from '../request-guard.ts';
 import { groupCallWithRocketmq, isFromOutside, keyOf } from '../rocketmq-groups.ts';
@@ -167,8 +169,9 @@ export function* keepOffsets(
   const advances = places?.every((place) => (place.offset ?? -2) >= at(place).offset) === true;
   if (advances && earlier.some(({ advancedBy }) => advancedBy === context.openedAt)) return ok({ previous: [] });
   const hasPositions = needs === 'delete' ? previous.some(({ offset }) => offset >= 0) : present.size > 0;
-  if (!isKept || previous.length === 0 || !hasPositions || earlier.some((one) => one.id === given))
-    return ok({ previous });
+  const limits = needs === 'delete' && places === undefined && groupLimitsOf(context.metadata.documents, group);
+  const hasState = limits || (previous.length > 0 && hasPositions);
+  if (!isKept || !hasState || earlier.some((one) => one.id === given)) return ok({ previous });
 
   const user = context.principal?.()?.user;
   const lacksMetadata = JSON.stringify(pack(previous, true)).length > WITH_METADATA_CHARS_MAX;
@@ -184,6 +187,7 @@ export function* keepOffsets(
     needs,
     offsets: pack(previous, !lacksMetadata),
     ...(lacksMetadata && previous.some(({ metadata }) => metadata !== '') && { lacksMetadata }),
+    ...(limits && { limits }),
     ...(advances && { advancedBy: context.openedAt }),
   };
   const stored = yield* changeEntries(context, { action: 'keep', entry });
@@ -239,6 +243,10 @@ export const OFFSETS_KIND: UndoKind<OffsetsUndo> = {
     const impact = impactOf(entry, kept, described.ok ? described.value : undefined);
     if (validateOnly) return ok(impact);
 
+    const { limits } = entry;
+    const limited =
+      limits && (yield* wait<Reply | null>((resume) => restoreGroupLimits(context, group, limits, resume)));
+    if (limited?.call === 'refused') return { ok: false, fault: limited.fault };
     const offsets = kept.filter(({ offset }) => offset >= 0);
     const places = kept.filter(({ offset }) => offset < 0);
     const requests: GroupRequest[] = [];
@@ -280,6 +288,7 @@ function impactOf(
     ...(gone > 0
       ? [`The offsets of ${countText(gone, 'partition')} are left out, because their topics are deleted.`]
       : []),
+    ...(entry.limits ? ['Its pause and rate limits return, unless it has new ones.'] : []),
     ...(entry.lacksMetadata ? ["The metadata of the group's commits was too large to be kept."] : []),
   ];
   return { deleted: 0, effects: [effect], notes };

@@ -161,3 +161,30 @@ test('an undo needs the right to the action, and to read the topics', async (t) 
   }
   t.is((await run(undo, 'owner')).code, 0);
 });
+
+test('the pause and limits of a group are deleted with it, and return with its undo', async (t) => {
+  await commit('throttled', 3);
+  const limits = await admin.limitGroup('throttled', { paused: true, messagesPerSecondMax: 7 });
+  const undo = await mistake(t, 'group delete throttled');
+  t.like(await admin.limitGroup('throttled', {}), { paused: false, messagesPerSecondMax: -1 });
+  await succeeds(t, undo);
+  t.deepEqual(await admin.limitGroup('throttled', {}), limits);
+});
+
+test.serial('the limits of groups that do not exist can be deleted, and make room, the pauses last', async (t) => {
+  await admin.limitGroup('unborn', { paused: true });
+  await admin.limitGroup('misspelt', { paused: true });
+  await admin.deleteGroup('misspelt');
+  t.false((await admin.limitGroup('misspelt', {})).paused);
+  await commit('living', 1);
+  const limit = (group: string) => admin.limitGroup(group, { messagesPerSecondMax: 5 });
+  await limit('living');
+  await limit('oldest');
+  await Promise.all(Array.from({ length: 990 }, (_, index) => limit(`expired-${index}`)));
+  for (let index = 0; index < 20; index++) await limit(`new-${index}`);
+  t.like(await Promise.all(['unborn', 'living', 'oldest'].map((group) => admin.limitGroup(group, {}))), [
+    { paused: true },
+    { messagesPerSecondMax: 5 },
+    { messagesPerSecondMax: -1 },
+  ]);
+});
