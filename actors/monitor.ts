@@ -166,6 +166,15 @@ class Monitor implements Actor<Inbox> {
       case 'unsavedUses':
         respond(this.#unsavedUses());
         break;
+      case 'idleUsers': {
+        const { activity } = this.#init.requests;
+        respond((query.among === undefined ? activity?.departedUsers() : activity?.idleAmong(query.among)) ?? []);
+        break;
+      }
+      case 'forgetUsers':
+        this.#init.requests.activity?.forgetUsers(query.users);
+        respond(null);
+        break;
       case 'httpRead':
         this.#init.requests.activity?.consumed(query.user, 'http', query.topic, '', query.messages, query.bytes);
         respond(null);
@@ -204,7 +213,7 @@ class Monitor implements Actor<Inbox> {
     };
     this.#init.traffic?.metrics(emit, (topic) => topics === null || names.has(topic));
     const { activity, metadata } = this.#init.requests;
-    activity?.metrics(emit, (user) => findApp(metadata.documents, user) !== undefined);
+    activity?.metrics(emit);
     if (topics !== null && this.#context.shard === 0 && this.#isOnController) appMetrics(emit, metadata, topics);
     this.#context.visitActors(({ name }, actor) => {
       if (actor.metrics && (topics !== null || !HAS_TOPICS_OR_QUEUES.test(name))) actor.metrics(emit);

@@ -1,11 +1,14 @@
-/** Writes the last uses that this node's shards have counted to the metadata. See model/activity/saved-uses.ts. */
+/**
+ * Writes the last uses that this node's shards have counted to the metadata, as model/activity/saved-uses.ts explains. It
+ * also has the shards forget the totals of users who have gone.
+ */
 
 import { setTimeout } from 'node:timers/promises';
 import { brokerNow } from '../../runtime/platform/broker-now.ts';
 import { SINCE, USE_DOCUMENTS } from '../model/activity/use.ts';
 import type { Fault } from '../model/faults.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
-import type { MonitorResults } from '../requests/monitoring.ts';
+import type { MonitorQuery, MonitorResults } from '../requests/monitoring.ts';
 import type { AdminHost } from '../services/admin/broker.ts';
 
 const INTERVAL_MS = 10_000;
@@ -59,6 +62,25 @@ export class UseSaver {
   async #saveShards(): Promise<void> {
     for (let shard = 0; shard < this.#host.settings.shards; shard++)
       for (let changes = 0; changes < CHANGES_PER_ROUND && (await this.#saveSome(shard)); ) changes++;
+    await this.#forgetDepartedUsers();
+  }
+
+  async #forgetDepartedUsers(): Promise<void> {
+    const askAll = (query: MonitorQuery) =>
+      Promise.all(
+        Array.from({ length: this.#host.settings.shards }, async (_, shard) => {
+          const { result } = await this.#ask<MonitorResults['idleUsers']>(`monitor/${shard}`, {
+            type: 'monitor',
+            query,
+          });
+          return result ?? [];
+        }),
+      );
+    const among = [...new Set((await askAll({ kind: 'idleUsers' })).flat())];
+    if (among.length === 0) return;
+    const idle = (await askAll({ kind: 'idleUsers', among })).map((users) => new Set(users));
+    const users = among.filter((user) => idle.every((ofShard) => ofShard.has(user)));
+    if (users.length > 0) await askAll({ kind: 'forgetUsers', users });
   }
 
   /** Returns true if the shard may have more. */
@@ -88,10 +110,10 @@ export class UseSaver {
     return (await this.#ask('catalog', { type: 'writeDocuments', namespace: USE_DOCUMENTS, writes })).fault;
   }
 
-  async #ask(
+  async #ask<Answer = MonitorResults['unsavedUses']>(
     actor: string,
     message: { readonly type: string; readonly [field: string]: unknown },
-  ): Promise<{ readonly type: string; readonly fault?: Fault; readonly result?: MonitorResults['unsavedUses'] }> {
+  ): Promise<{ readonly type: string; readonly fault?: Fault; readonly result?: Answer }> {
     if (this.#isClosed) return { type: 'closed' };
     return this.#host.ask(this.#host.settings.node, actor, message, REQUEST_MS_MAX);
   }

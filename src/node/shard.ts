@@ -18,6 +18,7 @@ import { PORTS_CAN_BE_SHARED } from '../../runtime/net/listener.ts';
 import { processUsage } from '../../runtime/platform/process-usage.ts';
 import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { decodeValue, encodeValue, fieldsCodec } from '../../runtime/transport/envelope.ts';
+import { AUTH_NAMESPACE, documentKeys } from '../core/access/policy.ts';
 import { RecordCache } from '../core/delivery/record-cache.ts';
 import { UnindexedBudget } from '../core/log/budgets.ts';
 import { PACK_LIMITS } from '../core/log/journal/pack-set.ts';
@@ -26,7 +27,7 @@ import { type OwnerOf, PartitionMemory } from '../core/log/partition-memory.ts';
 import { ShardProducers } from '../core/log/producers/shard-producers.ts';
 import { refusalRowsFor, ShardRefusals } from '../model/activity/refusals.ts';
 import { detailedUsesFor, ShardActivity } from '../model/activity/shard-activity.ts';
-import { appOfTopic } from '../model/app.ts';
+import { appOfTopic, findApp } from '../model/app.ts';
 import { CERTIFICATE_SETTINGS } from '../model/certificates.ts';
 import { HeapAccount, type HeapPlan } from '../model/heap-account.ts';
 import { type HostPort, parseHostPort } from '../model/host-port.ts';
@@ -225,6 +226,10 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
         detailedUsesFor(plan.heap.heapBytes),
         (topic) => metadata.topic(topic) !== undefined,
         new ShardRefusals(refusalRowsFor(plan.heap.heapBytes), metadata),
+        (user) => {
+          if (metadata.documents.get(AUTH_NAMESPACE, documentKeys.user(user)) === undefined) return 'other';
+          return findApp(metadata.documents, user) === undefined ? 'account' : 'app';
+        },
       ),
       heapBudget: budgets.connections,
       watchBudget: budgets.watches,

@@ -91,6 +91,9 @@ export type MonitorQuery =
   | ({ readonly kind: 'clients' } & ClientQuery)
   /** A node of 0.2.0 does not answer these. */
   | { readonly kind: 'uses' | 'useScope' | 'unsavedUses' }
+  /** Only for the own node. Without `among`, it asks for the users whose totals the shard would like to forget. */
+  | { readonly kind: 'idleUsers'; readonly among?: readonly string[] }
+  | { readonly kind: 'forgetUsers'; readonly users: readonly string[] }
   | {
       readonly kind: 'httpRead';
       readonly user: string;
@@ -130,6 +133,8 @@ export interface MonitorResults {
   };
   /** `isFirst` is set until a node has saved any use. */
   readonly unsavedUses: { readonly writes: readonly DocumentWrite[] | null; readonly isFirst: boolean };
+  readonly idleUsers: readonly string[];
+  readonly forgetUsers: null;
   readonly httpRead: null;
   readonly httpRefusal: null;
   readonly refusals: readonly ShardRefusal[];

@@ -11,18 +11,29 @@ const WINDOW_MS = 5_000;
 const NAME_CHARS_MAX = 256;
 /** Further pairs of a user and a protocol share the series `(other)`. */
 const TOTALS_MAX = 2_000;
+/** A user is idle after this many ticks without a use. */
+const IDLE_TICKS = 600;
+/** Idle users keep their totals while a shard has at most this many, so that a counter does not start again after a pause. */
+const TOTALS_KEPT: Readonly<Record<UserKind, number>> = { app: Number.POSITIVE_INFINITY, account: 500, other: 100 };
 const DETAILED_MAX = 10_000;
 
 /** Twice as many entries, of about 300 bytes, take 4% of the heap. */
 export const detailedUsesFor = (heapBytes: number): number => Math.min(DETAILED_MAX, Math.ceil(heapBytes / (16 * KIB)));
 
+/** `other` is a user without an account, such as the subject of a token. */
+export type UserKind = 'app' | 'account' | 'other';
+
 interface Total extends Pick<Use, 'user' | 'protocol' | 'role'> {
+  /** The user had an account when it was first counted. */
+  readonly hadAccount: boolean;
+  lastTick: number;
   messages: number;
   bytes: number;
 }
 
 interface Entry extends Use {
-  readonly total: Total;
+  /** Looked up by the next count. */
+  total: Total | undefined;
   lastAt: number;
   window: number;
   messages: number;
@@ -42,15 +53,23 @@ export class ShardActivity {
   /** By group, user and {@link keyOf}. */
   readonly #index = new Map<string, Map<string, Map<number, Entry>>>();
   readonly #entries = new Set<Entry>();
-  /** They outlast the entries, so that a counter does not start again after a pause. */
+  readonly #kindOf: (user: string) => UserKind;
+  /** They outlast the entries. */
   readonly #totals = new Map<string, Total>();
   #latest: Entry | undefined;
   #now = 0;
+  #ticks = 0;
   #window = 0;
   #windowAt = 0;
   #olderWindowAt = 0;
 
-  constructor(detailedMax: number, exists: (topic: TopicId) => boolean, refusals?: ShardRefusals) {
+  constructor(
+    detailedMax: number,
+    exists: (topic: TopicId) => boolean,
+    refusals?: ShardRefusals,
+    kindOf: (user: string) => UserKind = () => 'other',
+  ) {
+    this.#kindOf = kindOf;
     this.refusals = refusals;
     this.#detailedMax = detailedMax;
     this.#exists = exists;
@@ -72,6 +91,7 @@ export class ShardActivity {
   /** Call about once a second, with the wall clock. */
   tick(now: number): void {
     this.#now = Math.floor(now);
+    this.#ticks++;
     this.refusals?.tick(now);
     if (now >= this.#windowAt && now < this.#windowAt + WINDOW_MS) return;
     this.#olderWindowAt = this.#window === 0 || now < this.#windowAt ? now - WINDOW_MS : this.#windowAt;
@@ -139,12 +159,51 @@ export class ShardActivity {
     this.#latest = undefined;
   }
 
-  metrics(emit: EmitMetric, isApp: (user: string) => boolean = () => false): void {
+  /** The users whose totals are no longer worth their room: deleted ones, and idle ones if there are many totals. */
+  departedUsers(): string[] {
+    const departed = new Set<string>();
+    for (const total of this.#totals.values()) {
+      const kind = this.#kindOf(total.user);
+      if (this.#isDeleted(total) || (this.#isIdle(total) && this.#totals.size > TOTALS_KEPT[kind]))
+        departed.add(total.user);
+    }
+    return this.idleAmong(departed);
+  }
+
+  /** Those of the users whom this shard has not counted lately. */
+  idleAmong(users: Iterable<string>): string[] {
+    const idle = new Set(users);
+    for (const total of this.#totals.values())
+      if (idle.has(total.user) && !this.#isIdle(total) && !this.#isDeleted(total)) idle.delete(total.user);
+    return [...idle];
+  }
+
+  /** All shards of a node must forget a user together, because a sum that falls looks like a counter that has started again. */
+  forgetUsers(users: readonly string[]): void {
+    const forgotten = new Set(users);
+    for (const [key, { user }] of this.#totals) if (forgotten.has(user)) this.#totals.delete(key);
+    // An entry that was counted as `(other)` may get a total of its own now.
+    for (const entry of this.#entries) entry.total = undefined;
+  }
+
+  #isIdle({ lastTick }: Total): boolean {
+    return this.#ticks - lastTick >= IDLE_TICKS;
+  }
+
+  #isDeleted({ user, hadAccount, lastTick }: Total): boolean {
+    return hadAccount && lastTick < this.#ticks && this.#kindOf(user) === 'other';
+  }
+
+  /** Apps come first, because the series beyond a limit are combined. */
+  metrics(emit: EmitMetric): void {
     this.refusals?.metrics(emit);
-    for (const { user, protocol, role, messages, bytes } of this.#totals.values()) {
+    const totals = [...this.#totals.values()];
+    const ofApps = new Set(totals.filter(({ user }) => this.#kindOf(user) === 'app'));
+    for (const { user, protocol, role, messages, bytes } of new Set([...ofApps, ...totals])) {
       emit(`user_${role}d_messages`, [user, protocol], messages);
       emit(`user_${role}d_bytes`, [user, protocol], bytes);
-      if (!isApp(user)) continue;
+    }
+    for (const { user, role, messages, bytes } of ofApps) {
       emit(`app_${role}d_messages`, [user], messages);
       emit(`app_${role}d_bytes`, [user], bytes);
     }
@@ -156,6 +215,8 @@ export class ShardActivity {
     entry.lastAt = this.#now;
     entry.messages += messages;
     entry.bytes += bytes;
+    entry.total ??= this.#totalOf(entry.user, entry.protocol, entry.role);
+    entry.total.lastTick = this.#ticks;
     entry.total.messages += messages;
     entry.total.bytes += bytes;
   }
@@ -184,7 +245,8 @@ export class ShardActivity {
       user.length > NAME_CHARS_MAX ? OTHER : user,
       via.length > NAME_CHARS_MAX ? '' : via,
     );
-    return this.#find(names.via, names.user, key) ?? this.#create(names.user, protocol, role, topic, names.via);
+    const name = names.user !== user && this.#kindOf(user) === 'app' ? user : names.user;
+    return this.#find(names.via, name, key) ?? this.#create(name, protocol, role, topic, names.via);
   }
 
   #find(via: string, user: string, key: number): Entry | undefined {
@@ -198,7 +260,7 @@ export class ShardActivity {
       protocol,
       role,
       via,
-      total: this.#totalOf(user, protocol, role),
+      total: undefined,
       lastAt: this.#now,
       window: this.#window,
       messages: 0,
@@ -217,8 +279,10 @@ export class ShardActivity {
     const key = `${protocol} ${role} ${user}`;
     const known = this.#totals.get(key);
     if (known !== undefined) return known;
-    if (this.#totals.size >= TOTALS_MAX && user !== OTHER) return this.#totalOf(OTHER, protocol, role);
-    const total = { user, protocol, role, messages: 0, bytes: 0 };
+    const kind = this.#kindOf(user);
+    if (this.#totals.size >= TOTALS_MAX && user !== OTHER && kind !== 'app')
+      return this.#totalOf(OTHER, protocol, role);
+    const total = { user, protocol, role, hadAccount: kind !== 'other', lastTick: 0, messages: 0, bytes: 0 };
     this.#totals.set(key, total);
     return total;
   }

@@ -8,7 +8,7 @@ import {
   savedUses,
   unsavedUses,
 } from '../../../src/model/activity/saved-uses.ts';
-import { ShardActivity } from '../../../src/model/activity/shard-activity.ts';
+import { ShardActivity, type UserKind } from '../../../src/model/activity/shard-activity.ts';
 import { SINCE, USE_DOCUMENTS, USE_PROTOCOLS } from '../../../src/model/activity/use.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { FEATURE_LEVEL } from '../../../src/model/features.ts';
@@ -31,7 +31,12 @@ function world(detailedMax = 1_000) {
   const shards = [newShard(), newShard()] as const;
   const warnings: string[] = [];
   let now = START;
-  async function ask(_node: number, actor: string, message: { type: string; writes?: DocumentWrite[] }) {
+  async function ask(
+    _node: number,
+    actor: string,
+    message: { type: string; writes?: DocumentWrite[]; query?: { kind: string } },
+  ) {
+    if (message.query?.kind === 'idleUsers') return { type: 'monitored', result: [] };
     if (message.writes === undefined) {
       const writes = unsavedUses(shards[Number(actor.at(-1)) as 0 | 1], metadata, now);
       return { type: 'monitored', result: { writes, isFirst: !documents.get(USE_DOCUMENTS, SINCE) } };
@@ -180,4 +185,55 @@ test("after a round, a topic's saved last use is never late, and less than an ho
     t.true(errors().every((ms) => ms === 0) && shards.every(({ uses }) => uses.size === 0));
   });
   await fc.assert(property, { seed: 1, numRuns: 10 });
+});
+
+function countingShard(kinds: ReadonlyMap<string, UserKind>) {
+  const shard = new ShardActivity(
+    100,
+    () => true,
+    undefined,
+    (user) => kinds.get(user) ?? 'other',
+  );
+  return Object.assign(shard, {
+    use: (user: string) => shard.produced(user, 'native', id<TopicId>(1), 1, 10),
+    pass(seconds: number): void {
+      for (let left = seconds; left > 0; left--) shard.tick(0);
+    },
+    series(): string[] {
+      const all: string[] = [];
+      shard.metrics((name, [user], value) => void (name.endsWith('bytes') && all.push(`${name} ${user} ${value}`)));
+      return all;
+    },
+  });
+}
+
+test('an app has its series however many other users there are', (t) => {
+  const shard = countingShard(new Map([['shop', 'app']]));
+  for (let index = 0; index < 3_000; index++) shard.use(`run-${index}`);
+  shard.use('shop');
+  t.is(shard.series()[0], 'user_produced_bytes shop 10');
+  t.is(shard.series().at(-1), 'app_produced_bytes shop 10');
+});
+
+test('a deleted user departs at once, and an idle one when there are many', (t) => {
+  const kinds = new Map<string, UserKind>([
+    ['former', 'account'],
+    ['nightly', 'account'],
+  ]);
+  const shard = countingShard(kinds);
+  for (const user of ['former', 'nightly', 'visitor', 'busy']) shard.use(user);
+  kinds.delete('former');
+  shard.pass(1);
+  t.deepEqual(shard.departedUsers(), ['former']);
+  shard.forgetUsers(['former']);
+  shard.pass(600);
+  t.deepEqual(shard.departedUsers(), []);
+  for (let index = 0; index < 100; index++) shard.use(`run-${index}`);
+  shard.use('busy');
+  t.deepEqual(shard.departedUsers(), ['visitor']);
+  t.deepEqual(shard.idleAmong(['busy', 'unknown', 'visitor']), ['unknown', 'visitor']);
+  shard.forgetUsers(['visitor']);
+  t.notRegex(shard.series().join(), /former|visitor/);
+  shard.use('visitor');
+  t.true(shard.series().includes('user_produced_bytes visitor 10'));
 });
