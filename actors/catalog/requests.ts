@@ -18,6 +18,7 @@ import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import { decideRestore, portableRecords } from '../../src/core/catalog/restore.ts';
 import { decideRetentionUndo } from '../../src/core/catalog/retention-undo.ts';
 import { withRetention } from '../../src/core/catalog/shortened-retention.ts';
+import { withTopicDocuments } from '../../src/core/catalog/topic-documents.ts';
 import { decideTopicUndo } from '../../src/core/catalog/topic-undo.ts';
 import { decideUndoStep, markIfNew } from '../../src/core/catalog/undo.ts';
 import { unreachable } from '../../src/model/assert.ts';
@@ -82,7 +83,7 @@ export function decideMutation(...request: Parameters<typeof decideUnmarked>): R
   const [catalog, message, defaults] = request;
   const facts = 'retention' in message ? message.retention : undefined;
   const records = markIfProtected(catalog, withRetention(catalog, decision.value.records, facts, defaults));
-  return records.ok ? ok({ ...decision.value, records: records.value }) : records;
+  return records.ok ? ok({ ...decision.value, records: withTopicDocuments(catalog, records.value) }) : records;
 }
 
 function decideUnmarked(

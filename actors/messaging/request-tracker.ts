@@ -194,6 +194,11 @@ export class RequestTracker {
     const why = downFault(message);
     for (let i = 0; i < asked.length; i++) settles[i]?.(refused(asked[i] ?? 0, why));
     for (const { left } of dropped) left?.();
+    // Most names never return, such as that of a deleted partition.
+    if (peer.open > 0 || this.#peers.get(message.address.name) !== peer) return;
+    if (this.#keptPeers-- > FREE_PEERS) this.#budget?.release(IDLE_WATCH_BYTES);
+    this.#idlePeers--;
+    this.#drop(peer);
   }
 
   #post(peer: Peer, message: Message, answered: boolean, left?: () => void): void {

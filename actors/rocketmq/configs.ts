@@ -2,6 +2,7 @@
 
 import { ok } from '../../src/model/faults.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
+import { ROCKETMQ_TOPIC_DOCUMENTS } from '../../src/model/rocketmq.ts';
 import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { Attributes } from '../../src/protocols/rocketmq/attributes.ts';
@@ -12,7 +13,7 @@ import { NO_HOLDS } from '../requests/request-context.ts';
 import type { Caller } from './caller.ts';
 import { replyOf } from './session.ts';
 
-export const TOPIC_DOCUMENTS = 'rocketmq-topics';
+export const TOPIC_DOCUMENTS = ROCKETMQ_TOPIC_DOCUMENTS;
 export const GROUP_DOCUMENTS = 'rocketmq-groups';
 export const PERM = { write: 2, read: 4 } as const;
 

@@ -33,3 +33,6 @@ export const GRPC_METHODS = [
   'RecallMessage',
 ] as const;
 export type GrpcMethod = (typeof GRPC_METHODS)[number];
+
+/** The attributes of topics, by name. Each document has the id of its topic. */
+export const ROCKETMQ_TOPIC_DOCUMENTS = 'rocketmq-topics';

@@ -9,6 +9,7 @@ import type { Range, ReplicaMessage } from '../../../src/core/replication/protoc
 import type { Fault } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { Epoch, NodeId, Offset, PartitionId } from '../../../src/model/ids.ts';
+import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { NodeCommand } from '../../../src/model/metadata/cluster-commands.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -85,11 +86,27 @@ export class ShardReplicas {
   readonly space: FreeSpace;
   readonly pacer: CopyPacer;
   readonly #metadata: ShardMetadata;
+  /** How many partitions were remembered after the last search for deleted ones. */
+  #remembered = 0;
 
   constructor(metadata: ShardMetadata) {
     this.space = FreeSpace.of(metadata);
     this.pacer = new CopyPacer(metadata);
     this.#metadata = metadata;
+  }
+
+  forget(partition: PartitionId): void {
+    for (const known of [this.ledEpochs, this.memoryOrigins, this.resetSources]) known.delete(partition);
+  }
+
+  /** A replica that has stopped does not hear of its topic's deletion. This searches whenever their number has doubled. */
+  forgetDeleted(): void {
+    const { cluster, topicOfPartition } = this.#metadata;
+    if (this.ledEpochs.size <= 2 * this.#remembered) return;
+    for (const partition of this.ledEpochs.keys())
+      if (partition >= FIRST_USER_PARTITION && !cluster.assignments.has(partition) && !topicOfPartition(partition))
+        this.forget(partition);
+    this.#remembered = this.ledEpochs.size;
   }
 
   /** The number of shards to which a peer's batches are addressed. 0 if each message must travel alone. */

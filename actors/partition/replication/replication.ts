@@ -156,8 +156,7 @@ class PartitionReplication implements Replication {
   stopped(isDeleted: boolean): void {
     this.#shard.open.delete(this.#partition);
     this.#replica?.stopped();
-    if (!isDeleted) return;
-    this.#shard.ledEpochs.delete(this.#partition);
-    this.#shard.memoryOrigins.delete(this.#partition);
+    if (isDeleted) this.#shard.forget(this.#partition);
+    else this.#shard.forgetDeleted();
   }
 }

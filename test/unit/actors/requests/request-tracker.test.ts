@@ -190,3 +190,13 @@ test('trackers share a budget for idle peers, and return it when they end', (t) 
   }
   t.is(budget.bytes, 0);
 });
+
+test('an idle peer that has ended is forgotten, and returns its part of the budget', (t) => {
+  const budget = new HeapBudget(100 * IDLE_WATCH_BYTES);
+  const world = new World(budget);
+  const names = Array.from({ length: 50 }, (_, index) => `partition/${index}`);
+  for (const name of names) world.tracker.answered({ type: 'yes', request: world.ask(name, 'q') });
+  for (const name of names) world.down(name);
+  t.is(budget.bytes, 0);
+  t.true(world.tracker.idle);
+});
