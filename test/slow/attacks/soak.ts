@@ -2,6 +2,7 @@
  * Soak test: `npm run test:long -- soak --minutes 60` runs a real node under mixed load and samples its heap, RSS and file
  * descriptors. After a warm-up of one third of the run these must be flat. RSS must stay under the memory setting, and
  * a canary client must be served throughout. The node uses the compile cache, as `callboard start` does.
+ * With `--names` it runs soak-names.ts instead.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -18,17 +19,29 @@ import { Canary } from '../../support/attacks/target.ts';
 import { freePort } from '../../support/node.ts';
 import { KafkaSoak } from './soak-kafka.ts';
 import { SoakLoad } from './soak-load.ts';
+import { soakNames } from './soak-names.ts';
 
 const HELP = `Usage: npm run test:long -- soak [options]
 A node under a mixed load; its memory and descriptors must be flat in the last third of the time.
 
   --minutes N   how long (default 5)
-  --memory MIB  the node's memory setting (default 384)`;
+  --memory MIB  the node's memory setting (default 384)
+
+With --names, things of every kind are created and deleted under new names instead. Heaps, charged memory, descriptors,
+actors, metric series and files must be flat in the last third, and no name may be left at the end. Needs three minutes or more.
+
+  --nodes N     the size of the cluster (default 1)
+  --shards N    of each node (default 1)
+  --rate N      cycles of each kind per minute (default 4)`;
 
 const { values } = parseArgs({
   options: {
     minutes: { type: 'string', default: '5' },
     memory: { type: 'string', default: '384' },
+    names: { type: 'boolean', default: false },
+    nodes: { type: 'string', default: '1' },
+    shards: { type: 'string', default: '1' },
+    rate: { type: 'string', default: '4' },
     help: { type: 'boolean', default: false },
   },
 });
@@ -130,7 +143,16 @@ async function soak(minutes: number, memoryMib: number): Promise<string[]> {
 
 if (values.help) console.log(HELP);
 else {
-  const wrong = await soak(Number(values.minutes), Number(values.memory));
+  const [minutes, nodes, shards, rate] = [values.minutes, values.nodes, values.shards, values.rate].map(Number) as [
+    number,
+    number,
+    number,
+    number,
+  ];
+  const wrong = values.names
+    ? await soakNames({ minutes, nodes, shards, rate })
+    : await soak(minutes, Number(values.memory));
   console.log(wrong.length === 0 ? 'flat' : wrong.join('\n'));
-  process.exitCode = wrong.length === 0 ? 0 : 1;
+  // The clients of a cycle that has timed out may still be open.
+  process.exit(wrong.length === 0 ? 0 : 1);
 }

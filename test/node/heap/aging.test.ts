@@ -1,0 +1,74 @@
+/** What has been deleted or has expired leaves nothing behind. */
+import { mkdtempDisposable } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import test from 'ava';
+import type { Client } from '../../../src/client/index.ts';
+import { Churn, chargesIn, LISTENERS, type Ports, settingsFor } from '../../support/aging/kinds.ts';
+import { freePort } from '../../support/node.ts';
+import { startNode } from '../../support/start.ts';
+
+const SETTLE_MS_MAX = 40_000;
+/** The primary of a virtual host drops the steps that its secondaries have in groups of 16. */
+const KEPT_STEPS_BYTES = 16_000;
+
+/** As a backup would store it, which leaves out the last uses of topics and the entries of undo. */
+async function readMetadata(client: Client): Promise<string> {
+  const step = (action: 'begin' | 'cut' | 'end') => client.call({ call: 'backup', action, id: 'aging' });
+  await step('begin');
+  const { bytes } = await step('cut');
+  await step('end');
+  return Buffer.from(bytes).toString();
+}
+
+test('memory, metadata and metric series are back where they were after every kind of thing has come and gone', async (t) => {
+  t.timeout(4 * SETTLE_MS_MAX);
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'callboard-aging-'));
+  const ports: Record<string, number> = { management: await freePort() };
+  for (const listener of LISTENERS) ports[listener] = await freePort();
+  const node = await startNode({
+    data: folder.path,
+    shards: 2,
+    'log.level': 'error',
+    'amqp.managementPort': ports.management as number,
+    ...Object.fromEntries(LISTENERS.map((listener) => [`${listener}.port`, ports[listener]])),
+    ...settingsFor(1_000),
+  });
+  await using _ = { [Symbol.asyncDispose]: () => node.stop() };
+  const churn = await Churn.start([ports as Ports]);
+  await using _root = churn.root;
+
+  /** A user without an account keeps its series while few others have any. See the unit tests of activity. */
+  const kinds = Object.entries(churn.kinds).filter(([kind]) => kind !== 'token');
+  const cycle = (prefix: string) => Promise.all(kinds.map(([kind, run]) => run(`${prefix}-${kind}`)));
+
+  async function measure() {
+    const [metrics = new Map<string, number>()] = await churn.metrics();
+    const metadata = await readMetadata(churn.root);
+    const { queues, indexes, groups } = chargesIn(metrics);
+    return {
+      charges: { queues, indexes, groups },
+      names: [...new Set(JSON.stringify([metadata, [...metrics.keys()]]).match(/.{0,40}gone\d-[\w-]+/g))],
+    };
+  }
+
+  type State = Awaited<ReturnType<typeof measure>>;
+  async function settle(isSettled: (state: State) => boolean): Promise<State> {
+    const end = performance.now() + SETTLE_MS_MAX;
+    for (let state = await measure(); ; state = await measure()) {
+      if (isSettled(state) || performance.now() > end) return state;
+      await pause(250);
+    }
+  }
+
+  // The first round starts the coordinators and creates the broker's own topics.
+  await cycle('gone0');
+  const before = await settle(({ names, charges }) => names.length === 0 && charges.groups === 0);
+  t.deepEqual(before.names, []);
+  for (const round of [1, 2, 3]) await cycle(`gone${round}`);
+  const isBack = ({ names, charges: { queues = 0, indexes, groups } }: State): boolean =>
+    names.length === 0 && indexes === 0 && groups === 0 && queues <= (before.charges.queues ?? 0) + KEPT_STEPS_BYTES;
+  const after = await settle(isBack);
+  t.true(isBack(after), JSON.stringify({ before, after }, null, 1));
+});

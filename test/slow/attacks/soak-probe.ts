@@ -1,0 +1,26 @@
+/** Preloaded into every thread of a soak's node. On request, a shard collects its garbage and reports its heap. */
+import { BroadcastChannel, isMainThread, threadName } from 'node:worker_threads';
+
+const channel = new BroadcastChannel('soak-probe');
+channel.unref();
+
+function heapAfterCollection(): number {
+  // The second collection frees what the first one's finalizers have released.
+  for (let round = 0; round < 2; round++) globalThis.gc?.();
+  return process.memoryUsage().heapUsed;
+}
+
+if (!isMainThread && threadName?.startsWith('shard'))
+  channel.onmessage = ({ data }) => data === 'collect' && channel.postMessage([threadName, heapAfterCollection()]);
+
+/** For the main thread: its own heap and those of the shards, in bytes. Needs --expose-gc. */
+export function collectHeaps(shards: number): Promise<number[]> {
+  const heaps = new Map<string, number>();
+  return new Promise((resolve) => {
+    channel.onmessage = ({ data }) => {
+      if (heaps.set(...(data as [string, number])).size < shards) return;
+      resolve([heapAfterCollection(), ...[...heaps.keys()].sort().map((name) => heaps.get(name) as number)]);
+    };
+    channel.postMessage('collect');
+  });
+}
