@@ -56,6 +56,7 @@ export interface ShardParts {
   readonly remote?: CreateRemote | undefined;
   /** Called on a fatal error. The shard must be replaced. */
   readonly failed: (error: Error) => void;
+  readonly afterTurn?: (() => void) | undefined;
 }
 
 export interface ShardView {
@@ -189,6 +190,7 @@ export class Shard implements Host {
     } finally {
       this.#inTurn = false;
     }
+    this.#parts.afterTurn?.();
     this.#sleep();
   };
 

@@ -1,7 +1,8 @@
 /** Forced garbage collections, for memory that V8 would keep for too long. */
 import { PerformanceObserver } from 'node:perf_hooks';
-import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { MIB } from '../../src/model/limits.ts';
 
 let exposed: NodeJS.GCFunction | undefined;
 
@@ -32,4 +33,29 @@ export function limitYoungGeneration(bytesMax: number): void {
     // Node 20 does not know this flavor, and stops at 32 MiB by itself.
     allowed = Math.max(bytesMax, youngBytes());
   }).observe({ type: 'gc' });
+}
+
+/** V8 starts a full collection when a thread's buffers have grown by 64 MiB, and some outlive one minor collection. */
+const BUFFER_GROWTH_BYTES_MAX = 16 * MIB;
+const BUFFER_CHECK_MS = 1;
+
+/**
+ * Returns a function to call between two pieces of work. It starts a minor collection whenever the thread's buffers have
+ * grown. Large messages fill buffers but hardly any heap, so V8 would leave those to full collections, whose cost
+ * depends on everything else in the heap.
+ */
+export function buffersCollector(): () => void {
+  let checkAt = 0;
+  let leastBytes = Number.POSITIVE_INFINITY;
+  return () => {
+    const now = performance.now();
+    if (now < checkAt) return;
+    checkAt = now + BUFFER_CHECK_MS;
+    const bytes = getHeapStatistics().external_memory;
+    leastBytes = Math.min(leastBytes, bytes);
+    if (bytes - leastBytes < BUFFER_GROWTH_BYTES_MAX) return;
+    // The buffers are freed in the background, so a later call finds the new minimum.
+    leastBytes = bytes;
+    collector()({ type: 'minor' });
+  };
 }

@@ -39,6 +39,11 @@ export type Compose = (
  */
 export type Borrow = () => readonly SharedMemory[];
 type WatchHeap = (measured: (freeBytes: number) => void) => void;
+/** The care for a heap that the shard does not share with an application. */
+interface OwnHeap {
+  readonly watch: WatchHeap;
+  collectBuffers(): void;
+}
 export interface Composition {
   readonly tree: Tree;
   /** Passed to actors that are created at startup or on demand. */
@@ -80,15 +85,15 @@ export interface ShardControl {
 export class ShardHost implements ShardControl {
   readonly #failed: (error: Error) => void;
   readonly #borrow: Borrow;
-  readonly #watchHeap: WatchHeap | undefined;
+  readonly #heap: OwnHeap | undefined;
   #shard: Shard | null = null;
   #ports: NodePorts | null = null;
   #start: ShardStart | null = null;
   #isStopping = false;
 
   /** @param failed called when the shard stops with a fatal error. */
-  constructor(failed: (error: Error) => void, borrow: Borrow, watchHeap?: WatchHeap) {
-    this.#watchHeap = watchHeap;
+  constructor(failed: (error: Error) => void, borrow: Borrow, heap?: OwnHeap) {
+    this.#heap = heap;
     this.#failed = failed;
     this.#borrow = borrow;
   }
@@ -108,7 +113,7 @@ export class ShardHost implements ShardControl {
       shards,
       arenas,
       borrow: this.#borrow,
-      watchHeap: this.#watchHeap,
+      watchHeap: this.#heap?.watch,
     };
     const { disk, ...composition } = compose(start.init, where);
     const ports = createPorts(start.ports, start.counters, start.shard);
@@ -183,6 +188,7 @@ export class ShardHost implements ShardControl {
       links: memory.arenas.map((_, other) => linkEnds(memory, shard, other)),
       bell: memory.shards === 1 ? noopDoorbell : (bells[shard] as Doorbell),
       failed: this.#failed,
+      afterTurn: this.#heap?.collectBuffers,
     });
   }
 }

@@ -2,6 +2,7 @@
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
 import { assert } from '../../src/model/assert.ts';
 import type { SharedMemory } from '../memory/arena-memory.ts';
+import { buffersCollector } from './collector.ts';
 import { exposeControl } from './control.ts';
 import { watchLiveHeap } from './live-heap.ts';
 import { ShardHost } from './shard-host.ts';
@@ -20,6 +21,6 @@ const borrow = (): readonly SharedMemory[] => {
   memories.close();
   return lent;
 };
-const host = new ShardHost(failed, borrow, watchLiveHeap);
+const host = new ShardHost(failed, borrow, { watch: watchLiveHeap, collectBuffers: buffersCollector() });
 exposeControl(host, parentPort);
 await host.load(treeUrl);
