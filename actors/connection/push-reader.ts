@@ -1,9 +1,11 @@
 /**
  * Splits socket data into frames with headers of any length. A read is copied to the heap once, and all its frames are
- * handled in one turn, which suits protocols with many small packets.
+ * handled in one turn, which suits protocols with many small packets. A frame that spans reads gets a buffer of its own,
+ * to which its later reads are copied directly.
  */
 import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
 import { KIB, PROGRESS_BYTES_MIN } from '../../src/model/limits.ts';
+import { allocate, copyOf } from '../../src/model/payload.ts';
 import type { FrameBudget, PartialFrame } from './frame-budget.ts';
 
 export interface Framing {
@@ -75,15 +77,20 @@ export class PushReader implements SocketHandlers, PartialFrame {
 
   data(chunk: Uint8Array): void {
     if (this.#ended || chunk.length === 0) return;
-    // Input that queues up would pin a slab for each read.
-    const isShared = this.#chunks.length === 0 && chunk.length <= SLAB_BYTES / 4;
-    this.#chunks.push(isShared ? copyToSlab(chunk) : new Uint8Array(chunk));
-    this.#queuedBytes += chunk.length + CHUNK_OVERHEAD_BYTES;
-    this.#regulate();
+    const taken = this.#partial !== null && this.#chunks.length === 0 ? this.#fill(this.#partial, chunk) : 0;
+    if (taken < chunk.length) this.#queue(taken === 0 ? chunk : chunk.subarray(taken));
     // TLS and gRPC deliver many chunks between two turns.
     if (this.#awaitsRead) return;
     this.#awaitsRead = true;
     this.#wake();
+  }
+
+  #queue(chunk: Uint8Array): void {
+    // Input that queues up would pin a slab for each read.
+    const isShared = this.#chunks.length === 0 && chunk.length <= SLAB_BYTES / 4;
+    this.#chunks.push(isShared ? copyToSlab(chunk) : copyOf(chunk));
+    this.#queuedBytes += chunk.length + CHUNK_OVERHEAD_BYTES;
+    this.#regulate();
   }
 
   progressed(): void {
@@ -112,8 +119,11 @@ export class PushReader implements SocketHandlers, PartialFrame {
     this.#awaitsRead = false;
     if (this.starved && framing.paused) this.#budget.release(this);
     this.starved = false;
-    for (let chunk = this.#chunks[0]; chunk !== undefined && !framing.paused; chunk = this.#chunks[0]) {
-      if (this.#partial !== null) this.#fill(this.#partial, chunk, framing);
+    while (!framing.paused) {
+      const chunk = this.#chunks[0];
+      if (this.#partial?.length === this.filled) this.#complete(this.#partial, framing);
+      else if (chunk === undefined) break;
+      else if (this.#partial !== null) this.#advance(chunk, this.#fill(this.#partial, chunk.subarray(this.#at)));
       else if (!this.#next(chunk, framing)) break;
     }
     this.#regulate();
@@ -142,7 +152,7 @@ export class PushReader implements SocketHandlers, PartialFrame {
     }
     this.starved = size > UNBUDGETED_BYTES_MAX && !this.#budget.take(this, size);
     if (this.starved) return false;
-    this.#partial = new Uint8Array(size);
+    this.#partial = allocate(size);
     this.filled = 0;
     this.#filledAtAdvance = 0;
     return true;
@@ -161,21 +171,23 @@ export class PushReader implements SocketHandlers, PartialFrame {
     return true;
   }
 
-  #fill(partial: Uint8Array, chunk: Uint8Array, framing: Framing): void {
-    const piece = chunk.subarray(this.#at, this.#at + partial.length - this.filled);
+  /** Returns the number of bytes that belong to the frame. */
+  #fill(partial: Uint8Array, bytes: Uint8Array): number {
+    const piece = bytes.subarray(0, partial.length - this.filled);
     partial.set(piece, this.filled);
     this.filled += piece.length;
-    this.#advance(chunk, piece.length);
-    if (this.filled < partial.length) {
-      if (this.filled - this.#filledAtAdvance < PROGRESS_BYTES_MIN) return;
+    if (this.filled - this.#filledAtAdvance >= PROGRESS_BYTES_MIN) {
       this.#filledAtAdvance = this.filled;
       this.advances++;
-      return;
     }
+    return piece.length;
+  }
+
+  #complete(frame: Uint8Array, framing: Framing): void {
     this.#partial = null;
     this.#budget.release(this);
     this.advances++;
-    framing.frame(partial, 0, partial.length);
+    framing.frame(frame, 0, frame.length);
   }
 
   #advance(chunk: Uint8Array, bytes: number): void {

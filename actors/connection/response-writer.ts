@@ -1,12 +1,14 @@
 /**
  * Writes a connection's responses in order, without copying. One bounded write is in flight at a time, and responses
- * queued meanwhile are combined into the next. Buffers stay pinned until written.
+ * queued meanwhile are combined into the next. Buffers stay pinned until written, so a payload that has to wait for a slow
+ * client is first separated from the larger read that it is part of.
  */
 
 import type { Lease } from '../../runtime/actor.ts';
 import type { Socket } from '../../runtime/ports.ts';
 import { join } from '../../src/model/copy.ts';
 import { KIB, PROGRESS_BYTES_MIN, WRITE_BYTES_MAX } from '../../src/model/limits.ts';
+import { pinsMore, unpinned } from '../../src/model/payload.ts';
 
 interface Piece {
   readonly view: Uint8Array;
@@ -31,6 +33,8 @@ export class ResponseWriter {
   #bytes = 0;
   #closed = false;
   #sentSeen = 0;
+  /** Since the last flush, a payload has been queued that keeps a larger buffer in memory. */
+  #pinsMore = false;
 
   constructor(writer: Writer) {
     this.#writer = writer;
@@ -73,7 +77,7 @@ export class ResponseWriter {
 
   /** Tries to write a short queue synchronously. Returns true if any bytes were written; {@link flush} sends the rest. */
   tryFlush(socket: Pick<Socket, 'tryWrite'>): boolean {
-    if (this.#bytes === 0 || this.#bytes > IMMEDIATE_BYTES_MAX || this.writing) return false;
+    if (this.#bytes === 0 || this.writing || (this.#bytes > IMMEDIATE_BYTES_MAX && !this.#pinsMore)) return false;
     let count = socket.tryWrite?.(this.#queue.map(({ view }) => view)) ?? 0;
     if (count === 0) return false;
     this.#bytes -= count;
@@ -91,7 +95,16 @@ export class ResponseWriter {
 
   /** Starts the next write unless one is in flight. */
   flush(): void {
+    if (this.#pinsMore) this.#unpin();
     if (!this.writing && this.#queue.length > 0) this.#writeNext();
+  }
+
+  #unpin(): void {
+    this.#pinsMore = false;
+    const queuedBytes = new Map<ArrayBufferLike, number>();
+    for (const { view } of this.#queue) queuedBytes.set(view.buffer, (queuedBytes.get(view.buffer) ?? 0) + view.length);
+    for (const [index, { view, holds }] of this.#queue.entries())
+      if (pinsMore(view, queuedBytes.get(view.buffer))) this.#queue[index] = { view: unpinned(view), holds };
   }
 
   /** Releases the buffers of the completed write. */
@@ -119,6 +132,7 @@ export class ResponseWriter {
       this.#queue.push({ view: view.subarray(at, at + WRITE_BYTES_MAX), holds: NO_HOLDS });
     this.#queue.push({ view: at === 0 ? view : view.subarray(at), holds });
     this.#bytes += view.length;
+    this.#pinsMore ||= pinsMore(view);
   }
 
   #writeNext(): void {
