@@ -3,13 +3,13 @@
  * form the next, so a retry neither duplicates nor reorders.
  */
 
-import type { Address } from '../../runtime/actor.ts';
+import type { Address, Lease } from '../../runtime/actor.ts';
 import { countFitting } from '../../src/core/delivery/admission.ts';
 import { ticketOf } from '../../src/core/delivery/order.ts';
 import { FreeSpace } from '../../src/core/log/free-space.ts';
-import { SEQUENCE_MAX, stampProducer } from '../../src/model/batch.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { copyBytes } from '../../src/model/copy.ts';
+import { assert } from '../../src/model/assert.ts';
+import { BATCH_HEADER_BYTES, headerOf, SEQUENCE_MAX } from '../../src/model/batch.ts';
+import { BatchBuilder, recordBytes } from '../../src/model/batch-builder.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import {
@@ -17,6 +17,7 @@ import {
   type Offset,
   type PartitionId,
   type PartitionIndex,
+  type ProducerEpoch,
   type ProducerId,
   type TopicId,
 } from '../../src/model/ids.ts';
@@ -50,8 +51,6 @@ interface Tools {
 const BATCH_BYTES = 512 * KIB;
 const ATTEMPT_MS = 10_000;
 const EPOCH_MAX = 0x7fff;
-/** An oversized message gets its own builder, so that this one's buffer stays small. */
-const sharedBuilder = new BatchBuilder();
 
 export class PartitionProducer {
   readonly #client: BrokerClient;
@@ -65,6 +64,8 @@ export class PartitionProducer {
   readonly #tickets: Tickets;
   readonly #queued: Pending[] = [];
   #inFlight: Pending[] = [];
+  /** The ticket of the batch in flight, if its topic is ordered. */
+  #ticket: RecordHeader | null = null;
   #producerId: ProducerId | null = null;
   #epoch = 0;
   #sequence = 0;
@@ -102,39 +103,48 @@ export class PartitionProducer {
 
   #build(ticket: RecordHeader | null): void {
     this.#dropDenied();
-    const first = this.#inFlight[0];
-    if (first === undefined) {
+    if (this.#inFlight.length === 0) {
       this.#client.after(0, () => this.flush());
       return;
     }
-    const builder = first.size > BATCH_BYTES ? new BatchBuilder() : sharedBuilder;
-    builder.clear();
-    for (const pending of this.#inFlight) {
-      const { key, value, headers } = pending.message;
-      builder.add(pending.timestamp, key, value, pending === first && ticket !== null ? [...headers, ticket] : headers);
-    }
-    const batch = builder.finish(this.#crc32c);
-    this.#readers.offerEncoded(this.#log, { batch, records: this.#inFlight, ticket: ticket && ticketOf([ticket]) });
-    this.#send(batch);
+    this.#ticket = ticket;
+    this.#send();
   }
 
-  #send(batch: Uint8Array): void {
+  /** Each attempt encodes the batch straight into the arena, so a message is copied only once on its way to the log. */
+  #encode(producerId: ProducerId): Lease | null {
+    const records = this.#inFlight;
+    const first = records[0] as Pending;
+    const ticket = this.#ticket;
+    const firstHeaders = ticket === null ? first.message.headers : [...first.message.headers, ticket];
+    let bytes = BATCH_HEADER_BYTES;
+    for (let index = 0; index < records.length; index++) {
+      const { timestamp, message } = records[index] as Pending;
+      const headers = index === 0 ? firstHeaders : message.headers;
+      bytes += recordBytes(timestamp - first.timestamp, index, message.key, message.value, headers);
+    }
+    const lease = this.#client.context.lease(bytes);
+    if (lease === null) return null;
+    const builder = new BatchBuilder(lease.bytes);
+    for (const { timestamp, message } of records)
+      builder.add(timestamp, message.key, message.value, builder.count === 0 ? firstHeaders : message.headers);
+    assert(builder.bytes === bytes, 'a batch fills its lease exactly');
+    const producer = { producerId, producerEpoch: id<ProducerEpoch>(this.#epoch), baseSequence: this.#sequence };
+    const header = headerOf(builder.finish(this.#crc32c, { producer, isOnly: true }));
+    this.#readers.offerEncoded(this.#log, { header, records, ticket: ticket && ticketOf([ticket]) });
+    return lease;
+  }
+
+  #send(): void {
     if (this.#producerId === null) {
-      this.#register(batch);
+      this.#register();
       return;
     }
-    stampProducer(
-      batch,
-      { producerId: this.#producerId, producerEpoch: id(this.#epoch), baseSequence: this.#sequence },
-      this.#crc32c,
-    );
-    const { context } = this.#client;
-    const lease = context.lease(batch.length);
+    const lease = this.#encode(this.#producerId);
     if (lease === null) {
-      this.#refused(batch, fault('OVERLOADED', 'no memory is free for a batch'));
+      this.#refused(fault('OVERLOADED', 'no memory is free for a batch'));
       return;
     }
-    copyBytes(lease.bytes, 0, batch);
     const parts = [{ topic: this.#topic, partition: this.#partition, batch: lease.bytes }];
     const ask = { call: 'produce', acks: 'all', timeoutMs: ATTEMPT_MS, parts } as const;
     this.#client.ask<Produce, Produced>(
@@ -143,7 +153,7 @@ export class PartitionProducer {
       (response) => {
         const reply = response.type === 'refused' ? response : (response.reply as ProduceReply | RefusedReply);
         const outcome = 'parts' in reply ? (reply.parts[0] as ProduceReply['parts'][number]) : reply;
-        if ('fault' in outcome) this.#refused(batch, outcome.fault);
+        if ('fault' in outcome) this.#refused(outcome.fault);
         else this.#committed(outcome.baseOffset);
       },
       2 * ATTEMPT_MS,
@@ -163,20 +173,20 @@ export class PartitionProducer {
     this.flush();
   }
 
-  #register(batch: Uint8Array): void {
+  #register(): void {
     this.#client.ask<CatalogRequest, CatalogResponse & { type: 'producer' }>(
       catalogAddress(this.#client.context.node),
       (request) => ({ type: 'producer', request }),
       (response) => {
-        if (response.type === 'refused') return this.#refused(batch, response.fault);
+        if (response.type === 'refused') return this.#refused(response.fault);
         this.#producerId = response.producerId;
         this.#epoch = 0;
-        this.#send(batch);
+        this.#send();
       },
     );
   }
 
-  #refused(batch: Uint8Array, reason: Fault): void {
+  #refused(reason: Fault): void {
     const now = this.#client.context.monotonic();
     const hasTime = ({ publication }: Pending): boolean => now < publication.deadline;
     // A topic without fsync has lost earlier batches, and so does not have this one either.
@@ -190,7 +200,7 @@ export class PartitionProducer {
       if (++this.#epoch > EPOCH_MAX || reason.code === 'PRODUCER_FENCED') this.#producerId = null;
     }
     if (retry) {
-      this.#client.after(RETRY_MS, () => this.#send(batch));
+      this.#client.after(RETRY_MS, () => this.#send());
       return;
     }
     const overdue = this.#queued.splice(0, this.#queued.findLastIndex((pending) => !hasTime(pending)) + 1);

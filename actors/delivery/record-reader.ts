@@ -1,12 +1,16 @@
 /**
  * Reads committed records into the shard's cache, and waits at the end of a log. There the partition sends the records of
  * each commit without being asked again, and the shard's readers share that watch. Failed reads are repeated on demand.
+ *
+ * A read in the middle of a log decodes only the records that its waiters want. It reads ahead once they have shown that
+ * they go through the log in order, or when many of them wait for the same stretch.
  */
 import type { Message } from '../../runtime/actor.ts';
 import { needsTicket } from '../../src/core/delivery/order.ts';
-import type { CachedRecords, Gap, Lookup, RecordCache } from '../../src/core/delivery/record-cache.ts';
+import type { CachedRecords, Decoded, Gap, Lookup, RecordCache, Span } from '../../src/core/delivery/record-cache.ts';
 import {
   type BatchBodies,
+  decodeExcerpt,
   decodeSpan,
   hasCompressedBatch,
   type LogRead,
@@ -14,8 +18,9 @@ import {
 } from '../../src/core/delivery/record-decoding.ts';
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import type { RecordLocation, StoredMessage, Ticket } from '../../src/model/message.ts';
+import { hasBatch, type RecordLocation, type StoredMessage, type Ticket } from '../../src/model/message.ts';
 import { isOrdered } from '../../src/model/ordered-topics.ts';
+import { copyOf } from '../../src/model/payload.ts';
 import { resume } from '../messaging/continuation.ts';
 import { CREDIT_BYTES } from '../messaging/credit.ts';
 import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';
@@ -31,6 +36,17 @@ const READ_BYTES = 256 * KIB;
 const CACHE_BYTES_PER_READ_BYTE = 16;
 /** Per log, so that an unavailable partition does not hold up the others. */
 const READS_MAX = 2;
+/** For more records than this, one copy of the whole read is cheaper than an excerpt. */
+const EXCERPT_RECORDS_MAX = 128;
+/** Each read that continues another decodes this many times as much. */
+const READ_AHEAD_GROWTH = 8;
+/** A reader that wants several records still goes in order if it skips up to this many. */
+const SKIPPED_MAX = 100;
+/** A read is decoded whole if this many others are queued for the offsets just behind it. */
+const CROWD_LOADS = 8;
+const CROWD_OFFSETS = 2_048;
+/** Bounds the search for such a crowd. */
+const CROWD_SAMPLE = 256;
 const WATCH_MS = 30_000;
 const GAP_BYTES = 2 * KIB;
 const NONE_ABORTED: LogRead['aborted'] = [];
@@ -74,17 +90,22 @@ export class RecordReader implements Participant {
     return this.#uncommitted;
   }
 
-  lookup(log: PartitionId, offset: number, waiter: Waiter): Lookup {
+  /** @param needsBatch the message must come with its stored batch. */
+  lookup(log: PartitionId, offset: number, waiter: Waiter, needsBatch = false): Lookup {
     if (log >= FIRST_USER_PARTITION && this.#client.topics.ownerOf(log) === undefined)
       return { next: offset + 1, lost: true };
     if (!this.mayRead(log, waiter)) return 'loading';
     const cached = this.#cache.get(log, offset);
-    if (cached !== undefined) return cached;
-    let load = this.#shared.loadAt(log, offset);
-    if (load === undefined) {
-      load = this.#open(log, offset);
-      this.#read(load);
+    if (cached !== undefined) {
+      if (!needsBatch || 'next' in cached || hasBatch(cached)) return cached;
+      this.#shardCache.hide(this.#cache.spanAt(log, offset) as Span);
     }
+    const pending = this.#shared.loadAt(log, offset);
+    const load = pending ?? this.#open(log, offset);
+    load.needsBatches ||= needsBatch;
+    if (load.recordsWanted <= EXCERPT_RECORDS_MAX)
+      load.recordsWanted = Math.max(load.recordsWanted, waiter.recordsWanted ?? 1);
+    if (pending === undefined) this.#read(load);
     load.join(waiter, this);
     return load.state;
   }
@@ -124,7 +145,7 @@ export class RecordReader implements Participant {
       }
       then(messages);
       return true;
-    });
+    }, locations.length);
   }
 
   /** Looks up an offset, and calls back once it may be compared with the caller's own offsets. */
@@ -139,9 +160,10 @@ export class RecordReader implements Participant {
   }
 
   /** Runs `attempt` now, and again after each of its lookups has loaded, until it returns true. */
-  until(attempt: (waiter: Waiter) => boolean): void {
+  until(attempt: (waiter: Waiter) => boolean, recordsWanted = 1): void {
     let pending: typeof attempt | null = attempt;
     const waiter = {
+      recordsWanted,
       wake: (): void => {
         if (pending?.(waiter)) pending = null;
       },
@@ -252,6 +274,16 @@ export class RecordReader implements Participant {
       : Math.min(READ_BYTES, Math.ceil(this.#cache.bytesMax / (CACHE_BYTES_PER_READ_BYTE * width)));
   }
 
+  /** How many records the readers of the log will probably need from this offset on. */
+  #readAhead({ log, offset, recordsWanted }: Load, queued: readonly Load[]): number {
+    const isNear = (other: Load): boolean => other.offset > offset && other.offset - offset < CROWD_OFFSETS;
+    if (queued.length >= CROWD_LOADS && queued.slice(0, CROWD_SAMPLE).filter(isNear).length >= CROWD_LOADS)
+      return Number.POSITIVE_INFINITY;
+    const before = this.#cache.spanBefore(log, offset);
+    const isInOrder = before !== undefined && offset - before.next <= (recordsWanted > 1 ? SKIPPED_MAX : 0);
+    return isInOrder ? READ_AHEAD_GROWTH * Math.max(1, before.messages.length) : 1;
+  }
+
   #read(load: Load): void {
     const { log, offset } = load;
     const reads = this.#reads.get(log) ?? { active: 0, queued: [] };
@@ -261,9 +293,12 @@ export class RecordReader implements Participant {
       return;
     }
     reads.active++;
+    load.recordsWanted = Math.max(load.recordsWanted, this.#readAhead(load, reads.queued));
+    // A partition returns at least one batch.
+    const bytesMax = load.recordsWanted === 1 ? 1 : this.#readBytes(log);
     this.#client.partition<'records'>(
       log,
-      (request) => ({ type: 'read', request, offset: id(offset), bytesMax: this.#readBytes(log), ...this.#isolation }),
+      (request) => ({ type: 'read', request, offset: id(offset), bytesMax, ...this.#isolation }),
       (response) => {
         this.#received(load, response);
         reads.active--;
@@ -296,7 +331,7 @@ export class RecordReader implements Participant {
         {
           log,
           first,
-          bytes: new Uint8Array(response.bytes),
+          bytes: response.bytes,
           topic: owner?.topic.id ?? id(0),
           partition: owner?.index ?? id(0),
           aborted: response.aborted ?? NONE_ABORTED,
@@ -308,26 +343,35 @@ export class RecordReader implements Participant {
     response.lease?.release();
   }
 
-  #decode(load: Load, { stable, ticket }: Reply, read: LogRead): void {
-    if (!hasCompressedBatch(read.bytes)) this.#store(load, { stable, ticket }, read);
-    else
-      this.#client.context.run('decompressBatches', read.bytes, (error, bodies) =>
-        resume(() =>
-          error === null ? this.#store(load, { stable, ticket }, read, bodies as BatchBodies) : this.#retry(load),
-        ),
-      );
+  /** The read's bytes are valid only during this call. */
+  #decode(load: Load, reply: Reply, read: LogRead): void {
+    const known = spanOfEncoded(read, this.#shared.takeEncoded(load.log), load.needsBatches);
+    if (known !== undefined) this.#store(load, reply, known);
+    else if (hasCompressedBatch(read.bytes)) this.#decompress(load, reply, { ...read, bytes: copyOf(read.bytes) });
+    else if (load.needsBatches || load.recordsWanted > EXCERPT_RECORDS_MAX)
+      this.#storeDecoded(load, reply, decodeSpan({ ...read, bytes: copyOf(read.bytes) }));
+    else this.#storeDecoded(load, reply, decodeExcerpt(read, load.recordsWanted));
+  }
+
+  #decompress(load: Load, reply: Reply, read: LogRead): void {
+    this.#client.context.run('decompressBatches', read.bytes, (error, bodies) =>
+      resume(() =>
+        error === null ? this.#storeDecoded(load, reply, decodeSpan(read, bodies as BatchBodies)) : this.#retry(load),
+      ),
+    );
+  }
+
+  #storeDecoded(load: Load, reply: Reply, decoded: Decoded): void {
+    this.#client.context.count('queue_records_decoded', decoded.messages.length);
+    this.#store(load, reply, decoded);
   }
 
   /**
    * A read that reached the end of the log is followed by a wait, which saves the empty read that would find the end.
    * An owner that has stopped following the log leaves that to the others.
    */
-  #store(load: Load, { stable: end, ticket }: Reply, read: LogRead, bodies?: BatchBodies): void {
-    const { log } = load;
-    const known = spanOfEncoded(read, this.#shared.takeEncoded(log));
-    const decoded = known ?? decodeSpan(read, bodies);
-    const { next } = decoded;
-    if (known === undefined) this.#client.context.count('queue_records_decoded', decoded.messages.length);
+  #store(load: Load, { stable: end, ticket }: Reply, decoded: Decoded): void {
+    const { log, next } = decoded;
     this.#cache.add(decoded, next >= end, ticket);
     if (next >= end && load.isAwaitedByOwner && this.#isUnread(log, next)) this.#watch(this.#open(log, next));
     this.#finish(load);
@@ -350,6 +394,7 @@ export class RecordReader implements Participant {
       (response: PartitionReply<'records' | 'ready'>) => {
         const load = awaited;
         load.state = 'loading';
+        load.recordsWanted = Number.POSITIVE_INFINITY;
         if (response.type === 'ready') return this.#finish(load);
         const hasGap = response.type === 'records' && (response.offset ?? load.offset) !== load.offset;
         if (hasGap || (response.type === 'refused' && response.fault.code === 'TIMED_OUT')) {

@@ -8,6 +8,8 @@ import type { PartitionId } from '../../src/model/ids.ts';
 
 export interface Waiter {
   wake(): void;
+  /** How many records it is about to read, the missing one included. Default: 1. */
+  readonly recordsWanted?: number;
 }
 
 /** One coordinator's reader, as the others see it. */
@@ -49,6 +51,10 @@ export class Load extends SharedRequest {
   readonly log: PartitionId;
   readonly offset: number;
   state: 'loading' | 'end' = 'loading';
+  /** The most that one of its waiters wants. */
+  recordsWanted = 1;
+  /** A waiter passes on the stored batches. */
+  needsBatches = false;
 
   constructor(owner: Participant, log: PartitionId, offset: number) {
     super(owner);

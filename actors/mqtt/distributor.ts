@@ -293,7 +293,16 @@ class Distributor implements Actor {
     if (known?.leaderEpoch === leaderEpoch) return known;
     if (known !== undefined) this.#end(known, NOT_LEADER);
     const wake = (): void => void this.#due.add(stream);
-    const stream: Stream = { log, leaderEpoch, feeds: new Map(), next: null, ticket: null, bytes: 0, wake };
+    const stream: Stream = {
+      log,
+      leaderEpoch,
+      feeds: new Map(),
+      next: null,
+      ticket: null,
+      bytes: 0,
+      wake,
+      recordsWanted: Number.POSITIVE_INFINITY,
+    };
     this.#streams.set(log, stream);
     this.#client.find(log, 'end', (response) => {
       if (this.#streams.get(log) !== stream) return;

@@ -6,6 +6,7 @@
 
 import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import type { CounterName } from '../../runtime/ports.ts';
+import type { Consumer } from '../../src/core/delivery/consumer.ts';
 import type { DispatchSource, QueueFilter } from '../../src/core/delivery/dispatch.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
 import type { Page } from '../../src/core/delivery/index/page.ts';
@@ -349,12 +350,15 @@ export class Engine implements QueueEnvironment, DispatchSource {
     return Object.assign(evaluate, { readsValue: true } as const);
   }
 
-  lookup(log: PartitionId, offset: number, queue: Queue, uncommitted = false): Lookup {
+  lookup(log: PartitionId, offset: number, queue: Queue, consumer?: Consumer): Lookup {
     this.checkpoints.handles(queue, log);
+    const reader = consumer?.uncommitted ? this.reader.uncommitted : this.reader;
+    // Selections and sparse reads leave the batches out.
+    if (consumer?.wholeBatches) return reader.lookup(log, offset, queue, true);
     const selected = queue.extension === undefined ? undefined : this.selections.messageAt(log, offset, queue);
     if (selected !== undefined) return selected;
     const sparse = queue.window.backlog.indexed ? this.#sparse.lookup(log, offset, queue) : undefined;
-    return sparse ?? (uncommitted ? this.reader.uncommitted : this.reader).lookup(log, offset, queue);
+    return sparse ?? reader.lookup(log, offset, queue);
   }
 
   // ---- definitions

@@ -40,6 +40,7 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 
 export class Source implements Waiter {
   readonly logs: readonly PartitionId[];
+  readonly recordsWanted = UNLIMITED;
   /** The last call of {@link read} left no read in flight. */
   isAtEnd = false;
   readonly #engine: Engine;

@@ -13,7 +13,9 @@ import {
   NO_PRODUCER,
 } from './batch.ts';
 import { writeInt16, writeInt32, writeInt64 } from './bytes.ts';
+import { copyBytes } from './copy.ts';
 import type { Crc32c } from './crc.ts';
+import { allocate, totalLength } from './payload.ts';
 import type { RecordHeader } from './record.ts';
 import { utf8Bytes, writeUtf8 } from './text.ts';
 import { varintBytes, writeVarint } from './varint.ts';
@@ -47,9 +49,15 @@ export class BatchBuilder {
   /** Holds the encoded strings of the current record. */
   #scratch = new Uint8Array(0);
   #scratchUsed = 0;
+  /** The values that were not copied, and where they belong in the buffer. */
+  #kept: { readonly at: number; readonly value: Uint8Array }[] | null = null;
 
-  constructor(bytesInitial = INITIAL_BYTES) {
-    this.#buffer = new Uint8Array(Math.max(bytesInitial, BATCH_HEADER_BYTES));
+  /** @param initial the size of the first buffer, or the buffer itself. */
+  constructor(initial: number | Uint8Array = INITIAL_BYTES) {
+    this.#buffer =
+      typeof initial === 'number'
+        ? new Uint8Array(Math.max(initial, BATCH_HEADER_BYTES))
+        : initial.fill(0, 0, BATCH_HEADER_BYTES);
   }
 
   get count(): number {
@@ -77,22 +85,41 @@ export class BatchBuilder {
   #write(delta: number, key: Content, value: Content, headers: readonly RecordHeader[]): void {
     const keyBytes = contentBytes(key);
     const valueBytes = contentBytes(value);
-    const length =
-      1 +
-      varintBytes(delta) +
-      varintBytes(this.#count) +
-      fieldBytes(keyBytes) +
-      fieldBytes(valueBytes) +
-      headersBytes(headers);
+    const length = recordLength(delta, this.#count, keyBytes, valueBytes, headers);
     this.#reserve(varintBytes(length) + length);
+    const at = writeField(this.#buffer, this.#writeUpToValue(length, delta, key, keyBytes), value, valueBytes);
+    this.#bytes = writeHeaders(this.#buffer, at, headers);
+  }
+
+  #writeUpToValue(length: number, delta: number, key: Content, keyBytes: number): number {
     const buffer = this.#buffer;
     let at = writeVarint(buffer, this.#bytes, length);
     buffer[at++] = 0;
     at = writeVarint(buffer, at, delta);
     at = writeVarint(buffer, at, this.#count);
-    at = writeField(buffer, at, key, keyBytes);
-    at = writeField(buffer, at, value, valueBytes);
-    this.#bytes = writeHeaders(buffer, at, headers);
+    return writeField(buffer, at, key, keyBytes);
+  }
+
+  /** Like {@link add} with timestamp 0, but keeps the value instead of copying it. End with {@link finishViews}. */
+  addKept(key: Content, value: Uint8Array, headers: readonly RecordHeader[]): void {
+    const keyBytes = contentBytes(key);
+    const length = recordLength(0, this.#count, keyBytes, value.length, headers);
+    this.#reserve(varintBytes(length) + length - value.length);
+    const at = writeVarint(this.#buffer, this.#writeUpToValue(length, 0, key, keyBytes), value.length);
+    this.#kept ??= [];
+    this.#kept.push({ at, value });
+    this.#bytes = writeHeaders(this.#buffer, at, headers);
+    this.#count++;
+  }
+
+  /** Returns the batch in pieces and without a checksum. The builder cannot be used again. */
+  finishViews(): Uint8Array[] {
+    const kept = this.#kept ?? [];
+    const own = this.finish(() => 0, { isOnly: true });
+    const views = kept.flatMap(({ at, value }, index) => [own.subarray(kept[index - 1]?.at ?? 0, at), value]);
+    views.push(own.subarray(kept.at(-1)?.at ?? 0));
+    writeInt32(own, 8, totalLength(views) - 12);
+    return views;
   }
 
   /** Returns the batch, with base offset 0 and leader epoch 0, and resets the builder. */
@@ -125,7 +152,7 @@ export class BatchBuilder {
   #assemble(compression: BatchOptions['compression']): Uint8Array {
     const records = this.#buffer.subarray(BATCH_HEADER_BYTES, this.#bytes);
     const body = compression === undefined ? records : compression.compress(records);
-    const batch = new Uint8Array(BATCH_HEADER_BYTES + body.length);
+    const batch = allocate(BATCH_HEADER_BYTES + body.length).fill(0, 0, BATCH_HEADER_BYTES);
     batch.set(body, BATCH_HEADER_BYTES);
     return batch;
   }
@@ -158,6 +185,31 @@ export function recordBytesMax(key: Content, value: Content, headers: readonly R
   return 5 + 1 + 10 + 5 + fieldBytes(contentBytes(key)) + fieldBytes(contentBytes(value)) + headersBytes(headers);
 }
 
+/** The exact size of the record at `index` of a batch, whose timestamp is `delta` ms after that of the first record. */
+export function recordBytes(
+  delta: number,
+  index: number,
+  key: Content,
+  value: Content,
+  headers: readonly RecordHeader[],
+): number {
+  const length = recordLength(delta, index, contentBytes(key), contentBytes(value), headers);
+  return varintBytes(length) + length;
+}
+
+/** The value of a record's length field. */
+function recordLength(
+  delta: number,
+  index: number,
+  keyBytes: number,
+  valueBytes: number,
+  headers: readonly RecordHeader[],
+): number {
+  return (
+    1 + varintBytes(delta) + varintBytes(index) + fieldBytes(keyBytes) + fieldBytes(valueBytes) + headersBytes(headers)
+  );
+}
+
 /** Returns the byte length, or -1 for null as on the wire. */
 function contentBytes(content: Content): number {
   if (content === null) return -1;
@@ -179,7 +231,7 @@ function writeField(buffer: Uint8Array, at: number, content: Content, length: nu
   const position = writeVarint(buffer, at, length);
   if (content === null) return position;
   if (typeof content === 'string') return writeUtf8(buffer, position, content, length);
-  buffer.set(content, position);
+  copyBytes(buffer, position, content);
   return position + length;
 }
 

@@ -73,6 +73,9 @@ export function stampBatch(bytes: Uint8Array, at: number, baseOffset: Offset, ep
   writeInt32(bytes, at + 12, epoch);
 }
 
+/** Copies a batch's header. */
+export const headerOf = (batch: Uint8Array): Uint8Array => new Uint8Array(batch.subarray(0, BATCH_HEADER_BYTES));
+
 /** Sets the producer fields and updates the checksum. */
 export function stampProducer(bytes: Uint8Array, producer: BatchProducer, crc32c: Crc32c): void {
   writeInt64(bytes, 43, producer.producerId);

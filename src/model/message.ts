@@ -1,7 +1,7 @@
 /** Single messages, as the queue protocols publish and receive them. */
 
 import type { Delegation } from './access.ts';
-import { readProducerId } from './batch.ts';
+import { BATCH_HEADER_BYTES, readProducerId } from './batch.ts';
 import type { Fault } from './faults.ts';
 import type { Offset, PartitionId, PartitionIndex, TopicId } from './ids.ts';
 import type { RecordOrigin } from './plugins.ts';
@@ -68,12 +68,14 @@ export interface Ticket {
 
 /** A decoded record. One object is shared by the actors of a shard, so it must not be modified. */
 export interface StoredMessage extends PublishedMessage, RecordLocation {
-  /** The batch that contains the record, as stored. */
+  /** The batch that contains the record, as stored. A copy may have only its header, or nothing: see {@link hasBatch}. */
   readonly batch: Uint8Array;
   /** The batch's producer id, in a copy that has no batch. */
   readonly producer?: number;
   readonly ticket: Ticket | null;
 }
+
+export const hasBatch = ({ batch }: StoredMessage): boolean => batch.length > BATCH_HEADER_BYTES;
 
 export const producerOf = ({ batch, producer }: Pick<StoredMessage, 'batch' | 'producer'>): number | undefined =>
   producer ?? (batch.length > 0 ? readProducerId(batch) : undefined);

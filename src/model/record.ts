@@ -23,6 +23,7 @@ import {
 } from './batch.ts';
 import { failed, ok, type Result } from './faults.ts';
 import type { Offset, Timestamp } from './ids.ts';
+import { copyOf } from './payload.ts';
 import { VarintReader } from './varint.ts';
 
 export interface RecordHeader {
@@ -52,7 +53,7 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 export class Records {
   /** True for a control batch, such as a transaction marker, which consumers skip. */
   readonly control: boolean;
-  readonly #body: Uint8Array;
+  #body: Uint8Array;
   readonly #reader = new VarintReader();
   readonly #lastOffsetDelta: number;
   readonly #baseOffset: number;
@@ -118,6 +119,28 @@ export class Records {
       if (isReached) return;
       reader.skip(length);
     }
+  }
+
+  /**
+   * Goes on with a private copy of the next records, up to `count` of them, so that they outlive the batch's memory.
+   * Returns false if that leaves records out.
+   */
+  detach(count: number): boolean {
+    const reader = this.#reader;
+    const isAll = count >= this.#left;
+    const from = reader.position;
+    this.#left = Math.min(count, this.#left);
+    if (isAll) reader.position = this.#body.length;
+    else for (let left = count; left > 0; left--) reader.skip(reader.varint());
+    if (reader.failed) return isAll;
+    this.#body = copyOf(this.#body.subarray(from, reader.position));
+    reader.over(this.#body, 0, this.#body.length);
+    return isAll;
+  }
+
+  /** The size of the memory that the keys, values and headers are views of. */
+  get bodyBytes(): number {
+    return this.#body.length;
   }
 
   /** True if a record is malformed or the record count disagrees with the header. */

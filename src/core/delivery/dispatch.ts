@@ -32,7 +32,7 @@ export interface DispatchSource {
   /** The filter returns `loading` while it lacks the schema of the value, and wakes the queue later. */
   filterOf(queue: Queue): QueueFilter | undefined;
   /** After `loading` or `end`, it wakes the queue. */
-  lookup(log: PartitionId, offset: number, queue: Queue, uncommitted?: boolean): Lookup;
+  lookup(log: PartitionId, offset: number, queue: Queue, consumer?: Consumer): Lookup;
   loadHead(queue: Queue, page: Page): void;
 }
 
@@ -269,7 +269,7 @@ export class Dispatch {
         this.#source.loadHead(queue, entry);
         return 'loading';
       }
-      const message = this.#source.lookup(entry.log, entry.logOffset, queue, consumer.uncommitted);
+      const message = this.#source.lookup(entry.log, entry.logOffset, queue, consumer);
       if (typeof message === 'string') return message === 'end' ? 'drained' : 'loading';
       if ('next' in message) {
         this.#skip(entry, message);

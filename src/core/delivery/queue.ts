@@ -530,6 +530,18 @@ export class Queue {
     return Math.max(0, Math.min(this.windowMax - this.window.size, allowed, credit));
   }
 
+  /** How many records the queue is about to read. Returned messages come first, and may lie anywhere in the log. */
+  get recordsWanted(): number {
+    const { backlog, counts } = this.window;
+    const available = backlog.indexed ? this.#waiting : counts.ready || Number.POSITIVE_INFINITY;
+    let wanted = 0;
+    for (const consumer of this.consumers) {
+      wanted += creditOf(consumer);
+      if (wanted >= available) break;
+    }
+    return Math.max(1, Math.min(wanted, available));
+  }
+
   /** The message that a length limit drops next: the oldest of the lowest priority. */
   get #oldest(): IndexEntry | Page | undefined {
     const { backlog } = this.window;

@@ -38,6 +38,8 @@ export interface Decoded extends Gap {
   readonly first: number;
   readonly messages: readonly StoredMessage[];
   readonly memoryBytes: number;
+  /** It has only a few records of its read, so a longer span may replace it. */
+  readonly isExcerpt?: boolean;
 }
 
 export interface Span extends Decoded {
@@ -49,6 +51,8 @@ export interface Span extends Decoded {
   readonly ticket: Ticket | null;
   /** A reader has reached the last message. */
   isPassed: boolean;
+  /** Readers no longer find it. Its memory is counted until its turn to be evicted comes. */
+  isHidden: boolean;
 }
 
 /** The number of leading items whose `bound` is at most `offset`. */
@@ -72,7 +76,10 @@ export function indexIn({ first, messages }: Span, offset: number): number {
 }
 
 /** The records that one isolation level sees, or those that were selected for one coordinator. */
-export type CachedRecords = Pick<RecordCache, 'bytesMax' | 'reads' | 'get' | 'spanAt' | 'add' | 'discardFrom'>;
+export type CachedRecords = Pick<
+  RecordCache,
+  'bytesMax' | 'reads' | 'get' | 'spanAt' | 'spanBefore' | 'add' | 'discardFrom'
+>;
 
 /** One for the read_uncommitted level, and one for each coordinator. Their spans share the cache under ids that no log has. */
 const VIEWS = 1 + QUEUE_PARTITIONS;
@@ -88,6 +95,7 @@ function viewOf(cache: RecordCache, view: number): CachedRecords {
     },
     get: (log, offset) => cache.get(idIn(view, log), offset),
     spanAt: (log, offset) => cache.spanAt(idIn(view, log), offset),
+    spanBefore: (log, offset) => cache.spanBefore(idIn(view, log), offset),
     add: (decoded, isTail, ticket) => cache.add(decoded, isTail, ticket, idIn(view, decoded.log)),
     discardFrom: (log, offset) => cache.discardFrom(idIn(view, log), offset),
   };
@@ -152,21 +160,43 @@ export class RecordCache {
     return span !== undefined && span.first <= offset ? span : undefined;
   }
 
+  /** The last span that ends at or before the offset. */
+  spanBefore(log: PartitionId, offset: number): Span | undefined {
+    const spans = this.#byLog.get(log);
+    return spans?.[spanIndex(spans, offset) - 1];
+  }
+
   /**
    * The new span is kept even if it alone exceeds the limit.
    * @param isTail it was read at the end of its log.
    */
   add(decoded: Decoded, isTail = false, ticket: Ticket | null = null, key = decoded.log): void {
-    const { log, first, next, lost, messages, memoryBytes } = decoded;
+    const { log, first, next, lost, messages, memoryBytes, isExcerpt = false } = decoded;
     if (this.spanAt(key, first) !== undefined) return;
     this.shrink(memoryBytes);
     const spans = this.#byLog.get(key) ?? [];
     const at = spanIndex(spans, first);
-    const end = Math.min(next, spans[at]?.first ?? next);
+    let behind = at;
+    for (let other = spans[behind]; other?.isExcerpt && other.next <= next; other = spans[++behind])
+      other.isHidden = true;
+    const end = Math.min(next, spans[behind]?.first ?? next);
     const readAt = ++this.reads;
-    const span = { log, key, first, next: end, lost, messages, memoryBytes, readAt, ticket, isPassed: false };
+    const span = {
+      log,
+      key,
+      first,
+      next: end,
+      lost,
+      messages,
+      memoryBytes,
+      isExcerpt,
+      readAt,
+      ticket,
+      isPassed: false,
+      isHidden: false,
+    };
     if (at === spans.length) spans.push(span);
-    else spans.splice(at, 0, span);
+    else spans.splice(at, behind - at, span);
     if (spans.length === 1) this.#byLog.set(key, spans);
     this.#budget.note(memoryBytes);
     if (isTail) this.#addTail(span);
@@ -210,11 +240,18 @@ export class RecordCache {
   }
 
   #remove(span: Span): void {
+    this.hide(span);
+    this.#budget.release(span.memoryBytes);
+  }
+
+  /** Makes room for another read of the span's records. */
+  hide(span: Span): void {
+    if (span.isHidden) return;
+    span.isHidden = true;
     const spans = this.#byLog.get(span.key) as Span[];
     if (spans[0] === span) spans.shift();
     else spans.splice(spanIndex(spans, span.first), 1);
     if (spans.length === 0) this.#byLog.delete(span.key);
-    this.#budget.release(span.memoryBytes);
   }
 }
 

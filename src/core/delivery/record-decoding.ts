@@ -5,8 +5,10 @@ import {
   batchEnd,
   batchesIn,
   codecOf,
+  headerOf,
   readAttributes,
   readBaseOffset,
+  readBatchBytes,
   readNextOffset,
   readProducerId,
 } from '../../model/batch.ts';
@@ -14,6 +16,7 @@ import { isControl, isTransactional } from '../../model/control.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { DECOMPRESSED_BYTES_MAX, MIB } from '../../model/limits.ts';
 import type { MessageContent, StoredMessage, Ticket } from '../../model/message.ts';
+import { copyOf, isPayload } from '../../model/payload.ts';
 import { headerText, textHeader } from '../../model/properties.ts';
 import { RELOCATION_LOG } from '../../model/queue.ts';
 import { type Decompress, type RecordHeader, Records } from '../../model/record.ts';
@@ -33,7 +36,7 @@ export interface LogRead {
 
 /** A batch that the shard's batcher has sent, with the messages that it was built from. */
 export interface Encoded {
-  readonly batch: Uint8Array;
+  readonly header: Uint8Array;
   readonly records: readonly { readonly message: MessageContent; readonly timestamp: number }[];
   readonly ticket: Ticket | null;
 }
@@ -47,11 +50,18 @@ type Decoding = Omit<Decoded, 'next' | 'messages' | 'memoryBytes'> & {
   memoryBytes: number;
 };
 
+/** A batch's ticket, and the offset of the record whose last header it is. */
+interface Stamp {
+  readonly ticket: Ticket;
+  readonly offset: number;
+}
+
 /** Heap estimates. Decoding stops at the limit, because a small batch can hold very many records. */
 export const SPAN_BYTES = 2_048;
 export const MESSAGE_BYTES = 320;
 export const HEADER_BYTES = 180;
 const TICKET_BYTES = 200;
+const BODY_BYTES = 400;
 export const NUMBER_BYTES = 8;
 export const DECODED_BYTES_MAX = 2 * MIB;
 export const NO_BATCH = new Uint8Array(0);
@@ -79,40 +89,63 @@ export function decompressBodies(bytes: Uint8Array, decompress: Decompress): Bat
   return bodies;
 }
 
-/** Covers at least one offset. Unreadable records get a span of their own. */
-export function decodeSpan(read: LogRead, bodies?: BatchBodies, decodedBytesMax = DECODED_BYTES_MAX): Decoded {
+/** The messages are views of the read's bytes. Covers at least one offset. Unreadable records get a span of their own. */
+export const decodeSpan = (read: LogRead, bodies?: BatchBodies): Decoded => decode(read, bodies, undefined);
+
+/**
+ * Like {@link decodeSpan}, for up to `count` messages of an uncompressed read. Only they are copied and decoded, so the
+ * read's memory may be released afterwards. Their batches are mere headers.
+ */
+export const decodeExcerpt = (read: LogRead, count: number): Decoded => ({
+  ...decode(read, undefined, count),
+  isExcerpt: true,
+});
+
+function decode(read: LogRead, bodies: BatchBodies | undefined, excerptCount: number | undefined): Decoded {
   const { log, first, bytes } = read;
-  const span: Decoding = { log, first, next: first, lost: false, messages: [], memoryBytes: SPAN_BYTES + bytes.length };
+  const memoryBytes = SPAN_BYTES + (excerptCount === undefined ? bytes.length : 0);
+  const span: Decoding = { log, first, next: first, lost: false, messages: [], memoryBytes };
   let { aborted } = read;
-  let bytesMax = span.memoryBytes + decodedBytesMax;
+  let bytesMax = span.memoryBytes + DECODED_BYTES_MAX;
   for (let at = 0, end = batchEnd(bytes, 0), index = 0; end > 0; at = end, end = batchEnd(bytes, at), index++) {
     const batch = end - at === bytes.length ? bytes : bytes.subarray(at, end);
     const body = bodies === undefined ? 'uncompressed' : bodies[index];
-    if (body === undefined) break;
+    if (body === undefined || span.messages.length === excerptCount) break;
     if (body === 'unreadable') return endBefore(span, batch);
     if (isControl(batch)) aborted = notCovering(aborted, batch);
     else if (!isTransactional(batch) || notCovering(aborted, batch).length === aborted.length) {
-      const bodyBytes = body === 'uncompressed' ? 0 : body.length;
-      span.memoryBytes += bodyBytes;
-      bytesMax += bodyBytes;
-      const records = new Records(batch, body === 'uncompressed' ? batch.subarray(BATCH_HEADER_BYTES) : body);
-      if (!addMessages(span, read, batch, records, bytesMax)) return span;
+      const section = body === 'uncompressed' ? batch.subarray(BATCH_HEADER_BYTES) : body;
+      const records = new Records(batch, section);
+      records.skipBefore(first);
+      const isAll = excerptCount === undefined || records.detach(excerptCount - span.messages.length);
+      const ownBytes = excerptCount === undefined && body === 'uncompressed' ? 0 : records.bodyBytes + BODY_BYTES;
+      span.memoryBytes += ownBytes;
+      bytesMax += ownBytes;
+      const stamp = read.ticketed ? stampOf(new Records(batch, section)) : null;
+      const kept = excerptCount === undefined ? batch : headerOf(batch);
+      if (!addMessages(span, read, kept, records, stamp, bytesMax)) return span;
       if (records.damaged) return endBefore(span, batch);
+      if (!isAll) return span;
     }
     span.next = Math.max(span.next, readNextOffset(batch));
   }
   return span;
 }
 
-/** Like {@link decodeSpan}, but undefined unless the read is exactly this batch. The messages keep the publishers' arrays. */
-export function spanOfEncoded(read: LogRead, encoded: Encoded | undefined): Decoded | undefined {
-  const { log, topic, partition, first, bytes: batch } = read;
-  if (encoded?.batch.length !== batch.length || readBaseOffset(batch) !== first) return undefined;
+/**
+ * Like {@link decodeSpan}, but undefined unless the read is exactly this batch. The messages keep the publishers' arrays,
+ * and the read's memory may be released afterwards. Of a large batch, only the header is copied.
+ */
+export function spanOfEncoded(read: LogRead, encoded: Encoded | undefined, needsBatch = false): Decoded | undefined {
+  const { log, topic, partition, first, bytes } = read;
+  if (encoded === undefined || readBatchBytes(encoded.header) !== bytes.length || readBaseOffset(bytes) !== first)
+    return undefined;
   // These bytes have the checksum and the producer's sequence.
   for (let at = BATCH_CHECKED_FROM - 4; at < BATCH_HEADER_BYTES; at++)
-    if (batch[at] !== encoded.batch[at]) return undefined;
+    if (bytes[at] !== encoded.header[at]) return undefined;
   const { records, ticket } = encoded;
   if (read.ticketed ? ticket === null : ticket !== null) return undefined;
+  const batch = isPayload(bytes) && !needsBatch ? headerOf(bytes) : copyOf(bytes);
   let memoryBytes = SPAN_BYTES + batch.length + (ticket === null ? 0 : TICKET_BYTES);
   let pinned: ArrayBufferLike | undefined;
   const messages = records.map(({ message: { key, value, headers }, timestamp }, index): StoredMessage => {
@@ -126,28 +159,31 @@ export function spanOfEncoded(read: LogRead, encoded: Encoded | undefined): Deco
   return { log, first, next: first + messages.length, lost: false, messages, memoryBytes };
 }
 
-/** The message at the read's first offset, without its batch. Undefined if it is missing or compressed. */
+/** A copy of the message at the read's first offset, without its batch. Undefined if it is missing or compressed. */
 export function copyMessage(read: LogRead): StoredMessage | undefined {
-  const [message] = hasCompressedBatch(read.bytes) ? [] : decodeSpan(read, undefined, 0).messages;
-  if (message?.logOffset !== read.first) return undefined;
-  const copy = (bytes: Uint8Array | null): Uint8Array | null => bytes && new Uint8Array(bytes);
-  const headers = message.headers.map(({ key, value }) => ({ key, value: copy(value) }));
-  const producer = readProducerId(message.batch);
-  return { ...message, producer, key: copy(message.key), value: copy(message.value), headers, batch: NO_BATCH };
+  const [message] = hasCompressedBatch(read.bytes) ? [] : decodeExcerpt(read, 1).messages;
+  return message?.logOffset === read.first ? message : undefined;
+}
+
+function stampOf(records: Records): Stamp | null {
+  const ticket = records.next() ? ticketOf(records.headers) : null;
+  return ticket && { ticket, offset: records.offset };
 }
 
 /** Returns false if it stopped because the span has reached `bytesMax`. */
-function addMessages(span: Decoding, read: LogRead, batch: Uint8Array, records: Records, bytesMax: number): boolean {
-  const { log, topic, partition, first } = read;
-  let ticket: Ticket | null = null;
-  for (let isFirst = true; records.next(); isFirst = false) {
-    if (isFirst && read.ticketed) {
-      ticket = ticketOf(records.sharedHeaders);
-      span.memoryBytes += TICKET_BYTES + NUMBER_BYTES * (ticket?.ends.length ?? 0);
-    }
-    if (records.offset < first) continue;
+function addMessages(
+  span: Decoding,
+  { log, topic, partition }: LogRead,
+  batch: Uint8Array,
+  records: Records,
+  stamp: Stamp | null,
+  bytesMax: number,
+): boolean {
+  const ticket = stamp?.ticket ?? null;
+  if (ticket !== null) span.memoryBytes += TICKET_BYTES + NUMBER_BYTES * ticket.ends.length;
+  while (records.next()) {
     const { offset, timestamp, sharedKey: key, value, sharedHeaders } = records;
-    const headers = isFirst && ticket !== null ? sharedHeaders.slice(0, -1) : sharedHeaders;
+    const headers = offset === stamp?.offset ? sharedHeaders.slice(0, -1) : sharedHeaders;
     const message = { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch, ticket };
     span.messages.push(log === RELOCATION_LOG ? withOrigin(message) : message);
     span.next = offset + 1;

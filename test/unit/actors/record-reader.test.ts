@@ -1,11 +1,13 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
+import fc from 'fast-check';
 import { RecordReader } from '../../../actors/delivery/record-reader.ts';
 import { RecordCache } from '../../../src/core/delivery/record-cache.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { writeInt64 } from '../../../src/model/bytes.ts';
 import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { hasBatch, type StoredMessage } from '../../../src/model/message.ts';
 
 const LOG = 1 as never;
 
@@ -97,4 +99,118 @@ test('after a lost notice, the reader ends its watch and reads the missing recor
   notify(2);
   t.is(lookUp(1), 'loading');
   t.deepEqual({ reads, told }, { reads: [0, 1], told: ['forget', 'unwatch'] });
+});
+
+const valueAt = (offset: number): string => `record ${offset}`;
+
+/** A reader of a log with batches of these sizes. It counts its reads and the records that it decodes. */
+function readerOf(batchSizes: readonly number[]) {
+  const batches: { next: number; bytes: Uint8Array }[] = [];
+  let end = 0;
+  for (const size of batchSizes) {
+    const builder = new BatchBuilder();
+    for (let index = 0; index < size; index++) builder.add(0, null, valueAt(end + index));
+    const bytes = builder.finish(crc32c);
+    writeInt64(bytes, 0, end);
+    end += size;
+    batches.push({ next: end, bytes });
+  }
+  const cost = { reads: 0, bytes: 0, decoded: 0 };
+  const pending: (() => void)[] = [];
+  const client = {
+    context: {
+      count(_name: string, count: number) {
+        cost.decoded += count;
+      },
+    },
+    topics: { ownerOf: () => undefined },
+    partition(
+      _log: number,
+      make: (request: number) => { offset: number; bytesMax: number },
+      then: (response: object) => void,
+    ) {
+      const { offset, bytesMax } = make(0);
+      let total = 0;
+      const parts = batches.filter(({ next, bytes }) => {
+        if (next <= offset) return false;
+        total += bytes.length;
+        return total === bytes.length || total <= bytesMax;
+      });
+      const bytes = Buffer.concat(parts.map((part) => part.bytes));
+      cost.reads++;
+      cost.bytes += bytes.length;
+      // The log goes on, so no read starts a watch. The memory of a released lease is used again.
+      pending.push(() => then({ type: 'records', bytes, stable: end + 1, lease: { release: () => bytes.fill(0xff) } }));
+    },
+  };
+  const budget = new HeapBudget(64 * MIB);
+  const cache = new RecordCache(budget);
+  const reader = new RecordReader(client as never, cache);
+  const answer = (): void => {
+    while (pending.length > 0) pending.shift()?.();
+  };
+  const get = (offset: number, recordsWanted = 1, needsBatch = false): StoredMessage => {
+    const lookUp = () => reader.lookup(LOG, offset, { wake() {}, recordsWanted }, needsBatch);
+    lookUp();
+    answer();
+    return lookUp() as StoredMessage;
+  };
+  return { reader, cache, budget, cost, end, answer, get };
+}
+
+const textOf = ({ value }: StoredMessage): string => Buffer.from(value ?? []).toString();
+const LONG_LOG = Array<number>(200).fill(100);
+
+test('reading one record from the middle of a log fetches one batch and decodes one record', (t) => {
+  const { cost, get } = readerOf(LONG_LOG);
+  const offsets = Array.from({ length: 100 }, (_, index) => (index * 7_919) % 20_000);
+  for (const offset of offsets) t.is(textOf(get(offset)), valueAt(offset));
+  t.like(cost, { reads: 100, decoded: 100 });
+  t.true(cost.bytes < 100 * 2_200);
+});
+
+test('a reader that goes through a log in order reads ahead, even if it skips records', (t) => {
+  for (const [step, wanted] of [
+    [1, 1],
+    [20, 10],
+  ] as const) {
+    const { cost, get, end } = readerOf(LONG_LOG);
+    for (let offset = 0; offset < end; offset += step) get(offset, wanted);
+    t.true(cost.reads <= 8 && cost.decoded <= end, JSON.stringify(cost));
+  }
+});
+
+test('a crowd that waits for neighbouring records shares a few reads', (t) => {
+  const { reader, cost, answer } = readerOf(LONG_LOG);
+  const values = new Map<number, string>();
+  for (let index = 0; index < 1_000; index++) {
+    const logOffset = (index * 7_919) % 5_000;
+    reader.read({ log: LOG, logOffset: logOffset as never }, (message) =>
+      values.set(logOffset, textOf(message as never)),
+    );
+  }
+  answer();
+  t.is([...values].filter(([offset, value]) => value === valueAt(offset)).length, 1_000);
+  t.true(cost.reads < 50, JSON.stringify(cost));
+});
+
+test('any mix of reads finds the right records, with their batches where needed, and its memory is released', (t) => {
+  const read = fc.tuple(fc.nat(), fc.constantFrom(1, 1, 5, 1_000), fc.boolean());
+  fc.assert(
+    fc.property(
+      fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 }),
+      fc.array(read, { size: 'medium' }),
+      (sizes, reads) => {
+        const { cache, budget, end, get } = readerOf(sizes);
+        for (const [at, wanted, needsBatch] of reads) {
+          const message = get(at % end, wanted, needsBatch);
+          t.is(textOf(message), valueAt(at % end));
+          if (needsBatch) t.true(hasBatch(message));
+        }
+        for (let second = 0; second < 12; second++) cache.age();
+        t.is(budget.bytes, 0);
+      },
+    ),
+    { seed: 1 },
+  );
 });

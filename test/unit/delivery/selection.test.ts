@@ -5,6 +5,7 @@ import { Selections } from '../../../actors/queue-coordinator/selections.ts';
 import { RecordCache } from '../../../src/core/delivery/record-cache.ts';
 import { decodeSpan, type LogRead, spanOfEncoded } from '../../../src/core/delivery/record-decoding.ts';
 import { decodeSelection, SelectionBuilder } from '../../../src/core/delivery/selection.ts';
+import { headerOf } from '../../../src/model/batch.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { stampTime } from '../../../src/model/batch-policy.ts';
 import { writeInt64 } from '../../../src/model/bytes.ts';
@@ -131,12 +132,12 @@ test('the records that a batcher has offered equal those that decoding gives', (
     fc.property(fc.array(record, { minLength: 1 }), (records) => {
       const builder = new BatchBuilder();
       for (const { timestamp, message } of records) builder.add(timestamp, message.key, message.value, message.headers);
-      const encoded = { batch: builder.finish(crc32c), records, ticket: null };
-      const bytes = encoded.batch.slice();
+      const bytes = builder.finish(crc32c);
+      const encoded = { header: headerOf(bytes), records, ticket: null };
       writeInt64(bytes, 0, FIRST);
       const read = { log: id(70), topic: id(7), partition: id(0), first: FIRST, bytes, aborted: [] } as LogRead;
       const { memoryBytes, ...expected } = decodeSpan(read);
-      const span = spanOfEncoded(read, encoded);
+      const span = spanOfEncoded(read, encoded, true);
       t.deepEqual({ ...span, memoryBytes }, { ...expected, memoryBytes });
       t.true((span?.memoryBytes ?? 0) >= memoryBytes);
       t.is(spanOfEncoded({ ...read, first: FIRST + 1 }, encoded), undefined);

@@ -21,7 +21,7 @@ function stored(headers: RecordHeader[], producer: number, log: number = FIRST_U
   const bytes = builder.finish(() => 0);
   stampProducer(bytes, { producerId: producer as never, producerEpoch: id(0), baseSequence: 0 }, () => 0);
   const read = { log: id<never>(log), topic: id<never>(1), partition: id<never>(0), first: 0, bytes, aborted: [] };
-  return [decodeSpan(read, undefined, 0).messages[0], copyMessage(read)] as [StoredMessage, StoredMessage];
+  return [decodeSpan(read).messages[0], copyMessage(read)] as [StoredMessage, StoredMessage];
 }
 
 const relocated = (message: StoredMessage) =>
