@@ -4,6 +4,7 @@ import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { ChannelDetails } from '../../src/model/amqp/reports.ts';
 import { supports } from '../../src/model/features.ts';
 import { contentBytes } from '../../src/model/message.ts';
+import { isPayload } from '../../src/model/payload.ts';
 import { PROPERTY, textHeader } from '../../src/model/properties.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
 import { TTL_MS_MAX } from '../../src/protocols/amqp/arguments.ts';
@@ -629,7 +630,9 @@ export class Channel implements PublishingChannel {
     }
     this.#expected = undefined;
     const deadline = noAck ? 0 : this.#expectAck(known?.ackTimeoutMs);
-    this.#owner.output.reserve(push.cost);
+    let copiedBytes = push.cost;
+    for (const { 5: body } of push.messages) if (isPayload(body)) copiedBytes -= body.length;
+    this.#owner.output.reserve(copiedBytes);
     if (!noAck) this.#links.delivered(origin, push.messages.length);
     for (const message of push.messages) {
       const { 0: position, 2: exchange, 3: routingKey } = message;

@@ -467,8 +467,8 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   /** Nothing may follow `connection.close`. */
   #flush(): void {
     if (this.output.length === 0) return;
-    const bytes = this.output.take();
-    if (this.#phase !== 'closing') this.link.send([bytes]);
+    const views = this.output.takeViews();
+    if (this.#phase !== 'closing') this.link.send(views);
   }
 
   /** By the time of `close-ok`, the client's messages and acks are durable and its exclusive queues are gone. */

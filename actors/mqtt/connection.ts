@@ -12,6 +12,7 @@ import { CLUSTER_PROPERTY } from '../../src/model/mqtt/bridge.ts';
 import type { DisconnectReason } from '../../src/model/mqtt/events.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { isSystemName, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
+import { totalLength } from '../../src/model/payload.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { RequestMemory } from '../../src/model/request-memory.ts';
 import { quoteShort } from '../../src/model/text.ts';
@@ -158,11 +159,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
         if (!this.#session?.link.isCurrent(from)) return true;
         // The packets may have waited for a commit. The end of the turn closes the connection.
         if (this.#security.revoked(this.#session.policy.principal) !== null) return true;
-        this.#flush();
-        this.#link.send([message.packets]);
-        this.#session.link.forwarded(message);
-        if (message.messages > 0)
-          this.#link.services.meter?.sent(this.#link.traffic, message.messages, message.packets.length);
+        this.#forward(message, this.#session.link);
         return true;
       case 'mqttMappings':
         this.remap(message.mappings);
@@ -573,6 +570,15 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     this.#pipeline.advance();
     this.#flush();
     this.#link.end('the client sent DISCONNECT');
+  }
+
+  #forward(push: SessionPush & { readonly type: 'mqttPackets' }, session: SessionLink): void {
+    const views = push.rest === undefined ? [push.packets] : [push.packets, ...push.rest];
+    const bytes = totalLength(views);
+    this.#flush();
+    this.#link.send(views);
+    session.forwarded(bytes, push);
+    if (push.messages > 0) this.#link.services.meter?.sent(this.#link.traffic, push.messages, bytes);
   }
 
   #violated(error: unknown): void {

@@ -251,6 +251,8 @@ export type SessionPush =
   | {
       readonly type: 'mqttPackets';
       readonly packets: Uint8Array;
+      /** Further pieces, so that payloads need not be copied. Only within a node. */
+      readonly rest?: readonly Uint8Array[] | undefined;
       readonly messages: number;
       /** How many are SUBACK or UNSUBACK, and the last packet id that was assigned. Absent in earlier releases. */
       readonly acknowledged?: number;

@@ -105,13 +105,11 @@ export class SessionLink {
   }
 
   /** Call for the packets that go to the socket. */
-  forwarded({
-    packets,
-    lastPacketId = 0,
-    acknowledged = 0,
-    started = 0,
-  }: SessionPush & { readonly type: 'mqttPackets' }): void {
-    this.#unreportedBytes += packets.length;
+  forwarded(
+    bytes: number,
+    { lastPacketId = 0, acknowledged = 0, started = 0 }: SessionPush & { readonly type: 'mqttPackets' },
+  ): void {
+    this.#unreportedBytes += bytes;
     this.#lastPacketId = lastPacketId;
     this.#acknowledged += acknowledged;
     this.#unacknowledged += started;

@@ -7,6 +7,7 @@ import { groupLimitsOf } from '../../src/model/group-limits.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { IDLE_MS_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type NewMessage, type PublishOutcome } from '../../src/model/message.ts';
+import { joinSmall } from '../../src/model/payload.ts';
 import { RequestMemory } from '../../src/model/request-memory.ts';
 import type { RocketmqOptions } from '../../src/model/rocketmq.ts';
 import { errorOf, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
@@ -287,6 +288,10 @@ export class Session {
     this.#output.push(frame);
   }
 
+  sendViews(frame: readonly Uint8Array[]): void {
+    for (const view of frame) this.#output.push(view);
+  }
+
   receive(message: Message): boolean {
     if (message.type === 'resume') (message as Continuation).run();
     else this.memberships.observe(message);
@@ -319,7 +324,7 @@ export class Session {
     if (this.#output.length === 0) return;
     const frames = this.#output;
     this.#output = [];
-    this.connection.send(frames.length > 1 ? [Buffer.concat(frames)] : frames);
+    this.connection.send(joinSmall(frames));
   }
 
   #publishPending(): void {

@@ -9,6 +9,7 @@ import type { Principal } from '../../../src/model/access.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { DropReason } from '../../../src/model/mqtt/events.ts';
 import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
+import { mayKeep, unpinned } from '../../../src/model/payload.ts';
 import { expiryGraceMs } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { Encoder } from '../../../src/protocols/mqtt/encoder.ts';
@@ -249,7 +250,7 @@ export class Outbox {
 
   /** Adds QoS 0 PUBLISH packets of MQTT 3. */
   append(source: TopicId | undefined, packets: Uint8Array, payloadLengths: readonly number[]): void {
-    this.encoder.output.raw(packets);
+    this.encoder.output.payload(packets);
     this.#published += payloadLengths.length;
     let bytes = 0;
     for (const length of payloadLengths) bytes += length;
@@ -318,11 +319,15 @@ export class Outbox {
     for (const feed of this.feeds) feed.advance();
     this.#inflight.save(this.#needsCommit);
     if (this.encoder.output.length === 0 || this.isSuspended) return;
-    const bytes = this.encoder.output.take();
-    this.#windowBytes -= bytes.length;
+    const { output } = this.encoder;
+    const { length } = output;
+    // On their way to another node the packets are copied anyway, and an earlier release expects them in one piece.
+    const views = this.address.node === this.#environment.host.context.node ? output.takeViews() : [output.take()];
+    this.#windowBytes -= length;
     const push: SessionPush = {
       type: 'mqttPackets',
-      packets: bytes,
+      packets: views[0] as Uint8Array,
+      rest: views.length > 1 ? views.slice(1) : undefined,
       messages: this.#published,
       acknowledged: this.#acknowledgements,
       lastPacketId: this.#inflight.lastId,
@@ -331,7 +336,7 @@ export class Outbox {
     this.#pushes++;
     this.#started = 0;
     this.#environment.totals.sent += this.#published;
-    this.#environment.totals.sentBytes += bytes.length;
+    this.#environment.totals.sentBytes += length;
     this.#published = 0;
     this.#acknowledgements = 0;
     this.afterOutput(() => this.push(push));
@@ -461,10 +466,11 @@ export class Outbox {
   }
 }
 
-/** Copies a message's bytes, which are views of a whole read from the log. */
+/** Separates a message's bytes from the whole read that they are views of. */
 export function detached(message: Outgoing): Outgoing {
   const headers = isPlain(message.headers)
     ? []
     : message.headers.map(({ key, value }) => ({ key, value: value && Buffer.from(value) }));
-  return { ...message, payload: Buffer.from(message.payload), headers };
+  const payload = mayKeep(message.payload) ? unpinned(message.payload) : Buffer.from(message.payload);
+  return { ...message, payload, headers };
 }

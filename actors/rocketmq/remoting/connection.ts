@@ -6,8 +6,8 @@ import {
   type Command,
   decodeFrame,
   type Envelope,
-  encodeFrame,
   FLAG,
+  frameViews,
   measureFrame,
   type Outgoing,
   PREFIX_BYTES,
@@ -156,8 +156,8 @@ export class RemotingConnection implements PushHandler {
     this.#rebalances.watchNodes();
     const failed = outcome instanceof RocketmqError;
     if ((flag & FLAG.oneWay) === 0)
-      this.#session.send(
-        encodeFrame(
+      this.#session.sendViews(
+        frameViews(
           { opaque, binary, flag: FLAG.response },
           failed ? { code: outcome.remotingCode, remark: outcome.message } : outcome,
         ),

@@ -1,10 +1,18 @@
 /** Reads committed records for pulls. A client has one long poll per queue, far more than fetch sessions allow. */
 
-import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/core/delivery/record-decoding.ts';
+import type { Decoded } from '../../../src/core/delivery/record-cache.ts';
+import {
+  type BatchBodies,
+  decodeExcerpt,
+  decodeSpan,
+  hasCompressedBatch,
+  type LogRead,
+} from '../../../src/core/delivery/record-decoding.ts';
 import { fault } from '../../../src/model/faults.ts';
-import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
+import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
+import { copyOf, isPayload } from '../../../src/model/payload.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { errorOf, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import { splitPhysicalOffset } from '../../../src/protocols/rocketmq/names.ts';
@@ -34,6 +42,9 @@ export interface Page {
 
 type Records = Extract<PartitionResponse, { type: 'records' | 'refused' }>;
 
+/** One for each shard, so it is no larger than a read. */
+const latestLargeReads = new WeakMap<object, { readonly bytes: Uint8Array; readonly span: Decoded }>();
+
 export class LogReader {
   readonly #session: Session;
   readonly #kept = new Map<string, Page>();
@@ -46,7 +57,7 @@ export class LogReader {
     this.#session = session;
   }
 
-  /** Returns null if the offset is outside the log. */
+  /** Returns null if the offset is outside the log. A `bytesMax` of 1 asks for one message. */
   *read(topic: Topic, queueId: number, offset: number, bytesMax = READ_BYTES): Task<Page | null> {
     const log = topic.partitions[queueId] as PartitionId;
     const kept = this.#take(`${log} ${offset}`);
@@ -55,17 +66,35 @@ export class LogReader {
     const response = yield* acrossLeaders(this.#session, () => this.#askLeader(log, offset, bytesMax));
     if (response === null) return null;
     const { begin, stable: end, aborted = [] } = response;
-    const bytes = new Uint8Array(response.bytes);
+    if (response.bytes.length === 0) {
+      response.lease?.release();
+      return { messages: [], next: response.next, begin, end, memoryBytes: 0 };
+    }
+    const place = { log, topic: topic.id, partition: id<PartitionIndex>(queueId), first: offset, aborted };
+    const isCompressed = hasCompressedBatch(response.bytes);
+    const read = { ...place, bytes: isCompressed ? copyOf(response.bytes) : response.bytes };
+    const plain = isCompressed ? undefined : bytesMax === 1 ? decodeExcerpt(read, 1) : this.#decodeShared(read);
     response.lease?.release();
-    if (bytes.length === 0) return { messages: [], next: response.next, begin, end, memoryBytes: 0 };
-    const bodies = hasCompressedBatch(bytes) ? yield* this.#decompress(bytes) : undefined;
-    const span = decodeSpan({ log, topic: topic.id, partition: id(queueId), first: offset, bytes, aborted }, bodies);
+    const span = plain ?? decodeSpan(read, yield* this.#decompress(read.bytes));
     if (span.lost)
       throw new RocketmqError(
         'internal',
         `offsets ${offset} to ${span.next - 1} of ${topic.name} queue ${queueId} are unreadable`,
       );
     return { ...span, begin, end };
+  }
+
+  /** Copies and decodes an uncompressed read. The groups that wait for a large message get the same copy of it. */
+  #decodeShared(read: LogRead): Decoded {
+    const { metadata } = this.#session.connection.requestContext;
+    const latest = latestLargeReads.get(metadata);
+    const isShared = read.aborted.length === 0;
+    const isSame = latest?.span.log === read.log && latest.span.first === read.first;
+    if (isShared && isSame && Buffer.compare(latest.bytes, read.bytes) === 0) return latest.span;
+    const bytes = copyOf(read.bytes);
+    const span = decodeSpan({ ...read, bytes });
+    if (isShared && isPayload(span.messages[0]?.value ?? [])) latestLargeReads.set(metadata, { bytes, span });
+    return span;
   }
 
   get layouts(): SchemaLayouts {

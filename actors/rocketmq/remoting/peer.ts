@@ -3,6 +3,7 @@
 import { formatHostPort, parseHostPort } from '../../../src/model/host-port.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { PublishedMessage } from '../../../src/model/message.ts';
+import { isPayload } from '../../../src/model/payload.ts';
 import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { spentTimerOf } from '../../../src/protocols/rocketmq/forwarding.ts';
@@ -57,6 +58,9 @@ export function memberOf({ peer, caller, command: { language, version } }: Excha
   return { clientId: checkClientId(clientId), clientAddr: peer.remote, language, version, user: caller.principal.user };
 }
 
+/** The readers of a large message share its bytes, and so their checksum. */
+const payloadCrcs = new WeakMap<Uint8Array, number>();
+
 export class Peer {
   readonly session: Session;
   readonly memberships: Memberships;
@@ -101,13 +105,20 @@ export class Peer {
     this.storeHostHex = hostHex(address);
   }
 
+  #crcOf(body: Uint8Array): number {
+    if (!isPayload(body)) return this.session.tools.crc32(body);
+    const crc = payloadCrcs.get(body) ?? this.session.tools.crc32(body);
+    payloadCrcs.set(body, crc);
+    return crc;
+  }
+
   encode(
     topic: Topic,
     record: PublishedMessage,
     message = fromTopic(topic.name, record),
     added: Record<string, string> = {},
     physical = physicalOffset(topic.partitions[record.partition] ?? 0, record.offset),
-  ): Uint8Array {
+  ): Uint8Array[] {
     const origin = message.properties.has('DLQ_ORIGIN_TOPIC') ? this.#originOf(record) : undefined;
     // A forwarded message may have the origin of an earlier retry.
     for (const name in origin) message.properties.delete(name);
@@ -121,7 +132,7 @@ export class Peer {
       physical,
       storedAt: record.timestamp,
       storeHostHex: this.storeHostHex,
-      bodyCrc: this.session.tools.crc32(message.body),
+      bodyCrc: this.#crcOf(message.body),
       // Clients need the cluster to reply to a request, and the region to trace a delivery.
       added: {
         CLUSTER: this.session.options.clusterName,

@@ -43,7 +43,7 @@ export function* pop({ fields, caller, peer }: Exchange): Task<Outgoing> {
   // Without startOffsetInfo, clients replace the handles with their own, which all have the same lease id.
   return {
     fields: { ...header, startOffsetInfo: `0 ${first.partition} ${first.offset}` },
-    body: Buffer.concat(messages),
+    body: messages.flat(),
   };
 }
 

@@ -1,5 +1,7 @@
 /** Pulls, which push, lite pull and orderly consumers all use. */
+
 import { KIB, WAIT_MS_MAX } from '../../../src/model/limits.ts';
+import { totalLength } from '../../../src/model/payload.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
@@ -111,8 +113,7 @@ function* poll(
     if (!mayRead) return response(STATUS.noMatch, offset, page);
     const { messages, bytes, next, scanned } = select(exchange, topic, page, filter);
     caller.session.delivered(caller.principal.user, topic.id, group, messages.length, bytes);
-    if (messages.length > 0)
-      return { ...response(STATUS.found, next, page), remark: 'FOUND', body: Buffer.concat(messages) };
+    if (messages.length > 0) return { ...response(STATUS.found, next, page), remark: 'FOUND', body: messages.flat() };
     const atEnd = next >= page.end;
     const isLate = atEnd && connection.context.monotonic() >= deadline;
     if (isLate || !scanned || reads >= READS_MAX || !connection.open)
@@ -129,7 +130,7 @@ function select({ fields, peer }: Exchange, topic: Topic, page: Page, { matches 
   const allowed = Math.min(RESPONSE_BYTES_MAX, peer.session.quotas?.fetchBytesMax ?? RESPONSE_BYTES_MAX);
   const bytesMax = Math.min(Math.max(0, fields.long('maxMsgBytes', 0)) || allowed, allowed);
   const deadline = context.monotonic() + SCAN_MS_MAX;
-  const messages: Uint8Array[] = [];
+  const messages: Uint8Array[][] = [];
   let bytes = 0;
   let used = 0;
   for (const record of page.messages) {
@@ -138,7 +139,7 @@ function select({ fields, peer }: Exchange, topic: Topic, page: Page, { matches 
     used++;
     if (matches(record, layouts?.of)) {
       const encoded = peer.encode(topic, record);
-      bytes += encoded.length;
+      bytes += totalLength(encoded);
       if (messages.push(encoded) >= messagesMax || bytes >= bytesMax) break;
     } else if (used % 16 === 0 && context.monotonic() > deadline) break;
   }

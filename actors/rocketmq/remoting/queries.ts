@@ -80,6 +80,6 @@ export function* queryMessages({ fields, caller, peer }: Exchange): Task<Outgoin
   });
   return {
     fields: { indexLastUpdateTimestamp: caller.now, indexLastUpdatePhyoffset: 0 },
-    body: Buffer.concat(encoded),
+    body: encoded.flat(),
   };
 }

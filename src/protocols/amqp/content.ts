@@ -1,4 +1,5 @@
 /** Assembles a published message from its content header and body frames (section 4.2.6). */
+import { unpinned } from '../../model/payload.ts';
 import type { RecordHeader } from '../../model/record.ts';
 import { AmqpError } from './errors.ts';
 import { BASIC_CLASS, FRAME } from './frames.ts';
@@ -56,7 +57,7 @@ export class IncomingMessage {
     if (part.length > missing)
       throw new AmqpError('FRAME_ERROR', `a body frame has ${part.length} bytes, but only ${missing} are missing`);
     if (part.length < missing) this.#parts ??= new Writer();
-    this.#parts?.raw(part);
+    this.#parts?.payload(unpinned(part));
     if (part.length === missing) this.body = this.#parts?.take() ?? part;
     return missing - part.length;
   }

@@ -1,4 +1,5 @@
 /** Encodes frames and decodes methods (section 4.2). */
+import { isPayload } from '../../model/payload.ts';
 import type { RecordHeader } from '../../model/record.ts';
 import { AmqpError, type Reason } from './errors.ts';
 import { type FieldType, METHODS, type Method, type MethodName } from './methods.ts';
@@ -127,11 +128,12 @@ export class FrameWriter extends Writer {
     const omitted = writeProperties(this, headers);
     this.#end(header);
     const step = this.frameMax - FRAME_HEADER_BYTES - 1;
-    if (body.length > step) this.reserve(Math.ceil(body.length / step) * this.frameMax);
+    if (body.length > step && !isPayload({ length: step })) this.reserve(Math.ceil(body.length / step) * this.frameMax);
     for (let at = 0; at < body.length; at += step) {
-      const start = this.#begin(FRAME.body, channel);
-      this.raw(body.length <= step ? body : body.subarray(at, at + step));
-      this.#end(start);
+      const part = body.length <= step ? body : body.subarray(at, at + step);
+      this.setLong(this.#begin(FRAME.body, channel) - 4, part.length);
+      this.payload(part);
+      this.octet(FRAME_END);
     }
     return omitted;
   }

@@ -1,5 +1,7 @@
 /** The primitive types of AMQP 0-9-1 (section 4.2.5). */
+
 import { readUint32, writeInt16, writeInt32, writeInt64 } from '../../model/bytes.ts';
+import { joined, mayKeep } from '../../model/payload.ts';
 import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
 import { AmqpError } from './errors.ts';
 import { decodeName, encodeName, hasRawBytes } from './names.ts';
@@ -116,7 +118,10 @@ export function memoized<Value>(decode: (reader: Reader) => Value): (reader: Rea
 }
 
 export class Writer {
+  /** What precedes {@link #bytes}, if a payload has been written. */
+  #views: Uint8Array[] | null = null;
   #bytes = EMPTY;
+  /** The number of bytes after the last payload. Positions count from there. */
   length = 0;
 
   octet(value: number): void {
@@ -140,6 +145,20 @@ export class Writer {
   raw(bytes: Uint8Array): void {
     const at = this.#advance(bytes.length);
     this.#bytes.set(bytes, at);
+  }
+
+  /** Like {@link raw}, for bytes that never change. Large ones are kept instead of copied. */
+  payload(bytes: Uint8Array): void {
+    if (mayKeep(bytes)) this.#keep(bytes);
+    else this.raw(bytes);
+  }
+
+  #keep(bytes: Uint8Array): void {
+    this.#views ??= [];
+    if (this.length > 0) this.#views.push(this.#bytes.subarray(0, this.length));
+    this.#views.push(bytes);
+    this.#bytes = this.#bytes.subarray(this.length);
+    this.length = 0;
   }
 
   shortstr(text: string): void {
@@ -176,10 +195,17 @@ export class Writer {
 
   /** Returns what was written, and starts again. */
   take(): Uint8Array {
-    const written = this.#bytes.subarray(0, this.length);
+    return joined(this.takeViews());
+  }
+
+  /** Like {@link take}, without copying the payloads. */
+  takeViews(): Uint8Array[] {
+    const views = this.#views ?? [];
+    if (this.length > 0 || views.length === 0) views.push(this.#bytes.subarray(0, this.length));
+    this.#views = null;
     this.#bytes = EMPTY;
     this.length = 0;
-    return written;
+    return views;
   }
 
   #advance(length: number): number {

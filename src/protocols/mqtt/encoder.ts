@@ -1,4 +1,4 @@
-/** Encodes the packets that the server sends to one client, back to back in one buffer. */
+/** Encodes the packets that the server sends to one client, back to back. */
 import { DISALLOWED_CHARACTER } from '../../model/mqtt/topics.ts';
 import { utf8Bytes } from '../../model/text.ts';
 import { type Ack, type ApplicationMessage, NO_PROPERTIES, PACKET, type Properties, type Version } from './packets.ts';
@@ -38,7 +38,7 @@ export class Encoder {
     this.output.string(topic, topicBytes);
     if (qos > 0) this.output.uint16(packetId);
     this.#properties(encoded);
-    this.output.raw(payload);
+    this.output.payload(payload);
     return true;
   }
 

@@ -1,6 +1,7 @@
 /** Reads and writes MQTT's data types (section 1.5). */
 import { readUint32, writeInt16, writeInt32 } from '../../model/bytes.ts';
 import { DISALLOWED_CHARACTER } from '../../model/mqtt/topics.ts';
+import { joined, mayKeep } from '../../model/payload.ts';
 import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
 import { malformed } from './reasons.ts';
 
@@ -101,13 +102,46 @@ export class WireReader {
 export class WireWriter {
   #bytes: Uint8Array = EMPTY;
   #lastLength = 0;
-  length = 0;
+  /** What precedes {@link #bytes}, if a payload has been written. */
+  #views: Uint8Array[] | null = null;
+  #viewBytes = 0;
+  #used = 0;
+
+  get length(): number {
+    return this.#viewBytes + this.#used;
+  }
 
   take(): Uint8Array {
-    const written = this.length === this.#bytes.length ? this.#bytes : this.#bytes.subarray(0, this.length);
-    this.#lastLength = Math.min(this.length, 0x1_0000);
+    return this.#views === null ? this.#takeBytes() : joined(this.takeViews());
+  }
+
+  /** Like {@link take}, without copying the payloads. */
+  takeViews(): Uint8Array[] {
+    const views = this.#views ?? [];
+    if (this.#used > 0) views.push(this.#takeBytes());
+    this.#views = null;
+    this.#viewBytes = 0;
+    return views;
+  }
+
+  /** Like {@link raw}, for bytes that never change. Large ones are kept instead of copied. */
+  payload(bytes: Uint8Array): void {
+    if (mayKeep(bytes)) this.#keep(bytes);
+    else this.raw(bytes);
+  }
+
+  #keep(bytes: Uint8Array): void {
+    const length = this.length + bytes.length;
+    this.#views = this.takeViews();
+    this.#views.push(bytes);
+    this.#viewBytes = length;
+  }
+
+  #takeBytes(): Uint8Array {
+    const written = this.#used === this.#bytes.length ? this.#bytes : this.#bytes.subarray(0, this.#used);
+    this.#lastLength = Math.min(this.#used, 0x1_0000);
     this.#bytes = EMPTY;
-    this.length = 0;
+    this.#used = 0;
     return written;
   }
 
@@ -150,15 +184,15 @@ export class WireWriter {
   }
 
   #extend(length: number): number {
-    const at = this.length;
-    this.length += length;
-    if (this.length > this.#bytes.length) this.#grow(at);
+    const at = this.#used;
+    this.#used += length;
+    if (this.#used > this.#bytes.length) this.#grow(at);
     return at;
   }
 
   /** Output often has the same size as the last, such as one acknowledgement. */
   #grow(used: number): void {
-    const size = this.length <= this.#lastLength ? this.#lastLength : Math.max(this.length + 32, 2 * used);
+    const size = this.#used <= this.#lastLength ? this.#lastLength : Math.max(this.#used + 32, 2 * used);
     const larger = Buffer.allocUnsafe(size);
     if (used > 0) larger.set(this.#bytes);
     this.#bytes = larger;

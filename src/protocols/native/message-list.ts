@@ -6,6 +6,7 @@ import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
 import { BatchBuilder } from '../../model/batch-builder.ts';
 import type { MessageContent } from '../../model/message.ts';
 import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
+import { mayKeep } from '../../model/payload.ts';
 import type { Delivery } from '../../model/queue.ts';
 import { Records } from '../../model/record.ts';
 import { integer, list, type ValidationContext } from './shape.ts';
@@ -15,6 +16,16 @@ export function packContents(messages: readonly MessageContent[]): Uint8Array {
   const builder = new BatchBuilder();
   for (const { key, value, headers } of messages) builder.add(0, key, value, headers);
   return builder.finish(() => 0);
+}
+
+/** Like {@link packContents}, in pieces, for values that never change. The large ones are not copied. */
+export function contentViews(messages: readonly MessageContent[]): Uint8Array[] {
+  if (!messages.some(({ value }) => value !== null && mayKeep(value))) return [packContents(messages)];
+  const builder = new BatchBuilder(0);
+  for (const { key, value, headers } of messages)
+    if (value !== null && mayKeep(value)) builder.addKept(key, value, headers);
+    else builder.add(0, key, value, headers);
+  return builder.finishViews();
 }
 
 /** Returns views of `raw`, which must hold exactly `count` records. */

@@ -1,5 +1,7 @@
 /** Remoting frames: `length i32 | header type u8 | header length u24 | header | body`. A header is JSON or binary. */
+
 import { readUint32 } from '../../model/bytes.ts';
+import { totalLength } from '../../model/payload.ts';
 import { ENVELOPE_BYTES } from '../../model/rocketmq.ts';
 import { invalid } from './errors.ts';
 import { Fields } from './fields.ts';
@@ -33,7 +35,7 @@ export interface Outgoing {
   readonly code?: number;
   readonly remark?: string;
   readonly fields?: Readonly<Record<string, string | number | boolean>>;
-  readonly body?: Uint8Array;
+  readonly body?: Uint8Array | readonly Uint8Array[];
 }
 
 const LANGUAGES = 'JAVA CPP DOTNET PYTHON DELPHI ERLANG RUBY OTHER HTTP GO PHP OMS RUST'.split(' ');
@@ -119,15 +121,20 @@ function jsonHeader({ opaque, flag }: Envelope, { code = 0, remark, fields }: Ou
   return Buffer.from(JSON.stringify({ code, extFields, flag, language: 'JAVA', opaque, remark, version: VERSION }));
 }
 
-export function encodeFrame(envelope: Envelope, outgoing: Outgoing): Buffer {
+export const encodeFrame = (envelope: Envelope, outgoing: Outgoing): Buffer =>
+  Buffer.concat(frameViews(envelope, outgoing));
+
+/** Like {@link encodeFrame}, in pieces, so that the body is not copied. */
+export function frameViews(envelope: Envelope, outgoing: Outgoing): Uint8Array[] {
   const header = (envelope.binary ? binaryHeader : jsonHeader)(envelope, outgoing);
-  const frame = Buffer.allocUnsafe(PREFIX_BYTES + header.length + (outgoing.body?.length ?? 0));
-  frame.writeUInt32BE(frame.length - 4, 0);
-  frame[4] = envelope.binary ? BINARY_HEADER : JSON_HEADER;
-  frame.writeUIntBE(header.length, 5, 3);
-  frame.set(header, PREFIX_BYTES);
-  if (outgoing.body !== undefined) frame.set(outgoing.body, PREFIX_BYTES + header.length);
-  return frame;
+  const { body = [] } = outgoing;
+  const views = body instanceof Uint8Array ? [body] : body;
+  const head = Buffer.allocUnsafe(PREFIX_BYTES + header.length);
+  head.writeUInt32BE(head.length - 4 + totalLength(views), 0);
+  head[4] = envelope.binary ? BINARY_HEADER : JSON_HEADER;
+  head.writeUIntBE(header.length, 5, 3);
+  head.set(header, PREFIX_BYTES);
+  return [head, ...views];
 }
 
 /** The bytes that a client signs: the field values in the order of their names, then the body. */

@@ -1,4 +1,5 @@
 /** The remoting encodings of properties, of a producer's batch, and of delivered messages. */
+import { mayKeep } from '../../model/payload.ts';
 import { invalid } from './errors.ts';
 import { hostHex } from './names.ts';
 import { Reader } from './reader.ts';
@@ -65,14 +66,16 @@ export interface Placement {
   readonly added: Readonly<Record<string, string>>;
 }
 
-export function encodeMessage(message: RocketMessage, placement: Placement): Buffer {
+export function encodeMessage(message: RocketMessage, placement: Placement): Uint8Array[] {
   const { topic } = placement;
   const { body } = message;
   const properties = encodeProperties([...Object.entries(placement.added), ...message.properties]);
   const propertyBytes = Buffer.byteLength(properties);
   const topicLengthBytes = topic.length > 127 ? 2 : 1;
-  const out = Buffer.allocUnsafe(FIXED_BYTES + body.length + topicLengthBytes + topic.length + 2 + propertyBytes);
-  let at = out.writeInt32BE(out.length, 0);
+  const length = FIXED_BYTES + body.length + topicLengthBytes + topic.length + 2 + propertyBytes;
+  const isKept = mayKeep(body);
+  const out = Buffer.allocUnsafe(isKept ? length - body.length : length);
+  let at = out.writeInt32BE(length, 0);
   at = out.writeInt32BE(topicLengthBytes === 1 ? MAGIC.v1 : MAGIC.v2, at);
   at = out.writeInt32BE(placement.bodyCrc & 0x7fff_ffff, at);
   at = out.writeInt32BE(placement.queueId, at);
@@ -87,9 +90,10 @@ export function encodeMessage(message: RocketMessage, placement: Placement): Buf
   at = out.writeInt32BE(message.reconsumeTimes, at);
   at = out.writeBigInt64BE(0n, at); // offset of the half message
   at = out.writeInt32BE(body.length, at);
-  out.set(body, at);
-  at = out.writeUIntBE(topic.length, at + body.length, topicLengthBytes);
+  const bodyAt = at;
+  if (!isKept) out.set(body, at);
+  at = out.writeUIntBE(topic.length, isKept ? at : at + body.length, topicLengthBytes);
   at += out.write(topic, at, 'latin1');
   out.write(properties, out.writeUInt16BE(propertyBytes, at));
-  return out;
+  return isKept ? [out.subarray(0, bodyAt), body, out.subarray(bodyAt)] : [out];
 }

@@ -4,6 +4,7 @@ import type { Offset, TopicId } from '../../../model/ids.ts';
 import { JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX } from '../../../model/job.ts';
 import { WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { MessageContent } from '../../../model/message.ts';
+import { copyOf } from '../../../model/payload.ts';
 import type { RecordOrigin } from '../../../model/plugins.ts';
 import { type HeldMessage, MESSAGE_STATES, type QueueRef } from '../../../model/queue.ts';
 import type { JobPlace } from '../../../requests/queues.ts';
@@ -96,7 +97,7 @@ const addJobs: Call<'addJobs'> = {
     read(fields, raw, context) {
       const value = adding.read(fields, context);
       // Copy, because the messages outlive their frame.
-      const messages = value && unpackContents(new Uint8Array(raw), value.delaysMs.length, context);
+      const messages = value && unpackContents(copyOf(raw), value.delaysMs.length, context);
       return messages && { call: 'addJobs', ...value, messages };
     },
   },

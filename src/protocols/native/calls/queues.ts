@@ -7,6 +7,7 @@ import { JOB_ID_CHARS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../../model/job.t
 import { isRecord } from '../../../model/json.ts';
 import { FETCH_BYTES_MAX, NAMES_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import { QUEUE_BATCH_MAX, type QueueDefinition } from '../../../model/named-queue.ts';
+import { copyOf } from '../../../model/payload.ts';
 import type { RecordOrigin } from '../../../model/plugins.ts';
 import type {
   MessageLease,
@@ -33,7 +34,15 @@ import {
   topicName,
 } from '../common-shapes.ts';
 import { RESPONSE_BIT } from '../frame.ts';
-import { deliveryRows, leasedRanges, packContents, rowOf, unpackContents, unpackDeliveries } from '../message-list.ts';
+import {
+  contentViews,
+  deliveryRows,
+  leasedRanges,
+  packContents,
+  rowOf,
+  unpackContents,
+  unpackDeliveries,
+} from '../message-list.ts';
 import { plainCall, plainFields } from '../plain-call.ts';
 import {
   anyString,
@@ -230,7 +239,7 @@ const receive: Call<'receive'> = {
   }),
   reply: {
     write(reply) {
-      const raw = reply.parts.map(({ messages, batches }) => (batches?.length ? batches : [packContents(messages)]));
+      const raw = reply.parts.map(({ messages, batches }) => (batches?.length ? batches : contentViews(messages)));
       const fields = reply.parts.map((part, index) => ({
         queue: part.queue,
         ...(part.fault && { fault: part.fault }),
@@ -279,7 +288,7 @@ const peekQueue: Call<'peekQueue'> = {
   kind: 51,
   request: plainFields('peekQueue', { queue, from: natural(), messagesMax }),
   reply: {
-    write: ({ messages }) => ({ fields: { messages: messages.map(rowOf) }, raw: [packContents(messages)] }),
+    write: ({ messages }) => ({ fields: { messages: messages.map(rowOf) }, raw: contentViews(messages) }),
     read(fields, raw, context) {
       const value = peeked.read(fields, context);
       const messages = value && unpackDeliveries(value.messages, raw, context);
@@ -316,7 +325,7 @@ const enqueue: Call<'enqueue'> = {
     read(fields, raw, context) {
       const value = enqueued.read(fields, context);
       // Copy, because the messages outlive their frame.
-      const contents = value && unpackContents(new Uint8Array(raw), value.messages.length, context);
+      const contents = value && unpackContents(copyOf(raw), value.messages.length, context);
       if (value === undefined || contents === undefined) return undefined;
       return {
         call: 'enqueue',
