@@ -7,22 +7,26 @@
  *     | fields length u32 | body length u32 |
  *     | arena u32 | arena incarnation u32 | slot u32 | offset u32 |      if the body is described
  *     | arena u32 | arena incarnation u32 | slot u32 | offset u32 |      if the fields are described
+ *     | arena u32 | arena incarnation u32 | slot u32 | offset u32 |      if the fields have attachments,
+ *     | length u32 | serial u32 |                                        as in attachments.ts
  *     | target name | sender name | fields | body |                      fields and body only if inline
  *
  * Integers are little-endian. Fields are msgpack, except small ones on a ring, which are encoded as in layouts.ts.
  */
 
-import { Decoder, Encoder } from '@msgpack/msgpack';
+import { Decoder, Encoder, ExtensionCodec } from '@msgpack/msgpack';
 import { assert } from '../../src/model/assert.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { id, type NodeId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
+import { copyOf, isPayload } from '../../src/model/payload.ts';
 import { readAscii } from '../../src/model/recent-text.ts';
 import { writeUtf8 } from '../../src/model/text.ts';
 import type { Address, Lease, Message } from '../actor.ts';
 import type { ArenaLease } from '../memory/arena-lease.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import type { LeaseDescriptor } from '../memory/arena-memory.ts';
+import { AttachmentList, AttachmentReader, AttachmentWriter, attachedAt } from './attachments.ts';
 import { LayoutDecoder, LayoutEncoder, type Layouts } from './layouts.ts';
 
 const NO_BODY = 0;
@@ -33,9 +37,12 @@ type Body = typeof NO_BODY | typeof INLINE | typeof DESCRIBED;
 const FIELDS_INLINE = 0;
 const FIELDS_DESCRIBED = 1;
 const FIELDS_IN_LAYOUTS = 2;
+/** A flag beside the first two. */
+const FIELDS_WITH_ATTACHMENTS = 4;
 
 const HEADER_BYTES = 32;
 const DESCRIPTOR_BYTES = 16;
+const ATTACHMENTS_BYTES = DESCRIPTOR_BYTES + 8;
 /** Larger fields, such as long partition lists, go through the arena because a record must fit in half a ring. */
 const INLINE_FIELDS_BYTES_MAX = 64 * KIB;
 
@@ -44,17 +51,55 @@ const ENCODER_BYTES_KEPT = 256 * KIB;
 
 /** The returned bytes are only valid until the next call. */
 class SharedEncoder {
-  #encoder = new Encoder({ ignoreUndefined: true });
+  readonly #options: ConstructorParameters<typeof Encoder<undefined>>[0];
+  #encoder: Encoder;
+
+  constructor(extensionCodec = ExtensionCodec.defaultCodec) {
+    this.#options = { ignoreUndefined: true, extensionCodec };
+    this.#encoder = new Encoder(this.#options);
+  }
 
   encode(value: unknown): Uint8Array {
     const bytes = this.#encoder.encodeSharedRef(value);
-    if (bytes.length > ENCODER_BYTES_KEPT) this.#encoder = new Encoder({ ignoreUndefined: true });
+    if (bytes.length > ENCODER_BYTES_KEPT) this.#encoder = new Encoder(this.#options);
     return bytes;
   }
 }
 
 const encoder = new SharedEncoder();
 const decoder = new Decoder();
+
+/** The attachments of the message that is being encoded, and of the one that is being decoded. */
+let attaching: AttachmentList | null = null;
+let attached: Uint8Array | null = null;
+const attachmentCodec = new ExtensionCodec();
+attachmentCodec.register({
+  type: 0,
+  encode(value) {
+    if (!(value instanceof Uint8Array && isPayload(value))) return null;
+    attaching ??= new AttachmentList();
+    return attaching.add(value);
+  },
+  decode: (reference) => attachedAt(reference, attached as Uint8Array),
+});
+const attachingEncoder = new SharedEncoder(attachmentCodec);
+const attachedDecoder = new Decoder({ extensionCodec: attachmentCodec });
+
+function encodeAttaching(value: unknown): { readonly fields: Uint8Array; readonly list: AttachmentList | null } {
+  try {
+    return { fields: attachingEncoder.encode(value), list: attaching };
+  } finally {
+    attaching = null;
+  }
+}
+
+function decodeFields(fields: Uint8Array, attachments: Uint8Array | null): unknown {
+  if (attachments === null) return decoder.decode(fields);
+  attached = attachments;
+  const value = attachedDecoder.decode(fields);
+  attached = null;
+  return value;
+}
 
 const msgpack = { encode: (value: unknown) => encoder.encode(value), decode: decodeValue };
 export const ringEncoder = (layouts: Layouts): LayoutEncoder => new LayoutEncoder(layouts, msgpack);
@@ -109,6 +154,8 @@ export class EnvelopeWriter {
   #fieldsLease: ArenaLease | null = null;
   /** Set if it has encoded the fields. */
   #layouts: LayoutEncoder | null = null;
+  readonly #attachments: AttachmentWriter | null;
+  #hasAttachments = false;
   #body: Body = NO_BODY;
   #inline: Uint8Array | undefined;
 
@@ -118,6 +165,7 @@ export class EnvelopeWriter {
    */
   constructor(arenas: ArenaMap | null, to: number) {
     this.#arenas = arenas;
+    this.#attachments = arenas && AttachmentWriter.of(arenas);
     this.#to = to;
   }
 
@@ -147,10 +195,26 @@ export class EnvelopeWriter {
     else this.#body = INLINE;
     const laidOut = layouts?.encode(message, bytes !== undefined) ?? null;
     this.#layouts = laidOut === null ? null : layouts;
-    if (!this.#placeFields(laidOut ?? encoder.encode(bytes === undefined ? message : withoutBody(message)))) return -1;
+    this.#hasAttachments = false;
+    if (!this.#placeFields(laidOut ?? this.#encode(bytes === undefined ? message : withoutBody(message)))) return -1;
     const names = target.name.length + sender.name.length;
     const body = this.#body === INLINE ? (bytes as Uint8Array).length : this.#body === DESCRIBED ? DESCRIPTOR_BYTES : 0;
-    return HEADER_BYTES + names + (this.#fieldsLease === null ? this.#fields.length : DESCRIPTOR_BYTES) + body;
+    const fields = this.#fieldsLease === null ? this.#fields.length : DESCRIPTOR_BYTES;
+    return HEADER_BYTES + names + fields + body + (this.#hasAttachments ? ATTACHMENTS_BYTES : 0);
+  }
+
+  /** Releases the attachments that are kept for a repetition. */
+  endRun(): void {
+    this.#attachments?.release();
+  }
+
+  /** Without room in the arena, the payloads stay in the fields. */
+  #encode(value: object): Uint8Array {
+    if (this.#attachments === null) return encoder.encode(value);
+    const { fields, list } = encodeAttaching(value);
+    if (list === null) return fields;
+    this.#hasAttachments = this.#attachments.place(list);
+    return this.#hasAttachments ? fields : encoder.encode(value);
   }
 
   #placeFields(fields: Uint8Array): boolean {
@@ -174,11 +238,8 @@ export class EnvelopeWriter {
     into[at + 1] = this.#body;
     writeUint16(into, at + 2, target.name.length);
     writeUint16(into, at + 4, sender.name.length);
-    writeUint16(
-      into,
-      at + 6,
-      long !== null ? FIELDS_DESCRIBED : this.#layouts === null ? FIELDS_INLINE : FIELDS_IN_LAYOUTS,
-    );
+    const form = long !== null ? FIELDS_DESCRIBED : this.#layouts === null ? FIELDS_INLINE : FIELDS_IN_LAYOUTS;
+    writeUint16(into, at + 6, this.#hasAttachments ? form | FIELDS_WITH_ATTACHMENTS : form);
     writeUint32(into, at + 8, target.node);
     writeUint32(into, at + 12, target.incarnation);
     writeUint32(into, at + 16, sender.node);
@@ -194,6 +255,14 @@ export class EnvelopeWriter {
       this.#describe(into, at + header, long, long.bytes);
       header += DESCRIPTOR_BYTES;
       this.#fieldsLease = null;
+    }
+    if (this.#hasAttachments) {
+      const { lease: kept, serial } = this.#attachments as AttachmentWriter;
+      const lease = (kept as Lease).retain();
+      writeUint32(into, at + header + DESCRIPTOR_BYTES, lease.bytes.length);
+      writeUint32(into, at + header + DESCRIPTOR_BYTES + 4, serial);
+      this.#describe(into, at + header, lease, lease.bytes);
+      header += ATTACHMENTS_BYTES;
     }
     let next = writeName(into, at + header, target.name);
     next = writeName(into, next, sender.name);
@@ -241,6 +310,7 @@ export function readEnvelope(
   length: number,
   arenas: ArenaMap | null,
   layouts: LayoutDecoder | null = null,
+  attachments: AttachmentReader | null = null,
 ): Envelope {
   assert(length >= HEADER_BYTES, 'a record is shorter than its header');
   const kind = from[at] as number;
@@ -248,11 +318,13 @@ export function readEnvelope(
   const targetLength = readUint16(from, at + 2);
   const senderLength = readUint16(from, at + 4);
   const fields = readUint16(from, at + 6);
-  const fieldsDescribed = fields === FIELDS_DESCRIBED;
+  const fieldsDescribed = (fields & FIELDS_DESCRIBED) !== 0;
+  const hasAttachments = (fields & FIELDS_WITH_ATTACHMENTS) !== 0;
   const fieldsLength = readUint32(from, at + 24);
   const bodyLength = readUint32(from, at + 28);
   const fieldsPlaceAt = HEADER_BYTES + (body === DESCRIBED ? DESCRIPTOR_BYTES : 0);
-  const names = at + fieldsPlaceAt + (fieldsDescribed ? DESCRIPTOR_BYTES : 0);
+  const attachmentsAt = at + fieldsPlaceAt + (fieldsDescribed ? DESCRIPTOR_BYTES : 0);
+  const names = attachmentsAt + (hasAttachments ? ATTACHMENTS_BYTES : 0);
   const fieldsAt = names + targetLength + senderLength;
   const target = address(from, at + 8, readName(from, names, targetLength));
   const sender = address(from, at + 16, readName(from, names + targetLength, senderLength));
@@ -260,13 +332,18 @@ export function readEnvelope(
   const laidOut = fields === FIELDS_IN_LAYOUTS ? layouts?.decode(from, fieldsAt, fieldsLength) : undefined;
   const lease = body === DESCRIBED ? adopt(arenas, descriptor(from, at + HEADER_BYTES, bodyLength)) : null;
   const long = fieldsDescribed ? adopt(arenas, descriptor(from, at + fieldsPlaceAt, fieldsLength)) : null;
-  if ((fieldsDescribed && long === null) || (body === DESCRIBED && lease === null)) {
+  const payloads = hasAttachments ? readAttachments(from, attachmentsAt, arenas, attachments) : null;
+  if (
+    (fieldsDescribed && long === null) ||
+    (hasAttachments && payloads === null) ||
+    (body === DESCRIBED && lease === null)
+  ) {
     long?.release();
     lease?.release();
     return { kind, target, sender, message: null };
   }
   const message = (laidOut ??
-    decoder.decode(privateCopy(long?.bytes ?? from.subarray(fieldsAt, fieldsAt + fieldsLength)))) as {
+    decodeFields(privateCopy(long?.bytes ?? from.subarray(fieldsAt, fieldsAt + fieldsLength)), payloads)) as {
     -readonly [Key in keyof Message]: Message[Key];
   };
   long?.release();
@@ -275,9 +352,23 @@ export function readEnvelope(
     message.lease = lease;
   } else if (body !== NO_BODY) {
     const start = fieldsAt + (fieldsDescribed ? 0 : fieldsLength);
-    message.bytes = from.slice(start, start + bodyLength);
+    message.bytes = copyOf(from.subarray(start, start + bodyLength));
   }
   return { kind, target, sender, message };
+}
+
+/** Returns null if their arena has been reset. */
+function readAttachments(
+  from: Uint8Array,
+  at: number,
+  arenas: ArenaMap | null,
+  reader: AttachmentReader | null,
+): Uint8Array | null {
+  const lease = adopt(arenas, descriptor(from, at, readUint32(from, at + DESCRIPTOR_BYTES)));
+  if (lease === null) return null;
+  const copy = (reader ?? new AttachmentReader()).read(readUint32(from, at + DESCRIPTOR_BYTES + 4), lease.bytes);
+  lease.release();
+  return copy;
 }
 
 /** Shorter than the strings that msgpack passes to TextDecoder, which rejects shared memory. */
@@ -287,7 +378,7 @@ const BIN_8 = 0xc4;
 
 /** Decoded binary fields point into their input, so it is copied unless it cannot contain any. */
 function privateCopy(fields: Uint8Array): Uint8Array {
-  return fields.length <= IN_PLACE_BYTES_MAX && !fields.includes(BIN_8) ? fields : fields.slice();
+  return fields.length <= IN_PLACE_BYTES_MAX && !fields.includes(BIN_8) ? fields : copyOf(fields);
 }
 
 function adopt(arenas: ArenaMap | null, place: LeaseDescriptor): ArenaLease | null {

@@ -5,6 +5,7 @@
 import type { Address, Message } from '../actor.ts';
 import { Fifo } from '../kernel/mailbox.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
+import { AttachmentReader } from './attachments.ts';
 import { type Envelope, EnvelopeWriter, readEnvelope, ringDecoder, ringEncoder } from './envelope.ts';
 import type { Layouts } from './layouts.ts';
 
@@ -139,6 +140,7 @@ export class Link {
       if (!this.#postAgain(next)) break;
       this.#replies.shift();
     }
+    this.#writer.endRun();
     if (!this.#published) return;
     this.#published = false;
     this.#ends.ring();
@@ -165,6 +167,7 @@ export class Link {
     this.#offerHeld(accept);
     this.#drain(this.#ends.requestsIn, accept, Number.POSITIVE_INFINITY);
     this.#away = true;
+    this.#writer.endRun();
     const left = this.#starved.splice(0);
     this.#mayFit = false;
     for (let next = this.#replies.shift(); next !== undefined; next = this.#replies.shift()) left.push(next);
@@ -218,8 +221,9 @@ export class Link {
   #drain(reader: RecordReader, accept: (envelope: Envelope) => boolean, recordsMax: number): void {
     if (this.#away || reader.empty) return;
     const layouts = reader === this.#ends.requestsIn ? this.#codecs.requestsIn : this.#codecs.repliesIn;
+    const attachments = new AttachmentReader();
     reader.drain(recordsMax, (bytes, at, length) => {
-      const envelope = readEnvelope(bytes, at, length, this.#arenas, layouts);
+      const envelope = readEnvelope(bytes, at, length, this.#arenas, layouts, attachments);
       if (!accept(envelope)) this.#held.push(envelope);
     });
     if (reader.writerWaits()) this.#ends.ring();
@@ -229,9 +233,11 @@ export class Link {
     const layouts = kind === REQUEST ? this.#codecs.requestsOut : this.#codecs.repliesOut;
     let length = this.#writer.prepare(kind, target, sender, message, layouts);
     if (length > ring.recordBytesMax) length = this.#writer.prepare(kind, target, sender, message, null, 0);
-    if (length < 0) return 'starved';
-    const at = ring.claim(length);
-    if (at < 0) return 'full';
+    const at = length < 0 ? -1 : ring.claim(length);
+    if (at < 0) {
+      this.#writer.endRun();
+      return length < 0 ? 'starved' : 'full';
+    }
     this.#writer.write(ring.bytes, at);
     ring.publish();
     this.#published = true;

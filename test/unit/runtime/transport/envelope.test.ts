@@ -5,6 +5,7 @@ import type { Address, Message } from '../../../../runtime/actor.ts';
 import { Arena } from '../../../../runtime/memory/arena.ts';
 import { ArenaMap } from '../../../../runtime/memory/arena-map.ts';
 import { createArena } from '../../../../runtime/memory/arena-memory.ts';
+import { AttachmentReader } from '../../../../runtime/transport/attachments.ts';
 import { EnvelopeWriter, fieldsCodec, readEnvelope } from '../../../../runtime/transport/envelope.ts';
 import { id, type NodeId } from '../../../../src/model/ids.ts';
 import { MIB } from '../../../../src/model/limits.ts';
@@ -129,4 +130,43 @@ test('names and fields stay intact when the ring is overwritten', (t) => {
       ring.fill(0);
       t.deepEqual(got, { kind: 0, target: to, sender: from, message });
     }
+});
+
+/** Sends each payload in the fields of its own message, in one run. */
+function carryPayloads(from: ArenaMap, to: ArenaMap, payloads: readonly Uint8Array[]): Uint8Array[] {
+  const writer = new EnvelopeWriter(from, 1);
+  const records = payloads.map((payload) => {
+    const record = new Uint8Array(writer.prepare(0, target, sender, { type: 'push', parts: [{ payload }] } as Message));
+    writer.write(record, 0);
+    return record;
+  });
+  writer.endRun();
+  const attachments = new AttachmentReader();
+  return records.map((record) => {
+    const { message } = readEnvelope(record, 0, record.length, to, null, attachments);
+    return (message as unknown as { parts: [{ payload: Uint8Array }] }).parts[0].payload;
+  });
+}
+
+test('the messages of a fan-out share one lease and one copy of their payload', (t) => {
+  const { arena, here, there } = world();
+  // The arena has no room for four copies.
+  const [first, second] = [1, 2].map((byte) => new Uint8Array(300_000).fill(byte)) as [Uint8Array, Uint8Array];
+  const sent = [first, first, first, first, second, second];
+  const got = carryPayloads(here, there, sent);
+  t.deepEqual(
+    got.map((payload, index) => Buffer.compare(payload, sent[index] as Uint8Array)),
+    [0, 0, 0, 0, 0, 0],
+  );
+  t.is(new Set(got.map(({ buffer }) => buffer)).size, 2);
+  t.false(got[0]?.buffer instanceof SharedArrayBuffer);
+  arena.collect();
+  t.is(arena.bytesLeased, 0);
+});
+
+test('a payload travels inside the record while the arena is full', (t) => {
+  const { arena, here, there } = world();
+  while (arena.lease(4_096) !== null);
+  const payload = new Uint8Array(20_000).fill(7);
+  t.deepEqual(carryPayloads(here, there, [payload]), [payload]);
 });
