@@ -321,7 +321,9 @@ export class Dispatch {
   #isLoadedFor({ credit }: Consumer): boolean {
     const { backlog } = this.#queue.window;
     const first = backlog.indexed ? undefined : backlog.peek();
-    for (let count = 0, bytes = 0; first !== undefined && count < credit.messages && bytes < credit.bytes; count++) {
+    // The cache does not keep more large records than one dispatch delivers.
+    const bytesMax = Math.min(credit.bytes, BYTES_MAX);
+    for (let count = 0, bytes = 0; first !== undefined && count < credit.messages && bytes < bytesMax; count++) {
       const message = this.#source.lookup(first.log, first.logOffset + count, this.#queue);
       if (typeof message === 'string' || 'next' in message) return message !== 'loading';
       bytes += contentBytes(message);

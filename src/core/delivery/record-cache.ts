@@ -3,24 +3,27 @@
  *
  * Records at the end of a log are usually delivered at once and never needed again. Keeping them would move them to the
  * old generation, where collecting them costs more than all their routing. So they leave early, unless a queue lags.
+ * Large records leave early wherever they were read, because reading one again costs little more than a copy.
  */
 
 import type { HeapBudget } from '../../model/heap-account.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import type { StoredMessage, Ticket } from '../../model/message.ts';
+import { isPayload } from '../../model/payload.ts';
 import { QUEUE_PARTITIONS } from '../../model/queue.ts';
 
 /** A larger cache would mostly hold delivered messages and slow down garbage collection. */
 const BYTES_MAX = 16 * MIB;
 
 /** How much is kept of the reads at the ends of logs: enough for readers that are a few commits behind the first. */
-const TAIL_SPANS_MIN = 2;
-const TAIL_SPANS_MAX = 32;
-const TAIL_BYTES_MAX = MIB;
+const TAIL: BriefLimits = { spansMin: 2, spansMax: 32, bytesMax: MIB };
+/** Well below what a shard allocates between two minor collections, and above what one delivery takes. */
+const LARGE: BriefLimits = { spansMin: 4, spansMax: Number.POSITIVE_INFINITY, bytesMax: 4 * MIB };
 
 /** A partition does not announce that it has deleted records, so a span is read again after this many calls of `age`. */
 const AGE_MAX = 10;
+const NO_VALUE = new Uint8Array(0);
 
 /** There is no message from the requested offset up to `next`. */
 export interface Gap {
@@ -101,6 +104,40 @@ function viewOf(cache: RecordCache, view: number): CachedRecords {
   };
 }
 
+interface BriefLimits {
+  readonly spansMin: number;
+  readonly spansMax: number;
+  readonly bytesMax: number;
+}
+
+/** Spans that leave the cache early if a reader has passed them, oldest first. */
+class BriefSpans {
+  readonly spans: Span[] = [];
+  readonly #limits: BriefLimits;
+  #bytes = 0;
+
+  constructor(limits: BriefLimits) {
+    this.#limits = limits;
+  }
+
+  get isOverfull(): boolean {
+    const { length } = this.spans;
+    const { spansMin, spansMax, bytesMax } = this.#limits;
+    return length > spansMax || (length > spansMin && this.#bytes > bytesMax);
+  }
+
+  push(span: Span): void {
+    this.spans.push(span);
+    this.#bytes += span.memoryBytes;
+  }
+
+  shift(): Span | undefined {
+    const span = this.spans.shift();
+    this.#bytes -= span?.memoryBytes ?? 0;
+    return span;
+  }
+}
+
 export class RecordCache {
   /** Includes the records of open and aborted transactions. */
   readonly uncommitted: CachedRecords;
@@ -108,13 +145,13 @@ export class RecordCache {
   reads = 0;
   /** Sorted, and without overlaps. */
   readonly #byLog = new Map<PartitionId, Span[]>();
-  /** Each span is in one of these two, oldest first. */
+  /** Each span is in one of these three, oldest first. */
   #kept: Span[] = [];
-  readonly #tail: Span[] = [];
+  readonly #tail = new BriefSpans(TAIL);
+  readonly #large = new BriefSpans(LARGE);
   readonly #budget: HeapBudget;
   /** The count of reads at each of the latest calls of `age`. */
   readonly #ages: number[] = [];
-  #tailBytes = 0;
 
   constructor(budget: HeapBudget) {
     this.#budget = budget;
@@ -133,14 +170,16 @@ export class RecordCache {
   /** Evicts the oldest spans until `added` more bytes fit. */
   shrink(added = 0): void {
     const bytesMax = Math.max(0, this.bytesMax - added);
-    while (this.#budget.bytes > bytesMax) this.#remove(this.#kept.shift() ?? this.#shiftTail());
+    while (this.#budget.bytes > bytesMax)
+      this.#remove((this.#kept.shift() ?? this.#large.shift() ?? this.#tail.shift()) as Span);
   }
 
   /** Call once a second. Evicts the spans that have become too old. */
   age(): void {
     if (this.#ages.push(this.reads) <= AGE_MAX) return;
     const expired = this.#ages.shift() as number;
-    while ((this.#tail[0]?.readAt ?? Number.POSITIVE_INFINITY) <= expired) this.#remove(this.#shiftTail());
+    for (const brief of [this.#tail, this.#large])
+      while ((brief.spans[0]?.readAt ?? Number.POSITIVE_INFINITY) <= expired) this.#remove(brief.shift() as Span);
     for (const span of this.#kept) if (span.readAt <= expired) this.#remove(span);
     this.#kept = this.#kept.filter(({ readAt }) => readAt > expired);
   }
@@ -199,13 +238,14 @@ export class RecordCache {
     else spans.splice(at, behind - at, span);
     if (spans.length === 1) this.#byLog.set(key, spans);
     this.#budget.note(memoryBytes);
-    if (isTail) this.#addTail(span);
+    if (isPayload(messages[0]?.value ?? NO_VALUE)) this.#addBrief(this.#large, span);
+    else if (isTail) this.#addBrief(this.#tail, span);
     else this.#kept.push(span);
   }
 
   /** Call when a queue has messages that it cannot deliver yet, so that it need not read them again. */
   keepTail(): void {
-    while (this.#tail.length > 0) this.#kept.push(this.#shiftTail());
+    this.#keep(this.#tail);
   }
 
   forget(log: PartitionId): void {
@@ -217,26 +257,23 @@ export class RecordCache {
   discardFrom(log: PartitionId, offset: number): void {
     const isDiscarded = ({ key, next }: Span): boolean => key === log && next > offset;
     if ((this.#byLog.get(log)?.at(-1)?.next ?? 0) <= offset) return;
-    this.keepTail();
+    this.#keep(this.#tail);
+    this.#keep(this.#large);
     for (const span of this.#kept) if (isDiscarded(span)) this.#remove(span);
     this.#kept = this.#kept.filter((span) => !isDiscarded(span));
   }
 
-  #addTail(span: Span): void {
-    const tail = this.#tail;
-    tail.push(span);
-    this.#tailBytes += span.memoryBytes;
-    while (tail.length > TAIL_SPANS_MAX || (tail.length > TAIL_SPANS_MIN && this.#tailBytes > TAIL_BYTES_MAX)) {
-      const oldest = this.#shiftTail();
+  #keep(brief: BriefSpans): void {
+    while (brief.spans.length > 0) this.#kept.push(brief.shift() as Span);
+  }
+
+  #addBrief(brief: BriefSpans, span: Span): void {
+    brief.push(span);
+    while (brief.isOverfull) {
+      const oldest = brief.shift() as Span;
       if (oldest.isPassed) this.#remove(oldest);
       else this.#kept.push(oldest);
     }
-  }
-
-  #shiftTail(): Span {
-    const span = this.#tail.shift() as Span;
-    this.#tailBytes -= span.memoryBytes;
-    return span;
   }
 
   #remove(span: Span): void {

@@ -214,3 +214,17 @@ test('any mix of reads finds the right records, with their batches where needed,
     { seed: 1 },
   );
 });
+
+test('large records leave the cache soon after they were read, even while a queue lags', (t) => {
+  const budget = new HeapBudget(64 * MIB);
+  const cache = new RecordCache(budget);
+  const value = new Uint8Array(100_000);
+  for (let first = 0; first < 200; first++) {
+    const messages = [{ logOffset: first, value } as StoredMessage];
+    cache.add({ log: LOG, first, next: first + 1, lost: false, messages, memoryBytes: value.length }, first % 2 === 0);
+    if (first > 0) cache.get(LOG, first);
+    cache.keepTail();
+  }
+  t.true(budget.bytes < 5 * MIB);
+  t.truthy(cache.spanAt(LOG, 0), 'a record that has not been read stays');
+});
