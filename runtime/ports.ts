@@ -126,8 +126,11 @@ export interface Socket {
   /** Stops reading, to apply back-pressure. */
   pause(): void;
   resume(): void;
-  /** Flushes pending writes and closes, discarding further input. Use `destroy` if the peer is not reading. */
-  end(): void;
+  /**
+   * Flushes pending writes and closes, discarding further input. Use `destroy` if the peer is not reading.
+   * @param isPeerDone the peer has promised to send nothing more, so the socket need not wait for the peer to close.
+   */
+  end(isPeerDone?: boolean): void;
   /** Closes at once. */
   destroy(): void;
 }

@@ -126,6 +126,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   #publishes: PushPublishes | null = null;
   /** `ending`: writing the remaining output. `ended`: our side of the socket is closed. */
   #state: 'open' | 'ending' | 'ended' = 'open';
+  #isClientDone = false;
   #timer: Timer | null = null;
   /** Null until the handshake is complete. All times below are monotonic ms. */
   #idleMs: number | null = null;
@@ -297,9 +298,13 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.#mutedUntil = Math.max(this.#mutedUntil, this.context.monotonic() + ms);
   }
 
-  /** Discards further input, writes the queued output and closes. */
-  end(reason: string): void {
+  /**
+   * Discards further input, writes the queued output and closes.
+   * @param isClientDone the protocol forbids the client to send anything more.
+   */
+  end(reason: string, isClientDone = false): void {
     if (!this.open) return;
+    this.#isClientDone = isClientDone;
     this.#state = 'ending';
     this.#endAt = this.context.monotonic() + LINGER_MS_MAX;
     this.#finishAt = this.#endAt + FINISH_MS_MAX;
@@ -484,7 +489,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     }
     if (this.#state === 'ending' && this.#writer.bytes === 0 && !isClosed) {
       this.#state = 'ended';
-      this.socket.end();
+      this.socket.end(this.#isClientDone);
     }
     return false;
   }

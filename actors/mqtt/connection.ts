@@ -95,6 +95,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   /** Set once another connection has the session. The text of the DISCONNECT. */
   #takeover: string | null = null;
   #hasPingTimer = false;
+  #hasDelivered = false;
   #reason: DisconnectReason = 'tcp_closed';
   /** Created when the connection first needs more than its fixed cost covers. */
   #memory: RequestMemory | null = null;
@@ -569,7 +570,8 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     if (reason === REASON.success) this.#will = 'discard'; // [MQTT-3.14.4-3]
     this.#pipeline.advance();
     this.#flush();
-    this.#link.end('the client sent DISCONNECT');
+    // No packet may follow [MQTT-3.14.4-1], but some clients still acknowledge the deliveries that were under way.
+    this.#link.end('the client sent DISCONNECT', !this.#hasDelivered);
   }
 
   #forward(push: SessionPush & { readonly type: 'mqttPackets' }, session: SessionLink): void {
@@ -578,6 +580,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     this.#flush();
     this.#link.send(views);
     session.forwarded(bytes, push);
+    this.#hasDelivered ||= push.messages > 0;
     if (push.messages > 0) this.#link.services.meter?.sent(this.#link.traffic, push.messages, bytes);
   }
 

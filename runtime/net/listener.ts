@@ -2,7 +2,7 @@
 
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import type { ClientTls, Listening, ListenOptions, Network, Socket, SocketHandlers } from '../ports.ts';
-import { owning, PlainSocket, readAs, readingInto, TcpSocket } from './socket.ts';
+import { acceptDirectly, type OwnedSocket, owning, PlainSocket, readAs, readingInto, TcpSocket } from './socket.ts';
 
 /** True where SO_REUSEPORT balances connections across listeners. Elsewhere, one shard accepts them all. */
 export const PORTS_CAN_BE_SHARED: boolean = ['linux', 'freebsd'].includes(process.platform) && hasReusePort();
@@ -69,10 +69,12 @@ export class NodeNetwork implements Network {
         .then(bind, refused);
       return;
     }
-    server.on('connection', (raw) => {
-      const socket = new PlainSocket(readAs(raw, this.#onread));
+    const serve = (owned: OwnedSocket): void => {
+      const socket = new PlainSocket(owned);
       socket.attach(accept(socket));
-    });
+    };
+    server.on('connection', (raw) => serve(readAs(raw, this.#onread)));
+    server.once('listening', () => acceptDirectly(server, KEEP_ALIVE_AFTER_MS, this.#onread, serve));
     bind();
   }
 

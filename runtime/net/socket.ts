@@ -5,7 +5,7 @@
  */
 
 import { writeSync, writevSync } from 'node:fs';
-import { Socket as NetSocket, type OnReadOpts, type SocketConstructorOpts } from 'node:net';
+import { Socket as NetSocket, type OnReadOpts, type Server, type SocketConstructorOpts } from 'node:net';
 import { UNKNOWN_ADDRESS } from '../../src/model/address-range.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { Done, Socket, SocketHandlers } from '../ports.ts';
@@ -47,8 +47,40 @@ export function readAs(raw: NetSocket, onread: OnReadOpts): OwnedSocket {
     return owned.resume();
   }
   inner._handle = null;
+  return socketOf(handle, onread);
+}
+
+function socketOf(handle: object, onread: OnReadOpts): OwnedSocket {
   const options = { handle, onread, allowHalfOpen: false };
   return owning(new NetSocket(options as unknown as SocketConstructorOpts));
+}
+
+/** The undocumented `_handle` of a server that is listening. In a worker of `node:cluster`, it has no options to set. */
+interface ListeningHandle {
+  onconnection?(status: number, accepted: object): void;
+  setNoDelay?(enable: boolean): number;
+  setKeepAlive?(enable: boolean, seconds: number): number;
+}
+
+/**
+ * Takes the connections of a listening server before Node wraps them, so that each costs one socket object instead of
+ * the two of {@link readAs}. On Linux they inherit the options of the listening socket, which saves five system calls
+ * each. Elsewhere this does nothing, and the server goes on emitting `connection`.
+ */
+export function acceptDirectly(
+  server: Server,
+  keepAliveMs: number,
+  onread: OnReadOpts,
+  accept: (socket: OwnedSocket) => void,
+): void {
+  const handle = (server as { _handle?: ListeningHandle })._handle;
+  const report = handle?.onconnection;
+  if (process.platform !== 'linux' || handle === undefined || report === undefined) return;
+  if (handle.setNoDelay?.(true) !== 0 || handle.setKeepAlive?.(true, keepAliveMs / 1_000) !== 0) return;
+  handle.onconnection = (status, accepted) => {
+    if (status === 0) accept(socketOf(accepted, onread));
+    else report.call(handle, status, accepted);
+  };
 }
 
 export const owning = (socket: NetSocket): OwnedSocket => Object.assign(socket, { owner: null });
@@ -58,6 +90,11 @@ function failed(): void {}
 
 function closed(this: OwnedSocket): void {
   this.owner?.closed?.();
+}
+
+/** The peer has closed its side. Without output to flush, the stream's own shutdown would only delay the close. */
+function peerEnded(this: OwnedSocket): void {
+  if (this.writableLength === 0) this.destroy();
 }
 
 export class TcpSocket implements Socket {
@@ -136,6 +173,7 @@ export class TcpSocket implements Socket {
   end(): void {
     this.#reason ??= 'ended';
     const socket = this.#socket;
+    if (socket.destroyed) return;
     socket.once('finish', () => {
       const timer = setTimeout(() => socket.destroy(), LINGER_MS);
       socket.once('close', () => clearTimeout(timer));
@@ -160,6 +198,12 @@ export class PlainSocket extends TcpSocket {
     super(socket);
     this.#socket = socket;
     this.#descriptor = (socket as { _handle?: { fd?: number } })._handle?.fd ?? -1;
+    socket.on('end', peerEnded);
+  }
+
+  override end(isPeerDone = false): void {
+    if (isPeerDone && this.#socket.writableLength === 0) this.destroy();
+    else super.end();
   }
 
   tryWrite(views: readonly Uint8Array[]): number {

@@ -1,8 +1,17 @@
 /** Behaviour specific to real TCP sockets: the shared read buffer and address formatting. */
 import { once } from 'node:events';
-import { type AddressInfo, connect, createServer, Socket as NetSocket } from 'node:net';
-import test from 'ava';
-import { formatAddress, PlainSocket, readAs, readingInto, TcpSocket } from '../../../../runtime/net/socket.ts';
+import { readFileSync } from 'node:fs';
+import { type AddressInfo, connect, createServer, Socket as NetSocket, type Server } from 'node:net';
+import test, { type ExecutionContext } from 'ava';
+import {
+  acceptDirectly,
+  formatAddress,
+  type OwnedSocket,
+  PlainSocket,
+  readAs,
+  readingInto,
+  TcpSocket,
+} from '../../../../runtime/net/socket.ts';
 
 test('reads into the memory it was given, without a buffer of its own', async (t) => {
   const memory = new Uint8Array(16);
@@ -70,3 +79,57 @@ test('tryWrite stops at a full send buffer, and never overtakes a pending write'
   socket.destroy();
   t.is(socket.tryWrite(views), 0);
 });
+
+const onLinux = process.platform === 'linux' ? test : test.skip;
+
+/** The client does not read yet. */
+async function directPair(
+  t: ExecutionContext,
+): Promise<{ client: NetSocket; socket: PlainSocket; closed: Promise<string> }> {
+  const server = createServer(() => t.fail('Node has wrapped the connection'));
+  t.teardown(() => server.close());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const accepted = new Promise<OwnedSocket>((resolve) =>
+    acceptDirectly(server, 60_000, readingInto(new Uint8Array(16)), resolve),
+  );
+  const client = connect((server.address() as AddressInfo).port, '127.0.0.1');
+  t.teardown(() => client.destroy());
+  const socket = new PlainSocket(await accepted);
+  return { client, socket, closed: new Promise((closed) => socket.attach({ data() {}, closed })) };
+}
+
+onLinux('a connection that is accepted directly inherits the keep-alive of its listener', async (t) => {
+  const { socket } = await directPair(t);
+  const hexPort = (address: string): string =>
+    Number(address.split(':')[1]).toString(16).toUpperCase().padStart(4, '0');
+  // After the addresses come the state, the queues and the timer, whose kind 2 is the keep-alive.
+  const entry = `:${hexPort(socket.local)} 0100007F:${hexPort(socket.remote)} 01 \\S+ 02:`;
+  t.regex(readFileSync('/proc/net/tcp', 'utf8'), new RegExp(entry));
+});
+
+test('leaves a listener alone whose handle takes no options', (t) => {
+  const onconnection = (): void => {};
+  const _handle = { onconnection };
+  acceptDirectly({ _handle } as unknown as Server, 60_000, readingInto(new Uint8Array(16)), () => t.fail());
+  t.is(_handle.onconnection, onconnection);
+});
+
+onLinux('a socket whose peer is done closes without waiting for it, and its output still arrives', async (t) => {
+  const { client, socket, closed } = await directPair(t);
+  const views = [Buffer.alloc(30_000)];
+  let total = 0;
+  for (let count = socket.tryWrite(views); count > 0; count = socket.tryWrite(views)) total += count;
+  socket.end(true);
+  await closed;
+  t.is(Buffer.concat(await client.toArray()).length, total);
+});
+
+for (const closer of ['the socket', 'its peer'])
+  onLinux(`output that the system has not taken yet arrives although ${closer} ends`, async (t) => {
+    const { client, socket, closed } = await directPair(t);
+    socket.write([Buffer.alloc(16_000_000)], () => {});
+    if (closer === 'the socket') socket.end(true);
+    else client.end();
+    t.is(Buffer.concat(await client.toArray()).length, 16_000_000);
+    await closed;
+  });
