@@ -3,6 +3,6 @@ import type { Random } from '../runtime/ports.ts';
 
 /** Formats 16 random bytes as a UUID. */
 export function freshUuid(random: Random): string {
-  const hex = [...random.bytes(16)].map((byte) => byte.toString(16).padStart(2, '0')).join('');
-  return hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+  const hex = Buffer.from(random.bytes(16)).toString('hex');
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20)}`;
 }

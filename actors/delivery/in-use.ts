@@ -26,6 +26,9 @@ export function queueLogsInUse(metadata: Pick<ShardMetadata, 'documents'>): Part
   return actorsInUse(metadata).flatMap(({ name, log }) => (name.startsWith('queue-coordinator/') ? log : []));
 }
 
+export const isQueueLogInUse = ({ documents }: Pick<ShardMetadata, 'documents'>, log: PartitionId): boolean =>
+  documents.get(IN_USE_DOCUMENTS, `queue-coordinator/${log}`) !== undefined;
+
 /** Registers the calling actor. */
 export function markInUse(client: BrokerClient, then: () => void): void {
   const retry = (): unknown => client.after(RETRY_MS, () => markInUse(client, then));

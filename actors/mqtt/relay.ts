@@ -10,7 +10,7 @@ import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { RelayedBuilder } from '../../src/protocols/mqtt/relayed.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
-import { queueLogsInUse } from '../delivery/in-use.ts';
+import { isQueueLogInUse } from '../delivery/in-use.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
@@ -101,8 +101,9 @@ class Relay implements Actor {
         break;
       case 'mqttEvents': {
         // A coordinator that has never run has no subscriptions. It is started only if QoS 0 messages will need it anyway.
-        const inUse = this.#relaysMessages ? ALL_COORDINATORS : queueLogsInUse(this.#client.metadata);
-        const targets = this.#wanting(INTEREST.events).filter(({ log }) => inUse.includes(log));
+        const targets = this.#wanting(INTEREST.events).filter(
+          ({ log }) => this.#relaysMessages || isQueueLogInUse(this.#client.metadata, log),
+        );
         for (const target of targets) this.#send(target, { op: 'events', events: message.events }, () => {});
         break;
       }

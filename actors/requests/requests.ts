@@ -206,8 +206,6 @@ export class Requests {
     const monotonic = (): number => context.monotonic();
     this.#largeResponses = new LargeResponses(connection.unsentBytes);
     this.#context = {
-      ...services,
-      ...connection,
       node: context.node,
       shard: context.shard,
       shards: context.shards,
@@ -224,6 +222,9 @@ export class Requests {
       now: () => context.now(),
       time: context.time,
       freshId: () => freshUuid(context.random),
+      // These come last, because V8 defines each property that follows a spread in a slow way.
+      ...services,
+      ...connection,
     };
     this.#fetches = new Fetches(this.#context);
     this.quotas = new ClientQuotas(this.#context);

@@ -12,7 +12,7 @@ import { coordinatorOfPartition } from '../../src/model/queue.ts';
 import { RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import type { OffsetsRequest } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
-import { queueLogsInUse } from '../delivery/in-use.ts';
+import { isQueueLogInUse } from '../delivery/in-use.ts';
 import type { Task } from '../messaging/task.ts';
 import { isPopReport, type PopQueue } from '../requests/rocketmq-members.ts';
 import type { Caller } from './caller.ts';
@@ -104,7 +104,7 @@ export function* popQueueAt(
 ): Task<PopQueue | null> {
   const { metadata } = session.connection.requestContext;
   const log = metadata.topic(topic)?.partitions[partition];
-  if (log === undefined || !queueLogsInUse(metadata).includes(coordinatorOfPartition(log))) return null;
+  if (log === undefined || !isQueueLogInUse(metadata, coordinatorOfPartition(log))) return null;
   const reply = yield* attempt(session.call({ call: 'describeQueue', queue: { name, topic, partition } }));
   if (!(reply instanceof RocketmqError)) return isPopReport(reply.report) ? reply.report : null;
   if (reply.kind === 'staleHandle') return null;

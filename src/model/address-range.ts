@@ -10,9 +10,15 @@ export interface AddressRange {
 export const UNKNOWN_ADDRESS = 'unknown';
 
 const DOTTED = /(?<=:)(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/;
+const IPV4 = /^(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/;
+const IPV4_PREFIX = 0xffff;
 
 /** Returns null if the text is not an IP address. */
 export function parseAddress(text: string): bigint | null {
+  // Every connection's address is parsed, so the common form takes a short way.
+  const octets = IPV4.exec(text)?.slice(1).map(Number);
+  if (octets?.every((octet) => octet < 256))
+    return BigInt(octets.reduce((sum, octet) => sum * 256 + octet, IPV4_PREFIX));
   const hex = (text.includes(':') ? text.replace(/%[\w.-]+$/, '') : `::ffff:${text}`).replace(DOTTED, (dotted) => {
     const [a, b, c, d] = dotted.split('.').map((octet) => Number(octet).toString(16).padStart(2, '0'));
     return `${a}${b}:${c}${d}`;

@@ -18,12 +18,16 @@ const CAPABILITIES = [
   'direct_reply_to',
 ];
 
+const PRODUCT = textField('Callboard');
+const PLATFORM = textField('Node.js');
+const CAPABILITY_TABLE = tableField(CAPABILITIES.map((name) => [name, booleanField(true)]));
+
 export function startMethod(version: string, hasCertificate: boolean): Method {
   const properties = {
-    product: textField('Callboard'),
+    product: PRODUCT,
     version: textField(version),
-    platform: textField('Node.js'),
-    capabilities: tableField(CAPABILITIES.map((name) => [name, booleanField(true)])),
+    platform: PLATFORM,
+    capabilities: CAPABILITY_TABLE,
   };
   return {
     name: 'connection.start',
