@@ -1,5 +1,5 @@
 /** Turns credentials into a principal, using accounts, tokens, certificates and outside authenticators. */
-import { createHmac, randomBytes } from 'node:crypto';
+import { createHmac, hash, randomBytes } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import type { SaslInput, SaslOutput } from '../../../actors/requests/security.ts';
 import type { Logger } from '../../../runtime/ports.ts';
@@ -39,7 +39,8 @@ export interface LoginOptions {
   readonly keyring: Keyring;
   readonly verifyJwt: JwtVerifier | null;
   readonly authenticators: ReadonlySet<Authenticator>;
-  readPolicy(): Promise<Policy>;
+  /** @param shardVersion the version of the policy on the shard that asks, if a shard asks. */
+  readPolicy(shardVersion?: number): Promise<Policy>;
 }
 
 export function secretOf({ secret }: Policy, keyring: Keyring): string {
@@ -78,8 +79,8 @@ export class Logins {
   }
 
   /** @throws Refusal */
-  async authenticate(credentials: Credentials, origin: Origin): Promise<Principal> {
-    const policy = await this.#options.readPolicy();
+  async authenticate(credentials: Credentials, origin: Origin, shardVersion?: number): Promise<Principal> {
+    const policy = await this.#options.readPolicy(shardVersion);
     const secret = secretOf(policy, this.#options.keyring);
     const certificates = this.#checkCertificate(origin);
     if (certificates === 'identity') return this.#byCertificateOnly(policy, origin);
@@ -89,7 +90,7 @@ export class Logins {
       return admit(policy, verifyServiceToken(secret, credentials.token));
     // MQTT and AMQP clients have only a password field for their token.
     if (credentials.type === 'password' && this.#options.verifyJwt !== null && JWT.test(credentials.password))
-      return this.authenticate({ type: 'token', token: credentials.password }, origin);
+      return this.authenticate({ type: 'token', token: credentials.password }, origin, shardVersion);
     this.#checkMechanism(MECHANISM_OF[credentials.type], origin);
     const user = credentials.type === 'token' ? '' : credentials.user;
     const account = policy.accounts.get(user);
@@ -99,16 +100,16 @@ export class Logins {
   }
 
   /** @throws Refusal */
-  async sasl({ mechanism, message, state }: SaslInput, origin: Origin): Promise<SaslOutput> {
+  async sasl({ mechanism, message, state }: SaslInput, origin: Origin, shardVersion?: number): Promise<SaslOutput> {
     if (mechanism === 'PLAIN' || mechanism === 'OAUTHBEARER') {
       const { authorizationId, credentials } = mechanism === 'PLAIN' ? parsePlain(message) : parseBearer(message);
-      const principal = await this.authenticate(credentials, origin);
+      const principal = await this.authenticate(credentials, origin, shardVersion);
       checkAuthorizationId(authorizationId, principal.user);
       return { message: '', principal };
     }
     this.#checkMechanism(mechanism, origin);
     if (this.#checkCertificate(origin) === 'identity') throw loginFailure('only a certificate logs in on this port');
-    const policy = await this.#options.readPolicy();
+    const policy = await this.#options.readPolicy(shardVersion);
     const decoyOf = (user: string) => decoyCredential(mechanism, secretOf(policy, this.#options.keyring), user);
     const candidatesOf = (user: string) => secretsOf(policy.accounts.get(user)).filter(({ scram }) => scram[mechanism]);
     const lookUp = (user: string) => candidatesOf(user)[0]?.scram[mechanism] ?? decoyOf(user);
@@ -183,7 +184,7 @@ export class Logins {
    * unlike a signature, so the first failure of each also counts for all of them.
    */
   #throttleKeys(credentials: Exclude<Credentials, { type: 'none' }>, secret: string): string[] {
-    const hashOf = (text: string): string => createHmac('sha256', secret).update(`throttle ${text}`).digest('base64');
+    const hashOf = (text: string): string => hash('sha256', `${secret} throttle ${text}`, 'base64');
     if (credentials.type === 'signature') return [credentials.user];
     if (credentials.type === 'password')
       return [`password ${hashOf(`${credentials.user} ${credentials.password}`)}`, credentials.user];

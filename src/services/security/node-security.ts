@@ -108,9 +108,9 @@ export class NodeSecurity implements ServiceSecurity {
     return this.#store.policy.version;
   }
 
-  async authenticate(credentials: Credentials, origin: Origin): Promise<Result<Principal>> {
+  async authenticate(credentials: Credentials, origin: Origin, shardVersion?: number): Promise<Result<Principal>> {
     if (!this.enabled) return ok({ user: ANONYMOUS, address: origin.address });
-    return this.#run(({ logins }) => logins.authenticate(credentials, origin));
+    return this.#run(({ logins }) => logins.authenticate(credentials, origin, shardVersion));
   }
 
   async refresh(): Promise<void> {
@@ -162,9 +162,9 @@ export class NodeSecurity implements ServiceSecurity {
   async #handle(call: SecurityCall): Promise<Result<unknown>> {
     switch (call.type) {
       case 'authenticate':
-        return this.authenticate(call.credentials, call.origin);
+        return this.authenticate(call.credentials, call.origin, call.version);
       case 'sasl':
-        return this.#run(({ logins }) => logins.sasl(call.input, call.origin));
+        return this.#run(({ logins }) => logins.sasl(call.input, call.origin, call.version));
       case 'execute':
         return this.#run((service) => service.execute(call.request, call.caller));
       case 'audit':

@@ -1,5 +1,5 @@
 /** Hashes and verifies passwords on threads of their own. Only SCRAM credentials are stored, and PLAIN is checked against them. */
-import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
+import { hash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { ThreadPool } from '../../../runtime/threads/pool.ts';
 import { SCRAM_HASHES, scramHmac, scramKeys } from '../../client/network/scram-keys.ts';
 import type { Secrets } from '../../core/access/policy.ts';
@@ -14,7 +14,7 @@ const SALT_BYTES = 18;
 export const SECRET_CHARS_MAX = 1_024;
 const JOB_URL = new URL(`./hash-job.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url).href;
 
-const digest = (text: string): Buffer => createHash('sha256').update(text).digest();
+const digest = (text: string): Buffer => hash('sha256', text, 'buffer');
 
 /** True for generated secrets, such as those of apps, which no rate of attempts could guess. */
 export const isLongSecret = (secret: string): boolean => secret.length >= 32 && new Set(secret).size >= 8;
@@ -54,7 +54,7 @@ export class Passwords {
   readonly #verified = new WeakMap<object, string>();
   /** Checks in progress, which clients with the same name and password share. */
   readonly #checks = new Map<string, Set<Waiter>>();
-  readonly #cacheKey = randomBytes(32);
+  readonly #cacheKey = randomBytes(32).toString('hex');
 
   constructor(threads = 1, waitingMax = LOGINS_WAITING_MAX) {
     const jobs = { hashPassword: JOB_URL, hashLike: JOB_URL };
@@ -88,8 +88,9 @@ export class Passwords {
     return undefined;
   }
 
+  /** It never leaves this object, so it needs no HMAC, which costs several times as much. */
   #fingerprint(password: string): string {
-    return scramHmac('SCRAM-SHA-256', this.#cacheKey, password).toString('base64');
+    return hash('sha256', this.#cacheKey + password, 'base64');
   }
 
   #knows(secrets: Secrets, fingerprint: string): boolean {

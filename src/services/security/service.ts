@@ -90,7 +90,7 @@ export class SecurityService {
       verifyJwt,
       keyring: this.#keyring,
       passwords: this.#passwords,
-      readPolicy: () => options.store.read(),
+      readPolicy: (shardVersion) => options.store.readFor(shardVersion),
     });
   }
 

@@ -17,9 +17,13 @@ const LOAD_MS_MAX = 10_000;
 /** Less than a command waits for its connection, so that it can show the reason. */
 const JOIN_MS_MAX = 3_000;
 
-export type SecurityCall =
+type LoginCall =
   | { readonly type: 'authenticate'; readonly credentials: Credentials; readonly origin: Origin }
-  | { readonly type: 'sasl'; readonly input: SaslInput; readonly origin: Origin }
+  | { readonly type: 'sasl'; readonly input: SaslInput; readonly origin: Origin };
+
+export type SecurityCall =
+  /** `version` is that of the shard's policy, once it has one. */
+  | (LoginCall & { readonly version?: number })
   | { readonly type: 'execute'; readonly request: AccessRequest; readonly caller: Principal & Origin }
   | { readonly type: 'audit'; readonly principal: Principal; readonly event: AuditEvent };
 
@@ -58,10 +62,11 @@ export function shardSecurity(live: LiveSettings, metadata: ShardMetadata, chann
   };
 
   /** A node without metadata may never get any, as when its cluster has no majority. */
-  const logIn = <T>(message: SecurityCall, done: (result: Result<T>) => void): void =>
+  const logIn = <T>(message: LoginCall, done: (result: Result<T>) => void): void =>
     whenLoaded(
       () => {
-        if (metadata.loaded || !metadata.clustered) call(message, done);
+        if (metadata.loaded) call({ version: metadata.documents.version(AUTH_NAMESPACE), ...message }, done);
+        else if (!metadata.clustered) call(message, done);
         else
           done(failed('UNAVAILABLE', 'the node has not joined its cluster, so it knows no accounts; ask another node'));
       },

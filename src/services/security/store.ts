@@ -50,6 +50,14 @@ export class PolicyStore {
     return this.policy;
   }
 
+  /**
+   * Like {@link read}, for a shard that has just seen this version of the policy. A change is acknowledged only when every
+   * shard has it, so a copy of the same version is current.
+   */
+  async readFor(shardVersion: number | undefined): Promise<Policy> {
+    return shardVersion === this.policy.version ? this.policy : this.read();
+  }
+
   async write(writes: readonly DocumentWrite[], allowance?: Allowance): Promise<void> {
     if (writes.length === 0) return;
     const response = await this.#system.ask<CatalogResponse, CatalogRequest>(catalogAddress(this.#node), {

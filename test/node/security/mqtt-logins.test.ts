@@ -265,3 +265,14 @@ test.serial('a SCRAM login fails for a wrong password, another method and packet
   }
   t.is(await codeOf(undefined, undefined, { properties: { authenticationMethod: 'GS2-KRB5' } }), 0x8c);
 });
+
+test('a password stops working as soon as its change is acknowledged', async (t) => {
+  const access = secure.admin.access();
+  const passwordOf = (round: number): string => `${PASSWORD} ${round}`;
+  await access.addUser('changing', { password: passwordOf(0), admin: true });
+  for (let round = 0; round < 3; round++) {
+    t.is(await codeOf('changing', passwordOf(round)), 0);
+    await access.alterUser('changing', { password: passwordOf(round + 1) });
+    t.is(await codeOf('changing', passwordOf(round)), BAD_CREDENTIALS);
+  }
+});
