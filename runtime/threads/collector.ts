@@ -18,6 +18,27 @@ export function collector(): NodeJS.GCFunction {
   return exposed;
 }
 
+const bufferBytes = (): number => getHeapStatistics().external_memory;
+/** The least that this thread's buffers have taken since the last full collection by {@link freeBuffers}. */
+let liveBufferBytes = 0;
+
+/**
+ * Frees this thread's unreachable buffers, except for less than `toleratedBytes`. Most die young, and collecting the young
+ * generation is cheap. A full collection follows only if too many are left.
+ */
+export function freeBuffers(toleratedBytes: number): void {
+  const collect = collector();
+  // Buffers are freed in the background, which lags on a busy machine. Any later collection waits for that to finish.
+  const awaitFreeing = (): void => collect({ type: 'minor' });
+  collect({ type: 'minor' });
+  awaitFreeing();
+  liveBufferBytes = Math.min(liveBufferBytes, bufferBytes());
+  if (bufferBytes() - liveBufferBytes < toleratedBytes) return;
+  collect();
+  awaitFreeing();
+  liveBufferBytes = bufferBytes();
+}
+
 export const youngBytes = (): number =>
   getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space')?.space_size ?? 0;
 

@@ -102,7 +102,21 @@ const bounded = (bytes: Uint8Array, bytesMax: number) => ({
 /** The most output that is collected in small chunks, which the allocator keeps resident after they are freed. */
 const CHUNKED_BYTES_MAX = 8 * MIB;
 
-type ZlibDecoder = (bytes: Uint8Array, options: ReturnType<typeof bounded>) => Uint8Array;
+type ZlibLimits = ReturnType<typeof bounded>;
+type ZlibDecoder = (bytes: Uint8Array, options: ZlibLimits & { info: true }) => unknown;
+
+/**
+ * Node's zlib engine lasts until a full garbage collection, and its undocumented `_outBuffer` would keep the output for as
+ * long. Without that reference, the output can die young.
+ */
+function decodeWithin(decode: ZlibDecoder, bytes: Uint8Array, limits: ZlibLimits): Uint8Array {
+  const { buffer, engine } = decode(bytes, { info: true, ...limits }) as {
+    buffer: Uint8Array;
+    engine: { _outBuffer: unknown };
+  };
+  engine._outBuffer = null;
+  return buffer;
+}
 
 /**
  * Starts over with one huge chunk if the output is large. Only the used pages of that chunk become resident, it needs
@@ -110,10 +124,13 @@ type ZlibDecoder = (bytes: Uint8Array, options: ReturnType<typeof bounded>) => U
  */
 function inflate(decode: ZlibDecoder, bytes: Uint8Array, bytesMax: number): Uint8Array {
   try {
-    return decode(bytes, bounded(bytes, Math.min(bytesMax, CHUNKED_BYTES_MAX)));
+    return decodeWithin(decode, bytes, bounded(bytes, Math.min(bytesMax, CHUNKED_BYTES_MAX)));
   } catch (error) {
     if (bytesMax <= CHUNKED_BYTES_MAX || !isTooLarge(error)) throw error;
-    return decode(bytes, { maxOutputLength: bytesMax, chunkSize: Math.min(bytesMax, DECOMPRESSED_BYTES_MAX) + 1 });
+    return decodeWithin(decode, bytes, {
+      maxOutputLength: bytesMax,
+      chunkSize: Math.min(bytesMax, DECOMPRESSED_BYTES_MAX) + 1,
+    });
   }
 }
 

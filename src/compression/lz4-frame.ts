@@ -22,6 +22,8 @@ const STORED_FLAG = 0x8000_0000;
 const NIBBLE_MORE = 15;
 const BYTE_MORE = 255;
 const SHORTEST_MATCH_BYTES = 4;
+/** Most runs are this short, and a loop copies them faster than a view or a call into the runtime. */
+const SHORT_COPY_BYTES = 48;
 
 /** Returns the frame's decompressed size, or -1 if it is malformed. Stops counting once past `bytesMax`. */
 export function lz4FrameContentBytes(bytes: Uint8Array, bytesMax: number): number {
@@ -78,7 +80,8 @@ function openBlock(block: Uint8Array, content: Uint8Array, start: number): numbe
     let literals = token >>> 4;
     if (literals === NIBBLE_MORE)
       for (let more = BYTE_MORE; more === BYTE_MORE; literals += more) more = block[at++] ?? 0;
-    content.set(block.subarray(at, at + literals), to);
+    if (literals > SHORT_COPY_BYTES) content.set(block.subarray(at, at + literals), to);
+    else for (let index = 0; index < literals; index++) content[to + index] = block[at + index] as number;
     at += literals;
     to += literals;
     if (at === block.length) return to;
@@ -88,7 +91,8 @@ function openBlock(block: Uint8Array, content: Uint8Array, start: number): numbe
     if (match === NIBBLE_MORE) for (let more = BYTE_MORE; more === BYTE_MORE; match += more) more = block[at++] ?? 0;
     match += SHORTEST_MATCH_BYTES;
     if (back === 0 || back > to) return -1;
-    copyBack(content, to, back, match);
+    if (match > SHORT_COPY_BYTES) copyBack(content, to, back, match);
+    else for (let index = to; index < to + match; index++) content[index] = content[index - back] as number;
     to += match;
   }
   return to;

@@ -7,7 +7,7 @@ import { hash } from 'node:crypto';
 import * as module from 'node:module';
 import { isMainThread } from 'node:worker_threads';
 import { crc32c } from '@node-rs/crc32';
-import { collector } from '../../runtime/threads/collector.ts';
+import { freeBuffers } from '../../runtime/threads/collector.ts';
 import { compress, decompress } from '../compression/compression.ts';
 import { openLz4Frame } from '../compression/lz4-frame.ts';
 import { type BatchBodies, decompressBodies } from '../core/delivery/record-decoding.ts';
@@ -47,10 +47,7 @@ let allocatedBytes = 0;
 function collectIfNeeded(): void {
   if (allocatedBytes < GC_THRESHOLD_BYTES) return;
   allocatedBytes = 0;
-  const collect = collector();
-  collect();
-  // Buffers are freed in the background, which lags on a busy machine. Any later collection waits for that to finish.
-  collect({ type: 'minor' });
+  freeBuffers(GC_THRESHOLD_BYTES / 2);
 }
 
 function afterCollecting<T>(result: T): T {
