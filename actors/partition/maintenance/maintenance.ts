@@ -51,6 +51,8 @@ export interface MaintenanceParts {
 
 /** Caches and file handles are released after this long without requests. */
 const IDLE_MS = 5_000;
+/** This many measured timestamps take as much heap as one item of a partition's history. */
+const TIMESTAMPS_PER_ITEM = 2;
 /** Bounds of the retention check interval. */
 const RETENTION_MS_MIN = 1_000;
 const RETENTION_MS_MAX = 300_000;
@@ -255,9 +257,12 @@ export class PartitionMaintenance {
   }
 
   #chargeHeap(): void {
-    const { log, producers, init } = this.#parts;
+    const { log, producers, reads, init } = this.#parts;
     init.producers.note(log.partition, producers);
-    const items = Math.max(0, log.segments.length - 1) + producers.transactions.size;
+    const items =
+      Math.max(0, log.segments.length - 1) +
+      producers.transactions.size +
+      Math.ceil(reads.timestamps.size / TIMESTAMPS_PER_ITEM);
     init.partitionMemory.noteHistory(items - this.historyItems);
     this.historyItems = items;
   }
@@ -280,6 +285,7 @@ export class PartitionMaintenance {
   }
 
   #check(): void {
+    this.#parts.reads.timestamps.clear();
     this.compaction.sweep(() => {
       this.#saveEstimatedAges();
       this.#retainThroughFlush();

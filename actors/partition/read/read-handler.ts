@@ -39,6 +39,7 @@ import type {
   PartitionResponse,
   ReplicaProgress,
 } from '../contract.ts';
+import { MeasuredTimestamps } from './measured-timestamps.ts';
 import type { PackedRecords } from './packed-records.ts';
 import { PartitionReader } from './reader.ts';
 import { Sequencer } from './sequencer.ts';
@@ -74,6 +75,7 @@ const NO_BYTES = new Uint8Array(0);
 export class ReadHandler {
   readonly reader: PartitionReader;
   readonly packed: PackedRecords;
+  readonly timestamps: MeasuredTimestamps;
   /** Returns true if the remote store serves the read. */
   readRemote: ((message: Request<'read'>, from: Address) => boolean) | null = null;
   /** Set on a replica: whether damaged batches may still be repaired from its peers. */
@@ -100,6 +102,7 @@ export class ReadHandler {
     this.#context = context;
     this.#log = log;
     this.packed = packed;
+    this.timestamps = new MeasuredTimestamps(log);
     this.#transactions = transactions;
     this.reader = new PartitionReader(context, log, init);
     this.#sequencer = identity?.index === 0 ? new Sequencer(context, log, identity.topic, init) : null;
@@ -515,8 +518,12 @@ export class ReadHandler {
     const done = (timestamp: number): void =>
       this.#reply(from, { type: 'measured', request, begin: this.#log.firstOffset, end, sizeBytes, timestamp });
     const at = Math.max(offset, begin) as Offset;
-    if (at >= end) done(-1);
-    else this.locate(at, 1, end, (located) => this.#timestampAt(located, at, done, () => this.measure(message, from)));
+    const known = at >= end ? -1 : this.timestamps.get(at);
+    if (known !== undefined) done(known);
+    else {
+      const found = this.timestamps.remembering(at, done);
+      this.locate(at, 1, end, (located) => this.#timestampAt(located, at, found, () => this.measure(message, from)));
+    }
   }
 
   #timestampAt(located: Result<Readable>, at: Offset, done: (timestamp: number) => void, again: () => void): void {

@@ -108,6 +108,27 @@ test('a lookup by time finds records in the segment, in packs and in memory', (t
   t.like(world.ask(FIRST, { type: 'find', at: id<Timestamp>(1_000 + 10 * count) }), { offset: count, timestamp: -1 });
 });
 
+test('measuring a lag again reads neither a pack nor an index', (t) => {
+  const world = new PackWorld({ packs: { countMax: 3 } });
+  world.pack(3);
+  world.run(3_000);
+  const inPack = world.expected.get(FIRST)?.length ?? 0;
+  world.pack(2);
+  let reads = 0;
+  const path = (): boolean => {
+    reads++;
+    return false;
+  };
+  world.disk.faults.add({ operations: ['read'], path, times: 1, effect: { kind: 'slow', ms: 1 } });
+  const readsFor = (offset: number): number => {
+    world.idle();
+    reads = 0;
+    t.like(world.ask(FIRST, { type: 'measure', offset: id<Offset>(offset) }), { timestamp: 1_000 + 10 * offset });
+    return reads;
+  };
+  t.deepEqual([0, inPack, 0, inPack].map(readsFor), [1, 1, 0, 0]);
+});
+
 test('the newest timestamp is found in a pack after earlier records were deleted', (t) => {
   const world = new PackWorld({ packs: { countMax: 3 } });
   world.pack(3);

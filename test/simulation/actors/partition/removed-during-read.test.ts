@@ -115,3 +115,12 @@ for (const [operation, ending] of SLOW_CALLS) {
     t.deepEqual(world.logged, []);
   });
 }
+
+test('a measured timestamp is forgotten when compaction removes its record', (t) => {
+  const world = onDisk({ cleanup: 'compact', dirtyRatioMin: 0 });
+  const measure = () => world.ask(P, { type: 'measure', offset: id<Offset>(0) });
+  t.true(world.until(slow(world, 'sync', `${FIRST}-1.log`, 1_000), CHECK_MS));
+  t.like(measure(), { timestamp: FIRST_MS });
+  world.run(3_000);
+  t.like(measure(), { timestamp: FIRST_MS + STEP_MS });
+});
