@@ -523,6 +523,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   #collect(): void {
     assert(!this.isRouting, 'after a checkpoint during routing, a recovery would route records twice');
     this.#mustCheckpoint = false;
+    if (this.state.changedQueues.size + this.state.changedOffsets.size === 0) return;
     this.#checkpointing = true;
     for (const queue of this.state.changedQueues) this.checkpoints.noteChanges(queue);
     for (const record of this.state.checkpoint()) this.#stateLog.defer(record);
