@@ -1,5 +1,5 @@
 /** The garbage collections that a job thread forces while it decompresses batches. */
-import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks';
+import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { getHeapStatistics } from 'node:v8';
 import test from 'ava';
@@ -15,7 +15,7 @@ for (const codec of ['lz4', 'gzip', 'zstd'] as const)
     const batch = batchOf([RECORD], { compression: { codec, compress: (bytes) => compress(codec, bytes) } });
     const observer = new PerformanceObserver((list) => {
       for (const entry of list.getEntries()) {
-        const { kind, flags } = (entry as unknown as { detail: NodeGCPerformanceDetail }).detail;
+        const { kind, flags } = (entry as unknown as { detail: { kind: number; flags: number } }).detail;
         if (kind === constants.NODE_PERFORMANCE_GC_MAJOR && flags & constants.NODE_PERFORMANCE_GC_FLAGS_FORCED) full++;
       }
     });
