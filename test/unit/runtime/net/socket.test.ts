@@ -12,6 +12,7 @@ import {
   readingInto,
   TcpSocket,
 } from '../../../../runtime/net/socket.ts';
+import { needs } from '../../../support/optional.ts';
 
 test('reads into the memory it was given, without a buffer of its own', async (t) => {
   const memory = new Uint8Array(16);
@@ -80,7 +81,7 @@ test('tryWrite stops at a full send buffer, and never overtakes a pending write'
   t.is(socket.tryWrite(views), 0);
 });
 
-const onLinux = process.platform === 'linux' ? test : test.skip;
+const onLinux = needs('linux');
 
 /** The client does not read yet. */
 async function directPair(
