@@ -72,7 +72,7 @@ export function buffersCollector(): () => void {
     const now = performance.now();
     if (now < checkAt) return;
     checkAt = now + BUFFER_CHECK_MS;
-    const bytes = getHeapStatistics().external_memory;
+    const bytes = bufferBytes();
     leastBytes = Math.min(leastBytes, bytes);
     if (bytes - leastBytes < BUFFER_GROWTH_BYTES_MAX) return;
     // The buffers are freed in the background, so a later call finds the new minimum.
