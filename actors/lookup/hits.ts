@@ -2,29 +2,19 @@
 
 import { ANY_KEY } from '../../src/core/log/search/key-entries.ts';
 import { forEachEntry } from '../../src/core/log/search/key-run.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { Task } from '../messaging/task.ts';
 import type { LogBounds } from '../partition/contract.ts';
-import type { CachedIndex, IndexCache } from './index-cache.ts';
+import type { CachedIndex } from './index-cache.ts';
 import { TAIL_BYTES_MIN } from './indexing.ts';
 import { type LocalReplica, LookupFailure } from './local-replica.ts';
-import { probe } from './probe.ts';
+import { type HitSearch, probe } from './probe.ts';
 
 export interface Hits {
   readonly hash: number;
   /** Ascending. */
   hits: number[];
-}
-
-export interface HitSearch {
-  readonly replica: LocalReplica;
-  readonly cache: IndexCache;
-  readonly crc32c: Crc32c;
-  readonly indexed: boolean;
-  /** Called with the log start offset if the index is far from the end of the log. */
-  onGap(begin: number): void;
 }
 
 /** Fills in the hits below `end`. Returns false if some stand for whole batches, which have too many keys for the index. */

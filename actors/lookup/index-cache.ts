@@ -1,6 +1,6 @@
 /**
  * Remembers between searches what a lookup actor has learnt about the keys of each log: which runs of its key index are
- * valid, the files of the runs that are probed often, and the hashes of the records behind the last run.
+ * valid, the files of the runs that are probed often, the hashes of the records behind the last run, and its markers.
  *
  * A partition's committed records change only when its actor restarts, or by compaction. Every search begins by asking the
  * partition for its bounds, whose `version` tells of both, so it never uses an outdated entry. Retention only leaves offsets
@@ -32,6 +32,8 @@ export interface CachedIndex {
   readonly first: number;
   readonly runs: readonly CachedRun[];
   readonly tail: KeyTable;
+  /** The first offset of the marker that ends at an offset. It is higher than that offset if a record is there instead. */
+  readonly markers: Map<number, number>;
   /** The index files have changed since they were listed. */
   isStale: boolean;
   /** The calls of `age` since its last use. */
@@ -41,7 +43,8 @@ export interface CachedIndex {
 
 /** Each of a shard's two lookup actors may take this much of the budget, which they share with other caches. */
 const BUDGET_SHARE = 1 / 3;
-const INDEX_BYTES = 1_200;
+const INDEX_BYTES = 1_400;
+const MARKER_BYTES = 60;
 const RUN_BYTES = 400;
 const IDLE_AGE = 2;
 const AGE_MAX = 30;
@@ -82,12 +85,28 @@ export class IndexCache {
     );
     const first = isIndexed ? begin : from;
     const tail = new KeyTable(chain.at(-1)?.next ?? first);
-    const index: CachedIndex = { log, version, first, runs, tail, isStale: false, age: 0, bytes: 0 };
+    const index: CachedIndex = {
+      log,
+      version,
+      first,
+      runs,
+      tail,
+      markers: new Map(),
+      isStale: false,
+      age: 0,
+      bytes: 0,
+    };
     const bytes = runs.reduce((sum, { file }) => sum + RUN_BYTES + (file?.length ?? 0), INDEX_BYTES);
     this.forget(log);
     this.#indexes.set(log, index);
     if (!this.#charge(index, bytes)) this.forget(log);
     return index;
+  }
+
+  /** Returns the index that a search has opened, unless it has been evicted. */
+  peek(log: PartitionId, { version }: LogBounds): CachedIndex | undefined {
+    const index = this.#indexes.get(log);
+    return index?.version === version ? index : undefined;
   }
 
   /** Makes room for more of an index by evicting idle ones. Evicting those in use too would only make them take turns. */
@@ -104,6 +123,10 @@ export class IndexCache {
 
   keepFile(index: CachedIndex, run: CachedRun, file: Uint8Array): void {
     if (run.file === undefined && this.#charge(index, file.length)) run.file = file;
+  }
+
+  keepMarker(index: CachedIndex, first: number, last: number): void {
+    if (!index.markers.has(last) && this.#charge(index, MARKER_BYTES)) index.markers.set(last, first);
   }
 
   /** @param from the offset from which the entries were read. They must lie below the last stable offset. */

@@ -8,8 +8,9 @@ import { contentBytes } from '../../src/model/message.ts';
 import { headerText, PROPERTY } from '../../src/model/properties.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
 import type { Task } from '../messaging/task.ts';
-import { beginAfter, findHits, type HitSearch, type Hits } from './hits.ts';
+import { beginAfter, findHits, type Hits } from './hits.ts';
 import type { LocalReplica } from './local-replica.ts';
+import type { HitSearch } from './probe.ts';
 
 /** The hit that is examined next is the last. */
 interface Wanted extends Hits {

@@ -112,9 +112,10 @@ export class LocalReplica {
     return result as T;
   }
 
-  /** The caller releases the read. */
+  /** Skipping to a single record is quick in a read of any size. The caller releases the read. */
   *findRecords(job: SearchJob): Task<Matches> {
-    return isSmall(job.bytes) ? searchBatches(job, AS_IS) : yield* this.job<Matches>('findRecords', job);
+    const isNarrow = (job.to ?? Number.POSITIVE_INFINITY) - job.from === 1 && !hasCompressedBatch(job.bytes);
+    return isNarrow || isSmall(job.bytes) ? searchBatches(job, AS_IS) : yield* this.job<Matches>('findRecords', job);
   }
 
   /** Releases the read. */

@@ -9,10 +9,20 @@ import {
   runName,
   slotRange,
 } from '../../src/core/log/search/key-run.ts';
+import type { Crc32c } from '../../src/model/crc.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { Task } from '../messaging/task.ts';
-import type { HitSearch } from './hits.ts';
-import type { CachedIndex, CachedRun } from './index-cache.ts';
+import type { CachedIndex, CachedRun, IndexCache } from './index-cache.ts';
+import type { LocalReplica } from './local-replica.ts';
+
+export interface HitSearch {
+  readonly replica: LocalReplica;
+  readonly cache: IndexCache;
+  readonly crc32c: Crc32c;
+  readonly indexed: boolean;
+  /** Called with the log start offset if the index is far from the end of the log. */
+  onGap(begin: number): void;
+}
 
 /** Reading this much more of a file costs about as much as the two reads of one hash. */
 const BYTES_PER_PROBE = 128 * KIB;

@@ -9,11 +9,11 @@ import { KIB, MIB } from '../../src/model/limits.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
 import type { Task } from '../messaging/task.ts';
 import type { LogBounds } from '../partition/contract.ts';
-import { type HitSearch, withUnindexed } from './hits.ts';
+import { withUnindexed } from './hits.ts';
 import type { CachedIndex } from './index-cache.ts';
 import { TAIL_BYTES_MIN } from './indexing.ts';
 import type { Read } from './local-replica.ts';
-import { probe } from './probe.ts';
+import { type HitSearch, probe } from './probe.ts';
 
 /** A request returns its position after this many reads of the log. */
 const READS_MAX = 32;
