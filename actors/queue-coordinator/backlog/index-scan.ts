@@ -45,6 +45,13 @@ export class OffsetRanges {
     return (this.#ranges[at]?.[0] ?? Number.POSITIVE_INFINITY) <= last;
   }
 
+  /** Returns null if there are more than `countMax`. */
+  list(countMax: number): number[] | null {
+    if (!this.#isSorted) this.#merge();
+    if (this.#ranges.reduce((sum, [first, last]) => sum + last - first + 1, 0) > countMax) return null;
+    return this.#ranges.flatMap(([first, last]) => Array.from({ length: last - first + 1 }, (_, at) => first + at));
+  }
+
   #merge(): void {
     const sorted = this.#ranges.sort(([one], [other]) => one - other);
     this.#ranges = [];
@@ -107,7 +114,9 @@ export class IndexScan {
     const found: Found[] = [];
     this.#unread = [];
     if (this.#ranges.isEmpty) return found;
-    for (const { entry } of window.slots) if (this.#matches(entry)) found.push({ entry });
+    const offsets = this.#ranges.list(window.size >> 2);
+    for (const { entry } of offsets ? window.slotsAt(offsets) : window.slots)
+      if (this.#matches(entry)) found.push({ entry });
     for (const index of window.indexes.filter(this.#includes))
       for (const piece of index.pieces) {
         if (!this.#overlaps(piece)) continue;

@@ -28,6 +28,12 @@ function stateOfSlot({ state, reason }: Slot): MessageState {
   return state === 'leased' ? 'running' : state === 'delayed' ? 'retrying' : 'waiting';
 }
 
+function mayHaveSlots({ counts }: Queue['window'], state: MessageState): boolean {
+  if (state === 'waiting') return counts.ready + counts.blocked > 0;
+  if (state === 'retrying') return counts.delayed > 0;
+  return state === 'failed' ? counts.parked + counts.dead > 0 : state !== 'delayed';
+}
+
 function stateOnShelf(shelf: string | undefined): MessageState {
   const kind = asideKindOf(shelf);
   if (kind === 'delayed' || kind === 'retrying') return kind;
@@ -134,7 +140,7 @@ export function* listHeld(
   const entriesFrom = (position: number) =>
     state === undefined
       ? window.from(position)
-      : window.from(position, (slot) => stateOfSlot(slot) === state, indexesOf());
+      : window.from(position, mayHaveSlots(window, state) ? (slot) => stateOfSlot(slot) === state : null, indexesOf());
   const filter = engine.filterOf(queue);
   const messages: HeldMessage[] = [];
   const next = yield* wait<number | null>((then) =>

@@ -335,29 +335,24 @@ export class Queue {
   }
 
   /** @param end the end offset of a partition queue's partition. */
-  report(end: number, bindings: readonly TopicId[]): QueueReport {
-    const { backlog, counts, slots } = this.window;
-    let start = backlog.peek()?.position ?? (backlog.indexed ? (backlog.lanes.at(-1)?.end ?? 0) : 0);
-    for (const { entry } of slots) start = Math.min(start, entry.position);
-    const { shelves, asideFrom } = this.window;
-    for (const shelf of shelves?.all ?? []) start = Math.min(start, asideFrom, firstOf(shelf));
-    const ready = this.ready + (backlog.indexed ? 0 : backlog.lengthUpTo(end));
-    const { leased, delayed, parked } = counts;
-    const { ref: queue, id, settings, consumerCount: consumers } = this;
+  countsUpTo(end: number): Pick<QueueReport, 'ready' | 'leased' | 'delayed' | 'scheduled' | 'parked'> {
+    const { backlog, counts, shelves } = this.window;
     return {
-      queue,
-      id,
-      settings,
-      ready,
-      leased,
-      delayed: delayed + (shelves?.retrying.length ?? 0),
+      ready: this.ready + (backlog.indexed ? 0 : backlog.lengthUpTo(end)),
+      leased: counts.leased,
+      delayed: counts.delayed + (shelves?.retrying.length ?? 0),
       ...(shelves?.delayed.length && { scheduled: shelves.delayed.length }),
-      parked: parked + this.parkedOnShelves,
-      consumers,
-      start,
-      bindings,
-      totals: { ...this.totals },
+      parked: counts.parked + this.parkedOnShelves,
     };
+  }
+
+  report(end: number, bindings: readonly TopicId[]): QueueReport {
+    const { backlog, shelves, asideFrom, firstPosition } = this.window;
+    let start = backlog.peek()?.position ?? (backlog.indexed ? (backlog.lanes.at(-1)?.end ?? 0) : 0);
+    start = Math.min(start, firstPosition);
+    for (const shelf of shelves?.all ?? []) start = Math.min(start, asideFrom, firstOf(shelf));
+    const { ref: queue, id, settings, consumerCount: consumers } = this;
+    return { queue, id, settings, ...this.countsUpTo(end), consumers, start, bindings, totals: { ...this.totals } };
   }
 
   // ---- consumers

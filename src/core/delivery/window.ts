@@ -139,6 +139,9 @@ const KEY_BYTES = 150;
 /** What a slot adds with a limit per key, if no other has its key, and the heap of an empty {@link KeyLimit}. */
 const KEY_LOAD_BYTES = 300;
 const KEY_LIMIT_BYTES = 1_000;
+/** What a slot adds to the index by offset, and the size of a window below which a walk is as cheap. */
+const OFFSET_BYTES = 110;
+const INDEXED_SIZE_MIN = 256;
 /** Heap of the empty collections for slots, for keys and for shelves. */
 const SLOTS_BYTES = 330;
 const ORDER_BYTES = 460;
@@ -170,6 +173,10 @@ export class DeliveryWindow implements EntrySink {
   /** The ready slots that {@link firstReady} leaves out until {@link endPassing}. */
   #passed: Set<number> | null = null;
   #slots: Map<number, Slot> | null = null;
+  /** No slot has a lower position. */
+  #first = 0;
+  /** The slots by the offsets of their records, from the first search of a large window until it has shrunk. */
+  #byOffset: Map<number, Slot[]> | null = null;
   #dead: Set<Slot> | null = null;
   #unlogged: {
     added: Block;
@@ -204,7 +211,8 @@ export class DeliveryWindow implements EntrySink {
   /** The memory that spilling does not free. */
   get memoryBytes(): number {
     const furtherIndexes = Math.max(0, this.backlog.lanes.length - 1) + (this.shelves?.count ?? 0);
-    const slots = this.size === 0 ? 0 : SLOTS_BYTES + this.size * SLOT_BYTES + 2 * this.#errorChars + this.reportBytes;
+    const slotBytes = SLOT_BYTES + (this.#byOffset === null ? 0 : OFFSET_BYTES);
+    const slots = this.size === 0 ? 0 : SLOTS_BYTES + this.size * slotBytes + 2 * this.#errorChars + this.reportBytes;
     const { backlog } = this;
     const holes = backlog.indexed
       ? 0
@@ -247,6 +255,40 @@ export class DeliveryWindow implements EntrySink {
 
   get slots(): Iterable<Slot> {
     return this.#slots?.values() ?? NO_SLOTS;
+  }
+
+  /** The lowest position of a slot. It is usually just behind the previous one. */
+  get firstPosition(): number {
+    const slots = this.#slots;
+    if (!slots?.size) return Number.POSITIVE_INFINITY;
+    for (let probes = slots.size; probes > 0; probes--, this.#first++) if (slots.has(this.#first)) return this.#first;
+    this.#first = Number.POSITIVE_INFINITY;
+    for (const position of slots.keys()) this.#first = Math.min(this.#first, position);
+    return this.#first;
+  }
+
+  /** Includes the slots whose records have these distinct offsets, in any log. */
+  slotsAt(offsets: readonly number[]): Iterable<Slot> {
+    if (this.#byOffset === null) {
+      if (this.size < INDEXED_SIZE_MIN) return this.slots;
+      this.#byOffset = new Map();
+      for (const slot of this.slots) this.#indexByOffset(slot);
+    }
+    return offsets.flatMap((offset) => this.#byOffset?.get(offset) ?? NO_SLOTS);
+  }
+
+  #indexByOffset(slot: Slot): void {
+    const { logOffset } = slot.entry;
+    this.#byOffset?.set(logOffset, this.#byOffset.get(logOffset)?.concat(slot) ?? [slot]);
+  }
+
+  #unindexByOffset(slot: Slot): void {
+    const { logOffset } = slot.entry;
+    const same = this.#byOffset?.get(logOffset);
+    if (same === undefined) return;
+    if (this.size < INDEXED_SIZE_MIN / 2) this.#byOffset = null;
+    else if (same.length === 1) this.#byOffset?.delete(logOffset);
+    else same.splice(same.indexOf(slot), 1);
   }
 
   /** In the order in which they died. */
@@ -333,18 +375,32 @@ export class DeliveryWindow implements EntrySink {
     return { ...entry, past: { home: entry.position, dueAt, deliveries, stalls, leaseId, error, history } };
   }
 
-  /** The unfinished messages from a position on, in order. By default all but the delayed jobs. */
+  /**
+   * The unfinished messages from a position on, in order. By default all but the delayed jobs.
+   * @param includes null leaves out all slots.
+   */
   from(
     position: number,
-    includes: (slot: Slot) => boolean = () => true,
+    includes: ((slot: Slot) => boolean) | null = () => true,
     indexes: readonly (Backlog | QueueIndex)[] = [
       this.backlog,
       ...(this.shelves?.all.filter(({ shelf }) => asideKindOf(shelf) !== 'delayed') ?? []),
     ],
   ): Generator<IndexEntry | Page, undefined> {
-    const slots = [...this.slots].filter((slot) => slot.entry.position >= position && includes(slot)).sort(byPosition);
     const rest = indexes.map((index) => index.from(position));
-    return mergeByPosition<IndexEntry | Page>([slots.map(({ entry }) => entry).values(), ...rest]);
+    return mergeByPosition<IndexEntry | Page>(includes ? [this.#slotsFrom(position, includes), ...rest] : rest);
+  }
+
+  /** Most slots have consecutive positions, so the window is sorted only after many positions have been tried in vain. */
+  *#slotsFrom(position: number, includes: (slot: Slot) => boolean): Generator<IndexEntry, undefined> {
+    let next = Math.max(position, this.firstPosition);
+    for (let missesLeft = this.size >> 2; missesLeft > 0; next++) {
+      const slot = this.get(next);
+      if (slot !== undefined && includes(slot)) yield slot.entry;
+      else missesLeft--;
+    }
+    const rest = [...this.slots].filter((slot) => slot.entry.position >= next && includes(slot));
+    for (const { entry } of rest.sort(byPosition)) yield entry;
   }
 
   // ---- changes
@@ -523,6 +579,7 @@ export class DeliveryWindow implements EntrySink {
 
   /** Not collected for a checkpoint: the caller applies a record of its own. Null removes the entries. */
   rewrite(range: LogRange, change: Rewrite | null): void {
+    this.#byOffset = null;
     for (const slot of this.slots) {
       if (!isInRange(slot.entry, range)) continue;
       if (change === null) this.#close(slot);
@@ -785,6 +842,8 @@ export class DeliveryWindow implements EntrySink {
     if (past !== undefined) this.setError(slot, past.error, past.history);
     this.#slots ??= new Map();
     this.#slots.set(entry.position, slot);
+    if (entry.position < this.#first) this.#first = entry.position;
+    this.#indexByOffset(slot);
     this.#order?.unkeyed.add(slot);
     this.#count(slot, 1);
     pushPosition(this.#ready, entry.position);
@@ -792,7 +851,7 @@ export class DeliveryWindow implements EntrySink {
   }
 
   #close(slot: Slot): void {
-    this.#slots?.delete(slot.entry.position);
+    if (this.#slots?.delete(slot.entry.position)) this.#unindexByOffset(slot);
     this.#unlogged?.changed?.delete(slot);
     this.#count(slot, -1);
     this.setError(slot, '', '');
