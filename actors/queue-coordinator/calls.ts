@@ -334,6 +334,7 @@ export class QueueCalls {
       case 'browseQueue':
       case 'changeMessage':
       case 'findJobs':
+      case 'countJobs':
       case 'addJobs':
       case 'confirmJobs':
       case 'awaitJobs':
@@ -372,9 +373,11 @@ export class QueueCalls {
     switch (call) {
       case 'declareQueue':
         this.#catchUp(queue, caller, (end) =>
-          trimOutcomes(engine, queue, end, request.keep, (oldest) =>
-            commit('code' in oldest ? oldest : { call, report: { ...this.#report(queue, end), ...oldest } }),
-          ),
+          trimOutcomes(engine, queue, end, request, (trimmed) => {
+            if ('code' in trimmed) return commit(trimmed);
+            const { count, ...oldest } = trimmed;
+            commit({ call, report: { ...this.#report(queue, end), ...oldest }, ...(count !== undefined && { count }) });
+          }),
         );
         break;
       case 'describeQueue':

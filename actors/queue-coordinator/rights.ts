@@ -29,6 +29,7 @@ export const QUEUE_RIGHTS: Readonly<Record<SingleQueueRequest['call'], 'read' | 
   browseQueue: 'read',
   changeMessage: 'read',
   findJobs: 'read',
+  countJobs: 'read',
   awaitJobs: 'read',
   removeMessages: 'read',
   unparkQueue: 'read',

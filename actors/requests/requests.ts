@@ -133,6 +133,7 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   browseQueue: queueCall,
   changeMessage: queueCall,
   findJobs: queueCall,
+  countJobs: queueCall,
   addJobs: queueCall,
   confirmJobs: queueCall,
   awaitJobs: queueCall,

@@ -78,6 +78,7 @@ export const FEATURES = {
   sourceChecks: { title: "the check of a mirror's source", level: 10 },
   mqttStart: { title: 'retained messages before the first MQTT connection', level: 10 },
   connectorRepairs: { title: 'this repair of a connector', level: 10 },
+  jobQuestions: { title: 'the counts and lookups of finished jobs by their queue', level: 10 },
   dependents: { title: 'the list of dependents', level: 10 },
   /** An earlier release would carry out the command. */
   previews: { title: 'a dry run of this command', level: 10 },

@@ -101,6 +101,8 @@ export type NamedQueueReply =
       readonly now?: number;
       /** For a request with `name`, once all nodes have the feature `ownedJobs`. */
       readonly ownedJobs?: { readonly delayMsMax: number };
+      /** Likewise for the feature `jobQuestions`. */
+      readonly jobQuestions?: boolean;
     }
   | { readonly call: 'dropQueue' };
 

@@ -125,7 +125,12 @@ export interface ChangeMessageRequest extends Call<'changeMessage'>, KeptForUndo
 export interface FindJobsRequest extends Call<'findJobs'> {
   /** Distinct. */
   readonly ids: readonly string[];
+  /** For a single id that the queue does not hold: also look among the finished jobs. Needs the feature `jobQuestions`. */
+  readonly withFinished?: boolean;
 }
+
+/** What an outcome queue counts: all the jobs that it keeps, or the one at an offset. */
+export type KeptQuery = 'all' | number;
 
 /** Adds each message whose `message-id` is not that of an unfinished job. */
 export interface AddJobsRequest extends Call<'addJobs'> {
@@ -166,6 +171,8 @@ export type MessageRequest =
   | BrowseRequest
   | ChangeMessageRequest
   | FindJobsRequest
+  /** Needs the feature `jobQuestions`. */
+  | Call<'countJobs'>
   | AddJobsRequest
   | ConfirmJobsRequest
   | AwaitJobsRequest;
@@ -176,8 +183,8 @@ export type SingleQueueRequest =
   | AcquireRequest
   | SettleRequest
   | ConsumeRequest
-  /** Also trims an outcome queue. Only the coordinator of its job queue gives `keep`. */
-  | (Call<'declareQueue'> & QueueDeclaration & { readonly keep?: KeepLimits })
+  /** Also trims an outcome queue. Only the coordinator of its job queue gives `keep` or `counts`. */
+  | (Call<'declareQueue'> & QueueDeclaration & { readonly keep?: KeepLimits; readonly counts?: KeptQuery })
   | Call<'describeQueue'>
   | (Call<'deleteQueue'> & KeptForUndo)
   /** Drops all messages that are not leased. */
@@ -232,7 +239,8 @@ type Replies<Name extends string, Fields = unknown> = Name extends string ? { re
 export type QueueReply =
   | AcquireReply
   | SettleReply
-  | Replies<'declareQueue' | 'describeQueue' | 'resetQueue', { readonly report: QueueReport }>
+  | Replies<'declareQueue', { readonly report: QueueReport; readonly count?: number }>
+  | Replies<'describeQueue' | 'resetQueue', { readonly report: QueueReport }>
   | Replies<'deleteQueue' | 'purgeQueue' | 'unparkQueue' | 'removeMessages', { readonly count: number }>
   | Replies<'peekQueue', { readonly messages: readonly Delivery[] }>
   /** `next` is the position that continues the list, unless it has ended. */
@@ -240,9 +248,21 @@ export type QueueReply =
       'browseQueue',
       { readonly messages: readonly HeldMessage[]; readonly next?: number; readonly count?: number }
     >
-  | Replies<'changeMessage', { readonly changed: boolean }>
-  /** `runs` covers the leading ids, at least one. It has the run of each one's latest job, if that is known, or the empty string. */
-  | Replies<'findJobs', { readonly messages: readonly HeldMessage[]; readonly runs: readonly string[] }>
+  /**
+   * After a removal by id, `remaining` may list the final states in which a job with that id may have ended. If nothing was
+   * changed, it also tells whether one is running.
+   */
+  | Replies<'changeMessage', { readonly changed: boolean; readonly remaining?: readonly MessageState[] }>
+  /** Without `counts`, the client must count each state by itself. */
+  | Replies<'countJobs', { readonly counts?: Readonly<Record<MessageState, number>> }>
+  /**
+   * `runs` covers the leading ids, at least one. It has the run of each one's latest job, if that is known, or the empty string.
+   * With `isFinished`, `messages` has the latest stored record of a finished job that is kept, or no such job has finished.
+   */
+  | Replies<
+      'findJobs',
+      { readonly messages: readonly HeldMessage[]; readonly runs: readonly string[]; readonly isFinished?: boolean }
+    >
   /** `tokens` is set if a job was not added. It has that of the job with each id, or the empty string. */
   | Replies<'addJobs' | 'confirmJobs', { readonly added: readonly boolean[]; readonly tokens?: readonly string[] }>
   /** The messages have no data. The client must look up the jobs that are `gone`. */

@@ -155,6 +155,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   releaseLeases: { needs: onQueue('read') },
   peekQueue: { needs: onQueue('read'), rechecked: true },
   browseQueue: { needs: onQueue('read'), rechecked: true },
+  countJobs: { needs: onQueue('read'), rechecked: true },
   findJobs: { needs: onQueue('read'), rechecked: true },
   // The coordinator also demands `delete` on the topic of a job that is in a scheduler.
   changeMessage: { needs: onQueue('read'), audit: true },

@@ -29,6 +29,7 @@ import { JobAdder } from './job-adder.ts';
 import { JobIntake } from './job-intake.ts';
 import { findHolders, type Holder, type Holders, isUnfinished } from './job-search.ts';
 import { JobWatchers } from './job-watchers.ts';
+import { KeptOutcomes } from './kept-outcomes.ts';
 import { findScheduled, type ScheduledJob, ScheduledJobs } from './scheduled-jobs.ts';
 import {
   awaitMoves,
@@ -118,6 +119,7 @@ export class MessageCalls implements JobHooks {
     else if (request.call === 'awaitJobs') this.#watchers.poll(queue, request, caller);
     else if (request.call === 'browseQueue') serve(this.#browse(queue, request, caller), caller);
     else if (request.call === 'findJobs') serve(this.#find(queue, request, caller), caller);
+    else if (request.call === 'countJobs') serve(this.#count(queue, caller), caller);
     else serve(this.#change(queue, request, caller), caller);
   }
 
@@ -155,6 +157,13 @@ export class MessageCalls implements JobHooks {
     const topic = state === 'failed' ? queue.settings.deadLetterTopic : resultsTopicOf(queue.ref.name);
     yield* awaitMoves(this.#engine, [topic]);
     return this.#engine.mover.lacksSpace ? yield* countUnstored(this.#engine, queue, state) : 0;
+  }
+
+  *#count(queue: Queue, caller: Caller): Task<QueueReply> {
+    yield* catchUp(this.#engine, this.#router, queue);
+    const counts = yield* new KeptOutcomes(this.#engine, queue, caller.principal).count();
+    this.#recheck(queue, caller);
+    return { call: 'countJobs', ...(counts && { counts }) };
   }
 
   /** Searches the places in the order in which a job passes them, so that none is missed. It covers a prefix of the ids. */
@@ -219,8 +228,10 @@ export class MessageCalls implements JobHooks {
       if (message !== undefined) messages.push(message);
       runs.push(held?.run ?? run);
     }
-    this.#recheck(queue, caller, messages);
-    return { call, messages, runs };
+    const isGone = request.withFinished && wanted.length === 1 && runs.length === 1 && messages.length === 0;
+    const finished = isGone && (yield* new KeptOutcomes(engine, queue, caller.principal).find(wanted[0] as string));
+    this.#recheck(queue, caller, finished || messages);
+    return finished ? { call, messages: finished, runs, isFinished: true } : { call, messages, runs };
   }
 
   /** False if the record may have been dropped as a duplicate. */
@@ -242,9 +253,21 @@ export class MessageCalls implements JobHooks {
       action !== 'remove' || supports(engine.client.metadata.cluster, 'ownedJobs') ? null : notSupported('ownedJobs'),
     );
     if (action !== 'retry') yield* wait((then) => engine.features.enable('singleMessages', then) && then());
-    if (id !== undefined) return { call, changed: yield* this.#changeJob(queue, request, id, caller) };
+    if (id !== undefined) {
+      const changed = yield* this.#changeJob(queue, request, id, caller);
+      const remaining = action === 'remove' && (yield* this.#remainingStates(queue, id, changed, caller));
+      return { call, changed, ...(remaining && { remaining }) };
+    }
     const present = yield* locateHeld(engine, queue, position as number);
     return { call, changed: yield* this.#changeAt(queue, request, present, caller) };
+  }
+
+  /** It must not fail after a change, which a repeated request would not report. */
+  *#remainingStates(queue: Queue, id: string, isChanged: boolean, caller: Caller): Task<MessageState[] | undefined> {
+    const engine = this.#engine;
+    const holders = isChanged ? undefined : yield* findHolders(engine, queue, this.#intake.idsOf(queue), [id]);
+    const finished = yield* new KeptOutcomes(engine, queue, caller.principal).statesOf(id);
+    return finished && holders?.get(id)?.some(isUnfinished) ? ['running', ...finished] : finished;
   }
 
   #changeAt(queue: Queue, { action, undo }: ChangeMessageRequest, position: number, caller: Caller): Task<boolean> {

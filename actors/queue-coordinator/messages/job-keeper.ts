@@ -20,6 +20,7 @@ import { writeRefusal } from '../../../src/model/mirror/link.ts';
 import { coordinatorOfPartition, type PartitionQueueRef, type QueueReport } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { FindMessagesRequest } from '../../../src/requests/lookup.ts';
+import type { KeptQuery } from '../../../src/requests/queues.ts';
 import type { PartitionReply } from '../../delivery/broker-client.ts';
 import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
@@ -118,16 +119,18 @@ export class JobKeeper {
   }
 }
 
+type Trimmed = Pick<QueueReport, 'oldestTimestamp'> & { readonly count?: number };
+
 /**
  * Trims the queue if it is an outcome queue of jobs, and otherwise calls back at once.
- * @param given the job queue's own limits, which may be newer than this node's metadata. The oldest timestamp is then reported.
+ * `keep` has the job queue's own limits, which may be newer than this node's metadata. The oldest timestamp is then reported.
  */
 export function trimOutcomes(
   engine: Engine,
   queue: Queue,
   end: number,
-  given: KeepLimits | undefined,
-  then: (outcome: Pick<QueueReport, 'oldestTimestamp'> | Fault) => void,
+  { keep: given, counts }: { readonly keep?: KeepLimits; readonly counts?: KeptQuery },
+  then: (outcome: Trimmed | Fault) => void,
 ): void {
   const { ref } = queue;
   const { topics, metadata } = engine.client;
@@ -142,15 +145,24 @@ export function trimOutcomes(
   // Retention deletes whole segments, and so is later than this.
   const retainedMs = outcomes.state === 'failed' ? -1 : topic.settings.retentionMs;
   const shortestMs = Math.min(...[ageMs, retainedMs].filter((ms) => ms >= 0));
-  function* trim(): Task<Pick<QueueReport, 'oldestTimestamp'>> {
+  function* trim(): Task<Trimmed> {
     yield* dropOlder(engine, queue, end, count === 0 ? 0 : shortestMs);
     if (count > 0) yield* dropExcess(engine, queue, end, count);
+    if (counts !== undefined) return { count: yield* countKept(engine, queue, end, counts) };
     if (given === undefined || ageMs < 0 || queue.report(end, []).ready === 0) return {};
     const oldest = yield* wait<number | undefined>((found) => oldestTimestamp(engine, queue, found));
     checkExists(engine, queue);
     return oldest === undefined ? {} : { oldestTimestamp: oldest };
   }
   attempt(trim(), then);
+}
+
+function* countKept(engine: Engine, queue: Queue, end: number, query: KeptQuery): Task<number> {
+  const isKept = (offset: number): boolean => queue.window.find(offset) !== undefined;
+  if (query !== 'all') return Number(isKept(query));
+  const markers = queue.countsUpTo(end).ready > 0 ? yield* findMarkers(engine, queue, end) : [];
+  checkExists(engine, queue);
+  return Math.max(0, queue.countsUpTo(end).ready - [...markers].filter(isKept).length);
 }
 
 const backlogOf = ({ window }: Queue): PartitionBacklog => window.backlog as PartitionBacklog;
@@ -164,14 +176,20 @@ function dropBefore(queue: Queue, offset: number): void {
   if (offset > next || slots.length > 0) queue.wake();
 }
 
+/** The record that the last search by time has found for each outcome queue. Such a search reads a batch from the disk. */
+const firstYoung = new WeakMap<Queue, { readonly offset: number; readonly timestamp: number }>();
+
 /** Also drops the offsets whose records retention has deleted. */
 function* dropOlder(engine: Engine, queue: Queue, end: number, ageMs: number): Task {
   const { reader, client } = engine;
   const since = ageMs === NEVER ? 0 : Math.floor(client.context.time.expiryTime(ageMs) - ageMs);
-  const at = ageMs === 0 ? 'end' : since <= 0 ? 'begin' : id<Timestamp>(since);
+  const known = firstYoung.get(queue);
+  const isTrimmed = known !== undefined && known.timestamp >= since && known.offset <= queue.report(end, []).start;
+  const at = ageMs === 0 ? 'end' : since <= 0 || isTrimmed ? 'begin' : id<Timestamp>(since);
   const found = yield* wait<PartitionReply<'found'>>((then) => reader.find(backlogOf(queue).log, at, then));
   if (found.type === 'refused') throw new Refusal(found.fault);
   checkExists(engine, queue);
+  if (typeof at === 'number') firstYoung.set(queue, { offset: found.offset, timestamp: found.timestamp });
   dropBefore(queue, Math.min(end, found.offset));
 }
 

@@ -43,6 +43,14 @@ function* jobsIn({ handles, batch }: ListScheduledReply, scheduler: PartitionId)
   }
 }
 
+export function* countScheduled(engine: Engine, queue: Queue): Task<number> {
+  const topics = engine.state.bindingsOf(queue);
+  const logs = [...new Set(schedulersOf(engine, queue).map(([log]) => log))];
+  const replies = yield* all(logs.map((log) => askScheduler(engine, log, { call: 'countScheduled' })));
+  const parts = replies.flatMap(({ parts }) => parts).filter(({ topic }) => topics.includes(topic));
+  return parts.reduce((sum, { messages }) => sum + messages, 0);
+}
+
 export function* forEachScheduled(engine: Engine, queue: Queue, visit: (message: HeldMessage) => void): Task {
   for (const [scheduler, { topic, partition }] of schedulersOf(engine, queue)) {
     const call = { call: 'listScheduled', topic, partition, countMax: JOBS_PER_REQUEST_MAX } as const;

@@ -81,6 +81,7 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       const owned = request.name !== undefined &&
         supports(context.metadata.cluster, 'ownedJobs') && {
           ownedJobs: { delayMsMax: context.settings?.delayMsMax() ?? JOB_DELAY_MS_MAX },
+          ...(supports(context.metadata.cluster, 'jobQuestions') && { jobQuestions: true }),
         };
       const now = Math.floor(context.now());
       done({ call: request.call, definitions: definitions.map(withoutUser), now, ...owned }, NO_HOLDS);

@@ -75,6 +75,7 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'browseQueue',
   'changeMessage',
   'findJobs',
+  'countJobs',
   'addJobs',
   'confirmJobs',
   'receive',

@@ -374,7 +374,7 @@ export class DeadLetters {
     for (const id of jobIds) {
       // This waits until a job that has just failed is in the dead-letter topic.
       await view.call({ call: 'findJobs', queue: { name }, ids: [id] });
-      for (const [, { message }] of await findAllFinished(view, id, 'failed')) places.push(message);
+      for (const [, { message }] of await findAllFinished(view, id, ['failed'])) places.push(message);
     }
     return places;
   }

@@ -9,6 +9,7 @@ import {
   RESULT_PARTITIONS,
   replaces,
   reportIdOf,
+  resultsTopicOf,
   tokenOf,
 } from '../../model/job.ts';
 import { isLimited, keepLimitsOf } from '../../model/kept-jobs.ts';
@@ -38,6 +39,8 @@ export interface AttemptReport {
   readonly error?: { readonly message: string; readonly stack?: string | undefined } | undefined;
 }
 
+export const FINAL_STATES: readonly Draft['state'][] = ['completed', 'cancelled', 'failed'];
+
 const REPORTED_ATTEMPTS_MAX = 10;
 /** For this long after its end, a job's result is given to those who wait for it, even if its queue keeps no such job. */
 const AWAITED_MS = 10_000;
@@ -59,11 +62,20 @@ export async function findJobs(
 ): Promise<Map<string, Draft>> {
   const found = new Map<string, Draft>();
   const runs = new Map<string, string>();
+  const withFinished = view.answersForFinished && ids.length === 1 && !isAwaited && { withFinished: true };
   while (runs.size < ids.length) {
     const asked = ids.slice(runs.size, runs.size + JOBS_PER_REQUEST_MAX);
-    const reply = await view.call({ call: 'findJobs', queue: { name: view.name }, ids: asked });
+    const reply = await view.call({ call: 'findJobs', queue: { name: view.name }, ids: asked, ...withFinished });
     for (const [index, run] of reply.runs.entries()) runs.set(asked[index] as string, run);
-    for (const held of reply.messages) {
+    if (reply.isFinished) {
+      const entries = reply.messages.map((copy) =>
+        finishedEntry(ids[0] as string, topicOf(view, copy.state), copy, copy.state),
+      );
+      const isLatest = ({ id, run, state }: Draft): boolean =>
+        runs.get(id) ? run === runs.get(id) : state !== 'failed';
+      if (entries.every(isLatest)) return new Map(entries.map((one) => [one.id, one]));
+    }
+    for (const held of reply.isFinished ? [] : reply.messages) {
       const topic = await view.nameOf(held.topic);
       found.set(jobIdOf(topic, held), heldEntry(jobIdOf(topic, held), topic, held));
     }
@@ -84,6 +96,9 @@ export async function findJobs(
   return found;
 }
 
+const topicOf = (view: QueueView, state: Draft['state']): string =>
+  state === 'failed' ? view.deadLetterTopic : resultsTopicOf(view.name);
+
 async function keptOf(view: QueueView, entries: readonly Draft[]): Promise<Draft[]> {
   const kept: Draft[] = [];
   for (const [topic, partition, state] of entries.length > 0 ? await finishedPlaces(view) : []) {
@@ -98,12 +113,20 @@ async function keptOf(view: QueueView, entries: readonly Draft[]): Promise<Draft
   return kept;
 }
 
-/** All finished jobs with this id that are kept, each with its outcome queue. */
-export async function findAllFinished(view: QueueView, id: string, only?: 'failed'): Promise<[Outcomes, Draft][]> {
+/**
+ * All finished jobs with this id that are kept, each with its outcome queue.
+ * @param isLikely skips the lookup that spares an outcome queue without such a job from being declared.
+ */
+export async function findAllFinished(
+  view: QueueView,
+  id: string,
+  states = FINAL_STATES,
+  isLikely = false,
+): Promise<[Outcomes, Draft][]> {
   const found: [Outcomes, Draft][] = [];
-  for (const [topic, partition, state] of await finishedPlaces(view)) {
-    if ((only ?? state) !== state || (await view.latest(topic, partition, [id])).size === 0) continue;
-    const outcomes = await Outcomes.open(view, topic as Topic, partition);
+  for (const [topic, partition, state] of await finishedPlaces(view, states)) {
+    if (topic === undefined || (!isLikely && (await view.latest(topic, partition, [id])).size === 0)) continue;
+    const outcomes = await Outcomes.open(view, topic, partition);
     for (const copy of await outcomes.copiesOf(id))
       found.push([outcomes, finishedEntry(id, outcomes.topic.name, copy, state)]);
   }
@@ -112,13 +135,19 @@ export async function findAllFinished(view: QueueView, id: string, only?: 'faile
 
 /** The latest job with this id that is still listed as failed. */
 export const findFailed = async (view: QueueView, id: string): Promise<Draft | undefined> =>
-  (await findAllFinished(view, id, 'failed')).at(-1)?.[1];
+  (await findAllFinished(view, id, ['failed'])).at(-1)?.[1];
 
-async function finishedPlaces(view: QueueView): Promise<(readonly [Topic | undefined, number, Draft['state']])[]> {
-  const [results, deadLetters] = await Promise.all([view.results(), view.deadLetters()]);
+async function finishedPlaces(
+  view: QueueView,
+  states = FINAL_STATES,
+): Promise<(readonly [Topic | undefined, number, Draft['state']])[]> {
+  const inResults = (['completed', 'cancelled'] as const).filter((state) => states.includes(state));
+  const [results, deadLetters] = await Promise.all([
+    inResults.length > 0 ? view.results() : undefined,
+    states.includes('failed') ? view.deadLetters() : undefined,
+  ]);
   return [
-    [results, RESULT_PARTITIONS.completed, 'completed'],
-    [results, RESULT_PARTITIONS.cancelled, 'cancelled'],
+    ...inResults.map((state) => [results, RESULT_PARTITIONS[state], state] as const),
     ...(deadLetters?.partitions ?? []).map((_, partition) => [deadLetters, partition, 'failed'] as const),
   ];
 }

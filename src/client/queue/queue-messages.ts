@@ -25,7 +25,7 @@ import {
   type SourcePage,
   sourcesOf,
 } from './entry-sources.ts';
-import { findAllFinished, findFailed, findJobs, jobNameOf, withReports } from './job-lookup.ts';
+import { FINAL_STATES, findAllFinished, findFailed, findJobs, jobNameOf, withReports } from './job-lookup.ts';
 import { addCounts, EXAMINED_MAX, type MatchCount, NO_MATCHES } from './match-count.ts';
 import { type ListOrder, Outcomes } from './outcomes.ts';
 import { requireOwnedJobs } from './owned-jobs.ts';
@@ -82,7 +82,6 @@ const PAGE_BYTES = 4 * MIB;
 const READS_MAX = 32;
 const RANK_LENGTH = 3;
 const COUNTED_MAX = 20;
-const FINAL_STATES: readonly MessageState[] = ['completed', 'cancelled', 'failed'];
 
 const compare = (one: readonly number[], other: readonly number[]): number =>
   one.slice(0, RANK_LENGTH).reduce((order, number, index) => order || number - (other[index] ?? 0), 0);
@@ -180,6 +179,8 @@ export class QueueMessages {
 
   async counts(queue: string, options: CallOptions = {}): Promise<MessageCounts> {
     const view = await this.#open('counts()', queue, options);
+    const { counts } = view.answersForFinished ? await view.call({ call: 'countJobs', queue: { name: queue } }) : {};
+    if (counts !== undefined) return counts;
     const states = MESSAGE_STATES.filter((state) => view.isJobs || (state !== 'completed' && state !== 'cancelled'));
     const countListed = async (state: MessageState): Promise<number> => {
       let sum = 0;
@@ -276,12 +277,19 @@ export class QueueMessages {
     checkId(id);
     const view = await QueueView.open(this.#connection, this.#topics, queue, options);
     await requireOwnedJobs(this.#connection, queue);
-    const isRemoved = await change(view, id, 'remove');
-    if (!view.isJobs) return isRemoved;
-    await Promise.all(FINAL_STATES.map((state) => countUnstored(view, state)));
-    const finished = await findAllFinished(view, id);
+    if (!view.isJobs) return changeByPlace(view, id, 'remove');
+    const { changed, remaining } = await view.call({
+      call: 'changeMessage',
+      queue: { name: queue },
+      action: 'remove',
+      id,
+    });
+    const isRemoved = changed || (await changeByPlace(view, id, 'remove'));
+    if (remaining === undefined) await Promise.all(FINAL_STATES.map((state) => countUnstored(view, state)));
+    const finished = await findAllFinished(view, id, remaining, remaining !== undefined);
     for (const [outcomes, { message }] of finished) await outcomes.remove(message.offset);
     if (isRemoved || finished.length === 0) return isRemoved;
+    if (remaining?.includes('running') === false) return true;
     const { messages } = await view.call({ call: 'findJobs', queue: { name: queue }, ids: [id] });
     return messages[0]?.state !== 'running';
   }
@@ -359,6 +367,10 @@ export class QueueMessages {
 async function change(view: QueueView, id: string, action: 'retry' | 'remove'): Promise<boolean> {
   if (view.isJobs && (await view.call({ call: 'changeMessage', queue: { name: view.name }, action, id })).changed)
     return true;
+  return changeByPlace(view, id, action);
+}
+
+async function changeByPlace(view: QueueView, id: string, action: 'retry' | 'remove'): Promise<boolean> {
   const place = await placeOf(view, id);
   if (place === undefined) return false;
   if ('handle' in place)

@@ -21,6 +21,8 @@ export class QueueView {
   readonly definition: QueueDefinition;
   /** The broker's time when the view was opened, in Unix ms. With an earlier release it is the client's. */
   readonly now: number;
+  /** The queue's coordinator can count and find finished jobs. */
+  readonly answersForFinished: boolean;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #options: CallOptions & UndoField;
@@ -33,9 +35,10 @@ export class QueueView {
     topics: Topics,
     definition: QueueDefinition,
     options: CallOptions,
-    now: number,
+    { now, jobQuestions }: ReplyOf<'queueDefinitions'>,
   ) {
-    this.now = now;
+    this.now = now ?? connection.options.world.clock.now();
+    this.answersForFinished = jobQuestions === true && definition.settings.jobs === true;
     this.name = definition.name;
     this.definition = definition;
     this.#connection = connection;
@@ -51,12 +54,12 @@ export class QueueView {
     given: CallOptions & UndoField,
   ): Promise<QueueView> {
     const options = { timeoutMs: given.timeoutMs, signal: given.signal, ...undoing(given) };
-    const { definitions, now } = await connection.call({ call: 'queueDefinitions', name }, options);
-    const [definition] = definitions;
+    const reply = await connection.call({ call: 'queueDefinitions', name }, options);
+    const [definition] = reply.definitions;
     if (definition === undefined)
       throw new CallboardError('GROUP_DENIED', `the read right on queue ${name} is missing`);
     if (definition.kind === 'unused') throw new CallboardError('UNKNOWN_QUEUE', `queue ${name} does not exist`);
-    return new QueueView(connection, topics, definition, options, now ?? connection.options.world.clock.now());
+    return new QueueView(connection, topics, definition, options, reply);
   }
 
   get isJobs(): boolean {

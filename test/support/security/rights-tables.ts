@@ -224,6 +224,7 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     peekQueue: readsQueue({ from: 0, messagesMax: 1 }),
     browseQueue: readsQueue({ from: 0, messagesMax: 1 }),
     changeMessage: readsQueue({ action: 'retry', position: 0 }),
+    countJobs: readsQueue({}),
     findJobs: readsQueue({ ids: ['a'] }),
     awaitJobs: readsQueue({ watcher: 'w', isNew: true, jobs: [], reports: true, waitMs: 0 }),
     confirmJobs: [[WRITE, { queue, topic, partition: 0, offsets: [0] }]],

@@ -6,7 +6,7 @@ import { WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { MessageContent } from '../../../model/message.ts';
 import { copyOf } from '../../../model/payload.ts';
 import type { RecordOrigin } from '../../../model/plugins.ts';
-import { type HeldMessage, MESSAGE_STATES, type QueueRef } from '../../../model/queue.ts';
+import { type HeldMessage, MESSAGE_STATES, type MessageState, type QueueRef } from '../../../model/queue.ts';
 import type { JobPlace } from '../../../requests/queues.ts';
 import type { Call, Direction } from '../call.ts';
 import { partitionFields } from '../common-shapes.ts';
@@ -33,6 +33,10 @@ type HeldFields = Omit<HeldMessage, keyof MessageContent>;
 const some = <T>(item: Shape<T>): Shape<readonly T[]> => list(item, JOBS_PER_REQUEST_MAX);
 const jobId = text(1, JOB_ID_CHARS_MAX);
 const state = oneOf(...MESSAGE_STATES);
+
+const countsByState = struct(
+  Object.fromEntries(MESSAGE_STATES.map((name) => [name, natural()])) as ShapesOf<Record<MessageState, number>>,
+);
 
 const held = struct<HeldFields>({
   ...partitionFields,
@@ -80,8 +84,8 @@ const browseQueue: Call<'browseQueue'> = {
 
 const findJobs: Call<'findJobs'> = {
   kind: 57,
-  request: plainFields('findJobs', { queue, ids: some(jobId) }),
-  reply: withHeld('findJobs', { runs: some(anyString) }),
+  request: plainFields('findJobs', { queue, ids: some(jobId), withFinished: optional(flag) }),
+  reply: withHeld('findJobs', { runs: some(anyString), isFinished: optional(flag) }),
 };
 
 const adding = struct<{ queue: QueueRef; topic: TopicId; delaysMs: readonly number[] }>({
@@ -131,9 +135,10 @@ export const queueMessageCalls = {
       id: optional(jobId),
       undo: optional(undoId),
     },
-    { changed: flag },
+    { changed: flag, remaining: optional(list(state, MESSAGE_STATES.length)) },
   ),
   findJobs,
+  countJobs: plainCall('countJobs', 88, { queue }, { counts: optional(countsByState) }),
   addJobs,
   confirmJobs: plainCall(
     'confirmJobs',

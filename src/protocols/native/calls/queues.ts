@@ -364,6 +364,7 @@ export const queueCalls = {
     {
       definitions: all(definition),
       now: optional(natural()),
+      jobQuestions: optional(flag),
       ownedJobs: optional(struct<{ delayMsMax: number }>({ delayMsMax: natural() })),
     },
   ),

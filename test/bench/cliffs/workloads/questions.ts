@@ -1,34 +1,52 @@
 /** Questions about one job, and counts, in a long queue and in a short one. */
-import type { Jobs } from '../../../../src/client/index.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Client, Jobs } from '../../../../src/client/index.ts';
 import type { CallboardSpec, Case, Workload } from '../workload.ts';
 
 const [FEW, MANY] = [50, 100_000];
 const PER_ADD = 50;
-const STATES = ['waiting', 'delayed', 'completed'] as const;
+const PRIORITY_MAX = 10;
+const RUNNING_PER_WORKER = 1_000;
+const DAY_MS = 86_400_000;
+const STATES = ['waiting', 'prioritized', 'delayed', 'running', 'completed', 'failed'] as const;
 const BASELINE = `get, ${FEW} waiting`;
 /** A prime, so that consecutive calls ask about distant jobs. */
 const STRIDE = 48_611;
 
-async function fill(jobs: Jobs, count: number, delayMs = 0): Promise<void> {
-  const data = 'x'.repeat(100);
+type State = (typeof STATES)[number];
+
+async function fill(jobs: Jobs, count: number, state: State): Promise<void> {
+  const jobAt = (serial: number) => ({
+    name: 'a',
+    data: 'x'.repeat(100),
+    id: `j${serial}`,
+    ...(state === 'prioritized' && { priority: serial % PRIORITY_MAX }),
+    ...(state === 'delayed' && { delayMs: DAY_MS }),
+    ...(state === 'failed' && { attempts: 1 }),
+  });
   for (let first = 0; first < count; first += PER_ADD)
-    await jobs.addBulk(
-      Array.from({ length: PER_ADD }, (_, at) => ({ name: 'a', data, id: `j${first + at}`, delayMs })),
-    );
+    await jobs.addBulk(Array.from({ length: PER_ADD }, (_, at) => jobAt(first + at)));
+}
+
+async function reach(client: Client, state: State): Promise<void> {
+  const settings = state === 'prioritized' ? { priorityMax: PRIORITY_MAX } : { leaseMs: 3_600_000, unackedMax: MANY };
+  const jobs = client.jobs(state, { settings, onError() {} });
+  await fill(jobs, MANY, state);
+  if (state === 'running')
+    for (let count = 0; count < MANY; count += RUNNING_PER_WORKER)
+      void jobs.work(() => new Promise(() => {}), { concurrency: RUNNING_PER_WORKER });
+  else if (state === 'completed') void jobs.work(() => 'done', { concurrency: 200 });
+  else if (state === 'failed') void jobs.work(() => Promise.reject(new Error('no')), { concurrency: 200 });
+  else return;
+  while ((await jobs.counts())[state] < MANY) await sleep(200);
+  if (state !== 'running') await jobs.close();
 }
 
 const server: CallboardSpec = {
-  async prepare({ connect }) {
+  async prepare({ connect, defer }) {
     const client = await connect();
-    const completed = client.jobs('completed');
-    await Promise.all([
-      fill(client.jobs('few'), FEW),
-      ...STATES.map((state) => fill(client.jobs(state), MANY, state === 'delayed' ? 86_400_000 : 0)),
-    ]);
-    const working = completed.work(() => 'done', { concurrency: 200 });
-    await completed.result(`j${MANY - 1}`);
-    await completed.close();
-    await working;
+    defer(() => client.close({ graceMs: 0 }));
+    await Promise.all([fill(client.jobs('few'), FEW, 'waiting'), ...STATES.map((state) => reach(client, state))]);
   },
 };
 

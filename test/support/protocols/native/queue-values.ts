@@ -97,6 +97,7 @@ const CALLS = {
     { queue, action: fc.constantFrom('cancel', 'retry'), position: count, id: name },
     { changed: fc.boolean() },
   ],
+  countJobs: [{ queue }, { counts: fc.record(Object.fromEntries(MESSAGE_STATES.map((state) => [state, count]))) }],
   findJobs: [
     { queue, ids: some(name) },
     { messages: held, runs: some(name) },
