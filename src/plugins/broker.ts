@@ -51,9 +51,11 @@ export const faultOf = (error: unknown): Fault =>
 export class Broker {
   readonly node: NodeId;
   readonly #ask: Ask;
+  readonly #isStandalone: boolean;
   #hasStartedMqtt = false;
 
-  constructor(node: NodeId, ask: Ask) {
+  constructor(node: NodeId, ask: Ask, isStandalone = false) {
+    this.#isStandalone = isStandalone;
     this.node = node;
     this.#ask = ask;
   }
@@ -74,7 +76,7 @@ export class Broker {
   }
 
   leaderOf(partition: PartitionId): Promise<NodeId> {
-    return this.gateway({ type: 'findLeader', partition });
+    return this.#isStandalone ? Promise.resolve(this.node) : this.gateway({ type: 'findLeader', partition });
   }
 
   async partition<Type extends PartitionResponse['type']>(

@@ -31,6 +31,8 @@ export interface WorkerOptions {
   /** As the operator gave them. */
   readonly options: object;
   readonly node: NodeId;
+  /** The node is not part of a cluster. */
+  readonly isStandalone?: boolean;
   /** The timeout of the consumer's transactions. */
   readonly transactionMs: number;
   readonly deadlineMs: number;

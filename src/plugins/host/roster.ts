@@ -94,6 +94,7 @@ export class Roster {
         file,
         options,
         node: settings.node as NodeId,
+        isStandalone: !isClustered(settings),
         deadlineMs: settings['plugin.deadlineMs'],
         memoryBytes: settings['plugin.memory'],
         onFailure: settings['plugin.onFailure'],

@@ -99,7 +99,7 @@ class Tenant {
         this.#responses.set(++this.#lastRequest, resolve);
         void this.#send({ type: 'ask', id: this.#lastRequest, to, message });
       });
-    const broker = new Broker(options.node, ask);
+    const broker = new Broker(options.node, ask, options.isStandalone);
     const announce = (suspect: Suspect | null) => this.#send({ type: 'suspect', suspect });
     const environment = { options, broker, log, keeper, announce, clock: SYSTEM_CLOCK, crash: this.crash };
     const { file } = options;

@@ -111,12 +111,13 @@ export function buildBatch(records: readonly TimedContent[], producer: BatchProd
   // The builder takes no negative timestamps, which Kafka allows. Shifting all of them leaves the deltas unchanged.
   const shift = records.reduce((min, { timestamp }) => Math.min(min, timestamp), 0);
   const newest = records.reduce((max, { timestamp }) => Math.max(max, timestamp), shift);
-  const builder = new BatchBuilder();
+  const sizes = records.map(({ key, value, headers }) => recordBytesMax(key, value, headers));
+  const builder = new BatchBuilder(sizes.reduce((sum, size) => sum + size, BATCH_HEADER_BYTES));
   for (const { timestamp, key, value, headers } of records) builder.add(timestamp - shift, key, value, headers);
   const codec = codecOf(attributes) ?? 'none';
   const batch = builder.finish(
     crc32c,
-    codec === 'none' ? {} : { compression: { codec, compress: (body) => compress(codec, body) } },
+    codec === 'none' ? { isOnly: true } : { compression: { codec, compress: (body) => compress(codec, body) } },
   );
   writeInt16(batch, 21, attributes);
   writeInt64(batch, 27, (records[0] as TimedContent).timestamp);
