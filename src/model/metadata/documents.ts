@@ -125,9 +125,9 @@ export class Documents {
     return [...this.#pools.values()].reduce((sum, { size }) => sum + size, 0);
   }
 
-  /** What the heap account is charged for. Rules count a quarter more, for their indexes. */
+  /** What the heap account is charged for. For their indexes, rules count a quarter more, and bans twice. */
   get chargedChars(): number {
-    return this.chars + Math.ceil(this.charsOfPool('ACL rules') / 4);
+    return this.chars + Math.ceil(this.charsOfPool('ACL rules') / 4) + this.charsOfPool('bans');
   }
 
   charsOfPool(pool: Pool): number {
