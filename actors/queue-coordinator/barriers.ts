@@ -1,7 +1,8 @@
 /**
  * Routing lags the log. A barrier hides the lag: it fetches the end offsets from the partition leaders, and passes once
  * routing has reached them. Each extension has a lane of barriers, which wait only for the topics that it follows, and
- * the native queues share one. So an MQTT broadcast does not hold up an AMQP declaration or a job's lookup.
+ * the native queues share one. So an MQTT broadcast does not hold up an AMQP declaration or a job's lookup. A question about
+ * one native queue asks only for the ends of that queue's topics.
  */
 
 import { type Follower, isQueueId } from '../../src/core/delivery/following.ts';
@@ -14,6 +15,8 @@ import type { Engine } from './engine.ts';
 export interface BarrierRequest {
   /** Topics to include although they may not be followed yet. */
   readonly topics: readonly TopicId[];
+  /** Only the topics of this native queue matter, and not those of its whole lane. */
+  readonly only?: number;
   passed(failure: Fault | null, ends: ReadonlyMap<PartitionId, number>): void;
 }
 
@@ -106,9 +109,11 @@ export class Barriers {
   #logsOf(lane: Lane, requests: readonly BarrierRequest[]): Set<PartitionId> {
     const { state, client, reader, kept } = this.#engine;
     const topics = new Set(requests.flatMap((request) => request.topics));
+    const queues = new Set(requests.map(({ only }) => only));
+    const isWanted = (follower: Follower): boolean =>
+      queues.has(undefined) ? laneOf(follower) === lane.name : queues.has(follower as number);
     if (lane !== this.#all)
-      for (const [topic, followers] of state.followers)
-        if ([...followers].some((follower) => laneOf(follower) === lane.name)) topics.add(topic);
+      for (const [topic, followers] of state.followers) if ([...followers].some(isWanted)) topics.add(topic);
     const logs = new Set(lane === this.#all ? [...state.routed.keys()].filter((log) => !kept.hasLog(log)) : []);
     for (const topic of topics) for (const log of client.topics.get(topic)?.partitions ?? []) logs.add(log);
     for (const log of logs) if (reader.isAbsent(log) && state.routed.has(log)) logs.delete(log);

@@ -278,7 +278,7 @@ export class QueueCalls {
       if (refusal === null) then(end);
       else respond(refusal);
     };
-    if (backlog.indexed) this.#router.barrier(queue.extension ?? queue.id, proceed);
+    if (backlog.indexed) this.#router.barrierOf(queue, proceed);
     else
       engine.reader.find(backlog.log, 'end', (found) =>
         found.type === 'found' ? proceed(null, found.offset) : proceed(found.fault),

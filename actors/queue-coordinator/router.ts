@@ -163,6 +163,12 @@ export class Router {
     this.#barriers.add(follower, { topics: [], passed: (failure) => then(failure) });
   }
 
+  /** A barrier for a request that concerns only this queue. */
+  barrierOf({ id, extension }: Queue, then: (failure: Fault | null) => void): void {
+    if (extension !== undefined) this.barrier(extension, then);
+    else this.#barriers.add(id, { topics: [], only: id, passed: (failure) => then(failure) });
+  }
+
   follow(follower: Follower, topics: readonly TopicId[], then: (failure: Fault | null) => void): void {
     const { state, client } = this.#engine;
     const passed: BarrierRequest['passed'] = (failure, ends) => {

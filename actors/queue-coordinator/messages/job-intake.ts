@@ -330,7 +330,7 @@ export class JobIntake implements Screen {
         areFree ? caller.commit({ call: 'confirmJobs', added: offsets.map(() => true) }) : caller.respond(IN_TRANSIT),
       );
     else
-      this.#router.barrier(queue.id, (failure) =>
+      this.#router.barrierOf(queue, (failure) =>
         failure === null ? this.confirm(queue, request, caller, true) : caller.respond(failure),
       );
   }
@@ -391,7 +391,7 @@ export class JobIntake implements Screen {
       isWaiting = false;
     };
     const timer = this.#engine.client.after(Math.max(0, Math.floor(Math.min(WAIT_MS_MAX, msMax()))), () => end(true));
-    this.#router.barrier(queue.id, () => end(false));
+    this.#router.barrierOf(queue, () => end(false));
   }
 }
 

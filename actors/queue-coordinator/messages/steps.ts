@@ -157,7 +157,7 @@ export function* latestRecords(engine: Engine, queue: Queue, ids: readonly strin
 export function* catchUp(engine: Engine, router: Router, queue: Queue): Task<boolean> {
   if (!queue.window.backlog.indexed) return true;
   const hasAll = yield* awaitMoves(engine, queue.settings.jobs ? engine.state.bindingsOf(queue) : []);
-  refuseIf(yield* wait((then) => router.barrier(queue.extension ?? queue.id, then)));
+  refuseIf(yield* wait((then) => router.barrierOf(queue, then)));
   return hasAll;
 }
 

@@ -186,7 +186,9 @@ export class QueueState {
   }
 
   bindingsOf(queue: Queue): TopicId[] {
-    return [...this.followers].flatMap(([topic, all]) => (all.has(queue.id) && !this.isKept(topic) ? topic : []));
+    const topics: TopicId[] = [];
+    for (const [topic, all] of this.followers) if (all.has(queue.id) && !this.isKept(topic)) topics.push(topic);
+    return topics;
   }
 
   /** @param user the user whose share the bytes count against. */

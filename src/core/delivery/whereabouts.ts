@@ -49,7 +49,7 @@ export function unfinishedState(queue: Queue, inquiry: Inquiry): Whereabouts | n
     const slot = window.get(logOffset);
     return slot ? stateOfSlot(queue, slot, inquiry) : backlog.has(logOffset) ? waiting(queue, inquiry) : null;
   }
-  for (const slot of window.slots)
+  for (const slot of window.slotsAt([logOffset]))
     if (slot.entry.log === log && slot.entry.logOffset === logOffset) return stateOfSlot(queue, slot, inquiry);
   return null;
 }
