@@ -12,8 +12,9 @@ import { readNextOffset, stampBatch, TRANSACTIONAL_FLAG } from '../../../src/mod
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { markerBatch } from '../../../src/model/control.ts';
 import { HeapBudget } from '../../../src/model/heap-account.ts';
-import { id } from '../../../src/model/ids.ts';
+import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { userHeaderName, userPropertyName } from '../../../src/model/properties.ts';
+import { lookupsIn } from '../../support/lookups.ts';
 
 test('a window is rebuilt from its checkpoints, wherever a snapshot falls between them', (t) => {
   for (let seed = 1; seed <= 20; seed++) {
@@ -52,6 +53,33 @@ test('a window is rebuilt from its checkpoints, wherever a snapshot falls betwee
     const actual = [...rebuilt.from(0)].map((entry) => ({ entry, until: rebuilt.get(entry.position)?.until ?? 0 }));
     model.sort((a, b) => a.entry.position - b.entry.position);
     t.true(JSON.stringify(actual) === JSON.stringify(model), `seed ${seed}`);
+  }
+});
+
+test('a large window finds its first slot, a page and an offset as a walk would, with few probes', (t) => {
+  const random = new SeededRandom(1);
+  const window = new DeliveryWindow(new IndexedBacklog(), false, false);
+  const entryAt = (position: number): IndexEntry => {
+    const place = { log: id<PartitionId>(position % 2), logOffset: position >> 1 };
+    return { position, ...place, size: 1, expiresAt: 0, tag: 0, transient: false };
+  };
+  const positions = (slots: Iterable<Slot>) => [...slots].map(({ entry }) => entry.position).sort((a, b) => a - b);
+  for (let position = 0; position < 2_000; position++) window.open(entryAt(position));
+  t.deepEqual(positions(window.slotsAt([700])), [1_400, 1_401]);
+  t.true(lookupsIn(() => [window.firstPosition, window.slotsAt([800]), window.from(900).next()]) < 10);
+  for (let step = 0; step < 3_000; step++) {
+    const all = positions(window.slots);
+    // The window shrinks below the size at which it has an index, and grows again.
+    if (step < 1_950)
+      window.finish(window.get(all[random.below(random.chance(0.5) ? 1 : all.length)] as number) as Slot);
+    else window.open(entryAt(random.below(4_000)));
+    if (step % 20 !== 0) continue;
+    const [now, from] = [positions(window.slots), random.below(2_000)];
+    const isAtOffset = (position: number): boolean => position >> 1 === from >> 1;
+    t.is(window.firstPosition, now[0] as number);
+    t.deepEqual(positions(window.slotsAt([from >> 1])).filter(isAtOffset), now.filter(isAtOffset));
+    const page = [...window.from(from, ({ entry }) => entry.position % 3 > 0, [])].map(({ position }) => position);
+    t.is(page.join(), now.filter((position) => position >= from && position % 3 > 0).join());
   }
 });
 
