@@ -8,7 +8,13 @@ import {
   WAIT_MS_MAX,
 } from '../../src/model/limits.ts';
 import { INDEXED_START } from '../../src/model/named-queue.ts';
-import { CONFIRMED_JOBS, DELAYED_JOBS, PROGRESS_NOTICES, STOP_NOTICE } from '../../src/protocols/native/calls/hello.ts';
+import {
+  CONFIRMED_JOBS,
+  DELAYED_JOBS,
+  PROGRESS_NOTICES,
+  STOP_NOTICE,
+  TOPICS_BY_ID,
+} from '../../src/protocols/native/calls/hello.ts';
 import { type About, NativeSession } from '../../src/protocols/native/session.ts';
 import { RACK_READS } from '../../src/requests/cluster.ts';
 import { nodeRoutesOf } from '../requests/cluster.ts';
@@ -20,7 +26,7 @@ export function nativeSessionFactory(init: ListenerInit, node: number): SessionF
     software: facts.version,
     node,
 
-    features: [INDEXED_START, STOP_NOTICE, RACK_READS, DELAYED_JOBS, PROGRESS_NOTICES, CONFIRMED_JOBS],
+    features: [INDEXED_START, STOP_NOTICE, RACK_READS, DELAYED_JOBS, PROGRESS_NOTICES, CONFIRMED_JOBS, TOPICS_BY_ID],
     limits: {
       frameBytes: init.frameBytesMax,
       requestsInFlight: REQUESTS_IN_FLIGHT_MAX,

@@ -40,7 +40,7 @@ export type MetadataRequest =
       readonly allowance?: Allowance | undefined;
     }
   /** → `topics` */
-  | { readonly type: 'list'; readonly request: number; readonly withKept?: boolean }
+  | { readonly type: 'list'; readonly request: number; readonly withKept?: boolean; readonly ids?: readonly TopicId[] }
   /** → `topics`. Subscribes the sender to changes of all topics, including new ones. */
   | { readonly type: 'follow'; readonly request: number }
   /** To shard 0: raises the data folder to the feature's format if all nodes support it → {@link FormatRequired}. */

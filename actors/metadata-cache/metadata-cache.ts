@@ -195,7 +195,7 @@ class MetadataCache implements Actor<Inbox> {
         this.#list(message.request, from);
         break;
       case 'list':
-        this.#list(message.request, from, message.withKept);
+        this.#list(message.request, from, message.withKept, message.ids);
         break;
       case 'requireFormat':
         this.#format.require(message, this.#init.metadata, from);
@@ -208,8 +208,8 @@ class MetadataCache implements Actor<Inbox> {
     }
   }
 
-  #list(request: number, from: Address, withKept = false): void {
-    const topics = this.#copy.topics();
+  #list(request: number, from: Address, withKept = false, ids?: readonly TopicId[]): void {
+    const topics = ids ? [...new Set(ids)].flatMap((id) => this.#copy.find(id) ?? []) : this.#copy.topics();
     this.#respond(from, {
       type: 'topics',
       request,

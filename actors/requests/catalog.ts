@@ -20,6 +20,7 @@ import type {
   ResolveReply,
   ResolveRequest,
   TopicChange,
+  TopicsRequest,
 } from '../../src/requests/request.ts';
 import { RIGHTS } from '../../src/requests/rights.ts';
 import type { CatalogCall } from '../messaging/ask-catalog.ts';
@@ -69,11 +70,11 @@ export function resolve(context: RequestContext, request: ResolveRequest, done: 
   });
 }
 
-export function topics(context: RequestContext, done: Done): void {
+export function topics(context: RequestContext, { ids }: TopicsRequest, done: Done): void {
   context.topics.list((found) => {
     if (found.ok) done({ call: 'topics', topics: found.value.filter(({ name }) => !isStateTopic(name)) }, NO_HOLDS);
     else refuse(done, found.fault);
-  });
+  }, ids);
 }
 
 export function changeTopic(context: RequestContext, request: ChangeRequest, done: Done): void {

@@ -182,7 +182,7 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   deleteGroup: undoableGroupCall,
   shareHeartbeat: groupCallWithRocketmq,
   describeShareGroup: groupCallWithRocketmq,
-  topics: (context, _request, done) => topics(context, done),
+  topics,
   producer: (context, _request, done) => producer(context, done),
   node: (context, _request, done) => node(context, done),
   freshId: (context, _request, done) => done({ call: 'freshId', id: context.freshId() }, NO_HOLDS),

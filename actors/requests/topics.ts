@@ -86,10 +86,11 @@ export class Topics {
     );
   }
 
-  list(then: (topics: Result<readonly Topic[]>) => void): void {
+  /** @param ids by default all topics. */
+  list(then: (topics: Result<readonly Topic[]>) => void, ids?: readonly TopicId[]): void {
     this.#tracker.ask<MetadataRequest, Listed>(
       this.#metadataCache,
-      (request) => ({ type: 'list', request }),
+      (request) => ({ type: 'list', request, ...(ids && { ids }) }),
       (response) =>
         then(response.type === 'topics' ? { ok: true, value: response.topics } : { ok: false, fault: response.fault }),
       this.#monotonic() + LOOK_UP_MS_MAX,

@@ -135,7 +135,7 @@ export class Admin {
     this.#topics = topics;
     this.queues = new QueueAdmin(connection, topics);
     this.deadLetters = new DeadLetters(connection, topics);
-    this.scheduled = new ScheduledAdmin(connection);
+    this.scheduled = new ScheduledAdmin(connection, topics);
     this.mirrors = new MirrorAdmin(connection);
     this.undo = new UndoAdmin(connection);
     this.repeats = new RepeatAdmin(connection, topics);

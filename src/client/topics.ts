@@ -3,7 +3,8 @@
 import type { TopicId } from '../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../model/limits.ts';
 import type { Topic } from '../model/topic.ts';
-import { CallboardError } from './errors.ts';
+import { TOPICS_BY_ID } from '../protocols/native/calls/hello.ts';
+import { CallboardError, toError } from './errors.ts';
 import type { CallLimits } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { abortable, ignore, withinTime } from './wait.ts';
@@ -73,6 +74,21 @@ export class Topics {
       for (const response of reply.topics) if ('topic' in response) found.push(this.#keep(response.topic));
     }
     return found;
+  }
+
+  /** Fetches the present names of topics, and omits those that do not exist or that the user may not describe. */
+  async namesOf(wanted: Iterable<TopicId>, options: CallLimits = {}): Promise<Map<TopicId, string>> {
+    const ids = new Set(wanted);
+    if (ids.size === 0) return new Map();
+    const all = () => this.#connection.call({ call: 'topics' }, options);
+    const isSelective = ids.size <= NAMES_PER_REQUEST_MAX && this.#connection.greeting?.features.includes(TOPICS_BY_ID);
+    // After a reconnection, the request may reach a node of an earlier release.
+    const { topics } = await (isSelective
+      ? this.#connection
+          .call({ call: 'topics', ids: [...ids] }, options)
+          .catch((error) => (toError(error).code === 'INVALID_REQUEST' ? all() : Promise.reject(error)))
+      : all());
+    return new Map(topics.filter(({ id }) => ids.has(id)).map(({ id, name }) => [id, name]));
   }
 
   /** Invalidates a cache entry. */

@@ -217,6 +217,8 @@ export interface ResolveReply {
 }
 export interface TopicsRequest {
   readonly call: 'topics';
+  /** Only these topics, as far as they exist. */
+  readonly ids?: readonly TopicId[];
 }
 export interface TopicsReply {
   readonly call: 'topics';

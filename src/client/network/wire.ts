@@ -5,7 +5,13 @@ import { failed, ok, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_MAX } from '../../model/limits.ts';
 import { INDEXED_START } from '../../model/named-queue.ts';
 import type { HelloAnswer } from '../../protocols/native/calls/hello.ts';
-import { CONFIRMED_JOBS, DELAYED_JOBS, PROGRESS_NOTICES, STOP_NOTICE } from '../../protocols/native/calls/hello.ts';
+import {
+  CONFIRMED_JOBS,
+  DELAYED_JOBS,
+  PROGRESS_NOTICES,
+  STOP_NOTICE,
+  TOPICS_BY_ID,
+} from '../../protocols/native/calls/hello.ts';
 import { leasesOfResponse } from '../../protocols/native/calls/queues.ts';
 import { type DecodedResponse, decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import {
@@ -55,7 +61,7 @@ export function writeHello(clientId: string): readonly Uint8Array[] {
   return encodeHello(msgpack, 0, {
     versions: [FRAME_VERSION],
     client: clientId,
-    features: [INDEXED_START, STOP_NOTICE, RACK_READS, DELAYED_JOBS, PROGRESS_NOTICES, CONFIRMED_JOBS],
+    features: [INDEXED_START, STOP_NOTICE, RACK_READS, DELAYED_JOBS, PROGRESS_NOTICES, CONFIRMED_JOBS, TOPICS_BY_ID],
   });
 }
 

@@ -183,9 +183,8 @@ export class HalfMessageProducer {
     const limits = { signal: this.#stop.signal };
     const { checks } = await this.#connection.call({ call: 'claimChecks', group: this.#options.group }, limits);
     if (checks.some(({ topic }) => this.#topics.byId(topic) === undefined)) {
-      const { topics } = await this.#connection.call({ call: 'topics' }, limits);
-      const names = topics.filter(({ id }) => checks.some(({ topic }) => topic === id)).map(({ name }) => name);
-      await this.#topics.existing(names, limits);
+      const ids = checks.map(({ topic }) => topic);
+      await this.#topics.existing([...(await this.#topics.namesOf(ids, limits)).values()], limits);
     }
     this.#runningChecks += checks.length;
     for (const check of checks)

@@ -148,7 +148,7 @@ export class QueueAdmin {
     const { definitions } = await this.#connection.call({ call: 'queueDefinitions' }, options);
     if (definitions.length === 0) return [];
     const { queues } = await this.#connection.call({ call: 'listQueues' }, options);
-    const nameOf = await this.#topicNames(options);
+    const nameOf = await this.#topicNames(queues, options);
     return definitions
       .map((definition) =>
         describe(
@@ -164,7 +164,7 @@ export class QueueAdmin {
   async describe(name: string, options: CallOptions = {}): Promise<QueueDescription> {
     checkOptions(this.#connection.reporter, 'queues.describe()', options, CALL_OPTIONS);
     const { definition, parts } = await this.#find(name, options);
-    return describe(definition, parts, await this.#topicNames(options));
+    return describe(definition, parts, await this.#topicNames(parts, options));
   }
 
   /** Drops the messages that are not leased, and returns their number. The topics keep them. */
@@ -273,9 +273,8 @@ export class QueueAdmin {
     return { definition, parts: (await this.#connection.call({ call: 'listQueues', name }, options)).queues };
   }
 
-  async #topicNames(options: CallOptions): Promise<(topic: TopicId) => string> {
-    const { topics } = await this.#connection.call({ call: 'topics' }, options);
-    const names = new Map(topics.map(({ id, name }) => [id, name]));
+  async #topicNames(parts: readonly QueueReport[], options: CallOptions): Promise<(topic: TopicId) => string> {
+    const names = await this.#topics.namesOf(topicsOf(parts), options);
     return (topic) => names.get(topic) ?? `#${topic}`;
   }
 }
@@ -303,12 +302,15 @@ export function checkResetOffset(to: number, { partition, offset }: { partition:
     );
 }
 
+const topicsOf = (parts: readonly QueueReport[]): Set<TopicId> =>
+  new Set(parts.flatMap(({ queue, bindings }) => ('topic' in queue ? [queue.topic] : bindings)));
+
 function describe(
   { name, settings }: QueueDefinition,
   parts: readonly QueueReport[],
   nameOf: (topic: TopicId) => string,
 ): QueueDescription {
-  const topics = new Set(parts.flatMap(({ queue, bindings }) => ('topic' in queue ? [queue.topic] : bindings)));
+  const topics = topicsOf(parts);
   const partitions = parts
     .flatMap(({ queue, start, ...counts }) =>
       'topic' in queue

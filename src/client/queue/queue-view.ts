@@ -106,7 +106,7 @@ export class QueueView {
 
   async nameOf(topic: TopicId): Promise<string> {
     const known = this.#topics.byId(topic)?.name;
-    const name = known ?? (await this.call({ call: 'topics' })).topics.find(({ id }) => id === topic)?.name;
+    const name = known ?? (await this.#topics.namesOf([topic], this.#options)).get(topic);
     if (name !== undefined && known === undefined) await this.topic(name);
     return name ?? `#${topic}`;
   }

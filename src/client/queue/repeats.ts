@@ -161,7 +161,7 @@ export class RepeatAdmin {
   ): Promise<{ id: TopicId; name: string }[]> {
     if (options.topic !== undefined) return [await this.#topics.refresh(options.topic, options)];
     const { repeating = [] } = await this.#connection.call({ call: 'countScheduled' }, options);
-    const { topics } = await this.#connection.call({ call: 'topics' }, options);
-    return topics.filter(({ id }) => repeating.includes(id)).sort((one, other) => (one.name < other.name ? -1 : 1));
+    const names = await this.#topics.namesOf(repeating, options);
+    return [...names].map(([id, name]) => ({ id, name })).sort((one, other) => (one.name < other.name ? -1 : 1));
   }
 }

@@ -1,6 +1,7 @@
 /** Lists, cancels and reschedules delayed messages. */
 
 import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
+import type { TopicId } from '../../model/ids.ts';
 import { Records } from '../../model/record.ts';
 import {
   type DueKey,
@@ -9,6 +10,7 @@ import {
   SCHEDULED_PER_REQUEST_MAX,
   type ScheduleHandle,
 } from '../../model/schedule.ts';
+import { checkName } from '../../model/topic.ts';
 import type { ScheduledCount } from '../../requests/scheduling.ts';
 import { CallboardError } from '../errors.ts';
 import type { Message, TopicPartition } from '../message.ts';
@@ -17,6 +19,7 @@ import type { ReconnectingConnection } from '../network/reconnecting-connection.
 import { validating } from '../operations/operation.ts';
 import { CALL_OPTIONS, callOptions, checkOptions, LENIENT_DRY_RUN_OPTIONS } from '../option-check.ts';
 import { positive } from '../options.ts';
+import type { Topics } from '../topics.ts';
 import { buffersOf } from './content.ts';
 import { type DueTime, type Scheduled, wireTime } from './schedule-sender.ts';
 
@@ -42,10 +45,12 @@ const byDueTime = (one: { deliverAt: number }, other: { deliverAt: number }): nu
 /** Manages delayed messages that are not due yet. It is `admin.scheduled`. */
 export class ScheduledAdmin {
   readonly #connection: ReconnectingConnection;
+  readonly #topics: Topics;
 
   /** Use `client.admin().scheduled` instead. */
-  constructor(connection: ReconnectingConnection) {
+  constructor(connection: ReconnectingConnection, topics: Topics) {
     this.#connection = connection;
+    this.#topics = topics;
   }
 
   /** Returns the number of waiting messages for each partition that has any. */
@@ -92,8 +97,13 @@ export class ScheduledAdmin {
 
   async #counts({ topic, ...options }: ListScheduledOptions, onlyReadable = false): Promise<NamedCount[]> {
     const { parts, unreadable } = await this.#connection.call({ call: 'countScheduled' }, options);
-    const { topics } = await this.#connection.call({ call: 'topics' }, options);
-    const names = new Map(topics.filter(({ name }) => name === (topic ?? name)).map(({ id, name }) => [id, name]));
+    const names =
+      topic === undefined
+        ? await this.#topics.namesOf(
+            parts.map((part) => part.topic),
+            options,
+          )
+        : await this.#nameOfOne(topic, options);
     if (topic !== undefined && names.size === 0)
       throw new CallboardError('UNKNOWN_TOPIC', `topic ${topic} does not exist`);
     if (onlyReadable) for (const id of unreadable ?? []) names.delete(id);
@@ -101,6 +111,15 @@ export class ScheduledAdmin {
       .filter((part) => names.has(part.topic))
       .map((part) => ({ ...part, name: names.get(part.topic) as string }))
       .sort(byDueTime);
+  }
+
+  /** Empty if the topic does not exist, or the user may not describe it. */
+  async #nameOfOne(name: string, options: CallOptions): Promise<Map<TopicId, string>> {
+    if (!checkName('topic', name).ok) return new Map();
+    const [found] = (await this.#connection.call({ call: 'resolve', names: [name], create: false }, options)).topics;
+    if (found !== undefined && 'topic' in found) return new Map([[found.topic.id, name]]);
+    if (found?.fault.retryable && found.fault.code !== 'UNKNOWN_TOPIC') throw CallboardError.from(found.fault);
+    return new Map();
   }
 
   async #listPartition(

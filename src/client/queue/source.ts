@@ -211,7 +211,7 @@ export class QueueSource {
 
   /** An indexed queue also delivers from topics that other consumers added. */
   async #nameOf(topic: TopicId): Promise<string> {
-    const name = (await this.#connection.call({ call: 'topics' })).topics.find(({ id }) => id === topic)?.name;
+    const name = (await this.#topics.namesOf([topic])).get(topic);
     if (name !== undefined) await this.#topics.existing([name]);
     return name ?? `#${topic}`;
   }

@@ -76,3 +76,5 @@ export const DELAYED_JOBS = 'delayedJobs';
 export const PROGRESS_NOTICES = 'progressNotices';
 /** A feature: the node accepts the field `jobs` in a produce request. */
 export const CONFIRMED_JOBS = 'confirmedJobs';
+/** A feature: the node accepts the field `ids` in a topics request. */
+export const TOPICS_BY_ID = 'topicsById';
