@@ -12,7 +12,7 @@ import { readsValue } from '../../src/model/filter/filter.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { resultsTopicOf } from '../../src/model/job.ts';
 import { keepSettingIn } from '../../src/model/kept-jobs.ts';
-import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
+import { definitionOf, isPopQueue, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import { queueProtection } from '../../src/model/protection.ts';
 import {
   type PartitionQueueRef,
@@ -145,7 +145,7 @@ export class QueueCalls {
   }
 
   /** An unavailable partition leaves its queues' counts incomplete instead of failing the list. */
-  #list({ name, extension, brief, dropsDormant }: RequestOf<'listQueues'>, caller: Caller): void {
+  #list({ name, extension, brief, popOnly, dropsDormant }: RequestOf<'listQueues'>, caller: Caller): void {
     const { state, keeper } = this.#engine;
     const { recheck } = caller;
     const dormant = dropsDormant ? [...state.named(name ?? '', true)].filter(({ isDormant }) => isDormant) : [];
@@ -157,7 +157,10 @@ export class QueueCalls {
     const commit = (reply: QueueReply | Fault): void => this.#commitKept(undo, caller, reply);
     const candidates = name !== undefined && extension === undefined ? state.named(name) : state.visible();
     const queues = [...candidates].filter(
-      (queue) => queue.extension === extension && (name ?? queue.ref.name) === queue.ref.name,
+      (queue) =>
+        queue.extension === extension &&
+        (name ?? queue.ref.name) === queue.ref.name &&
+        (!popOnly || isPopQueue(queue.ref, queue.settings)),
     );
     const collect = gather<QueueReport>(queues.length, (reports) => commit({ call: 'listQueues', queues: reports }));
     for (const [index, queue] of queues.entries()) {

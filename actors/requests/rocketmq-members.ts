@@ -67,7 +67,10 @@ export function listPopQueues(
     then(results.find((result) => !result.ok) ?? ok(queues.filter(isPopReport)));
   });
   for (const [index, log] of logs.entries())
-    askBriefly(context, log, { call: 'listQueues', brief: true, ...(name !== undefined && { name }) }, (result) =>
-      settle(index, result),
+    askBriefly(
+      context,
+      log,
+      { call: 'listQueues', brief: true, popOnly: true, ...(name !== undefined && { name }) },
+      (result) => settle(index, result),
     );
 }

@@ -229,6 +229,8 @@ export type QueueRequest =
       readonly name?: string;
       readonly extension?: string;
       readonly brief?: true;
+      /** Internal: only the queues of RocketMQ's POP groups. Release 0.5.0 ignores it. */
+      readonly popOnly?: true;
       /** Internal: the queue is being deleted, and so are its parts in topics that are kept for undo. */
       readonly dropsDormant?: { readonly undo: string | undefined };
     }

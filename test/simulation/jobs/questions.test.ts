@@ -107,6 +107,7 @@ simulated('questions do not grow with the other queues and topics', async (t, { 
     get: () => jobs.get('one'),
     counts: () => jobs.counts(),
     queue: () => admin.queues.describe('asked'),
+    groups: () => admin.listGroups(),
     scheduled: () => admin.scheduled.list(),
     'scheduled in a topic': () => admin.scheduled.list({ topic: 'later' }),
   };
