@@ -23,8 +23,8 @@ export interface Found {
 export class OffsetRanges {
   #ranges: [first: number, last: number][] = [];
   #isSorted = true;
-  #lowest = Number.POSITIVE_INFINITY;
-  #highest = Number.NEGATIVE_INFINITY;
+  lowest = Number.POSITIVE_INFINITY;
+  highest = Number.NEGATIVE_INFINITY;
 
   get isEmpty(): boolean {
     return this.#ranges.length === 0;
@@ -33,13 +33,13 @@ export class OffsetRanges {
   add(first: number, last = first): this {
     this.#ranges.push([first, last]);
     this.#isSorted = false;
-    this.#lowest = Math.min(this.#lowest, first);
-    this.#highest = Math.max(this.#highest, last);
+    this.lowest = Math.min(this.lowest, first);
+    this.highest = Math.max(this.highest, last);
     return this;
   }
 
   overlaps(first: number, last = first): boolean {
-    if (last < this.#lowest || first > this.#highest) return false;
+    if (last < this.lowest || first > this.highest) return false;
     if (!this.#isSorted) this.#merge();
     const at = partitionPoint(this.#ranges.length, (index) => (this.#ranges[index] as [number, number])[1] < first);
     return (this.#ranges[at]?.[0] ?? Number.POSITIVE_INFINITY) <= last;
@@ -114,13 +114,17 @@ export class IndexScan {
     const found: Found[] = [];
     this.#unread = [];
     if (this.#ranges.isEmpty) return found;
+    const { lowest, highest } = this.#ranges;
     const offsets = this.#ranges.list(window.size >> 2);
     for (const { entry } of offsets ? window.slotsAt(offsets) : window.slots)
       if (this.#matches(entry)) found.push({ entry });
     for (const index of window.indexes.filter(this.#includes))
       for (const piece of index.pieces) {
         if (!this.#overlaps(piece)) continue;
-        const entries = piece instanceof Block ? piece.entries().filter(this.#matches) : this.#underPages.get(piece);
+        const entries =
+          piece instanceof Block
+            ? piece.entriesFor(lowest, highest).filter(this.#matches)
+            : this.#underPages.get(piece);
         if (entries === undefined) this.#unread.push(piece as Page);
         else for (const entry of entries) found.push({ entry, index });
       }

@@ -4,6 +4,7 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { IndexedBacklog } from '../../../src/core/delivery/backlog.ts';
+import { Block } from '../../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import { RecordCache } from '../../../src/core/delivery/record-cache.ts';
 import { decodeSpan, type LogRead } from '../../../src/core/delivery/record-decoding.ts';
@@ -80,6 +81,22 @@ test('a large window finds its first slot, a page and an offset as a walk would,
     t.deepEqual(positions(window.slotsAt([from >> 1])).filter(isAtOffset), now.filter(isAtOffset));
     const page = [...window.from(from, ({ entry }) => entry.position % 3 > 0, [])].map(({ position }) => position);
     t.is(page.join(), now.filter((position) => position >= from && position % 3 > 0).join());
+  }
+});
+
+test('a block decodes its entries only up to the last one in a range of offsets', (t) => {
+  const random = new SeededRandom(1);
+  const entries = Array.from({ length: 200 }, (_, position): IndexEntry => {
+    const place = { position, log: id<PartitionId>(random.below(300)), logOffset: random.below(400) * 2 ** 30 };
+    const hash = random.chance(0.5) && { idHash: random.uint32() };
+    return { ...place, size: random.below(1e6), expiresAt: random.uint32(), tag: position, transient: false, ...hash };
+  });
+  const block = Block.of(entries);
+  block.shift();
+  entries.shift();
+  for (let offset = 0; offset < 400 * 2 ** 30; offset += 2 ** 30) {
+    const needed = 1 + entries.findLastIndex(({ logOffset }) => logOffset === offset);
+    t.is(JSON.stringify(block.entriesFor(offset, offset)), JSON.stringify(entries.slice(0, needed)));
   }
 });
 

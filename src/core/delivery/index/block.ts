@@ -94,6 +94,12 @@ function decode(previous: IndexEntry): IndexEntry {
   return entry;
 }
 
+function skipVarints(bytes: Uint8Array, from: number, count: number): number {
+  let at = from;
+  for (let left = count; left > 0; at++) if ((bytes[at] as number) < 0x80) left--;
+  return at;
+}
+
 export function unpackEntries(bytes: Uint8Array): IndexEntry[] {
   const entries: IndexEntry[] = [];
   reader.over(bytes, 0, bytes.length);
@@ -189,6 +195,24 @@ export class Block {
     reader.over(this.#buffer, this.#from, this.#to);
     while (entries.length < Math.min(countMax, this.length)) entries.push(decode(entries.at(-1) as IndexEntry));
     return entries;
+  }
+
+  /** Includes the entries with offsets in this range. It decodes no further than the last of them. */
+  entriesFor(lowest: number, highest: number): IndexEntry[] {
+    if (this.#pastBytes > 0) return this.entries();
+    const bytes = this.#buffer;
+    let offset = this.head.logOffset;
+    let needed = Number(offset >= lowest && offset <= highest);
+    reader.over(bytes, this.#from, this.#to);
+    for (let count = 2; count <= this.length; count++) {
+      reader.position = skipVarints(bytes, reader.position, 2);
+      offset += reader.varlong();
+      if (offset >= lowest && offset <= highest) needed = count;
+      const flagsAt = skipVarints(bytes, reader.position, 2);
+      // An odd varint is negative, so the hash of an id follows.
+      reader.position = skipVarints(bytes, flagsAt, 1 + ((bytes[flagsAt] as number) & 1));
+    }
+    return needed === 0 ? [] : this.entries(needed);
   }
 
   stored(): Uint8Array {
