@@ -2,20 +2,13 @@
  * RPC from the main thread to a shard, and the only comlink import. At about 70 µs per call, it is for control only.
  */
 import type { MessagePort, Worker } from 'node:worker_threads';
-import { type Endpoint, expose, transfer, wrap } from 'comlink';
-import type { Message } from '../actor.ts';
+import { type Endpoint, expose, wrap } from 'comlink';
 import type { ShardControl } from './shard-host.ts';
 
 /** Serves control calls in the worker. */
 export function exposeControl(control: ShardControl, port: MessagePort): void {
-  const ask = control.ask.bind(control);
-  control.ask = (...call) => ask(...call).then(moving);
   expose(control, endpoint(port));
 }
-
-/** The bridge gives the bytes of a response a buffer of their own, which can move to the main thread without a copy. */
-const moving = (response: Message): Message =>
-  response.bytes ? transfer(response, [response.bytes.buffer as ArrayBuffer]) : response;
 
 /** Returns the main thread's proxy. A call never settles if the worker exits, so race it with the exit. */
 export function controlOf(worker: Worker): ShardControl {
