@@ -5,9 +5,10 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import type { Client } from '../../../src/client/index.ts';
-import { Churn, chargesIn, LISTENERS, type Ports, settingsFor } from '../../support/aging/kinds.ts';
+import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
+import { Churn, chargesIn, createFiles, LISTENERS, type Ports, settingsFor } from '../../support/aging/kinds.ts';
 import { freePort } from '../../support/node.ts';
-import { startNode } from '../../support/start.ts';
+import { runNode } from '../../support/start.ts';
 
 const SETTLE_MS_MAX = 40_000;
 /** The primary of a virtual host drops the steps that its secondaries have in groups of 16. */
@@ -27,16 +28,19 @@ test('memory, metadata and metric series are back where they were after every ki
   await using folder = await mkdtempDisposable(join(tmpdir(), 'callboard-aging-'));
   const ports: Record<string, number> = { management: await freePort() };
   for (const listener of LISTENERS) ports[listener] = await freePort();
-  const node = await startNode({
-    data: folder.path,
+  const files = createFiles(folder.path);
+  const flags = {
+    data: join(folder.path, 'data'),
     shards: 2,
     'log.level': 'error',
     'amqp.managementPort': ports.management as number,
     ...Object.fromEntries(LISTENERS.map((listener) => [`${listener}.port`, ports[listener]])),
-    ...settingsFor(1_000),
-  });
+    ...settingsFor(1_000, files),
+  };
+  const { settings } = resolveSettings({ flags, machine: thisMachine() });
+  const node = await runNode(settings, { connectorFile: files.connectors });
   await using _ = { [Symbol.asyncDispose]: () => node.stop() };
-  const churn = await Churn.start([ports as Ports]);
+  const churn = await Churn.start([ports as Ports], files);
   await using _root = churn.root;
 
   /** A user without an account keeps its series while few others have any. See the unit tests of activity. */
@@ -62,13 +66,19 @@ test('memory, metadata and metric series are back where they were after every ki
     }
   }
 
+  // The keyed actors' plugin stays, with its group.
+  await churn.kinds['keyed-actor']?.('first');
+  const standingGroups = (await measure()).charges.groups ?? 0;
   // The first round starts the coordinators and creates the broker's own topics.
   await cycle('gone0');
-  const before = await settle(({ names, charges }) => names.length === 0 && charges.groups === 0);
+  const before = await settle(({ names }) => names.length === 0);
   t.deepEqual(before.names, []);
   for (const round of [1, 2, 3]) await cycle(`gone${round}`);
-  const isBack = ({ names, charges: { queues = 0, indexes, groups } }: State): boolean =>
-    names.length === 0 && indexes === 0 && groups === 0 && queues <= (before.charges.queues ?? 0) + KEPT_STEPS_BYTES;
+  const isBack = ({ names, charges: { queues = 0, indexes, groups = 0 } }: State): boolean =>
+    names.length === 0 &&
+    indexes === 0 &&
+    groups <= standingGroups &&
+    queues <= (before.charges.queues ?? 0) + KEPT_STEPS_BYTES;
   const after = await settle(isBack);
   t.true(isBack(after), JSON.stringify({ before, after }, null, 1));
 });

@@ -11,7 +11,15 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { MIB } from '../../../src/model/limits.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { Churn, chargesIn, LISTENERS, type Ports, settingsFor } from '../../support/aging/kinds.ts';
+import {
+  Churn,
+  chargesIn,
+  createFiles,
+  type Files,
+  LISTENERS,
+  type Ports,
+  settingsFor,
+} from '../../support/aging/kinds.ts';
 import { until } from '../../support/until.ts';
 
 export interface NamesOptions {
@@ -49,7 +57,12 @@ const MARGINS: Readonly<Record<string, number>> = {
   files: 40,
 };
 
-async function startNodes(folder: string, { nodes, shards }: NamesOptions, cleanup: AsyncDisposableStack) {
+async function startNodes(
+  folder: string,
+  files: Files,
+  { nodes, shards }: NamesOptions,
+  cleanup: AsyncDisposableStack,
+) {
   const members: number[] = [];
   while (members.length < nodes) members.push(await freePorts(shards));
   const started: SoakNode[] = [];
@@ -64,7 +77,7 @@ async function startNodes(folder: string, { nodes, shards }: NamesOptions, clean
       'log.level': 'error',
       ...Object.fromEntries(LISTENERS.map((name) => [`${name}.port`, ports[name]])),
       'amqp.managementPort': ports.management,
-      ...settingsFor(EXPIRY_MS),
+      ...settingsFor(EXPIRY_MS, files),
       'transactions.idRetentionMs': 60_000,
       ...(nodes > 1 && {
         'cluster.port': member,
@@ -74,7 +87,7 @@ async function startNodes(folder: string, { nodes, shards }: NamesOptions, clean
         'cluster.failureTimeoutMs': 20_000,
       }),
     };
-    const child = fork(join(import.meta.dirname, 'soak-node.ts'), [JSON.stringify(settings)], {
+    const child = fork(join(import.meta.dirname, 'soak-node.ts'), [JSON.stringify(settings), files.connectors], {
       execArgv: ['--expose-gc', '--import', new URL('soak-probe.ts', import.meta.url).href],
     });
     const exited = once(child, 'exit');
@@ -124,7 +137,6 @@ async function sample(nodes: readonly SoakNode[], churn: Churn): Promise<Sample[
       'series of token users': [...own.keys()].filter((series) => series.includes(TOKEN_USER)).length,
       files: countFiles(data),
     });
-    if (process.env.SOAK_DETAIL) console.log(JSON.stringify(chargesIn(own)));
   }
   return samples;
 }
@@ -165,8 +177,12 @@ async function namesLeft(churn: Churn): Promise<string[]> {
 export async function soakNames(options: NamesOptions): Promise<string[]> {
   await using cleanup = new AsyncDisposableStack();
   const folder = cleanup.use(await mkdtempDisposable(join(tmpdir(), 'callboard-soak-')));
-  const nodes = await startNodes(folder.path, options, cleanup);
-  const churn = await Churn.start(nodes.map(({ ports }) => ports));
+  const files = createFiles(folder.path);
+  const nodes = await startNodes(folder.path, files, options, cleanup);
+  const churn = await Churn.start(
+    nodes.map(({ ports }) => ports),
+    files,
+  );
   cleanup.defer(() => churn.root.close({ signal: AbortSignal.timeout(5_000) }).catch(() => undefined));
 
   /** A cycle that fails may leave its things behind. */

@@ -15,7 +15,7 @@ interface HeapReport {
 process.on('disconnect', () => process.exit());
 const flags = JSON.parse(process.argv[2] ?? '{}') as Record<string, unknown>;
 const { settings } = resolveSettings({ flags, machine: thisMachine() });
-const node = await runNode(settings);
+const node = await runNode(settings, { connectorFile: process.argv[3] });
 tuneEngine(settings.memory);
 
 process.on('message', (order: 'heap' | 'collect' | 'stop') => {

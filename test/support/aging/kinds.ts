@@ -3,11 +3,18 @@
  * under a new name, uses it, and then deletes it or leaves it to expire.
  */
 import assert from 'node:assert/strict';
+import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { type ConfirmChannel, connect as connectAmqp } from 'amqplib';
 import { Kafka, logLevel } from 'kafkajs';
 import { type Client, connect, type Producer } from '../../../src/client/index.ts';
+import { alterClientQuotas } from '../../../src/protocols/kafka/calls/alter-client-quotas.ts';
+import { saslAuthenticate } from '../../../src/protocols/kafka/calls/sasl-authenticate.ts';
+import { saslHandshake } from '../../../src/protocols/kafka/calls/sasl-handshake.ts';
 import type { Settings } from '../../../src/settings/settings.ts';
 import { apiClient, basic } from '../http.ts';
+import { ShareMember } from '../kafka/share-member.ts';
+import { Wire as KafkaWire } from '../kafka/wire.ts';
 import { type ConnectOptions, persistent, Wire, willOf } from '../mqtt-wire.ts';
 import { Remoting } from '../rocketmq-wire.ts';
 import { JWT_SECRET, PASSWORD, tokenFor } from '../secure-node.ts';
@@ -16,10 +23,21 @@ import { until } from '../until.ts';
 export const LISTENERS = ['native', 'admin', 'kafka', 'mqtt', 'amqp', 'rocketmq'] as const;
 /** Of one node, on 127.0.0.1. */
 export type Ports = Readonly<Record<(typeof LISTENERS)[number] | 'management', number>>;
+type Login = { user: string; password: string } | { token: string };
 export type Cycle = (name: string) => Promise<unknown>;
 
+/** Creates the folder of plugins and the file of connectors, which all nodes share. */
+export function createFiles(parent: string) {
+  const files = { plugins: join(parent, 'plugins'), connectors: join(parent, 'connectors.yaml') };
+  mkdirSync(files.plugins);
+  writeFileSync(files.connectors, '{}');
+  return files;
+}
+export type Files = ReturnType<typeof createFiles>;
+
 /** With these, whatever a cycle leaves to expire does so within `expiryMs`. */
-export const settingsFor = (expiryMs: number): Partial<Settings> => ({
+export const settingsFor = (expiryMs: number, files: Files): Partial<Settings> => ({
+  'plugin.folder': files.plugins,
   'auth.enabled': true,
   'admin.password': PASSWORD,
   'auth.jwtSecret': JWT_SECRET,
@@ -34,13 +52,21 @@ const LOGIN = { username: USER, password: PASSWORD };
 const ANY = ['topic', 'group', 'transaction', 'queue', 'exchange', 'mqtt', 'mqttClient'] as const;
 const BODY = Buffer.from('x');
 
+const actorsNamed = (name: string): string => `import { defineActors } from 'callboard/plugin';
+export default defineActors({
+  name: '${name}', partitions: 1, initial: () => ({}),
+  receive(_, self) { self.setAlarm('1h'); self.reply('done'); },
+  alarm() {},
+});`;
+
 export class Churn {
   readonly root: Client;
   readonly #nodes: readonly Ports[];
+  readonly #files: Files;
   readonly #producer: Producer;
   #turn = 0;
 
-  static async start(nodes: readonly Ports[]): Promise<Churn> {
+  static async start(nodes: readonly Ports[], files: Files): Promise<Churn> {
     const servers = nodes.map(({ native }) => `127.0.0.1:${native}`);
     const root = await connect({ servers, user: 'admin', password: PASSWORD });
     await root.access().addUser(USER, { password: PASSWORD, signingKey: PASSWORD });
@@ -50,11 +76,15 @@ export class Churn {
         ...ANY.map((type) => ({ user: USER, action: 'all', type, name: '*' }) as const),
         { user: '*', action: 'write', name: 'open' },
       ]);
-    for (const topic of ['open', 'events']) await root.admin().createTopic(topic);
-    return new Churn(nodes, root);
+    for (const topic of ['open', 'events', 'empty']) await root.admin().createTopic(topic);
+    const churn = new Churn(nodes, files, root);
+    await churn.#addPlugin('devices');
+    await churn.#http(nodes[0]?.admin, 'POST', '/registry/subjects/number/versions', { schema: '"int"' });
+    return churn;
   }
 
-  private constructor(nodes: readonly Ports[], root: Client) {
+  private constructor(nodes: readonly Ports[], files: Files, root: Client) {
+    this.#files = files;
     this.#nodes = nodes;
     this.root = root;
     this.#producer = root.producer();
@@ -62,6 +92,13 @@ export class Churn {
 
   readonly kinds: Readonly<Record<string, Cycle>> = {
     topic: (name) => this.#withTopic(name, () => this.root.admin().describeTopic(name)),
+    /** A binding and a mode belong to the name, and outlast the topic. */
+    'guarded-topic': (name) =>
+      this.#withTopic(name, async () => {
+        await this.#http(this.#node.admin, 'PUT', `/api/v1/topics/${name}/schema`, { value: ['number'] });
+        for (const mode of ['read-only', 'read-write'] as const) await this.root.access().setTopicMode(name, mode);
+        await this.#http(this.#node.admin, 'DELETE', `/api/v1/topics/${name}/schema`);
+      }),
     'mapped-topic': async (name) => {
       const settings = { mqttPrefix: `site/${name}`, amqpExchange: name };
       await this.root.admin().createTopic(name, { partitions: 1, settings });
@@ -75,6 +112,19 @@ export class Churn {
         await this.#api(`DELETE /groups/${name}`);
       }),
     'abandoned-group': (name) => this.#consumeOnce(name, 'events'),
+    'share-group': (name) =>
+      this.#withTopic(name, async () => {
+        const member = new ShareMember(name);
+        const join = (wire: KafkaWire) =>
+          member.heartbeat(wire).then((joined) => joined?.assignment?.topicPartitions[0]);
+        await this.#kafka(async (wire) => {
+          if (!(await join(wire))) return false;
+          await member.fetch(wire, 0, { maxWaitMs: 0, partitions: [0, 1] });
+          await member.ack(wire, -1);
+          return (await member.heartbeat(wire, -1))?.errorCode === 0;
+        });
+        await this.#api(`DELETE /queues/${name}`);
+      }),
     queue: (name) =>
       this.#withTopic(name, async () => {
         await this.root.admin().queues.declare(name, { topics: name });
@@ -90,9 +140,33 @@ export class Churn {
         await job.result({ timeoutMs: 30_000 });
       }
       await this.root.admin().queues.delete(name);
-      for (const topic of await this.root.admin().listTopics())
-        if (topic.name === name || topic.name.startsWith(`${name}.`)) await this.root.admin().deleteTopic(topic.name);
+      await this.#deleteTopicsOf(name);
     },
+    'keyed-actor': async (name) => {
+      const actors = this.root.actors('devices');
+      await actors.ask(name, 'x', { timeoutMs: 30_000 });
+      await actors.delete(name);
+    },
+    plugin: async (name) => {
+      await this.#addPlugin(name);
+      await using client = await this.#connectAs({ user: 'admin', password: PASSWORD });
+      await client.actors(name).ask('key', 'x', { timeoutMs: 30_000 });
+      await this.root.admin().changePlugin(name, 'remove');
+      await this.#deleteTopicsOf(`plugin.${name}`);
+    },
+    connector: (name) =>
+      this.#withTopic(name, async () => {
+        await this.#setConnectors({ [name]: { from: { topic: name }, to: { topic: 'open' } } });
+        await this.#producer.send({ topic: name, value: 'x' });
+        await until(async () => (await this.root.admin().describeConnector(name)).written > 0, { timeoutMs: 30_000 });
+        await this.#setConnectors({});
+        await this.#deleteTopicsOf(`plugin.connector-${name}`);
+      }),
+    'half-message': (name) =>
+      this.#withTopic(name, async () => {
+        await using producer = this.root.halfMessages({ group: name, check: () => 'commit' });
+        await (await producer.prepare({ topic: name, value: 'x' })).commit();
+      }),
     schedule: (name) =>
       this.#withTopic(name, async () => {
         await this.root.schedule({ topic: name, key: name, value: 'x' }, { delayMs: 3_600_000 });
@@ -163,8 +237,15 @@ export class Churn {
       );
       await this.#http(this.#node.management, 'DELETE', `/api/vhosts/${name}`);
     },
+    /** It gets no message, because RocketMQ's statistics of a group are kept for two days, while there is room. */
     'pop-group': (name) =>
-      this.#rocketmq((remoting) => remoting.pop('events', { consumerGroup: name, pollTime: 0, initMode: 1 })),
+      this.#rocketmq((remoting) => remoting.pop('empty', { consumerGroup: name, pollTime: 0, initMode: 1 })),
+    'rocketmq-group': (name) =>
+      this.#rocketmq(async (remoting) => {
+        assert.equal((await remoting.request(200, {}, { groupName: name, consumeMessageOrderly: true })).code, 0);
+        await remoting.pop('empty', { consumerGroup: name, pollTime: 0, initMode: 1 });
+        assert.equal((await remoting.request(207, { groupName: name, cleanOffset: true })).code, 0);
+      }),
     'rocketmq-topic': async (name) => {
       await this.#rocketmq(async (remoting) => {
         const created = await remoting.request(17, { topic: name, readQueueNums: 1, writeQueueNums: 2 });
@@ -193,6 +274,16 @@ export class Churn {
       await this.root.access().ban({ type: 'user', name });
       await this.root.access().unban({ type: 'user', name });
     },
+    quota: (name) =>
+      this.#kafka(async (wire) => {
+        const entity = [{ entityType: 'client-id', entityName: name }];
+        for (const remove of [false, true]) {
+          const entries = [{ entity, ops: [{ key: 'producer_byte_rate', value: 1e6, remove }] }];
+          const response = await wire.request(alterClientQuotas, 1, { entries, validateOnly: false });
+          assert.equal(response?.entries[0]?.errorCode, 0);
+        }
+        return true;
+      }),
     'alert-rule': async (name) => {
       await this.#api(`PUT /alerts/rules/${name}`, { measure: 'queuePending', subject: name, above: 0 });
       await this.#api(`DELETE /alerts/rules/${name}`);
@@ -247,6 +338,34 @@ export class Churn {
     }
   }
 
+  async #deleteTopicsOf(owner: string): Promise<void> {
+    for (const { name } of await this.root.admin().listTopics())
+      if (name === owner || name.startsWith(`${owner}.`)) await this.root.admin().deleteTopic(name);
+  }
+
+  async #addPlugin(name: string): Promise<void> {
+    writeFileSync(join(this.#files.plugins, `${name}.js`), actorsNamed(name));
+    await this.root.admin().addPlugin(`${name}.js`);
+  }
+
+  async #setConnectors(connectors: object): Promise<void> {
+    const file = this.#files.connectors;
+    writeFileSync(`${file}.new`, JSON.stringify({ connectors }));
+    renameSync(`${file}.new`, file);
+    await this.root.admin().reloadConnectors();
+  }
+
+  /** Tries the nodes in turn, until `use` returns true. */
+  async #kafka(use: (wire: KafkaWire) => Promise<boolean>): Promise<void> {
+    let turn = 0;
+    await until(async () => {
+      const wire = await KafkaWire.connect((this.#nodes[turn++ % this.#nodes.length] as Ports).kafka);
+      await wire.request(saslHandshake, 1, { mechanism: 'PLAIN' });
+      await wire.request(saslAuthenticate, 2, { authBytes: Buffer.from(`\0admin\0${PASSWORD}`) });
+      return use(wire).finally(() => wire.end());
+    });
+  }
+
   async #consumeOnce(group: string, topic = group): Promise<void> {
     await this.#producer.send({ topic, value: 'x' });
     await using consumer = this.root.consumer({ group, topics: [topic], from: 'begin' });
@@ -257,9 +376,13 @@ export class Churn {
     await consumer.commit();
   }
 
-  async #sendAs(login: { user: string; password: string } | { token: string }, topic: string): Promise<void> {
+  #connectAs(login: Login): Promise<Client> {
     const server = `127.0.0.1:${this.#node.native}`;
-    await using client = await until(() => connect({ server, ...login }).catch(() => null));
+    return until(() => connect({ server, ...login }).catch(() => null));
+  }
+
+  async #sendAs(login: Login, topic: string): Promise<void> {
+    await using client = await this.#connectAs(login);
     await client.producer().send({ topic, value: 'x' });
   }
 
