@@ -6,6 +6,7 @@
  * the coordinators and expire together, so a coordinator first asks all of them whether the group is still in use.
  */
 import type { Queue } from '../../src/core/delivery/queue.ts';
+import { supports } from '../../src/model/features.ts';
 import { groupLimitsOf } from '../../src/model/group-limits.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
@@ -104,6 +105,7 @@ export class PopExpiry {
     const { metadata, topics } = this.#engine.client;
     const { name, topic } = groupOf(queue);
     return (
+      !supports(metadata.cluster, 'popExpiry') ||
       queue.isDormant ||
       topics.get(topic)?.mirror?.state === 'copying' ||
       groupLimitsOf(metadata.documents, name)?.paused === true ||
@@ -139,7 +141,7 @@ export class PopExpiry {
     );
   }
 
-  /** A coordinator that does not answer, such as one of an earlier release, may have members. */
+  /** A coordinator that does not answer may have members. */
   #findUnused(queues: readonly Queue[], then: (unused: Queue[]) => void): void {
     const { tracker, metadata, context } = this.#engine.client;
     const ask = { call: 'queueCommand', extension: POP_USE_COMMAND, scope: '', command: queues.map(groupOf) } as const;

@@ -89,6 +89,8 @@ export const FEATURES = {
   undo: { title: 'undo', level: 10, format: 10, marker: '10/undo' },
   /** An earlier release would ignore the setting. */
   protection: { title: 'the setting protected', level: 10, format: 10, marker: '10/protection' },
+  /** An earlier release would use a queue without clearing the time since which it is unused. */
+  popExpiry: { title: 'the expiry of POP groups', level: 10 },
   /** Only for a virtual host with several coordinators. */
   retiredVhosts: { title: 'the release of deleted virtual hosts', level: 10, format: 10, marker: '10/retired-vhosts' },
   /** Named and repeating alarms, request ids, changes by operators, messages held by position, and last failures. */

@@ -272,11 +272,11 @@ export class ChannelFeed {
     if (origin.consumer !== 0) this.addCredit(origin.consumer, count);
   }
 
-  /** @param autoDelete false if the consumers are about to be registered again. */
   get consumed(): LocalQueue[] {
     return [...this.#subscriptions.values()].map(({ queue }) => queue);
   }
 
+  /** @param autoDelete false if the consumers are about to be registered again. */
   close(autoDelete: boolean): void {
     this.#abortGet?.();
     for (const consumer of this.#subscriptions.keys()) this.cancel(consumer, autoDelete);
