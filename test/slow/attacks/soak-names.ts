@@ -41,13 +41,18 @@ type Sample = Record<string, number>;
 
 const EXPIRY_MS = 20_000;
 const CYCLE_MS_MAX = 120_000;
+/** The controller commits one change at a time. On a busy machine the rate falls, instead of changes being refused. */
+const RUNNING_MAX = 5;
 const REST_MS_MAX = 150_000;
 /** A busy machine makes a few cycles time out. */
 const FAILED_SHARE_MAX = 0.01;
+/** These start a process on every node, which costs more than a cycle of all other kinds, so they run less often. */
+const COSTLY_KINDS = ['plugin', 'connector'];
+const COSTLY_INTERVAL_MS = 120_000;
 const PREFIX = 'gone-';
 /** A user without an account keeps its series for ten minutes, and longer while its shard has fewer than 100 totals. */
 const TOKEN_USER = `${PREFIX}token-`;
-/** How much a figure's minimum may rise from the middle third to the last. Compiled code and bounded caches fill the heaps for long. */
+/** How much a figure's minimum may rise from the middle third to the last. Bounded caches and histories fill the heaps for long. */
 const MARGINS: Readonly<Record<string, number>> = {
   'heap MiB': 4,
   'charged KiB': 400,
@@ -188,22 +193,29 @@ export async function soakNames(options: NamesOptions): Promise<string[]> {
   /** A cycle that fails may leave its things behind. */
   const failed = new Set<string>();
   let cycles = 0;
+  let running = 0;
   async function cycle(kind: string): Promise<void> {
+    while (running >= RUNNING_MAX) await pause(50);
+    running++;
     const name = `${PREFIX}${kind}-${cycles++}`;
     const late = pause(CYCLE_MS_MAX, undefined, { ref: false }).then(() => Promise.reject(new Error('timed out')));
     await Promise.race([churn.kinds[kind]?.(name), late]).catch((error: Error) => {
       failed.add(name);
       console.log(`${name} failed: ${error.message}`);
     });
+    running--;
   }
 
   // The first cycle of each kind loads its code, and creates the broker's own topics.
   for (const kind of Object.keys(churn.kinds)) await cycle(kind);
   const start = performance.now();
+  const end = start + options.minutes * 60_000;
   const intervalMs = 60_000 / options.rate;
   const churning = Object.keys(churn.kinds).map(async (kind, index, { length }) => {
-    await pause((intervalMs * index) / length);
-    while (performance.now() < start + options.minutes * 60_000) await Promise.all([cycle(kind), pause(intervalMs)]);
+    const pauseMs = COSTLY_KINDS.includes(kind) ? COSTLY_INTERVAL_MS : intervalMs;
+    await pause((pauseMs * index) / length);
+    while (performance.now() < end)
+      await Promise.all([cycle(kind), pause(Math.max(0, Math.min(pauseMs, end - performance.now())))]);
   });
   const history: Sample[][] = [];
   for (let minute = 1; minute <= options.minutes; minute++) {
@@ -214,7 +226,10 @@ export async function soakNames(options: NamesOptions): Promise<string[]> {
   await Promise.all(churning);
 
   const unexplained = async (): Promise<string[]> => (await namesLeft(churn)).filter((name) => !failed.has(name));
-  for (const end = performance.now() + REST_MS_MAX; performance.now() < end && (await unexplained()).length > 0; )
+  for (
+    const restEnd = performance.now() + REST_MS_MAX;
+    performance.now() < restEnd && (await unexplained()).length > 0;
+  )
     await pause(5_000);
   console.log(`after the rest: ${textOf(await sample(nodes, churn))}`);
   const left = await unexplained();

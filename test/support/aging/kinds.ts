@@ -298,7 +298,9 @@ export class Churn {
 
   /** The series of each node, by name and labels. */
   async metrics(): Promise<Map<string, number>[]> {
-    const texts = await Promise.all(this.#nodes.map(({ admin }) => this.#apiAt(admin).metrics()));
+    // A node may close an idle connection just as it is used again.
+    const scrape = (api: { metrics(): Promise<string> }) => api.metrics().catch(() => api.metrics());
+    const texts = await Promise.all(this.#nodes.map(({ admin }) => scrape(this.#apiAt(admin))));
     return texts.map((text) => {
       const lines = [...text.matchAll(/^callboard_(.+) (\S+)$/gm)];
       return new Map(lines.map(([, series, value]) => [series as string, Number(value)]));
