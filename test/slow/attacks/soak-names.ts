@@ -9,6 +9,7 @@ import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import {
@@ -110,10 +111,13 @@ async function startNodes(
   return started;
 }
 
+/** The broker's own logs are a fixed number, and get their files one by one over a long time. */
+const isOwnLog = (path: string): boolean => Number(/^partitions\/(\d+)/.exec(path)?.[1]) < FIRST_USER_PARTITION;
+
 /** A folder may be deleted while it is listed. */
 function countFiles(folder: string): number {
   try {
-    return readdirSync(folder, { recursive: true }).length;
+    return readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((path) => !isOwnLog(path)).length;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).path === folder) throw error;
     return countFiles(folder);

@@ -1,16 +1,16 @@
 /** Preloaded into every thread of a soak's node. On request, a shard collects its garbage and reports its heap. */
-import { getHeapCodeStatistics } from 'node:v8';
+import { getHeapSpaceStatistics } from 'node:v8';
 import { BroadcastChannel, isMainThread, threadName } from 'node:worker_threads';
 
 const channel = new BroadcastChannel('soak-probe');
 channel.unref();
 
-/** Without compiled code, which grows for hours as rare paths become hot. */
+/** Without the spaces of compiled code and its metadata, which keep growing as rare paths become hot. */
 function heapAfterCollection(): number {
   // The second collection frees what the first one's finalizers have released.
   for (let round = 0; round < 2; round++) globalThis.gc?.();
-  const code = getHeapCodeStatistics();
-  return process.memoryUsage().heapUsed - code.code_and_metadata_size - code.bytecode_and_metadata_size;
+  const spaces = getHeapSpaceStatistics().filter(({ space_name }) => !/code|trusted/.test(space_name));
+  return spaces.reduce((bytes, { space_used_size }) => bytes + space_used_size, 0);
 }
 
 if (!isMainThread && threadName?.startsWith('shard'))
