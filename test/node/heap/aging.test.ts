@@ -6,11 +6,19 @@ import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import type { Client } from '../../../src/client/index.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
-import { Churn, chargesIn, createFiles, LISTENERS, type Ports, settingsFor } from '../../support/aging/kinds.ts';
+import {
+  Churn,
+  COSTLY_KINDS,
+  chargesIn,
+  createFiles,
+  LISTENERS,
+  type Ports,
+  settingsFor,
+} from '../../support/aging/kinds.ts';
 import { freePort } from '../../support/node.ts';
 import { runNode } from '../../support/start.ts';
 
-const SETTLE_MS_MAX = 40_000;
+const SETTLE_MS_MAX = 60_000;
 /** The primary of a virtual host drops the steps that its secondaries have in groups of 16. */
 const KEPT_STEPS_BYTES = 16_000;
 
@@ -44,7 +52,7 @@ test('memory, metadata and metric series are back where they were after every ki
   await using _root = churn.root;
 
   /** A user without an account keeps its series while few others have any. See the unit tests of activity. */
-  const kinds = Object.entries(churn.kinds).filter(([kind]) => kind !== 'token');
+  const kinds = Object.entries(churn.kinds).filter(([kind]) => kind !== 'token' && !COSTLY_KINDS.includes(kind));
   const cycle = (prefix: string) => Promise.all(kinds.map(([kind, run]) => run(`${prefix}-${kind}`)));
 
   async function measure() {
@@ -73,6 +81,7 @@ test('memory, metadata and metric series are back where they were after every ki
   await cycle('gone0');
   const before = await settle(({ names }) => names.length === 0);
   t.deepEqual(before.names, []);
+  for (const kind of COSTLY_KINDS) await churn.kinds[kind]?.(`gone1-${kind}`);
   for (const round of [1, 2, 3]) await cycle(`gone${round}`);
   const isBack = ({ names, charges: { queues = 0, indexes, groups = 0 } }: State): boolean =>
     names.length === 0 &&

@@ -14,6 +14,7 @@ import { MIB } from '../../../src/model/limits.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import {
   Churn,
+  COSTLY_KINDS,
   chargesIn,
   createFiles,
   type Files,
@@ -47,8 +48,6 @@ const RUNNING_MAX = 5;
 const REST_MS_MAX = 150_000;
 /** A busy machine makes a few cycles time out. */
 const FAILED_SHARE_MAX = 0.01;
-/** These start a process on every node, which costs more than a cycle of all other kinds, so they run less often. */
-const COSTLY_KINDS = ['plugin', 'connector'];
 const COSTLY_INTERVAL_MS = 120_000;
 const PREFIX = 'gone-';
 /** A user without an account keeps its series for ten minutes, and longer while its shard has fewer than 100 totals. */

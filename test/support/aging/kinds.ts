@@ -47,6 +47,9 @@ export const settingsFor = (expiryMs: number, files: Files): Partial<Settings> =
   'topics.partitions': 2,
 });
 
+/** These start a process on every node, and their declarations are deleted only every 30 s. So they run less often. */
+export const COSTLY_KINDS: readonly string[] = ['plugin', 'connector'];
+
 const USER = 'churner';
 const LOGIN = { username: USER, password: PASSWORD };
 const ANY = ['topic', 'group', 'transaction', 'queue', 'exchange', 'mqtt', 'mqttClient'] as const;
