@@ -28,11 +28,17 @@ interface FlowOptions {
 /** Resolves to the function that sends the value once, and waits for its confirmation. Several calls may be in flight. */
 type Protocol = (site: FlowSite, options: Required<FlowOptions>) => Promise<() => Promise<unknown>>;
 
-/** Runs a reader's loop, which ends when its connection does. */
-function keepReading(read: () => Promise<unknown>): void {
+/** Runs a reader's loop until the site is closed. Call it after its connection has been opened. */
+function keepReading({ defer }: Pick<FlowSite, 'defer'>, read: () => Promise<unknown>): void {
+  let isOpen = true;
+  defer(() => {
+    isOpen = false;
+  });
   void (async () => {
-    for (;;) await read();
-  })().catch(() => {});
+    while (isOpen) await read();
+  })().catch((error) => {
+    if (isOpen) throw error;
+  });
 }
 
 /** For clients that handle one request at a time. */
@@ -55,9 +61,8 @@ const kafka: Protocol = async ({ ports, defer }, { name, value, readers, receive
   for (let count = 0; count < readers; count++) {
     const wire = await open();
     let fetchOffset = 0;
-    keepReading(async () => {
+    keepReading({ defer }, async () => {
       const { parts } = await fetched(wire, name, [{ partition: 0, fetchOffset }], { maxWaitMs: 30_000 });
-      if (parts.length === 0) throw new Error('the connection has closed');
       for (const batch of batchesIn(parts[0]?.records ?? new Uint8Array(0))) {
         fetchOffset = readNextOffset(batch);
         received(batch);
@@ -79,7 +84,7 @@ const mqtt: Protocol = async ({ ports, defer }, { name, value, readers, received
   for (let count = 0; count < readers; count++) {
     const wire = await open();
     await wire.subscribe(name);
-    keepReading(async () => {
+    keepReading({ defer }, async () => {
       const packet = await wire.next('publish').catch((error) => (wire.socket.closed ? Promise.reject(error) : null));
       if (packet === null) return;
       wire.ack('puback', packet);
@@ -126,7 +131,7 @@ const rocketmq: Protocol = async ({ ports, connect, defer }, { name, value, read
   for (let count = 0; count < readers; count++) {
     const remoting = await open();
     let offset = 0;
-    keepReading(async () => {
+    keepReading({ defer }, async () => {
       const { body } = await remoting.pull(name, offset);
       const bytes = Buffer.from(body.buffer, body.byteOffset, body.length);
       for (let at = 0; at < bytes.length; at += bytes.readInt32BE(at), offset++)
@@ -137,12 +142,12 @@ const rocketmq: Protocol = async ({ ports, connect, defer }, { name, value, read
   return async () => strictEqual((await sender.send(name, value)).code, 0);
 };
 
-const native: Protocol = async ({ connect }, { name, value, readers, received }) => {
+const native: Protocol = async ({ connect, defer }, { name, value, readers, received }) => {
   const client = await connect();
   await client.admin().createTopic(name, { partitions: 1 });
   for (let count = 0; count < readers; count++) {
     const queue = (await connect()).queue({ queue: `${name}-${count}`, topics: name, from: 'begin' });
-    queue.run((message) => received(message.value as Uint8Array), { concurrency: 50 }).catch(() => {});
+    keepReading({ defer }, () => queue.run((message) => received(message.value as Uint8Array), { concurrency: 50 }));
   }
   const producer = client.producer();
   return () => producer.send({ topic: name, value });
