@@ -411,7 +411,7 @@ export class DeadLetters {
         // Where a condition hides messages, the reads grow with what has been examined.
         const needed = wanted ? spanOf(wanted, from, messagesMax) : left + examined;
         const { messages } = await this.#connection.call(
-          { call: 'peekQueue', queue, from, messagesMax: Math.min(messagesMax, Math.ceil(needed)) },
+          { call: 'peekQueue', queue, from, messagesMax: Math.min(messagesMax, scan.budget, Math.ceil(needed)) },
           options,
           generation,
         );
