@@ -97,14 +97,17 @@ export class RecordReader implements Participant {
     if (!this.mayRead(log, waiter)) return 'loading';
     const cached = this.#cache.get(log, offset);
     if (cached !== undefined) {
-      if (!needsBatch || 'next' in cached || hasBatch(cached)) return cached;
-      this.#shardCache.hide(this.#cache.spanAt(log, offset) as Span);
+      if ('next' in cached || hasBatch(cached)) return cached;
+      const span = this.#cache.spanAt(log, offset) as Span;
+      // An excerpt for a smaller request would cut a consumer's response short.
+      const isTooShort = span.excerptCount !== undefined && span.excerptCount < (waiter.recordsWanted ?? 1);
+      if (!needsBatch && !isTooShort) return cached;
+      this.#shardCache.hide(span);
     }
     const pending = this.#shared.loadAt(log, offset);
     const load = pending ?? this.#open(log, offset);
     load.needsBatches ||= needsBatch;
-    if (load.recordsWanted <= EXCERPT_RECORDS_MAX)
-      load.recordsWanted = Math.max(load.recordsWanted, waiter.recordsWanted ?? 1);
+    load.recordsWanted = Math.max(load.recordsWanted, waiter.recordsWanted ?? 1);
     if (pending === undefined) this.#read(load);
     load.join(waiter, this);
     return load.state;

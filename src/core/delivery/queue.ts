@@ -108,6 +108,8 @@ const ERROR_CHARS_MAX = 1_000;
 /** More dead letters than this wait on a shelf. */
 const DEAD_MAX = 1_000;
 const DEAD_MIN = 10;
+/** Few enough to read cheaply around a returned message, and enough to fill a usual response. */
+const RETURNED_READ_AHEAD = 64;
 /** Nothing wakes a queue when the clock returns from a pending step. */
 const PENDING_STEP_POLL_MS = 1_000;
 const NEVER = Number.POSITIVE_INFINITY;
@@ -528,13 +530,9 @@ export class Queue {
   /** How many records the queue is about to read. Returned messages come first, and may lie anywhere in the log. */
   get recordsWanted(): number {
     const { backlog, counts } = this.window;
-    const available = backlog.indexed ? this.#waiting : counts.ready || Number.POSITIVE_INFINITY;
-    let wanted = 0;
-    for (const consumer of this.consumers) {
-      wanted += creditOf(consumer);
-      if (wanted >= available) break;
-    }
-    return Math.max(1, Math.min(wanted, available));
+    if (backlog.indexed) return Math.max(1, this.#waiting);
+    // A partition queue may not know the end of its log.
+    return counts.ready > 0 ? RETURNED_READ_AHEAD : Number.POSITIVE_INFINITY;
   }
 
   /** The message that a length limit drops next: the oldest of the lowest priority. */

@@ -41,8 +41,8 @@ export interface Decoded extends Gap {
   readonly first: number;
   readonly messages: readonly StoredMessage[];
   readonly memoryBytes: number;
-  /** It has only a few records of its read, so a longer span may replace it. */
-  readonly isExcerpt?: boolean;
+  /** For an excerpt, the number of records that were wanted. A longer span may replace it. */
+  readonly excerptCount?: number | undefined;
 }
 
 export interface Span extends Decoded {
@@ -210,13 +210,13 @@ export class RecordCache {
    * @param isTail it was read at the end of its log.
    */
   add(decoded: Decoded, isTail = false, ticket: Ticket | null = null, key = decoded.log): void {
-    const { log, first, next, lost, messages, memoryBytes, isExcerpt = false } = decoded;
+    const { log, first, next, lost, messages, memoryBytes, excerptCount } = decoded;
     if (this.spanAt(key, first) !== undefined) return;
     this.shrink(memoryBytes);
     const spans = this.#byLog.get(key) ?? [];
     const at = spanIndex(spans, first);
     let behind = at;
-    for (let other = spans[behind]; other?.isExcerpt && other.next <= next; other = spans[++behind])
+    for (let other = spans[behind]; other?.excerptCount && other.next <= next; other = spans[++behind])
       other.isHidden = true;
     const end = Math.min(next, spans[behind]?.first ?? next);
     const readAt = ++this.reads;
@@ -228,7 +228,7 @@ export class RecordCache {
       lost,
       messages,
       memoryBytes,
-      isExcerpt,
+      excerptCount,
       readAt,
       ticket,
       isPassed: false,

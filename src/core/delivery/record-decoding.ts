@@ -98,7 +98,7 @@ export const decodeSpan = (read: LogRead, bodies?: BatchBodies): Decoded => deco
  */
 export const decodeExcerpt = (read: LogRead, count: number): Decoded => ({
   ...decode(read, undefined, count),
-  isExcerpt: true,
+  excerptCount: count,
 });
 
 function decode(read: LogRead, bodies: BatchBodies | undefined, excerptCount: number | undefined): Decoded {

@@ -228,3 +228,10 @@ test('large records leave the cache soon after they were read, even while a queu
   t.true(budget.bytes < 5 * MIB);
   t.truthy(cache.spanAt(LOG, 0), 'a record that has not been read stays');
 });
+
+test('a queue finds all its next records at once, although a lookup has read only the first', (t) => {
+  const { reader, get } = readerOf(LONG_LOG);
+  get(500);
+  get(500, 10);
+  t.is(textOf(reader.lookup(LOG, 509, { wake() {} }) as StoredMessage), valueAt(509));
+});
