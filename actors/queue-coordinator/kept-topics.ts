@@ -64,8 +64,7 @@ export class KeptTopics {
     for (const topic of this.#topics) if (!this.has(topic)) hasChanged = this.#topics.delete(topic);
     if (hasChanged) for (const [log, topic] of this.#logs) if (!this.#topics.has(topic)) this.#logs.delete(log);
     const known = this.#logs.size;
-    // A followed topic may be back in the metadata before this coordinator has heard of its deletion.
-    for (const id of deleted ? [...client.metadata.keptTopics.keys(), ...state.followers.keys()] : []) {
+    for (const id of deleted ? this.#possiblyKept() : []) {
       if (this.#topics.has(id) || !this.has(id)) continue;
       this.#topics.add(id);
       for (const log of client.metadata.storedTopic(id)?.partitions ?? []) this.#logs.set(log, id);
@@ -78,6 +77,14 @@ export class KeptTopics {
       if (queue.window.shelves?.kept.length) this.#tendShelves(queue);
     }
     this.run();
+  }
+
+  /** A topic that queues consume may be back in the metadata before this coordinator has heard of its deletion. */
+  *#possiblyKept(): Generator<TopicId> {
+    const { client, state } = this.#engine;
+    yield* client.metadata.keptTopics.keys();
+    yield* state.followers.keys();
+    for (const { ref } of state.queues.values()) if ('topic' in ref) yield ref.topic;
   }
 
   #tendPart(queue: Queue, topic: TopicId): void {
