@@ -85,6 +85,11 @@ export interface Actor<In extends Message = Message> {
   afterTurn?(): void;
   /** Called after a stop or a crash, to free resources that the kernel does not track. Must not send requests. */
   stopped?(): void;
+  /**
+   * Asserts the invariants that are too costly for production, such as a count that must equal the sum of its parts. Only
+   * seeded simulations call it, after each turn. It must change nothing.
+   */
+  checkInvariants?(): void;
   /** Returns a small, structured-cloneable snapshot for diagnostics. Called between messages. */
   inspect?(inDetail?: boolean): unknown;
   /** Reports the current values of labelled metrics. Called between messages. */

@@ -265,4 +265,6 @@ export interface Ports {
   readonly pool: Pool;
   readonly logger: Logger;
   readonly counters: Counters;
+  /** Whether the kernel calls `Actor.checkInvariants`. */
+  readonly checksInvariants?: boolean;
 }

@@ -202,6 +202,8 @@ export class Cell implements KernelCell {
   #afterTurn(): void {
     try {
       this.#actor?.afterTurn?.();
+      if (this.#host.ports.checksInvariants && this.#stopReason === null && this.#work === null)
+        this.#actor?.checkInvariants?.();
     } catch (error) {
       this.crashed(asError(error), 'after a turn');
     }

@@ -14,6 +14,8 @@ export interface WorldOptions {
   /** Pool job functions, by name. */
   readonly jobs?: Readonly<Record<string, (argument: never) => unknown>>;
   readonly trace?: (line: string) => void;
+  /** See `Actor.checkInvariants`. Its cost grows with an actor's state, so scripted runs with large backlogs leave it off. */
+  readonly checksInvariants?: boolean;
 }
 
 export interface ThreadPorts extends Ports {
@@ -74,6 +76,7 @@ export class World {
       pool: new SimulatedPool({ clock, random: this.random.fork(), jobs: this.#options.jobs ?? {} }),
       logger: this.#logger(host),
       counters: new SimulatedCounters(),
+      checksInvariants: this.#options.checksInvariants ?? false,
       end: () => {
         disk.alive = false;
         clock.stop();

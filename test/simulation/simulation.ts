@@ -117,7 +117,7 @@ export class Simulation {
       options.trace?.(line);
     };
     const jobs = { scanSegment, noteSegmentKeys, filterSegment, prepareBatch, auditTimestamps, findTime };
-    this.world = new World({ seed: options.seed, jobs, trace });
+    this.world = new World({ seed: options.seed, jobs, trace, checksInvariants: true });
     this.checker = new Checker(() => this.world.clock.monotonic());
     const tap = new Tap(this.digest, {
       effect: (operation, path) => this.faultInjector.effect(operation, path),

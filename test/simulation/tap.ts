@@ -63,6 +63,7 @@ export class Tap {
       ...(actor.takeCall && { takeCall }),
       ...(actor.callTypes && { callTypes: actor.callTypes }),
       afterTurn: () => actor.afterTurn?.(),
+      checkInvariants: () => actor.checkInvariants?.(),
       inspect: () => actor.inspect?.(),
       stopped: () => actor.stopped?.(),
     };

@@ -26,6 +26,8 @@ export interface SimulatedClusterOptions
   readonly shards?: ChooseShards;
   /** Receives every log line, disk call and injected fault. */
   readonly trace?: ((line: string) => void) | undefined;
+  /** Runs the actors' costly assertions after each turn. Default: false. */
+  readonly checksInvariants?: boolean;
 }
 
 export const CALL_TIMEOUT_MS = 3_000;
@@ -51,8 +53,9 @@ export class SimulatedCluster {
     listeners = [],
     adjustInit = (init) => init,
     shares,
+    checksInvariants = false,
   }: SimulatedClusterOptions) {
-    const world = new World({ seed, jobs, ...(trace && { trace }) });
+    const world = new World({ seed, jobs, checksInvariants, ...(trace && { trace }) });
     const network = new PeerNetwork(world.clock, world.random.fork());
     const seeds = Array.from({ length: standalone ? 1 : nodes }, (_, index) => `n${index + 1}`);
     this.world = world;

@@ -60,7 +60,13 @@ export function simulateCluster({
   const workloads: PartitionWorkload[] = [];
   const adjustInit = (init: NodeInit): NodeInit =>
     noteUncleanRecoveries(usesPacks(seed, packs) ? withPacks(init, seed) : init, workloads);
-  const cluster = new SimulatedCluster({ seed, shards: seededShards(shards), trace, adjustInit });
+  const cluster = new SimulatedCluster({
+    seed,
+    shards: seededShards(shards),
+    trace,
+    adjustInit,
+    checksInvariants: true,
+  });
   const { clock, random } = cluster.world;
   const chosen = given ?? chooseFaults(random);
   const faults: Record<string, number> = {};

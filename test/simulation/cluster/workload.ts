@@ -113,6 +113,7 @@ export function simulateWorkload(
   const standalone = mode === 'standalone' && maintenance === undefined;
   const nodes = maintenance?.nodes ?? 3;
   const cluster: SimulatedCluster = new SimulatedCluster({
+    checksInvariants: true,
     seed,
     standalone,
     nodes,

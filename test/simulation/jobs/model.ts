@@ -40,7 +40,13 @@ export async function runModel(seed: number): Promise<ModelResult> {
   const isCalm = seed % 5 === 0;
   const adjustInit = (init: NodeInit): NodeInit =>
     seed % 3 === 0 ? { ...init, indexBudget: new HeapBudget(512) } : init;
-  const cluster = new SimulatedCluster({ seed, standalone, shards: seededShards(), adjustInit });
+  const cluster = new SimulatedCluster({
+    seed,
+    standalone,
+    shards: seededShards(),
+    adjustInit,
+    checksInvariants: true,
+  });
   const model = new Model(cluster, isCalm);
   cluster.runUntil(() => cluster.problems.length === 0, 60_000, 'the cluster to form');
   const violations = await model.programs

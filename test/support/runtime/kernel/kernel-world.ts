@@ -196,6 +196,7 @@ export interface WorldOptions {
   readonly pipeBytes?: number;
   /** Initial value of the fake random counter, so that a restarted world does not repeat ids. */
   readonly drawn?: number;
+  readonly checksInvariants?: boolean;
 }
 
 export class World {
@@ -219,7 +220,7 @@ export class World {
       init: this,
       arenaBytes: options.arenaBytes ?? 1 << 20,
       pipeBytes: options.pipeBytes ?? 1 << 16,
-      ports: () => this.#ports(),
+      ports: () => ({ ...this.#ports(), checksInvariants: options.checksInvariants ?? false }),
       failed: (shard, error) => this.failures.push(`${shard}: ${error.message}`),
     });
     this.shards.start();

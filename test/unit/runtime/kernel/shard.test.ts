@@ -336,6 +336,25 @@ test('afterTurn runs once per run of messages and may stop or crash the actor', 
   t.is(actors.find(({ name }) => name === 'echo/0')?.crashes, 1);
 });
 
+test('a broken costly invariant crashes the actor only if the ports ask for the checks', (t) => {
+  const broken: Kind = {
+    ...kind(() => {}, { begins: 'start', keys: () => ['0'] }),
+    make: (context: Context) => {
+      context.wake();
+      return {
+        receive: () => {},
+        checkInvariants: () => {
+          throw new Error('the count must equal the sum of its parts');
+        },
+      };
+    },
+  };
+  const crashes = (checksInvariants: boolean) =>
+    new World({ broken }, { checksInvariants }).logged.filter((line) => line === 'broken/0 crashed').length;
+  t.is(crashes(false), 0);
+  t.true(crashes(true) > 0);
+});
+
 function steppingWorld(lastStep: () => void) {
   const events: string[] = [];
   function* work() {
