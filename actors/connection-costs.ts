@@ -7,6 +7,3 @@ export const CONNECTION_BYTES = 10 * KIB;
 export const FETCH_PARTITION_BYTES = 2 * KIB;
 /** Cost of one in-flight partition request, at both sender and receiver. */
 export const PARTITION_REQUEST_BYTES = KIB;
-
-/** Cost of keeping a watch on an actor between requests, at both ends. */
-export const IDLE_WATCH_BYTES = 384;

@@ -4,7 +4,7 @@
  * Lives on: every shard. View: the diagnostics of the shard's actors.
  */
 
-import type { Actor, Address, Context, Timer } from '../runtime/actor.ts';
+import type { Actor, Address, Context } from '../runtime/actor.ts';
 import { ANONYMOUS } from '../src/model/access.ts';
 import { appMetrics } from '../src/model/activity/app-metrics.ts';
 import type { ClientTraffic } from '../src/model/activity/client-traffic.ts';
@@ -31,20 +31,19 @@ import {
 import type { ControlRequest, ReplyOf } from '../src/requests/request.ts';
 import { useProtocolOf } from './connection/uses.ts';
 import type { ListenerInit } from './listener/listener.ts';
-import { type Continuation, resume } from './messaging/continuation.ts';
+import { resume } from './messaging/continuation.ts';
 import { type Enforcement, measureApps } from './requests/app-usage.ts';
 import { GroupReadings } from './requests/group-readings.ts';
 import { Requests, type RequestsMessage } from './requests/requests.ts';
 
 type Query = { readonly type: 'monitor'; readonly request: number; readonly query: MonitorQuery };
-type Inbox = RequestsMessage | Query | Continuation | { readonly type: 'tick' };
+type Inbox = RequestsMessage | Query;
 
 /** Bounds the size of a response. The admin server applies `metrics.seriesMax` to what it exports. */
 const SERIES_MAX = 10_000;
 /** Callers give up on a stalled request long before it fails, and then send more. */
 const PENDING_MAX = 128;
 const CLIENT_ID_CHARS = 60;
-const TICK_MS = 250;
 const CONNECTION = /^[^/]*connection\//;
 const HAS_TOPICS_OR_QUEUES = /^(partition|queue-coordinator)\//;
 /** Below the admin server's timeout, so that it gets the lag of the groups that have responded. */
@@ -73,13 +72,12 @@ class Monitor implements Actor<Inbox> {
   };
   /** The stored bytes of each app with a limit, as the controller last measured them through this actor. */
   #appSizes: readonly (readonly [app: string, bytes: number])[] = [];
-  #timer: Timer | null = null;
   #pending = 0;
 
   constructor(context: Context<Inbox>, init: ListenerInit) {
     this.#context = context;
     this.#init = init;
-    this.#requests = new Requests(context, 0, init.requests, {
+    this.#requests = new Requests(context, init.requests, {
       host: '',
       openedAt: context.now(),
       client: () => 'callboard-monitor',
@@ -90,17 +88,12 @@ class Monitor implements Actor<Inbox> {
 
   receive(message: Inbox, from: Address): void {
     if (message.type === 'monitor') this.#query(message, from);
-    else if (message.type === 'resume') message.run();
-    else if (message.type === 'tick') {
-      this.#timer = null;
-      this.#requests.tick(this.#context.monotonic());
-    } else this.#requests.receive(message);
+    else this.#requests.receive(message);
   }
 
   afterTurn(): void {
     // Responses leave at once, so requests that wait for output space can always continue.
     this.#requests.written();
-    if (!this.#requests.idle || this.#pending > 0) this.#timer ??= this.#context.after(TICK_MS, { type: 'tick' });
   }
 
   stopped(): void {

@@ -3,10 +3,12 @@
  * `undo-keeper`, started once there is an entry.
  * Lives on: shard 0 of every node. View: the entries.
  */
-import type { Actor, Address, Context, Drain } from '../runtime/actor.ts';
+
+import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import type { TopicDefaults } from '../src/core/catalog/decide.ts';
 import { lifetimeOf, type UndoEntry, undoEntries, undoKeepMs } from '../src/model/undo.ts';
-import { type CatalogResponse, catalogAddress } from './catalog/contract.ts';
+import { askCatalog } from './messaging/ask-catalog.ts';
+import type { Continuation } from './messaging/continuation.ts';
 import type { WithMetadata } from './messaging/leaders.ts';
 
 /** Repeated for as long as the node is about to refuse something. */
@@ -14,7 +16,7 @@ export type Shortage =
   | { readonly type: 'short'; readonly of: 'disk space'; readonly missingBytes: number }
   | { readonly type: 'short'; readonly of: 'memory' };
 
-type Inbox = Shortage | CatalogResponse | Drain | { readonly type: 'tick' };
+type Inbox = Shortage | Continuation | Down | Drain | { readonly type: 'tick' };
 
 export const undoKeeperAddress = (node: Address['node']): Address<Shortage> => ({
   node,
@@ -48,23 +50,27 @@ export function makeUndoKeeper(
   _key: string,
   { metadata, defaults }: WithMetadata & { readonly defaults: TopicDefaults },
 ): Actor<Inbox> {
-  let requests = 0;
-  let asked: { readonly at: number; readonly entries: readonly UndoEntry[]; readonly shortOf?: string } | undefined;
+  let isBusy = false;
   let relievedAt = Number.NEGATIVE_INFINITY;
 
   const releasable = (): UndoEntry[] => [...undoEntries(metadata.documents).values()].filter((one) => !one.isApplying);
-  const isBusy = (): boolean => asked !== undefined && context.monotonic() < asked.at + RETRY_MS;
 
   function giveUp(entries: readonly UndoEntry[], shortOf?: string): void {
     if (entries.length === 0) return;
-    asked = { at: context.monotonic(), entries, ...(shortOf && { shortOf }) };
+    isBusy = true;
     const step = { action: 'forget', ids: entries.map(({ id }) => id) } as const;
-    context.send(catalogAddress(context.node), { type: 'undo', request: ++requests, step });
+    askCatalog(context, { type: 'undo', step }, context.monotonic() + RETRY_MS, (result) => {
+      isBusy = false;
+      if (!result.ok || shortOf === undefined) return;
+      relievedAt = context.monotonic();
+      const actions = entries.slice(0, 20).map(({ id, action, subject }) => `${id}: ${action} ${subject}`);
+      context.log.warn({ entries: entries.length, actions }, `gave up what was kept for undo, for lack of ${shortOf}`);
+    });
   }
 
   function tick(): void {
     context.after(TICK_MS, { type: 'tick' });
-    if (isBusy() || !metadata.loaded || metadata.outage !== null) return;
+    if (isBusy || !metadata.loaded || metadata.outage !== null) return;
     const keepMs = undoKeepMs(metadata, defaults.undoKeepMs);
     const hasExpired = (entry: UndoEntry): boolean => {
       const lifetimeMs = lifetimeOf(entry, keepMs);
@@ -73,23 +79,13 @@ export function makeUndoKeeper(
     giveUp(releasable().filter(hasExpired));
   }
 
-  function answered({ type, request }: CatalogResponse): void {
-    if (request !== requests || asked === undefined) return;
-    const { entries, shortOf } = asked;
-    asked = undefined;
-    if (type === 'refused' || shortOf === undefined) return;
-    relievedAt = context.monotonic();
-    const actions = entries.slice(0, 20).map(({ id, action, subject }) => `${id}: ${action} ${subject}`);
-    context.log.warn({ entries: entries.length, actions }, `gave up what was kept for undo, for lack of ${shortOf}`);
-  }
-
   tick();
   return {
     receive(message) {
       if (message.type === 'tick') tick();
       else if (message.type === 'drain') context.stop();
-      else if (message.type !== 'short') answered(message);
-      else if (!isBusy() && context.monotonic() >= relievedAt + RELEASE_MS)
+      else if (message.type === 'resume') message.run();
+      else if (message.type === 'short' && !isBusy && context.monotonic() >= relievedAt + RELEASE_MS)
         giveUp(toRelieve(message, releasable()), message.of);
     },
   };

@@ -5,6 +5,7 @@
 
 import type { NodeId, ShardId } from '../src/model/ids.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
+import type { Asker } from './ask.ts';
 import type { BrokerTime } from './broker-time.ts';
 import type {
   ClientTls,
@@ -102,7 +103,7 @@ export interface Timer {
   cancel(): void;
 }
 
-export interface Context<In extends Message = Message> {
+export interface Context<In extends Message = Message> extends Asker {
   readonly self: Address<In>;
   readonly node: NodeId;
   readonly shard: ShardId;

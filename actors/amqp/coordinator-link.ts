@@ -184,7 +184,7 @@ export class CoordinatorLink {
   }
 
   #tell(command: ProgressCommand): void {
-    this.#owner.link.requestContext.tracker.tell(this.#address as Address<QueueCoordinatorRequest>, {
+    this.#owner.link.context.tell(this.#address as Address<QueueCoordinatorRequest>, {
       type: 'queueRequest',
       request: NO_REPLY,
       ask: { call: 'queueCommand', extension: AMQP_EXTENSION, scope: this.#vhost, command },
@@ -269,13 +269,13 @@ export class CoordinatorLink {
     command: SessionCommand | AttachCommand | RejoinCommand,
     done: (response: QueueCoordinatorResponse) => void,
   ): void {
-    const { context, requestContext, services } = this.#owner.link;
+    const { context, services } = this.#owner.link;
     const startedAt = context.monotonic();
     const ask = { call: 'queueCommand', extension: AMQP_EXTENSION, scope: this.#vhost, command } as const;
     context.count('requests', 1);
-    requestContext.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+    context.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
       to,
-      (request) => ({ type: 'queueRequest', request, ask }),
+      { type: 'queueRequest', ask },
       (response) => {
         services.meter?.completed(
           command.op === 'publish' ? 'produce' : 'queueCommand',

@@ -61,7 +61,7 @@ class Batcher implements Actor {
     this.#crc32c = init.requests.crc32c;
     this.#security = init.requests.security;
     const plugins = init.requests.plugins;
-    const tools = plugins && { plugins, tracker: this.#client.tracker, crc32c: init.requests.crc32c, clock: context };
+    const tools = plugins && { plugins, context, crc32c: init.requests.crc32c };
     this.#interceptors = tools && {
       clients: new MessageInterceptor(tools, false),
       plugins: new MessageInterceptor(tools, true),

@@ -38,7 +38,7 @@ export function publishDelayed(
   const attempt = (): void =>
     client.ask<SchedulerRequest, SchedulerResponse>(
       leaderAddress(client.metadata, schedulerOf(ask), schedulerAddress),
-      (request) => ({ type: 'scheduling', request, ask }),
+      { type: 'scheduling', ask },
       (response) => {
         if (response.type !== 'refused')
           then({ handle: formatHandle((response.reply as ScheduleReply).handles[0] as ScheduleHandle) });

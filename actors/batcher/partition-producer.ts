@@ -149,7 +149,7 @@ export class PartitionProducer {
     const ask = { call: 'produce', acks: 'all', timeoutMs: ATTEMPT_MS, parts } as const;
     this.#client.ask<Produce, Produced>(
       this.#stage,
-      (request) => ({ type: 'produce', request, ask, source: this.#source, principal: undefined, lease }),
+      { type: 'produce', ask, source: this.#source, principal: undefined, lease },
       (response) => {
         const reply = response.type === 'refused' ? response : (response.reply as ProduceReply | RefusedReply);
         const outcome = 'parts' in reply ? (reply.parts[0] as ProduceReply['parts'][number]) : reply;
@@ -176,7 +176,7 @@ export class PartitionProducer {
   #register(): void {
     this.#client.ask<CatalogRequest, CatalogResponse & { type: 'producer' }>(
       catalogAddress(this.#client.context.node),
-      (request) => ({ type: 'producer', request }),
+      { type: 'producer' },
       (response) => {
         if (response.type === 'refused') return this.#refused(response.fault);
         this.#producerId = response.producerId;

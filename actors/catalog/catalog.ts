@@ -15,7 +15,8 @@ import type { HeapAccount } from '../../src/model/heap-account.ts';
 import { CATALOG_PARTITION, type PartitionId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/live-settings.ts';
 import type { Continuation } from '../messaging/continuation.ts';
-import { StateLog, type StateLogMessage, type StateMachine } from '../state/log.ts';
+import type { MetadataChanged } from '../metadata-cache/contract.ts';
+import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
 import type { CatalogRequest, CatalogResponse } from './contract.ts';
 import { setOrphansAside } from './orphaned-directories.ts';
@@ -66,7 +67,6 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   readonly #publisher: Publisher;
   #catalog = new Catalog();
   #queued: { readonly message: ClientRequest; readonly from: Address }[] = [];
-  #requests = 0;
   /** Partitions on disk that the catalog does not list. Null until the scan finishes; nothing is served before then. */
   #orphans: readonly PartitionId[] | null = null;
   #draining = false;
@@ -77,12 +77,13 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     this.#settings = init.settings;
     this.#heap = init.heap;
     this.#publisher = new Publisher(context, (shard) => ({ type: 'push', shard }));
-    this.#log = new StateLog(context, CATALOG_PARTITION, this, init.codec, () => ++this.#requests);
+    this.#log = new StateLog(context, CATALOG_PARTITION, this, init.codec);
     this.#log.start();
   }
 
   receive(message: Inbox, from: Address): void {
-    if (!this.#log.receive(message, from)) this.#handle(message as Exclude<Inbox, StateLogMessage> | Down, from);
+    if (!this.#log.receive(message, from))
+      this.#handle(message as Exclude<Inbox, StateLogWake | MetadataChanged>, from);
     this.#log.flush();
     if (this.#draining && this.#log.idle && this.#publisher.idle) this.#context.stop();
   }
@@ -131,7 +132,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
 
   // ---- requests
 
-  #handle(message: Exclude<Inbox, StateLogMessage> | Down, from: Address): void {
+  #handle(message: Exclude<Inbox, StateLogWake | MetadataChanged>, from: Address): void {
     switch (message.type) {
       case 'subscribe':
         this.#publisher.subscribe(message.shard, from);

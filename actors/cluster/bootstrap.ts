@@ -37,7 +37,6 @@ export class Bootstrap {
     this.#context = context;
     this.#init = init;
     if (!init.cluster.migrated) return;
-    let requests = 0;
     const machine = {
       owner: 'catalog' as const,
       reset: () => {
@@ -48,7 +47,7 @@ export class Bootstrap {
       snapshot: () => this.#catalog.snapshot(),
       loaded: () => this.#standaloneLoaded(),
     };
-    this.#standaloneLog = new StateLog(context, CATALOG_PARTITION, machine, init.codec, () => ++requests);
+    this.#standaloneLog = new StateLog(context, CATALOG_PARTITION, machine, init.codec);
     this.#standaloneLog.start();
   }
 

@@ -144,7 +144,7 @@ class ClusterCatalog implements Actor<Inbox> {
   }
 
   receive(message: Inbox, from: Address): void {
-    if (this.#bootstrap?.receive(message, from) || this.#moves.receive(message, from)) return;
+    if (this.#bootstrap?.receive(message, from)) return;
     switch (message.type) {
       case 'resume':
         message.run();
@@ -178,6 +178,7 @@ class ClusterCatalog implements Actor<Inbox> {
         break;
       }
       case 'down':
+        if (from.name.startsWith('queue-coordinator/')) break;
         if (message.address.node === this.#context.node) this.#publisher.down(message.address);
         else if (message.address.node === this.#raft.leader) this.#abandonRequests();
         break;

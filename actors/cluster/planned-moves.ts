@@ -1,13 +1,15 @@
 /** Lets the running queue coordinators hand over before the controller commits a record that ends their epochs. */
-import type { Address, Context, Message } from '../../runtime/actor.ts';
+
+import type { Address, Context } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
+import type { Answer } from '../../runtime/ask.ts';
+import { lateFault } from '../../runtime/ask.ts';
 import { supports } from '../../src/model/features.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
 import { type ClusterRecord, type ClusterState, writeQuorum } from '../../src/model/metadata/cluster.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gather } from '../messaging/gather.ts';
-import { type Answer, RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import {
   HAND_OVER_MS_MAX,
   HAND_OVER_STEP_MS,
@@ -27,26 +29,15 @@ const FINISH_MS_MAX = 0.6 * HAND_OVER_MS_MAX;
 
 export class PlannedMoves {
   readonly #context: Context;
-  readonly #tracker: RequestTracker;
   /** Those of the latest record. */
   #moves: readonly Move[] = [];
   #isRepeating = false;
   #requests: readonly number[] = [];
-  #step: { readonly since: number; readonly deadline: number } | null = null;
+  /** When the pending requests were sent; null without any. */
+  #stepSince: number | null = null;
 
   constructor(context: Context) {
     this.#context = context;
-    this.#tracker = new RequestTracker(context);
-  }
-
-  /** Returns true if the message was meant for this object. */
-  receive(message: Message, from: Address): boolean {
-    const isCoordinator = from.name.startsWith('queue-coordinator/');
-    if (message.type === 'writable' || (message.type === 'down' && isCoordinator))
-      this.#tracker.receive(message as RequestTrackerMessage);
-    else if (message.type === 'handedOver') this.#tracker.answered(message as Answer);
-    else return false;
-    return true;
   }
 
   /** All coordinators finish their requests before the first one stops, because they need each other for that. */
@@ -80,9 +71,7 @@ export class PlannedMoves {
 
   /** Call several times a second. */
   tick(isUrgent: () => boolean): void {
-    if (this.#step === null) return;
-    const now = this.#context.monotonic();
-    const { since, deadline } = this.#step;
+    if (this.#stepSince === null) return;
     for (const move of this.#moves)
       this.#context.send(this.#addressOf(move), {
         type: 'handOver',
@@ -90,13 +79,14 @@ export class PlannedMoves {
         step: 'wait',
         epoch: move.epoch,
       });
-    this.#tracker.tick(now >= since + HAND_OVER_STEP_MS && isUrgent() ? deadline : now);
+    if (this.#context.monotonic() < this.#stepSince + HAND_OVER_STEP_MS || !isUrgent()) return;
+    for (const request of this.#requests) this.#context.fail(request, lateFault(true, 'a queue coordinator'));
   }
 
   /** This node is no longer the controller. */
   cancel(): void {
-    for (const request of this.#requests) this.#tracker.forget(request);
-    this.#step = null;
+    for (const request of this.#requests) this.#context.forget(request);
+    this.#stepSince = null;
   }
 
   /** Null if the epoch stays, or if the leader has failed, since a failover must not wait. */
@@ -124,14 +114,14 @@ export class PlannedMoves {
 
   #askAll(moves: readonly Move[], step: HandOverRequest['step'], deadline: number, then: () => void): void {
     const answered = gather<void>(moves.length, () => {
-      this.#step = null;
+      this.#stepSince = null;
       then();
     });
-    this.#step = { since: this.#context.monotonic(), deadline };
+    this.#stepSince = this.#context.monotonic();
     this.#requests = moves.map((move, index) =>
-      this.#tracker.ask<HandOverRequest, Answer>(
+      this.#context.ask<HandOverRequest, Answer>(
         this.#addressOf(move),
-        (request) => ({ type: 'handOver', request, step, epoch: move.epoch }),
+        { type: 'handOver', step, epoch: move.epoch },
         (response) => {
           if ('fault' in response && response.fault.code === 'TIMED_OUT')
             this.#context.log.warn({ ...move, step }, 'a queue coordinator did not hand over in time');

@@ -6,6 +6,7 @@
  */
 
 import type { Actor, Context, Down, Drain, Lease, Timer } from '../../runtime/actor.ts';
+import { downFault } from '../../runtime/ask.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
 import { originOf, type Principal } from '../../src/model/access.ts';
 import { ClientTraffic } from '../../src/model/activity/client-traffic.ts';
@@ -22,7 +23,6 @@ import type { ControlRequest, Reply } from '../../src/requests/request.ts';
 import { CONNECTION_BYTES } from '../connection-costs.ts';
 import { journalAddress } from '../journal/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
-import { downFault } from '../messaging/request-tracker.ts';
 import type { OutOfService } from '../metadata-cache/contract.ts';
 import { connectionOrigin } from '../plugins/origin.ts';
 import type { Produced } from '../produce/contract.ts';
@@ -97,8 +97,6 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   readonly #openedAt: number;
   /** Created lazily and freed when idle, to keep idle connections small. */
   #requests: Requests | null = null;
-  /** Request numbering survives idle periods, so that a late reply cannot match a newer request. */
-  #lastRequest = 0;
   /** Created lazily and freed when idle. */
   #produces: ConnectionProduces | null = null;
   /** Frames of a serial protocol that wait for earlier responses. */
@@ -223,8 +221,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
           this.disconnect(fault('UNAVAILABLE', `the node is out of service: ${OUTAGES[message.outage]}`));
         break;
       default:
-        if (this.#requests !== null) this.#requests.receive(message);
-        else if (message.type === 'records') message.lease?.release();
+        this.#requests?.receive(message);
     }
   }
 
@@ -462,7 +459,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   }
 
   #makeRequests(): Requests {
-    return new Requests(this.#context, this.#lastRequest, this.#services, {
+    return new Requests(this.#context, this.#services, {
       host: this.#socket.remote.replace(/:\d+$/, ''),
       openedAt: this.#openedAt,
       redirects: this.#session.redirects === true,
@@ -578,7 +575,6 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     }
     this.#timer?.cancel();
     this.#wakesAt = NEVER;
-    this.#requests?.tick(now);
     if (now >= this.#endAt) {
       this.#socket.destroy();
       this.#context.stop();
@@ -620,21 +616,14 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     this.#produces?.close();
     this.#produces = null;
     if (this.#requests?.idle !== true) return;
-    this.#lastRequest = this.#requests.end();
+    this.#requests.end();
+    this.#context.asks.rest();
     this.#requests = null;
   }
 
   /** Sets a single timer for the earliest deadline. */
   #arm(): void {
-    const responsesAt = this.#requests?.nextDeadline ?? NEVER;
-    const next = Math.min(
-      responsesAt,
-      this.#idleCheckAt,
-      this.#frameWatch.at,
-      this.#writeAt,
-      this.#endAt,
-      this.#muteEndsAt,
-    );
+    const next = Math.min(this.#idleCheckAt, this.#frameWatch.at, this.#writeAt, this.#endAt, this.#muteEndsAt);
     if (next >= this.#wakesAt) return;
     this.#timer?.cancel();
     this.#wakesAt = next;

@@ -278,7 +278,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   }
 
   #requestLayer(): Requests {
-    this.#requests ??= new Requests(this.context, 0, this.services, {
+    this.#requests ??= new Requests(this.context, this.services, {
       host: this.socket.remote.replace(/:\d+$/, ''),
       openedAt: this.openedAt,
       client: () => this.#handler.client,
@@ -317,8 +317,11 @@ export class PushConnection implements Actor<Inbox>, Writer {
 
   receive(message: Inbox, from: Address): void {
     switch (message.type) {
+      case 'resume':
+        message.run();
+        break;
       case 'published':
-        if (!this.#publishes?.answered(message)) this.#pass(message, from);
+        this.#publishes?.answered(message);
         break;
       case 'batcherWritable':
         this.#publishes?.send();
@@ -337,7 +340,6 @@ export class PushConnection implements Actor<Inbox>, Writer {
         this.#timer?.cancel();
         this.#wakesAt = NEVER;
         this.#publishes?.tick(this.context.monotonic());
-        this.#requests?.tick(this.context.monotonic());
         break;
       case 'drain':
         this.#interrupt('shutdown', 'the node is stopping');
@@ -351,9 +353,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   }
 
   #pass(message: Message, from: Address): void {
-    if (this.#handler.receive(message, from)) return;
-    if (this.#requests !== null) this.#requests.receive(message as RequestsMessage);
-    else message.lease?.release();
+    if (!this.#handler.receive(message, from)) this.#requests?.receive(message as RequestsMessage);
   }
 
   afterTurn(): void {
@@ -396,7 +396,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.#chargeAt = Math.min(CHARGED_BYTES_MAX, this.#windowBytesMax / 16);
     if (this.#outputBytes < this.#chargeAt) return;
     if (rate !== undefined) {
-      this.#pacer ??= new Pacer(this.requestContext, 'fetch');
+      this.#pacer ??= new Pacer(this.context, this.services.metadata, 'fetch');
       this.#pacer.charge(user, this.#outputBytes);
     }
     this.#outputBytes = 0;
@@ -510,7 +510,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   #arm(now: number): void {
     const retryAt = this.#mutedUntil > now ? this.#mutedUntil : this.#reader.starved ? now + BUDGET_RETRY_MS : NEVER;
     const socketAt = this.open ? Math.min(this.#idleAt, this.#frameAt, this.#writeAt, retryAt) : this.#endAt;
-    const next = Math.min(socketAt, this.#publishes?.nextDeadline ?? NEVER, this.#requests?.nextDeadline ?? NEVER);
+    const next = Math.min(socketAt, this.#publishes?.nextDeadline ?? NEVER);
     if (next >= this.#wakesAt) return;
     this.#timer?.cancel();
     this.#wakesAt = next;

@@ -42,7 +42,7 @@ export class PushPublishes {
   #first: Pending | null = null;
   #last: Pending | null = null;
   #unsent: Pending | null = null;
-  /** Counts downwards, because the connection's request tracker uses the positive numbers. */
+  /** Counts downwards, because the positive numbers are those of `context.ask`. */
   #number = 0;
 
   constructor(context: Context, meter: ProtocolMeter | undefined) {
@@ -75,15 +75,14 @@ export class PushPublishes {
     if (this.#unsent !== null) this.#context.whenWritable(this.#batcher, WRITABLE);
   }
 
-  /** Returns false if the request is not one of these, or has failed already. */
-  answered({ request, outcomes }: BatcherResponse): boolean {
+  /** The request may have failed already. */
+  answered({ request, outcomes }: BatcherResponse): void {
     let previous: Pending | null = null;
     for (let pending = this.#first; pending !== null; previous = pending, pending = pending.next) {
       if (pending.request.request !== request) continue;
       this.#complete(pending, previous, outcomes);
-      return true;
+      return;
     }
-    return false;
   }
 
   down({ address, reason }: Down): void {

@@ -57,15 +57,6 @@ export class GroupAdministration {
     this.queries = new PartitionQueries(context, state.metadata);
   }
 
-  /** True while partition queries are pending and need `tick` calls. */
-  get busy(): boolean {
-    return this.queries.busy;
-  }
-
-  tick(): void {
-    this.queries.tracker.tick(this.#context.monotonic());
-  }
-
   reset(): void {
     this.queries.reset();
   }

@@ -118,8 +118,7 @@ export class CommittedOffsets {
       if (!mayBeLost && !this.#unverified.has(committed)) continue;
       const partition = this.#state.topics.partition(topicOf(key), partitionOf(key));
       if (partition === undefined) continue;
-      const ask: PartitionQuery['ask'] = (request) =>
-        mayBeLost ? { type: 'epochEnd', request, epoch } : { type: 'describe', request };
+      const ask: PartitionQuery['ask'] = mayBeLost ? { type: 'epochEnd', epoch } : { type: 'describe' };
       checks.push([key, committed, { partition, ask }]);
     }
     return checks;

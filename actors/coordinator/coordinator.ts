@@ -11,7 +11,6 @@ import { unreachable } from '../../src/model/assert.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { PartitionRequest } from '../partition/contract.ts';
 import type { RetentionAnswer, RetentionQuery } from '../queue-coordinator/contract.ts';
@@ -24,17 +23,16 @@ import { OffsetsTopic } from './offsets-topic.ts';
 import { lowestNeeded } from './retention.ts';
 import { GroupTopics } from './topics.ts';
 
-/** Messages to self. `tick`: check deadlines. `expire`: expire offsets. `follow`: resubscribe to the metadata cache. */
-type Wake = { readonly type: 'wake'; readonly what: 'tick' | 'expire' | 'follow' };
+/** Messages to self. `tick`: check deadlines. `expire`: expire offsets. */
+type Wake = { readonly type: 'wake'; readonly what: 'tick' | 'expire' };
 type Asked = CoordinatorRequest | OffsetsTopicRequest;
 type Inbox =
   | TransactionsResponse
   | Asked
   | Extract<PartitionRequest, { readonly type: 'unwatch' | 'taken' }>
   | RetentionQuery
-  | MetadataResponse
+  | Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>
   | StateLogMessage
-  | RequestTrackerMessage
   | Drain
   | Wake;
 
@@ -71,7 +69,6 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   #queued: { readonly message: Asked; readonly from: Address }[] = [];
   /** The latest query of each partition that asked during the replay. */
   readonly #retentionQueries = new Map<string, [RetentionQuery, Address]>();
-  #requests = 0;
   #ticking = false;
   #draining = false;
   readonly #init: CoordinatorInit;
@@ -79,10 +76,9 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   constructor(context: Context<Inbox>, partition: PartitionId, init: CoordinatorInit) {
     this.#context = context;
     this.#partition = partition;
-    const nextRequest = (): number => ++this.#requests;
-    this.#log = new StateLog(context, partition, this, init.codec, nextRequest, init.metadata);
+    this.#log = new StateLog(context, partition, this, init.codec, init.metadata);
     this.#metadata = init.metadata;
-    this.#calls = new GroupCalls(context, this.#log, nextRequest, init);
+    this.#calls = new GroupCalls(context, this.#log, init);
     this.#offsetsTopic = new OffsetsTopic(context, this.#log, this.#calls, init.codec.crc32c);
     this.#init = init;
     this.#log.start();
@@ -160,10 +156,8 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
       case 'retentionQuery':
         this.#answerRetention(message, from);
         break;
-      case 'topics':
-        this.#calls.topics = new GroupTopics(message.topics, this.#calls.security);
-        this.#topicsKnown = true;
-        this.loaded();
+      case 'resume':
+        message.run();
         break;
       case 'topicChanged':
         this.#calls.topicChanged(message.topic);
@@ -175,11 +169,8 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
         this.#calls.topicGone(message.topic);
         break;
       case 'down':
-        if (message.address.name === this.#metadataCache.name) this.#wakeAfter(RESUBSCRIBE_MS, 'follow');
-        else this.#calls.tracker.receive(message);
-        break;
-      case 'writable':
-        this.#calls.tracker.receive(message);
+        if (message.address.name === this.#metadataCache.name)
+          this.#context.alarm(this.#context.monotonic() + RESUBSCRIBE_MS, () => this.#follow());
         break;
       case 'metadataChanged':
       case 'taken':
@@ -190,24 +181,6 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
       case 'drain':
         this.#drain();
         break;
-      case 'refused':
-      case 'measured':
-      case 'found':
-      case 'described':
-      case 'producers':
-      case 'appended':
-      case 'records':
-      case 'ready':
-      case 'trimmed':
-      case 'scrubbed':
-        if (!this.#calls.tracker.answered(message) && message.type === 'records') message.lease?.release();
-        break;
-      case 'resolved':
-      case 'documents':
-      case 'clusterDescribed':
-      case 'configure':
-      case 'gone':
-        throw new Error(`unexpected message to a group coordinator: ${message.type}`);
       default:
         unreachable(message);
     }
@@ -268,8 +241,13 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
 
   #follow(): void {
     this.#context.watch(this.#metadataCache);
-    const sent = this.#context.send(this.#metadataCache, { type: 'follow', request: ++this.#requests });
-    if (sent === 'full') this.#context.whenWritable(this.#metadataCache, { type: 'wake', what: 'follow' });
+    const listed = (response: Extract<MetadataResponse, { readonly type: 'topics' | 'refused' }>): void => {
+      if (response.type === 'refused') return;
+      this.#calls.topics = new GroupTopics(response.topics, this.#calls.security);
+      this.#topicsKnown = true;
+      this.loaded();
+    };
+    this.#context.ask(this.#metadataCache, { type: 'follow' }, listed, Number.POSITIVE_INFINITY);
   }
 
   #wakeAfter(ms: number, what: Wake['what']): void {
@@ -277,10 +255,6 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   }
 
   #woken(what: Wake['what']): void {
-    if (what === 'follow') {
-      this.#follow();
-      return;
-    }
     if (what === 'expire') {
       const continues = this.#servable && this.#calls.expire();
       this.#offsetsTopic.expire();

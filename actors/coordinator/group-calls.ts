@@ -55,7 +55,6 @@ import type {
 } from '../../src/requests/classic.ts';
 import type { CommitRequest, GroupsReply, HeartbeatRequest } from '../../src/requests/groups.ts';
 import type { WithMetadata } from '../messaging/leaders.ts';
-import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
@@ -119,7 +118,7 @@ export class GroupCalls {
   /** The version of the access rules that the assignments reflect. */
   #rightsVersion: number | undefined;
 
-  constructor(context: Context<never>, log: StateLog<GroupRecord>, nextRequest: () => number, rules: GroupRules) {
+  constructor(context: Context<never>, log: StateLog<GroupRecord>, rules: GroupRules) {
     this.#context = context;
     this.metadata = rules.metadata;
     this.security = rules.requests.security;
@@ -132,7 +131,7 @@ export class GroupCalls {
     this.#classic = new ClassicCalls(context, this.#log, this);
     this.#mixed = new MixedGroupCalls(context, this.#log, this);
     this.#administration = new GroupAdministration(context, this.#log, this);
-    this.#transactions = new GroupTransactions(context, this.#log, this, nextRequest);
+    this.#transactions = new GroupTransactions(context, this.#log, this);
     this.#committed = new CommittedOffsets(context, this.#log, this, this.#administration.queries);
   }
 
@@ -153,13 +152,7 @@ export class GroupCalls {
   /** True while there are deadlines that need `tick` calls. */
   get waits(): boolean {
     const { classicGroups: barriers, occupied } = this.#groups;
-    return (
-      this.#administration.busy ||
-      this.#transactions.busy ||
-      this.#heartbeats.size > 0 ||
-      occupied.size > 0 ||
-      barriers.size > 0
-    );
+    return this.#transactions.busy || this.#heartbeats.size > 0 || occupied.size > 0 || barriers.size > 0;
   }
 
   /** Time until the next session or classic rebalance deadline has passed; Infinity if there is none. */
@@ -338,11 +331,6 @@ export class GroupCalls {
     if (member !== null) this.#classic.join({ ...incoming, ask: { ...incoming.ask, member } }, who);
   }
 
-  /** Takes the responses of partitions. */
-  get tracker(): RequestTracker {
-    return this.#administration.queries.tracker;
-  }
-
   transacted(response: TransactionsResponse): void {
     this.#transactions.transacted(response);
   }
@@ -411,7 +399,6 @@ export class GroupCalls {
 
   tick(): void {
     this.#tickedAt = this.now;
-    this.#administration.tick();
     this.#transactions.tick();
     if (this.#log.refusal === null) {
       for (const group of [...this.#groups.occupied]) this.#expelOverdue(group);

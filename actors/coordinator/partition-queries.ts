@@ -1,15 +1,15 @@
 /** Queries many partitions, for lag reports and offset resets, with bounded concurrency and one overall timeout. */
 
 import type { Context } from '../../runtime/actor.ts';
+import type { Unnumbered } from '../../runtime/ask.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
-import { RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 
 export interface PartitionQuery {
   readonly partition: PartitionId;
-  ask(request: number): PartitionRequest;
+  readonly ask: Unnumbered<PartitionRequest>;
 }
 /** In query order; null where a query was not sent in time, or was cut short by a reload. */
 export type QueryResponses = readonly (PartitionResponse | null)[];
@@ -20,21 +20,14 @@ const IN_FLIGHT_MAX = 64;
 const TIMEOUT_MS = 2_000;
 
 export class PartitionQueries {
-  readonly tracker: RequestTracker;
   readonly #context: Context<never>;
   readonly #metadata: ShardMetadata;
   /** Each finishes one batch of queries with the responses received so far. */
   readonly #finishers = new Set<() => void>();
 
   constructor(context: Context<never>, metadata: ShardMetadata) {
-    this.tracker = new RequestTracker(context as Context<RequestTrackerMessage>);
     this.#context = context;
     this.#metadata = metadata;
-  }
-
-  /** True while queries are pending and the tracker needs `tick` calls. */
-  get busy(): boolean {
-    return this.#finishers.size > 0;
   }
 
   /** Calls `done` exactly once, possibly synchronously. */
@@ -56,7 +49,7 @@ export class PartitionQueries {
           inFlight--;
           sendMore();
         };
-        this.tracker.ask(leaderAddress(this.#metadata, partition, partitionAddress), ask, settle, deadline);
+        this.#context.ask(leaderAddress(this.#metadata, partition, partitionAddress), ask, settle, deadline);
       }
       if (inFlight === 0) finish();
     };

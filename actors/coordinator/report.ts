@@ -56,7 +56,7 @@ export function describeGroup(
     const moved = stored?.offset === committed && { movedAt: Math.max(0, Math.floor(stored.movedAt ?? stored.at)) };
     rows.push({ topic, partition, topicName, committed, ...moved, member: owners.get(key) ?? '' });
     const offset = id<never>(Math.max(0, committed));
-    queries.push({ partition: partitionId, ask: (request) => ({ type: 'measure', request, offset }) });
+    queries.push({ partition: partitionId, ask: { type: 'measure', offset } });
   }
   const reply = (responses: QueryResponses, now: number): DescribeGroupReply => ({
     ...head,

@@ -7,7 +7,6 @@ import type { CommittedEntry, GroupRecord } from '../../src/core/group/record.ts
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import type { ResetGroupReply, ResetGroupRequest } from '../../src/requests/request.ts';
-import type { PartitionRequest } from '../partition/contract.ts';
 import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
@@ -30,7 +29,7 @@ export function planReset(places: readonly Place[], topics: GroupTopics): GroupR
   const targets = places.map(({ topic, partition, to }) => {
     const partitionId = topics.partition(topic, partition);
     if (partitionId === undefined) return unknownPlace(topic, topics);
-    return ok(queries.push({ partition: partitionId, ask: (request) => questionFor(to, request) }) - 1);
+    return ok(queries.push({ partition: partitionId, ask: questionFor(to) }) - 1);
   });
   const decide = (group: Group, responses: QueryResponses, at: number, metadata = ''): ResetDecision => {
     const offsets: CommittedEntry[] = [];
@@ -47,11 +46,11 @@ export function planReset(places: readonly Place[], topics: GroupTopics): GroupR
   return { questions: queries, decide };
 }
 
-function questionFor(to: Place['to'], request: number): PartitionRequest {
-  if (typeof to === 'string') return { type: 'find', request, at: to };
-  if ('timestamp' in to) return { type: 'find', request, at: to.timestamp };
+function questionFor(to: Place['to']): PartitionQuery['ask'] {
+  if (typeof to === 'string') return { type: 'find', at: to };
+  if ('timestamp' in to) return { type: 'find', at: to.timestamp };
   // An explicit offset only needs the partition's range, which any `measure` returns.
-  return { type: 'measure', request, offset: id(0) };
+  return { type: 'measure', offset: id(0) };
 }
 
 function offsetOf(to: Place['to'], response: QueryResponses[number]): Result<Offset> {

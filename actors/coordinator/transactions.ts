@@ -18,17 +18,17 @@ export class GroupTransactions {
   readonly #context: Context<never>;
   readonly #log: GroupLog;
   readonly #state: CoordinatorState;
-  readonly #nextRequest: () => number;
+  /** Counts downwards, because the positive numbers are those of `context.ask`. Partitions share this code, and never ask. */
+  #lastRequest = 0;
   /** Keyed by group, because a producer may commit to several. */
   readonly #verifications = new Map<string, Verifications<Commit>>();
   /** Shared by all groups. Not persisted, because connections do not survive a restart. */
   readonly #guards = new CommitConnectionGuards();
 
-  constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, nextRequest: () => number) {
+  constructor(context: Context<never>, log: GroupLog, state: CoordinatorState) {
     this.#context = context;
     this.#log = log;
     this.#state = state;
-    this.#nextRequest = nextRequest;
   }
 
   /** True while verifications are pending and need `tick` calls. */
@@ -61,7 +61,7 @@ export class GroupTransactions {
     if (known !== undefined) return known;
     const made = new Verifications<Commit>(
       this.#context,
-      this.#nextRequest,
+      () => --this.#lastRequest,
       {
         granted: (held) => {
           for (const incoming of held) this.#commit(incoming);

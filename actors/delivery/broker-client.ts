@@ -1,6 +1,7 @@
 /** Lets a broker actor use topics and partitions as a client does, wherever their leaders are. */
 
 import type { Address, Context, Message, Timer } from '../../runtime/actor.ts';
+import type { Answer, Refused, Unnumbered } from '../../runtime/ask.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
 import { type Epoch, id, type PartitionId } from '../../src/model/ids.ts';
@@ -15,16 +16,8 @@ import {
   type PublishGuard,
 } from '../batcher/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
-import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { Pacer } from '../messaging/pacer.ts';
-import {
-  type Answer,
-  type Numbered,
-  type Refused,
-  RequestTracker,
-  type RequestTrackerMessage,
-} from '../messaging/request-tracker.ts';
 import { TopicDirectory } from '../messaging/topic-directory.ts';
 import { type MetadataRequest, metadataCacheAddress, type ReplicaEpoch } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
@@ -46,44 +39,29 @@ const PUBLISH_TIMEOUT_MS = 60_000;
 export class BrokerClient {
   readonly context: Context<Continuation>;
   readonly metadata: ShardMetadata;
-  readonly tracker: RequestTracker;
   /** Empty until it is started. */
   readonly topics: TopicDirectory;
   /** For what the actor writes for a user later. */
   readonly writes: Pacer;
   readonly #plugins: ShardPlugins | undefined;
   readonly #confirmations = new Confirmations(this);
-  readonly #timer: FirstDeadline;
-  #armedFor = Number.POSITIVE_INFINITY;
 
   constructor(context: Context, init: { metadata: ShardMetadata; requests: { plugins?: ShardPlugins } }) {
     this.#plugins = init.requests.plugins;
     this.context = context;
     this.metadata = init.metadata;
-    this.tracker = new RequestTracker(context);
-    this.topics = new TopicDirectory(context, this.tracker);
-    const { tracker, metadata } = this;
-    this.writes = new Pacer({ node: context.node, tracker, metadata, monotonic: () => context.monotonic() }, 'produce');
-    this.#timer = new FirstDeadline(context, () => {
-      this.#armedFor = Number.POSITIVE_INFINITY;
-      this.tracker.tick(context.monotonic());
-    });
+    this.topics = new TopicDirectory(context);
+    this.writes = new Pacer(context, init.metadata, 'produce');
   }
 
   /** Takes every message that is not a request to the actor. */
   receive(message: Message): void {
-    this.topics.receive(message);
     if (message.type === 'resume') (message as Continuation).run();
-    else if (message.type === 'down' || message.type === 'writable')
-      this.tracker.receive(message as RequestTrackerMessage);
-    else if ('request' in message && !this.tracker.answered(message as Answer)) message.lease?.release();
+    else this.topics.receive(message);
   }
 
   afterTurn(): void {
     this.#confirmations.flush();
-    if (this.tracker.nextDeadline >= this.#armedFor) return;
-    this.#armedFor = this.tracker.nextDeadline;
-    this.#timer.within(Math.max(1, Math.ceil(this.#armedFor - this.context.monotonic())));
   }
 
   after(ms: number, run: () => void): Timer {
@@ -92,11 +70,11 @@ export class BrokerClient {
 
   ask<To extends Message, Reply extends Answer>(
     to: Address<To>,
-    make: (request: number) => To & Numbered,
+    message: Unnumbered<To>,
     then: (response: Reply | Refused) => void,
     timeoutMs = TIMEOUT_MS,
   ): void {
-    this.tracker.ask(to, make, then, this.context.monotonic() + timeoutMs);
+    this.context.ask(to, message, then, this.context.monotonic() + timeoutMs);
   }
 
   leaderOf(log: PartitionId): Address<PartitionRequest> {
@@ -105,15 +83,15 @@ export class BrokerClient {
 
   partition<Type extends PartitionResponse['type']>(
     log: PartitionId,
-    make: (request: number) => PartitionRequest & Numbered,
+    message: Unnumbered<PartitionRequest>,
     then: (response: PartitionReply<Type>) => void,
   ): void {
-    this.ask(this.leaderOf(log), make, then);
+    this.ask(this.leaderOf(log), message, then);
   }
 
   /** Reads the batch that contains the offset. The caller releases the lease. */
   readBatch(log: PartitionId, offset: number, then: (response: PartitionReply<'records'>) => void): void {
-    this.partition<'records'>(log, (request) => ({ type: 'read', request, offset: id(offset), bytesMax: 1 }), then);
+    this.partition<'records'>(log, { type: 'read', offset: id(offset), bytesMax: 1 }, then);
   }
 
   /** Looks up a read_committed offset, and keeps trying during a failover. */
@@ -129,7 +107,7 @@ export class BrokerClient {
       else this.after(RETRY_MS, () => this.find(log, at, then, deadline));
     };
     const send = (replicaEpoch?: Epoch): void =>
-      this.partition<'found'>(log, (request) => ({ type: 'find', request, at, replicaEpoch }), answered);
+      this.partition<'found'>(log, { type: 'find', at, replicaEpoch }, answered);
     if (at === 'end' && this.#hasFollowerOf(log)) this.#readReplicaEpoch(log, send);
     else send();
   }
@@ -144,7 +122,7 @@ export class BrokerClient {
   #readReplicaEpoch(partition: PartitionId, then: (epoch?: Epoch) => void): void {
     this.ask<MetadataRequest, ReplicaEpoch>(
       metadataCacheAddress(this.context.node, partition % this.context.shards),
-      (request) => ({ type: 'readEpoch', request, partition }),
+      { type: 'readEpoch', partition },
       (response) => then(response.type === 'refused' ? undefined : response.epoch),
       RETRY_MS,
     );
@@ -170,11 +148,7 @@ export class BrokerClient {
       return;
     }
     copyBytes(lease.bytes, 0, batch);
-    this.partition<'appended'>(
-      log,
-      (request) => ({ type: 'append', request, acks: 'all', bytes: lease.bytes, lease, isBackground }),
-      then,
-    );
+    this.partition<'appended'>(log, { type: 'append', acks: 'all', bytes: lease.bytes, lease, isBackground }, then);
   }
 
   /** Applies interceptors and schemas without publishing. Calls back at once if the node has none. */
@@ -187,7 +161,7 @@ export class BrokerClient {
     else
       this.ask<BatcherRequest, Intercepted>(
         batcherAddress(this.context.node, this.context.shard),
-        (request) => ({ type: 'publish', request, messages, origin, interceptOnly: true }),
+        { type: 'publish', messages, origin, interceptOnly: true },
         (response) =>
           then(
             response.type === 'intercepted'
@@ -206,7 +180,7 @@ export class BrokerClient {
   ): void {
     this.ask<BatcherRequest, BatcherResponse>(
       batcherAddress(this.context.node, this.context.shard),
-      (request) => ({ type: 'publish', request, messages, guard, isGathered }),
+      { type: 'publish', messages, guard, isGathered },
       (response) =>
         then(response.type === 'published' ? response.outcomes : messages.map(() => ({ fault: response.fault }))),
       PUBLISH_TIMEOUT_MS + (this.#plugins?.interceptMs ?? 0),

@@ -3,10 +3,11 @@
  * answers with a ticket. An actor has one such request per partition in flight, and all callers that come meanwhile share
  * the next, so that a sequencer's load depends on the number of writers and not on their batches.
  */
+
 import type { Context } from '../../runtime/actor.ts';
+import type { Refused, Unnumbered } from '../../runtime/ask.ts';
 import type { PartitionId, PartitionIndex } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { Refused } from '../messaging/request-tracker.ts';
 import type { TopicDirectory } from '../messaging/topic-directory.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 
@@ -26,11 +27,7 @@ interface Client {
   readonly metadata: ShardMetadata;
   readonly topics: TopicDirectory;
   after(ms: number, run: () => void): unknown;
-  partition(
-    log: PartitionId,
-    make: (request: number) => PartitionRequest,
-    then: (response: Found | Refused) => void,
-  ): void;
+  partition(log: PartitionId, message: Unnumbered<PartitionRequest>, then: (response: Found | Refused) => void): void;
 }
 
 interface Line {
@@ -77,19 +74,15 @@ export class Confirmations {
     const client = this.#client;
     const count = line.waiting.length;
     const committed = line.waiting.flatMap((confirmation) => (confirmation.committed ? [confirmation.committed] : []));
-    client.partition(
-      log,
-      (request) => ({ type: 'confirm', request, committed }),
-      (response) => {
-        if (response.type === 'refused' && client.topics.ownerOf(log) !== undefined)
-          return this.#retry(log, line, response.fault.code);
-        const served = line.waiting.splice(0, count);
-        line.isBusy = false;
-        line.absentAt = 0;
-        if (line.waiting.length === 0) this.#lines.delete(log);
-        for (const confirmation of served) confirmation.answered(response.type === 'found' ? response : null);
-      },
-    );
+    client.partition(log, { type: 'confirm', committed }, (response) => {
+      if (response.type === 'refused' && client.topics.ownerOf(log) !== undefined)
+        return this.#retry(log, line, response.fault.code);
+      const served = line.waiting.splice(0, count);
+      line.isBusy = false;
+      line.absentAt = 0;
+      if (line.waiting.length === 0) this.#lines.delete(log);
+      for (const confirmation of served) confirmation.answered(response.type === 'found' ? response : null);
+    });
   }
 
   /** On a standalone node a partition is never absent, because it can only be starting. */

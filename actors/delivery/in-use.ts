@@ -47,7 +47,7 @@ export function ensureDocument(
   else
     client.ask<CatalogRequest, CatalogResponse & { type: 'documentsWritten' }>(
       catalogAddress(client.context.node),
-      (request) => ({ type: 'writeDocuments', request, namespace, writes: [write] }),
+      { type: 'writeDocuments', namespace, writes: [write] },
       (response) => (response.type === 'refused' ? failed() : then()),
     );
 }

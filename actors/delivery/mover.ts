@@ -212,20 +212,16 @@ export class Mover {
   #compare(log: PartitionId, target: MoveTarget): void {
     const { client, log: own } = this.#owner;
     if (client.topics.ownerOf(log) === undefined) return void this.#start(log, target);
-    client.partition<'producers'>(
-      log,
-      (request) => ({ type: 'producers', request }),
-      (response) => {
-        if (response.type === 'refused') return void client.after(RETRY_MS, () => this.#compare(log, target));
-        const stored = response.producers.find(({ producer }) => producer === brokerProducerId(own));
-        const sequence = stored && catchUp(target, stored);
-        const { count, epoch, messages } = target;
-        this.#compared.add(log);
-        if (sequence === undefined) return this.#start(log, target);
-        this.#owner.propose({ type: 'moveStarted', target: log, count, epoch, sequence });
-        this.#finish({ type: 'moveFinished', target: log }, messages.slice(0, count));
-      },
-    );
+    client.partition<'producers'>(log, { type: 'producers' }, (response) => {
+      if (response.type === 'refused') return void client.after(RETRY_MS, () => this.#compare(log, target));
+      const stored = response.producers.find(({ producer }) => producer === brokerProducerId(own));
+      const sequence = stored && catchUp(target, stored);
+      const { count, epoch, messages } = target;
+      this.#compared.add(log);
+      if (sequence === undefined) return this.#start(log, target);
+      this.#owner.propose({ type: 'moveStarted', target: log, count, epoch, sequence });
+      this.#finish({ type: 'moveFinished', target: log }, messages.slice(0, count));
+    });
   }
 
   #start(log: PartitionId, target: MoveTarget): void {

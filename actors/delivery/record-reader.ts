@@ -301,7 +301,7 @@ export class RecordReader implements Participant {
     const bytesMax = load.recordsWanted === 1 ? 1 : this.#readBytes(log);
     this.#client.partition<'records'>(
       log,
-      (request) => ({ type: 'read', request, offset: id(offset), bytesMax, ...this.#isolation }),
+      { type: 'read', offset: id(offset), bytesMax, ...this.#isolation },
       (response) => {
         this.#received(load, response);
         reads.active--;
@@ -383,17 +383,17 @@ export class RecordReader implements Participant {
   /** Each notice of a standing watch completes one load, and the watch goes on with the load behind it. */
   #watch(first: Load): void {
     const { log } = first;
-    const { tracker } = this.#client;
+    const { context } = this.#client;
     const leader = this.#client.leaderOf(log);
     const watch = { bytesMax: this.#readBytes(log), credit: this.mayLag() ? 0 : CREDIT_BYTES, ...this.#isolation };
     const stop = (request: number): void => {
-      tracker.forget(request);
-      tracker.tell(leader, { type: 'unwatch', request });
+      context.forget(request);
+      context.tell(leader, { type: 'unwatch', request });
     };
     let awaited = first;
     this.#client.ask(
       leader,
-      (request) => ({ type: 'watch' as const, request, offset: id<Offset>(first.offset), ...watch }),
+      { type: 'watch' as const, offset: id<Offset>(first.offset), ...watch },
       (response: PartitionReply<'records' | 'ready'>) => {
         const load = awaited;
         load.state = 'loading';
@@ -427,21 +427,17 @@ export class RecordReader implements Participant {
 
   #skipLost(load: Load): void {
     const { log, offset } = load;
-    this.#client.partition<'described'>(
-      log,
-      (request) => ({ type: 'describe', request }),
-      (response) => {
-        if (response.type === 'refused') return this.#retry(load);
-        const damaged = response.damaged.find(([first, last]) => first <= offset && offset <= last);
-        if (offset < response.begin) return this.#gap(load, response.begin, true);
-        if (damaged !== undefined) {
-          this.#client.context.log.error({ partition: log, offsets: damaged }, 'queues skip damaged records');
-          return this.#gap(load, damaged[1] + 1, true);
-        }
-        if (offset > response.appended) this.#reachedEnd(load);
-        this.#retry(load);
-      },
-    );
+    this.#client.partition<'described'>(log, { type: 'describe' }, (response) => {
+      if (response.type === 'refused') return this.#retry(load);
+      const damaged = response.damaged.find(([first, last]) => first <= offset && offset <= last);
+      if (offset < response.begin) return this.#gap(load, response.begin, true);
+      if (damaged !== undefined) {
+        this.#client.context.log.error({ partition: log, offsets: damaged }, 'queues skip damaged records');
+        return this.#gap(load, damaged[1] + 1, true);
+      }
+      if (offset > response.appended) this.#reachedEnd(load);
+      this.#retry(load);
+    });
   }
 
   #gap(load: Load, next: number, lost: boolean): void {

@@ -42,7 +42,7 @@ export class StoredFeatures {
     const awaitFormat = (): void =>
       client.ask<MetadataRequest, FormatRequired>(
         metadataCacheAddress(client.context.node, 0),
-        (request) => ({ type: 'requireFormat', request, feature }),
+        { type: 'requireFormat', feature },
         (response) => {
           if (response.type === 'refused' || !response.isRaised) retry();
           else {

@@ -1,6 +1,7 @@
 /** The I/O of lookups and indexing on this node's replica of one partition. */
 
 import type { ActorDisk } from '../../runtime/actor.ts';
+import type { Unnumbered } from '../../runtime/ask.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
 import { hasCompressedBatch } from '../../src/core/delivery/record-decoding.ts';
 import { partitionFolder } from '../../src/core/log/format/paths.ts';
@@ -60,28 +61,27 @@ export class LocalReplica {
 
   /** Only a leader answers. */
   *bounds(): Task<LogBounds> {
-    const found = yield* this.#ask<'found'>((request) => ({ type: 'find', request, at: 'end', withBounds: true }));
+    const found = yield* this.#ask<'found'>({ type: 'find', at: 'end', withBounds: true });
     if (found.type === 'refused') throw new LookupFailure(found.fault);
     return found.bounds as LogBounds;
   }
 
   /** Only a leader answers. */
   *offsetAt(at: 'begin' | Timestamp): Task<number> {
-    const found = yield* this.#ask<'found'>((request) => ({ type: 'find', request, at }));
+    const found = yield* this.#ask<'found'>({ type: 'find', at });
     if (found.type === 'refused') throw new LookupFailure(found.fault);
     return found.offset;
   }
 
   /** Returns null if the log has no committed batch at the offset. The caller releases the lease. */
   *read(offset: number, bytesMax: number, uncommitted = false): Task<Read | null> {
-    const read = yield* this.#ask<'records'>((request) => ({
+    const read = yield* this.#ask<'records'>({
       type: 'read',
-      request,
       offset: id(offset),
       bytesMax,
       follower: true,
       uncommitted,
-    }));
+    });
     if (read.type === 'records') {
       this.readBytes += read.bytes.length;
       return read.bytes.length > 0 ? read : null;
@@ -178,9 +178,7 @@ export class LocalReplica {
     return wait((then) => call(this.#client.context.disk, (_error, value) => resume(() => then(value))));
   }
 
-  #ask<Type extends PartitionResponse['type']>(
-    make: (request: number) => PartitionRequest,
-  ): Task<PartitionReply<Type>> {
-    return wait((then) => this.#client.ask(partitionAddress(this.#client.context.node, this.log), make, then));
+  #ask<Type extends PartitionResponse['type']>(message: Unnumbered<PartitionRequest>): Task<PartitionReply<Type>> {
+    return wait((then) => this.#client.ask(partitionAddress(this.#client.context.node, this.log), message, then));
   }
 }

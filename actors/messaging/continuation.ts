@@ -1,14 +1,8 @@
 /** Lets an actor continue after I/O, a timer or a full mailbox. */
 import type { Address, Context, Message } from '../../runtime/actor.ts';
+import type { Continuation } from '../../runtime/ask.ts';
 
-/**
- * A callback that an actor sends to itself to continue after I/O or a timer. It saves a message type for each step of a
- * sequence such as open, write, fsync. Never sent to another actor.
- */
-export interface Continuation {
-  readonly type: 'resume';
-  run(): void;
-}
+export type { Continuation };
 
 export const resume = (run: () => void): Continuation => ({ type: 'resume', run });
 

@@ -3,50 +3,44 @@
  * The bytes pass first and are charged afterwards. The user then waits for the debt that its quota had at that moment, so
  * this work makes progress even while other clients keep the quota exhausted.
  */
-import type { NodeId } from '../../src/model/ids.ts';
+import type { Context } from '../../runtime/actor.ts';
 import { throttleOf } from '../../src/model/metadata/quotas.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type QuotaKind, THROTTLE_MS_MAX, USER_MARK } from '../../src/model/quota.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
-import type { RequestTracker } from './request-tracker.ts';
-
-interface Charger {
-  readonly node: NodeId;
-  readonly tracker: RequestTracker;
-  readonly monotonic: () => number;
-}
-type PacerContext = Charger & { readonly metadata: ShardMetadata };
 
 const RESPONSE_MS_MAX = 30_000;
 const UNREPORTED_SECONDS_MAX = 0.25;
 
 /** Reports usage to the node's catalog, and passes the throttle time and the whole debt to `then`, or 0 if there is no response. */
 export function reportUsage(
-  { node, tracker, monotonic }: Charger,
+  actor: Context<never>,
   client: string,
   kind: QuotaKind,
   amount: number,
   then: (throttleMs: number, debtMs: number) => void,
 ): void {
-  tracker.ask<CatalogRequest, CatalogResponse & { type: 'charged' }>(
-    catalogAddress(node),
-    (request) => ({ type: 'charge', request, client, kind, amount }),
+  actor.ask<CatalogRequest, CatalogResponse & { type: 'charged' }>(
+    catalogAddress(actor.node),
+    { type: 'charge', client, kind, amount },
     (response) => {
       const debtMs = response.type === 'charged' ? response.debtMs : 0;
       then(throttleOf(kind, debtMs), debtMs);
     },
-    monotonic() + RESPONSE_MS_MAX,
+    actor.monotonic() + RESPONSE_MS_MAX,
   );
 }
 
 export class Pacer {
-  readonly #context: PacerContext;
+  readonly #context: Context<never>;
+  readonly #metadata: ShardMetadata;
   readonly #kind: 'produce' | 'fetch';
   readonly #waiting = new Set<string>();
   /** For each user with a report in flight, the bytes that have passed since it was sent. */
   readonly #unreported = new Map<string, number>();
 
-  constructor(context: PacerContext, kind: 'produce' | 'fetch') {
+  constructor(context: Context<never>, metadata: ShardMetadata, kind: 'produce' | 'fetch') {
+    this.#metadata = metadata;
     this.#context = context;
     this.#kind = kind;
   }
@@ -54,14 +48,14 @@ export class Pacer {
   /** Whether the user's next bytes must wait: for its debt, or because too many have passed to go on without a report. */
   isWaiting(user: string | undefined): boolean {
     if (user === undefined || this.#waiting.size + this.#unreported.size === 0) return false;
-    const { quotas, quotaShares } = this.#context.metadata;
+    const { quotas, quotaShares } = this.#metadata;
     const rate = (quotas.rateOfUser(user, this.#kind) ?? Number.POSITIVE_INFINITY) / quotaShares;
     return this.#waiting.has(user) || (this.#unreported.get(user) ?? 0) > UNREPORTED_SECONDS_MAX * rate;
   }
 
   /** Does nothing for a user without a quota. */
   charge(user: string | undefined, bytes: number): void {
-    if (user === undefined || this.#context.metadata.quotas.rateOfUser(user, this.#kind) === undefined) return;
+    if (user === undefined || this.#metadata.quotas.rateOfUser(user, this.#kind) === undefined) return;
     const earlier = this.#unreported.get(user);
     this.#unreported.set(user, earlier === undefined ? 0 : earlier + bytes);
     if (earlier !== undefined) return;
@@ -80,7 +74,7 @@ export class Pacer {
       return;
     }
     this.#waiting.add(user);
-    this.#context.tracker.alarm(this.#context.monotonic() + throttleMs, () => {
+    this.#context.alarm(this.#context.monotonic() + throttleMs, () => {
       if (throttleMs < THROTTLE_MS_MAX) this.#waiting.delete(user);
       else this.#report(user, 0, (nextMs) => this.#wait(user, nextMs));
     });

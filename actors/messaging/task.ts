@@ -3,6 +3,9 @@
  * that delivers the reply, so the actor stays synchronous.
  */
 
+import type { Address, Message } from '../../runtime/actor.ts';
+import type { Answer, Asker, Refused, Unnumbered } from '../../runtime/ask.ts';
+
 type Step<T = unknown> = (resume: (value: T) => void) => void;
 export type Task<T = void> = Generator<Step, T, unknown>;
 
@@ -10,6 +13,15 @@ export type Task<T = void> = Generator<Step, T, unknown>;
 export function* wait<T = void>(begin: Step<T>): Task<T> {
   return (yield begin) as T;
 }
+
+/** {@link Asker.ask} as a step of a task. */
+export const ask = <To extends Message, Reply extends Answer>(
+  actor: Asker,
+  to: Address<To> | (() => Address<To>),
+  message: Unnumbered<To>,
+  deadline: number,
+  retryMs?: number,
+): Task<Reply | Refused> => wait((resume) => void actor.ask<To, Reply>(to, message, resume, deadline, retryMs));
 
 /** Returns the task's error if it is an `expected` one. Any other exception crashes the actor. */
 export function* catching<T, Failure>(expected: new (...args: never[]) => Failure, task: Task<T>): Task<T | Failure> {

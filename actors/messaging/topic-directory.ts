@@ -6,7 +6,6 @@ import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../s
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { askCatalog, type CatalogCall } from './ask-catalog.ts';
-import type { RequestTracker } from './request-tracker.ts';
 
 interface Owner {
   readonly topic: Topic;
@@ -19,7 +18,6 @@ const RETRY_MS = 200;
 export class TopicDirectory {
   loaded = false;
   readonly #context: Context<never>;
-  readonly #tracker: RequestTracker;
   readonly #cache: Address<MetadataRequest>;
   readonly #topics = new Map<TopicId, Topic>();
   /** Filled on demand, because an actor uses few of a node's topics. */
@@ -28,9 +26,8 @@ export class TopicDirectory {
   #changed: (deleted: boolean) => void = () => {};
   #following = false;
 
-  constructor(context: Context<never>, tracker: RequestTracker) {
+  constructor(context: Context<never>) {
     this.#context = context;
-    this.#tracker = tracker;
     this.#cache = metadataCacheAddress(context.node, context.shard);
   }
 
@@ -70,9 +67,9 @@ export class TopicDirectory {
 
   /** Asks the metadata cache, for a topic whose notification may still be on its way. */
   refresh(topic: TopicId, then: () => void): void {
-    this.#tracker.ask<MetadataRequest, MetadataResponse & { type: 'resolved' }>(
+    this.#context.ask<MetadataRequest, MetadataResponse & { type: 'resolved' }>(
       this.#cache,
-      (request) => ({ type: 'resolve', request, topic, create: false }),
+      { type: 'resolve', topic, create: false },
       (response) => {
         if (response.type === 'resolved') this.#update(response.topic);
         then();
@@ -102,8 +99,7 @@ export class TopicDirectory {
   }
 
   #change(call: CatalogCall, then: (topic: Result<Topic>) => void): void {
-    const sender = { tracker: this.#tracker, node: this.#context.node };
-    askCatalog<'changed'>(sender, call, this.#context.monotonic() + TIMEOUT_MS, (changed) => {
+    askCatalog<'changed'>(this.#context, call, this.#context.monotonic() + TIMEOUT_MS, (changed) => {
       if (changed.ok) this.refresh(changed.value.topic.id, () => then(ok(changed.value.topic)));
       else then(changed);
     });
@@ -132,9 +128,9 @@ export class TopicDirectory {
   }
 
   #follow(): void {
-    this.#tracker.ask<MetadataRequest, MetadataResponse & { type: 'topics' }>(
+    this.#context.ask<MetadataRequest, MetadataResponse & { type: 'topics' }>(
       this.#cache,
-      (request) => ({ type: 'follow', request }),
+      { type: 'follow' },
       (response) => {
         if (response.type === 'refused') return this.#followLater();
         this.#topics.clear();
@@ -149,6 +145,6 @@ export class TopicDirectory {
 
   #followLater(): void {
     this.#following = false;
-    this.#tracker.alarm(this.#context.monotonic() + RETRY_MS, () => this.#follow());
+    this.#context.alarm(this.#context.monotonic() + RETRY_MS, () => this.#follow());
   }
 }

@@ -7,13 +7,14 @@
 import type { Actor, Address, Context, Down } from '../../runtime/actor.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { shortestBound } from '../../src/model/erasure.ts';
-import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
+import { type FaultCode, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { quoteShort } from '../../src/model/text.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import { type CatalogPush, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { type CatalogPush, catalogAddress } from '../catalog/contract.ts';
+import { askCatalog } from '../messaging/ask-catalog.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 import type { MetadataRequest, MetadataResponse, ReplicaEpoch, UnusedReport } from './contract.ts';
@@ -39,7 +40,7 @@ type Wake =
   | { readonly type: 'wake'; readonly what: 'subscriber'; readonly subscriber: string }
   | { readonly type: 'wake'; readonly what: 'catalog' }
   | { readonly type: 'wake'; readonly what: 'expire'; readonly partition: PartitionId };
-type Inbox = MetadataRequest | CatalogPush | CatalogResponse | Down | Wake | Continuation;
+type Inbox = MetadataRequest | CatalogPush | Down | Wake | Continuation;
 
 type Resolve = Extract<MetadataRequest, { readonly type: 'resolve' }>;
 interface Waiting<Request> {
@@ -73,9 +74,6 @@ class MetadataCache implements Actor<Inbox> {
   #queued: Waiting<Exclude<MetadataRequest, { readonly type: 'subscribePartition' }>>[] = [];
   /** Lookups waiting for an auto-creation, by topic name. They share one catalog request. */
   readonly #creating = new Map<string, Waiting<Resolve>[]>();
-  /** Topic name by catalog request id. */
-  readonly #createRequests = new Map<number, string>();
-  #requests = 0;
   /** Partition actors on this shard that have subscribed to their configuration. */
   readonly #partitions = new Map<PartitionId, Address<PartitionConfiguration>>();
   /** The catalog incarnation that sent the latest snapshot. Updates from any other are ignored. */
@@ -117,28 +115,12 @@ class MetadataCache implements Actor<Inbox> {
       case 'gone':
         this.#pushed(message, from);
         break;
-      case 'changed':
-        this.#created(message.request, message.topic, null);
-        break;
-      case 'refused':
-        this.#created(message.request, null, message.fault);
-        break;
       case 'down':
         this.#down(message);
         break;
       case 'wake':
         this.#woken(message);
         break;
-      case 'producer':
-      case 'documentsWritten':
-      case 'clusterChanged':
-      case 'quorum':
-      case 'snapshot':
-      case 'restored':
-      case 'charged':
-      case 'quotas':
-      case 'defaults':
-        throw new Error(`unexpected catalog response: ${message.type}`);
       default:
         unreachable(message);
     }
@@ -255,26 +237,18 @@ class MetadataCache implements Actor<Inbox> {
       this.#refuse(message, from, 'OVERLOADED', 'too many topics are being created');
       return;
     }
-    const request = ++this.#requests;
-    const ask = { type: 'create', request, name, settings: {}, onDemand: true, allowance: message.allowance } as const;
-    if (this.#context.send(catalogAddress(this.#context.node), ask) === 'full') {
-      this.#refuse(message, from, 'OVERLOADED', 'the catalog has too many requests');
-      return;
-    }
     this.#creating.set(name, [{ message, from }]);
-    this.#createRequests.set(request, name);
+    const create = { type: 'create', name, settings: {}, onDemand: true, allowance: message.allowance } as const;
+    askCatalog<'changed'>(this.#context, create, Number.POSITIVE_INFINITY, (result) => this.#created(name, result));
   }
 
   /** Completes an auto-creation. On success, every cache has already applied the new topic. */
-  #created(request: number, topic: Topic | null, reason: Fault | null): void {
-    const name = this.#createRequests.get(request);
-    if (name === undefined) return;
-    this.#createRequests.delete(request);
+  #created(name: string, result: Result<{ readonly topic: Topic }>): void {
     const waiting = this.#creating.get(name) ?? [];
     this.#creating.delete(name);
     for (const { message, from } of waiting) {
-      if (topic !== null) this.#found(message, from, this.#copy.find(name) ?? topic);
-      else if (reason !== null) this.#respond(from, { type: 'refused', request: message.request, fault: reason });
+      if (result.ok) this.#found(message, from, this.#copy.find(name) ?? result.value.topic);
+      else this.#respond(from, { type: 'refused', request: message.request, fault: result.fault });
     }
   }
 
@@ -358,7 +332,7 @@ class MetadataCache implements Actor<Inbox> {
       const frozen = this.#copy.find(topic);
       if (frozen?.version !== version) return;
       const step = { action: 'thaw', topic, version } as const;
-      this.#context.send(catalogAddress(this.#context.node), { type: 'topicUndo', request: ++this.#requests, step });
+      askCatalog(this.#context, { type: 'topicUndo', step }, this.#context.monotonic() + FROZEN_MS_MAX, () => {});
       this.#thawLater(frozen);
     };
     this.#context.after(FROZEN_MS_MAX, resume(thaw));
@@ -372,9 +346,6 @@ class MetadataCache implements Actor<Inbox> {
       this.#shared.forget(address);
       return;
     }
-    // Fail pending auto-creations with a retriable error. The next snapshot shows whether they were committed.
-    const reason = fault('UNAVAILABLE', 'the catalog is restarting');
-    for (const request of [...this.#createRequests.keys()]) this.#created(request, null, reason);
     // The catalog stops cleanly only when the node shuts down.
     if (how !== 'stopped') this.#context.after(CATALOG_RETRY_MS, { type: 'wake', what: 'catalog' });
   }

@@ -1,6 +1,7 @@
 /** What the tasks of a mirror run on: time, concurrency, and requests to this cluster. A failed request throws. */
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
+import type { Answer, Refused, Unnumbered } from '../../runtime/ask.ts';
 import { denyIndirect, MIRROR_RIGHTS } from '../../src/core/access/indirect.ts';
 import type { MirrorStep } from '../../src/core/catalog/mirrors.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
@@ -20,7 +21,6 @@ import { type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import type { CatalogCall } from '../messaging/ask-catalog.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
-import { type Answer, numbered, type Refused, type Unnumbered } from '../messaging/request-tracker.ts';
 import { catching, runTask, type Task, wait } from '../messaging/task.ts';
 import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
@@ -227,7 +227,7 @@ export class MirrorHost {
   // ---- requests
 
   *ask<To extends Message, Reply extends Answer>(to: Address<To>, call: Unnumbered<To>): Task<Reply> {
-    const response = yield* wait<Reply | Refused>((done) => this.client.ask<To, Reply>(to, numbered<To>(call), done));
+    const response = yield* wait<Reply | Refused>((done) => this.client.ask<To, Reply>(to, call, done));
     if (response.type === 'refused') throw new MirrorError((response as Refused).fault);
     return response as Reply;
   }

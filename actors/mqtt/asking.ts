@@ -41,7 +41,7 @@ export function askPatiently<T>(
   ask(link, scope, command(), answered);
 }
 
-/** The connection must pass the response to its tracker. A failure loses the messages, which QoS 0 allows. */
+/** A failure loses the messages, which QoS 0 allows. */
 export function relay(
   link: PushConnection,
   messages: readonly NewMessage[],
@@ -49,9 +49,9 @@ export function relay(
   done: () => void,
 ): void {
   const { context } = link;
-  link.requestContext.tracker.ask<RelayRequest, RelayResponse>(
+  context.ask<RelayRequest, RelayResponse>(
     relayAddress(context.node, context.shard),
-    (request) => ({ type: 'mqttRelay', request, messages, followsLog }),
+    { type: 'mqttRelay', messages, followsLog },
     done,
     context.monotonic() + PATIENCE_MS,
   );

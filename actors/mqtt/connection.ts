@@ -42,7 +42,6 @@ import {
   type ConnectCommand,
   type Connected,
   type LinkCommand,
-  type RelayResponse,
   type SessionPush,
   type SubscribeCommand,
   type SubscriptionChange,
@@ -154,7 +153,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   }
 
   receive(untyped: Message, from: Address): boolean {
-    const message = untyped as SessionPush | RelayResponse | Step | Retry | Down;
+    const message = untyped as SessionPush | Step | Retry | Down;
     switch (message.type) {
       case 'mqttPackets':
         if (!this.#session?.link.isCurrent(from)) return true;
@@ -174,9 +173,6 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
         return true;
       case 'mqttRetry':
         message.run();
-        return true;
-      case 'mqttRelayed':
-        this.#link.requestContext.tracker.answered(message);
         return true;
       default:
         if (message.type === 'down') this.#session?.link.down(message);

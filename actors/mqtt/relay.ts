@@ -172,8 +172,8 @@ class Relay implements Actor {
 
   /** Follows a coordinator that moves as planned. */
   #relay(target: Target, command: RelayCommand, then: (response: QueueCoordinatorResponse) => void): void {
-    const { tracker, metadata, context } = this.#client;
-    const sender = { tracker, metadata, monotonic: () => context.monotonic() };
+    const { metadata, context } = this.#client;
+    const sender = { actor: context, metadata };
     const until = context.monotonic() + RETURN_MS_MAX;
     const answered = (response: QueueCoordinatorResponse): void => {
       if (response.type === 'refused' && response.fault.moved && context.monotonic() < until)
@@ -215,11 +215,7 @@ class Relay implements Actor {
     const leader = leaderAddress(this.#client.metadata, log, queueCoordinatorAddress);
     this.#client.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
       leader,
-      (request) => ({
-        type: 'queueRequest',
-        request,
-        ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command },
-      }),
+      { type: 'queueRequest', ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command } },
       then,
       waitMs,
     );

@@ -158,7 +158,7 @@ export class SessionLink {
   }
 
   #tell(command: LinkCommand): void {
-    this.#link.requestContext.tracker.tell(this.#coordinator, {
+    this.#link.context.tell(this.#coordinator, {
       type: 'queueRequest',
       request: NO_REPLY,
       ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: this.#client, command },

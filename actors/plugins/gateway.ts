@@ -4,6 +4,7 @@
  */
 
 import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/actor.ts';
+import type { Refused } from '../../runtime/ask.ts';
 import { appOfTopic } from '../../src/model/app.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
@@ -12,10 +13,9 @@ import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Sample } from '../../src/model/metrics.ts';
 import { USER_MARK } from '../../src/model/quota.ts';
-import { type Continuation, resume } from '../messaging/continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import { leaderAddress, type WithMetadata } from '../messaging/leaders.ts';
 import { reportUsage } from '../messaging/pacer.ts';
-import { type Refused, RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
 import type {
   AppCharge,
@@ -28,8 +28,8 @@ import type {
 } from './contract.ts';
 import { TopicEvents, type TopicEventsMessage } from './topic-events.ts';
 
-type Ready = { readonly type: 'ready' | 'charged'; readonly request: number };
-type Inbox = PluginGatewayRequest | TopicEventsMessage | RequestTrackerMessage | Ready | Refused | Continuation | Drain;
+type Ready = { readonly type: 'ready'; readonly request: number };
+type Inbox = PluginGatewayRequest | TopicEventsMessage | Down | Refused | Continuation | Drain;
 
 const QUEUE_BYTES_MAX = 64 * MIB;
 const CALL_OVERHEAD_BYTES = 1_024;
@@ -46,7 +46,6 @@ class PluginGateway implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #metadata: ShardMetadata;
   readonly #facts: { readonly cluster: string };
-  readonly #tracker: RequestTracker;
   readonly #queue: PluginWork[] = [];
   #queuedBytes = 0;
   #report: PluginReport = { samples: [], actors: [] };
@@ -57,7 +56,6 @@ class PluginGateway implements Actor<Inbox> {
     this.#context = context;
     this.#facts = init.requests.facts;
     this.#metadata = init.metadata;
-    this.#tracker = new RequestTracker(context);
   }
 
   receive(message: Inbox, from: Address): void {
@@ -72,15 +70,9 @@ class PluginGateway implements Actor<Inbox> {
         this.#topics?.receive(message);
         break;
       case 'down':
-        this.#down(message);
+        this.#topics?.down(message);
         break;
-      case 'writable':
-        this.#tracker.receive(message);
-        break;
-      case 'ready':
-      case 'charged':
       case 'refused':
-        this.#tracker.answered(message);
         break;
       case 'resume':
         message.run();
@@ -172,11 +164,6 @@ class PluginGateway implements Actor<Inbox> {
     }
   }
 
-  #down(message: Down): void {
-    this.#tracker.receive(message);
-    this.#topics?.down(message);
-  }
-
   #enqueue(call: PluginCall, bytes: Uint8Array, caller: Caller | null): void {
     if (this.#queuedBytes < QUEUE_BYTES_MAX) {
       this.#queuedBytes += CALL_OVERHEAD_BYTES + bytes.length;
@@ -185,13 +172,12 @@ class PluginGateway implements Actor<Inbox> {
   }
 
   #chargeApp(topic: string, bytes: number, caller: Caller): void {
-    const { documents, quotas, quotaShares, node } = this.#metadata;
+    const { documents, quotas, quotaShares } = this.#metadata;
     const app = appOfTopic(documents, topic)?.name;
     const rate = app === undefined ? undefined : quotas.rateOfUser(app, 'produce');
-    const charger = { node, tracker: this.#tracker, monotonic: () => this.#context.monotonic() };
     if (rate === undefined) this.#respond(caller, ok(null));
     else
-      reportUsage(charger, USER_MARK + app, 'produce', bytes, (throttleMs) =>
+      reportUsage(this.#context, USER_MARK + app, 'produce', bytes, (throttleMs) =>
         this.#respond(caller, ok<AppCharge>({ throttleMs, bytesPerSecond: Math.ceil(rate / quotaShares) })),
       );
   }
@@ -201,21 +187,16 @@ class PluginGateway implements Actor<Inbox> {
     caller: Caller,
   ): void {
     const leader = leaderAddress(this.#metadata, partition, partitionAddress);
-    const request = this.#tracker.ask<PartitionRequest, Ready>(
-      leader,
-      (number) => ({ type: 'watch', request: number, offset, uncommitted }),
-      (response) => {
-        timer.cancel();
-        this.#respond(caller, response.type === 'refused' ? { ok: false, fault: response.fault } : ok(true));
-      },
-      Number.POSITIVE_INFINITY,
-    );
-    const giveUp = (): void => {
-      this.#tracker.forget(request);
-      this.#tracker.tell<PartitionRequest>(leader, { type: 'unwatch', request });
-      this.#respond(caller, ok(false));
+    const deadline = this.#context.monotonic() + waitMs;
+    const answered = (response: Ready | Refused): void => {
+      if (response.type === 'ready') this.#respond(caller, ok(true));
+      else if (this.#context.monotonic() < deadline) this.#respond(caller, { ok: false, fault: response.fault });
+      else {
+        this.#context.tell<PartitionRequest>(leader, { type: 'unwatch', request: response.request });
+        this.#respond(caller, ok(false));
+      }
     };
-    const timer = this.#context.after(waitMs, resume(giveUp));
+    this.#context.ask(leader, { type: 'watch', offset, uncommitted }, answered, deadline);
   }
 
   #respond({ from, request }: Caller, result: Result<unknown>): void {

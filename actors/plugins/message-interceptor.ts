@@ -1,5 +1,6 @@
 /** Passes single messages through interceptors and schema validation, in one call per topic and turn. */
 
+import type { Context } from '../../runtime/actor.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
@@ -9,7 +10,6 @@ import { KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../src/model/message.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { Records } from '../../src/model/record.ts';
-import type { RequestTracker } from '../messaging/request-tracker.ts';
 import { INTERCEPT_MS_MAX, type InterceptCall, type PluginOutcome, type Rejection } from './contract.ts';
 import type { ShardPlugins } from './shard-plugins.ts';
 import { TopicOrder } from './topic-order.ts';
@@ -31,9 +31,8 @@ interface Group {
 
 export interface MessageInterceptorTools {
   readonly plugins: ShardPlugins;
-  readonly tracker: RequestTracker;
+  readonly context: Context<never>;
   readonly crc32c: Crc32c;
-  readonly clock: { now(): number; monotonic(): number };
 }
 
 export class MessageInterceptor {
@@ -88,7 +87,7 @@ export class MessageInterceptor {
   }
 
   #send(topic: TopicId, group: Group): void {
-    const { plugins, tracker, crc32c, clock } = this.#tools;
+    const { plugins, context, crc32c } = this.#tools;
     this.#open.delete(topic);
     const ready = this.#order.enter([topic]);
     const finish = (outcome: PluginOutcome<Rejection[]>): void => ready(() => this.#finish(topic, group, outcome));
@@ -102,15 +101,15 @@ export class MessageInterceptor {
       if (message.copiedFrom !== undefined) copies.push([index, message.copiedFrom]);
       const { key, value, headers, timestamp = -1 } = message;
       // An invalid timestamp is refused later, when the message is admitted.
-      builder.add(Number.isSafeInteger(timestamp) && timestamp >= 0 ? timestamp : clock.now(), key, value, headers);
+      builder.add(Number.isSafeInteger(timestamp) && timestamp >= 0 ? timestamp : context.now(), key, value, headers);
     }
     plugins.call(
-      tracker,
+      context,
       {
         call: { ...group.call, origins: group.origins, copies, timeoutMs: INTERCEPT_MS_MAX },
         payload: builder.finish(crc32c),
       },
-      clock.monotonic() + INTERCEPT_MS_MAX,
+      context.monotonic() + INTERCEPT_MS_MAX,
       finish,
     );
   }

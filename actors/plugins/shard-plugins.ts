@@ -1,6 +1,7 @@
 /** A shard's view of the node's plugins and schema bindings, and its way to call them. */
 
 import type { Context, Lease } from '../../runtime/actor.ts';
+import type { Asker } from '../../runtime/ask.ts';
 import { encodeFailed, FAILED_RECORD_HINT } from '../../src/model/failed-records.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../src/model/metadata/schemas.ts';
@@ -13,7 +14,6 @@ import {
   pluginOfInput,
   type RecordOrigin,
 } from '../../src/model/plugins.ts';
-import type { RequestTracker } from '../messaging/request-tracker.ts';
 import {
   INTERCEPT_MS_MAX,
   type InterceptCall,
@@ -85,16 +85,11 @@ export class ShardPlugins {
     return isHostBehind ? { ...call, addedVersion } : call;
   }
 
-  /** Takes ownership of the lease. The actor must pass `pluginResult` messages to the tracker. */
-  call<T>(
-    tracker: RequestTracker,
-    fields: PluginCallFields,
-    deadline: number,
-    then: (outcome: PluginOutcome<T>) => void,
-  ): void {
-    tracker.ask<PluginGatewayRequest, PluginResult<T>>(
+  /** Takes ownership of the lease. */
+  call<T>(actor: Asker, fields: PluginCallFields, deadline: number, then: (outcome: PluginOutcome<T>) => void): void {
+    actor.ask<PluginGatewayRequest, PluginResult<T>>(
       pluginGatewayAddress(this.#metadata.node),
-      (request) => ({ type: 'pluginCall', request, ...fields }),
+      { type: 'pluginCall', ...fields },
       (response) => then(response.type === 'refused' ? { result: { ok: false, fault: response.fault } } : response),
       deadline,
     );
@@ -102,7 +97,7 @@ export class ShardPlugins {
 
   /** Takes ownership of the lease. `then` gets the rewritten batch, or undefined if no record has changed. */
   interceptBatch(
-    tracker: RequestTracker,
+    actor: Asker,
     intercept: InterceptCall,
     origin: RecordOrigin,
     batch: Uint8Array,
@@ -112,7 +107,7 @@ export class ShardPlugins {
   ): void {
     const call = { ...intercept, origins: [[0, origin]] } as const;
     const fields = lease ? { call, bytes: batch, lease } : { call, payload: batch };
-    this.call<readonly Rejection[]>(tracker, fields, deadline, ({ result, batch: rewritten }) => {
+    this.call<readonly Rejection[]>(actor, fields, deadline, ({ result, batch: rewritten }) => {
       if (result.ok && result.value.length > 0) then({ ok: false, fault: rejectionFault(result.value, origin) });
       else then(result.ok ? ok(rewritten) : result);
     });

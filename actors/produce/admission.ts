@@ -23,7 +23,6 @@ import { type Principal, withoutExpiry } from '../../src/model/principal.ts';
 import type { AuditResult } from '../../src/model/timestamp-audit.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { PRODUCE_RIGHTS } from '../../src/requests/rights.ts';
-import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { InterceptCall } from '../plugins/contract.ts';
 import type { Jobs } from '../requests/jobs.ts';
 import type { RequestServices } from '../requests/request-context.ts';
@@ -35,7 +34,6 @@ export interface AdmissionTools {
   readonly context: Context<never>;
   readonly services: RequestServices;
   readonly metadata: ShardMetadata;
-  readonly tracker: RequestTracker;
   readonly jobs: Jobs;
   /** Called when a submission has nothing left to wait for. */
   resume(submission: Submission): void;
@@ -48,9 +46,8 @@ export class Admission {
   readonly #topics: Topics;
 
   constructor(tools: AdmissionTools) {
-    const { context, tracker, metadata } = tools;
     this.#tools = tools;
-    this.#topics = new Topics(tracker, metadata, context.shard, () => context.monotonic());
+    this.#topics = new Topics(tools.context, tools.metadata);
   }
 
   /** Finds the topics. For an unknown one, the metadata cache waits until it is loaded and gives the reason. */
@@ -126,7 +123,7 @@ export class Admission {
 
   /** A rewritten batch keeps its producer id, epoch, sequence and record count, so it is deduplicated like any other. */
   #intercept(slot: Slot, topic: Topic): void {
-    const { context, services, tracker } = this.#tools;
+    const { context, services } = this.#tools;
     const call = services.plugins?.interceptCall(topic.name, false);
     if (!call) return;
     const intercepted = this.#awaiting(slot.submission, (result: Result<Uint8Array | undefined>) => {
@@ -135,7 +132,7 @@ export class Admission {
     });
     const { origin } = slot.submission.message.source.owner;
     services.plugins?.interceptBatch(
-      tracker,
+      context,
       { ...call, remainder: remainderOf(slot, origin), timeoutMs: slot.deadline - context.monotonic() },
       origin,
       slot.bytes,

@@ -5,6 +5,7 @@
 
 import type { Address, Context, Down, Lease } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
+import { downFault, lateFault } from '../../runtime/ask.ts';
 import { readRecordCount } from '../../src/model/batch.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId } from '../../src/model/ids.ts';
@@ -12,7 +13,6 @@ import { NumberMap } from '../../src/model/number-map.ts';
 import type { Acks, ProduceRequest } from '../../src/requests/request.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
-import { downFault, lateFault } from '../messaging/request-tracker.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
 import { produceAddress, type Relay, type RelayRow } from './contract.ts';
 
@@ -191,7 +191,8 @@ export class Dispatcher {
     const follows = append.follows || undefined;
     const message: PartitionRequest = {
       type: 'append',
-      request: this.#number + 1,
+      // The positive numbers are those of `context.ask`.
+      request: -(this.#number + 1),
       acks,
       bytes,
       lease,

@@ -6,6 +6,7 @@
  */
 
 import type { Actor, Address, Context, Down } from '../../runtime/actor.ts';
+import type { Refused } from '../../runtime/ask.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -22,12 +23,9 @@ import { RequestMemory } from '../../src/model/request-memory.ts';
 import type { TopicKey } from '../../src/requests/request.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import type { Continuation } from '../messaging/continuation.ts';
-import { FirstDeadline } from '../messaging/first-deadline.ts';
-import { type Refused, RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import type { MetadataResponse } from '../metadata-cache/contract.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
-import type { PluginResult } from '../plugins/contract.ts';
-import { type JobDone, Jobs } from '../requests/jobs.ts';
+import { Jobs } from '../requests/jobs.ts';
 import { FEW_PARTITIONS, type RequestServices, tooManyInFlight } from '../requests/request-context.ts';
 import { Admission } from './admission.ts';
 import type { Produce, Produced, Relay, Relayed } from './contract.ts';
@@ -45,12 +43,9 @@ type Inbox =
   | Relay
   | Relayed
   | Extract<PartitionResponse, { readonly type: 'appended' }>
-  | Extract<MetadataResponse, { readonly type: 'resolved' | 'topicChanged' | 'topicGone' }>
-  | PluginResult
+  | Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>
   | Refused
-  | RequestTrackerMessage
   | Down
-  | JobDone
   | Continuation;
 
 /** The stage lets the shard's other actors run after admitting this many requests and replying to as many. */
@@ -60,10 +55,6 @@ class ProduceStage implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #services: RequestServices;
   readonly #metadata: ShardMetadata;
-  /** For topic lookups and interceptor calls. */
-  readonly #tracker: RequestTracker;
-  readonly #timer: FirstDeadline;
-  readonly #jobs: Jobs;
   readonly #admission: Admission;
   readonly #dispatcher: Dispatcher;
   readonly #relays: Relays;
@@ -80,15 +71,11 @@ class ProduceStage implements Actor<Inbox> {
     this.#context = context;
     this.#services = services;
     this.#metadata = services.metadata;
-    this.#tracker = new RequestTracker(context);
-    this.#timer = new FirstDeadline(context, () => this.#tracker.tick(context.monotonic()));
-    this.#jobs = new Jobs(context);
     this.#admission = new Admission({
       context: context as Context<never>,
       services,
       metadata: this.#metadata,
-      tracker: this.#tracker,
-      jobs: this.#jobs,
+      jobs: new Jobs(context),
       resume: ({ message }) => this.#resume(message.source),
     });
     this.#dispatcher = new Dispatcher(context);
@@ -101,7 +88,7 @@ class ProduceStage implements Actor<Inbox> {
         this.#arrivals.push(new Submission(message, from, this.#finished));
         break;
       case 'appended':
-        this.#dispatcher.take(message.request)?.appended(message.baseOffset, message.begin);
+        this.#dispatcher.take(-message.request)?.appended(message.baseOffset, message.begin);
         break;
       case 'relay':
         this.#relays.receive(message, from);
@@ -114,22 +101,10 @@ class ProduceStage implements Actor<Inbox> {
         }
         break;
       case 'refused':
-        if (from.name.startsWith('partition/')) this.#dispatcher.take(message.request)?.refused(message.fault);
-        else this.#tracker.answered(message);
-        break;
-      case 'resolved':
-      case 'pluginResult':
-        this.#tracker.answered(message);
+        this.#dispatcher.take(-message.request)?.refused(message.fault);
         break;
       case 'down':
         this.#dispatcher.down(message);
-        this.#tracker.receive(message);
-        break;
-      case 'writable':
-        this.#tracker.receive(message);
-        break;
-      case 'jobDone':
-        this.#jobs.receive(message);
         break;
       case 'resume':
         message.run();
@@ -150,7 +125,7 @@ class ProduceStage implements Actor<Inbox> {
       return !this.#dispatcher.flushIfAlone() || this.#completed.length + this.#parked.size > 0;
     }
     const isLone =
-      message.type === 'appended' && this.#arrivals.length === 0 && this.#dispatcher.isLone(message.request);
+      message.type === 'appended' && this.#arrivals.length === 0 && this.#dispatcher.isLone(-message.request);
     const hasOthers = this.#completed.length > 0;
     this.receive(message, from);
     if (!isLone || hasOthers) return true;
@@ -164,8 +139,6 @@ class ProduceStage implements Actor<Inbox> {
     this.#relays.flush();
     if (this.#completed.length > 0) this.#replyToSome();
     if (this.#arrivals.length + this.#completed.length > 0) this.#context.wake();
-    if (this.#parked.size > 0 && !this.#tracker.idle)
-      this.#timer.within(Math.max(1, Math.ceil(this.#tracker.nextDeadline - this.#context.monotonic())));
   }
 
   stopped(): void {

@@ -37,7 +37,6 @@ import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
 import type { Denials } from '../batcher/contract.ts';
 import type { StoredFeatures } from '../delivery/stored-features.ts';
 import type { Continuation } from '../messaging/continuation.ts';
-import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { WithServices } from '../requests/request-context.ts';
 import type { Arrivals } from './hand-over/arrivals.ts';
 import type { Selections, Selector } from './selections.ts';
@@ -157,8 +156,6 @@ export interface ExtensionHost<Entry = unknown> {
   readonly context: Context<Continuation>;
   readonly init: ExtensionInit;
   readonly log: PartitionId;
-  /** For requests to other actors. */
-  readonly tracker: RequestTracker;
   readonly features: StoredFeatures;
   readonly keeper: Pick<Keeper, 'store' | 'forget'>;
   readonly arrivals: Pick<Arrivals, 'expect' | 'forget'>;

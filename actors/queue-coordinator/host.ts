@@ -19,10 +19,9 @@ function* tagsOf({ window }: Queue): Generator<number | null> {
 
 export function extensionHost(name: string, engine: Engine, router: Router, publisher: RoutedPublisher): ExtensionHost {
   const { client, state, init, log } = engine;
-  const { context, tracker, topics } = client;
+  const { context, topics } = client;
   return {
     context,
-    tracker,
     topics,
     features: engine.features,
     keeper: engine.keeper,

@@ -56,11 +56,7 @@ export class LossGuard {
       finish();
     };
     if (client.metadata.clustered)
-      client.partition<'found'>(
-        log,
-        (request) => ({ type: 'epochEnd', request, epoch: known ?? epoch, leaderEpoch: epoch }),
-        received,
-      );
-    else client.partition<'described'>(log, (request) => ({ type: 'describe', request }), received);
+      client.partition<'found'>(log, { type: 'epochEnd', epoch: known ?? epoch, leaderEpoch: epoch }, received);
+    else client.partition<'described'>(log, { type: 'describe' }, received);
   }
 }

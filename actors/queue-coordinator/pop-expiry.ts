@@ -143,14 +143,14 @@ export class PopExpiry {
 
   /** A coordinator that does not answer may have members. */
   #findUnused(queues: readonly Queue[], then: (unused: Queue[]) => void): void {
-    const { tracker, metadata, context } = this.#engine.client;
+    const { metadata, context } = this.#engine.client;
     const ask = { call: 'queueCommand', extension: POP_USE_COMMAND, scope: '', command: queues.map(groupOf) } as const;
     gatherEach<PartitionId, readonly boolean[] | null>(
       queues.length > 0 ? queueLogsInUse(metadata) : [],
       (log, done) =>
-        tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+        context.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
           leaderAddress(metadata, log, queueCoordinatorAddress),
-          (request) => ({ type: 'queueRequest', request, ask }),
+          { type: 'queueRequest', ask },
           (response) => done(response.type === 'refused' ? null : (response.reply as { result: boolean[] }).result),
           context.monotonic() + TIMEOUT_MS,
         ),

@@ -15,7 +15,7 @@ import { type EmitMetric, queueSamples } from '../../src/model/metrics.ts';
 import type { QueueReply } from '../../src/requests/queues.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { markInUse } from '../delivery/in-use.ts';
-import { resume } from '../messaging/continuation.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 import { StateLog, type StateMachine } from '../state/log.ts';
 import { QueueCalls } from './calls.ts';
 import {
@@ -96,7 +96,7 @@ export function detachedEngine(
   log: PartitionId,
   extensions: Extensions,
 ): Engine {
-  const unused = new StateLog<CoordinatorRecord>(client.context as Context, log, null as never, init.codec, () => 0);
+  const unused = new StateLog<CoordinatorRecord>(client.context as Context, log, null as never, init.codec);
   return assemble(new Engine(client, init, log, unused), extensions).engine;
 }
 
@@ -120,8 +120,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     this.#extensions = extensions;
     this.#context = context;
     this.#client = new BrokerClient(context, init);
-    let requests = 0;
-    this.#log = new StateLog(context, log, this, init.codec, () => ++requests, init.metadata);
+    this.#log = new StateLog(context, log, this, init.codec, init.metadata);
     this.#parts = assemble(new Engine(this.#client, init, log, this.#log), extensions);
     this.#loadUnlessVacant();
   }
@@ -157,7 +156,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   /** A batch's records and its outcome share one turn. A lone confirm that is the only work left needs none. */
   takeCall(message: Message, from: Address): boolean {
     this.receive(message, from);
-    if (message.type !== 'published' || !this.#parts.publisher.hasLoneResult) return true;
+    if ((message as Continuation).answer?.type !== 'published' || !this.#parts.publisher.hasLoneResult) return true;
     this.afterTurn();
     return false;
   }

@@ -128,7 +128,7 @@ function reclaimIfDue(
 }
 
 function refresh(context: RequestContext, sources: readonly Source[], timeoutMs: number, then: () => void): void {
-  const { tracker, metadata } = context;
+  const { actor, metadata } = context;
   // Those that the last measurement has skipped go first.
   const pending = sources.toSorted((a, b) => b.reading.askedAt - a.reading.askedAt);
   /** Each further request to such a node would hold up the others. */
@@ -145,7 +145,7 @@ function refresh(context: RequestContext, sources: readonly Source[], timeoutMs:
     const leader = metadata.leaderOf(source.log);
     const now = context.monotonic();
     let isLate = false;
-    const alarm = tracker.alarm(now + RESPONSE_MS, () => {
+    const alarm = actor.alarm(now + RESPONSE_MS, () => {
       isLate = true;
       silent.add(leader);
       askNext(lane);
@@ -153,7 +153,7 @@ function refresh(context: RequestContext, sources: readonly Source[], timeoutMs:
     reading.askedAt = now;
     askSizes(context, source, now + timeoutMs, (sizes) => {
       if (sizes !== null && now >= reading.sizesAt) Object.assign(reading, { sizes, sizesAt: now });
-      tracker.forget(alarm);
+      actor.forget(alarm);
       if (!isLate) askNext(lane);
     });
   };
@@ -166,7 +166,7 @@ function askSizes(
   deadline: number,
   then: (sizes: TopicSizes | null) => void,
 ): void {
-  const { tracker, metadata, topics } = context;
+  const { actor, metadata, topics } = context;
   if (owner === undefined && SCHEDULERS.includes(log)) {
     const counted = (reply: Result<unknown>): void =>
       then(reply.ok ? ((reply.value as CountScheduledReply).sizes ?? []) : null);
@@ -180,9 +180,9 @@ function askSizes(
     const ask = { call: 'queueCommand', extension: COPIES_COMMAND, scope: '', command: null } as const;
     askBriefly(context, log, ask, counted, deadline);
   } else
-    tracker.ask<PartitionRequest, PartitionResponse & { type: 'described' }>(
+    actor.ask<PartitionRequest, PartitionResponse & { type: 'described' }>(
       topics.addressOf(log),
-      (request) => ({ type: 'describe', request }),
+      { type: 'describe' },
       (response) => {
         // A follower responds too, without `replicas`, and its log may be empty.
         const isOfLeader = response.type === 'described' && (!metadata.clustered || response.replicas !== undefined);

@@ -3,6 +3,7 @@
  * and the holds are released. If all of them have lasted, no coordinator has decided anything in between, so the cut is a
  * state that a crash could have left: each transaction and each move is either complete or still known to its coordinator.
  */
+import type { Unnumbered } from '../../runtime/ask.ts';
 import type { PortableRecord } from '../../src/core/catalog/restore-checks.ts';
 import { BACKUP_DOCUMENTS, INTERNAL_LOGS, isStateLog, RESTORED, restoreMark } from '../../src/model/backup.ts';
 import { type Fault, failed, ok, type Result } from '../../src/model/faults.ts';
@@ -49,7 +50,7 @@ export function* takeCut(
   const known = logsOf(first.value.records);
   const begins: Offsets = new Map();
   const findBegins = (logs: readonly LogId[], deadline: number): Task<Fault | null> =>
-    askAll(context, logs, (request) => ({ type: 'find', request, at: 'begin' }), deadline, begins);
+    askAll(context, logs, { type: 'find', at: 'begin' }, deadline, begins);
   // This also starts the partitions, which keeps the hold short.
   const unready = yield* findBegins(known, prepared);
   if (unready !== null) return { ok: false, fault: unready };
@@ -65,7 +66,7 @@ export function* takeCut(
   }
   // The catalog precedes the ends, because documents can hold offsets too.
   function* whileHeld(): Task<Result<Snapshot>> {
-    const unheld = yield* askAll(context, HELD, (request) => ({ type: 'hold', request, holder, ms }), deadline, ends);
+    const unheld = yield* askAll(context, HELD, { type: 'hold', holder, ms }, deadline, ends);
     if (unheld !== null) return { ok: false, fault: unheld };
     const catalog = yield* readLatest(deadline);
     if (!catalog.ok) return catalog;
@@ -75,13 +76,12 @@ export function* takeCut(
     const others = logsOf(catalog.value.records).filter(({ log }) => !ends.has(log));
     const added = others.filter(({ log }) => !begins.has(log));
     const refusal =
-      (yield* findBegins(added, deadline)) ??
-      (yield* askAll(context, others, (request) => ({ type: 'confirm', request }), deadline, ends));
+      (yield* findBegins(added, deadline)) ?? (yield* askAll(context, others, { type: 'confirm' }, deadline, ends));
     return refusal === null ? catalog : { ok: false, fault: refusal };
   }
   const catalog = yield* whileHeld();
   const released = context.monotonic() + RELEASE_MS_MAX;
-  const lapsed = yield* askAll(context, HELD, (request) => ({ type: 'release', request, holder }), released, new Map());
+  const lapsed = yield* askAll(context, HELD, { type: 'release', holder }, released, new Map());
   if (!catalog.ok) return catalog;
   if (lapsed !== null) return { ok: false, fault: lapsed };
   // The last records may use a schema that was registered during the cut.
@@ -100,7 +100,7 @@ export function* takeCut(
 
 function* readCatalog(context: RequestContext, deadline: number, versionMin = 0): Task<Result<Snapshot>> {
   const call = { type: 'snapshot', namespace: BACKUP_DOCUMENTS } as const;
-  const read = yield* wait<Result<Snapshot>>((resume) => askCatalog<'snapshot'>(context, call, deadline, resume));
+  const read = yield* wait<Result<Snapshot>>((resume) => askCatalog<'snapshot'>(context.actor, call, deadline, resume));
   return read.ok && read.value.version < versionMin ? failed('UNAVAILABLE', "this node's metadata is behind") : read;
 }
 
@@ -108,7 +108,7 @@ function* readCatalog(context: RequestContext, deadline: number, versionMin = 0)
 export function askAll(
   context: RequestContext,
   logs: readonly LogId[],
-  make: (request: number) => PartitionRequest,
+  message: Unnumbered<PartitionRequest>,
   deadline: number,
   offsets: Offsets,
 ): Task<Fault | null> {
@@ -127,7 +127,7 @@ export function askAll(
         pending--;
         pump();
       };
-      context.tracker.ask(context.topics.addressOf(one.log), make, settle, deadline);
+      context.actor.ask(context.topics.addressOf(one.log), message, settle, deadline);
     };
     pump();
   });

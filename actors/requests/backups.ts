@@ -1,5 +1,6 @@
 /** Serves the requests of `callboard backup`. The command itself reads and writes the backup's files. */
 
+import type { Unnumbered } from '../../runtime/ask.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
 import {
   BACKUP_DOCUMENTS,
@@ -30,8 +31,7 @@ import type {
 import { CONSUMER_ACTIONS } from '../../src/requests/backups.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
-import { numbered, type Unnumbered } from '../messaging/request-tracker.ts';
-import { runTask, type Task, wait } from '../messaging/task.ts';
+import { ask, runTask, type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { nameOf, takeCut } from './backup-cut.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
@@ -63,7 +63,7 @@ function changeCatalog<Type extends CatalogResponse['type']>(
   call: CatalogCall,
   deadline = context.monotonic() + WAIT_MS,
 ): Task<Result<CatalogReply<Type>>> {
-  return wait((resume) => askCatalog<Type>(context, call, deadline, resume));
+  return wait((resume) => askCatalog<Type>(context.actor, call, deadline, resume));
 }
 
 export function* askLog<Type extends PartitionResponse['type']>(
@@ -72,9 +72,8 @@ export function* askLog<Type extends PartitionResponse['type']>(
   call: Unnumbered<PartitionRequest>,
 ): Task<Result<PartitionResponse & { type: Type }>> {
   const leader = context.topics.addressOf(one.log);
-  const response = yield* wait<PartitionResponse>((resume) =>
-    context.tracker.ask(leader, numbered<PartitionRequest>(call), resume, context.monotonic() + WAIT_MS),
-  );
+  const deadline = context.monotonic() + WAIT_MS;
+  const response = yield* ask<PartitionRequest, PartitionResponse>(context.actor, leader, call, deadline);
   if (response.type !== 'refused') return ok(response as never);
   const { code, message } = response.fault;
   // A former replica may not know a partition that still exists. If it was deleted, the retry finds no topic.

@@ -110,7 +110,7 @@ const settingsAfter = (
 
 /** The mapping starts at the present end offsets, so it covers every record that is written after the response. */
 function addMapping(context: RequestContext, request: AlterTopicRequest, topic: Topic, respond: Done): void {
-  const { security, tracker } = context;
+  const { security, actor } = context;
   const { length } = topic.partitions;
   const done = chargeInFlight(context, length, respond);
   if (done === null) return;
@@ -122,13 +122,11 @@ function addMapping(context: RequestContext, request: AlterTopicRequest, topic: 
     else submit(context, request, done, { ends: { topic: topic.id, offsets } });
   });
   const find = (log: PartitionId, index: number): void =>
-    void tracker.ask<PartitionRequest, PartitionResponse & { type: 'found' }>(
-      context.topics.addressOf(log),
-      (number) => ({ type: 'find', request: number, at: 'end' }),
+    void actor.ask<PartitionRequest, PartitionResponse & { type: 'found' }>(
+      () => context.topics.addressOf(log),
+      { type: 'find', at: 'end' },
       (response) => {
-        const retryAt = context.monotonic() + ENDS_RETRY_MS;
         if (response.type === 'found') settle(index, ok(response.offset));
-        else if (response.fault.retryable && retryAt < deadline) tracker.alarm(retryAt, () => find(log, index));
         else
           settle(
             index,
@@ -139,6 +137,7 @@ function addMapping(context: RequestContext, request: AlterTopicRequest, topic: 
           );
       },
       deadline,
+      ENDS_RETRY_MS,
     );
   topic.partitions.forEach(find);
 }

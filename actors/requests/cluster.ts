@@ -72,7 +72,7 @@ export function clusterCall(context: RequestContext, request: ClusterRequest, do
 }
 
 function describeCluster(context: RequestContext, done: Done): void {
-  askCatalog<'quorum'>(context, { type: 'describeQuorum' }, context.monotonic() + STATUS_WAIT_MS, (reply) => {
+  askCatalog<'quorum'>(context.actor, { type: 'describeQuorum' }, context.monotonic() + STATUS_WAIT_MS, (reply) => {
     if (reply.ok) describe(context, { quorum: { ...reply.value.quorum, at: context.now() } }, done);
     else if (context.metadata.clustered) describeWithoutController(context, done);
     else describe(context, {}, done);
@@ -80,9 +80,9 @@ function describeCluster(context: RequestContext, done: Done): void {
 }
 
 function describeWithoutController(context: RequestContext, done: Done): void {
-  context.tracker.ask<DescribeStaleness, Staleness>(
+  context.actor.ask<DescribeStaleness, Staleness>(
     membershipAddress(context.node),
-    (request) => ({ type: 'describeStaleness', request }),
+    { type: 'describeStaleness' },
     (own) =>
       describe(context, own.type === 'refused' ? {} : { staleMs: own.staleMs, emptyNodes: own.emptyNodes }, done),
     context.monotonic() + STATUS_WAIT_MS,
@@ -196,9 +196,9 @@ function describeMoves(
       const status = { ...(names.get(partition) ?? { topic: '', partition }), from, to, phase, copied: 0 };
       if (phase === 'planned' || phase === 'queued') settle(index, status);
       else
-        context.tracker.ask<PartitionRequest, Described>(
+        context.actor.ask<PartitionRequest, Described>(
           context.topics.addressOf(partition),
-          (request) => ({ type: 'describe', request }),
+          { type: 'describe' },
           (log) => settle(index, log.type === 'described' ? { ...status, copied: copiedFraction(log, to) } : status),
           context.monotonic() + STATUS_WAIT_MS,
         );
@@ -232,7 +232,7 @@ function changeCluster(
 ): void {
   const deadline = context.monotonic() + RESPONSE_MS_MAX;
   const message = { type: 'cluster', command: commandOf(change), ...(validateOnly && { validateOnly }) } as const;
-  askCatalog<'clusterChanged'>(context, message, deadline, (response) => {
+  askCatalog<'clusterChanged'>(context.actor, message, deadline, (response) => {
     if (response.ok) {
       const plan = response.value.moves.map(
         ({ partition, replicas }): Move => ({ partition, to: replicas ?? [], phase: 'planned' }),
@@ -241,7 +241,7 @@ function changeCluster(
     } else if (attempt > 1 && change.kind === 'removeNode' && hasLeft(context.metadata.cluster, change.node))
       done({ call: 'changeCluster', moves: [] }, NO_HOLDS);
     else if (response.fault.code === 'UNAVAILABLE' && change.kind !== 'recover' && attempt < ATTEMPTS_MAX)
-      context.tracker.alarm(context.monotonic() + RETRY_MS, () =>
+      context.actor.alarm(context.monotonic() + RETRY_MS, () =>
         changeCluster(context, change, validateOnly, done, attempt + 1),
       );
     else refuse(done, response.fault);
@@ -279,9 +279,9 @@ function clusterTree(context: RequestContext, done: Done): void {
       addPlugins(context, node, shards, (all) => settleNode(index, { node, name, shards: all })),
     );
     for (let shard = 0; shard < count; shard++)
-      context.tracker.ask<ShardStatusRequest, ShardTreeReport>(
+      context.actor.ask<ShardStatusRequest, ShardTreeReport>(
         onNode(context.node, shardStatusAddress(node, shard)),
-        (request) => ({ type: 'describeTree', request }),
+        { type: 'describeTree' },
         (response) =>
           settle(
             shard,
@@ -303,9 +303,9 @@ function addPlugins(
   const isKnown = context.plugins !== undefined && supports(context.metadata.cluster, 'addedPlugins');
   if (!isKnown || first === undefined || first.fault !== undefined) then(shards);
   else
-    context.tracker.ask<PluginGatewayRequest, PluginResult<ActorStatus[]>>(
+    context.actor.ask<PluginGatewayRequest, PluginResult<ActorStatus[]>>(
       onNode(context.node, pluginGatewayAddress(node)),
-      (request) => ({ type: 'describePlugins', request }),
+      { type: 'describePlugins' },
       (response) => {
         const plugins = response.type === 'pluginResult' && response.result.ok ? response.result.value : [];
         const kinds = plugins.length > 0 ? [...first.kinds, { kind: 'plugin', count: plugins.length }] : first.kinds;

@@ -100,7 +100,7 @@ function* mappingSteps(context: RequestContext, review: Review, topics: readonly
     if (mappedBy === undefined) continue;
     const alter = { type: 'alter', name, settings: {}, mappedBy } as const;
     yield (next) =>
-      askCatalog<'changed'>(context, alter, context.monotonic() + RESPONSE_MS_MAX, (changed) => {
+      askCatalog<'changed'>(context.actor, alter, context.monotonic() + RESPONSE_MS_MAX, (changed) => {
         if (changed.ok) next(changed.value.topic.mappedBy?.user === mappedBy.user ? ok(null) : NOT_UPGRADED);
         else next(changed);
       });
@@ -155,7 +155,7 @@ function documentStep(
     const refused: Done = (reply) => next(reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(null));
     // The change may already be in place, and thousands of synchronous steps would overflow the stack.
     updateDocument(context, { namespace, key }, decide, refused, () =>
-      context.tracker.alarm(context.monotonic(), () => next(ok(null))),
+      context.actor.alarm(context.monotonic(), () => next(ok(null))),
     );
   };
 }

@@ -29,7 +29,7 @@ export class FetchFilter {
     this.#layouts = readsValue
       ? new SchemaLayouts(context.metadata, {
           monotonic: () => context.monotonic(),
-          after: (ms, then) => context.tracker.alarm(context.monotonic() + ms, then),
+          after: (ms, then) => context.actor.alarm(context.monotonic() + ms, then),
           run: (job, argument, then) => context.jobs.run(job, argument, then),
         })
       : null;

@@ -102,10 +102,10 @@ export class Fetches {
       done({ call: 'fetch', session: session.number, parts: [] }, NO_HOLDS);
       return;
     }
-    this.#context.tracker.regularPeers = session.machine.size;
+    this.#context.actor.asks.regularTargets = session.machine.size;
     const token = ++this.#token;
     const until = this.#context.monotonic() + request.waitMs;
-    const alarm = this.#context.tracker.alarm(until, () => this.#step(session, () => session.machine.expire(token)));
+    const alarm = this.#context.actor.alarm(until, () => this.#step(session, () => session.machine.expire(token)));
     session.waiting.set(token, { done, alarm });
     this.#step(session, () => {
       const rightsVersion = this.#context.security.version;
@@ -113,7 +113,7 @@ export class Fetches {
       session.rightsVersion = rightsVersion;
       if (session.isNearby) this.#leaveLaggingFollowers(session);
       if (session.machine.fetch(token, request)) return;
-      this.#context.tracker.forget(alarm);
+      this.#context.actor.forget(alarm);
       session.waiting.take(token);
       refuse(done, fault('TOO_MANY_REQUESTS', `fetch session ${session.number} already has two pending fetches`));
     });
@@ -251,7 +251,7 @@ export class Fetches {
   written(): void {
     if (this.#pendingHints.size > 0 && this.#context.unsentBytes() === 0) {
       for (const of of this.#pendingHints.values())
-        this.#context.tracker.tell<PartitionRequest>(this.#address(of), TAKEN);
+        this.#context.actor.tell<PartitionRequest>(this.#address(of), TAKEN);
       this.#pendingHints.clear();
     }
     this.readOn();
@@ -285,21 +285,12 @@ export class Fetches {
     of.atFollower = follower;
     const principal = of.topic === OFFSETS_TOPIC.id ? this.#context.principal?.() : undefined;
     this.#bytesHeld += bytesMax;
-    this.#context.tracker.ask<PartitionRequest, Records>(
+    const { flushed } = session;
+    const { leaderEpoch } = of;
+    const read = { type: 'read', offset, bytesMax, uncommitted, flushed, follower, leaderEpoch } as const;
+    this.#context.actor.ask<PartitionRequest, Records>(
       this.#address(of),
-      (request) => {
-        const read = {
-          type: 'read',
-          request,
-          offset,
-          bytesMax,
-          uncommitted,
-          flushed: session.flushed,
-          follower,
-          leaderEpoch: of.leaderEpoch,
-        } as const;
-        return principal === undefined ? read : { ...read, principal };
-      },
+      principal === undefined ? read : { ...read, principal },
       filtering(session.filter, (response) => {
         this.#bytesHeld -= bytesMax;
         // The leader has the last word on errors, and only it knows whether a new position is beyond the end.
@@ -330,20 +321,11 @@ export class Fetches {
     const { leaderEpoch } = of;
     // A nearby client waits where it has read, since the follower may have refused it.
     of.atFollower = this.#readsFollower(session, of) && (of.atFollower || !session.isNearby);
-    of.watch = this.#context.tracker.ask<PartitionRequest, Ready>(
+    const { flushed } = session;
+    const watch = { type: 'watch', offset, uncommitted, flushed, follower: of.atFollower, leaderEpoch } as const;
+    of.watch = this.#context.actor.ask<PartitionRequest, Ready>(
       this.#address(of),
-      (request) => {
-        const watch = {
-          type: 'watch',
-          request,
-          offset,
-          uncommitted,
-          flushed: session.flushed,
-          follower: of.atFollower,
-          leaderEpoch,
-        } as const;
-        return end === undefined ? watch : { ...watch, end };
-      },
+      end === undefined ? watch : { ...watch, end },
       (response) => {
         of.watch = undefined;
         const batchBytes = response.type === 'ready' ? response.batchBytes : undefined;
@@ -365,14 +347,14 @@ export class Fetches {
     const number = of.watch;
     if (number === undefined) return;
     of.watch = undefined;
-    this.#context.tracker.forget(number);
-    this.#context.tracker.tell<PartitionRequest>(this.#address(of), { type: 'unwatch', request: number });
+    this.#context.actor.forget(number);
+    this.#context.actor.tell<PartitionRequest>(this.#address(of), { type: 'unwatch', request: number });
   }
 
   #respond(session: OpenSession, effect: Extract<FetchEffect<Lease>, { readonly type: 'answer' }>): void {
     const waiting = session.waiting.take(effect.token);
     assert(waiting !== undefined, 'a fetch must get exactly one response');
-    this.#context.tracker.forget(waiting.alarm);
+    this.#context.actor.forget(waiting.alarm);
     this.#bytesHeld -= effect.heldBytes;
     this.#reportPolls(session);
     waiting.done({ call: 'fetch', session: session.number, parts: effect.parts }, effect.holds);

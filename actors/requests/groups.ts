@@ -132,18 +132,17 @@ export function askGroupCoordinator(
 ): void {
   const principal = MEMBER_CALLS.has(request.call) ? context.principal?.() : undefined;
   const allowance = CREATING_CALLS.has(request.call) ? creatorOf(context) : undefined;
-  const number = context.tracker.ask<CoordinatorRequest, Answered>(
+  const number = context.actor.ask<CoordinatorRequest, Answered>(
     leaderAddress(context.metadata, coordinator, coordinatorAddress),
-    (asked) => ({
+    {
       type: 'ask',
-      request: asked,
       client: context.client(),
       host: context.host,
       openedAt: context.openedAt,
       ask: request,
       ...(principal && { principal }),
       ...(allowance && { allowance }),
-    }),
+    },
     (response) => {
       context.longPolls.delete(number);
       then(response.type === 'answered' ? { ok: true, value: response.reply } : { ok: false, fault: response.fault });

@@ -20,7 +20,7 @@ export function whenLoaded(context: RequestContext, done: Done, serve: () => voi
     const now = context.monotonic();
     if (context.metadata.loaded) serve();
     else if (now >= deadline) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
-    else context.tracker.alarm(now + LOAD_CHECK_MS, attempt);
+    else context.actor.alarm(now + LOAD_CHECK_MS, attempt);
   };
   attempt();
 }

@@ -9,9 +9,9 @@ export function findMessages(context: RequestContext, ask: FindMessagesRequest, 
   context.topics.locate(ask, (log) => {
     if (!log.ok) return refuse(done, log.fault);
     const indexed = context.topics.known(ask.topic)?.settings.keyIndex === true;
-    context.tracker.ask<LookupRequest, LookupResponse>(
+    context.actor.ask<LookupRequest, LookupResponse>(
       leaderAddress(context.metadata, log.value, lookupAddress),
-      (request) => ({ type: 'search', request, log: log.value, indexed, ask }),
+      { type: 'search', log: log.value, indexed, ask },
       (response) => (response.type === 'refused' ? refuse(done, response.fault) : done(response.reply, NO_HOLDS)),
       context.monotonic() + RESPONSE_MS_MAX,
     );

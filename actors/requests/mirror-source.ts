@@ -1,5 +1,6 @@
 /** Shows the mirror of another cluster what Kafka's protocol does not: whole topics, and the state of queues and schedulers. */
 
+import type { Unnumbered } from '../../runtime/ask.ts';
 import { AUTH_NAMESPACE } from '../../src/core/access/policy.ts';
 import { anchorOf, toCopyable } from '../../src/core/mirror/batches.ts';
 import { isStateLog, restoreRefusal } from '../../src/model/backup.ts';
@@ -199,16 +200,14 @@ function* spansOf(context: RequestContext): Task<Result<LogSpan[]>> {
   const [begins, ends] = [new Map<PartitionId, number>(), new Map<PartitionId, number>()];
   const holder = context.freshId();
   const deadline = context.monotonic() + CUT_MS_MAX;
-  const ask = (some: LogId[], make: (request: number) => PartitionRequest, offsets = new Map()) =>
-    askAll(context, some, make, deadline, offsets);
+  const ask = (some: LogId[], message: Unnumbered<PartitionRequest>, offsets = new Map()) =>
+    askAll(context, some, message, deadline, offsets);
   // A log without a quorum must not keep the others held.
-  const unready =
-    (yield* ask(logs, (request) => ({ type: 'find', request, at: 'begin' }), begins)) ??
-    (yield* ask(held, (request) => ({ type: 'confirm', request })));
+  const unready = (yield* ask(logs, { type: 'find', at: 'begin' }, begins)) ?? (yield* ask(held, { type: 'confirm' }));
   if (unready !== null) return { ok: false, fault: unready };
-  const unheld = yield* ask(held, (request) => ({ type: 'hold', request, holder, ms: HOLD_MS }), ends);
-  const lapsed = yield* ask(held, (request) => ({ type: 'release', request, holder }));
-  const failure = unheld ?? lapsed ?? (yield* ask(others, (request) => ({ type: 'confirm', request }), ends));
+  const unheld = yield* ask(held, { type: 'hold', holder, ms: HOLD_MS }, ends);
+  const lapsed = yield* ask(held, { type: 'release', holder });
+  const failure = unheld ?? lapsed ?? (yield* ask(others, { type: 'confirm' }, ends));
   if (failure !== null) return { ok: false, fault: failure };
   if (actorsInUse(context.metadata).length > owners.length) return yield* spansOf(context);
   const spans = logs.map(({ log }): LogSpan => [log, begins.get(log) ?? 0, ends.get(log) ?? 0]);

@@ -11,15 +11,15 @@ import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-cont
 const RESPONSE_MS_MAX = 10_000;
 
 export function mirrorCall(context: RequestContext, ask: MirrorRequest, done: Done): void {
-  const { metadata, tracker, security } = context;
+  const { metadata, actor, security } = context;
   const runAs = runAsOf(security, context.principal?.());
   if (ask.action === 'list' && metadata.documents.list(MIRROR_DOCUMENTS).length === 0)
     done({ call: 'mirror', result: '[]' }, NO_HOLDS);
   else if (!supports(metadata.cluster, 'mirrors')) refuse(done, notSupported('mirrors', 'INVALID_REQUEST'));
   else
-    tracker.ask<MirrorsRequest, MirrorsResponse>(
+    actor.ask<MirrorsRequest, MirrorsResponse>(
       leaderAddress(metadata, MIRRORS_HOME, mirrorsAddress),
-      (request) => ({ type: 'mirror', request, ask, runAs }),
+      { type: 'mirror', ask, runAs },
       (response) => (response.type === 'refused' ? refuse(done, response.fault) : done(response.reply, NO_HOLDS)),
       context.monotonic() + RESPONSE_MS_MAX,
     );

@@ -2,13 +2,14 @@
  * Handles the `node` request by collecting the status of all shards. A shard that does not reply is reported as
  * starting.
  */
+
+import type { Refused } from '../../runtime/ask.ts';
 import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { NodeReply } from '../../src/requests/request.ts';
 import { gather } from '../messaging/gather.ts';
-import type { Refused } from '../messaging/request-tracker.ts';
 import { type ShardStatusReport, type ShardStatusRequest, shardStatusAddress } from '../shard-status.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
@@ -32,9 +33,9 @@ function countShards(context: RequestContext, topics: readonly Topic[], done: Do
     else refuse(done, storage.fault);
   });
   for (let shard = 0; shard < context.shards; shard++)
-    context.tracker.ask<ShardStatusRequest, ShardStatusReport>(
+    context.actor.ask<ShardStatusRequest, ShardStatusReport>(
       shardStatusAddress(context.node, shard),
-      (request) => ({ type: 'count', request }),
+      { type: 'count' },
       (response) => settle(shard, response),
       context.monotonic() + RESPONSE_MS_MAX,
     );

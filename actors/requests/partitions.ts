@@ -3,6 +3,7 @@
  * Each partition succeeds or fails independently.
  */
 
+import type { Refused, Unnumbered } from '../../runtime/ask.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import { replicasOf } from '../../src/model/metadata/replicas.ts';
@@ -18,7 +19,6 @@ import type {
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/requests/transactions.ts';
 import { gather } from '../messaging/gather.ts';
-import type { Numbered, Refused } from '../messaging/request-tracker.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
 import { leaderOfReadable, locateReadable } from './readable.ts';
@@ -83,7 +83,7 @@ type Part<Fields> = TopicIdPartition & (Fields | { readonly fault: Fault });
 function askEach<P extends TopicIdPartition, A extends Success, Fields extends object>(
   context: RequestContext,
   places: readonly P[],
-  make: (request: number, place: P) => PartitionRequest & Numbered,
+  make: (place: P) => Unnumbered<PartitionRequest>,
   extract: (response: A) => Fields,
   then: (parts: readonly Part<Fields>[]) => void,
   target: 'leader' | 'readable' | 'replica' = 'leader',
@@ -102,9 +102,9 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
         settle(index, { topic, partition, fault: elsewhere });
         return;
       }
-      context.tracker.ask<PartitionRequest, A>(
+      context.actor.ask<PartitionRequest, A>(
         isLocal ? partitionAddress(context.node, where.value) : leaderOfReadable(context, place, where.value),
-        (request) => make(request, place),
+        make(place),
         (response) => {
           if (response.type === 'refused') settle(index, { topic, partition, fault: response.fault });
           else settle(index, { topic, partition, ...extract(response) });
@@ -124,10 +124,10 @@ function offsets(context: RequestContext, { parts: asked, uncommitted = false }:
   askEach(
     context,
     asked,
-    (request, { at, leaderEpoch }) =>
+    ({ at, leaderEpoch }) =>
       typeof at === 'object' && 'epoch' in at
-        ? { type: 'epochEnd', request, epoch: at.epoch, leaderEpoch }
-        : { type: 'find', request, at: typeof at === 'string' ? at : at.timestamp, uncommitted, leaderEpoch },
+        ? { type: 'epochEnd', epoch: at.epoch, leaderEpoch }
+        : { type: 'find', at: typeof at === 'string' ? at : at.timestamp, uncommitted, leaderEpoch },
     ({ offset, timestamp, epoch }: Found) =>
       epoch === undefined ? { offset, timestamp } : { offset, timestamp, epoch },
     (parts) => done({ call: 'offsets', parts }, NO_HOLDS),
@@ -139,7 +139,7 @@ function deleteRecords(context: RequestContext, { parts: asked }: DeleteRecordsR
   askEach(
     context,
     asked,
-    (request, { before }) => ({ type: 'trim', request, offset: before }),
+    ({ before }) => ({ type: 'trim', offset: before }),
     ({ begin }: Trimmed) => ({ begin }),
     (parts) => done({ call: 'deleteRecords', parts }, NO_HOLDS),
   );
@@ -152,7 +152,7 @@ function markTransaction(context: RequestContext, asked: MarkTransactionRequest,
   askEach(
     context,
     places,
-    (request) => ({ type: 'mark', request, producer, epoch, commit, coordinatorEpoch, anew }),
+    () => ({ type: 'mark', producer, epoch, commit, coordinatorEpoch, anew }),
     (_: Appended) => ({}),
     (parts) => done({ call: 'markTransaction', parts }, NO_HOLDS),
   );
@@ -162,7 +162,7 @@ function describeProducers(context: RequestContext, { places }: DescribeProducer
   askEach(
     context,
     places,
-    (request) => ({ type: 'producers', request, follower: true }),
+    () => ({ type: 'producers', follower: true }),
     ({ producers }: Producers) => ({ producers }),
     (parts) => done({ call: 'describeProducers', parts }, NO_HOLDS),
     'replica',
@@ -171,9 +171,9 @@ function describeProducers(context: RequestContext, { places }: DescribeProducer
 
 /** Queries the catalog's partition directly, which works even while the catalog is replaying it. */
 function catalogLog(context: RequestContext, done: Done): void {
-  context.tracker.ask<PartitionRequest, Described>(
+  context.actor.ask<PartitionRequest, Described>(
     context.topics.addressOf(CATALOG_PARTITION),
-    (request) => ({ type: 'describe', request }),
+    { type: 'describe' },
     (response) => {
       if (response.type === 'refused') refuse(done, response.fault);
       else
@@ -207,9 +207,9 @@ function describePartitions(context: RequestContext, topic: Topic, then: Done): 
       settle(index, { partition, fault: metadata.notLeader(id) });
       return;
     }
-    context.tracker.ask<PartitionRequest, Described>(
+    context.actor.ask<PartitionRequest, Described>(
       redirects ? partitionAddress(context.node, id) : context.topics.addressOf(id),
-      (request) => ({ type: 'describe', request }),
+      { type: 'describe' },
       (response) => {
         settle(
           index,

@@ -20,7 +20,7 @@ type Delayed = RequestOf<'schedule' | 'repeat' | 'prepareMessage'>;
 
 /** Delayed messages are intercepted when they are accepted, while their client can still receive an error. */
 export function scheduleIntercepted(context: RequestContext, request: Delayed, done: Done): void {
-  const { topics, plugins, tracker } = context;
+  const { topics, plugins, actor } = context;
   const deadline = context.monotonic() + RESPONSE_MS_MAX;
   const rightsVersion = context.security.version;
   topics.lookUp(request.topic, (topic) => {
@@ -35,7 +35,7 @@ export function scheduleIntercepted(context: RequestContext, request: Delayed, d
       !context.security.enabled ||
       (sender !== undefined && context.security.authorize(sender, 'alter', CLUSTER) === null);
     const timed = { ...call, isTrusted, timeoutMs: RESPONSE_MS_MAX };
-    plugins?.interceptBatch(tracker, timed, origin, request.batch, undefined, deadline, (result) => {
+    plugins?.interceptBatch(actor, timed, origin, request.batch, undefined, deadline, (result) => {
       const denied = context.security.version === rightsVersion ? null : denySender(context, request);
       if (denied !== null) refuse(done, denied);
       else if (result.ok) schedulingCall(context, { ...request, batch: result.value ?? request.batch }, done);
@@ -54,7 +54,7 @@ function denySender({ security, principal }: RequestContext, request: Delayed): 
 }
 
 export function pluginsCall(context: RequestContext, request: PluginsRequest, done: Done): void {
-  const { plugins, tracker, metadata } = context;
+  const { plugins, actor, metadata } = context;
   const { action, name, file, options, validateOnly } = request;
   if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
   else if (validateOnly && action !== 'remove')
@@ -63,7 +63,7 @@ export function pluginsCall(context: RequestContext, request: PluginsRequest, do
     refuse(done, notSupported('addedPlugins'));
   else
     plugins.call<PluginStatus[]>(
-      tracker,
+      actor,
       { call: { kind: 'manage', action, name, file, options, ...(validateOnly && { validateOnly }) } },
       context.monotonic() + RESPONSE_MS_MAX,
       ({ result }) =>
@@ -102,14 +102,14 @@ export function connectorsCall(
   { action, name, test, setAside }: ConnectorsRequest,
   done: Done,
 ): void {
-  const { plugins, tracker, metadata } = context;
+  const { plugins, actor, metadata } = context;
   if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
   else if (!supports(metadata.cluster, 'connectors')) refuse(done, notSupported('connectors'));
   else if ((action === 'setAside' || action === 'replay') && !supports(metadata.cluster, 'connectorRepairs'))
     refuse(done, notSupported('connectorRepairs'));
   else
     plugins.call<Omit<ConnectorsReply, 'call'>>(
-      tracker,
+      actor,
       { call: { kind: 'connectors', action, name, test, setAside } },
       context.monotonic() + RESPONSE_MS_MAX,
       ({ result }) =>

@@ -63,7 +63,7 @@ function protectionOf({ metadata }: RequestContext, request: QueueRequest): Faul
 /** The client does not wait for it, so it is not repeated after a move either. */
 function tellCoordinator(context: RequestContext, ask: SettleRequest, done: Done): void {
   const { queue, settlements } = ask;
-  const { metadata, tracker } = context;
+  const { metadata, actor } = context;
   const partition = 'topic' in queue ? metadata.topic(queue.topic)?.partitions[queue.partition] : undefined;
   const log = 'topic' in queue ? partition && coordinatorOfPartition(partition) : coordinatorOfScope(queue.name);
   const principal = context.principal?.();
@@ -72,7 +72,7 @@ function tellCoordinator(context: RequestContext, ask: SettleRequest, done: Done
     return;
   }
   if (log !== undefined)
-    tracker.tell(leaderAddress(metadata, log, queueCoordinatorAddress), {
+    actor.tell(leaderAddress(metadata, log, queueCoordinatorAddress), {
       type: 'queueRequest',
       request: NO_REPLY,
       ask,
@@ -128,9 +128,9 @@ export function askBriefly(
   then: (reply: Result<QueueReply>) => void,
   deadline = context.monotonic() + BRIEF_MS_MAX,
 ): void {
-  context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+  context.actor.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    (request) => ({ type: 'queueRequest', request, ask }),
+    { type: 'queueRequest', ask },
     (response) => then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault }),
     deadline,
   );
@@ -172,16 +172,15 @@ function askOnce(
   const principal = (call.call === 'acquire' && call.declare?.principal) || context.principal?.();
   const origin = call.call === 'acquire' ? context.origin?.() : undefined;
   const worker = origin && { origin: principal ? { ...origin, user: principal.user } : origin };
-  const number = context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+  const number = context.actor.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    (request) => ({
+    {
       type: 'queueRequest',
-      request,
       ask: call,
       ...(principal && { principal }),
       ...(rightsVersion !== undefined && { rightsVersion }),
       ...worker,
-    }),
+    },
     (response) => {
       context.leasingPolls.delete(cancel);
       then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault });
@@ -194,13 +193,13 @@ function askOnce(
 
 /** The response may be on its way, and its leases would hide their messages unless the caller releases them. */
 function abandon(context: RequestContext, log: PartitionId, poll: QueueRequest, number: number): void {
-  const { tracker, metadata } = context;
-  const fail = (): void => tracker.fail(number, fault('SHUTTING_DOWN', 'the connection is being closed'));
+  const { actor, metadata } = context;
+  const fail = (): void => actor.fail(number, fault('SHUTTING_DOWN', 'the connection is being closed'));
   if (poll.call !== 'acquire' || poll.owner === undefined) {
     fail();
     return;
   }
-  tracker.alarm(context.monotonic() + BRIEF_MS_MAX, fail);
+  actor.alarm(context.monotonic() + BRIEF_MS_MAX, fail);
   const ask = { call: 'cancelAcquire', queue: poll.queue, owner: poll.owner, abandoned: true } as const;
-  tracker.tell(leaderAddress(metadata, log, queueCoordinatorAddress), { type: 'queueRequest', request: NO_REPLY, ask });
+  actor.tell(leaderAddress(metadata, log, queueCoordinatorAddress), { type: 'queueRequest', request: NO_REPLY, ask });
 }

@@ -187,12 +187,12 @@ export class ClientQuotas {
 
   /** Calls back at once for 0 ms, and early if the connection closes. */
   #after(ms: number, then: () => void): void {
-    const { tracker, longPolls, monotonic, isClosing } = this.#context;
+    const { actor, longPolls, monotonic, isClosing } = this.#context;
     if (ms === 0 || isClosing?.()) {
       then();
       return;
     }
-    const alarm = tracker.alarm(monotonic() + ms, () => {
+    const alarm = actor.alarm(monotonic() + ms, () => {
       longPolls.delete(alarm);
       then();
     });
@@ -241,7 +241,7 @@ export class ClientQuotas {
 
   #report(kind: QuotaKind, amount: number, then: (throttleMs: number, debtMs: number) => void): void {
     const { metadata, monotonic } = this.#context;
-    reportUsage(this.#context, this.#subject, kind, amount, (throttleMs, debtMs) => {
+    reportUsage(this.#context.actor, this.#subject, kind, amount, (throttleMs, debtMs) => {
       const app = kind === 'produce' && (debtMs > THROTTLE_MS_MAX || this.#overdrawnMs > 0) ? this.#app : undefined;
       if (app !== undefined) metadata.quotas.noteDebt(app, debtMs, monotonic());
       then(throttleMs, debtMs);

@@ -1,6 +1,6 @@
 /** The per-connection context of request handlers, with helpers for budgeting requests and assembling responses. */
 
-import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Address, Context, Lease } from '../../runtime/actor.ts';
 import type { BrokerTime } from '../../runtime/broker-time.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { ShardActivity } from '../../src/model/activity/shard-activity.ts';
@@ -20,7 +20,6 @@ import type { CatalogResponse } from '../catalog/contract.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
-import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { Jobs } from './jobs.ts';
 import type { ConnectionSecurity } from './security.ts';
@@ -101,7 +100,8 @@ export interface RequestContext extends RequestServices, RequestSource {
   readonly node: Address['node'];
   readonly shard: number;
   readonly shards: number;
-  readonly tracker: RequestTracker;
+  /** The actor that executes the requests. */
+  readonly actor: Context<never>;
   readonly topics: Topics;
   isReachable(node: Address['node']): boolean;
   roundTripMs(node: Address['node']): number | undefined;
@@ -152,7 +152,7 @@ export function askCatalogOrRefuse<Type extends CatalogResponse['type']>(
   done: Done,
   then: (reply: CatalogReply<Type>) => void,
 ): void {
-  askCatalog<Type>(context, call, context.monotonic() + RESPONSE_MS_MAX, (reply) =>
+  askCatalog<Type>(context.actor, call, context.monotonic() + RESPONSE_MS_MAX, (reply) =>
     reply.ok ? then(reply.value) : refuse(done, reply.fault),
   );
 }

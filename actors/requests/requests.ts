@@ -9,13 +9,8 @@ import { notSupported, supports } from '../../src/model/features.ts';
 import { RequestMemory } from '../../src/model/request-memory.ts';
 import { type AccessRequest, isAccessRequest } from '../../src/requests/access.ts';
 import type { ControlRequest, FetchRequest } from '../../src/requests/request.ts';
-import type { CatalogResponse } from '../catalog/contract.ts';
-import type { CoordinatorResponse } from '../coordinator/contract.ts';
-import { RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
-import type { PartitionResponse } from '../partition/contract.ts';
-import type { PluginResult } from '../plugins/contract.ts';
-import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { amqpCall } from './amqp.ts';
 import { backupCall } from './backups.ts';
@@ -26,7 +21,7 @@ import { dependentsCall } from './dependents/dependents.ts';
 import { previewCall } from './dependents/previews.ts';
 import { isForwardedDryRun } from './dry-runs.ts';
 import { Fetches } from './fetches.ts';
-import { type JobDone, Jobs } from './jobs.ts';
+import { Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { NEEDS_METADATA, whenLoaded } from './loaded.ts';
 import { findMessages } from './lookup.ts';
@@ -58,13 +53,8 @@ import { undoableGroupCall } from './undo/offsets.ts';
 import { undoCall } from './undo/undo.ts';
 
 type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
-/** Replies that carry a request number. */
-export type NumberedAnswer = Extract<
-  PartitionResponse | MetadataResponse | CatalogResponse | CoordinatorResponse | TransactionsResponse | PluginResult,
-  { readonly request: number }
->;
 /** Messages that the owning actor must pass to {@link Requests.receive}. */
-export type RequestsMessage = NumberedAnswer | MetadataChange | RequestTrackerMessage | JobDone;
+export type RequestsMessage = MetadataChange | Down | Continuation;
 
 type Forwarded = Exclude<ControlRequest, FetchRequest>;
 type Handled = Exclude<Forwarded['call'], AccessRequest['call'] | 'authenticate' | 'throttle'>;
@@ -196,22 +186,15 @@ export class Requests {
   /** Set when the connection is closing; fetches then no longer wait for data. */
   #closing = false;
 
-  /** @param lastRequest the last request number used by this actor's previous instance. */
-  constructor(
-    context: Context<RequestTrackerMessage | JobDone>,
-    lastRequest: number,
-    services: RequestServices,
-    connection: RequestSource,
-  ) {
-    const tracker = new RequestTracker(context, lastRequest, services.watchBudget);
-    const monotonic = (): number => context.monotonic();
+  constructor(context: Context<Continuation>, services: RequestServices, connection: RequestSource) {
+    context.asks.budget = services.watchBudget;
     this.#largeResponses = new LargeResponses(connection.unsentBytes);
     this.#context = {
       node: context.node,
       shard: context.shard,
       shards: context.shards,
-      tracker,
-      topics: new Topics(tracker, services.metadata, context.shard, monotonic),
+      actor: context,
+      topics: new Topics(context, services.metadata),
       isReachable: (node) => context.peers?.isReachable(node) ?? true,
       roundTripMs: (node) => context.peers?.roundTripMs(node),
       longPolls: new Set(),
@@ -219,7 +202,7 @@ export class Requests {
       isClosing: () => this.#closing,
       jobs: new Jobs(context),
       memory: new RequestMemory(services.heapBudget),
-      monotonic,
+      monotonic: () => context.monotonic(),
       now: () => context.now(),
       time: context.time,
       freshId: () => freshUuid(context.random),
@@ -233,15 +216,6 @@ export class Requests {
 
   get context(): RequestContext {
     return this.#context;
-  }
-
-  /** When {@link Requests.tick} is next due, in monotonic ms. */
-  get nextDeadline(): number {
-    return this.#context.tracker.nextDeadline;
-  }
-
-  tick(now: number): void {
-    this.#context.tracker.tick(now);
   }
 
   /** Reserves budget before queueing, because a decoded request is many times larger than its frame. */
@@ -280,17 +254,11 @@ export class Requests {
       case 'topicGone':
         this.#context.topics.gone(message.topic);
         break;
-      case 'jobDone':
-        this.#context.jobs.receive(message);
-        break;
       case 'down':
-        this.#down(message);
+        if (message.address.name === this.#metadataCache.name) this.#context.topics.forgetAll();
         break;
-      case 'writable':
-        this.#context.tracker.receive(message);
-        break;
-      default:
-        if (!this.#context.tracker.answered(message) && message.type === 'records') message.lease?.release();
+      case 'resume':
+        message.run();
     }
   }
 
@@ -304,32 +272,23 @@ export class Requests {
   cancelLongPolls(): void {
     this.#closing = true;
     this.#fetches.closeAll();
-    this.#context.tracker.watchHeld();
+    this.#context.actor.asks.watchHeld();
     const why = fault('SHUTTING_DOWN', 'the connection is being closed');
-    for (const request of [...this.#context.longPolls]) this.#context.tracker.fail(request, why);
+    for (const request of [...this.#context.longPolls]) this.#context.actor.fail(request, why);
     for (const cancel of this.#context.leasingPolls) cancel();
     this.#context.leasingPolls.clear();
   }
 
   /** True if only caches remain, so that this object can be discarded. */
   get idle(): boolean {
-    const { tracker, jobs } = this.#context;
-    return tracker.idle && jobs.idle && this.#fetches.idle;
+    const { actor, jobs } = this.#context;
+    return actor.asks.idle && jobs.idle && this.#fetches.idle;
   }
 
-  /**
-   * Releases all heap budget.
-   * @returns the last request number.
-   */
-  end(): number {
+  /** Releases all heap budget. */
+  end(): void {
     this.#fetches.forfeit();
     this.#context.memory.release();
-    return this.#context.tracker.end();
-  }
-
-  #down(message: Down): void {
-    if (message.address.name === this.#metadataCache.name) this.#context.topics.forgetAll();
-    this.#context.tracker.receive(message);
   }
 
   get #metadataCache(): Address<never> {

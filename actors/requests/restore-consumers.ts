@@ -9,7 +9,7 @@ import { restoredOffsets, restoredState } from '../../src/protocols/native/calls
 import { ValidationContext } from '../../src/protocols/native/shape.ts';
 import type { RestoreReply, RestoreRequest } from '../../src/requests/backups.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
-import { type Task, wait } from '../messaging/task.ts';
+import { ask, type Task } from '../messaging/task.ts';
 import {
   type ConsumersStep,
   MIRRORS_HOME,
@@ -39,14 +39,13 @@ export function* restoreConsumers(
   return action === 'inspect' ? ok(inspect(context, id, topics)) : yield* takeNames(context, id, topics);
 }
 
-function* forward({ metadata, tracker, monotonic }: RequestContext, backup: string, step: ConsumersStep): Handler {
-  const response = yield* wait<MirrorsResponse>((resume) =>
-    tracker.ask<MirrorsRequest, MirrorsResponse>(
-      leaderAddress(metadata, MIRRORS_HOME, mirrorsAddress),
-      (request) => ({ type: 'restore', request, backup, step }),
-      resume,
-      monotonic() + RESPONSE_MS_MAX,
-    ),
+function* forward({ metadata, actor, monotonic }: RequestContext, backup: string, step: ConsumersStep): Handler {
+  const response = yield* ask<MirrorsRequest, MirrorsResponse>(
+    actor,
+    leaderAddress(metadata, MIRRORS_HOME, mirrorsAddress),
+    { type: 'restore', backup, step },
+
+    monotonic() + RESPONSE_MS_MAX,
   );
   if (response.type === 'refused') return { ok: false, fault: response.fault };
   const { job, result = '[]' } = response.reply;

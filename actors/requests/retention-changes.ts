@@ -31,7 +31,7 @@ const SOON_MS = 3_600_000;
 
 const ask = <Type extends Answer>(context: RequestContext, call: CatalogCall) =>
   wait<Result<CatalogReply<Type>>>((resume) =>
-    askCatalog<Type>(context, call, context.monotonic() + RESPONSE_MS_MAX, resume),
+    askCatalog<Type>(context.actor, call, context.monotonic() + RESPONSE_MS_MAX, resume),
   );
 
 export function changeSettings<Type extends Answer>(
@@ -146,9 +146,9 @@ function* deletesRecords(context: RequestContext, [topic, after]: TopicChange): 
     gatherEach(
       topic.partitions,
       (log, then) =>
-        void context.tracker.ask<PartitionRequest, Measured>(
+        void context.actor.ask<PartitionRequest, Measured>(
           context.topics.addressOf(log),
-          (request) => ({ type: 'measure', request, offset: id(0) }),
+          { type: 'measure', offset: id(0) },
           (response) => then(response.type === 'measured' ? response : null),
           deadline,
         ),

@@ -144,9 +144,9 @@ export function askScheduler(
   then: (reply: Result<SchedulingReply>) => void,
   deadline = context.monotonic() + RESPONSE_MS_MAX,
 ): void {
-  context.tracker.ask<SchedulerRequest, SchedulerResponse>(
+  context.actor.ask<SchedulerRequest, SchedulerResponse>(
     leaderAddress(context.metadata, log, schedulerAddress),
-    (request) => ({ type: 'scheduling', request, ask }),
+    { type: 'scheduling', ask },
     (response) => then(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response.reply)),
     deadline,
   );

@@ -3,7 +3,7 @@
  * request.
  */
 
-import type { Address } from '../../runtime/actor.ts';
+import type { Address, Context } from '../../runtime/actor.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
@@ -11,7 +11,6 @@ import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts'
 import type { Topic } from '../../src/model/topic.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
-import type { RequestTracker } from '../messaging/request-tracker.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
 
@@ -28,19 +27,17 @@ type Resolved = Extract<MetadataResponse, { readonly type: 'resolved' }>;
 type Listed = Extract<MetadataResponse, { readonly type: 'topics' }>;
 
 export class Topics {
-  readonly #tracker: RequestTracker;
+  readonly #context: Context<never>;
   readonly #metadata: ShardMetadata;
   readonly #metadataCache: Address<MetadataRequest>;
-  readonly #monotonic: () => number;
   readonly #known = new Map<TopicId, Topic>();
   readonly #waiting = new Map<TopicId, ((topic: Result<Topic>) => void)[]>();
   readonly #addresses: Addresses;
 
-  constructor(tracker: RequestTracker, metadata: ShardMetadata, shard: number, monotonic: () => number) {
-    this.#tracker = tracker;
+  constructor(context: Context<never>, metadata: ShardMetadata) {
+    this.#context = context;
     this.#metadata = metadata;
-    this.#metadataCache = metadataCacheAddress(metadata.node, shard);
-    this.#monotonic = monotonic;
+    this.#metadataCache = metadataCacheAddress(metadata.node, context.shard);
     this.#addresses = addressesByShard.get(metadata) ?? new Map();
     addressesByShard.set(metadata, this.#addresses);
   }
@@ -75,25 +72,25 @@ export class Topics {
 
   /** Looks up a topic by name or id, bypassing the local cache. */
   byName(topic: string | TopicId, create: boolean, then: (topic: Result<Topic>) => void, allowance?: Allowance): void {
-    this.#tracker.ask<MetadataRequest, Resolved>(
+    this.#context.ask<MetadataRequest, Resolved>(
       this.#metadataCache,
-      (request) => ({ type: 'resolve', request, topic, create, ...(allowance && { allowance }) }),
+      { type: 'resolve', topic, create, ...(allowance && { allowance }) },
       (response) => {
         if (response.type === 'resolved') this.#keep(response.topic);
         then(response.type === 'resolved' ? { ok: true, value: response.topic } : { ok: false, fault: response.fault });
       },
-      this.#monotonic() + LOOK_UP_MS_MAX,
+      this.#context.monotonic() + LOOK_UP_MS_MAX,
     );
   }
 
   /** @param ids by default all topics. */
   list(then: (topics: Result<readonly Topic[]>) => void, ids?: readonly TopicId[]): void {
-    this.#tracker.ask<MetadataRequest, Listed>(
+    this.#context.ask<MetadataRequest, Listed>(
       this.#metadataCache,
-      (request) => ({ type: 'list', request, ...(ids && { ids }) }),
+      { type: 'list', ...(ids && { ids }) },
       (response) =>
         then(response.type === 'topics' ? { ok: true, value: response.topics } : { ok: false, fault: response.fault }),
-      this.#monotonic() + LOOK_UP_MS_MAX,
+      this.#context.monotonic() + LOOK_UP_MS_MAX,
     );
   }
 

@@ -93,9 +93,9 @@ function ask(
     then({ ok: false, fault: elsewhere });
     return;
   }
-  context.tracker.ask<TransactionsRequest, TransactionsResponse>(
+  context.actor.ask<TransactionsRequest, TransactionsResponse>(
     leaderAddress(context.metadata, coordinator, transactionsAddress),
-    (request) => ({ type: 'transact', request, ask: asked }),
+    { type: 'transact', ask: asked },
     (response) => then(response.type === 'transacted' ? response.result : { ok: false, fault: response.fault }),
     context.monotonic() + RESPONSE_MS_MAX,
   );

@@ -34,9 +34,9 @@ export function addUnconsumed(context: RequestContext, reply: DescribeTopicReply
   ): void => {
     const answered = gather<RetentionAnswer>(all.length, then);
     for (const [index, address] of all.entries())
-      context.tracker.ask<RetentionQuery, RetentionAnswer>(
+      context.actor.ask<RetentionQuery, RetentionAnswer>(
         address as Address<RetentionQuery>,
-        (request) => ({ ...query, request }),
+        { ...query },
         (answer) => {
           if (answer.type !== 'refused') return answered(index, answer);
           if (!hasFailed) refuse(done, answer.fault);

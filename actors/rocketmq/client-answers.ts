@@ -30,9 +30,9 @@ export class ClientAnswers<Answer> {
   *ask(send: (number: number) => void): Task<Answer> {
     if (this.#waiting.size >= QUESTIONS_MAX)
       throw new RocketmqError('busy', `the client has ${QUESTIONS_MAX} unanswered requests`);
-    const { tracker, monotonic } = this.#session.connection.requestContext;
+    const { context } = this.#session.connection;
     const answer = yield* wait<Answer | null>((then) => {
-      const number: number = tracker.alarm(monotonic() + ANSWER_MS_MAX, () => this.answered(number, null));
+      const number: number = context.alarm(context.monotonic() + ANSWER_MS_MAX, () => this.answered(number, null));
       this.#waiting.set(number, then);
       send(number);
     });
@@ -45,7 +45,7 @@ export class ClientAnswers<Answer> {
     const then = this.#waiting.get(number);
     if (then === undefined) return;
     this.#waiting.delete(number);
-    this.#session.connection.requestContext.tracker.forget(number);
+    this.#session.connection.context.forget(number);
     then(answer);
   }
 }

@@ -14,7 +14,7 @@ import { errorOf, RocketmqError, unwrap } from '../../src/protocols/rocketmq/err
 import type { ControlRequest, ReplyOf } from '../../src/requests/request.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
-import { type Continuation, resume } from '../messaging/continuation.ts';
+import { resume } from '../messaging/continuation.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import type { ClientQuotas } from '../requests/quotas.ts';
 import type { Done } from '../requests/request-context.ts';
@@ -293,9 +293,8 @@ export class Session {
   }
 
   receive(message: Message): boolean {
-    if (message.type === 'resume') (message as Continuation).run();
-    else this.memberships.observe(message);
-    return message.type === 'resume' || message.type === 'rosterChanged' || message.type === 'rosterPush';
+    this.memberships.observe(message);
+    return message.type === 'rosterChanged' || message.type === 'rosterPush';
   }
 
   closed(): void {

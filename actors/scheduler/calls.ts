@@ -236,7 +236,7 @@ export class SchedulerCalls {
     const oldest = [...client.metadata.keptTopics.values()].find(({ id }) => waiting.has(id));
     if (oldest === undefined) return void done({ ok: false, fault });
     const forget = { type: 'undo', step: { action: 'forget', ids: [oldest.kept as string] } } as const;
-    askCatalog({ tracker: client.tracker, node: context.node }, forget, context.monotonic() + GIVE_UP_MS_MAX, () =>
+    askCatalog(context, forget, context.monotonic() + GIVE_UP_MS_MAX, () =>
       this.#term.after(0, () => {
         if (client.metadata.storedTopic(oldest.id) !== undefined) return done({ ok: false, fault });
         context.log.warn({ topic: oldest.name }, 'gave up a deleted topic that was kept for undo, to make room');

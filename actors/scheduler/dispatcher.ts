@@ -217,24 +217,20 @@ export class Dispatcher {
       const bytes = records.value.finish(crc32c, { producer });
       if (settings.timestamps === 'append') stampTime(bytes, Math.floor(context.now()), crc32c);
       term.whenCommitted(() =>
-        term.ask<'appended'>(
-          partition,
-          (request) => ({ type: 'append', request, acks: 'all', bytes }),
-          (appended) => {
-            if (!appended.ok) return this.#failed(target, appended.fault);
-            assert(
-              target.moving === moving && target.sequence === producer.baseSequence,
-              'a move must not change while it is appended',
-            );
-            context.count('scheduled_delivered', target.moving.length);
-            const watchers = this.#watchers.get(target);
-            if (watchers !== undefined)
-              for (const [index, { id }] of target.moving.entries())
-                watchers.get(id)?.(appended.value.baseOffset + index);
-            log.propose({ ...target.id, type: 'moveFinished' });
-            this.#continue(target);
-          },
-        ),
+        term.ask<'appended'>(partition, { type: 'append', acks: 'all', bytes }, (appended) => {
+          if (!appended.ok) return this.#failed(target, appended.fault);
+          assert(
+            target.moving === moving && target.sequence === producer.baseSequence,
+            'a move must not change while it is appended',
+          );
+          context.count('scheduled_delivered', target.moving.length);
+          const watchers = this.#watchers.get(target);
+          if (watchers !== undefined)
+            for (const [index, { id }] of target.moving.entries())
+              watchers.get(id)?.(appended.value.baseOffset + index);
+          log.propose({ ...target.id, type: 'moveFinished' });
+          this.#continue(target);
+        }),
       );
     });
   }

@@ -144,7 +144,7 @@ export class Forwarder {
     const response = yield* wait<SchedulerResponse>((resume) =>
       client.ask<SchedulerRequest, SchedulerResponse>(
         leaderAddress(client.metadata, scheduler, schedulerAddress),
-        (request) => ({ type: 'scheduling', request, ask }),
+        { type: 'scheduling', ask },
         (answer) => this.#term.after(0, () => resume(answer)),
       ),
     );

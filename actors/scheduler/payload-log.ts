@@ -43,14 +43,10 @@ export class PayloadLog {
   append(bytes: Uint8Array, then: (offset: Result<number>) => void): void {
     const pending = { from: this.#term.schedule.payloadEnd };
     this.#appending.add(pending);
-    this.#term.ask<'appended'>(
-      this.#partition,
-      (request) => ({ type: 'append', request, acks: 'all', bytes }),
-      (appended) => {
-        this.#appending.delete(pending);
-        then(appended.ok ? ok(appended.value.baseOffset) : appended);
-      },
-    );
+    this.#term.ask<'appended'>(this.#partition, { type: 'append', acks: 'all', bytes }, (appended) => {
+      this.#appending.delete(pending);
+      then(appended.ok ? ok(appended.value.baseOffset) : appended);
+    });
   }
 
   /** Collects the records of one or more entries in that order, stamped with the current time unless they name one. */
@@ -115,19 +111,15 @@ export class PayloadLog {
     const term = this.#term;
     const lowest = Math.min(term.schedule.lowestOffset, ...[...this.#appending].map(({ from }) => from));
     term.whenCommitted(() =>
-      term.ask<'measured'>(
-        this.#partition,
-        (request) => ({ type: 'measure', request, offset: id(lowest) }),
-        (log) => {
-          if (!log.ok) return done();
-          const live = term.schedule.targets().reduce((sum, { waiting }) => sum + waiting.payloadBytes, 0);
-          if (log.value.begin >= this.#erasesBefore) this.#erasesBefore = 0;
-          const isSparse = log.value.sizeBytes > 2 * live + GARBAGE_BYTES_MIN;
-          const next = isSparse || lowest < this.#erasesBefore ? () => this.#relocate(lowest, done) : done;
-          if (log.value.begin >= lowest) next();
-          else term.ask(this.#partition, (request) => ({ type: 'trim', request, offset: id(lowest) }), next);
-        },
-      ),
+      term.ask<'measured'>(this.#partition, { type: 'measure', offset: id(lowest) }, (log) => {
+        if (!log.ok) return done();
+        const live = term.schedule.targets().reduce((sum, { waiting }) => sum + waiting.payloadBytes, 0);
+        if (log.value.begin >= this.#erasesBefore) this.#erasesBefore = 0;
+        const isSparse = log.value.sizeBytes > 2 * live + GARBAGE_BYTES_MIN;
+        const next = isSparse || lowest < this.#erasesBefore ? () => this.#relocate(lowest, done) : done;
+        if (log.value.begin >= lowest) next();
+        else term.ask(this.#partition, { type: 'trim', offset: id(lowest) }, next);
+      }),
     );
   }
 
@@ -156,19 +148,14 @@ export class PayloadLog {
   #readRun(run: readonly DueEntry[], found: Map<number, Payload>, then: (error: Fault | null) => void): void {
     const { offset } = run[0] as DueEntry;
     const bytesMax = run.reduce((sum, { size }) => sum + size + BATCH_HEADER_BYTES, 0);
-    this.#term.ask<'records'>(
-      this.#partition,
-      (request) => ({ type: 'read', request, offset: id(offset), bytesMax }),
-      (read) => {
-        if (!read.ok && read.fault.code !== 'OFFSET_OUT_OF_RANGE') return then(read.fault);
-        const count = read.ok ? extract(read.value.bytes, run, found) : 0;
-        // A listing can race with the deletion of a payload that was just delivered or relocated.
-        if (count === 0)
-          then(fault('UNAVAILABLE', `payload ${offset} of partition ${this.#partition} is not readable`));
-        else if (count < run.length) this.#readRun(run.slice(count), found, then);
-        else then(null);
-      },
-    );
+    this.#term.ask<'records'>(this.#partition, { type: 'read', offset: id(offset), bytesMax }, (read) => {
+      if (!read.ok && read.fault.code !== 'OFFSET_OUT_OF_RANGE') return then(read.fault);
+      const count = read.ok ? extract(read.value.bytes, run, found) : 0;
+      // A listing can race with the deletion of a payload that was just delivered or relocated.
+      if (count === 0) then(fault('UNAVAILABLE', `payload ${offset} of partition ${this.#partition} is not readable`));
+      else if (count < run.length) this.#readRun(run.slice(count), found, then);
+      else then(null);
+    });
   }
 
   #assemble(entries: readonly DueEntry[], found: ReadonlyMap<number, Payload>, asStored: boolean): BatchBuilder {

@@ -63,12 +63,11 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   #draining = false;
 
   constructor(context: Context, partition: PartitionId, init: SchedulerInit) {
-    let requests = 0;
     this.#context = context;
     this.#limits = init.schedulerLimits;
     this.#client = new BrokerClient(context, init);
     this.#features = new StoredFeatures(this.#client);
-    this.#log = new StateLog(context, partition, this, init.codec, () => ++requests, init.metadata);
+    this.#log = new StateLog(context, partition, this, init.codec, init.metadata);
     this.#term = new Term({
       context,
       partition,

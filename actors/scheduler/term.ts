@@ -2,7 +2,9 @@
  * A scheduler's state and outgoing requests between two reloads of its log. Ending the term silences all its callbacks,
  * so work that began under an earlier leadership cannot change the new state.
  */
+
 import type { Context, Timer } from '../../runtime/actor.ts';
+import type { Unnumbered } from '../../runtime/ask.ts';
 import { Schedule, type ScheduleRecord } from '../../src/core/delivery/schedule/schedule.ts';
 import type { Security } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
@@ -106,7 +108,7 @@ export class Term {
   /** Sends a request to the partition's leader. Bytes in the response are valid only during `then`. */
   ask<Type extends PartitionResponse['type']>(
     partition: PartitionId,
-    make: (request: number) => PartitionRequest,
+    message: Unnumbered<PartitionRequest>,
     then: (response: Result<ResponseOf<Type>>) => void,
   ): void {
     const settle = (response: PartitionResponse): void => {
@@ -114,6 +116,6 @@ export class Term {
         then(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as ResponseOf<Type>));
       if (response.type === 'records') response.lease?.release();
     };
-    this.services.client.partition(partition, make, settle);
+    this.services.client.partition(partition, message, settle);
   }
 }

@@ -11,6 +11,7 @@
  */
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
+import type { Continuation, Unnumbered } from '../../runtime/ask.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
 import { isPinned, isRestoring, restoreRefusal } from '../../src/model/backup.ts';
 import { isRoundDue } from '../../src/model/erasure.ts';
@@ -39,15 +40,14 @@ export interface StateMachine<Entry> extends Replayed<Entry> {
 }
 
 /**
- * Messages to self. `send`: retry after a full mailbox. `go`: a response timeout or a backoff has elapsed.
- * `subscribe`: watch the metadata again. `erase`: take a snapshot.
+ * Messages to self. `go`: a backoff has elapsed. `subscribe`: watch the metadata again. `erase`: take a snapshot.
  */
 export type StateLogWake = {
   readonly type: 'stateLog';
-  readonly wake: 'send' | 'go' | 'subscribe' | 'erase';
+  readonly wake: 'go' | 'subscribe' | 'erase';
   readonly turn: number;
 };
-export type StateLogMessage = PartitionResponse | Down | MetadataChanged | StateLogWake;
+export type StateLogMessage = Continuation | Down | MetadataChanged | StateLogWake;
 
 type RecordsResponse = Extract<PartitionResponse, { readonly type: 'records' }>;
 
@@ -59,6 +59,7 @@ const READ_WAIT_MS = 5_000;
 const BACKOFF_MS: readonly [first: number, most: number] = [100, 5_000];
 const RESUBSCRIBE_MS = 200;
 const QUORUM_RETRY_MS = 250;
+const NEVER = Number.POSITIVE_INFINITY;
 
 /** Replication faults, as the owner's clients see them. */
 const OWNER_FAULTS: Partial<Record<FaultCode, FaultCode>> = {
@@ -87,7 +88,6 @@ export class StateLog<Entry> {
   readonly #context: Context<StateLogMessage>;
   readonly #machine: StateMachine<Entry>;
   readonly #codec: StateCodec;
-  readonly #nextRequest: () => number;
   readonly #name: string;
   readonly #id: PartitionId;
   /** Null if the log is not replicated. */
@@ -104,8 +104,8 @@ export class StateLog<Entry> {
   #backoffMs: number = BACKOFF_MS[0];
   /** Incremented for each wait, so that stale wake-ups are ignored. */
   #turn = 0;
-  /** The outstanding request to the partition, sent or waiting for mailbox space. */
-  #outstanding: PartitionRequest | null = null;
+  /** The number of the latest request of the replay, or of the latest append. */
+  #outstanding = 0;
 
   #replay: Replay<Entry> | null = null;
   #next: Offset = id(0);
@@ -125,7 +125,6 @@ export class StateLog<Entry> {
     partition: PartitionId,
     machine: StateMachine<Entry>,
     codec: StateCodec,
-    nextRequest: () => number,
     metadata?: ShardMetadata,
   ) {
     this.#id = partition;
@@ -135,7 +134,6 @@ export class StateLog<Entry> {
     this.#machine = machine;
     this.#codec = codec;
     this.#proposals = new StateProposals(codec);
-    this.#nextRequest = nextRequest;
     this.#partition = partitionAddress(context.node, partition);
     this.#name = this.#partition.name;
   }
@@ -233,12 +231,7 @@ export class StateLog<Entry> {
    * log that is not replicated. A crash or a failed write abandons it.
    */
   eraseHistory(): void {
-    this.#context.send(this.#partition, {
-      type: 'trim',
-      request: this.#nextRequest(),
-      offset: id<Offset>(0),
-      rolls: true,
-    });
+    this.#ask({ type: 'trim', offset: id(0), rolls: true }, () => {});
     this.#proposals.requestSnapshot();
   }
 
@@ -269,7 +262,7 @@ export class StateLog<Entry> {
     if (next === null) return;
     const { bytes, flushIntervalMs } = next;
     const isBackground = !this.#proposals.isAwaited;
-    this.#send({ type: 'append', request: this.#nextRequest(), acks: 'all', bytes, flushIntervalMs, isBackground });
+    this.#send({ type: 'append', acks: 'all', bytes, flushIntervalMs, isBackground });
   }
 
   /**
@@ -284,10 +277,11 @@ export class StateLog<Entry> {
     }
     if (message.type === 'down') return this.#down((message as Down).address);
     if (from.name !== this.#name) return false;
-    const response = message as PartitionResponse;
-    if (this.#outstanding?.request === response.request) this.#onResponse(response, from);
-    else if (response.type === 'records') response.lease?.release();
-    else this.#confirmed(response);
+    if (message.type !== 'resume') return true;
+    const continuation = message as Continuation;
+    const { answer } = continuation;
+    if (answer?.type === 'described' && answer.request === this.#outstanding) this.#partition = from;
+    continuation.run();
     return true;
   }
 
@@ -327,16 +321,14 @@ export class StateLog<Entry> {
 
   /** Checks with a quorum that this node still leads. The log must be replicated and loaded. */
   confirm(settled: Settled): void {
-    const request = this.#nextRequest();
-    if (this.#context.send(this.#partition, this.#inEpoch({ type: 'confirm', request })) === 'sent')
-      this.#confirming.set(request, settled);
-    else settled(fault('OVERLOADED', `the mailbox of ${this.#name} is full`));
+    this.#askUntilReload({ type: 'confirm' }, settled);
   }
 
-  #confirmed(response: PartitionResponse): void {
-    const settled = this.#confirming.get(response.request);
-    this.#confirming.delete(response.request);
-    settled?.(response.type === 'refused' ? forOwner(response.fault) : null);
+  #askUntilReload(message: Unnumbered<PartitionRequest>, settled: Settled): void {
+    const request = this.#ask(message, (response) => {
+      if (this.#confirming.delete(request)) settled(response.type === 'refused' ? forOwner(response.fault) : null);
+    });
+    this.#confirming.set(request, settled);
   }
 
   #takeWaiters(): Settled[] {
@@ -345,15 +337,9 @@ export class StateLog<Entry> {
     return waiting;
   }
 
-  /** Makes the partition refuse the request if the epoch changes before it arrives. */
-  #inEpoch(request: PartitionRequest): PartitionRequest {
-    return this.#metadata === null ? request : { ...request, leaderEpoch: this.epoch };
-  }
-
   /** Lets the owner reject requests at once, instead of queueing them until the missing nodes return. */
   #awaitQuorum(reason: Fault): void {
     this.#fault = reason;
-    this.#outstanding = null;
     this.#wakeAfter(QUORUM_RETRY_MS);
     if (this.#phase === 'isolated') return;
     this.#discardState('isolated');
@@ -363,47 +349,59 @@ export class StateLog<Entry> {
   #barrierPassed(): void {
     if (this.#phase === 'isolated') this.#fault = null;
     this.#phase = 'loading';
-    this.#send({ type: 'describe', request: this.#nextRequest() });
+    this.#send({ type: 'describe' });
   }
 
   #standBy(): void {
     this.#discardState('standby');
-    this.#outstanding = null;
-    this.#turn++;
+    this.#cancel();
     this.#machine.loaded();
   }
 
   // ---- partition requests
 
-  #send(request: PartitionRequest): void {
+  /** The partition refuses the request if the epoch changes before it arrives. */
+  #ask(message: Unnumbered<PartitionRequest>, then: (response: PartitionResponse) => void, deadline = NEVER): number {
+    const inEpoch = this.#metadata === null ? message : { ...message, leaderEpoch: this.epoch };
+    return this.#context.ask(this.#partition, inEpoch, then, deadline);
+  }
+
+  /** Sends the next request of the replay, or an append, in place of any that is outstanding. */
+  #send(message: Unnumbered<PartitionRequest>): void {
     if (!this.#watched) this.#context.watch(this.#partition);
     this.#watched = true;
-    this.#outstanding = request;
+    this.#cancel();
+    const deadline = this.loaded ? NEVER : this.#context.monotonic() + READ_WAIT_MS;
+    const answered = (response: PartitionResponse): void => {
+      if (response.type === 'refused' && this.#context.monotonic() >= deadline) this.#describe();
+      else this.#onResponse(response);
+    };
+    this.#outstanding = this.#ask(message, answered, deadline);
+  }
+
+  /** Gives up the outstanding request and the present wait. */
+  #cancel(): void {
+    this.#context.forget(this.#outstanding);
     this.#turn++;
-    if (this.#context.send(this.#partition, this.#inEpoch(request)) === 'full')
-      this.#context.whenWritable(this.#partition, { type: 'stateLog', wake: 'send', turn: this.#turn });
-    else if (!this.loaded) this.#wakeAfter(READ_WAIT_MS);
   }
 
   #wakeAfter(ms: number): void {
-    this.#context.after(ms, { type: 'stateLog', wake: 'go', turn: ++this.#turn });
+    this.#cancel();
+    this.#context.after(ms, { type: 'stateLog', wake: 'go', turn: this.#turn });
   }
 
   #woken(message: StateLogWake): void {
     if (message.wake === 'subscribe') this.#subscribe();
     else if (message.wake === 'erase') this.#snapshotSoon();
     else if (message.turn !== this.#turn) return;
-    else if (message.wake === 'send' && this.#outstanding !== null) this.#send(this.#outstanding);
     else if (this.#phase === 'loading' || this.#phase === 'isolated') this.#describe();
     else if (this.#phase === 'backoff') this.#ready();
     else if (this.#phase === 'failed') this.#retryReplay();
   }
 
-  #onResponse(response: PartitionResponse, from: Address): void {
-    this.#outstanding = null;
+  #onResponse(response: PartitionResponse): void {
     switch (response.type) {
       case 'described':
-        this.#partition = from as Address<PartitionRequest>;
         this.#proposals.mayBeUnsynced = this.#metadata === null && response.durable < response.appended;
         this.#begin(response.begin, response.appended);
         break;
@@ -465,7 +463,6 @@ export class StateLog<Entry> {
 
   /** Without a backoff, a full disk would cause a replay for every attempted write. */
   #backOff(): void {
-    this.#outstanding = null;
     this.#wakeAfter(this.#backoffMs);
     this.#backoffMs = Math.min(this.#backoffMs * 2, BACKOFF_MS[1]);
   }
@@ -504,9 +501,8 @@ export class StateLog<Entry> {
   /** Addresses any incarnation of the partition, because it may have restarted. */
   #describe(): void {
     this.#partition = { ...this.#partition, incarnation: 0 };
-    const request = this.#nextRequest();
     // The barrier commits the log in this epoch, so that no later leader can revive records that the replay missed.
-    this.#send(this.#metadata === null ? { type: 'describe', request } : { type: 'confirm', request, barrier: true });
+    this.#send(this.#metadata === null ? { type: 'describe' } : { type: 'confirm', barrier: true });
   }
 
   #begin(begin: Offset, end: Offset): void {
@@ -523,7 +519,7 @@ export class StateLog<Entry> {
 
   #readNext(): void {
     if (this.#next >= this.#end) this.#finishReplay();
-    else this.#send({ type: 'read', request: this.#nextRequest(), offset: this.#next, bytesMax: READ_BYTES_MAX });
+    else this.#send({ type: 'read', offset: this.#next, bytesMax: READ_BYTES_MAX });
   }
 
   #read(response: RecordsResponse): void {
@@ -532,8 +528,7 @@ export class StateLog<Entry> {
     if (!steps.next().done) this.#context.inSteps(this.#continueAfter(steps));
     else if (this.#phase === 'failed') return;
     // Wait for the commit of records that this actor's previous incarnation left in flight.
-    else if (empty && this.#next < this.#end)
-      this.#send({ type: 'watch', request: this.#nextRequest(), offset: this.#next });
+    else if (empty && this.#next < this.#end) this.#send({ type: 'watch', offset: this.#next });
     else this.#readNext();
   }
 
@@ -603,13 +598,8 @@ export class StateLog<Entry> {
 
   /** Deletes the records before the latest snapshot. Best effort: the next snapshot tries again. */
   #trim(): void {
-    const request: PartitionRequest = { type: 'trim', request: this.#nextRequest(), offset: this.#snapshotFrom };
-    if (this.#context.send(this.#partition, this.#inEpoch(request)) === 'full') {
-      this.#hasHistory = true;
-      this.#context.log.warn({ log: this.#name }, 'state log not trimmed: the partition mailbox is full');
-    } else
-      this.#confirming.set(request.request, (refused) => {
-        this.#hasHistory ||= refused !== null;
-      });
+    this.#askUntilReload({ type: 'trim', offset: this.#snapshotFrom }, (refused) => {
+      this.#hasHistory ||= refused !== null;
+    });
   }
 }

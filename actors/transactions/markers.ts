@@ -3,7 +3,8 @@
  * Duplicate markers have no effect.
  */
 
-import type { Address, Context, Message } from '../../runtime/actor.ts';
+import type { Address, Context } from '../../runtime/actor.ts';
+import type { Unnumbered } from '../../runtime/ask.ts';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
 import type { Transaction } from '../../src/core/transaction/transaction.ts';
 import type { Fault, FaultCode } from '../../src/model/faults.ts';
@@ -34,10 +35,9 @@ interface Target {
   addressOf(node: NodeId, log: PartitionId): Address<never>;
   /** The leader when the marker was last sent. */
   sentTo: NodeId | null;
-  make(request: number): Message;
-  /** Id of the in-flight request; 0 if none. */
+  readonly marker: Unnumbered<PartitionRequest | CoordinatorRequest>;
+  /** The number of the pending request; 0 if none. */
   request: number;
-  sentAt: number;
 }
 interface Marking {
   readonly transaction: Transaction;
@@ -47,21 +47,13 @@ interface Marking {
 export class TransactionMarkers {
   readonly #context: Context<never>;
   readonly #source: MarkerSource;
-  readonly #nextRequest: () => number;
   /** Called when all of a transaction's markers are acknowledged. */
   readonly #onComplete: (transaction: Transaction) => void;
   readonly #markings = new Map<Transaction, Marking>();
-  readonly #inFlight = new Map<number, { readonly marking: Marking; readonly target: Target }>();
 
-  constructor(
-    context: Context<never>,
-    source: MarkerSource,
-    nextRequest: () => number,
-    onComplete: (transaction: Transaction) => void,
-  ) {
+  constructor(context: Context<never>, source: MarkerSource, onComplete: (transaction: Transaction) => void) {
     this.#context = context;
     this.#source = source;
-    this.#nextRequest = nextRequest;
     this.#onComplete = onComplete;
   }
 
@@ -73,22 +65,16 @@ export class TransactionMarkers {
     this.#sendMore(marking);
   }
 
-  /** Returns true if the response matches an in-flight marker. */
-  answered(request: number, refused: Fault | null): boolean {
-    const incoming = this.#inFlight.get(request);
-    if (incoming === undefined) return false;
-    this.#inFlight.delete(request);
-    const { marking, target } = incoming;
+  #answered(marking: Marking, target: Target, refused: Fault | null): void {
     target.request = 0;
-    if (this.#markings.get(marking.transaction) !== marking) return true;
-    if (refused === null || this.#isFinal(target, refused)) marking.targets.delete(target);
-    else {
-      const address = this.#addressOf(target);
-      this.#context.log.warn({ to: address.name, fault: refused.code }, 'transaction marker rejected; retrying');
-      return true;
+    if (this.#markings.get(marking.transaction) !== marking) return;
+    if (refused === null || this.#isFinal(target, refused)) {
+      marking.targets.delete(target);
+      this.#sendMore(marking);
+    } else if (refused.code !== 'TIMED_OUT' && refused.code !== 'UNAVAILABLE') {
+      const to = this.#addressOf(target).name;
+      this.#context.log.warn({ to, fault: refused.code }, 'transaction marker rejected; retrying');
     }
-    this.#sendMore(marking);
-    return true;
   }
 
   /** A former replica may not know a partition that still exists elsewhere. */
@@ -97,20 +83,16 @@ export class TransactionMarkers {
     return FINAL_FAULTS.includes(code);
   }
 
-  #addressOf({ log, addressOf }: Target): Address {
+  #addressOf({ log, addressOf }: Target): Address<PartitionRequest | CoordinatorRequest> {
     return leaderAddress(this.#source.metadata, log, addressOf) as Address;
   }
 
-  /** Resends markers that timed out, were rejected, hit a full mailbox or went to a former leader. */
+  /** Resends markers that timed out, were rejected or went to a former leader. */
   tick(): void {
-    const now = this.#context.monotonic();
     for (const marking of [...this.#markings.values()]) {
       for (const target of marking.targets)
-        if (
-          target.request !== 0 &&
-          (now - target.sentAt >= RETRY_MS || target.sentTo !== this.#source.metadata.leaderOf(target.log))
-        ) {
-          this.#inFlight.delete(target.request);
+        if (target.sentTo !== this.#source.metadata.leaderOf(target.log)) {
+          this.#context.forget(target.request);
           target.request = 0;
         }
       this.#sendMore(marking);
@@ -125,7 +107,6 @@ export class TransactionMarkers {
   /** Drops all progress before the coordinator reloads. */
   reset(): void {
     this.#markings.clear();
-    this.#inFlight.clear();
   }
 
   #sendMore(marking: Marking): void {
@@ -137,46 +118,31 @@ export class TransactionMarkers {
     let inFlight = 0;
     for (const target of marking.targets) {
       if (inFlight++ >= IN_FLIGHT_MAX) return;
-      if (target.request === 0 && !this.#send(marking, target)) return;
+      if (target.request === 0) this.#send(marking, target);
     }
   }
 
-  #send(marking: Marking, target: Target): boolean {
-    const request = this.#nextRequest();
-    if (this.#context.send(this.#addressOf(target), target.make(request)) === 'full') return false;
-    target.request = request;
+  #send(marking: Marking, target: Target): void {
     target.sentTo = this.#source.metadata.leaderOf(target.log);
-    target.sentAt = this.#context.monotonic();
-    this.#inFlight.set(request, { marking, target });
-    return true;
+    target.request = this.#context.ask(
+      this.#addressOf(target),
+      target.marker,
+      (response) => this.#answered(marking, target, 'fault' in response ? response.fault : null),
+      this.#context.monotonic() + RETRY_MS,
+    );
   }
 
   *#targetsOf({ places, groups, producer, epoch, commit }: Transaction): Generator<Target> {
     const sender = { log: this.#source.log, epoch: this.#source.epoch() };
-    const fresh = { sentTo: null, request: 0, sentAt: 0 };
+    const fresh = { sentTo: null, request: 0 };
     for (const partition of places.keys()) {
-      const make = (request: number): PartitionRequest => ({
-        type: 'mark',
-        request,
-        producer,
-        epoch,
-        commit,
-        coordinatorEpoch: sender.epoch,
-      });
-      yield { log: id(partition), addressOf: partitionAddress, make, ...fresh };
+      const marker = { type: 'mark', producer, epoch, commit, coordinatorEpoch: sender.epoch } as const;
+      yield { log: id(partition), addressOf: partitionAddress, marker, ...fresh };
     }
     for (const group of groups) {
       const ask = { call: 'settleOffsets', group, producer, epoch, commit } as const;
-      const make = (request: number): CoordinatorRequest => ({
-        type: 'ask',
-        request,
-        client: '',
-        host: '',
-        openedAt: 0,
-        sender,
-        ask,
-      });
-      yield { log: id(coordinatorOf(group)), addressOf: coordinatorAddress, make, ...fresh };
+      const marker = { type: 'ask', client: '', host: '', openedAt: 0, sender, ask } as const;
+      yield { log: id(coordinatorOf(group)), addressOf: coordinatorAddress, marker, ...fresh };
     }
   }
 }

@@ -5,7 +5,7 @@
  * Lives on: shard `key % shards`. View: its transactions.
  */
 
-import type { Actor, Address, Context, Down, Drain, Timer } from '../../runtime/actor.ts';
+import type { Actor, Address, Context, Drain, Timer } from '../../runtime/actor.ts';
 import { ConnectionGuards } from '../../src/core/transaction/connection-guards.ts';
 import {
   type Decision,
@@ -25,8 +25,7 @@ import { type Fault, failed, fault, type Result } from '../../src/model/faults.t
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { takeNext } from '../../src/model/take-next.ts';
 import type { InspectTransactionReply, TransactionSummary } from '../../src/requests/transactions.ts';
-import { type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
-import type { CoordinatorResponse } from '../coordinator/contract.ts';
+import { askCatalog } from '../messaging/ask-catalog.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from '../state/log.ts';
 import type {
   TransactionsCall,
@@ -38,7 +37,7 @@ import type {
 import { TransactionMarkers } from './markers.ts';
 
 type Wake = { readonly type: 'wake' };
-type Inbox = TransactionsRequest | CatalogResponse | CoordinatorResponse | StateLogMessage | Down | Drain | Wake;
+type Inbox = TransactionsRequest | StateLogMessage | Drain | Wake;
 type Join = Extract<TransactionsCall, { readonly call: 'join' }>;
 type End = Extract<TransactionsCall, { readonly call: 'end' }>;
 interface Incoming {
@@ -60,6 +59,8 @@ const EXPIRY_TICK_MS = 60_000;
 const ENDED_PER_TICK = 1_000;
 /** A request that waits longer fails with a retriable error. */
 const WAIT_MS_MAX = 10_000;
+/** Longer than that, so that an id from a slow catalog still serves the client's retry. */
+const CATALOG_MS_MAX = 60_000;
 /** Limit for each of the two request queues. */
 const WAITING_MAX = 10_000;
 
@@ -85,10 +86,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   readonly #awaitingEndRecord = new Set<Transaction>();
   /** Unused producer ids obtained from the catalog. */
   readonly #unusedProducerIds: number[] = [];
-  /** Id of the pending catalog request for a producer id; 0 if none. */
-  #producerIdRequest = 0;
-  #producerIdRequestedAt = 0;
-  #requests = 0;
+  #awaitsProducerId = false;
   #timer: Timer | null = null;
   #wakesAt = Number.POSITIVE_INFINITY;
   #expiryAt = 0;
@@ -97,10 +95,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#context = context;
     this.#init = init;
     this.#transactions = new Transactions(init.transactionBudget);
-    const nextRequest = (): number => ++this.#requests;
-    this.#log = new StateLog(context, partition, this, init.codec, nextRequest, init.metadata);
+    this.#log = new StateLog(context, partition, this, init.codec, init.metadata);
     const source = { metadata: init.metadata, log: partition, epoch: () => this.#log.epoch };
-    this.#markers = new TransactionMarkers(context as unknown as Context<never>, source, nextRequest, (one) =>
+    this.#markers = new TransactionMarkers(context as unknown as Context<never>, source, (one) =>
       this.#markersWritten(one),
     );
     this.#wakeAfter(BEGIN_MS);
@@ -167,10 +164,8 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       case 'transact':
         this.#admit(message, from);
         break;
-      case 'producer':
-        this.#producerIdRequest = 0;
-        this.#unusedProducerIds.push(message.producerId);
-        this.#decideAgain((one) => one.until === 'producer');
+      case 'resume':
+        message.run();
         break;
       case 'wake':
         this.#wakesAt = Number.POSITIVE_INFINITY;
@@ -179,21 +174,13 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       case 'drain':
         this.#drain();
         break;
-      case 'appended':
-      case 'settled':
-        this.#markers.answered(message.request, null);
-        break;
-      case 'refused':
-        if (message.request === this.#producerIdRequest) this.#producerIdRequest = 0;
-        else this.#markers.answered(message.request, message.fault);
-        break;
       case 'metadataChanged':
         if (this.#log.refusal === null) this.#markers.tick();
         break;
       case 'down':
         break;
       default:
-        throw new Error(`unexpected message to a transaction coordinator: ${message.type}`);
+        unreachable(message);
     }
   }
 
@@ -303,12 +290,14 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   }
 
   #requestProducerId(): void {
-    if (this.#producerIdRequest !== 0 && this.#context.monotonic() < this.#producerIdRequestedAt + TIMEOUT_TICK_MS)
-      return;
-    const request = ++this.#requests;
-    if (this.#context.send(catalogAddress(this.#context.node), { type: 'producer', request }) === 'full') return;
-    this.#producerIdRequest = request;
-    this.#producerIdRequestedAt = this.#context.monotonic();
+    if (this.#awaitsProducerId) return;
+    this.#awaitsProducerId = true;
+    askCatalog<'producer'>(this.#context, { type: 'producer' }, this.#context.monotonic() + CATALOG_MS_MAX, (reply) => {
+      this.#awaitsProducerId = false;
+      if (!reply.ok) return;
+      this.#unusedProducerIds.push(reply.value.producerId);
+      this.#decideAgain((one) => one.until === 'producer');
+    });
   }
 
   /** Re-evaluates the matching requests in arrival order. */

@@ -134,17 +134,18 @@ export class Cell implements KernelCell {
   }
 
   /** See `Context.call`. Returns false if the message has to take the mailbox. */
-  call(message: Message, from: Address): boolean {
+  call(message: Message, from: Address, isReply: boolean): boolean {
     const takeCall = this.#takeCall;
     if (takeCall === undefined || this.#isRunning || this.#work !== null || this.#host.dead) return false;
     if (this.#callTypes?.includes(message.type) === false) return false;
     // An actor that has messages is in the run queue.
     if (this.queued && (this.kind.gathers ? this.mailbox.hasRequests : this.mailbox.length > 0)) return false;
-    const { lease } = message;
-    if (lease !== undefined) asArenaLease(lease).moveTo((this.#context as ActorContext).resources);
+    const context = this.#context as ActorContext;
+    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(context.resources);
     this.#isRunning = true;
     try {
-      if (takeCall.call(this.#actor, message, from) || this.#work !== null) this.wake();
+      const taken = isReply ? context.wrapAnswer(message) : message;
+      if (takeCall.call(this.#actor, taken, from) || this.#work !== null) this.wake();
     } catch (error) {
       this.crashed(asError(error), message.type);
     }
@@ -175,7 +176,8 @@ export class Cell implements KernelCell {
     const context = this.#context as ActorContext;
     if (message.lease !== undefined) asArenaLease(message.lease).moveTo(context.resources);
     try {
-      (this.#actor as Actor).receive(message, from);
+      if (this.mailbox.isReply) context.passReply(this.#actor as Actor, message, from);
+      else (this.#actor as Actor).receive(message, from);
     } catch (error) {
       this.crashed(asError(error), message.type);
     }
@@ -202,8 +204,10 @@ export class Cell implements KernelCell {
   #afterTurn(): void {
     try {
       this.#actor?.afterTurn?.();
-      if (this.#host.ports.checksInvariants && this.#stopReason === null && this.#work === null)
+      if (this.#host.ports.checksInvariants && this.#stopReason === null && this.#work === null) {
+        this.#context?.checkInvariants();
         this.#actor?.checkInvariants?.();
+      }
     } catch (error) {
       this.crashed(asError(error), 'after a turn');
     }
@@ -226,7 +230,7 @@ export class Cell implements KernelCell {
   #wakeBlockedSenders(): void {
     const blockedSenders = this.blockedSenders ?? [];
     this.blockedSenders = null;
-    for (const { context, message } of blockedSenders) context.tell(message);
+    for (const { context, message } of blockedSenders) context.notify(message);
   }
 
   // ---- starting
@@ -354,6 +358,7 @@ export class Cell implements KernelCell {
     this.address = new LocalAddress(ended.node, this.name, this.#host.nextIncarnation());
     this.#drop(ended, reason);
     for (const child of this.children ?? []) child.terminate();
+    context?.dropAsks();
     if (context !== null) this.#host.router.forget(context);
     this.#host.router.notifyWatchers(this, ended, reason);
     if (context === null) this.#settled();

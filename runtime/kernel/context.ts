@@ -1,22 +1,27 @@
 /** Implements `Context` for one incarnation of an actor. It cannot be used after that incarnation ends. */
 
 import { AssertionError } from '../../src/model/assert.ts';
+import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type {
+  Actor,
   ActorDisk,
   ActorNetwork,
   ActorSummary,
   ActorVisitor,
   Address,
+  Down,
   Lease,
   Message,
   Peers,
   Sent,
   Timer,
 } from '../actor.ts';
+import type { Answer } from '../ask.ts';
 import type { BrokerTime } from '../broker-time.ts';
 import type { CounterName, GaugeName, Logger, Ports, Random, SocketHandlers } from '../ports.ts';
 import { type IoOwner, TrackedDisk, TrackedNetwork } from './actor-io.ts';
+import { Answered, Asks, HasRoom } from './asks.ts';
 import type { Host, KernelCell, KernelContext, Watch } from './host.ts';
 import { ResourceTracker } from './resource-tracker.ts';
 
@@ -32,6 +37,8 @@ export class ActorContext implements KernelContext, IoOwner {
   #log: Logger | null = null;
   /** Active watches, by target name. */
   watches: Map<string, Watch> | null = null;
+  lastRequest = 0;
+  #asks: Asks | null = null;
 
   constructor(host: Host, cell: KernelCell, self: Address) {
     this.#host = host;
@@ -73,6 +80,10 @@ export class ActorContext implements KernelContext, IoOwner {
     this.#network ??= new TrackedNetwork(this);
     return this.#network;
   }
+  get asks(): Asks {
+    this.#asks ??= new Asks(this, this.#host.router);
+    return this.#asks;
+  }
 
   now(): number {
     return this.#host.time.now();
@@ -97,13 +108,34 @@ export class ActorContext implements KernelContext, IoOwner {
   call<To extends Message>(to: Address<To>, message: To): Sent {
     this.#assertAlive();
     const { router } = this.#host;
-    return router.call(to as Address, message, this.self) ? 'sent' : router.send(to as Address, message, this.self);
+    const address = to as Address;
+    return router.call(address, message, this.self, false) ? 'sent' : router.send(address, message, this.self);
   }
 
   callBack(to: Address, message: Message): void {
     this.#assertAlive();
     const { router } = this.#host;
-    if (!router.call(to, message, this.self)) router.reply(to, message, this.self);
+    if (!router.call(to, message, this.self, true)) router.reply(to, message, this.self);
+  }
+
+  ask(to: unknown, message: unknown, then: (reply: never) => void, deadline: number, retryMs?: number): number {
+    return this.asks.ask(to as Address, message as Message, then as (reply: Answer) => void, deadline, retryMs);
+  }
+
+  tell<To extends Message>(to: Address<To>, message: To, left?: () => void): void {
+    this.asks.tell(to as Address, message, left);
+  }
+
+  alarm(at: number, run: () => void): number {
+    return this.asks.alarm(at, run);
+  }
+
+  forget(request: number): void {
+    this.#asks?.forget(request);
+  }
+
+  fail(request: number, why: Fault): void {
+    this.#asks?.fail(request, why);
   }
 
   bind<To extends Message>(address: Address<To>): Address<To> {
@@ -127,12 +159,14 @@ export class ActorContext implements KernelContext, IoOwner {
 
   watch(address: Address): void {
     this.#assertAlive();
-    this.#host.router.watch(this, address);
+    this.#host.router.watch(this, address, true);
   }
 
   unwatch(address: Address): void {
     this.#assertAlive();
-    this.#host.router.unwatch(this, address.name);
+    const watch = this.watches?.get(address.name);
+    if (watch !== undefined && this.#asks?.isWatching(address.name)) watch.isExplicit = false;
+    else this.#host.router.unwatch(this, address.name);
   }
 
   spawn<Child extends Message>(kind: string, key: string, init: unknown): Address<Child> {
@@ -192,13 +226,34 @@ export class ActorContext implements KernelContext, IoOwner {
 
   // ---- kernel-only methods
 
+  /** Passes a message of the reply lane to the actor, together with what it means for the actor's requests. */
+  passReply(actor: Actor, message: Message, from: Address): void {
+    const refusals = message.type === 'down' ? this.#asks?.down(message as Down) : null;
+    actor.receive(this.wrapAnswer(message), message instanceof HasRoom ? message.target : from);
+    if (refusals) actor.receive(refusals, from);
+  }
+
+  wrapAnswer(message: Message): Message {
+    const isAnswer = this.lastRequest > 0 && (message as Answer).request > 0;
+    return isAnswer ? new Answered(message as Answer, this.#asks) : message;
+  }
+
+  dropAsks(): void {
+    this.#asks?.dropIdle();
+    this.#asks = null;
+  }
+
+  checkInvariants(): void {
+    this.#asks?.checkInvariants();
+  }
+
   /** Delivers a message to this actor on the reply lane. */
-  tell(message: Message): void {
+  notify(message: Message): void {
     if (!this.resources.ended) this.#cell.enqueueReply(message, this.self);
   }
 
   complete(make: () => Message): void {
-    this.runGuarded(() => this.tell(make()));
+    this.runGuarded(() => this.notify(make()));
   }
 
   runGuarded(run: () => void): void {

@@ -11,12 +11,17 @@ export interface Watch {
   readonly target: Address;
   /** Matches a `down` message to the watch that caused it. */
   readonly number: number;
+  /** The actor has asked for it, and not only one of its requests. */
+  isExplicit: boolean;
 }
 
 /** An actor's context, with the members that only the kernel uses. Implemented in context.ts. */
 export interface KernelContext extends Context<Message> {
   watches: Map<string, Watch> | null;
-  tell(message: Message): void;
+  /** The number of the latest request or alarm. It outlasts `dropAsks`, so that a late reply cannot match a newer request. */
+  lastRequest: number;
+  dropAsks(): void;
+  notify(message: Message): void;
 }
 
 /** The cell operations that a context needs. Implemented in cell.ts. */
@@ -33,11 +38,11 @@ export interface KernelRouter {
   send(to: Address, message: Message, from: Address): Sent;
   reply(to: Address, message: Message, from: Address): void;
   /** Returns false if the receiver cannot handle the message at once. */
-  call(to: Address, message: Message, from: Address): boolean;
+  call(to: Address, message: Message, from: Address, isReply: boolean): boolean;
   bind(address: Address): Address;
   whenWritable(to: Address, context: KernelContext, message: Message): void;
   deadLetter(message: Message, to: Address, from: Address, reason: string): void;
-  watch(context: KernelContext, target: Address): void;
+  watch(context: KernelContext, target: Address, isExplicit?: boolean): void;
   unwatch(context: KernelContext, name: string): void;
   forget(context: KernelContext): void;
   notifyWatchers(cell: KernelCell, ended: Address, reason: Down['reason']): void;

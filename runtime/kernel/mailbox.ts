@@ -67,6 +67,7 @@ export class Mailbox {
   /** Set by {@link take}. */
   message: Message | undefined;
   sender: Address | undefined;
+  isReply = false;
 
   constructor(requestsMax: number) {
     assert(requestsMax > 0, 'mailbox capacity must be at least 1');
@@ -122,6 +123,7 @@ export class Mailbox {
       this.sender = lane.shift() as Address;
     }
     if (this.message === undefined) return false;
+    this.isReply = isReply;
     if (isReply) this.#replyCount--;
     else this.#requestCount--;
     return true;

@@ -12,7 +12,7 @@ const LINGER_MS = 3_000;
 
 /** Receives a timer's message. */
 interface TimerTarget {
-  tell(message: Message): void;
+  notify(message: Message): void;
 }
 
 export interface ResourceCounts {
@@ -255,7 +255,7 @@ class ActorTimer implements Timer {
 
   readonly fire = (): void => {
     this.#unlink();
-    this.#to.tell(this.#message);
+    this.#to.notify(this.#message);
   };
 
   cancel(): void {

@@ -88,9 +88,9 @@ export class Router implements KernelRouter {
     if (!link.reply(REPLY, to, from, message)) this.deadLetter(message, to, from, 'shard away');
   }
 
-  call(to: Address, message: Message, from: Address): boolean {
+  call(to: Address, message: Message, from: Address, isReply: boolean): boolean {
     const cell = to.node === this.#options.node ? LocalAddress.find(this.cells, to) : undefined;
-    return cell !== undefined && isAddressedBy(cell, to) && cell.call(message, from);
+    return cell !== undefined && isAddressedBy(cell, to) && cell.call(message, from, isReply);
   }
 
   /** The senders to an actor that exists share one address, which therefore stays in the CPU's cache. */
@@ -105,7 +105,7 @@ export class Router implements KernelRouter {
 
   whenWritable(to: Address, context: KernelContext, message: Message): void {
     if (to.node !== this.#options.node) {
-      this.#options.remote?.whenWritable(to, context.self, () => context.tell(message));
+      this.#options.remote?.whenWritable(to, context.self, () => context.notify(message));
       return;
     }
     const cell = this.cells.get(to.name);
@@ -121,7 +121,7 @@ export class Router implements KernelRouter {
     // The arena is full but the ring is not. An immediate retry would spin, and waiting for memory could deadlock
     // because the sender may hold it, so retry on a timer.
     else if (link && link.starvedSender === context.self) context.after(STARVED_RETRY_MS, message);
-    else context.tell(message);
+    else context.notify(message);
   }
 
   /** Notifies blocked senders whose link is writable again. Called every turn. */
@@ -130,7 +130,7 @@ export class Router implements KernelRouter {
       const blockedSenders = this.#blockedSenders[shard] as BlockedSender[];
       if (blockedSenders.length === 0 || !this.#options.links[shard]?.writable) continue;
       this.#blockedSenders[shard] = [];
-      for (const { context, message } of blockedSenders) context.tell(message);
+      for (const { context, message } of blockedSenders) context.notify(message);
     }
   }
 
@@ -219,11 +219,12 @@ export class Router implements KernelRouter {
 
   // ---- death watch
 
-  watch(context: KernelContext, target: Address): void {
+  watch(context: KernelContext, target: Address, isExplicit = false): void {
     context.watches ??= new Map();
     const known = context.watches.get(target.name);
-    if (known !== undefined && known.target.incarnation === target.incarnation) return;
-    const watch: Watch = { target, number: ++this.#watchNumber };
+    if (known !== undefined && isExplicit) known.isExplicit = true;
+    if (known?.target.incarnation === target.incarnation) return;
+    const watch: Watch = { target, number: ++this.#watchNumber, isExplicit: known?.isExplicit ?? isExplicit };
     context.watches.set(target.name, watch);
     const placement = this.#options.places.find(target.name);
     const link = placement === null ? null : this.#options.links[placement.shard];

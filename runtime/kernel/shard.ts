@@ -129,7 +129,7 @@ export class Shard implements Host {
         scheduleFlush: this.#published,
         peersChanged: () => {
           for (const [name, { control }] of this.#placements.kinds)
-            if (control) this.router.cells.get(name)?.context?.tell({ type: 'peersChanged' });
+            if (control) this.router.cells.get(name)?.context?.notify({ type: 'peersChanged' });
         },
       }) ?? null;
     this.router = new Router({
@@ -325,7 +325,7 @@ export class Shard implements Host {
   #wakeLeaseWaiters(): void {
     const waiters = this.#leaseWaiters;
     this.#leaseWaiters = [];
-    for (const { context, message } of waiters) context.tell(message);
+    for (const { context, message } of waiters) context.notify(message);
   }
 
   #demand(name: string, placement: Placement): Cell | null {

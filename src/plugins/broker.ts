@@ -3,7 +3,6 @@
 import { setTimeout } from 'node:timers/promises';
 import { type CatalogResponse, catalogAddress } from '../../actors/catalog/contract.ts';
 import { coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
-import type { Refused } from '../../actors/messaging/request-tracker.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
 import { RETAINED_SCOPE, START_MQTT } from '../../actors/mqtt/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
@@ -15,6 +14,7 @@ import {
   transactionsAddress,
 } from '../../actors/transactions/contract.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
+import type { Refused } from '../../runtime/ask.ts';
 import { brokerNow } from '../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../client/errors.ts';
 import { coordinatorOf } from '../core/group/hash.ts';

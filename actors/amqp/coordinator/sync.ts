@@ -9,6 +9,7 @@
  * A sync brings the records that concern the secondary, which skips the others. It is sent at once if it has such records,
  * or if the secondary waits for its routing to advance. Otherwise it is sent once a second.
  */
+import type { Unnumbered } from '../../../runtime/ask.ts';
 import type { Principal } from '../../../src/model/access.ts';
 import type { ManagementAction } from '../../../src/model/amqp/management.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
@@ -166,14 +167,16 @@ export const merged = (all: readonly Pressure[]): Pressure =>
 export const epochOf = ({ metadata }: Environment, log: PartitionId): number =>
   metadata.cluster.placementOf(log)?.epoch ?? 0;
 
-const requestOf = (request: number, command: PeerCommand): QueueCoordinatorRequest => ({
+const requestOf = (command: PeerCommand): Unnumbered<QueueCoordinatorRequest> => ({
   type: 'queueRequest',
-  request,
   ask: { call: 'queueCommand', extension: AMQP_EXTENSION, scope: command.vhost, command },
 });
 
 export function tellPeer({ host, metadata }: Environment, log: PartitionId, command: PeerCommand): void {
-  host.tracker.tell(leaderAddress(metadata, log, queueCoordinatorAddress), requestOf(NO_REPLY, command));
+  host.context.tell(leaderAddress(metadata, log, queueCoordinatorAddress), {
+    ...requestOf(command),
+    request: NO_REPLY,
+  });
 }
 
 export function askPeer<Answer>(
@@ -182,9 +185,9 @@ export function askPeer<Answer>(
   command: PeerCommand,
   then: (answer: Result<Answer>) => void,
 ): void {
-  host.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+  host.context.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(metadata, log, queueCoordinatorAddress),
-    (request) => requestOf(request, command),
+    requestOf(command),
     (response) =>
       then(
         response.type === 'refused'

@@ -89,13 +89,9 @@ export class Environment {
 
   /** Sends a command to the MQTT extension of a coordinator, which may be this one. Commands arrive in order. */
   ask<T>(log: PartitionId, command: object, then: Respond<T> = () => {}, waitMs = REQUEST_MS_MAX): void {
-    this.host.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+    this.host.context.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
       leaderAddress(this.metadata, log, queueCoordinatorAddress),
-      (request) => ({
-        type: 'queueRequest',
-        request,
-        ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command },
-      }),
+      { type: 'queueRequest', ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command } },
       (response) =>
         then(response.type === 'refused' ? refusal(response.fault) : ok((response.reply as { result: T }).result)),
       this.host.context.monotonic() + waitMs,

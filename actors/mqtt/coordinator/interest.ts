@@ -6,12 +6,12 @@
  * knew all its present filters, however messages are delayed or lost.
  */
 import type { Address } from '../../../runtime/actor.ts';
+import type { Refused } from '../../../runtime/ask.ts';
 import { FilterSummary } from '../../../src/core/routing/filter-summary.ts';
 import { supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { CREDIT_BYTES } from '../../messaging/credit.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
-import type { Refused } from '../../messaging/request-tracker.ts';
 import type { Selector } from '../../queue-coordinator/selections.ts';
 import { distributorAddress, SELECT_MS, type SelectRequest, type SelectResponse, type Skipped } from '../contract.ts';
 import { type Environment, RETAINED_COORDINATOR } from './environment.ts';
@@ -124,7 +124,7 @@ export class Interest implements Selector {
 
   #abandon(line: Line | undefined): void {
     if (!line?.request) return;
-    this.#environment.host.tracker.forget(line.request.number);
+    this.#environment.host.context.forget(line.request.number);
     line.request = null;
   }
 
@@ -139,11 +139,10 @@ export class Interest implements Selector {
     const epoch = host.selections.epochOf(log);
     this.#abandon(line);
     this.#sent.set(to.name, version);
-    const number = host.tracker.ask<SelectRequest, SelectResponse>(
+    const number = host.context.ask<SelectRequest, SelectResponse>(
       to,
-      (request) => ({
+      {
         type: 'select',
-        request,
         log,
         leaderEpoch,
         offset,
@@ -154,7 +153,7 @@ export class Interest implements Selector {
         ...(update && { update }),
         ...(until !== undefined && { until }),
         ...(host.log === RETAINED_COORDINATOR && { storesRetained: true }),
-      }),
+      },
       (response) => {
         if (response.type === 'selected') return this.#received(log, line, epoch, response);
         line.request = null;

@@ -21,15 +21,15 @@ export class Relays {
 
   /** Calls back once every relay sends what the filters need. Until then, the caller must report that interest. */
   wake(filters: readonly string[], then: () => void): void {
-    const { tracker, context, log } = this.#host;
+    const { context, log } = this.#host;
     const needed = filters.some((filter) => filter.startsWith('$SYS')) ? INTEREST.all : INTEREST.messages;
     const asleep = [...this.#told.values()].filter(({ interest }) => (interest & needed) !== needed);
     let open = asleep.length;
     if (open === 0) then();
     for (const { address } of asleep)
-      tracker.ask(
+      context.ask(
         { ...address, incarnation: 0 } as Address<RelayRequest>,
-        (request) => ({ type: 'mqttWake' as const, request, log }),
+        { type: 'mqttWake' as const, log },
         () => {
           this.#told.delete(address.name);
           if (--open === 0) then();

@@ -110,7 +110,7 @@ export class JobKeeper {
     const { reply } = yield* ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
       this.#engine,
       leaderAddress(metadata, coordinatorOfPartition(log), queueCoordinatorAddress),
-      (request) => ({ type: 'queueRequest', request, ask: { call: 'declareQueue', queue, keep } }),
+      { type: 'queueRequest', ask: { call: 'declareQueue', queue, keep } },
     );
     const { ready, oldestTimestamp: oldest } = (reply as { report: QueueReport }).report;
     if (keep.ageMs < 0 || ready === 0) return NEVER;
@@ -228,11 +228,12 @@ function* findMarkers(engine: Engine, queue: Queue, end: number): Task<Set<numbe
       countMax: JOBS_PER_REQUEST_MAX,
       markers: true,
     };
-    const { reply } = yield* ask<LookupRequest, LookupResponse>(
-      engine,
-      leaderAddress(metadata, log, lookupAddress),
-      (request) => ({ type: 'search', request, log, indexed, ask: query }),
-    );
+    const { reply } = yield* ask<LookupRequest, LookupResponse>(engine, leaderAddress(metadata, log, lookupAddress), {
+      type: 'search',
+      log,
+      indexed,
+      ask: query,
+    });
     for (const marker of reply.markers ?? []) if (marker < end) markers.add(marker);
     offset = reply.next;
   }

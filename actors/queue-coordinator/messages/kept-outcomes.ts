@@ -113,12 +113,7 @@ export class KeptOutcomes {
     const declaring = ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
       this.#engine,
       leaderAddress(this.#engine.client.metadata, coordinatorOfPartition(log), queueCoordinatorAddress),
-      (request) => ({
-        type: 'queueRequest',
-        request,
-        ask: { call: 'declareQueue', queue, counts },
-        ...(principal && { principal }),
-      }),
+      { type: 'queueRequest', ask: { call: 'declareQueue', queue, counts }, ...(principal && { principal }) },
     );
     const response = yield* catching(Refusal, declaring);
     if (!(response instanceof Refusal)) return (response.reply as { count?: number }).count;

@@ -1,5 +1,6 @@
 /** The waits of requests about single messages, as steps of a task. */
 import type { Address, Message } from '../../../runtime/actor.ts';
+import type { Answer, Refused, Unnumbered } from '../../../runtime/ask.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
@@ -13,7 +14,6 @@ import type { SchedulingReply, SchedulingRequest } from '../../../src/requests/s
 import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
 import { gather } from '../../messaging/gather.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
-import type { Answer, Numbered, Refused } from '../../messaging/request-tracker.ts';
 import { catching, runTask, type Task, wait } from '../../messaging/task.ts';
 import { type SchedulerRequest, type SchedulerResponse, schedulerAddress } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
@@ -88,9 +88,9 @@ export function* all<T>(tasks: readonly Task<T>[]): Task<T[]> {
 export function* ask<To extends Message, Reply extends Answer>(
   { client }: Engine,
   to: Address<To>,
-  make: (request: number) => To & Numbered,
+  message: Unnumbered<To>,
 ): Task<Exclude<Reply, Refused>> {
-  const response = yield* wait<Reply | Refused>((then) => client.ask<To, Reply>(to, make, then));
+  const response = yield* wait<Reply | Refused>((then) => client.ask<To, Reply>(to, message, then));
   if (response.type === 'refused') throw new Refusal((response as Refused).fault);
   return response as Exclude<Reply, Refused>;
 }
@@ -102,17 +102,12 @@ export function* searchTopic(
 ): Task<FindMessagesReply> {
   const { metadata, topics } = engine.client;
   const indexed = topics.get(topic)?.settings.keyIndex === true;
-  const { reply } = yield* ask<LookupRequest, LookupResponse>(
-    engine,
-    leaderAddress(metadata, log, lookupAddress),
-    (request) => ({
-      type: 'search',
-      request,
-      log,
-      indexed,
-      ask: { call: 'findMessages', topic, partition, countMax: 1, ...query },
-    }),
-  );
+  const { reply } = yield* ask<LookupRequest, LookupResponse>(engine, leaderAddress(metadata, log, lookupAddress), {
+    type: 'search',
+    log,
+    indexed,
+    ask: { call: 'findMessages', topic, partition, countMax: 1, ...query },
+  });
   return reply;
 }
 
@@ -167,11 +162,7 @@ export function* askScheduler<R extends SchedulingRequest>(
   call: R,
 ): Task<Extract<SchedulingReply, { call: R['call'] }>> {
   const to = leaderAddress(engine.client.metadata, log, schedulerAddress);
-  const { reply } = yield* ask<SchedulerRequest, SchedulerResponse>(engine, to, (request) => ({
-    type: 'scheduling',
-    request,
-    ask: call,
-  }));
+  const { reply } = yield* ask<SchedulerRequest, SchedulerResponse>(engine, to, { type: 'scheduling', ask: call });
   return reply as Extract<SchedulingReply, { call: R['call'] }>;
 }
 

@@ -296,8 +296,8 @@ export class Keeper {
   }
 
   #ask(step: UndoStep, then: (failure: Fault | null) => void): void {
-    const { tracker, context } = this.#owner.client;
-    askCatalog({ tracker, node: context.node }, { type: 'undo', step }, context.monotonic() + CATALOG_MS_MAX, (reply) =>
+    const { context } = this.#owner.client;
+    askCatalog(context, { type: 'undo', step }, context.monotonic() + CATALOG_MS_MAX, (reply) =>
       then(reply.ok ? null : reply.fault),
     );
   }

@@ -41,7 +41,7 @@ function preview(context: RequestContext, request: PreviewRequest): Task<Result<
 
 const validate = <Type extends 'changed' | 'defaults'>(context: RequestContext, call: CatalogCall) =>
   wait<Result<CatalogReply<Type>>>((resume) =>
-    askCatalog<Type>(context, call, context.monotonic() + RESPONSE_MS_MAX, resume),
+    askCatalog<Type>(context.actor, call, context.monotonic() + RESPONSE_MS_MAX, resume),
   );
 
 function* ofDeletion(

@@ -102,16 +102,16 @@ export class Survey {
 
   /** @param settingsOf asks each partition also what it would delete with these settings. */
   *measure(topics: readonly Topic[], settingsOf?: (topic: Topic) => TopicSettings): Task<Measured[]> {
-    const { tracker, topics: cache } = this.#context;
+    const { actor, topics: cache } = this.#context;
     const all = topics.flatMap((topic) => topic.partitions.map((log, index) => ({ topic, log, index })));
     const measured: Measured[] = [];
     for (let at = 0; at < all.length; at += PARTITIONS_PER_ROUND) {
       const answers = yield* this.#askAll<(typeof all)[number], Measured>(
         all.slice(at, at + PARTITIONS_PER_ROUND),
         ({ topic, log, index }, then, deadline) =>
-          tracker.ask<PartitionRequest, Described>(
+          actor.ask<PartitionRequest, Described>(
             cache.addressOf(log),
-            (request) => ({ type: 'describe', request, ...(settingsOf && { settings: settingsOf(topic) }) }),
+            { type: 'describe', ...(settingsOf && { settings: settingsOf(topic) }) },
             (response) => {
               if (response.type === 'refused') return then({ ok: false, fault: response.fault });
               const { begin, appended: before, expiry, hasMarkers, sizeBytes, end, durable } = response;

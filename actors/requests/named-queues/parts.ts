@@ -78,11 +78,10 @@ export function updateDocument<T>(
     else {
       const writes = [{ key, json, ifVersion: current?.version ?? 0 }];
       const allowance = allowanceOf(context, principal);
-      askCatalog(context, { type: 'writeDocuments', namespace, writes, allowance }, deadline, (written) => {
+      askCatalog(context.actor, { type: 'writeDocuments', namespace, writes, allowance }, deadline, (written) => {
         const retryAt = context.monotonic() + CONFLICT_RETRY_MS;
         if (written.ok) then(decided.value);
-        else if (written.fault.code === 'VERSION_CONFLICT' && retryAt < deadline)
-          context.tracker.alarm(retryAt, attempt);
+        else if (written.fault.code === 'VERSION_CONFLICT' && retryAt < deadline) context.actor.alarm(retryAt, attempt);
         else refuse(done, written.fault);
       });
     }

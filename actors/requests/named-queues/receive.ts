@@ -139,7 +139,7 @@ class Reception {
   }
 
   #watch(settings: string): void {
-    this.#outdatedAlarm = this.#context.tracker.alarm(this.#context.monotonic() + OUTDATED_POLL_MS, () => {
+    this.#outdatedAlarm = this.#context.actor.alarm(this.#context.monotonic() + OUTDATED_POLL_MS, () => {
       if (!isOutdated(this.#context, this.#request, settings)) this.#watch(settings);
       else if (this.#leased === 0) this.#cancelPolls();
     });
@@ -171,7 +171,7 @@ class Reception {
   #finish(): void {
     const respond = (): void => this.#respond(this.#parts);
     this.#hasResponded = true;
-    if (this.#outdatedAlarm !== null) this.#context.tracker.forget(this.#outdatedAlarm);
+    if (this.#outdatedAlarm !== null) this.#context.actor.forget(this.#outdatedAlarm);
     this.#cancelAlarm();
     if (this.#leased > 0 || this.#parts.length === 0) respond();
     else this.#setAlarm(this.#context.monotonic() + ERROR_DELAY_MS, respond);
@@ -179,11 +179,11 @@ class Reception {
 
   #setAlarm(at: number, run: () => void): void {
     this.#cancelAlarm();
-    this.#alarm = this.#context.tracker.alarm(at, run);
+    this.#alarm = this.#context.actor.alarm(at, run);
   }
 
   #cancelAlarm(): void {
-    if (this.#alarm !== null) this.#context.tracker.forget(this.#alarm);
+    if (this.#alarm !== null) this.#context.actor.forget(this.#alarm);
     this.#alarm = null;
   }
 

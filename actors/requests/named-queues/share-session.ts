@@ -55,9 +55,9 @@ function askSessions(
   const key = coordinatorOf(step.group);
   // If the nodes share an address, a member's connections reach any of them, so the group's coordinator stands in.
   const isCentral = !redirects && supports(metadata.cluster, 'centralShareSessions');
-  context.tracker.ask<ShareSessionRequest, ShareSessionResponse>(
+  context.actor.ask<ShareSessionRequest, ShareSessionResponse>(
     isCentral ? leaderAddress(metadata, key, shareSessionsAddress) : shareSessionsAddress(node, key),
-    (request) => ({ type: 'shareSession', request, step, allowance: context.allowance?.() }),
+    { type: 'shareSession', step, allowance: context.allowance?.() },
     (response) => then(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response.outcome)),
     context.monotonic() + RESPONSE_MS_MAX,
   );

@@ -21,7 +21,7 @@ export const keepMsOf = ({ metadata, settings }: Pick<RequestContext, 'metadata'
 
 /** Stores, replaces or gives up entries. Every shard knows the change when this returns. */
 export const changeEntries = (context: RequestContext, step: UndoStep): Task<Result<unknown>> =>
-  wait((resume) => askCatalog(context, { type: 'undo', step }, context.monotonic() + RESPONSE_MS_MAX, resume));
+  wait((resume) => askCatalog(context.actor, { type: 'undo', step }, context.monotonic() + RESPONSE_MS_MAX, resume));
 
 /** Refuses an undo that needs a deleted topic which can still be brought back, because the entry would be used up for nothing. */
 export function deletedTopicOf({ metadata }: RequestContext, topics: readonly TopicId[]): Fault | null {

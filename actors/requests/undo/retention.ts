@@ -39,7 +39,7 @@ export const RETENTION_KIND: UndoKind<RetentionUndo> = {
     const starts = new Map((validateOnly ? [] : yield* survey.measure(topics)).map(({ log, begin }) => [log, begin]));
     const undone = yield* wait<Result<unknown>>((resume) =>
       askCatalog(
-        context,
+        context.actor,
         { type: 'undoRetention', id: entry.id, validateOnly },
         context.monotonic() + RESPONSE_MS_MAX,
         resume,

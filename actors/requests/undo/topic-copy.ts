@@ -1,5 +1,6 @@
 /** Appends the records of the topic that has taken a kept topic's name to the kept one. It can be repeated, also at once. */
 
+import type { Unnumbered } from '../../../runtime/ask.ts';
 import { needsTicket } from '../../../src/core/delivery/order.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/core/delivery/record-decoding.ts';
 import { absorbedPartition, copiedTo, copierFields, copierOf, PARTITIONERS } from '../../../src/model/absorption.ts';
@@ -11,8 +12,7 @@ import { KIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import type { Partitioner, Topic } from '../../../src/model/topic.ts';
 import type { ProducerReport } from '../../../src/requests/transactions.ts';
-import { numbered, type Unnumbered } from '../../messaging/request-tracker.ts';
-import { type Task, wait } from '../../messaging/task.ts';
+import { ask, type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
 import type { RequestContext } from '../request-context.ts';
 
@@ -27,23 +27,18 @@ const SETTLE_POLL_MS = 10;
 
 type ResponseOf<Type> = Extract<PartitionResponse, { readonly type: Type }>;
 
-export const pause = ({ tracker, monotonic }: RequestContext, ms: number): Task =>
-  wait((resume) => void tracker.alarm(monotonic() + ms, resume));
+export const pause = ({ actor, monotonic }: RequestContext, ms: number): Task =>
+  wait((resume) => void actor.alarm(monotonic() + ms, resume));
 
-export function askPartition<Type extends PartitionResponse['type']>(
+export function* askPartition<Type extends PartitionResponse['type']>(
   context: RequestContext,
   log: PartitionId,
   request: Unnumbered<PartitionRequest>,
 ): Task<Result<ResponseOf<Type>>> {
-  return wait((resume) =>
-    context.tracker.ask<PartitionRequest, PartitionResponse>(
-      context.topics.addressOf(log),
-      numbered<PartitionRequest>(request),
-      (response) =>
-        resume(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as ResponseOf<Type>)),
-      context.monotonic() + ANSWER_MS_MAX,
-    ),
-  );
+  const leader = context.topics.addressOf(log);
+  const deadline = context.monotonic() + ANSWER_MS_MAX;
+  const response = yield* ask<PartitionRequest, PartitionResponse>(context.actor, leader, request, deadline);
+  return response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as ResponseOf<Type>);
 }
 
 /** Waits until the partition has committed all of its log. With `frozenVersion`, it can then get no further record. */

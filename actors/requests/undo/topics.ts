@@ -62,7 +62,7 @@ export function* keepingOf(context: RequestContext, { name, undo }: DeleteTopicR
 }
 
 /** Whether no replica of the topic has ever been started. Measuring it would start them, which costs more than the deletion. */
-function* isUnused({ metadata, tracker, node, shards, monotonic }: RequestContext, topic: Topic): Task<boolean> {
+function* isUnused({ metadata, actor, node, shards, monotonic }: RequestContext, topic: Topic): Task<boolean> {
   const places = topic.partitions.flatMap((log) => {
     const group = metadata.cluster.groupOf(log);
     return (group === undefined ? [node] : nodesOf(group)).map((holder) => {
@@ -75,9 +75,9 @@ function* isUnused({ metadata, tracker, node, shards, monotonic }: RequestContex
     gatherEach(
       byCache,
       (own, done: (areUnused: boolean) => void) =>
-        void tracker.ask<MetadataRequest, UnusedReport>(
+        void actor.ask<MetadataRequest, UnusedReport>(
           own[0].cache,
-          (request) => ({ type: 'checkUnused', request, partitions: own.map(({ log }) => log) }),
+          { type: 'checkUnused', partitions: own.map(({ log }) => log) },
           (response) => done(response.type === 'unusedReport' && response.areUnused),
           monotonic() + UNUSED_MS_MAX,
         ),
@@ -178,7 +178,7 @@ function* attempt(context: RequestContext, entry: TopicUndo, validateOnly: boole
 
 function* step(context: RequestContext, step: TopicUndoStep): Task<Result<Topic>> {
   const reply = yield* wait<Result<CatalogReply<'changed'>>>((resume) =>
-    askCatalog<'changed'>(context, { type: 'topicUndo', step }, context.monotonic() + RESPONSE_MS_MAX, resume),
+    askCatalog<'changed'>(context.actor, { type: 'topicUndo', step }, context.monotonic() + RESPONSE_MS_MAX, resume),
   );
   return reply.ok ? ok(reply.value.topic) : reply;
 }

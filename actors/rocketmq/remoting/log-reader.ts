@@ -9,7 +9,7 @@ import {
   type LogRead,
 } from '../../../src/core/delivery/record-decoding.ts';
 import { fault } from '../../../src/model/faults.ts';
-import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
+import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { copyOf, isPayload } from '../../../src/model/payload.ts';
@@ -18,7 +18,7 @@ import { errorOf, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/
 import { splitPhysicalOffset } from '../../../src/protocols/rocketmq/names.ts';
 import { resume } from '../../messaging/continuation.ts';
 import { layoutPorts, SchemaLayouts } from '../../messaging/schema-layouts.ts';
-import { type Task, wait } from '../../messaging/task.ts';
+import { ask, type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
 import { RESPONSE_MS_MAX } from '../../requests/request-context.ts';
 import { type Caller, queueOf } from '../caller.ts';
@@ -124,26 +124,21 @@ export class LogReader {
 
   /** Waits for a record at `offset` until the monotonic `deadline`. A failure is left to the next read. */
   *watch(topic: Topic, queueId: number, offset: number, deadline: number): Task {
-    const { tracker, topics, longPolls } = this.#session.connection.requestContext;
+    const { actor, topics, longPolls } = this.#session.connection.requestContext;
     const leader = topics.addressOf(topic.partitions[queueId] as PartitionId);
     const { type, request } = yield* wait<PartitionResponse>((then) =>
       longPolls.add(
-        tracker.ask<PartitionRequest, PartitionResponse>(
-          leader,
-          (number) => ({ type: 'watch', request: number, offset: id(offset) }),
-          then,
-          deadline,
-        ),
+        actor.ask<PartitionRequest, PartitionResponse>(leader, { type: 'watch', offset: id(offset) }, then, deadline),
       ),
     );
     longPolls.delete(request);
-    if (type === 'refused') tracker.tell(leader, { type: 'unwatch', request });
+    if (type === 'refused') actor.tell(leader, { type: 'unwatch', request });
   }
 
   /** Makes the waiting pulls look at their queues again. */
   endWatches(): void {
-    const { tracker, longPolls } = this.#session.connection.requestContext;
-    for (const request of [...longPolls]) tracker.fail(request, fault('UNAVAILABLE', 'the offsets were reset'));
+    const { actor, longPolls } = this.#session.connection.requestContext;
+    for (const request of [...longPolls]) actor.fail(request, fault('UNAVAILABLE', 'the offsets were reset'));
   }
 
   /**
@@ -175,14 +170,13 @@ export class LogReader {
   }
 
   *#askLeader(log: PartitionId, offset: number, bytesMax: number): Task<(Records & { type: 'records' }) | null> {
-    const { tracker, topics, monotonic } = this.#session.connection.requestContext;
-    const response = yield* wait<Records>((then) =>
-      tracker.ask<PartitionRequest, Records>(
-        topics.addressOf(log),
-        (request) => ({ type: 'read', request, offset: id(offset), bytesMax }),
-        then,
-        monotonic() + RESPONSE_MS_MAX,
-      ),
+    const { actor, topics } = this.#session.connection.requestContext;
+    const read = { type: 'read', offset: id<Offset>(offset), bytesMax } as const;
+    const response = yield* ask<PartitionRequest, Records>(
+      actor,
+      topics.addressOf(log),
+      read,
+      actor.monotonic() + RESPONSE_MS_MAX,
     );
     if (response.type === 'refused') {
       if (response.fault.code === 'OFFSET_OUT_OF_RANGE') return null;

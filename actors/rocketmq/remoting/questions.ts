@@ -1,4 +1,5 @@
 /** Requests that the broker passes on to one consumer, on whichever node and in whichever protocol that is connected. */
+
 import type { Address } from '../../../runtime/actor.ts';
 import { quoteShort } from '../../../src/model/text.ts';
 import { errorOf, invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
@@ -10,7 +11,7 @@ import {
   physicalOffset,
   wireName,
 } from '../../../src/protocols/rocketmq/names.ts';
-import { type Task, wait } from '../../messaging/task.ts';
+import { ask, type Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { ANSWER_MS_MAX } from '../client-answers.ts';
 import type { AskClient, ClientAnswer, ClientAnswered, ClientQuestion } from '../contract.ts';
@@ -30,15 +31,10 @@ function* relay(caller: Caller, question: ClientQuestion): Task<Outgoing> {
   const connection = members.find((member) => member.clientId === clientId)?.connection;
   if (connection === undefined)
     throw new RocketmqError('offline', `the consumer ${quoteShort(clientId)} of group ${group} is not online`);
-  const { tracker, monotonic } = session.connection.requestContext;
-  const response = yield* wait<Parameters<Parameters<typeof tracker.ask<AskClient, ClientAnswered>>[2]>[0]>((then) =>
-    tracker.ask<AskClient, ClientAnswered>(
-      connection as Address<AskClient>,
-      (request) => ({ type: 'askClient', request, question }),
-      then,
-      monotonic() + 2 * ANSWER_MS_MAX,
-    ),
-  );
+  const { context } = session.connection;
+  const deadline = context.monotonic() + 2 * ANSWER_MS_MAX;
+  const to = connection as Address<AskClient>;
+  const response = yield* ask<AskClient, ClientAnswered>(context, to, { type: 'askClient', question }, deadline);
   if (response.type === 'refused') throw errorOf(response.fault);
   return response.answer;
 }

@@ -102,8 +102,8 @@ const { enqueueReply, call: callAtOnce } = Cell.prototype;
 export function delay(actor: string, type: string, exceptFrom = ''): () => void {
   const held: (() => void)[] = [];
   // A response that would be handled at once has to take the mailbox, where it is held.
-  Cell.prototype.call = function (this: Cell, message, from) {
-    return !(message.type === type && this.name.startsWith(actor)) && callAtOnce.call(this, message, from);
+  Cell.prototype.call = function (this: Cell, message, from, isReply) {
+    return !(message.type === type && this.name.startsWith(actor)) && callAtOnce.call(this, message, from, isReply);
   };
   Cell.prototype.enqueueReply = function (this: Cell, message, from) {
     const { context } = this;

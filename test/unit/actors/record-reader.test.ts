@@ -20,9 +20,9 @@ function readBehindWatch() {
     topics: { ownerOf: () => undefined },
     leaderOf: () => null,
     after: (_ms: number, run: () => void) => run(),
-    partition: (_log: number, _make: unknown, then: (response: object) => void) =>
+    partition: (_log: number, _message: unknown, then: (response: object) => void) =>
       then({ type: 'records', bytes: new Uint8Array(0), next: 0 }),
-    ask: (_to: unknown, _make: unknown, then: (response: object) => void) => watches.push(then),
+    ask: (_to: unknown, _message: unknown, then: (response: object) => void) => watches.push(then),
     find: (_log: number, _at: string, then: (response: object) => void) => finds.push(then),
   };
   const reader = new RecordReader(client as never, new RecordCache(new HeapBudget(MIB)));
@@ -56,14 +56,17 @@ test('a record is missing once its partition reports that the log ends before it
 function standingWatch() {
   const [watches, reads, told] = [[], [], []] as [((response: object) => void)[], number[], string[]];
   const client = {
-    context: { count() {} },
     topics: { ownerOf: () => undefined },
-    tracker: { forget: () => told.push('forget'), tell: (_to: unknown, { type }: { type: string }) => told.push(type) },
-    leaderOf: () => null,
-    partition(_log: number, make: (request: number) => { offset: number }, then: (response: object) => void) {
-      if (reads.push(make(0).offset) === 1) then({ type: 'records', bytes: new Uint8Array(0), next: 0 });
+    context: {
+      count() {},
+      forget: () => told.push('forget'),
+      tell: (_to: unknown, { type }: { type: string }) => told.push(type),
     },
-    ask: (_to: unknown, _make: unknown, then: (response: object) => void) => watches.push(then),
+    leaderOf: () => null,
+    partition(_log: number, { offset }: { offset: number }, then: (response: object) => void) {
+      if (reads.push(offset) === 1) then({ type: 'records', bytes: new Uint8Array(0), next: 0 });
+    },
+    ask: (_to: unknown, _message: unknown, then: (response: object) => void) => watches.push(then),
   };
   const reader = new RecordReader(client as never, new RecordCache(new HeapBudget(MIB)));
   const lookUp = (offset: number): unknown => {
@@ -124,12 +127,8 @@ function readerOf(batchSizes: readonly number[]) {
       },
     },
     topics: { ownerOf: () => undefined },
-    partition(
-      _log: number,
-      make: (request: number) => { offset: number; bytesMax: number },
-      then: (response: object) => void,
-    ) {
-      const { offset, bytesMax } = make(0);
+    partition(_log: number, message: { offset: number; bytesMax: number }, then: (response: object) => void) {
+      const { offset, bytesMax } = message;
       let total = 0;
       const parts = batches.filter(({ next, bytes }) => {
         if (next <= offset) return false;

@@ -1,35 +1,35 @@
 /** The limit on stored bytes holds while partitions respond late, wrongly or not at all. */
+
 import test from 'ava';
-import { RequestTracker } from '../../../actors/messaging/request-tracker.ts';
 import { type Enforcement, measureApps } from '../../../actors/requests/app-usage.ts';
 import type { Address } from '../../../runtime/actor.ts';
+import { lateFault } from '../../../runtime/ask.ts';
 import { appKey } from '../../../src/model/app.ts';
 import type { AppUsage } from '../../../src/model/app-storage.ts';
+import { TestClock } from '../../support/runtime/kernel/kernel-world.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
-const STEP_MS = 100;
 
 /** An app with one topic, whose partitions are all on node 2. `measure` runs one round. */
 function appWith(count: number, coordinator?: object) {
   const partitions = Array.from({ length: count }, () => ({ sizeBytes: 10, delayMs: 0, leads: true }));
   const topic = { id: 1, name: 'shop.a', partitions: partitions.map((_, index) => 1_000 + index) };
   const document = { json: JSON.stringify({ name: 'shop', storedBytesMax: 1e9 }) };
-  let now = 0;
-  const tracker: RequestTracker = new RequestTracker({
-    bind: (address: Address) => address,
-    watch: () => {},
-    call({ name }: Address, { request }: { request: number }) {
-      const partition = partitions[Number(name) - 1_000];
-      const response = partition
-        ? { type: 'described', request, sizeBytes: partition.sizeBytes, ...(partition.leads && { replicas: [] }) }
-        : { type: 'scheduled', request, reply: {}, ...(name.startsWith('queue-') && coordinator) };
-      tracker.alarm(now + (partition?.delayMs ?? 0), () => tracker.answered(response));
-      return 'sent';
-    },
-  } as never);
+  const clock = new TestClock();
+  const timers: { cancel(): void }[] = [];
+  const alarm = (at: number, run: () => void) => timers.push(clock.after(at - clock.monotonic(), run));
+  function ask({ name }: Address, _message: object, then: (response: object) => void, deadline: number) {
+    const partition = partitions[Number(name) - 1_000];
+    const response = partition
+      ? { type: 'described', sizeBytes: partition.sizeBytes, ...(partition.leads && { replicas: [] }) }
+      : { type: 'scheduled', reply: {}, ...(name.startsWith('queue-') && coordinator) };
+    const at = clock.monotonic() + (partition?.delayMs ?? 0);
+    const late = { type: 'refused', fault: lateFault(true, name) };
+    return alarm(Math.min(at, deadline), () => then(at < deadline ? response : late));
+  }
   const context = {
-    tracker,
-    monotonic: () => now,
+    actor: { ask, alarm, forget: (number: number) => timers[number - 1]?.cancel() },
+    monotonic: () => clock.monotonic(),
     topics: { addressOf: (log: number) => ({ node: 2, name: String(log) }) },
     metadata: {
       node: 1,
@@ -46,7 +46,7 @@ function appWith(count: number, coordinator?: object) {
   function measure(): AppUsage | undefined {
     const results: AppUsage[] = [];
     measureApps(context as never, [topic as never], ['shop'], enforcement, (usage) => results.push(...usage));
-    for (const end = now + 3_000; now < end; now += STEP_MS) tracker.tick(now);
+    clock.advance(3_000);
     return results[0];
   }
   const change = (to: Partial<(typeof partitions)[number]>, start = 0, end = count): void => {

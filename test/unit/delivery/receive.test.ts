@@ -22,13 +22,13 @@ function start(bytesMax = 1_000, waitMs = 1_000) {
   const alarms = new Map<number, { at: number; run(): void }>();
   const responses: number[][] = [];
   let [now, numbers] = [0, 0];
-  const tracker = {
-    ask: (_: unknown, make: (request: number) => Asked, settle: Asked['settle']) => asked.push({ ...make(0), settle }),
+  const actor = {
+    ask: (_: unknown, message: Asked, settle: Asked['settle']) => asked.push({ ...message, settle }),
     alarm: (at: number, run: () => void) => alarms.set(++numbers, { at, run }) && numbers,
     forget: (number: number) => alarms.delete(number),
   };
   const topics = { locate: (_: unknown, then: (log: unknown) => void) => then(ok(64)) };
-  const context = { metadata, security: NO_SECURITY, tracker, topics, leasingPolls: new Set(), monotonic: () => now };
+  const context = { metadata, security: NO_SECURITY, actor, topics, leasingPolls: new Set(), monotonic: () => now };
   const places = [0, 1].map((partition) => ({ topic: id<never>(1), partition: id<never>(partition) }));
   const request = { call: 'receive', name: 'q', owner: 'o', places, messagesMax: 10, bytesMax, waitMs } as const;
   receive(context as unknown as RequestContext, { ...request, share: true }, (reply) =>

@@ -140,7 +140,7 @@ const importRules: readonly ImportRule[] = [
   },
   {
     from: /^src\/plugins\//,
-    ours: ['src/', 'runtime/', 'actors/[^/]+/(contract|request-tracker)\\.ts$'],
+    ours: ['src/', 'runtime/', 'actors/[^/]+/contract\\.ts$'],
     others: ['node:', 'sucrase', 'ajv', 'ajv-formats'],
     why: 'the plugin host reaches actors only by message',
   },
