@@ -5,7 +5,7 @@ import amqp from 'amqplib';
 import type { Client } from '../../src/client/index.ts';
 import { batchesIn, readNextOffset } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { append, fetched, newTopic } from './kafka/requests.ts';
+import { append, fetched, leaderPortOf, newTopic } from './kafka/requests.ts';
 import { Wire as KafkaWire } from './kafka/wire.ts';
 import { Wire as MqttWire } from './mqtt-wire.ts';
 import { Remoting } from './rocketmq-wire.ts';
@@ -52,12 +52,14 @@ function pooled<T>(open: () => Promise<T>, use: (one: T) => Promise<unknown>): (
 }
 
 const kafka: Protocol = async ({ ports, defer }, { name, value, readers, received }) => {
+  let port = ports.kafka;
   const open = async (): Promise<KafkaWire> => {
-    const wire = await KafkaWire.connect(ports.kafka);
+    const wire = await KafkaWire.connect(port);
     defer(() => wire.end());
     return wire;
   };
-  await newTopic(await open(), 1, name);
+  const first = await open();
+  port = await leaderPortOf(await newTopic(first, 1, name), first);
   for (let count = 0; count < readers; count++) {
     const wire = await open();
     let fetchOffset = 0;

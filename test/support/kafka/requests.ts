@@ -48,6 +48,14 @@ export async function leaderEpochOf(topic: string, by: Wire): Promise<number> {
   return answer?.topics[0]?.partitions[0]?.leaderEpoch ?? -1;
 }
 
+/** The port of the node that leads partition 0. */
+export async function leaderPortOf(topic: string, by: Wire): Promise<number> {
+  const answer = await by.request(metadata, 12, { topics: [{ name: topic, topicId: NO_UUID }] });
+  const leader = answer?.brokers.find(({ nodeId }) => nodeId === answer.topics[0]?.partitions[0]?.leaderId);
+  if (leader === undefined) throw new Error(`topic ${topic} has no leader`);
+  return leader.port;
+}
+
 interface Position {
   readonly partition: number;
   readonly fetchOffset: number;
