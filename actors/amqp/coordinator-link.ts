@@ -269,11 +269,12 @@ export class CoordinatorLink {
     command: SessionCommand | AttachCommand | RejoinCommand,
     done: (response: QueueCoordinatorResponse) => void,
   ): void {
-    const { context, services } = this.#owner.link;
+    const { context, requestContext, services } = this.#owner.link;
     const startedAt = context.monotonic();
     const ask = { call: 'queueCommand', extension: AMQP_EXTENSION, scope: this.#vhost, command } as const;
     context.count('requests', 1);
-    context.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+    // The request layer charges the watches to the shard's budget.
+    requestContext.actor.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
       to,
       { type: 'queueRequest', ask },
       (response) => {
