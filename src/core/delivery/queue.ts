@@ -1,6 +1,7 @@
 /** One queue's rules for admitting, settling, retrying and expiring messages. dispatch.ts hands them to consumers. */
 
 import type { Principal } from '../../model/access.ts';
+import { assert } from '../../model/assert.ts';
 import { LEASE_ENDED, withAttempt } from '../../model/attempt-history.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { TopicId } from '../../model/ids.ts';
@@ -133,9 +134,45 @@ export function creditOf({ credit, sharedCredit = credit }: Consumer): number {
   return credit.bytes > 0 && sharedCredit.bytes > 0 ? Math.max(0, Math.min(credit.messages, sharedCredit.messages)) : 0;
 }
 
+/**
+ * A native queue, an AMQP queue or the queue of an MQTT session. It holds references to records, never their contents.
+ * An indexed queue gets an entry for each message from routing (`enqueue`). A partition queue takes every offset of one
+ * partition. This class decides what happens to a message, and `DeliveryWindow` stores the result. It does no I/O: a
+ * method changes memory at once and calls `wake`. The queue coordinator's `Dispatcher` serves the woken queue at the
+ * end of the turn (`endDue`, a `Dispatch`, `trimHead`), and a later checkpoint of `QueueState` logs the changes.
+ *
+ * A message starts in the backlog. `Dispatch` takes it into the window, where it gets a slot, and leases it to a
+ * consumer. The lease ends with `settle`, or in `#endLease` if it times out or its consumer is gone. The slot then
+ * changes as follows:
+ *
+ *   ack                        finished; a job is `dead` until its result is on its way
+ *   nack, or a lost lease      `ready`, or `delayed` for a nack's backoff (`#retry`)
+ *   ...on the last delivery    discarded or `parked`, as the setting `poison` says
+ *   release                    `ready` or `delayed`, and the delivery does not count
+ *   reject                     discarded
+ *
+ * Messages that expire or exceed a length limit are discarded too (`trimHead`). `discard` finishes a message, or makes
+ * it `dead` if the queue has a dead-letter topic. The dispatcher copies a dead message there and finishes it, or parks
+ * it if the topic refuses it. shelving.ts and setting-aside.ts move messages that must wait long from the window to
+ * shelves.
+ *
+ * Invariants:
+ * - An unfinished message is in the backlog, in the window or on a shelf. A message that is in none of them is
+ *   finished.
+ * - A leased message has one holder and a lease id, and its `deliveries` include this lease. Each new lease of a
+ *   message has a higher id, and only the present lease can settle it (`held`), so a late ack changes nothing.
+ * - A dead message has a `reason`. A message that can still be delivered has none.
+ * - A message that is cancelled under a timed lease stays leased until that lease ends, and is never delivered again.
+ * - The window tracks keys exactly if the settings order the queue or limit its keys.
+ * - A deleted or kept queue (`remains`) has no consumers and no leases. A transient queue logs nothing.
+ *
+ * The limits in the settings are not invariants, because an operator can lower them at any time. `enqueue` and
+ * `trimHead` enforce those on the length, and `Dispatch` those on the window, on concurrency and on rates.
+ */
 export class Queue {
   readonly id: number;
   readonly ref: QueueRef;
+  /** Nothing about the queue is logged, so it ends with its coordinator. */
   readonly transient: boolean;
   readonly window: DeliveryWindow;
   settings: QueueSettings;
@@ -151,6 +188,7 @@ export class Queue {
   idleSince: number | undefined;
   /** The consumer whose turn is next comes first. */
   consumers: readonly Consumer[] = [];
+  /** The id of the latest lease. In an ordered queue, the ids ascend across all messages. */
   lastLeaseId = 0;
   /** Leases and acks have the durability of their messages: the shortest flush interval among them, and 0 for `fsync`. */
   flushIntervalMs = 0;
@@ -166,10 +204,11 @@ export class Queue {
   throttledUntil = 0;
   /** For `rateMax`. They are logged together with their leases. */
   recentDeliveries = NO_SLICES;
-  /** Bytes charged to queue memory, and to index memory. */
+  /** Bytes charged to queue memory. `QueueState` maintains this and the next three fields. */
   charged = 0;
   /** The part of {@link charged} that is for a window with messages. */
   deliveryBytes = 0;
+  /** Bytes charged to index memory. */
   indexBytes = 0;
   /** The messages with which the queue counts in the totals of its extension. */
   counted = 0;
@@ -187,9 +226,9 @@ export class Queue {
   isExtended = false;
   /** No scheduler has jobs that the queue has accepted. */
   isSoleOwner = false;
-  /** One of those two or the window's `shiftMs` awaits a checkpoint. */
+  /** A change of `isExtended`, `isSoleOwner` or the window's `shiftMs` awaits a checkpoint. */
   isExtensionStale = false;
-  /** Only in a job queue. */
+  /** The adds that a job queue has dropped as duplicates. Other queues have none. */
   duplicates: Duplicates | undefined;
   /** The lane ends below which deliveries may have been forgotten; `all` until re-routing is complete. */
   recovered: readonly number[] | 'all' | null = null;
@@ -211,6 +250,7 @@ export class Queue {
         : new DeliveryWindow(contents, this.settings.ordered !== 'none', !this.transient);
   }
 
+  /** How many messages wait for delivery, without the backlog of a partition queue, whose end is unknown here. */
   get ready(): number {
     const { lengthMax } = this.settings;
     return this.isTrimming && lengthMax >= 0 ? Math.min(lengthMax, this.#waiting) : this.#waiting;
@@ -316,10 +356,12 @@ export class Queue {
     return 'topic' in this.ref ? undefined : this.ref.extension;
   }
 
+  /** Whether the queue delivers nothing, because it is paused or a parked message blocks it. */
   get stopped(): boolean {
     return this.settings.paused || (this.settings.poison === 'block' && this.window.counts.parked > 0);
   }
 
+  /** Has the queue served at the end of the turn, and its changes included in the next checkpoint. */
   wake(): void {
     this.#environment.touch(this);
   }
@@ -357,6 +399,24 @@ export class Queue {
     return { queue, id, settings, ...this.countsUpTo(end), consumers, start, bindings, totals: { ...this.totals } };
   }
 
+  checkInvariants(): void {
+    const { window, settings, remains } = this;
+    window.checkInvariants();
+    for (const { state, reason, until, leaseId, deliveries } of window.slots) {
+      assert(deliveries >= 0, 'a delivery is taken back at most once');
+      if (state === 'leased') {
+        assert(leaseId > 0 && deliveries > 0, 'a lease must have an id and count as a delivery');
+        assert(reason === '' || (reason === 'cancelled' && until > 0), 'only a timed lease outlasts a cancellation');
+      } else if (state === 'dead') assert(reason !== '', 'a dead message must have a reason');
+      else if (state !== 'parked') assert(reason === '', 'a message that can be delivered must have no reason to end');
+    }
+    const needsKeys = settings.ordered !== 'none' || settings.keyConcurrencyMax > 0;
+    assert(window.isKeyed === needsKeys, 'the window must track keys exactly if the settings need them');
+    assert(this.kept === undefined || remains !== undefined, 'a kept queue must count as deleted');
+    assert(!remains || this.consumers.length + window.counts.leased === 0, 'a deleted queue must not deliver');
+    assert(!this.transient || !window.hasChanges, 'a transient queue must log nothing');
+  }
+
   // ---- consumers
 
   subscribe(consumer: Consumer): void {
@@ -392,10 +452,12 @@ export class Queue {
     this.wake();
   }
 
+  /** Call after a replay. Leases without a timeout are not logged, so any message may have been delivered before. */
   beginRecovery(): void {
     if (this.hadUnloggedConsumer && this.window.backlog.indexed) this.recovered = 'all';
   }
 
+  /** Call once routing has caught up after a replay. Later messages cannot have been delivered before. */
   endRecovery(): void {
     const { backlog } = this.window;
     if (this.recovered === 'all' && backlog.indexed) this.recovered = backlog.lanes.map(({ end }) => end);
@@ -410,6 +472,7 @@ export class Queue {
 
   // ---- admission
 
+  /** Adds a routed message to an indexed queue. Returns false if a length limit refuses it. */
   enqueue(message: Enqueued, options: EnqueueOptions = NO_OPTIONS): boolean {
     const { tag = 0, transient = false, ttlMs, urgent } = options;
     const { backlog } = this.window;
@@ -546,7 +609,7 @@ export class Queue {
 
   // ---- settlement
 
-  /** The slots that a settlement names, if their lease is still valid. */
+  /** The slots that a settlement names. It fails as a whole unless the caller still holds the lease of each. */
   held({ first, last, leaseId }: Settlement, owner?: string): Result<Slot[]> {
     const { now } = this.#environment;
     const slots: Slot[] = [];
@@ -560,7 +623,10 @@ export class Queue {
     return ok(slots);
   }
 
-  /** Returns the lease id, or 0 if the settlement has only ended the lease of a cancelled message. */
+  /**
+   * Applies a consumer's settlement: it ends the leases, extends them, or notes that a handler has started.
+   * Returns the lease id, or 0 if the settlement has only ended the lease of a cancelled message.
+   */
   settle(settlement: Settlement, owner?: string): Result<number> {
     const held = this.held(settlement, owner);
     if (!held.ok) return held;
@@ -597,6 +663,7 @@ export class Queue {
 
   /** A job stays until its result is on its way. */
   #complete(slot: Slot): void {
+    assert(slot.state === 'leased' && slot.reason !== 'cancelled', 'only a live lease can be acked');
     this.count('acked');
     if (!this.settings.jobs) this.window.finish(slot);
     else {
@@ -614,6 +681,7 @@ export class Queue {
     return leaseId;
   }
 
+  /** Ends the leases of a consumer that is gone, as if they had timed out. */
   release(owner: string, why?: string): void {
     this.releaseWhere((slot) => slot.owner === owner, why);
   }
@@ -630,6 +698,7 @@ export class Queue {
     this.wake();
   }
 
+  /** Takes the messages of a lane up to this position into the window. */
   hold(position: number): void {
     this.window.reach(position);
   }
@@ -708,6 +777,7 @@ export class Queue {
     return true;
   }
 
+  /** Finishes a message as acked, whether or not it is leased. Returns false if it is finished, shelved or spilled. */
   remove(position: number): boolean {
     const slot = this.window.reach(position);
     if (slot !== undefined) this.finish(slot, 'acked');
@@ -747,7 +817,10 @@ export class Queue {
     return this.remains?.deletedAt ?? this.#environment.now;
   }
 
-  /** @param end the end offset of a partition queue's partition. */
+  /**
+   * Drops the messages that wait, and returns their number. Leased and dead messages and delayed jobs stay.
+   * @param end the end offset of a partition queue's partition.
+   */
   purge(end = 0): number {
     const { backlog, shelves, length } = this.window;
     const before = this.totals.dropped;
@@ -820,7 +893,9 @@ export class Queue {
     return deliveriesMax >= 0 && deliveries >= deliveriesMax;
   }
 
+  /** Ends a failed delivery. The message gets another one, unless this was its last. */
   #retry(slot: Slot, delayMs: number): void {
+    assert(slot.state === 'leased', 'only a leased message can fail');
     if (slot.reason === 'cancelled') this.window.finish(slot);
     else if (!this.isLastDelivery(slot)) {
       this.count('retried');
@@ -871,7 +946,10 @@ export class Queue {
     this.wake();
   }
 
-  /** The delivery counts only if a handler had begun, and the worker allows no further stall. */
+  /**
+   * Ends a lease that its consumer has not settled. That counts as a failed delivery only if a handler had begun, and
+   * the worker allows no further stall.
+   */
   #endLease(slot: Slot, why = LEASE_ENDED): void {
     const hasBegun = slot.stallsMax !== NOT_BEGUN;
     if (hasBegun && slot.reason !== 'cancelled') this.#environment.stalled(this, slot);
@@ -900,12 +978,12 @@ export class Queue {
     return this.remains === undefined ? next : NEVER;
   }
 
-  /** Call in place of {@link trimHead}. */
+  /** Call in place of {@link trimHead} while the queue may not trim. It stops deliveries beyond a length limit. */
   deferTrim(): void {
     this.isTrimming = !this.#rejectsOverflow && this.#exceedsLimit(0, 0);
   }
 
-  /** Returns false if some is left for later. */
+  /** Discards the oldest messages while a length limit is exceeded. Returns false if some are left for later. */
   #dropExcess(steps: Steps): boolean {
     const { dead } = this.window.counts;
     for (; !this.#rejectsOverflow && this.#exceedsLimit(0, 0); steps.left--) {
@@ -956,7 +1034,7 @@ export class Queue {
     return true;
   }
 
-  /** Returns false if that has to wait. The queue is then woken. */
+  /** Returns false if the message must wait for its page or for room on a shelf. The queue is then woken. */
   #discardHead(head: IndexEntry | Page, reason: DeadLetterReason): boolean {
     const { dead, parked } = this.window.counts;
     if (head instanceof Page) this.#environment.loadHead(this, head);
@@ -967,7 +1045,10 @@ export class Queue {
     return false;
   }
 
-  /** @param lane null for the messages that have returned to the window. */
+  /**
+   * Discards the expired messages at the head of a lane. Returns when the next one expires, in Unix ms.
+   * @param lane null for the messages that have returned to the window.
+   */
   #expire(lane: QueueIndex | null, steps: Steps): number {
     const now = this.#expiryClock;
     for (; steps.left > 0; steps.left--) {

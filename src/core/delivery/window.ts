@@ -1,10 +1,4 @@
-/**
- * The delivery window: the unfinished messages that have left a queue's backlog. A position that is in neither, and on no
- * shelf, is finished, so one stuck message ahead of millions of acked ones costs one slot.
- *
- * Changes take effect at once and are collected for the next checkpoint. A snapshot may be taken in between, so
- * applying a {@link WindowChange} is idempotent.
- */
+/** The delivery window of a queue, and the records that store it. */
 
 import { assert } from '../../model/assert.ts';
 import type { RecordOrigin } from '../../model/plugins.ts';
@@ -153,22 +147,50 @@ const RANGES_PER_RECORD = 100_000;
 const NO_SLOTS: readonly Slot[] = [];
 export const byPosition = (a: Slot, b: Slot): number => a.entry.position - b.entry.position;
 
+/**
+ * Stores where each unfinished message of a queue is: in the backlog, in a slot of the window, or on a shelf. A
+ * position that is in none of them is finished, so one stuck message ahead of millions of acked ones costs one slot.
+ * The window keeps the counts, the order of keys and the changes to log. The policy is elsewhere: `Queue` decides on
+ * acks, retries and expiry, `Dispatch` on leases, and shelving.ts and setting-aside.ts on shelves.
+ *
+ * `add` appends a message to the backlog. `reach` takes the backlog up to a position into the window, as `ready` slots.
+ * `transition` changes a slot's state, as far as `mayBecome` allows, and `finish` removes the slot. In an ordered
+ * queue, the window itself makes a slot `blocked` in place of `ready` while an earlier message of its key is
+ * unfinished.
+ *
+ * These changes take effect at once, and `takeChanges` collects them for the next checkpoint. A snapshot may be taken
+ * in between, so `apply`, which replays them, is idempotent. Keys, blocking and leases without a timeout are not
+ * logged, so such slots are `ready` after a replay. An {@link IndexChange}, such as a move to a shelf, is a record of
+ * its own, which `applyToIndex` applies both live and in a replay.
+ *
+ * Invariants:
+ * - A message with a slot has left the backlog. Slots normally precede the backlog of their lane, but one that was kept
+ *   for undo can lie behind entries that were spilled.
+ * - `counts`, `readyBytes`, `reportBytes` and `dead` agree with the slots. A slot's state therefore changes only in
+ *   `#setState`, and its error and report only in `setError` and `setReport`.
+ * - `firstReady` finds every ready slot, except for those that the present round of dispatch has passed.
+ * - Only leased and delayed slots have a deadline (`until`), and every delayed slot has one.
+ * - Only a keyed queue has blocked slots. In an ordered queue, a key's slots are sorted by position, and only the first
+ *   can be ready. The first is blocked only until the key's earlier messages have returned from their shelf.
+ * - A finished slot never changes again, and its state is not logged.
+ */
 export class DeliveryWindow implements EntrySink {
   readonly backlog: Backlog;
+  /** The number of slots in each state. */
   readonly counts: Record<SlotState, number> = { ready: 0, blocked: 0, leased: 0, delayed: 0, parked: 0, dead: 0 };
   /** Bytes of the ready and blocked slots. */
   readyBytes = 0;
   reportBytes = 0;
-  /** No lease or delay ends earlier. */
+  /** When to call {@link takeDue}. No lease or delay ends earlier, except by up to 1 ms for each 1,000 slots. */
   nextDeadline = Number.POSITIVE_INFINITY;
   /** Collections are created on demand, because most queues are idle. */
   shelves: Shelves | null = null;
   /** The keys that may have slots behind a parked, delayed or shelved message. */
   stuckKeys: Set<string> | null = null;
   keyLimit: KeyLimit<Slot> | null = null;
-  /** The position of the next message that is set aside. */
+  /** The position of the next deferred message. */
   asideEnd = ASIDE_START;
-  /** How far steps of the clock have moved the due times of those messages. */
+  /** How far steps of the clock have moved the due times of the deferred messages. */
   shiftMs = 0;
   /** The ready slots that {@link firstReady} leaves out until {@link endPassing}. */
   #passed: Set<number> | null = null;
@@ -178,6 +200,7 @@ export class DeliveryWindow implements EntrySink {
   /** The slots by the offsets of their records, from the first search of a large window until it has shrunk. */
   #byOffset: Map<number, Slot[]> | null = null;
   #dead: Set<Slot> | null = null;
+  /** The changes since the last checkpoint. */
   #unlogged: {
     added: Block;
     finished: Range[];
@@ -185,11 +208,13 @@ export class DeliveryWindow implements EntrySink {
     holes?: number[];
     aside?: Map<string, Block>;
   } | null = null;
-  /** A heap. It may hold positions that are no longer ready. */
+  /** A heap of the ready slots' positions. It may also hold positions that are no longer ready. */
   readonly #ready: number[] = [];
+  /** Only in an ordered queue: the slots whose keys have yet to be read, and the slots of each key. */
   #order: { readonly unkeyed: Set<Slot>; readonly byKey: Map<string, Slot[]> } | null;
   readonly #logged: boolean;
   #errorChars = 0;
+  /** Whether the queue has had entries that a replay leaves out, which {@link handOver} must then describe. */
   #hadTransient = false;
 
   constructor(backlog: Backlog, ordered: boolean, logged: boolean) {
@@ -403,8 +428,60 @@ export class DeliveryWindow implements EntrySink {
     for (const { entry } of rest.sort(byPosition)) yield entry;
   }
 
+  checkInvariants(): void {
+    const counts = { ready: 0, blocked: 0, leased: 0, delayed: 0, parked: 0, dead: 0 };
+    const sums = { readyBytes: 0, reportBytes: 0, errorChars: 0 };
+    const heap = new Set(this.#ready);
+    for (const [position, slot] of this.#slots ?? []) {
+      const { entry, state, until } = slot;
+      counts[state]++;
+      if (state === 'ready' || state === 'blocked') sums.readyBytes += entry.size;
+      sums.reportBytes += slot.report?.length ?? 0;
+      sums.errorChars += slot.error.length + slot.history.length;
+      assert(position === entry.position && position >= this.#first, 'a slot must be found by its position');
+      assert(!this.#isInBacklog(position), 'a message with a slot must have left the backlog');
+      assert(state !== 'ready' || heap.has(position), 'every ready slot must be in the heap');
+      assert(state !== 'dead' || this.#dead?.has(slot), 'every dead slot must be listed');
+      assert(state !== 'blocked' || slot.key !== null || this.keyLimit !== null, 'only a key can block a message');
+      assert(state === 'leased' || until > 0 === (state === 'delayed'), 'only leases and delays have a deadline');
+      assert(until === 0 || Number.isFinite(this.nextDeadline), 'a deadline must be awaited');
+    }
+    for (const state of Object.keys(counts) as SlotState[])
+      assert(counts[state] === this.counts[state], 'the counts must agree with the slots');
+    assert(counts.dead === (this.#dead?.size ?? 0), 'only dead slots may be listed as dead');
+    assert(sums.readyBytes === this.readyBytes, 'the ready bytes must agree with the slots');
+    assert(sums.reportBytes === this.reportBytes, 'the bytes of the reports must agree with the slots');
+    assert(sums.errorChars === this.#errorChars, 'the length of the errors must agree with the slots');
+    assert(this.#passed === null, 'slots are passed only during a round of dispatch');
+    for (const slot of this.#unlogged?.changed ?? [])
+      assert(this.get(slot.entry.position) === slot, 'the state of a finished slot must not be logged');
+    for (const [key, sameKey] of this.#order?.byKey ?? []) this.#checkOrder(key, sameKey);
+  }
+
+  /** It does not look into pages. */
+  #isInBacklog(position: number): boolean {
+    const { backlog } = this;
+    if (!backlog.indexed) return backlog.has(position);
+    const lane = backlog.find(laneOf(position));
+    const [entry] = lane !== undefined && firstOf(lane) <= position ? lane.from(position) : [];
+    return !(entry instanceof Page) && entry?.position === position;
+  }
+
+  #checkOrder(key: string, sameKey: readonly Slot[]): void {
+    for (const [index, slot] of sameKey.entries()) {
+      const previous = sameKey[index - 1];
+      assert(slot.key === key && this.get(slot.entry.position) === slot, 'a key must list only its own slots');
+      if (previous !== undefined) {
+        assert(previous.entry.position < slot.entry.position, "a key's slots must be sorted by position");
+        assert(slot.state !== 'ready', "only a key's first slot may be ready");
+      } else if (slot.state === 'blocked')
+        assert(this.#isBehindShelf(slot) || this.shelves?.due.size, "only a shelf may block a key's first slot");
+    }
+  }
+
   // ---- changes
 
+  /** Appends a new message to its lane of the backlog. */
   add(entry: IndexEntry): void {
     const isAdded = this.#push(entry);
     assert(isAdded, 'a new message must follow the last one of its lane');
@@ -433,7 +510,10 @@ export class DeliveryWindow implements EntrySink {
     return this.get(position);
   }
 
-  /** Connection-bound leases and blocking are not logged. */
+  /**
+   * Changes a slot's state. The next checkpoint logs all its fields, unless the new state is a lease without a timeout.
+   * @param until the end of a timed lease or of a retry delay, in Unix ms.
+   */
   transition(slot: Slot, state: SlotState, until = 0): void {
     assert(this.get(slot.entry.position) === slot, 'a finished message cannot change its state');
     assert(mayBecome(slot.state, state), 'a message cannot enter this state from its present one');
@@ -489,7 +569,10 @@ export class DeliveryWindow implements EntrySink {
     }
   }
 
-  /** @param key null if the message is unordered. */
+  /**
+   * Notes the key that was read from a slot's record, and blocks the slot if an earlier message has the same key.
+   * @param key null if the message is unordered.
+   */
   assignKey(slot: Slot, key: string | null): void {
     this.keyLimit?.assign(slot, key);
     this.#order?.unkeyed.delete(slot);

@@ -39,6 +39,7 @@ test('returned offsets are unfinished exactly once, also after a replay and in a
     const copy = new DeliveryWindow(new PartitionBacklog(id(1), backlog.next), false, true);
     for (const change of window.snapshot()) copy.apply(change as WindowChange);
     for (const one of [window, replayed, copy]) {
+      one.checkInvariants();
       t.deepEqual(
         unfinishedIn(one),
         ALL.filter((offset) => unfinished.has(offset)),

@@ -51,6 +51,7 @@ test('a window is rebuilt from its checkpoints, wherever a snapshot falls betwee
     }
     const rebuilt = new DeliveryWindow(new IndexedBacklog(), false, true);
     for (const change of [...log, ...window.takeChanges()]) rebuilt.apply(change);
+    for (const one of [window, rebuilt]) one.checkInvariants();
     const actual = [...rebuilt.from(0)].map((entry) => ({ entry, until: rebuilt.get(entry.position)?.until ?? 0 }));
     model.sort((a, b) => a.entry.position - b.entry.position);
     t.true(JSON.stringify(actual) === JSON.stringify(model), `seed ${seed}`);
