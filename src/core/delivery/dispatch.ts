@@ -125,6 +125,30 @@ function nameOf(slot: Slot, { headers }: StoredMessage): string {
   return slot.name;
 }
 
+/**
+ * Decides which consumer gets which message. The queue coordinator's `Dispatcher` creates one for each round, and calls
+ * `run` once. State that outlasts the round belongs to the `Queue` or its window, and so does all that follows a lease.
+ *
+ * A round has two phases. First the consumers of the highest priority that have credit take turns, and each turn leases
+ * one message (`#leaseNext`). A turn looks up the record of the queue's next message and takes it into the window. On
+ * its way, it finishes the messages that the filter rejects or whose records are gone, discards expired ones, and skips
+ * those that the consumer may not have yet. Then each consumer's share gets one lease id, and is delivered in one call
+ * (`#deliver`).
+ *
+ * A round never waits. If a record, a page or a schema is not in memory, it ends with `loading`, and the source wakes
+ * the queue later. After `STEPS_MAX` steps or `BYTES_MAX` bytes it ends with `yield`, so that other queues get their
+ * turn.
+ *
+ * Invariants:
+ * - Only a ready message is leased, or a blocked one that continues the run of its key for the same consumer. In an
+ *   ordered queue, no message is therefore delivered ahead of an earlier one with its key.
+ * - A keyed queue leases nothing while the key of a slot is unknown.
+ * - A lease needs credit of its consumer, and must be within the queue's limits on concurrency and on rates. Credit in
+ *   bytes need only be positive, so the last message may overdraw it.
+ * - A consumer gets the record that the slot refers to, is the only holder of the lease, and gets a lease id that is
+ *   higher than any earlier one of that message.
+ * - No consumer is called until all leases of the round are complete, because a consumer may change the queue.
+ */
 export class Dispatch {
   /** The jobs that a consumer has left, because it does not know their names. */
   passed: Set<Slot> | null = null;
@@ -138,13 +162,16 @@ export class Dispatch {
   readonly #filter: ReturnType<DispatchSource['filterOf']>;
   /** The size of a window that memory allows. */
   readonly #affordable: number = Number.POSITIVE_INFINITY;
+  /** The consumers that may be served: all of them, unless the queue has a single active consumer. */
   readonly #active: readonly Consumer[];
   /** Undefined until the second consumer is served, because most rounds serve at most one. */
   #byConsumer: Map<Consumer, Share> | undefined;
+  /** The shares that got the first and the latest lease of the round. */
   #first: Share | null = null;
   #last: Share | null = null;
   /** For the consumer that is being served, if it takes runs: the last message of each key that it has been given. */
   #runs: Map<string, Slot> | undefined;
+  /** The work of the round so far, and the bytes that it has leased. */
   #steps = 0;
   #bytes = 0;
 
@@ -341,6 +368,7 @@ export class Dispatch {
     return last !== undefined && this.#queue.window.blockedBehind(last) === slot;
   }
 
+  /** The message to try next. A window that may not grow offers only its own ready slots. */
   #candidate({ takesRuns }: Consumer): IndexEntry | Page | undefined {
     const queue = this.#queue;
     const { window, settings } = queue;
@@ -361,6 +389,7 @@ export class Dispatch {
     return true;
   }
 
+  /** Finishes the messages whose offsets have no record to deliver. */
   #skip({ position }: IndexEntry, gap: Gap): void {
     const { window } = this.#queue;
     const slot = window.get(position);
@@ -373,6 +402,7 @@ export class Dispatch {
   #lease(consumer: Consumer, slot: Slot, message: StoredMessage): void {
     const { credit, sharedCredit, leaseMs } = consumer;
     assert(slot.state === 'ready' || this.#continuesRun(slot), 'only a ready message can be leased');
+    assert(!this.#queue.window.hasUnkeyed, 'all keys must be known before a lease');
     const { log, logOffset } = slot.entry;
     assert(
       message.log === log && message.logOffset === logOffset,
@@ -423,6 +453,7 @@ export class Dispatch {
       queue.throttledUntil = Math.max(queue.throttledUntil, this.#source.now - BURST_MS) + 1_000 * seconds;
   }
 
+  /** Gives a share its lease id, and finishes the messages that need no ack. */
   #complete({ consumer, slots, messages }: Share): Delivery[] {
     const queue = this.#queue;
     const leaseId = queue.nextLeaseId(slots);

@@ -1,6 +1,7 @@
 /** The queues, bindings and routing offsets of one coordinator, and the records that store them. */
 
 import type { Principal } from '../../model/access.ts';
+import { assert } from '../../model/assert.ts';
 import type { HeapBudget } from '../../model/heap-account.ts';
 import type { PartitionId, TopicId } from '../../model/ids.ts';
 import { isPopQueue } from '../../model/named-queue.ts';
@@ -9,7 +10,7 @@ import { overriddenSettings } from '../../model/queue-settings.ts';
 import { Usage } from '../../model/usage.ts';
 import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
 import { Duplicates, type DuplicatesChange } from './duplicates.ts';
-import { type Follower, Following, type FollowRecord } from './following.ts';
+import { type Follower, Following, type FollowRecord, isQueueId } from './following.ts';
 import { type FormerReader, FormerReaders } from './former-readers.ts';
 import { type Kept, Queue, type QueueEnvironment, type Remains } from './queue.ts';
 import { NO_SLICES, RATE_BYTES, type RateSlices } from './rate-window.ts';
@@ -123,14 +124,42 @@ function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer, recentDeliver
 const extensionOf = ({ id, isSoleOwner, window }: Queue) =>
   ({ type: 'extended', id, isSoleOwner, shiftMs: window.shiftMs }) as const;
 
+/**
+ * The state machine of a queue coordinator's state log: which queues exist, which topics they follow, and how far each
+ * partition has been routed. It also charges the queues' memory. `Engine` validates changes and decides when to write,
+ * and each `Queue` has the rules for its messages.
+ *
+ * State changes in two ways. A definition, such as a declaration or a binding, is a {@link QueueRecord} that `apply`
+ * applies both live and in a replay. Routing, leases and acks change a queue directly and note it in `changedQueues` or
+ * `changedOffsets`, and `checkpoint` later turns them into records. `snapshot` describes the whole state, so a new
+ * stored field needs a place in `apply` and in `snapshot`. `apply` also gets the records of earlier releases, and
+ * asserts nothing.
+ *
+ * A queue is live from its `declared` record to its `deleted` record. If it still owes dead letters then, a new `Queue`
+ * with `remains` takes over its id and its window, until a second `deleted` record. A kept queue holds messages for
+ * undo, and has `remains` from the start. A dormant queue is live, but hidden from clients while its topic is deleted.
+ *
+ * Invariants:
+ * - `queues` has every queue. Exactly the live ones can be found by their ref, and the native ones among them by their
+ *   name. Exactly the kept ones are in `kept`.
+ * - No id is above `lastId`, which outlives its queue, so that a logged id is never reused.
+ * - A queue whose window has unlogged changes is in `changedQueues`. A checkpoint thus has the routed offsets together
+ *   with the entries that they have produced, and a recovery neither skips a record nor adds it twice.
+ * - The sums of index memory, of delivery memory and of each extension's messages equal what `recharge` last noted in
+ *   the queues. A queue that is gone counts for nothing.
+ * - A topic is in `followers` only while it has one.
+ */
 export class QueueState {
   /** Includes the deleted queues that still have dead letters. */
   readonly queues = new Map<number, Queue>();
   /** The kept queues of each undo entry, oldest first. They are in {@link queues} too. */
   readonly kept = new Map<string, Set<Queue>>();
+  /** The native queues and the extensions to which each topic's records are routed. */
   readonly followers = new Map<TopicId, Set<Follower>>();
   readonly following = new Following((bytes, user) => this.charge(bytes, user));
+  /** The next offset to route in each partition. */
   readonly routed = new Map<PartitionId, number>();
+  /** The latest known epoch of each log that can lose records. */
   readonly epochs = new Map<PartitionId, number>();
   /** What the next checkpoint must cover. */
   readonly changedQueues = new Set<Queue>();
@@ -148,6 +177,7 @@ export class QueueState {
   readonly #environment: QueueEnvironment;
   readonly #budget: HeapBudget;
   readonly #indexBudget: HeapBudget;
+  /** What this state has noted in the shard's budgets, which {@link dispose} gives back. */
   #charged = 0;
   #moveBytes = 0;
   #deliveryBytes = 0;
@@ -274,6 +304,42 @@ export class QueueState {
     for (const [user, bytes] of this.#users.entries()) this.attribute(user, -bytes);
   }
 
+  checkInvariants(): void {
+    const sums = { live: 0, natives: 0, kept: 0, indexBytes: 0, deliveryBytes: 0 };
+    const counted = new Usage();
+    for (const [id, queue] of this.queues) {
+      const { remains, kept, extension, window } = queue;
+      queue.checkInvariants();
+      assert(id === queue.id && id <= this.lastId, 'the id of a queue must not be reused');
+      assert(!window.hasChanges || this.changedQueues.has(queue), 'the next checkpoint must cover every change');
+      if (remains === undefined) sums.live++;
+      if (remains === undefined && extension === undefined) {
+        assert(this.#byName.get(queue.ref.name)?.has(queue), 'a live native queue must be found by its name');
+        sums.natives++;
+      }
+      if (kept !== undefined) {
+        assert(this.kept.get(kept.undo)?.has(queue), 'a kept queue must be found by its undo entry');
+        sums.kept++;
+      }
+      sums.indexBytes += queue.indexBytes;
+      sums.deliveryBytes += queue.deliveryBytes;
+      counted.add(extension, queue.counted);
+    }
+    const sizeOf = (sets: Map<string, Set<Queue>>): number =>
+      [...sets.values()].reduce((sum, { size }) => sum + size, 0);
+    for (const queue of this.#byRef.values()) assert(this.has(queue) && !queue.remains, 'only a live queue has a ref');
+    assert(this.#byRef.size === sums.live, 'every live queue must have a ref of its own');
+    assert(
+      sizeOf(this.#byName) === sums.natives && sizeOf(this.kept) === sums.kept,
+      'a deleted queue must be unlisted',
+    );
+    assert(sums.indexBytes === this.indexBytes, 'index memory must equal the sum over the queues');
+    assert(sums.deliveryBytes === this.#deliveryBytes, 'delivery memory must equal the sum over the queues');
+    for (const [extension, { messages }] of this.#totals)
+      assert(messages === counted.of(extension), "an extension's messages must equal the sum over its queues");
+    for (const { size } of this.followers.values()) assert(size > 0, 'a followed topic must have a follower');
+  }
+
   /** @param transient the record is not logged, and neither is anything else about its queue. */
   apply(record: QueueRecord, transient = false): void {
     switch (record.type) {
@@ -315,12 +381,12 @@ export class QueueState {
         this.following.apply(record);
         if (this.followers.get(topic)?.has(follower)) break;
         this.followers.set(topic, (this.followers.get(topic) ?? new Set<Follower>()).add(follower));
-        const queue = typeof follower === 'number' ? this.queues.get(follower) : undefined;
+        const queue = isQueueId(follower) ? this.queues.get(follower) : undefined;
         if (queue !== undefined) queue.boundAt = this.#environment.now;
         break;
       }
       case 'unfollowed':
-        if (this.followers.get(record.topic)?.has(record.follower) && typeof record.follower === 'number')
+        if (this.followers.get(record.topic)?.has(record.follower) && isQueueId(record.follower))
           this.noteLoss(this.queues.get(record.follower), record.topic);
         this.following.apply(record);
         this.followers.get(record.topic)?.delete(record.follower);
