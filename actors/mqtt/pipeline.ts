@@ -1,9 +1,4 @@
-/**
- * Executes a connection's packets in order. Consecutive publishes form stages, several of which may be in flight.
- * Work that takes another path, to the session's coordinator or to another partition, waits for everything before it,
- * and the reverse. Consecutive changes of subscriptions form a stage too. QoS 2 of a persistent session goes through
- * the coordinator, and the messages that wait beside it take the same path, so that they share its writes.
- */
+/** The order in which an MQTT connection executes its client's packets, and responds to them. */
 
 import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
@@ -59,9 +54,11 @@ const stepOf = ({ packetId, message, response }: Entry): ExactlyOnceStep =>
 
 const plainStepOf = ({ packetId, message }: Entry): ExactlyOnceStep => ({ packetId, message, isPlain: true });
 
+/** Consecutive packets that take the same path, and start and finish together. */
 class Stage implements PublishReceiver {
-  /** A `fence` does nothing, but separates the publishes before it from those after it. */
-  work: 'publish' | 'exactlyOnce' | 'fence' | LinkCommand;
+  kind: 'publish' | 'exactlyOnce' | 'command' | 'fence';
+  /** Set if the kind is `command`. */
+  command: LinkCommand | null = null;
   entries: Entry[];
   /** The entries whose packet ids the coordinator has to look at. */
   exactlyOnce: Set<Entry> | null = null;
@@ -71,7 +68,7 @@ class Stage implements PublishReceiver {
   relayedRetained: Entry[] | null = null;
   /** Messages that go through memory. */
   relayed = 0;
-  /** How many of the two paths have not finished. */
+  /** How many of its paths have not finished: that to the log or the coordinator, and that through memory. */
   open = 0;
   /** The retained messages that may need room in the store before the stage can run. */
   claims: { readonly entry: Entry; readonly name: string }[] | null = null;
@@ -80,27 +77,25 @@ class Stage implements PublishReceiver {
   previous: Stage | null = null;
   /** How many of its changes have a provisional subscription in an earlier stage. */
   provided = 0;
-  /** Of the oldest check among its messages. */
+  /** The version of the access rules under which its oldest message was checked. */
   rightsVersion: number;
   readonly #owner: PipelineOwner;
 
-  constructor(owner: PipelineOwner, work: Stage['work'], entries: Entry[], rightsVersion = 0) {
+  constructor(owner: PipelineOwner, kind: Stage['kind'], entries: Entry[], rightsVersion = 0) {
     this.#owner = owner;
     this.rightsVersion = rightsVersion;
-    this.work = work;
+    this.kind = kind;
     this.entries = entries;
   }
 
   get hasMessages(): boolean {
-    return this.work === 'publish' || this.work === 'exactlyOnce';
+    return this.kind === 'publish' || this.kind === 'exactlyOnce';
   }
 
   /** Its changes of subscriptions, if it takes more. */
   get openChanges(): SubscriptionChange[] | null {
-    const { work, state, bytes } = this;
-    return typeof work !== 'string' && work.op === 'changes' && state === 'waiting' && bytes < STAGE_BYTES_MAX
-      ? work.changes
-      : null;
+    const { command, state, bytes } = this;
+    return command?.op === 'changes' && state === 'waiting' && bytes < STAGE_BYTES_MAX ? command.changes : null;
   }
 
   denials(): Denials {
@@ -120,10 +115,41 @@ class Stage implements PublishReceiver {
   }
 
   finished(): void {
+    assert(this.state === 'running' && this.open > 0, 'each path of a running stage must finish once');
     if (--this.open === 0) this.state = 'done';
   }
 }
 
+/**
+ * Executes a connection's packets in order, while many of them are in flight. `MqttConnection` and its `Publisher`
+ * check each packet and add it here, and the connection calls `advance` after each turn. The pipeline only decides when
+ * work starts and when it is answered. `Publisher` chooses a message's partition and path, and the owner sends and
+ * encodes.
+ *
+ * Packets form a list of stages, of four kinds:
+ * - `publish`: messages for the log or the relay, and packets that only need a response, such as PINGREQ.
+ * - `exactlyOnce`: the QoS 2 packets of a persistent session, which go through its coordinator. Messages that wait
+ *   beside them take the same path, so that they share its writes.
+ * - `command`: a request to the session's coordinator, such as consecutive changes of subscriptions.
+ * - `fence`: no work. It separates publishes that take different paths, for example to different partitions.
+ *
+ * A stage is `waiting`, then `running`, then `done`. One with retained messages is `claiming` and `claimed` before it
+ * runs, while it asks the retained store for room. After a failure, `abort` makes the stages that have not started
+ * `done`, without responses, so that they cannot overtake a message that the client will send again.
+ *
+ * Invariants:
+ * - Stages start in the order of the list, and only a waiting stage takes further packets.
+ * - Several `publish` stages may run at once. Any other stage runs alone, once it is the first, and holds back the
+ *   rest.
+ * - Stages may finish in any order, but only the first one responds and leaves the list. Acknowledgements thus have the
+ *   order of their PUBLISH packets [MQTT-4.6.0-2], and a message is acknowledged only once it has an outcome. Only a
+ *   PINGRESP may leave early (`takePings`).
+ * - Messages start in the order of their packets, and so do changes of subscriptions. A message and a change may pass
+ *   each other only as reordering.ts allows. Only a fence keeps a relayed message from overtaking one that goes through
+ *   the log.
+ * - A message is checked again before it starts if the access rules have changed while it waited (`#recheck`).
+ * - `bytes` and `fences` are sums over the listed stages, so both are 0 when the pipeline is idle.
+ */
 export class Pipeline {
   readonly #owner: PipelineOwner;
   #first: Stage | null = null;
@@ -145,20 +171,24 @@ export class Pipeline {
     return this.bytes >= BYTES_MAX;
   }
 
+  /** Whether an unfinished stage needs the connection to be attached to its session. */
   get needsSession(): boolean {
     for (let stage = this.#first; stage !== null; stage = stage.next)
-      if (typeof stage.work === 'string' ? stage.work === 'exactlyOnce' : stage.work.op !== 'handover') return true;
+      if (stage.kind === 'exactlyOnce' || (stage.command !== null && stage.command.op !== 'handover')) return true;
     return false;
   }
 
-  /** @param claim the topic name, if the message is to be retained. */
-  add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, retain = false, claim?: string): void {
+  /**
+   * Adds a PUBLISH, PUBREL or PINGREQ to the last stage, or to a new one.
+   * @param claim the topic name, if the message is to be retained.
+   */
+  add(kind: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, retain = false, claim?: string): void {
     let stage = this.#last;
-    if (stage?.openChanges && entry.message !== null) stage = this.#passChanges(stage, work, entry);
-    if (stage !== null && this.#takes(stage, work)) stage.entries.push(entry);
-    else stage = this.#append(new Stage(this.#owner, work, [entry], this.#owner.rightsVersion));
-    if (work === 'exactlyOnce') {
-      stage.work = work;
+    if (stage?.openChanges && entry.message !== null) stage = this.#passChanges(stage, kind, entry);
+    if (stage !== null && this.#takes(stage, kind)) stage.entries.push(entry);
+    else stage = this.#append(new Stage(this.#owner, kind, [entry], this.#owner.rightsVersion));
+    if (kind === 'exactlyOnce') {
+      stage.kind = kind;
       stage.exactlyOnce = (stage.exactlyOnce ?? new Set()).add(entry);
     }
     if (entry.via !== undefined) stage.relayed++;
@@ -178,14 +208,14 @@ export class Pipeline {
    * A hub may subscribe to each name that it has just published to. Its next messages then join the stage before those
    * subscriptions, which this returns.
    */
-  #passChanges(last: Stage, work: 'publish' | 'exactlyOnce', entry: Entry): Stage | null {
+  #passChanges(last: Stage, kind: 'publish' | 'exactlyOnce', entry: Entry): Stage | null {
     const { previous: stage, openChanges: changes } = last;
     const earlier = stage?.previous?.openChanges;
     if (!stage || !changes || !earlier || !this.#owner.mayMix) return null;
     // A single such subscription costs one write, and keeps its exact place among the packets.
     const earlierMessages = stage.previous?.previous?.entries.slice(-RECENT_MESSAGES) ?? [];
     if (!affects(earlier[0] as SubscriptionChange, earlierMessages)) return null;
-    if (!this.#takes(stage, work) || !mayPass(entry, changes)) return null;
+    if (!this.#takes(stage, kind) || !mayPass(entry, changes)) return null;
     for (const change of changes.slice(last.provided))
       earlier.push(provisionalOf(change, stage.entries, this.#owner.client));
     last.provided = changes.length;
@@ -193,9 +223,9 @@ export class Pipeline {
   }
 
   /** Messages that can start at once keep the direct path, which is shorter and does not depend on the session. */
-  #takes(stage: Stage, work: 'publish' | 'exactlyOnce'): boolean {
+  #takes(stage: Stage, kind: 'publish' | 'exactlyOnce'): boolean {
     if (stage.state !== 'waiting' || stage.bytes >= STAGE_BYTES_MAX) return false;
-    if (stage.work === work) return true;
+    if (stage.kind === kind) return true;
     return stage.hasMessages && this.#owner.mayMix && this.needsSession;
   }
 
@@ -211,7 +241,9 @@ export class Pipeline {
   }
 
   addCommand(command: LinkCommand, packetBytes: number): void {
-    this.#charge(this.#append(new Stage(this.#owner, command, [])), packetBytes);
+    const stage = this.#append(new Stage(this.#owner, 'command', []));
+    stage.command = command;
+    this.#charge(stage, packetBytes);
   }
 
   /** Later publishes start only after the earlier ones have finished. */
@@ -231,11 +263,12 @@ export class Pipeline {
         // A finished stage in the old generation would keep all its successors from being collected young.
         stage.next = null;
         this.bytes -= stage.bytes;
-        if (stage.work === 'fence') this.fences--;
+        if (stage.kind === 'fence') this.fences--;
         for (const entry of stage.entries) this.#owner.respond(entry);
       }
       this.#startReady();
     } while (this.#first?.state === 'done');
+    assert(this.#first !== null || (this.bytes === 0 && this.fences === 0), 'an idle pipeline must hold nothing');
   }
 
   /** Returns the number of PINGREQs that wait, which the caller now has to answer. */
@@ -259,6 +292,23 @@ export class Pipeline {
     }
   }
 
+  checkInvariants(): void {
+    const sums = { bytes: 0, fences: 0 };
+    let previous: Stage | null = null;
+    let isHeldBack = false;
+    for (let stage = this.#first; stage !== null; previous = stage, stage = stage.next) {
+      const { kind, state } = stage;
+      assert(stage.previous === previous, 'the stages must be linked both ways');
+      assert(state !== 'running' || !isHeldBack, 'a stage must not overtake one that waits or runs alone');
+      assert(state !== 'running' || kind === 'publish' || previous === null, 'only publishes may run beside others');
+      isHeldBack ||= kind !== 'publish' || (state !== 'running' && state !== 'done');
+      sums.bytes += stage.bytes;
+      if (kind === 'fence') sums.fences++;
+    }
+    assert(previous === this.#last, 'the list must end with the last stage');
+    assert(sums.bytes === this.bytes && sums.fences === this.fences, 'the sums must agree with the stages');
+  }
+
   #append(stage: Stage): Stage {
     if (this.#last === null) this.#first = stage;
     else this.#last.next = stage;
@@ -278,11 +328,11 @@ export class Pipeline {
       if (stage.state === 'waiting' && (stage.retained > 0 || stage.relayedRetained !== null)) this.#claim(stage);
       if (stage.state === 'claiming') return;
       const isReady = stage.state === 'waiting' || stage.state === 'claimed';
-      if (stage.work !== 'publish') {
+      if (stage.kind !== 'publish') {
         if (stage !== this.#first || !isReady) return;
-        if (stage.work === 'fence') stage.state = 'done';
-        else if (stage.work === 'exactlyOnce') this.#sendThroughSession(stage);
-        else this.#command(stage, stage.work);
+        if (stage.command !== null) this.#command(stage, stage.command);
+        else if (stage.kind === 'exactlyOnce') this.#sendThroughSession(stage);
+        else stage.state = 'done';
         return;
       }
       if (isReady) this.#publish(stage);
@@ -303,6 +353,7 @@ export class Pipeline {
     }
   }
 
+  /** Asks the retained store to admit the stage's retained messages. A refused one gets the fault as its outcome. */
   #claim(stage: Stage): void {
     this.#recheck(stage);
     const claims = stage.claims?.filter(({ entry }) => entry.message !== null) ?? [];
@@ -329,6 +380,7 @@ export class Pipeline {
   }
 
   #start(stage: Stage): void {
+    assert(stage.state === 'waiting' || stage.state === 'claimed', 'a stage must start once, after its claims');
     this.#recheck(stage);
     stage.state = 'running';
     stage.open = 1;

@@ -30,6 +30,7 @@ function run(packets: readonly string[]): string[] {
     if (name[0] === '+') pipeline.addChange({ op: 'subscribe', packetId: 1, subscriptionId: 0, filters }, 20);
     else pipeline.add('publish', { response: 'none', packetId: 0, name, message: {} as NewMessage, outcome: 0 }, 20);
   }
+  pipeline.checkInvariants();
   pipeline.advance();
   return work;
 }
