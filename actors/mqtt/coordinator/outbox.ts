@@ -1,11 +1,9 @@
-/**
- * Delivers messages to one connection: assigns packet ids, follows the QoS 1 and 2 handshakes, and encodes the packets
- * within the client's Receive Maximum and the connection's output window.
- */
+/** The packets that a session's coordinator sends to one MQTT connection. */
 
 import type { Address } from '../../../runtime/actor.ts';
 import { NO_IDS } from '../../../src/core/routing/matcher.ts';
 import type { Principal } from '../../../src/model/access.ts';
+import { assert } from '../../../src/model/assert.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { DropReason } from '../../../src/model/mqtt/events.ts';
 import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
@@ -85,6 +83,31 @@ export const volatileOf = (
   timestamp: number,
 ): Outgoing => ({ topic, source, payload, headers, qos: 0, retain: false, ids: NO_IDS, timestamp, position: -1 });
 
+/**
+ * The sender of one connection, in its session's coordinator. It assigns packet ids, follows the QoS 1 and 2
+ * handshakes, and encodes the packets. The feeds choose the messages and check the client's rights. `Inflight` stores
+ * the session's packet ids, which outlast the connection. lifecycle.ts creates a sender for each connection, and closes
+ * it.
+ *
+ * A feed calls `offer` while there is `room` in the connection's output window. The message is encoded at once, or
+ * waits for the Receive Maximum, and `flush` pushes the encoded packets to the connection. The connection reports the
+ * client's acknowledgements and the written bytes to `progress`. A QoS 1 message is finished by its PUBACK, and a QoS 2
+ * message by its PUBREC, after which its id is `RELEASED` until the PUBCOMP. The next connection's sender repeats the
+ * PUBRELs, and resends the unacknowledged messages with their ids. After a planned move, the sender is instead
+ * suspended until `proceed`.
+ *
+ * Invariants:
+ * - Messages are sent in the order in which they were offered. While one waits, later ones wait too, even those of QoS
+ *   0.
+ * - A QoS 1 or 2 message is sent only while `quota` is positive.
+ * - A packet id stands for one message. It is in `#inflight` if the message is in the session's queue, and otherwise in
+ *   `borrowed`, which is not logged. A message that is still to be resent keeps its id in `#inflight`.
+ * - A feed learns that a message is finished only once the client has acknowledged it, or if it has QoS 0, has expired
+ *   or is too large for the client.
+ * - In a logged session, a QoS 2 PUBLISH or its PUBREL leaves only after the state of its id is logged. Later packets
+ *   wait behind it (`afterOutput`), so the connection gets all packets in the order of their encoding.
+ * - Every waiting message belongs to an open feed, and a suspended sender pushes no packets.
+ */
 export class Outbox {
   readonly address: Address;
   readonly principal: Principal;
@@ -101,23 +124,29 @@ export class Outbox {
   #aliases: Map<string, number> | null = null;
   /** Messages that wait for the Receive Maximum. */
   #waiting: { readonly feed: Feed; readonly message: Outgoing }[] = [];
-  /** Of the oldest check among the waiting messages. */
+  /** The version of the access rules under which the oldest waiting message was checked. */
   #rightsVersion = 0;
+  /** The packet ids of QoS 1 messages that come from a shared subscription, or have bypassed the session's queue. */
   readonly borrowed = new BorrowedIds();
   /** The packet ids, by position, of the previous connection's messages that are not resent yet. */
   #toResend: Map<number, number> | null = null;
+  /** The bytes that may be pushed until the connection reports further writes. The last push may overdraw it. */
   #windowBytes = OUTPUT_WINDOW_BYTES;
+  /** The PUBLISH packets, and the SUBACKs and UNSUBACKs, that were encoded since the last push. */
   #published = 0;
   #acknowledgements = 0;
+  /** The next push must wait for the state log. */
   #needsCommit = false;
+  /** How many pushes and callbacks wait for the state log. */
   #awaitingCommit = 0;
   /** See {@link LinkHistory}. */
   #pushes = 0;
   #acks = 0;
+  /** The QoS 1 messages that were encoded since the last push, without those that were resent. */
   #started = 0;
   /** The QoS 1 messages that the client holds from before a failover. They count against its Receive Maximum. */
   #strays = 0;
-  /** It has been handed over, and sends nothing until the connection has resumed the session. */
+  /** A planned move has restored the sender. It sends nothing until the connection has resumed the session. */
   isSuspended = false;
   /** The client was connected when a coordinator failed, so a shared subscription's redelivery may be one of its own messages. */
   hasFailedOver = false;
@@ -191,8 +220,9 @@ export class Outbox {
     return this.isSuspended && pushes === this.#pushes && missed >= 0 && missed <= unconfirmed.length;
   }
 
-  /** Call if it agrees with the history. */
+  /** Resumes sending, and applies the acknowledgements that the predecessor missed. Requires {@link agreesWith}. */
   proceed({ reported, unconfirmed }: LinkHistory, acks: readonly number[]): void {
+    assert(this.isSuspended, 'only a suspended sender can proceed');
     const missed = unconfirmed.slice(unconfirmed.length - (reported - this.#acks));
     this.isSuspended = false;
     this.#pushes = 0;
@@ -200,7 +230,7 @@ export class Outbox {
     this.#acks = acks.length;
   }
 
-  /** Call after a failover. */
+  /** Call after a failover, which may have lost the ids of QoS 1 messages that the client has yet to acknowledge. */
   expectStrays({ unacknowledged }: LinkHistory): void {
     this.#strays = unacknowledged;
     this.hasFailedOver = true;
@@ -285,6 +315,7 @@ export class Outbox {
     return revoked !== null;
   }
 
+  /** Applies the connection's report, and sends the waiting messages for which it has made room. */
   progress(acks: readonly number[], writtenBytes: number): void {
     const { now } = this.#environment;
     this.#windowBytes += writtenBytes;
@@ -315,6 +346,7 @@ export class Outbox {
     this.flush();
   }
 
+  /** Lets the feeds advance, and pushes the encoded packets to the connection. */
   flush(): void {
     for (const feed of this.feeds) feed.advance();
     this.#inflight.save(this.#needsCommit);
@@ -360,8 +392,18 @@ export class Outbox {
     this.#inflight.close();
   }
 
+  checkInvariants(): void {
+    for (const packetId of this.borrowed.all)
+      assert(this.#inflight.get(packetId) === undefined, 'a packet id must stand for one message');
+    for (const [position, packetId] of this.#toResend ?? [])
+      assert(positionOf(this.#inflight.get(packetId) ?? RELEASED) === position, 'a message to resend must keep its id');
+    for (const { feed } of this.#waiting) assert(this.feeds.includes(feed), 'a closed feed must withdraw its messages');
+  }
+
+  /** Encodes a message, or drops it if it has expired or is too large. */
   #send(feed: Feed, message: Outgoing, now: number): void {
     const { qos, position } = message;
+    assert(qos === 0 || this.quota > 0, 'a message must not exceed the Receive Maximum');
     const isOwn = feed === this.feeds[0] && position >= 0;
     const resentId = isOwn ? this.#toResend?.get(position) : undefined;
     if (resentId !== undefined) this.#toResend?.delete(position);
