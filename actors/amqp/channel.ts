@@ -2,6 +2,7 @@
 
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { ChannelDetails } from '../../src/model/amqp/reports.ts';
+import { assert } from '../../src/model/assert.ts';
 import { supports } from '../../src/model/features.ts';
 import { contentBytes } from '../../src/model/message.ts';
 import { isPayload } from '../../src/model/payload.ts';
@@ -95,16 +96,47 @@ const precondition = (detail: string): AmqpError => new AmqpError('PRECONDITION_
 const STALE_COMMIT = reason('PRECONDITION_FAILED', 'tx rolled back: a failover has requeued a message that it settles');
 const PARTIAL_COMMIT = reason('PRECONDITION_FAILED', 'partial tx completion');
 
+/**
+ * Executes the methods of one channel. `AmqpConnection` passes it the client's frames (`frame`) and the coordinators'
+ * deliveries (`pushed`). The channel keeps only what the protocol scopes to it. The connection's `Publisher` batches
+ * its messages, `ChannelLinks` reaches the coordinators and applies a shared prefetch limit, and the coordinators own
+ * the queues, exchanges and leases.
+ *
+ * Publishes, acks and nacks are passed on at once, and `published` later gets the outcome of each message. Any other
+ * method first waits for the outcomes of the connection's earlier messages (`#executeInOrder`), and the channel's later
+ * frames are held back until it is answered (`#expect`). Only a declaration that changes nothing may overtake messages
+ * (`#declare`).
+ *
+ * A channel starts in plain mode, and can switch once, to confirm mode or to transactions. A transaction keeps its
+ * messages and acks here until `tx.commit`. After an error, `#fail` sends `channel.close`, and the channel is no longer
+ * `open`: it ignores all but the closing handshake, and the coordinators requeue its deliveries.
+ *
+ * Invariants:
+ * - Methods are answered in the order in which the client sent them. A reply never overtakes a message of the channel
+ *   that is expected to be returned or to close the channel (`#risky`).
+ * - Delivery tags ascend and are never reused. A delivery that needs an ack is in `#unacked` until the client settles
+ *   it. In a transaction it then is in `settled`, from where a rollback returns it.
+ * - A message gets at most one outcome. Its `basic.return` precedes its confirm.
+ * - The channel is never both in confirm mode and transactional. A commit stores its messages before it applies its
+ *   acks.
+ * - Consumer tags are unique, at most one consumer takes direct replies, and `#consumerBytes` is the sum over the
+ *   consumers.
+ * - A channel that is not open has no partial message and no transaction, and delivers nothing.
+ */
 export class Channel implements PublishingChannel {
+  /** Identifies the channel to the coordinators. Unlike the client's `number`, the connection never reuses it. */
   readonly id: ChannelId;
   readonly number: number;
   readonly #owner: ChannelOwner;
   readonly #links: ChannelLinks;
   readonly #publisher: Publisher;
+  /** By the numbers that the channel gives them, which deliveries carry in their origin. */
   readonly #consumers = new Map<number, Consumer>();
   readonly #unacked = new UnackedDeliveries();
   readonly #confirms: Confirms;
+  /** The message whose header or body frames are still arriving. */
   #incoming: IncomingMessage | null = null;
+  /** Null unless the channel is transactional. A commit or rollback starts the next one. */
   #transaction: Transaction | null = null;
   #lastTag = 0;
   #lastConsumer = 0;
@@ -113,11 +145,13 @@ export class Channel implements PublishingChannel {
   #expected: { readonly count: number; readonly sent: SentCounts; messages: number } | undefined;
   /** The exchanges that have accepted a message, so that the next ones will hardly close the channel. */
   readonly #accepting = new Set<string>();
-  /** How many of the channel's messages have no outcome, and how many of those it takes to pass the last risky one. */
+  /** How many of the channel's messages have no outcome. Those of a transaction that was rolled back never get one. */
   #pending = 0;
+  /** How many of those must get their outcome until the last one that may be returned or close the channel has it. */
   #risky = 0;
   /** The coordinator has already made this many of the next declarations, and has checked the messages between them. */
   #anticipated = 0;
+  /** The prefetch limit for each consumer that starts from now on, or 0. */
   #prefetch = 0;
   #consumerBytes = 0;
   /** While a `queue.delete` runs: the consumers whose `basic.cancel` must follow its reply. */
@@ -192,6 +226,23 @@ export class Channel implements PublishingChannel {
     }));
     const modes = { confirms: this.#confirms.enabled, transactional: this.#transaction !== null };
     return { number: this.number, prefetch: this.#prefetch, unacked: this.#unacked.size, ...modes, consumers };
+  }
+
+  checkInvariants(): void {
+    const settled = new Set(this.#transaction?.settled.map(({ delivery }) => delivery.tag));
+    let previous = 0;
+    for (const { tag } of this.#unacked.values()) {
+      assert(tag > previous && tag <= this.#lastTag, 'delivery tags must ascend');
+      assert(!settled.has(tag), 'a delivery must not be both unacked and settled');
+      previous = tag;
+    }
+    const commands = [...this.#consumers.values()].map(({ command }) => command);
+    const bytes = commands.reduce((sum, { method }) => sum + CONSUMER_BYTES + method.args.length, 0);
+    assert(bytes === this.#consumerBytes, 'the memory of the consumers must equal their sum');
+    assert(new Set(commands.map(({ method }) => method.consumerTag)).size === commands.length, 'tags must be unique');
+    assert(commands.filter(({ forReplies }) => forReplies).length <= 1, 'only one consumer may take direct replies');
+    assert(!this.#confirms.enabled || this.#transaction === null, 'confirms and transactions exclude each other');
+    assert(this.open || (this.#incoming === null && this.#transaction === null), 'a closed channel must hold nothing');
   }
 
   lendCredit(): void {
@@ -456,6 +507,7 @@ export class Channel implements PublishingChannel {
 
   published({ message, mandatory, sequence }: PendingPublish, status: PublishStatus): void {
     const isRefused = status !== STATUS.routed && status !== STATUS.unroutable;
+    assert(this.#pending > 0 && this.#pending >= this.#risky, 'only a pending message can get an outcome');
     this.#pending--;
     if (this.#risky > 0) this.#risky--;
     if (!isRefused && this.#accepting.size < ACCEPTING_MAX) this.#accepting.add(message[1]);
@@ -479,6 +531,7 @@ export class Channel implements PublishingChannel {
 
   // ---- transactions
 
+  /** Notes the route of a transaction's message, or closes the channel if the coordinator would refuse the message. */
   checked(entry: PendingPublish, result: Route | Reason): void {
     if (result !== null && typeof result === 'object') this.#fail(result, 'basic.publish');
     else if (entry.message.length === 5) {
@@ -615,6 +668,7 @@ export class Channel implements PublishingChannel {
     });
   }
 
+  /** Handles a coordinator's deliveries, its cancellation of a consumer, or its request for prefetch credit. */
   pushed(push: SessionPush): void {
     const { origin } = push;
     const known = this.#consumers.get(origin.consumer);
