@@ -73,6 +73,7 @@ export class ClassicWorld {
   }
 
   carryOn(): void {
+    this.groups.classicGroups.checkInvariants();
     const effects = this.groups.classicGroups.take(GROUP);
     for (const effect of effects) this.#carryOut(effect);
     if (effects.length === 0) return;

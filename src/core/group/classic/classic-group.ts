@@ -1,12 +1,4 @@
-/**
- * The JoinGroup/SyncGroup state machine of one classic-protocol group. Sessions and pending requests live in memory.
- * Completed generations are persisted, so members survive a coordinator restart without a rebalance. Callers pass in
- * the time and collect the resulting effects.
- *
- * The phases match Kafka's Empty, PreparingRebalance, CompletingRebalance and Stable. A join, leave or expired session
- * starts `preparing`; `completing` follows when all members have joined or the rebalance times out; the leader's
- * assignment makes the group `stable`.
- */
+/** One group of the classic protocol, and its members. */
 import { assert } from '../../../model/assert.ts';
 import { type Fault, type FaultCode, fault } from '../../../model/faults.ts';
 import type { Joined, Phase, Protocol } from '../../../model/group.ts';
@@ -23,6 +15,30 @@ import {
   PENDING_MEMBER_BYTES,
 } from './member.ts';
 
+/**
+ * The JoinGroup/SyncGroup state machine of one classic-protocol group. requests.ts validates each request and calls the
+ * operations here. The class does no I/O: the group coordinator passes in the time, calls `tick`, and runs the effects
+ * that `take` returns, in order. Sessions and held requests live in memory. Completed generations are persisted, so
+ * members survive a coordinator restart without a rebalance.
+ *
+ * The phases match Kafka's Empty, PreparingRebalance, CompletingRebalance and Stable:
+ * - `empty`: the first member starts `preparing`.
+ * - `preparing`: JoinGroup requests are held until all members have joined or the rebalance times out. `#complete` then
+ *   removes the dynamic members that have not joined, and starts the next generation, which is `completing` or `empty`.
+ * - `completing`: SyncGroup requests are held until the leader's assignment makes the group `stable`.
+ * - `stable`: as in `completing`, a new member, changed protocols, a leave or a missed deadline starts `preparing`
+ *   again.
+ *
+ * Invariants:
+ * - The group is `empty` exactly if it has no members. Otherwise one of its members is the leader.
+ * - A JoinGroup request is held only while `preparing`, and a SyncGroup request only while `completing`. Each held
+ *   request gets one response, even if its member is removed or sends another.
+ * - Every wait has a deadline: `#joinUntil` exactly while `preparing`, and `#syncUntil` while a member has yet to sync.
+ * - Generation numbers only rise, also across a restart. The record of a new number, or of an assignment, precedes the
+ *   responses that reveal it.
+ * - The members have a protocol in common. Outside of `preparing`, all of them support the selected one.
+ * - A member id is either pending or a member's, and an instance id belongs to one member.
+ */
 export class ClassicGroup {
   readonly group: string;
   readonly #shared: Shared;
@@ -44,6 +60,7 @@ export class ClassicGroup {
   #initial: { leftMs: number; grown: boolean } | null = null;
   /** Deadline for SyncGroup; members that miss it are removed. */
   #syncUntil: number | null = null;
+  /** The members that have yet to send SyncGroup in this generation. */
   readonly #unsynced = new Set<string>();
   #effects: Effect[] = [];
 
@@ -148,6 +165,7 @@ export class ClassicGroup {
     this.rebalance(now);
   }
 
+  /** Notes a member id that was issued with MEMBER_ID_REQUIRED. A rebalance waits for its join until the deadline. */
   expect(id: string, until: number): void {
     this.#shared.charge(PENDING_MEMBER_BYTES);
     this.#pending.set(id, until);
@@ -235,7 +253,7 @@ export class ClassicGroup {
 
   /** Installs the leader's assignment and responds to the pending SyncGroup requests. */
   applyAssignments(assignments: ReadonlyMap<string, MemberAssignment>, now: number): void {
-    assert(this.#phase === 'completing', `group ${this.group} is assigned while ${this.#phase}`);
+    assert(this.#phase === 'completing', 'only a completing group can take assignments');
     this.#phase = 'stable';
     for (const member of this.members.values())
       this.#membership.change(member, assignments.get(member.id) ?? NO_ASSIGNMENT);
@@ -307,6 +325,27 @@ export class ClassicGroup {
     }
   }
 
+  checkInvariants(): void {
+    const { phase, members } = this;
+    const isPreparing = phase === 'preparing';
+    assert((phase === 'empty') === (members.size === 0), 'a group must be empty exactly if it has no members');
+    assert(members.size === 0 ? this.leader === '' : members.has(this.leader), 'the leader must be a member');
+    assert(isPreparing === (this.#joinUntil !== null), 'exactly the join phase must have a join deadline');
+    assert(isPreparing || this.#initial === null, 'the initial delay must end with the join phase');
+    assert(this.#unsynced.size === 0 || this.#syncUntil !== null, 'a missing SyncGroup must have a deadline');
+    assert(this.#generation <= this.#last, 'the next generation must be higher than this one');
+    for (const id of this.#unsynced) assert(members.has(id), 'only a member can owe a SyncGroup');
+    for (const member of members.values()) {
+      const { id, instance, joining, syncing, protocols } = member;
+      assert(joining === null || isPreparing, 'a JoinGroup may be held only while preparing');
+      assert(syncing === null || phase === 'completing', 'a SyncGroup may be held only while completing');
+      assert(this.supportsAny(protocols), 'the members must have a protocol in common');
+      assert(isPreparing || this.protocolOf(member), 'every member must support the selected protocol');
+      assert(!this.#pending.has(id), 'the id of a member must not be pending');
+      assert(instance === null || this.holder(instance) === id, 'an instance id must belong to one member');
+    }
+  }
+
   // ---- phases
 
   #prepare(now: number): void {
@@ -372,6 +411,7 @@ export class ClassicGroup {
 
   /** Starts a generation. Its number is persisted before any response, so it is never reused. */
   #open(now: number): void {
+    assert(this.#phase === 'preparing', 'a generation must follow a join phase');
     this.#phase = 'completing';
     this.#protocol = this.#membership.vote();
     this.#syncUntil = now + this.#membership.rebalanceMs;

@@ -95,6 +95,10 @@ export class ClassicGroups {
     return classicGroup?.take() ?? [];
   }
 
+  checkInvariants(): void {
+    for (const classicGroup of this.#groups.values()) classicGroup.checkInvariants();
+  }
+
   #sharedFor(name: string): Shared {
     const charged: Charged = { bytes: 0, allowance: undefined };
     this.#charged.set(name, charged);
