@@ -474,8 +474,9 @@ export class QueueState {
         start ? new PartitionBacklog(...start) : new IndexedBacklog(),
       );
     this.attribute(queue.runAs?.user, -queue.charged);
-    if (settings.ordered !== queue.settings.ordered) queue.window.reorder(settings.ordered !== 'none');
+    // Removing a limit per key leaves the window unordered, so it comes first.
     queue.window.limitKeys(settings);
+    if (settings.ordered !== queue.settings.ordered) queue.window.reorder(settings.ordered !== 'none');
     if (settings.rateMax < 0) queue.recentDeliveries = NO_SLICES;
     queue.settings = settings;
     queue.runAs = runAs;

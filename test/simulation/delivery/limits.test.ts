@@ -142,6 +142,13 @@ test('a new limit per key counts the present leases, and removing it empties the
   t.deepEqual(valuesOf(node.drain(queue)).sort(), named('a', 100).slice(3).sort());
 });
 
+test('a queue that trades its limit per key for ordering delivers one message of a key at a time', (t) => {
+  const { node, queue, fill, take } = setUp({ keyConcurrencyMax: 2 });
+  node.call({ call: 'declareQueue', queue, settings: { keyConcurrencyMax: -1, ordered: 'key' }, reorders: true });
+  fill('a', 3);
+  t.deepEqual(valuesOf(take()), ['a0']);
+});
+
 for (let seed = 1; seed <= sized(3, 40); seed++)
   test(`each key gets exactly its next messages by priority, seed ${seed}`, (t) => {
     const random = new SeededRandom(seed);
