@@ -150,7 +150,8 @@ function hasPendingRevocation({ places }: ClassicMember, owned: readonly NamedPa
 // ---- known members
 
 function rejoin(classicGroup: ClassicGroup, params: Join, joiner: Joiner, now: number): Fault | null {
-  if (classicGroup.pending.has(params.member)) {
+  // A pending id with another member's instance id is fenced below.
+  if (classicGroup.pending.has(params.member) && classicGroup.holder(params.instance ?? '') === undefined) {
     admit(classicGroup, params.member, params, joiner, now);
     return null;
   }
