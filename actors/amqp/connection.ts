@@ -212,6 +212,10 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     this.#memory?.release();
   }
 
+  checkInvariants(): void {
+    for (const channel of this.#byId.values()) channel.checkInvariants();
+  }
+
   inspect(inDetail?: boolean): object {
     const summary = { user: this.user, vhost: this.#session?.vhost, channels: this.#byId.size };
     if (!inDetail) return summary;

@@ -60,6 +60,8 @@ export interface PushHandler extends Framing {
   /** Frees shared resources after a stop or a crash. */
   stopped?(): void;
   inspect?(inDetail?: boolean): object;
+  /** See `Actor.checkInvariants`. */
+  checkInvariants?(): void;
 }
 
 /** What a listener needs from a push protocol. */
@@ -372,6 +374,10 @@ export class PushConnection implements Actor<Inbox>, Writer {
     } else if (this.#lone !== null) this.#writer.send(this.#lone, NO_HOLDS);
     this.#lone = null;
     if (this.open || !this.#finish(now)) this.#arm(now);
+  }
+
+  checkInvariants(): void {
+    this.#handler.checkInvariants?.();
   }
 
   /** The quotas of other users and the default quotas have never covered MQTT and AMQP. */

@@ -102,6 +102,10 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     if (this.#draining && this.#log.idle) this.#context.stop();
   }
 
+  checkInvariants(): void {
+    this.#calls.groups.classicGroups.checkInvariants();
+  }
+
   inspect(): unknown {
     return this.#calls.counts();
   }

@@ -212,6 +212,10 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     this.#memory?.release();
   }
 
+  checkInvariants(): void {
+    this.#pipeline.checkInvariants();
+  }
+
   inspect(): object {
     return { user: this.user, protocolLevel: this.#decoder.version };
   }

@@ -277,6 +277,8 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   draining?(): void;
   /** The coordinator has lost its log and is about to stop. It can still send messages, but not propose. */
   deposed?(): void;
+  /** See `Actor.checkInvariants`. */
+  checkInvariants?(): void;
   /** Returns the message as it is to be copied to the relocation log, where it has no producer id. */
   relocating?(message: StoredMessage): StoredMessage;
   /** A planned move begins. It waits for `done`, while the other coordinators still answer. */

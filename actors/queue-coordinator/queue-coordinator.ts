@@ -168,6 +168,13 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     if (this.#phase === 'draining' && this.#log.idle) this.#context.stop();
   }
 
+  checkInvariants(): void {
+    const { state, extensions } = this.#parts.engine;
+    if (this.#phase !== 'serving') return;
+    state.checkInvariants();
+    for (const extension of extensions.values()) extension.checkInvariants?.();
+  }
+
   /** Reports the queues of extensions. MQTT has one per session, so those share a series. */
   metrics(emit: EmitMetric): void {
     if (this.#phase !== 'serving') return;

@@ -164,6 +164,10 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     for (const session of this.#lifecycle.connected.values()) this.#store.syncIds(session);
   }
 
+  checkInvariants(): void {
+    for (const { link } of this.#lifecycle.connected.values()) link?.outbox.checkInvariants();
+  }
+
   deposed(): void {
     this.#retained?.succession.bequeath();
   }
