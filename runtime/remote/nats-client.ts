@@ -1,7 +1,8 @@
 /**
  * The `nats` client on a transport that does not copy payloads. The client's own allocates several buffers for each
  * message, which keeps the garbage collector busy. Handshakes, TLS, logins, pings and parsing remain the client's. Its
- * transport classes are not a stable API, so package.json pins the version.
+ * transport and protocol classes are not a stable API, so package.json pins the version, and nats-client.test.ts states
+ * what is assumed of the private methods `flushPending` and `_reset`.
  */
 import { createConnection, type Socket } from 'node:net';
 import { type ConnectionOptions, NatsConnectionImpl, setTransportFactory } from 'nats/lib/src/nats-base-client.js';
