@@ -16,6 +16,7 @@ import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluste
 import { injectFaults, SIMULATED_FAULTS } from '../../src/testing/simulation/faults.ts';
 import { seededShards } from '../../src/testing/simulation/shards.ts';
 import { sized } from '../support/long.ts';
+import { seedsUpTo } from '../support/seeds.ts';
 
 /** A cancellation whose response was lost allows both 0 and 1 deliveries. */
 interface Expectation {
@@ -123,7 +124,7 @@ class Workload {
   }
 }
 
-for (let seed = 1; seed <= sized(1, 40); seed++)
+for (const seed of seedsUpTo(sized(1, 40)))
   test(`scheduled messages arrive exactly once and never early under faults, seed ${seed}`, (t) => {
     const workload = new Workload(seed, 3);
     const { cluster } = workload;

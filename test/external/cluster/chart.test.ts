@@ -16,6 +16,7 @@ import { Pod, parseResources, type Resource, render, ZONE } from '../../support/
 import { parsePage } from '../../support/docs/page.ts';
 import { BIN, freePort } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { takeSlots } from '../../support/slots.ts';
 import { until } from '../../support/until.ts';
 import { http } from '../hosts/deploy/deployment.ts';
@@ -151,7 +152,7 @@ test('settings of every shape reach the node as they would from a settings file'
     'é😀',
     '\x85',
   ];
-  const texts = fc.sample(fc.string({ unit: fc.constantFrom(...pieces) }), { seed: 1, numRuns: 100 });
+  const texts = fc.sample(fc.string({ unit: fc.constantFrom(...pieces) }), { seed: seedOf(1), numRuns: 100 });
   const options = {
     texts,
     byText: Object.fromEntries(texts.map((text) => [text, 1])),

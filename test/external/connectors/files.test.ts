@@ -10,6 +10,7 @@ import { startConnectors } from '../../support/connectors/harness.ts';
 import { duckdb, folderFor, readUntil } from '../../support/connectors/peers.ts';
 import { framed } from '../../support/filters/framed.ts';
 import { needs } from '../../support/optional.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const TIME = Date.UTC(2031, 4, 6, 7, 8, 9);
 const logical = (type: string, logicalType: string, more = {}) => ({ type, logicalType, ...more });
@@ -216,7 +217,7 @@ needs('duckdb')('random values with nulls at every level of lists, maps and stru
     d: map(list(inner)),
     'e.f': inner,
   });
-  const rows = JSON.parse(JSON.stringify(fc.sample(values, { seed: 1, numRuns: 1_000 })));
+  const rows = JSON.parse(JSON.stringify(fc.sample(values, { seed: seedOf(1), numRuns: 1_000 })));
   const records = (rows as unknown[]).map((row, offset) => ({
     origin: { partition: 0, offset },
     message: { timestamp: -1, key: null, headers: [] },

@@ -14,6 +14,7 @@ import { needs } from '../../support/optional.ts';
 import { example } from '../../support/plugins.ts';
 import { buildPortal, openPortal } from '../../support/portal/browser.ts';
 import { portOf } from '../../support/rocketmq-wire.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { type RunningNode, startCluster, startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
@@ -52,7 +53,7 @@ anyTest('indenting JSON changes only white space', (t) => {
       fc.jsonValue({ maxDepth: 5 }),
       (value) => indentJson(JSON.stringify(value)) === JSON.stringify(value, null, 2),
     ),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
   t.is(indentJson('[ 12345678901234567891 ]'), '[\n  12345678901234567891\n]');
 });

@@ -8,6 +8,7 @@ import { readGreeting, writeHello } from '../../../src/client/network/wire.ts';
 import { needs } from '../../support/optional.ts';
 import { PASSWORD } from '../../support/secure-node.ts';
 import { mqttPort, port, secure } from '../../support/security/listeners.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 async function viaAioquic(udpPort: number, alpn: string, request: Buffer): Promise<Buffer> {
   const args = [
@@ -22,7 +23,7 @@ async function viaAioquic(udpPort: number, alpn: string, request: Buffer): Promi
 
 needs('quic', 'aioquic').serial('an independent QUIC client is served, also after malformed datagrams', async (t) => {
   const udp = createSocket('udp4');
-  for (const bytes of fc.sample(fc.uint8Array({ maxLength: 1_300, size: 'max' }), { seed: 1, numRuns: 100 }))
+  for (const bytes of fc.sample(fc.uint8Array({ maxLength: 1_300, size: 'max' }), { seed: seedOf(1), numRuns: 100 }))
     await new Promise((sent) => udp.send(bytes, port, '127.0.0.1', sent));
   udp.close();
   t.like(readGreeting(await viaAioquic(port, 'callboard', Buffer.concat(writeHello('aioquic')))), {

@@ -7,6 +7,7 @@ import fc from 'fast-check';
 import { connect } from '../../../src/client/index.ts';
 import { formatCursor, parseCursor } from '../../../src/services/admin/messages/cursor.ts';
 import { apiClient } from '../../support/http.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { shardsOr } from '../../support/shards.ts';
 import { startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
@@ -181,7 +182,7 @@ test('a cursor round-trips, and other text is rejected', (t) => {
       t.deepEqual(parseCursor(formatCursor(offsets), 10), new Map(offsets));
       t.throws(() => parseCursor(`${text}x`, 10), { message: /^cursor/ });
     }),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
 });
 

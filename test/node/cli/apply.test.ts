@@ -11,6 +11,7 @@ import { parseScramHash } from '../../../src/model/password-hash.ts';
 import { parseYaml, stringifyYaml } from '../../../src/settings/yaml-file.ts';
 import { EXAMPLE, folder, MORE, PASSWORD, source, start, target } from '../../support/cli/apply.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { until } from '../../support/until.ts';
 
 const test = anyTest.serial;
@@ -269,7 +270,7 @@ anyTest('any text survives the YAML of an export', (t) => {
     const read = parseYaml('file', stringifyYaml(document));
     return read.errors.length === 0 && JSON.stringify(read.document.toJS()) === JSON.stringify(document);
   });
-  t.notThrows(() => fc.assert(survives, { seed: 1, numRuns: 300 }));
+  t.notThrows(() => fc.assert(survives, { seed: seedOf(1), numRuns: 300 }));
 });
 
 anyTest('a SCRAM hash is accepted only whole', (t) => {

@@ -17,6 +17,7 @@ import { resolveSettings } from '../../../src/settings/config.ts';
 import { readSettingsFile } from '../../../src/settings/settings-file.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
 import { startMqttNode, Wire } from '../../support/mqtt-wire.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'callboard-import-'));
 test.after.always(() => rmSync(root, { recursive: true }));
@@ -274,7 +275,7 @@ test("the rules never grant more than Mosquitto's, and as much unless a note say
         }
     return true;
   });
-  t.notThrows(() => fc.assert(check, { seed: 1, numRuns: 500 }));
+  t.notThrows(() => fc.assert(check, { seed: seedOf(1), numRuns: 500 }));
 });
 
 test('a pattern reaches no user that Mosquitto would deny, and its deny spares unrelated names', (t) => {
@@ -323,7 +324,7 @@ test('any ACL text gives only valid rules, or is refused', (t) => {
       return error instanceof CommandError;
     }
   });
-  t.notThrows(() => fc.assert(check, { seed: 1, numRuns: 1_000 }));
+  t.notThrows(() => fc.assert(check, { seed: seedOf(1), numRuns: 1_000 }));
 });
 
 test('an import can be repeated, keeps existing accounts, and a dry run changes nothing', async (t) => {

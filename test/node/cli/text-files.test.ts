@@ -20,6 +20,7 @@ import { parseYaml } from '../../../src/settings/yaml-file.ts';
 import { temporaryFolder } from '../../support/backup/support.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
 import { site } from '../../support/mirror/support.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const latin1 = (text: string): Buffer => Buffer.from(text, 'latin1');
 const encodings = (text: string): Buffer[] =>
@@ -107,7 +108,7 @@ test('commands and the admin API name the line of another encoding, and of inval
 });
 
 test('a JSON error has a line exactly if JSON.parse fails, and never one before the damage', (t) => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(seedOf(1));
   const valid = JSON.stringify({ a: [1, -2.5e30, {}, [], 'x"\u0001'], b: { c: null, '': true } }, null, 1);
   const pieces = ['', ...'{}[]:,"\\ \n\t0-.eva\u00a0'];
   for (let run = 0; run < 5_000; run++) {

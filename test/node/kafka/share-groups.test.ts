@@ -15,6 +15,7 @@ import { append, batch, newTopic } from '../../support/kafka/requests.ts';
 import { ShareMember } from '../../support/kafka/share-member.ts';
 import { finish, open, write } from '../../support/kafka/transaction-requests.ts';
 import type { Wire } from '../../support/kafka/wire.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { shardsOr } from '../../support/shards.ts';
 
 const own = inProcessNode({ 'topics.partitions': 1, shards: shardsOr(2) });
@@ -165,7 +166,7 @@ test('a queue that a native client created reads committed records for share con
 });
 
 test('acknowledgement batches convert to ranges that give each offset its action', (t) => {
-  for (const types of fc.sample(fc.array(fc.nat(4), { minLength: 1 }), { seed: 1 })) {
+  for (const types of fc.sample(fc.array(fc.nat(4), { minLength: 1 }), { seed: seedOf(1) })) {
     const ranges = settlementsOf([{ firstOffset: 0, lastOffset: types.length - 1, acknowledgeTypes: types }]);
     const actions = types.map(
       (_, offset) => ranges.ok && ranges.value.find(({ first, last }) => first <= offset && offset <= last)?.action,

@@ -8,6 +8,7 @@ import { configuredPlugins } from '../../../src/settings/plugins.ts';
 import { publicValue } from '../../../src/settings/settings.ts';
 import { readSettingsFile } from '../../../src/settings/settings-file.ts';
 import { testPlugin } from '../../../src/testing/test-plugin.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const on = (partition: number, ...values: string[]) => values.map((value) => ({ topic: 'in', partition, value }));
 const texts = (messages: readonly { text(): string | null }[]) => messages.map((message) => message.text());
@@ -218,7 +219,7 @@ test('a store behaves like a map across calls and commits', (t) => {
       t.deepEqual([[...store.entries()].sort(), store.size], [[...model].sort(), model.size]);
     }
   });
-  fc.assert(property, { seed: 1, numRuns: 50 });
+  fc.assert(property, { seed: seedOf(1), numRuns: 50 });
 });
 
 test('the default import of a plugin that was compiled to CommonJS is accepted', async (t) => {

@@ -12,6 +12,7 @@ import { drain, send } from '../../support/amqp/harness.ts';
 import { ALL, managedNode, PASSWORD } from '../../support/amqp/management-harness.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
 import { apiClient, basic } from '../../support/http.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'callboard-definitions-'));
 const { node, api, call, login, server } = await managedNode();
@@ -170,7 +171,7 @@ test('any value in any field gives a plan or a refusal', (t) => {
     }
   };
   t.notThrows(() =>
-    fc.assert(fc.property(fc.constantFrom(...sections), fc.jsonValue(), answers), { seed: 1, numRuns: 3_000 }),
+    fc.assert(fc.property(fc.constantFrom(...sections), fc.jsonValue(), answers), { seed: seedOf(1), numRuns: 3_000 }),
   );
 });
 

@@ -14,6 +14,7 @@ import { sized } from '../../support/long.ts';
 import { clients, grpcPort, native, node, open, wire } from '../../support/rocketmq/broker.ts';
 import { grpcStatus } from '../../support/rocketmq/grpc.ts';
 import { bodiesOf, messagesOf, portOf } from '../../support/rocketmq-wire.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { until } from '../../support/until.ts';
 
 const ignore = (): void => {};
@@ -371,7 +372,7 @@ test('every request gets a response whatever its fields hold', async (t) => {
   };
   const odd = fc.constantFrom('', '0', '-1', '-2', '1.5', 'x', '2147483647', '9007199254740991', '9223372036854775807');
   const changes = fc.dictionary(fc.constantFrom(...Object.keys(valid)), odd, { maxKeys: 6 });
-  for (const change of fc.sample(changes, { seed: 1, numRuns: sized(4, 150) }))
+  for (const change of fc.sample(changes, { seed: seedOf(1), numRuns: sized(4, 150) }))
     for (const code of HANDLERS.keys())
       t.not(
         (await client.request(code, { ...valid, ...change }, { ...valid, ...change })).code,

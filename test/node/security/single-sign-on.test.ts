@@ -10,6 +10,7 @@ import { markFirstUse, SingleSignOn } from '../../../src/services/admin/oidc/sin
 import { apiClient, basic } from '../../support/http.ts';
 import { type Faults, newKey, startProvider } from '../../support/oidc-provider.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../../support/secure-node.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { type NodeOptions, startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
@@ -301,7 +302,7 @@ test('a nested claim is found whichever of its names have dots', (t) => {
   t.notThrows(() =>
     fc.assert(
       fc.property(paths, (path) => claimAt(nest(path), path.join('.')) === 'found'),
-      { seed: 1 },
+      { seed: seedOf(1) },
     ),
   );
 });

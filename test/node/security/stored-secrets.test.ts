@@ -13,6 +13,7 @@ import { NodeSecurity } from '../../../src/services/security/node-security.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { Keyring } from '../../../src/settings/keyring.ts';
 import { apiClient, basic } from '../../support/http.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { type NodeOptions, startNode } from '../../support/start.ts';
 
 const [OLD, NEW] = ['a'.repeat(32), 'b'.repeat(32)];
@@ -36,7 +37,7 @@ test('a sealed secret opens only with its key, unaltered and in its own document
     bytes.writeUInt8(bytes.readUInt8(position % bytes.length) ^ 1, position % bytes.length);
     t.throws(() => keyring.open({ ...sealed, encrypted: bytes.toString('base64') }, 'user/a'), { message: /altered/ });
   });
-  fc.assert(property, { seed: 1, numRuns: 30 });
+  fc.assert(property, { seed: seedOf(1), numRuns: 30 });
 });
 
 test('the stored form of a secret stays readable', (t) => {

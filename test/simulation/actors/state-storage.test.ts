@@ -6,6 +6,7 @@ import type { Topic } from '../../../src/model/topic.ts';
 import type { CommittedReply, HeartbeatReply } from '../../../src/requests/request.ts';
 import { coordinator, StorageNode } from '../../support/actors/state-storage-world.ts';
 import { sized } from '../../support/long.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 
 const GROUP = 'billing';
 
@@ -58,7 +59,7 @@ for (const [seed, shards] of [
 
 test('power failures while the catalog erases its history lose no acknowledged change', (t) => {
   const namespace = 'plugin-state/test';
-  for (let seed = 1; seed <= sized(3, 200); seed++) {
+  for (const seed of seedsUpTo(sized(3, 200))) {
     const node = new StorageNode(seed, 1);
     const { clock, random } = node.world;
     const acknowledged: string[] = [];

@@ -14,6 +14,7 @@ import {
 } from '../../../src/model/queue.ts';
 import { content, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 import { sized } from '../../support/long.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 
 const INDEX_BYTES = 2 * KIB;
 const HOUR_MS = 3_600_000;
@@ -149,7 +150,7 @@ test('a queue that trades its limit per key for ordering delivers one message of
   t.deepEqual(valuesOf(take()), ['a0']);
 });
 
-for (let seed = 1; seed <= sized(3, 40); seed++)
+for (const seed of seedsUpTo(sized(3, 40)))
   test(`each key gets exactly its next messages by priority, seed ${seed}`, (t) => {
     const random = new SeededRandom(seed);
     const keyConcurrencyMax = 1 + random.below(3);

@@ -21,6 +21,7 @@ import type { TopicSettings } from '../../../src/model/topic.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../../src/model/trace.ts';
 import { content, NODE, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 import { sized } from '../../support/long.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 import { HOST } from '../address.ts';
 
 const INDEX_BYTES = 2 * KIB;
@@ -458,7 +459,7 @@ for (const ordered of ['key', 'all'] as const)
       t.true(queuePeak() - before < 100 * KIB, `${queuePeak() - before} bytes`);
     });
 
-for (let seed = 1; seed <= Number(process.env.SPILL_SEEDS ?? sized(3, 6)); seed++)
+for (const seed of seedsUpTo(Number(process.env.SPILL_SEEDS ?? sized(3, 6))))
   test(`random work on a spilling queue agrees with a list, seed ${seed}`, (t) => {
     const random = new SeededRandom(seed);
     const byKey = seed % 3 > 0;

@@ -5,6 +5,7 @@ import type { QoS } from 'mqtt-packet';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import type { Method } from '../../../src/protocols/amqp/methods.ts';
 import { sized } from '../../support/long.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 import { Channel, contentsOf, lengthOf } from '../amqp/client.ts';
 import { Link } from '../mqtt/client.ts';
 import { MqttClient, mqttPair } from './mqtt-operations.ts';
@@ -51,7 +52,7 @@ function* mqttHistory(seed: number, isPipelined: boolean) {
 }
 
 test.serial('pipelined MQTT messages and subscriptions give the deliveries of a client that waits', async (t) => {
-  for (let seed = 1; seed <= sized(6, 200); seed++)
+  for (const seed of seedsUpTo(sized(6, 200)))
     t.deepEqual(
       await site.finish(mqttHistory(seed, true)),
       await site.finish(mqttHistory(seed, false)),
@@ -128,7 +129,7 @@ function* amqpHistory(seed: number, isPipelined: boolean) {
 test.serial(
   'pipelined AMQP declarations and messages give the replies and queues of a client that waits',
   async (t) => {
-    for (let seed = 1; seed <= sized(12, 150); seed++)
+    for (const seed of seedsUpTo(sized(12, 150)))
       t.deepEqual(
         await site.finish(amqpHistory(seed, true)),
         await site.finish(amqpHistory(seed, false)),

@@ -7,6 +7,7 @@ import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import type { Replicate } from '../../../src/core/replication/protocol.ts';
 import { id, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
 import { Scenario } from '../../support/replication/scenario.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 import { batchOf } from '../workload.ts';
 
 const PARTITIONS = 120;
@@ -58,7 +59,7 @@ for (const shardCounts of [
   });
 
 test("random requests arrive whole, at their partition's shard, and in each partition's order", (t) => {
-  for (let seed = 1; seed <= 100; seed++) {
+  for (const seed of seedsUpTo(100)) {
     const random = new SeededRandom(seed);
     const shards = 1 + random.below(4);
     const requests = Array.from({ length: 1 + random.below(seed % 10 === 0 ? 3_000 : 20) }, (_, start) => {

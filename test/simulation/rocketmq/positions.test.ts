@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import type { TopicSettings } from '../../../src/model/topic.ts';
 import { sized } from '../../support/long.ts';
 import type { Header } from '../../support/rocketmq-wire.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { advance, advanceUntil, call, GrpcClient, RemotingClient } from '../../support/waits/rocketmq-cluster.ts';
 import { messagesOf, REQUEST, STATUS } from './client.ts';
 
@@ -67,7 +68,10 @@ function group(messages: number, partitions = 1, settings: Partial<TopicSettings
 
 test('any sequence of switches and resets continues at one position, which the lag shows', (t) => {
   const step = fc.tuple(fc.constantFrom('pull', 'pop', 'grpc', 'reset'), fc.integer({ min: 1, max: 3 }));
-  const samples = fc.sample(fc.array(step, { minLength: 12, maxLength: 12 }), { seed: 1, numRuns: sized(4, 100) });
+  const samples = fc.sample(fc.array(step, { minLength: 12, maxLength: 12 }), {
+    seed: seedOf(1),
+    numRuns: sized(4, 100),
+  });
   for (const [index, steps] of samples.entries()) {
     const g = group(36);
     tool.request(200, {}, { groupName: g.name, consumeMessageOrderly: index % 2 === 1 })();

@@ -11,8 +11,8 @@ interface SeededRun {
 export interface SeededTest {
   /** Environment variable that selects the seeds: `7` or `1-5000`. */
   readonly variable: string;
-  /** Number of seeds to run if the variable is unset. */
-  readonly count: number;
+  /** The consecutive seeds to run if the variable is unset. */
+  readonly seeds: readonly number[];
   /** Path of the test file, relative to the project root. */
   readonly file: string;
   /** Minimum average of acknowledged batches per seed, to guard against vacuous runs. */
@@ -20,8 +20,8 @@ export interface SeededTest {
   readonly make: (seed: number) => SeededRun;
 }
 
-export function runSeeds(t: ExecutionContext, { variable, count, file, acksLeast, make }: SeededTest): void {
-  const [first = 1, last = first] = (process.env[variable] ?? `1-${count}`).split('-').map(Number);
+export function runSeeds(t: ExecutionContext, { variable, seeds, file, acksLeast, make }: SeededTest): void {
+  const [first = 1, last = first] = (process.env[variable] ?? `${seeds[0]}-${seeds.at(-1)}`).split('-').map(Number);
   const failures: string[] = [];
   let acks = 0;
   for (let seed = first; seed <= last; seed++) {

@@ -8,6 +8,7 @@ import { writeInt64 } from '../../../src/model/bytes.ts';
 import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { hasBatch, type StoredMessage } from '../../../src/model/message.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const LOG = 1 as never;
 
@@ -210,7 +211,7 @@ test('any mix of reads finds the right records, with their batches where needed,
         t.is(budget.bytes, 0);
       },
     ),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
 });
 

@@ -14,8 +14,9 @@ import { markerBatch, readCoordinatorEpoch, readMarker } from '../../../src/mode
 import { id } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
 import { batchOf } from '../../simulation/workload.ts';
+import { seedOf } from '../../support/seeds.ts';
 
-const SEEDED = { seed: 1, numRuns: 300 };
+const SEEDED = { seed: seedOf(1), numRuns: 300 };
 const object = { hash: 'a'.repeat(64), bytes: 1 };
 const log = { topic: id(1), log: id(64), begin: 3, end: 9, version: 1, pieces: [{ ...object, start: 2, end: 9 }] };
 const MANIFEST = {

@@ -9,6 +9,7 @@ import { Target } from '../../../src/backup/target.ts';
 import { Uploads } from '../../../src/backup/uploads.ts';
 import { type ObjectStore, StoreError } from '../../../src/services/remote/stores/store.ts';
 import { sized } from '../../support/long.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 
 type Objects = Map<string, Buffer>;
 
@@ -56,7 +57,7 @@ const prune = (target: Target, options: PruneOptions) =>
 const dataIn = (objects: Objects): string[] => [...objects.keys()].filter((key) => key.startsWith('data/'));
 
 test('no interleaving or kill of prunes and backups damages a backup that has succeeded', async (t) => {
-  for (let seed = 1; seed <= sized(500, 20_000); seed++) {
+  for (const seed of seedsUpTo(sized(500, 20_000))) {
     const random = new SeededRandom(seed);
     const objects: Objects = new Map();
     const target = targetOn(objects);

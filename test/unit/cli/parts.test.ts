@@ -20,6 +20,7 @@ import { messageJson, messageLine, plain, show } from '../../../src/cli/record.t
 import { CallboardError } from '../../../src/client/errors.ts';
 import { id, type Timestamp } from '../../../src/model/ids.ts';
 import { BYTE_UNITS, parseQuantity, showBytes, showTime, TIME_UNITS } from '../../../src/model/units.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { codePoint } from '../../support/unicode.ts';
 
 const NOW = Date.parse('2026-11-21T12:00:00Z');
@@ -288,7 +289,7 @@ test('quantities accept common unit spellings and reject ambiguous ones', (t) =>
       t.is(parseQuantity(showBytes(count * factor), BYTE_UNITS), count * factor);
       t.is(parseQuantity(showTime(count * factor), TIME_UNITS), count * factor);
     }),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
 });
 
@@ -305,6 +306,6 @@ test('JSON input restores any message that JSON output printed', (t) => {
       });
       t.deepEqual(parse(Buffer.from(line), 4), { topic: 'orders', partition: 3, timestamp: NOW, key, value, headers });
     }),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
 });

@@ -3,11 +3,12 @@ import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import test from 'ava';
 import fc from 'fast-check';
 import { compressZstd, decompressZstd } from '../../../src/compression/zstd-wasm.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 test('the fallback interoperates with zlib, enforces the exact limit and rejects truncated frames', (t) => {
   const patterns = fc.uint8Array({ minLength: 1, maxLength: 2_000, size: 'max' });
   const inputs = fc.tuple(patterns, fc.integer({ min: 1, max: 400_000 }), fc.nat(1));
-  for (const [pattern, length, statesSize] of fc.sample(inputs, { seed: 1, numRuns: 50 })) {
+  for (const [pattern, length, statesSize] of fc.sample(inputs, { seed: seedOf(1), numRuns: 50 })) {
     const plain = Buffer.alloc(length, pattern);
     const frame = zstdCompressSync(plain, { params: { [constants.ZSTD_c_contentSizeFlag]: statesSize } });
     t.true(plain.equals(zstdDecompressSync(compressZstd(plain))));

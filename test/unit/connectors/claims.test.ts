@@ -5,6 +5,7 @@ import type { Offset, PartitionIndex } from '../../../src/model/ids.ts';
 import { ClaimChanges, idOf } from '../../../src/plugins/worker/claims/changes.ts';
 import { ClaimTable, OWNER_CHARS, type StoredClaim } from '../../../src/plugins/worker/claims/table.ts';
 import type { Draft } from '../../../src/plugins/worker/publisher.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const nameOf = (letter: string) => letter.repeat(OWNER_CHARS);
 const owner = fc.constantFrom(...[...'abcde'].map(nameOf));
@@ -22,7 +23,7 @@ test('the table agrees with a map, reuses its room, and refuses only new claims'
     offset: fc.maxSafeNat(),
   });
   let refused = 0;
-  for (const [given, isRemoved] of fc.sample(fc.tuple(claims, fc.boolean()), { seed: 1, numRuns: 1_000 })) {
+  for (const [given, isRemoved] of fc.sample(fc.tuple(claims, fc.boolean()), { seed: seedOf(1), numRuns: 1_000 })) {
     const claim = { ...given } as StoredClaim;
     const wasKnown = model.delete(idOf(claim));
     if (!table.set(claim, isRemoved ? undefined : claim.offset)) t.false(wasKnown, `refusal ${++refused}`);
@@ -69,7 +70,7 @@ test('a growing target has a record for exactly the claimed keys, and none of an
     }
     return true;
   });
-  t.notThrows(() => fc.assert(property, { seed: 1, numRuns: 200 }));
+  t.notThrows(() => fc.assert(property, { seed: seedOf(1), numRuns: 200 }));
 });
 
 test('a key that changes hands is written once, and expired or incomplete claims delete nothing', (t) => {

@@ -11,6 +11,7 @@ import {
 import { Secrets, withoutUrlSecrets } from '../../../src/services/connectors/secrets.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { parseYaml } from '../../../src/settings/yaml-file.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const { settings } = resolveSettings({ machine: thisMachine() });
 const ENVIRONMENT = { PG: 'postgres://u:pa%2Fss@db/app', TOKEN: 'tok3n', SIZE: '7', NESTED: '${TOKEN}' };
@@ -95,7 +96,7 @@ test('no value makes the check throw', async (t) => {
   await t.notThrowsAsync(
     fc.assert(
       fc.asyncProperty(given, async (one) => void (await read(one))),
-      { seed: 47, numRuns: 500 },
+      { seed: seedOf(47), numRuns: 500 },
     ),
   );
 });

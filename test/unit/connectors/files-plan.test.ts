@@ -5,6 +5,7 @@ import { ReceivedMessage } from '../../../src/client/received-message.ts';
 import type { ConnectorRecord, WriteContext } from '../../../src/services/connectors/kind.ts';
 import { type FilesHost, PartitionFiles } from '../../../src/services/connectors/kinds/files/partition-files.ts';
 import { StoreError } from '../../../src/services/remote/stores/store.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const HOUR_MS = 3_600_000;
 
@@ -112,7 +113,7 @@ test('crashes, partial files and late uploads of replaced writers leave each rec
         t.is(world.committed.offset, records.length);
       },
     ),
-    { seed: 1, numRuns: 300 },
+    { seed: seedOf(1), numRuns: 300 },
   );
 });
 

@@ -7,6 +7,7 @@ import { compileDirect, UNUSUAL } from '../../../src/services/connectors/map/dir
 import { Expression } from '../../../src/services/connectors/map/expression.ts';
 import { replaceInexact, restoreInexact } from '../../../src/services/connectors/map/numbers.ts';
 import { type Outcome, Sandbox } from '../../../src/services/connectors/map/sandbox.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const sandbox = new Sandbox(200);
 test.after.always(() => sandbox.close());
@@ -29,7 +30,8 @@ const { expression, data } = fc.letrec<{ expression: string; data: object; value
   expression: fc.oneof(
     { maxDepth: 3 },
     fc.array(name, { minLength: 1, maxLength: 2 }).map((names) => names.join('.')),
-    fc.constantFrom('1', '-2.5', '"x"', 'true', 'null', '$', '$$.a', '$key', '$key.a', 'a[0]', 'a[]', 'a{"k":b}'),
+    // The library would read a slash after `a[]` as the start of a regular expression.
+    fc.constantFrom('1', '-2.5', '"x"', 'true', 'null', '$', '$$.a', '$key', '$key.a', 'a[0]', '(a[])', 'a{"k":b}'),
     fc
       .tuple(tie('expression'), fc.constantFrom(...'+ - * / % < <= > >= = != and or &'.split(' ')), tie('expression'))
       .map((parts) => `(${parts.join(' ')})`),
@@ -58,7 +60,7 @@ test('the direct evaluation gives the result of the library, or none', async (t)
     compared++;
     return JSON.stringify(result) === JSON.stringify(await compiled.evaluate(input, { key: 'k' }));
   });
-  await fc.assert(agrees, { seed: 47, numRuns: 3_000 });
+  await fc.assert(agrees, { seed: seedOf(47), numRuns: 3_000 });
   t.true(compared > 500);
 });
 
@@ -70,7 +72,7 @@ test('numbers that a double cannot hold come back with their digits', (t) => {
     const inexact = replaceInexact(json);
     return restoreInexact(JSON.stringify(JSON.parse(inexact?.json ?? json)), inexact?.originals ?? new Map()) === json;
   });
-  t.notThrows(() => fc.assert(survives, { seed: 47, numRuns: 1_000 }));
+  t.notThrows(() => fc.assert(survives, { seed: seedOf(47), numRuns: 1_000 }));
 });
 
 test.serial('a map yields nothing, one result or several, and sees the message', async (t) => {
@@ -127,7 +129,7 @@ const objectsOf = (names: string[], numbers: string[]) =>
 
 test.serial('a copied value keeps its digits and the order of its members', async (t) => {
   const values = fc.sample(objectsOf(['b', '10', '2', '__proto__'], [...SPELLINGS, ...LONG]), {
-    seed: 67,
+    seed: seedOf(67),
     numRuns: 150,
   });
   for (const text of [
@@ -151,11 +153,11 @@ test.serial('a copied value keeps its digits and the order of its members', asyn
 });
 
 test.serial('computing with spelled numbers gives the results of the library', async (t) => {
-  const values = fc.sample(objectsOf(['a', 'b', 'c'], SPELLINGS), { seed: 67, numRuns: 40 });
+  const values = fc.sample(objectsOf(['a', 'b', 'c'], SPELLINGS), { seed: seedOf(67), numRuns: 40 });
   values.push('{"a":[2.0,0.0,1.10,1.1],"b":1.0}', '{"a":1.0,"b":1}', '{"a":{"c":1.0},"b":{"c":1}}', '0.0');
   const calls = 'sum max min average count boolean not type number abs round sort distinct reverse keys spread merge';
   const texts = [
-    ...fc.sample(expression, { seed: 67, numRuns: 60 }).filter((text) => !/&|string/.test(text)),
+    ...fc.sample(expression, { seed: seedOf(67), numRuns: 60 }).filter((text) => !/&|string/.test(text)),
     ...calls.split(' ').flatMap((call) => [`$${call}(a)`, `a.$${call}()`, `$map(a, $${call})`]),
     ...['-a', 'a = b', 'b in a', 'a[$$.b]', 'a[1.0]', 'a[$]', 'a^($)', '[0..b]', 'a ?: b', '**', 'a.*', 'a.(%.b < $)'],
     ...['$filter(a, function($v) { $v })', '$reduce(a, function($x, $y) { $x + $y })', '$power(?, 2.0)(b)'],

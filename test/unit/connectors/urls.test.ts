@@ -14,6 +14,7 @@ import { connectBridge } from '../../../src/services/connectors/kinds/mqtt/conne
 import { postgresUrl, type Target, targetOf } from '../../../src/services/connectors/kinds/postgres/url.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { folderFor } from '../../support/connectors/peers.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const { settings } = resolveSettings({ machine: thisMachine() });
 const PG = 'postgres://app:hunter2@db/shop';
@@ -173,7 +174,7 @@ test('any percent-encoded login is read back, and no text makes the parser throw
     t.like(targetOf(`postgres://${name}:${secret}@db/${path}`, {}), { parameters: { user, password, dbname } });
     if (postgresUrl.parse(`postgres://${rest}`)) t.truthy(targetOf(`postgres://${rest}`, {}));
   });
-  fc.assert(property, { seed: 1, numRuns: 1_000 });
+  fc.assert(property, { seed: seedOf(1), numRuns: 1_000 });
 });
 
 test.serial('neither NODE_TLS_REJECT_UNAUTHORIZED nor an empty caFile weakens the check of a broker', async (t) => {

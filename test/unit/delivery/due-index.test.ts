@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { type DueEntry, packEntries } from '../../../src/core/delivery/schedule/due-index.ts';
 import { Schedule, storedEntries, type Target, type TargetId } from '../../../src/core/delivery/schedule/schedule.ts';
 import { formatHandle, parseHandle, type ScheduleHandle } from '../../../src/model/schedule.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const id = { topic: 1, partition: 0 } as TargetId;
 const NOW = 1_800_000_000_000;
@@ -17,7 +18,7 @@ function restored(schedule: Schedule): Schedule {
 test('entries stay in due order through inserts, cancellations and snapshots', (t) => {
   let schedule = new Schedule();
   const model: DueEntry[] = [];
-  for (const [step, random] of fc.sample(fc.noBias(fc.nat()), { seed: 1, numRuns: 12_000 }).entries()) {
+  for (const [step, random] of fc.sample(fc.noBias(fc.nat()), { seed: seedOf(1), numRuns: 12_000 }).entries()) {
     const [victim] = random % 5 < (step < 8_000 ? 1 : 4) ? model.splice((random >> 3) % model.length, 1) : [];
     const entry = { deliverAt: NOW + (random % 997), id: step, offset: 2 ** 40 + step, size: random % 100 };
     if (victim === undefined) model.push(entry);
@@ -47,7 +48,7 @@ test('an entry keeps its hash through splits, removals, relocations, new due tim
   const hashOf = (number: number): number => Math.imul(number % 3_000, 0x9e37_79b1) >>> 0;
   const shown = (entries: readonly DueEntry[]): string[] =>
     entries.map((entry) => `${entry.id} ${entry.deliverAt} ${entry.offset} ${entry.hash ?? 0}`).sort();
-  for (const [step, random] of fc.sample(fc.noBias(fc.nat()), { seed: 2, numRuns: 9_000 }).entries()) {
+  for (const [step, random] of fc.sample(fc.noBias(fc.nat()), { seed: seedOf(2), numRuns: 9_000 }).entries()) {
     // The index grows and then shrinks. Its first blocks start without hashes.
     const action = random % (step < 6_000 ? 12 : 5);
     const [old] = action < 4 ? model.splice((random >> 4) % model.length, 1) : [];
@@ -92,7 +93,7 @@ test('an unfinished move keeps its sequence and payload across a snapshot and a 
 test('handles round-trip, and other text is rejected', (t) => {
   const field = fc.nat(2 ** 48 - 1);
   for (const handle of fc.sample(fc.record({ topic: field, partition: field, deliverAt: field, id: field }), {
-    seed: 1,
+    seed: seedOf(1),
   }))
     t.deepEqual(parseHandle(formatHandle(handle as ScheduleHandle)), { ...handle });
   for (const text of ['', '1-2-3', '1-2-3-4-5', '1-2-3-x', '1-2--3-4']) t.is(parseHandle(text), null);
@@ -101,7 +102,7 @@ test('handles round-trip, and other text is rejected', (t) => {
 test('a shift moves only delays, also after relocations and snapshots', (t) => {
   let schedule = new Schedule();
   const model = fc
-    .sample(fc.noBias(fc.nat()), { seed: 2, numRuns: 3_000 })
+    .sample(fc.noBias(fc.nat()), { seed: seedOf(2), numRuns: 3_000 })
     .map((random, n) => ({ deliverAt: NOW + (random % 997), id: n, offset: n, size: 1, isDate: random % 3 === 0 }));
   for (const entry of model)
     schedule.apply({ ...id, type: 'scheduled', isDate: entry.isDate, ...storedEntries([entry]) });

@@ -6,9 +6,10 @@ import { IdTable } from '../../../src/core/delivery/id-table.ts';
 import { Block, unpackEntries } from '../../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import { id } from '../../../src/model/ids.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 test('the table has exactly the pairs that were added and not deleted, and shrinks with them', (t) => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(seedOf(1));
   const table = new IdTable(() => true);
   const hashes = Array.from({ length: 3_000 }, () => 1 + random.below(2 ** 32 - 1));
   const pairs: [number, number][] = [];
@@ -42,7 +43,7 @@ test('the table refuses to grow without memory, and refuses ids that collide', (
 });
 
 test('a message leaves the wheel no earlier than it is due, within 8 ms, and after few moves', (t) => {
-  const random = new SeededRandom(2);
+  const random = new SeededRandom(seedOf(2));
   for (let round = 0; round < 5_000; round++) {
     let now = 1_700_000_000_000 + random.below(2 ** 30);
     const dueAt = now + Math.ceil(2 ** random.between(0, 36));
@@ -61,7 +62,7 @@ test('a message leaves the wheel no earlier than it is due, within 8 ms, and aft
 });
 
 test('a block keeps any mix of plain entries, hashes and pasts', (t) => {
-  const random = new SeededRandom(3);
+  const random = new SeededRandom(seedOf(3));
   const texts = ['', 'timeout', '\ufeffé\n😀', '€'.repeat(1_000)];
   const text = (): string => texts[random.below(texts.length)] as string;
   const entries = Array.from({ length: 500 }, (_, index): IndexEntry => {

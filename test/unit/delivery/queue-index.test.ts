@@ -7,6 +7,7 @@ import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import { Page, type StoredPiece, spillableRuns } from '../../../src/core/delivery/index/page.ts';
 import { DeliveryWindow } from '../../../src/core/delivery/window.ts';
 import { id } from '../../../src/model/ids.ts';
+import { seedOf, seedsUpTo } from '../../support/seeds.ts';
 
 class Spilling {
   readonly backlog = new IndexedBacklog();
@@ -49,7 +50,7 @@ class Spilling {
 
 test('the memory of a spilled index and the reads for any entry grow with the logarithm of its length', (t) => {
   const spilling = new Spilling();
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(seedOf(1));
   let [piecesMax, readsMax] = [0, 0];
   for (let round = 1; round <= 4_096; round++) {
     for (let left = 10; left > 0; left--) spilling.add();
@@ -64,7 +65,7 @@ test('the memory of a spilled index and the reads for any entry grow with the lo
 });
 
 test('an index agrees with a list while it spills and its logs lose records at both ends', (t) => {
-  for (let seed = 1; seed <= 10; seed++) {
+  for (const seed of seedsUpTo(10)) {
     const random = new SeededRandom(seed);
     const spilling = new Spilling();
     const ends = [1, 1, 1];

@@ -4,6 +4,7 @@ import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { PartitionBacklog } from '../../../src/core/delivery/backlog.ts';
 import { DeliveryWindow, type WindowChange } from '../../../src/core/delivery/window.ts';
 import { id } from '../../../src/model/ids.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 
 const END = 60;
 const ALL = Array.from({ length: END }, (_, offset) => offset);
@@ -11,7 +12,7 @@ const emptyWindow = () => new DeliveryWindow(new PartitionBacklog(id(1), 0), fal
 const unfinishedIn = (window: DeliveryWindow): number[] => ALL.filter((offset) => window.find(offset));
 
 test('returned offsets are unfinished exactly once, also after a replay and in a snapshot', (t) => {
-  for (let seed = 1; seed <= 200; seed++) {
+  for (const seed of seedsUpTo(200)) {
     const random = new SeededRandom(seed);
     const [window, replayed] = [emptyWindow(), emptyWindow()];
     const backlog = window.backlog as PartitionBacklog;

@@ -5,6 +5,7 @@ import { decodeValue, encodeValue } from '../../../runtime/transport/envelope.ts
 import { decodeScheduleRecord, Schedule, type ScheduleRecord } from '../../../src/core/delivery/schedule/schedule.ts';
 import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const topic = fc.nat(1).map((index) => id<TopicId>(index));
 const name = fc.constantFrom('a', 'b', 'c');
@@ -55,7 +56,7 @@ test('a snapshot restores the ids, the ticks and their memory, and expiry frees 
     live.apply({ type: 'idsExpired', now: 9 });
     t.deepEqual([live.seen.bytes, live.seen.bytesByUser.entries(), live.seen.nextExpiry], [0, [], Infinity]);
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
 });
 
 test('a step of expiry forgets a limited number of ids, and frees their memory', (t) => {

@@ -13,6 +13,7 @@ import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { FIRST_QUEUE_PARTITION } from '../../../src/model/queue.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const FIRST = 2 ** 40;
 const bytes = fc.option(fc.uint8Array({ maxLength: 300 }));
@@ -61,7 +62,7 @@ test('the records of a selection arrive unchanged', (t) => {
     t.like(decoded(builder, offset + 5), { first: FIRST, next: offset + 5, lost: false });
     t.deepEqual(decoded(builder, offset + 5).messages, messages);
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
 });
 
 for (const [reason, fields, hasRoom] of [
@@ -144,6 +145,6 @@ test('the records that a batcher has offered equal those that decoding gives', (
       stampTime(bytes, id(5), crc32c);
       t.is(spanOfEncoded(read, encoded), undefined);
     }),
-    { seed: 1, numRuns: 50 },
+    { seed: seedOf(1), numRuns: 50 },
   );
 });

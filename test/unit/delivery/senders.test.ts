@@ -3,6 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { packEntries } from '../../../src/core/delivery/schedule/due-index.ts';
 import { Schedule, type TargetId } from '../../../src/core/delivery/schedule/schedule.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const target = { topic: 1, partition: 0 } as TargetId;
 const USERS = ['a', 'b'] as const;
@@ -50,5 +51,5 @@ test('each waiting message keeps its user through removals, assignments and snap
     schedule.apply({ ...target, type: 'topicDeleted' });
     t.is(schedule.senderMemory.bytes, 0);
   });
-  fc.assert(property, { seed: 1, numRuns: 100 });
+  fc.assert(property, { seed: seedOf(1), numRuns: 100 });
 });

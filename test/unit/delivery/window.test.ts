@@ -16,9 +16,10 @@ import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { userHeaderName, userPropertyName } from '../../../src/model/properties.ts';
 import { lookupsIn } from '../../support/lookups.ts';
+import { seedOf, seedsUpTo } from '../../support/seeds.ts';
 
 test('a window is rebuilt from its checkpoints, wherever a snapshot falls between them', (t) => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (const seed of seedsUpTo(20)) {
     const random = new SeededRandom(seed);
     const backlog = new IndexedBacklog();
     const window = new DeliveryWindow(backlog, false, true);
@@ -59,7 +60,7 @@ test('a window is rebuilt from its checkpoints, wherever a snapshot falls betwee
 });
 
 test('a large window finds its first slot, a page and an offset as a walk would, with few probes', (t) => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(seedOf(1));
   const window = new DeliveryWindow(new IndexedBacklog(), false, false);
   const entryAt = (position: number): IndexEntry => {
     const place = { log: id<PartitionId>(position % 2), logOffset: position >> 1 };
@@ -86,7 +87,7 @@ test('a large window finds its first slot, a page and an offset as a walk would,
 });
 
 test('a block decodes its entries only up to the last one in a range of offsets', (t) => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(seedOf(1));
   const entries = Array.from({ length: 200 }, (_, position): IndexEntry => {
     const place = { position, log: id<PartitionId>(random.below(300)), logOffset: random.below(400) * 2 ** 30 };
     const hash = random.chance(0.5) && { idHash: random.uint32() };

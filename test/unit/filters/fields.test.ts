@@ -11,6 +11,7 @@ import type { Layout } from '../../../src/model/values/layout.ts';
 import { readValue } from '../../../src/model/values/read-value.ts';
 import { layoutOfSource } from '../../../src/schemas/layouts.ts';
 import { framed } from '../../support/filters/framed.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const AVRO = {
   type: 'record',
@@ -181,7 +182,7 @@ test('each encoding decodes to the original, and a filter finds each of its leav
       t.deepEqual(withoutNulls(decode(encode(original))), withoutNulls(original));
       t.true(matches(leaves('$', original).join(' AND '), encode(original)));
     }),
-    { seed: 1, numRuns: 200 },
+    { seed: seedOf(1), numRuns: 200 },
   );
 });
 
@@ -202,7 +203,7 @@ test('the JSON reader agrees with JSON.parse on valid and on mutated texts', (t)
       t.is(plain(decode(text)), plain(expected));
       t.is(matches('$ IS NULL', text), expected === undefined || expected === null);
     }),
-    { seed: 2, numRuns: 2_000 },
+    { seed: seedOf(2), numRuns: 2_000 },
   );
 });
 
@@ -219,6 +220,6 @@ test('a damaged value never makes a filter throw', (t) => {
         t.notThrows(() => decode(value));
       },
     ),
-    { seed: 3, numRuns: 3_000 },
+    { seed: seedOf(3), numRuns: 3_000 },
   );
 });

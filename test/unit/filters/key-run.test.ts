@@ -12,6 +12,7 @@ import {
   runName,
   slotRange,
 } from '../../../src/core/log/search/key-run.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const hashes = fc.array(
   fc.nat(40).map((n) => 2 ** 32 - 1 - n),
@@ -40,7 +41,7 @@ test('a merged run returns the exact offsets in order, or reports damage', (t) =
       t.is(probe(), null);
       t.is(encodeRun({ files: [{ run, bytes: bytes.fill(0) }], added: [] }, crc32c), null);
     }),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
 });
 

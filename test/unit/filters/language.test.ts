@@ -3,6 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { compileFilter, headerSetFilter, tagFilter } from '../../../src/model/filter/filter.ts';
 import { textHeader } from '../../../src/model/properties.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const SAMPLE = { tag: 'paid', n: '10', price: '2.50', name: "o'neil", ok: 'true', big: '9007199254740993', 'a-b': 'x' };
 
@@ -89,7 +90,7 @@ test('AND, OR and NOT follow three-valued logic', (t) => {
   });
   fc.assert(
     fc.property(row, ({ text, truth }) => t.is(truthOf(text), truth)),
-    { seed: 1, numRuns: 300 },
+    { seed: seedOf(1), numRuns: 300 },
   );
 });
 
@@ -118,7 +119,7 @@ test('a mutated expression either evaluates or names a position', (t) => {
       if (filter.ok) t.true([0, 0.5, 1].includes(truthOf(expression)));
       else t.regex(filter.fault.message, /^invalid filter at position \d+: /);
     }),
-    { seed: 2, numRuns: 2_000 },
+    { seed: seedOf(2), numRuns: 2_000 },
   );
 });
 
@@ -134,6 +135,6 @@ test('tags and header sets match exactly, whatever their characters', (t) => {
       const filter = headerSetFilter(name, [value]);
       return matches(filter, { [name]: value }) && !matches(filter, { [name]: `${value}'` });
     }),
-    { seed: 3 },
+    { seed: seedOf(3) },
   );
 });

@@ -3,6 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { compileFilter } from '../../../src/model/filter/filter.ts';
 import { textHeader } from '../../../src/model/properties.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const spell = (unscaled: bigint, scale: number): string[] => [
   `${unscaled}e-${scale}`,
@@ -11,7 +12,7 @@ const spell = (unscaled: bigint, scale: number): string[] => [
 
 test('fields and headers compare with a long literal as whole numbers do', (t) => {
   const cases = fc.tuple(fc.bigInt(10n ** 17n, 10n ** 30n), fc.constantFrom(1n, -1n), fc.bigInt(-1n, 1n), fc.nat(15));
-  for (const [size, sign, step, scale] of fc.sample(cases, { seed: 67, numRuns: 100 }))
+  for (const [size, sign, step, scale] of fc.sample(cases, { seed: seedOf(67), numRuns: 100 }))
     for (const literal of spell(size * sign, scale))
       for (const number of spell(size * sign + step, scale))
         for (const [text, expected] of Object.entries({

@@ -7,9 +7,10 @@ import { type Extent, PackDirectory, readExtent, readExtents } from '../../../sr
 import { packFileName, parsePackName } from '../../../src/core/log/format/paths.ts';
 import { readCrc, stampBatch } from '../../../src/model/batch.ts';
 import { join } from '../../../src/model/copy.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { batch } from '../../support/storage-world.ts';
 
-const RUNS = { seed: 48, numRuns: 200 };
+const RUNS = { seed: seedOf(48), numRuns: 200 };
 const u32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
 const offset = fc.integer({ min: 0, max: 2 ** 52 });
 const row = fc

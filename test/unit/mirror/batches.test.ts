@@ -18,9 +18,10 @@ import { checkRange } from '../../../src/model/batch-range.ts';
 import { writeInt16 } from '../../../src/model/bytes.ts';
 import { isControl, isTransactional, markerBatch } from '../../../src/model/control.ts';
 import { id } from '../../../src/model/ids.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const LIMITS = { from: 0, batchBytesMax: 1_000 };
-const SEEDED = { seed: 1, numRuns: 200 };
+const SEEDED = { seed: seedOf(1), numRuns: 200 };
 const join = (batches: readonly Uint8Array[]): Uint8Array => new Uint8Array(Buffer.concat(batches));
 
 function at(offset: number, batch: Uint8Array): Uint8Array {

@@ -9,6 +9,7 @@ import { digestsOf } from '../../../src/core/mirror/digests.ts';
 import { stampBatch } from '../../../src/model/batch.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id } from '../../../src/model/ids.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 /** By offset: `key=value`, a tombstone `key`, or a gap. */
 type Log = readonly (string | null)[];
@@ -95,7 +96,7 @@ test('logs that are compacted to different offsets are equal', (t) => {
       t.is(compare(compacted(log.slice(0, end), ours), source, { isCompacted: true }).difference, null);
     },
   );
-  fc.assert(property, { seed: 1, numRuns: 300 });
+  fc.assert(property, { seed: seedOf(1), numRuns: 300 });
 });
 
 test('the shared end is where two logs part, and is found with few reads', (t) => {

@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { planRules } from '../../../src/core/access/mirrored-rules.ts';
 import { permits } from '../../../src/core/access/rules.ts';
 import type { AclRule } from '../../../src/model/access.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 function rule(text: string) {
   const [effect, user, action, type, name = ''] = text.split(' ');
@@ -22,7 +23,7 @@ const WORDS = [
 const ruleSets = fc.array(
   fc.tuple(...WORDS.map((words) => fc.constantFrom(...words))).map((words) => rule(words.join(' '))),
 );
-const RUNS = { seed: 1, numRuns: 2_000 };
+const RUNS = { seed: seedOf(1), numRuns: 2_000 };
 const SCOPE = { topics: ['a1', 'a2'], groups: ['a1'], following: ['a1', 'a2'], promoted: [], copied: [] };
 const STAGED = { following: ['a2'], promoted: ['a1'] };
 

@@ -9,8 +9,9 @@ import {
   parseMirrorOptions,
   selectsTopic,
 } from '../../../src/model/mirror/spec.ts';
+import { seedOf } from '../../support/seeds.ts';
 
-const SEEDED = { seed: 1, numRuns: 500 };
+const SEEDED = { seed: seedOf(1), numRuns: 500 };
 const textOf = (...letters: string[]) => fc.string({ unit: fc.constantFrom(...letters), maxLength: 7 });
 
 test('a pattern matches what its regular expression does', (t) => {

@@ -17,6 +17,7 @@ import { Documents, type DocumentWrite } from '../../../src/model/metadata/docum
 import { OTHER, type Sample, SampleSet } from '../../../src/model/metrics.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { UseSaver } from '../../../src/node/save-uses.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const START = 1_700_000_000_000;
 const ORDERS = id<TopicId>(1);
@@ -184,7 +185,7 @@ test("after a round, a topic's saved last use is never late, and less than an ho
     saver.close();
     t.true(errors().every((ms) => ms === 0) && shards.every(({ uses }) => uses.size === 0));
   });
-  await fc.assert(property, { seed: 1, numRuns: 10 });
+  await fc.assert(property, { seed: seedOf(1), numRuns: 10 });
 });
 
 function countingShard(kinds: ReadonlyMap<string, UserKind>) {

@@ -11,6 +11,7 @@ import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from
 import { headerBytes } from '../../../src/model/properties.ts';
 import { Records } from '../../../src/model/record.ts';
 import { batchOf, bytesOf, recordsOf, smallBatch, someRecords } from '../../support/batches.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 /** Two records at 1503229838908 ms and 168 ms later, laid out by hand from Kafka's documentation of the format. */
 const BY_HAND = [
@@ -115,7 +116,7 @@ test('a single header is found as among the decoded ones, where the last of a na
       records.next();
       t.deepEqual(records.header(Buffer.from(wanted)), headerBytes(records.headers, wanted) ?? null);
     }),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
 });
 

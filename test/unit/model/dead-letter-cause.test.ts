@@ -1,6 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { CAUSE_CHARS_MAX, causeOf } from '../../../src/model/dead-letter-cause.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const of = (error: string): string => causeOf({ reason: 'rejected', error });
 
@@ -27,5 +28,5 @@ test('every cause is short, is not empty, and fits in a URL', (t) => {
     const cause = causeOf({ reason, error });
     return cause !== '' && cause.length <= CAUSE_CHARS_MAX && decodeURIComponent(encodeURIComponent(cause)) === cause;
   };
-  t.notThrows(() => fc.assert(fc.property(text, text, isUsable), { seed: 1 }));
+  t.notThrows(() => fc.assert(fc.property(text, text, isUsable), { seed: seedOf(1) }));
 });

@@ -5,6 +5,7 @@ import { PartitionMemory } from '../../../src/core/log/partition-memory.ts';
 import { HEAP_KINDS, HeapAccount, HeapBudget } from '../../../src/model/heap-account.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { RequestMemory } from '../../../src/model/request-memory.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const SIZE = 64 * MIB;
 const accountOf = (clustered = false) => new HeapAccount({ heapBytes: SIZE, accountBytes: SIZE }, clustered);
@@ -38,7 +39,7 @@ test('in any order, every kind gets its reserve, and only reserves exceed the ac
       t.true(budgets.every(({ bytes, reserveBytes }) => bytes >= reserveBytes));
       t.true(budgets.reduce((sum, { bytes, reserveBytes }) => sum + (bytes > reserveBytes ? bytes : 0), 0) <= SIZE);
     }),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
 });
 

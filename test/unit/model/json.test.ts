@@ -2,13 +2,14 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { JSON_DEPTH_MAX, nestsTooDeep, parseExact, stringifyExact } from '../../../src/model/json.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 test('ordinary JSON is parsed and written as by the built-in functions', (t) => {
   const property = fc.property(fc.json(), (text) => {
     t.deepEqual(parseExact(text), JSON.parse(text));
     t.is(stringifyExact(parseExact(text)), JSON.stringify(JSON.parse(text)));
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
 });
 
 test('numbers keep their digits next to strings that look like them', (t) => {
@@ -16,7 +17,7 @@ test('numbers keep their digits next to strings that look like them', (t) => {
     const json = `{"a":[${number},"${number}",${JSON.stringify(text)}],"__proto__":1.${'0'.repeat(20)}1,"b":1e999}`;
     t.is(stringifyExact(parseExact(json)), json);
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
   t.deepEqual(parseExact('[1.7e12, 0.50000000000000000000, -0e5]'), [1.7e12, 0.5, -0]);
 });
 

@@ -3,6 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { type Mapping, mappingOf } from '../../../src/model/mqtt/mapping.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const mappingsOf = (prefixes: readonly string[]): Mapping[] =>
   prefixes
@@ -17,7 +18,7 @@ test('the search finds the mapping that trying them all finds', (t) => {
     const expected = mappings.find(({ prefix }) => prefix === '' || `${name}/`.startsWith(`${prefix}/`));
     return mappingOf(mappings, name) === expected;
   });
-  t.notThrows(() => fc.assert(property, { seed: 1, numRuns: 2_000 }));
+  t.notThrows(() => fc.assert(property, { seed: seedOf(1), numRuns: 2_000 }));
 });
 
 test('a name looks at few of 1,000 mappings', (t) => {

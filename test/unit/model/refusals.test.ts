@@ -6,6 +6,7 @@ import { fault, MOVED } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
 import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { OTHER } from '../../../src/model/metrics.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const DENIED = fault('TOPIC_DENIED', 'no right');
 const newTable = (rowsMax = 1_000) => new ShardRefusals(rowsMax, new ShardMetadata(id(1)));
@@ -33,7 +34,7 @@ test('the table stays bounded whatever clients send, and loses no count', (t) =>
         refusals.length,
       );
     }),
-    { seed: 1, numRuns: 50 },
+    { seed: seedOf(1), numRuns: 50 },
   );
 });
 

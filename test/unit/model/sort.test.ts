@@ -3,6 +3,7 @@ import { deepStrictEqual } from 'node:assert';
 import test from 'ava';
 import fc from 'fast-check';
 import { firstOf } from '../../../src/model/sort.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 test('the first items are those of a stable sort', (t) => {
   const compare = (a: { key: number }, b: { key: number }): number => a.key - b.key;
@@ -10,7 +11,7 @@ test('the first items are those of a stable sort', (t) => {
     const items = keys.map((key, index) => ({ key, index }));
     deepStrictEqual(firstOf(items, count, compare), items.toSorted(compare).slice(0, count));
   });
-  t.notThrows(() => fc.assert(property, { seed: 1 }));
+  t.notThrows(() => fc.assert(property, { seed: seedOf(1) }));
 });
 
 test('a page of 50 takes fewer than two comparisons for each of 10,000 shuffled items', (t) => {

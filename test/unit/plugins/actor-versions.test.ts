@@ -12,6 +12,7 @@ import { Broker } from '../../../src/plugins/broker.ts';
 import type { KeyedTools } from '../../../src/plugins/keyed/tools.ts';
 import { Versions } from '../../../src/plugins/keyed/versions.ts';
 import { MemoryBroker } from '../../../src/testing/plugin-broker.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 
 const TOPICS = actorTopicsOf('bank');
 
@@ -91,7 +92,7 @@ async function clusterOf(...versions: number[]): Promise<Cluster> {
 
 test('each partition has one owner, with the oldest code that can read the state', async (t) => {
   let commits = 0;
-  for (let seed = 1; seed <= 60; seed++) {
+  for (const seed of seedsUpTo(60)) {
     const random = new SeededRandom(seed);
     const cluster = await clusterOf(1, 1, 1);
     /** What each partition has committed. */

@@ -8,6 +8,7 @@ import type { TopicId } from '../../../src/model/ids.ts';
 import type { Behavior } from '../../../src/plugins/index.ts';
 import { type ActorServices, PluginActor, SYSTEM_CLOCK } from '../../../src/plugins/worker/actor.ts';
 import { HandlerFailures, isUnheardEvent, stackOf } from '../../../src/plugins/worker/handler-failures.ts';
+import { seedOf } from '../../support/seeds.ts';
 import { until } from '../../support/until.ts';
 
 const SELF = { plugin: 'test', node: 1 };
@@ -97,7 +98,7 @@ test('the failure log bounds the lines of each handler, and keeps the frames beh
   const anything = fc.anything({ withNullPrototype: true, withBigInt: true });
   fc.assert(
     fc.property(anything, (value) => stackOf(value).length <= 2_000),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
 });
 
@@ -115,7 +116,7 @@ test('publishes resume once and in order per topic, whatever order they become r
     t.deepEqual(byTopic(resumed), byTopic(entries));
     t.true(order.idle);
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
 });
 
 test('an error event without a listener is told apart from a thrown value', (t) => {

@@ -11,9 +11,10 @@ import { queuedOf, seal, storedOf, unseal } from '../../../src/plugins/keyed/env
 import { MemoryBroker } from '../../../src/testing/plugin-broker.ts';
 import { testPlugin } from '../../../src/testing/test-plugin.ts';
 import { importExample, numbers } from '../../support/plugins.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const MINUTE = 60_000;
-const SEEDED = { seed: 1, numRuns: 200 };
+const SEEDED = { seed: seedOf(1), numRuns: 200 };
 const texts = (messages: readonly ReceivedMessage[]) => messages.map((message) => message.text());
 const to = (key: string, ...values: string[]) => values.map((value) => ({ topic: 'in', key, value }));
 
@@ -286,7 +287,7 @@ test('the index of alarms stays small and ordered however often they are moved a
   const store = new Map<string, string>();
   const index = new DueIndex(store, ({ alarm }) => alarm || NEVER);
   for (const [key, time] of fc.sample(fc.tuple(fc.nat(50), fc.integer({ min: -300, max: 1_000 })), {
-    seed: 1,
+    seed: seedOf(1),
     numRuns: 10_000,
   })) {
     const record = { alarm: Math.max(0, time), version: 1, state: '0' };

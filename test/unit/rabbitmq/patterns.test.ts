@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { safePattern } from '../../../src/model/safe-pattern.ts';
 import { tableFromJson, tableToJson } from '../../../src/protocols/amqp/json.ts';
 import { isPattern, type NameSet, translate } from '../../../src/services/rabbitmq/patterns.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const shown = (sets: readonly NameSet[]): string =>
   sets.map(({ name, prefix }) => name + (prefix ? '*' : '')).join(' ');
@@ -71,7 +72,7 @@ test('rules cover only names that the pattern matches, and all of them if they c
       return isCovered === expression.test(name) || (!isCovered && !isExact);
     });
   };
-  t.notThrows(() => fc.assert(fc.property(patterns.filter(isPattern), agrees), { seed: 1, numRuns: 20_000 }));
+  t.notThrows(() => fc.assert(fc.property(patterns.filter(isPattern), agrees), { seed: seedOf(1), numRuns: 20_000 }));
 });
 
 test('patterns that could backtrack for long are refused, and any text gets an answer', (t) => {
@@ -88,11 +89,11 @@ test('patterns that could backtrack for long are refused, and any text gets an a
   for (const pattern of ['(a+)+$', '(\\w+a)+$', '(a|)*b', '(a[a-z]*)*$', '(a|a)*b', '.*.*.*.*x', '(a)\\1', '('])
     t.false(safePattern(pattern).ok, pattern);
   const answers = (text: string): boolean => typeof safePattern(text).ok === typeof translate(text).isExact;
-  fc.assert(fc.property(fc.oneof(patterns, fc.string()), answers), { seed: 1, numRuns: 2_000 });
+  fc.assert(fc.property(fc.oneof(patterns, fc.string()), answers), { seed: seedOf(1), numRuns: 2_000 });
 });
 
 test('a JSON object is the same after a field table', (t) => {
   const tables = fc.dictionary(fc.string(), fc.jsonValue({ maxDepth: 3 })).map((table) => JSON.stringify(table));
   const survives = (text: string): boolean => JSON.stringify(tableToJson(tableFromJson(JSON.parse(text)))) === text;
-  t.notThrows(() => fc.assert(fc.property(tables, survives), { seed: 1, numRuns: 500 }));
+  t.notThrows(() => fc.assert(fc.property(tables, survives), { seed: seedOf(1), numRuns: 500 }));
 });

@@ -6,6 +6,7 @@ import { frameRecord, readRecords } from '../../../src/core/raft/file-format.ts'
 import type { RaftMessage, RaftWrite } from '../../../src/core/raft/messages.ts';
 import { Raft } from '../../../src/core/raft/raft.ts';
 import { sized } from '../../support/long.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 
 const IDS = ['a', 'b', 'c', 'd', 'e'];
 
@@ -64,7 +65,7 @@ function simulate(seed: number) {
 
 test('each term has one leader, committed entries never differ, and all servers converge', (t) => {
   let terms = 0;
-  for (let seed = 0; seed < sized(100, 5_000); seed++) {
+  for (const seed of seedsUpTo(sized(100, 5_000))) {
     const result = simulate(seed);
     t.like(result, { converged: true }, `seed ${seed}`);
     t.deepEqual(result.violations, [], `seed ${seed}`);

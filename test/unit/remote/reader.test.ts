@@ -14,6 +14,7 @@ import { ObjectBuilder } from '../../../src/services/remote/object-builder.ts';
 import { RemoteReader } from '../../../src/services/remote/reader.ts';
 import { type ObjectStore, StoreError } from '../../../src/services/remote/stores/store.ts';
 import { sized } from '../../support/long.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 /** Each block has one batch of one record, so offsets count blocks. An object has nine. */
 const BLOCKS = 63;
@@ -171,7 +172,7 @@ test('concurrent consumers get the right bytes with a ring of any size', async (
     };
     await Promise.all(scans.map(([from, count]) => world.scan(from, from + count)));
   });
-  await t.notThrowsAsync(fc.assert(property, { seed: 3, numRuns: sized(25, 1_000) }));
+  await t.notThrowsAsync(fc.assert(property, { seed: seedOf(3), numRuns: sized(25, 1_000) }));
 });
 
 test('the ring never hands out memory that is in use, and reports each extent that it reuses', (t) => {
@@ -195,5 +196,5 @@ test('the ring never hands out memory that is in use, and reports each extent th
       }
     }
   });
-  fc.assert(property, { seed: 4, numRuns: sized(100, 10_000) });
+  fc.assert(property, { seed: seedOf(4), numRuns: sized(100, 10_000) });
 });

@@ -6,6 +6,7 @@ import { openStore } from '../../../src/services/remote/stores/open.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { parseHdfsUrl, remoteRules } from '../../../src/settings/remote.ts';
 import { serveHttp } from '../../support/http-servers.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 async function open(t: ExecutionContext, ...nameNodes: RequestListener[]) {
   const hosts = await Promise.all(nameNodes.map(async (listener) => (await serveHttp(t, listener)).host));
@@ -61,7 +62,7 @@ test('a URL lists name nodes, and a malformed list is refused', (t) => {
         t.notThrows(() => decodeURIComponent(parseHdfsUrl(url)?.path ?? ''));
     },
   );
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
   t.deepEqual(parseHdfsUrl('webhdfs://a'), { scheme: 'webhdfs', hosts: ['a'], path: '' });
   for (const rest of [
     '/p',

@@ -14,6 +14,7 @@ import { frame, hashKey, uint32s, unframe } from '../../../src/services/remote/f
 import { RemoteReader } from '../../../src/services/remote/reader.ts';
 import type { ObjectStore } from '../../../src/services/remote/stores/store.ts';
 import { RemoteWriter } from '../../../src/services/remote/writer.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const FOREVER = { retentionMs: -1, retentionBytes: -1 };
 
@@ -154,7 +155,7 @@ test('a search by key and id agrees with one in the topic, also past undecodable
       );
     }
   });
-  await fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: seedOf(1) });
 });
 
 test('a search skips an object by its hashes only if they cover the headers', async (t) => {
@@ -194,5 +195,5 @@ test('a frame that is changed, cut short or misplaced is rejected', (t) => {
     t.throws(() => unframe('key', 8, bytes.subarray(0, at)));
     t.throws(() => unframe('key', 8, bytes.fill(bytes.readUInt8(at) ^ 1, at, at + 1)));
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
 });

@@ -2,10 +2,10 @@
 import test from 'ava';
 import { sized } from '../../support/long.ts';
 import { Model } from '../../support/replication/model.ts';
+import { seedsUpTo } from '../../support/seeds.ts';
 
 const { SEED } = process.env;
-const seeds =
-  SEED === undefined ? Array.from({ length: sized(1_000, 30_000) }, (_, index) => index + 1) : [Number(SEED)];
+const seeds = SEED === undefined ? seedsUpTo(sized(1_000, 30_000)) : [Number(SEED)];
 
 test('replicas agree, leaders hold every committed record, and the high watermark never goes back', (t) => {
   let truncations = 0;

@@ -2,6 +2,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { FilterSummary, LevelHashes } from '../../../src/core/routing/filter-summary.ts';
 import { filterMatches } from '../../../src/model/mqtt/topics.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const level = fc.constantFrom('a', 'b', '', 'größe', '$x');
 const name = fc.oneof(fc.array(level, { minLength: 1, maxLength: 4 }), fc.constant(new Array(30).fill('a')));
@@ -32,7 +33,7 @@ test('neither a summary nor its copy misses a match', (t) => {
         if (added.some(([levels]) => filterMatches(levels.join('/'), text))) t.true(mayMatch(copy, text), text);
     },
   );
-  fc.assert(property, { seed: 1, numRuns: 300 });
+  fc.assert(property, { seed: seedOf(1), numRuns: 300 });
 });
 
 test('a copy refuses changes to a version that it does not have', (t) => {

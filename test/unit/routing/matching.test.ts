@@ -3,13 +3,14 @@ import test from 'ava';
 import fc from 'fast-check';
 import { SubscriptionTable } from '../../../src/core/routing/subscription-table.ts';
 import { filterMatches, isFilter } from '../../../src/model/mqtt/topics.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const LEVELS = ['a', 'b', '', '$s', '__proto__'];
 const path = (...levels: string[]) =>
   fc.array(fc.constantFrom(...levels), { minLength: 1, maxLength: 3 }).map((parts) => parts.join('/'));
 const names = path(...LEVELS);
 const filters = path(...LEVELS, '+', '#').filter(isFilter);
-const SEEDED = { seed: 1883, numRuns: 50 };
+const SEEDED = { seed: seedOf(1883), numRuns: 50 };
 
 test('filters match as in the examples of section 4.7 [MQTT-4.7.1-1] [MQTT-4.7.1-2] [MQTT-4.7.2-1]', (t) => {
   const matches = (pair: string): boolean => filterMatches(...(pair.split(' ') as [string, string]));

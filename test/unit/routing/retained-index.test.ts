@@ -5,6 +5,7 @@ import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { type Retained, RetainedIndex, unpack } from '../../../src/core/routing/retained-index.ts';
 import { id } from '../../../src/model/ids.ts';
 import { filterMatches, isFilter } from '../../../src/model/mqtt/topics.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 /** `-` sorts before the slash and `0` right after it. The two emoji share their first UTF-16 unit. */
 const LEVELS = ['a', 'a-', 'a0', 'b', '', '$s', '😀', '😁'];
@@ -26,7 +27,7 @@ function entryOf(name: string, random: SeededRandom): Retained {
 }
 
 test('the index agrees with a map after any changes, and frees all its memory', (t) => {
-  const random = new SeededRandom(1883);
+  const random = new SeededRandom(seedOf(1883));
   const path = (levels: readonly string[]): string =>
     Array.from({ length: 1 + random.below(3) }, () => levels[random.below(levels.length)]).join('/');
   const index = new RetainedIndex(2);
@@ -82,7 +83,7 @@ test('an entry of a fleet takes less than 35 bytes', (t) => {
 
 for (const filter of ['#', 'a/+', 'a/+/#'])
   test(`a search for ${filter} pauses after each block, and finds each lasting name once while others change`, (t) => {
-    const random = new SeededRandom(7);
+    const random = new SeededRandom(seedOf(7));
     const index = new RetainedIndex(2);
     const lasting = Array.from({ length: 1_000 }, (_, number) => `a/${number}`).sort();
     for (const name of lasting) index.set(entryOf(name, random));
@@ -101,7 +102,7 @@ for (const filter of ['#', 'a/+', 'a/+/#'])
   });
 
 test('few blocks of long names stay open', (t) => {
-  const random = new SeededRandom(7);
+  const random = new SeededRandom(seedOf(7));
   const index = new RetainedIndex();
   for (let number = 0; number < 3_000; number++) index.set(entryOf(`${'x'.repeat(2_000)}${number}`, random));
   t.true(index.bytes < 6e6, String(index.bytes));

@@ -4,6 +4,7 @@ import avsc from 'avsc';
 import fc from 'fast-check';
 import { withoutComments } from '../../../src/model/json.ts';
 import { format } from '../../../src/schemas/formats/avro.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const source = (schema: unknown) => ({ text: JSON.stringify(schema), references: [] });
 const record = (name: string, ...fields: object[]) => ({ type: 'record', name, fields });
@@ -121,7 +122,7 @@ test("decoding gives Avro's JSON encoding, as avsc does", (t) => {
     const json = JSON.stringify(value);
     t.deepEqual(format.decode(source(schema), type.toBuffer(type.fromString(json))), JSON.parse(json));
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
 });
 
 test('a long beyond 2^53 is decoded to its digits', (t) => {
@@ -143,6 +144,6 @@ test('removing comments leaves the strings of a schema as they are', (t) => {
     const json = `/*${comment.replaceAll('/', '')}*/[${JSON.stringify(doc)}, //${comment}\n1]//${comment}`;
     t.deepEqual(JSON.parse(withoutComments(json)), [doc, 1]);
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
   t.is(withoutComments('1 /* open'), '1 /* open');
 });

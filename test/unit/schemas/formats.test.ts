@@ -6,6 +6,7 @@ import protobufjs from 'protobufjs';
 import { format as avro } from '../../../src/schemas/formats/avro.ts';
 import { format as protobuf } from '../../../src/schemas/formats/protobuf.ts';
 import { serializeProtobuf } from '../../../src/schemas/formats/protobuf-file.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const source = (schema: unknown) => ({
   text: typeof schema === 'string' ? schema : JSON.stringify(schema),
@@ -45,7 +46,7 @@ for (const [name, validate, encode] of [
       t.regex(validate(encode(value).subarray(0, -1), false) ?? '', /^field (name|sizes|flags|part)/);
       t.notThrows(() => validate(Buffer.from(noise), true));
     });
-    fc.assert(property, { seed: 1 });
+    fc.assert(property, { seed: seedOf(1) });
   });
 
 test('Avro limits nesting and the number of empty values', (t) => {

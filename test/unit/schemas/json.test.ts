@@ -4,6 +4,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { format } from '../../../src/schemas/formats/json.ts';
 import { sized } from '../../support/long.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const textOf = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value));
 const source = (schema: unknown, references: Record<string, unknown> = {}) => ({
@@ -247,7 +248,7 @@ test('random schemas accept the same values as with plain ajv', (t) => {
     );
     return differing.length === 0;
   });
-  t.notThrows(() => fc.assert(property, { seed: 1, numRuns: sized(60, 3_000) }));
+  t.notThrows(() => fc.assert(property, { seed: seedOf(1), numRuns: sized(60, 3_000) }));
 });
 
 test('a reader that is called compatible accepts every value of the writer', (t) => {
@@ -261,6 +262,6 @@ test('a reader that is called compatible accepts every value of the writer', (t)
     const payloads = VALUES.map((value) => Buffer.from(JSON.stringify(value)));
     return payloads.every((payload) => writes(payload, false) !== null || reads(payload, false) === null);
   });
-  fc.assert(property, { seed: 1, numRuns: sized(500, 20_000) });
+  fc.assert(property, { seed: seedOf(1), numRuns: sized(500, 20_000) });
   t.true(compatible > 100, `${compatible} pairs were compatible`);
 });

@@ -5,6 +5,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { format } from '../../../src/schemas/formats/protobuf.ts';
 import { linkProtobuf, messagesIn, serializeProtobuf } from '../../../src/schemas/formats/protobuf-file.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const read = (name: string): string =>
   readFileSync(new URL(`../../support/schemas/files/${name}`, import.meta.url), 'utf8');
@@ -101,7 +102,7 @@ test('a damaged file is refused, or else survives being printed', (t) => {
       t.is(format.canonical(source(canonical)), canonical);
     },
   );
-  fc.assert(property, { seed: 1, numRuns: 200 });
+  fc.assert(property, { seed: seedOf(1), numRuns: 200 });
 });
 
 test('changes that keep every field readable are compatible', (t) => {

@@ -7,8 +7,9 @@ import type { LoginRule } from '../../../src/model/access.ts';
 import { includes, intersection } from '../../../src/model/mqtt/overlap.ts';
 import { parseForeignHash } from '../../../src/model/password-hash.ts';
 import { identityIn } from '../../../src/services/security/http-answer.ts';
+import { seedOf } from '../../support/seeds.ts';
 
-const SEED = { seed: 1, numRuns: 1_500 };
+const SEED = { seed: seedOf(1), numRuns: 1_500 };
 const rule = (name: string, more: Partial<LoginRule> = {}): LoginRule => ({
   effect: 'allow',
   action: 'read',

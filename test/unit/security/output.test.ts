@@ -9,6 +9,7 @@ import { hideUrlSecrets } from '../../../src/model/printable.ts';
 import { decodeStrictly } from '../../../src/model/text-file.ts';
 import { effectiveSettings, resolveSettings, type Sources, thisMachine } from '../../../src/settings/config.ts';
 import { readSettingsFile } from '../../../src/settings/settings-file.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const HOSTILE = 'a\n12:00:00.000 ERROR forged\r\u001b[2J\u009b2J\u007f\u2028\u202e';
 const UNSAFE = /(?!\n)[\p{Cc}\u2028\u202e]/u;
@@ -59,7 +60,7 @@ test('no YAML error quotes an unquoted secret', (t) => {
     const file = readSettingsFile('callboard.yaml', `admin:\n  password: ${before}hunter2${after}\n`);
     t.notRegex(shown({ file }), /hunter2/, before + after);
   });
-  fc.assert(property, { seed: 1, numRuns: 1_000 });
+  fc.assert(property, { seed: seedOf(1), numRuns: 1_000 });
   t.regex(shown({ file: readSettingsFile('c.yaml', 'admin.password: !hunter2') }), /c.yaml:1: .*single quotes/);
 });
 

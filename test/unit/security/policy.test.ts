@@ -18,8 +18,9 @@ import { checkTransports } from '../../../src/services/security/transports.ts';
 import { effectiveSettings, resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { Keyring } from '../../../src/settings/keyring.ts';
 import { NO_SECURITY } from '../../../src/testing/simulation/no-security.ts';
+import { seedOf } from '../../support/seeds.ts';
 
-const SEED = { seed: 1, numRuns: 500 };
+const SEED = { seed: seedOf(1), numRuns: 500 };
 const resolve = (flags: object) =>
   resolveSettings({ flags: { 'auth.enabled': true, ...flags }, machine: thisMachine() });
 const rule = (fields: Partial<AclRule>): AclRule => ({

@@ -16,6 +16,7 @@ import {
   type Resource,
 } from '../../../src/model/access.ts';
 import { inRange, parseAddress, parseRange, UNKNOWN_ADDRESS } from '../../../src/model/address-range.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 const OPTIONS = { enabled: true, superusers: [], userShare: 1, now: () => 0 };
 const RUNS = Number(process.env.RUNS ?? 200);
@@ -142,7 +143,7 @@ for (const type of ['mqtt', 'mqttClient', 'queue', 'cluster'] as const)
         }
       },
     );
-    fc.assert(property, { seed: 1, numRuns: type === 'mqtt' ? 4 * RUNS : RUNS / 2 });
+    fc.assert(property, { seed: seedOf(1), numRuns: type === 'mqtt' ? 4 * RUNS : RUNS / 2 });
     t.is(verdicts.size, 2);
   });
 
@@ -170,7 +171,7 @@ test('indexed bans end when the longest that applies does, also after additions 
       for (now = 0; now < 4; now++) deepStrictEqual(policy.revoked(principal) !== null, policy.bans.some(hits));
     }
   });
-  t.notThrows(() => fc.assert(property, { seed: 1, numRuns: RUNS }));
+  t.notThrows(() => fc.assert(property, { seed: seedOf(1), numRuns: RUNS }));
 });
 
 /** Records the rules and bans of which a field is read. */

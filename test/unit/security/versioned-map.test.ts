@@ -1,9 +1,10 @@
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { VersionedMap } from '../../../src/core/access/versioned-map.ts';
+import { seedOf } from '../../support/seeds.ts';
 
 test('every version keeps the entries that a copied map would have', (t) => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(seedOf(1));
   let [map, model] = [new VersionedMap<number>(), new Map<string, number>()];
   const versions = [];
   for (let version = 0; version < 600; version++) {

@@ -4,6 +4,7 @@ import { SeededRandom } from '../../../../runtime/simulated/random.ts';
 import { jsonOf, membersOf, partsOf } from '../../../../src/services/connectors/kinds/postgres/json-text.ts';
 import { exceedsFloat } from '../../../../src/services/connectors/kinds/postgres/numbers.ts';
 import { avroRecord, server, start, withServer } from '../../../support/connectors/postgres/fixture.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 /** A type, a field's JSON, and the text that is stored or the reason for refusing it. */
 const CASES: readonly (readonly [string, string, string | RegExp])[] = [
@@ -219,7 +220,7 @@ withServer("Debezium's events keep a table in step, as JSON with and without sch
 });
 
 test('JSON text is split into the parts that a parser finds', (t) => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(seedOf(1));
   const some = <T>(make: () => T): T[] => Array.from({ length: random.below(5) }, make);
   const text = (): string => some(() => '"\\,:{}[] ä\n'[random.below(11)]).join('');
   const object = (depth: number): object => Object.fromEntries(some(() => [text(), value(depth)]));
@@ -238,7 +239,7 @@ test('JSON text is split into the parts that a parser finds', (t) => {
 });
 
 test('a printed float fits a column of its size', (t) => {
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(seedOf(1));
   for (let round = 0; round < 2_000; round++) {
     const double = random.between(-1, 1) * 10 ** random.between(-30, 30);
     const single = Math.fround(double);

@@ -8,6 +8,7 @@ import test from 'ava';
 import { sized } from '../../../support/long.ts';
 import { JWT_SECRET, PASSWORD } from '../../../support/secure-node.ts';
 import { runSeed } from '../../../support/security/model/scenario.ts';
+import { seedOf } from '../../../support/seeds.ts';
 import { startNode } from '../../../support/start.ts';
 
 /** Seeds mostly wait, so several share the node at a time. */
@@ -26,7 +27,9 @@ const FEATURES = [
   'half message',
 ];
 
-const [first = 1, last = first] = (process.env.RIGHTS_SEEDS ?? `1-${sized(16, 1_000)}`).split('-').map(Number);
+const [first = 1, last = first] = (process.env.RIGHTS_SEEDS ?? `${seedOf(1)}-${seedOf(sized(16, 1_000))}`)
+  .split('-')
+  .map(Number);
 
 for (let from = first; from <= last; from += SEEDS_PER_NODE) {
   const to = Math.min(last, from + SEEDS_PER_NODE - 1);

@@ -11,6 +11,7 @@ import { TOPIC_DEFAULTS, type TopicSettings } from '../../../../src/model/topic.
 import { Promises } from '../../../support/actors/journal/promises.ts';
 import { runSeeds } from '../../../support/actors/seeds.ts';
 import { sized } from '../../../support/long.ts';
+import { seedsUpTo } from '../../../support/seeds.ts';
 import { batch, records, StorageWorld } from '../../../support/storage-world.ts';
 
 const PARTITIONS = [64, 65, 66, 67, 68, 69] as const;
@@ -290,7 +291,7 @@ class Run {
 test('acknowledged records survive random disk faults and crashes', (t) => {
   runSeeds(t, {
     variable: 'JOURNAL_SEEDS',
-    count: sized(2, 5_000),
+    seeds: seedsUpTo(sized(2, 5_000)),
     file: 'test/simulation/actors/journal/fuzz.test.ts',
     acksLeast: 50,
     make: (seed) => new Run(seed),

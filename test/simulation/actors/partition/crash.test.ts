@@ -7,6 +7,7 @@ import { SeededRandom } from '../../../../runtime/simulated/random.ts';
 import { KIB } from '../../../../src/model/limits.ts';
 import type { TopicSettings } from '../../../../src/model/topic.ts';
 import { sized } from '../../../support/long.ts';
+import { seedsUpTo } from '../../../support/seeds.ts';
 import { batch, StorageWorld } from '../../../support/storage-world.ts';
 
 const ENDS = ['process', 'power', 'partition', 'journal', 'clean'] as const;
@@ -133,14 +134,14 @@ function run(t: ExecutionContext, how: End | typeof ANY, seed: number, condition
 for (const how of [...ENDS, ANY] as const) {
   test(`nothing acknowledged is lost: ${how}`, (t) => {
     let acked = 0;
-    for (let seed = 1; seed <= SEEDS; seed++) acked += run(t, how, seed);
+    for (const seed of seedsUpTo(SEEDS)) acked += run(t, how, seed);
     t.true(acked > 75 * Math.min(SEEDS, 4), `only ${acked} were acknowledged, too few for a meaningful test`);
   });
 }
 
 test('nothing acknowledged is lost on a disk that fails now and then', (t) => {
   let acked = 0;
-  for (let seed = 1; seed <= 2 * SEEDS; seed++) acked += run(t, ANY, 1_000 + seed, { faults: true });
+  for (const seed of seedsUpTo(2 * SEEDS)) acked += run(t, ANY, 1_000 + seed, { faults: true });
   t.true(acked > 50 * Math.min(SEEDS, 4), `only ${acked} were acknowledged, too few for a meaningful test`);
 });
 
@@ -148,6 +149,6 @@ for (const how of ENDS.filter((end) => end !== 'power'))
   test(`under interval nothing acknowledged is lost while the machine has power: ${how}`, (t) => {
     const settings = { durability: 'interval', flushIntervalMs: 20 } as const;
     let acked = 0;
-    for (let seed = 1; seed <= SEEDS; seed++) acked += run(t, how, 2_000 + seed, { settings });
+    for (const seed of seedsUpTo(SEEDS)) acked += run(t, how, 2_000 + seed, { settings });
     t.true(acked > 75 * Math.min(SEEDS, 4), `only ${acked} were acknowledged, too few for a meaningful test`);
   });

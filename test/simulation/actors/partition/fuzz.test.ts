@@ -11,6 +11,7 @@ import { GIB, KIB } from '../../../../src/model/limits.ts';
 import type { TopicSettings } from '../../../../src/model/topic.ts';
 import { runSeeds } from '../../../support/actors/seeds.ts';
 import { sized } from '../../../support/long.ts';
+import { seedsUpTo } from '../../../support/seeds.ts';
 import { StorageWorld } from '../../../support/storage-world.ts';
 
 const P = 64;
@@ -260,7 +261,7 @@ const keyOf = (value: string): string => `${Number(value) % KEYS}`;
 test('a partition keeps its guarantees under random operations and faults', (t) => {
   runSeeds(t, {
     variable: 'PARTITION_SEEDS',
-    count: sized(3, 5_000),
+    seeds: seedsUpTo(sized(3, 5_000)),
     file: 'test/simulation/actors/partition/fuzz.test.ts',
     acksLeast: 5,
     make: (seed) => new Run(seed),

@@ -10,6 +10,7 @@ import { type ThreadPorts, World } from '../../../../runtime/simulated/world.ts'
 import { InProcessShards } from '../../../../runtime/threads/in-process.ts';
 import type { NodeId } from '../../../../src/model/ids.ts';
 import { sized } from '../../../support/long.ts';
+import { seedsUpTo } from '../../../support/seeds.ts';
 
 const TIMEOUT_MS = 1_000;
 const IDLE_MS = 500;
@@ -202,7 +203,7 @@ test('a link wakes for a message without waiting for a timer, and rests again', 
 });
 
 test('messages that race with the resting of their link arrive once and in order', (t) => {
-  for (let seed = 1; seed <= sized(8, 20); seed++) {
+  for (const seed of seedsUpTo(sized(8, 20))) {
     const nodes = new Nodes(2, seed).start(3);
     const { random, clock } = nodes.world;
     Object.assign(nodes.network, { latencyMsMax: random.between(1, 150) });
@@ -221,7 +222,7 @@ test('messages that race with the resting of their link arrive once and in order
 });
 
 test('when frames are lost, a watcher learns of every message that did not arrive', (t) => {
-  for (let seed = 1; seed <= sized(8, 20); seed++) {
+  for (const seed of seedsUpTo(sized(8, 20))) {
     const nodes = new Nodes(2, seed).start(3);
     Object.assign(nodes.network, { latencyMsMax: 20, duplication: 0.1 });
     for (let round = 0; round < 20; round++) {

@@ -3,9 +3,10 @@ import test from 'ava';
 import { FRAME_HEADER_BYTES } from '../../../../runtime/remote/frame.ts';
 import { SendQueue } from '../../../../runtime/remote/send-queue.ts';
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
+import { seedsUpTo } from '../../../support/seeds.ts';
 
 test('no later record or header changes a frame that is in flight', (t) => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (const seed of seedsUpTo(20)) {
     const random = new SeededRandom(seed);
     const size = (): number => 1 + random.below(2 ** (10 + random.below(10)));
     const queue = new SendQueue();

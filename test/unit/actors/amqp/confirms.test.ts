@@ -5,6 +5,7 @@ import { SeededRandom } from '../../../../runtime/simulated/random.ts';
 import { decodeMethod, FRAME_HEADER_BYTES, FrameWriter } from '../../../../src/protocols/amqp/frames.ts';
 import type { Method } from '../../../../src/protocols/amqp/methods.ts';
 import { Reader } from '../../../../src/protocols/amqp/wire.ts';
+import { seedsUpTo } from '../../../support/seeds.ts';
 
 const FRAME_BYTES = 21;
 
@@ -28,7 +29,7 @@ test('a run of outcomes in order takes one frame', (t) => {
 });
 
 test('a frame never covers a message that is held back', (t) => {
-  for (let seed = 1; seed <= 200; seed++) {
+  for (const seed of seedsUpTo(200)) {
     const random = new SeededRandom(seed);
     const output = new FrameWriter();
     const confirms = new Confirms(output, 1);

@@ -2,6 +2,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { ResponseWriter } from '../../../../actors/connection/response-writer.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 test('every byte is written once, and a buffer is released only after its response', (t) => {
   const step = fc.record({
@@ -44,5 +45,5 @@ test('every byte is written once, and a buffer is released only after its respon
     complete();
     t.deepEqual([output, released, writer.bytes], [sent, steps.length, 0]);
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property, { seed: seedOf(1) });
 });

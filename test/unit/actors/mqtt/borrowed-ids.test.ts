@@ -2,6 +2,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { BorrowedIds } from '../../../../actors/mqtt/coordinator/borrowed-ids.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 const IDS = 12;
 
@@ -30,7 +31,7 @@ test('ids may wrap around and be acknowledged in any order, and each feed is tol
       }
       return finished.join() === expected.join();
     }),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
   t.pass();
 });

@@ -3,6 +3,7 @@ import test from 'ava';
 import { Deadlines } from '../../../../actors/mqtt/coordinator/deadlines.ts';
 import { RetainedSearches } from '../../../../actors/mqtt/coordinator/retained-searches.ts';
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 class Host {
   readonly pending = new Set<() => void>();
@@ -24,7 +25,7 @@ class Host {
 
 test('deadlines share one timer, and are due in order, 250 per commit', (t) => {
   const host = new Host();
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(seedOf(1));
   const due: number[] = [];
   const deadlines = new Deadlines<number>(host, (item) => due.push(item));
   const times = new Map<number, number>();

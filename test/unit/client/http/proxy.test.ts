@@ -2,6 +2,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { proxyFor } from '../../../../src/client/http/proxy.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 const BOTH = { HTTP_PROXY: 'http://plain.test:1', HTTPS_PROXY: 'http://secure.test:2' };
 const chosen = (url: string, environment: NodeJS.ProcessEnv) => proxyFor(new URL(url), environment)?.host;
@@ -49,7 +50,7 @@ test('no content of NO_PROXY fails a request or hides a later entry', (t) => {
     fc.property(fc.string({ unit: part }), hosts, (junk, host) => {
       t.is(chosen(`http://${host}`, { ...BOTH, NO_PROXY: `${junk},${host}` }), undefined);
     }),
-    { seed: 1, numRuns: 1_000 },
+    { seed: seedOf(1), numRuns: 1_000 },
   );
 });
 

@@ -8,6 +8,7 @@ import { connect, type Transport } from '../../../../src/client/index.ts';
 import { configuredServers, parseServerList } from '../../../../src/client/network/bootstrap.ts';
 import { systemClock } from '../../../../src/client/system.ts';
 import { FakeNode } from '../../../support/client/fake-node.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 async function endpoint(t: ExecutionContext, respond: RequestListener): Promise<string> {
   const server = createServer(respond).listen(0, '127.0.0.1');
@@ -37,7 +38,7 @@ test('server lists parse in every format', (t) => {
       for (const text of [servers.join(separator), JSON.stringify({ servers })])
         t.deepEqual(parseServerList(text), addresses);
     }),
-    { seed: 1, numRuns: 30 },
+    { seed: seedOf(1), numRuns: 30 },
   );
 });
 

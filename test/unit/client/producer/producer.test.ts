@@ -11,6 +11,7 @@ import type { ProduceRequest, Reply, Request } from '../../../../src/requests/re
 import { SeededRandom } from '../../../support/client/simulated-clock.ts';
 import { connected, valuesOf } from '../../../support/client/world.ts';
 import { LONG } from '../../../support/long.ts';
+import { seedsUpTo } from '../../../support/seeds.ts';
 
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => `v${index}`);
 
@@ -347,7 +348,7 @@ test('after UNKNOWN_PRODUCER, a batch is resent under a new id only if it cannot
 });
 
 test('under random failures, every message is stored once and in partition order', async (t) => {
-  for (let seed = 1; seed <= (LONG ? 25 : 6); seed++) {
+  for (const seed of seedsUpTo(LONG ? 25 : 6)) {
     const { node, clock, client } = await connected();
     const random = new SeededRandom(seed * 7_919);
     const codes = ['UNAVAILABLE', 'OVERLOADED', 'TIMED_OUT', 'DISK_FULL', 'STORAGE_FAILED', 'INTERNAL'] as const;
@@ -396,7 +397,7 @@ test('a sendBatch aborted while waiting for memory is never sent', async (t) => 
 });
 
 test('batches that lose failed records are stored at most once and in order across disconnects', async (t) => {
-  for (let seed = 1; seed <= 40; seed++) {
+  for (const seed of seedsUpTo(40)) {
     const { node, clock, client } = await connected();
     const random = new SeededRandom(seed);
     // A flaky interceptor can fail on a record that an unanswered attempt has stored.

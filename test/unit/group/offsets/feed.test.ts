@@ -9,6 +9,7 @@ import { partitionOf } from '../../../../src/core/group/partition-sets.ts';
 import type { GroupRecord } from '../../../../src/core/group/record.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { describeBatches } from '../../../support/kafka/offsets-records.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 function coordinator() {
   const [groups, topics] = [new Groups(), new Topics()];
@@ -68,7 +69,7 @@ const record = fc
   });
 
 test('a reader that follows the feed has the committed offsets of the groups that it may describe', (t) => {
-  for (const records of fc.sample(fc.array(record, { maxLength: 60, size: 'max' }), { seed: 1, numRuns: 60 })) {
+  for (const records of fc.sample(fc.array(record, { maxLength: 60, size: 'max' }), { seed: seedOf(1), numRuns: 60 })) {
     const { groups, apply, reader, restart } = coordinator();
     const [all, some] = [reader(300), reader(10_000, (group) => group !== 'hidden')];
     for (const [index, one] of records.entries()) {

@@ -15,6 +15,7 @@ import type { Result } from '../../../../src/model/faults.ts';
 import type { KafkaCommit } from '../../../../src/model/group.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { GROUP, MachineWorld } from '../../../support/group/machine-world.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 const MOMENT = { now: 1, at: 1 };
 
@@ -108,7 +109,7 @@ test('a group has the last written offset that is not in an open or aborted tran
     for (const producer of [0, 1, 2]) world.end(producer);
     return world.group?.pending.bytes === 0;
   });
-  t.notThrows(() => fc.assert(property, { seed: 1, numRuns: 300 }));
+  t.notThrows(() => fc.assert(property, { seed: seedOf(1), numRuns: 300 }));
 });
 
 test('a native commit overtakes only a lower pending offset, even if it changes nothing itself', (t) => {

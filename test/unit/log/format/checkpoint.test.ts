@@ -10,6 +10,7 @@ import {
 } from '../../../../src/core/log/format/checkpoint.ts';
 import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
 import { id } from '../../../../src/model/ids.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 const batches = fc.array(
   fc.uint8Array({ maxLength: 50 }).map((value): CheckpointBatch => {
@@ -37,6 +38,6 @@ test('a checkpoint is read back as written, and a flipped bit or a missing end i
       t.false(isIntact(bytes.subarray(0, at)));
       t.false(isIntact(bytes.with(at, (bytes[at] ?? 0) ^ 1)));
     }),
-    { seed: 1, numRuns: 300 },
+    { seed: seedOf(1), numRuns: 300 },
   );
 });

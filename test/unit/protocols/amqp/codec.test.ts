@@ -13,6 +13,7 @@ import { decodeName, encodeName } from '../../../../src/protocols/amqp/names.ts'
 import { readProperties, writeProperties } from '../../../../src/protocols/amqp/properties.ts';
 import { bufferOf, EMPTY, Reader, Writer } from '../../../../src/protocols/amqp/wire.ts';
 import { sized } from '../../../support/long.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 const reference: {
   info(id: number): { args: { name: string; type: string }[] };
@@ -20,7 +21,7 @@ const reference: {
   encodeProperties(id: number, channel: number, size: number, fields: object): Buffer;
 } = createRequire(import.meta.resolve('amqplib'))('./lib/defs.js');
 
-const SEEDED = { seed: 5672, numRuns: sized(300, 20_000) };
+const SEEDED = { seed: seedOf(5672), numRuns: sized(300, 20_000) };
 const text = fc.string({ unit: fc.constantFrom('a', '"', 'é', '\uFEFF', '😀') });
 const binary = fc.uint8Array().map((bytes) => Buffer.from(bytes));
 const names = fc.oneof(text, fc.constantFrom('__proto__', 'priority', 'timestamp', 'user.a', 'amqp.types', 'x-death'));

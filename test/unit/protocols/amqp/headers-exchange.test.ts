@@ -6,6 +6,7 @@ import { type Binding, createMatcher, type Matcher, trieNodesOf } from '../../..
 import { withTable } from '../../../../src/protocols/amqp/properties.ts';
 import { type Field, integerField, tableField, textField } from '../../../../src/protocols/amqp/table.ts';
 import { lookupsIn } from '../../../support/lookups.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 /** Null is a void field. */
 type Values = Readonly<Record<string, string | number | null>>;
@@ -60,7 +61,7 @@ test('indexed bindings match as trying them all does, also after additions and r
       }
     }
   });
-  t.notThrows(() => fc.assert(property, { seed: 1, numRuns: 200 }));
+  t.notThrows(() => fc.assert(property, { seed: seedOf(1), numRuns: 200 }));
 });
 
 /** For each kind, the binding with a number, and the headers that only number 7 matches. */

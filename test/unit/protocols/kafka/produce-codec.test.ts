@@ -6,8 +6,9 @@ import { buildResponse, decodeRequest, HEAD_BYTES, readHead } from '../../../../
 import { Writer } from '../../../../src/protocols/kafka/codec/writer.ts';
 import { FIRST_BY_ID, readProduce, writeStored } from '../../../../src/protocols/kafka/produce-codec.ts';
 import { requestFrame } from '../../../support/kafka/frames.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
-const RUNS = { seed: 1, numRuns: 2_000 };
+const RUNS = { seed: seedOf(1), numRuns: 2_000 };
 const version = fc.integer({ min: produce.versions[0], max: produce.versions[1] });
 const name = fc.string({ unit: 'grapheme', maxLength: 40 });
 const topicId = fc.uint8Array({ minLength: 16, maxLength: 16 }).map((bytes) => Buffer.from(bytes).toString('hex'));

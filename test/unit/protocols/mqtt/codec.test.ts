@@ -13,8 +13,9 @@ import type { ClientPacket, Publish, Version } from '../../../../src/protocols/m
 import { MqttError } from '../../../../src/protocols/mqtt/reasons.ts';
 import { headersOf, nameOf, propertiesOf } from '../../../../src/protocols/mqtt/records.ts';
 import { sized } from '../../../support/long.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
-const SEEDED = { seed: 1883, numRuns: sized(300, 50_000) };
+const SEEDED = { seed: seedOf(1883), numRuns: sized(300, 50_000) };
 const text = fc.string({ unit: fc.constantFrom('a', '/', ' ', 'é', '\uFEFF', '😀'), minLength: 1 });
 const binary = fc.uint8Array({ maxLength: 200, size: 'max' }).map((bytes) => Buffer.from(bytes));
 const propertyNames = fc.oneof(text, fc.constantFrom('content-type', 'mqtt.retain', 'user.a', 'expires-at'));
@@ -116,9 +117,9 @@ test('a mutated packet either decodes or fails with a reason code', (t) => {
     { cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['a', 'b'] },
     { cmd: 'pubrec', messageId: 1, reasonCode: 0x80, properties: { reasonString: 'r' } },
     { cmd: 'disconnect', reasonCode: 4, properties: { sessionExpiryInterval: 1, userProperties } },
-    ...fc.sample(publishes, { seed: 1, numRuns: 3 }),
+    ...fc.sample(publishes, { seed: seedOf(1), numRuns: 3 }),
   ];
-  const random = new SeededRandom(1883);
+  const random = new SeededRandom(seedOf(1883));
   const outcomes = new Set<unknown>();
   for (let run = sized(10_000, 2_000_000); run > 0; run--) {
     const sample = samples[run % samples.length] as Packet;
@@ -138,7 +139,7 @@ test('a mutated packet either decodes or fails with a reason code', (t) => {
 });
 
 test('packets are reassembled however the stream is cut and paused', (t) => {
-  const random = new SeededRandom(5);
+  const random = new SeededRandom(seedOf(5));
   const packets = Array.from({ length: 500 }, (_, index) =>
     generate({
       cmd: 'publish',

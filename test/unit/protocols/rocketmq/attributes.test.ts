@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { applyAttributes, parseAttributes } from '../../../../src/protocols/rocketmq/attributes.ts';
 import { RocketmqError } from '../../../../src/protocols/rocketmq/errors.ts';
 import { topicName, wireName } from '../../../../src/protocols/rocketmq/names.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 const ITEMS = ['+message.type=FIFO', '+message.type=DELAY', '-message.type', '+reserve.time=7', '-reserve.time'];
 
@@ -14,7 +15,7 @@ test('the last mention of an attribute decides', (t) => {
       for (const name of ['message.type', 'reserve.time'])
         t.is(applied[name], items.findLast((item) => item.includes(name))?.split('=')[1]);
     }),
-    { seed: 1 },
+    { seed: seedOf(1) },
   );
 });
 
@@ -28,7 +29,7 @@ test('a mutated list is either parsed or refused', (t) => {
         t.true(error instanceof RocketmqError);
       }
     }),
-    { seed: 2, numRuns: 500 },
+    { seed: seedOf(2), numRuns: 500 },
   );
 });
 
@@ -37,6 +38,6 @@ test('a name with bars and percent signs survives being stored', (t) => {
     fc.property(fc.string({ unit: fc.constantFrom(...'a7C-_%|'), maxLength: 12 }), (rest) =>
       t.is(wireName(topicName(`t${rest}`)), `t${rest}`),
     ),
-    { seed: 3, numRuns: 500 },
+    { seed: seedOf(3), numRuns: 500 },
   );
 });

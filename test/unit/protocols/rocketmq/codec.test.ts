@@ -10,8 +10,9 @@ import { decodeBatch, decodeProperties, encodeProperties } from '../../../../src
 import { physicalOffset, splitPhysicalOffset } from '../../../../src/protocols/rocketmq/names.ts';
 import { fromRecord, toRecord } from '../../../../src/protocols/rocketmq/records.ts';
 import { sized } from '../../../support/long.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
-const RUNS = { seed: 9876, numRuns: sized(200, 20_000) };
+const RUNS = { seed: seedOf(9876), numRuns: sized(200, 20_000) };
 const name = fc.oneof(
   fc.string({ minLength: 1 }),
   fc.constantFrom('__proto__', 'constructor', 'tag', 'TAGS', 'user.a', 'rocketmq.flag', '__SHARDINGKEY', 'größe'),

@@ -10,8 +10,9 @@ import { readPlainSend, SendResults } from '../../../../src/protocols/rocketmq/p
 import { bornHostHeader, checkProperties, toRecord } from '../../../../src/protocols/rocketmq/records.ts';
 import { sized } from '../../../support/long.ts';
 import { frameOf, javaSendHeader } from '../../../support/rocketmq-wire.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
-const RUNS = { seed: 310, numRuns: sized(1_000, 100_000) };
+const RUNS = { seed: seedOf(310), numRuns: sized(1_000, 100_000) };
 const HOST = '192.0.2.1:4000';
 const CONTROLLING = ['DELAY', 'TIMER_DELAY_SEC', 'TIMER_DELAY_MS', 'TIMER_DELIVER_MS', 'TRAN_MSG', 'REPLY_TO_CLIENT'];
 const hex = (bytes: Uint8Array | null): string | null => bytes && Buffer.from(bytes).toString('hex');

@@ -3,8 +3,9 @@ import { isIP } from 'node:net';
 import test from 'ava';
 import fc from 'fast-check';
 import { forwardedClient } from '../../../../runtime/net/forwarded.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
-const SEED = { seed: 1, numRuns: 500 };
+const SEED = { seed: seedOf(1), numRuns: 500 };
 const LISTED = ['x-forwarded-for', 'x-forwarded-proto'];
 const isTrusted = (address: string): boolean => /^(10\.|127\.0\.0\.1$)/.test(address);
 const listed = (addresses: string, schemes?: string, peer = '10.0.0.2') =>

@@ -3,10 +3,11 @@ import test from 'ava';
 import fc from 'fast-check';
 import { parseProxyHeader } from '../../../../runtime/net/proxy-header.ts';
 import { binaryHeader, sslField } from '../../../support/proxy.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 const parse = (text: string) => parseProxyHeader(Buffer.from(text, 'latin1'));
 const ENDS = { remoteAddress: '192.0.2.1', remotePort: 56324, localAddress: '192.0.2.11', localPort: 443 };
-const SEED = { seed: 1, numRuns: 500 };
+const SEED = { seed: seedOf(1), numRuns: 500 };
 
 test('a text header names both ends', (t) => {
   t.deepEqual(parse('PROXY TCP4 192.0.2.1 192.0.2.11 56324 443\r\nGET'), {

@@ -2,6 +2,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { NatsParser } from '../../../../runtime/remote/embedded-endpoint.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 const CONNECT = 'CONNECT {"auth_token":"secret"}\r\n';
 
@@ -23,7 +24,7 @@ const binary = fc.uint8Array({ maxLength: 200 }).map((bytes) => Buffer.from(byte
 
 test('payloads survive any split into chunks', (t) => {
   for (const [frames, chunkBytes] of fc.sample(fc.tuple(fc.array(binary), fc.integer({ min: 1, max: 99 })), {
-    seed: 1,
+    seed: seedOf(1),
     numRuns: 300,
   })) {
     const commands = frames.map((frame, index) =>
@@ -36,7 +37,7 @@ test('payloads survive any split into chunks', (t) => {
 });
 
 test('garbage closes the connection and delivers nothing', (t) => {
-  for (const garbage of fc.sample(binary, { seed: 2, numRuns: 500 })) {
+  for (const garbage of fc.sample(binary, { seed: seedOf(2), numRuns: 500 })) {
     const { frames, error } = parse(`${garbage}\r\nPUB a 1\r\nx\r\n`);
     t.true(error !== null && frames.length === 0);
   }

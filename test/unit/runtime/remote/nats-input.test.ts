@@ -4,8 +4,9 @@ import fc from 'fast-check';
 import { Parser, type ParserEvent } from 'nats/lib/src/nats-base-client.js';
 import { NatsInput } from '../../../../runtime/remote/nats-input.ts';
 import { sized } from '../../../support/long.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
-const RUNS = { seed: 4222, numRuns: sized(300, 20_000) };
+const RUNS = { seed: seedOf(4222), numRuns: sized(300, 20_000) };
 const BUFFER_BYTES = 256;
 
 const payload = (repeatsMax: number) =>

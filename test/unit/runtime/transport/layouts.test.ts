@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { decodeValue, encodeValue, ringDecoder, ringEncoder } from '../../../../runtime/transport/envelope.ts';
 import { Layouts } from '../../../../runtime/transport/layouts.ts';
 import { sized } from '../../../support/long.ts';
+import { seedOf } from '../../../support/seeds.ts';
 
 class Ring {
   readonly encoder;
@@ -58,7 +59,7 @@ test('messages on two rings of one shard decode as with msgpack, also after atte
         if (isFull) rings[to].encoder.encode(message, false);
         else t.deepEqual(rings[to].carry(message), decodeValue(encodeValue(message)));
     }),
-    { seed: 20_261, numRuns: sized(200, 5_000) },
+    { seed: seedOf(20_261), numRuns: sized(200, 5_000) },
   );
 });
 

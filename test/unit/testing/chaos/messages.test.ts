@@ -11,10 +11,11 @@ import { parseSamples, readSamples } from '../../../../src/testing/chaos/message
 import { withDefaults } from '../../../../src/testing/chaos/options.ts';
 import { IdCounter } from '../../../../src/testing/chaos/verdict/records.ts';
 import { needs } from '../../../support/optional.ts';
+import { seedsUpTo } from '../../../support/seeds.ts';
 import { until } from '../../../support/until.ts';
 
 test('samples keep their text, however the file lays them out', (t) => {
-  for (let seed = 1; seed <= 300; seed++) {
+  for (const seed of seedsUpTo(300)) {
     const random = new SeededRandom(seed);
     const pick = <T>(...items: T[]): T => items[random.below(items.length)] as T;
     const text = () => Array.from({ length: random.below(6) }, () => pick(...'"\\{}[],: \né😀')).join('');

@@ -14,6 +14,7 @@ import { KIB, MIB } from '../../../../../src/model/limits.ts';
 import { openRecords } from '../../../../../src/model/record.ts';
 import type { TopicSettings } from '../../../../../src/model/topic.ts';
 import { sized } from '../../../../support/long.ts';
+import { seedsUpTo } from '../../../../support/seeds.ts';
 import { StorageWorld } from '../../../../support/storage-world.ts';
 
 const PARTITION = 64;
@@ -135,7 +136,7 @@ function files(world: StorageWorld): string[] {
 }
 
 test('the latest record of each key keeps its offset', (t) => {
-  for (let seed = 1; seed <= sized(2, 300); seed++) {
+  for (const seed of seedsUpTo(sized(2, 300))) {
     const world = worldOf(seed, { segmentMs: 5_000 });
     const model = new Model(world, new SeededRandom(seed));
     for (let round = 0; round < 3; round++) {
@@ -273,7 +274,7 @@ test('a compacted partition recovers from a corrupt manifest', (t) => {
 
 test('disk errors postpone compaction without losing data', (t) => {
   const operations = ['write', 'sync', 'open', 'rename', 'syncFolder', 'truncate', 'read', 'remove', 'list'] as const;
-  for (let seed = 1; seed <= sized(3, 500); seed++) {
+  for (const seed of seedsUpTo(sized(3, 500))) {
     const random = new SeededRandom(seed);
     const { world, model } = loaded(200 + seed);
     for (let fault = 0; fault < 6; fault++)
