@@ -8,7 +8,7 @@
 
 import { type Fault, fault, MOVED } from '../src/model/faults.ts';
 import type { HeapBudget } from '../src/model/heap-account.ts';
-import type { Address, Down, Message } from './actor.ts';
+import type { Address, Down, Message } from './message.ts';
 
 /** Carries the correlation number shared by a request and its reply. */
 export interface Numbered {

@@ -197,8 +197,8 @@ const transactions = caughtBy('transactions', [
   {
     name: 'marker not resent to a new leader',
     file: 'actors/transactions/markers.ts',
-    old: 'this.#inFlight.delete(target.request);',
-    planted: 'marking.targets.delete(target);',
+    old: 'this.#context.forget(target.request);',
+    planted: 'if (target.request !== 0) marking.targets.delete(target);',
     why: 'a transaction stays open in a partition whose leader failed',
   },
   {
