@@ -12,7 +12,7 @@ import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { type Broker, textOf } from './broker.ts';
 
 interface Lease extends Delivery {
-  /** When the worker sent its settlement. */
+  /** When the worker sent its settlement, in the broker's time, as lease ids are. */
   settledAt?: number;
   action?: 'ack' | 'nack' | 'reject';
   accepted?: boolean;
@@ -71,8 +71,10 @@ function* work(broker: Broker, queue: QueueRef, history: Lease[], isDone: () => 
     if (leases.length === 0 || cluster.world.random.chance(0.05)) continue;
     // A slow worker settles while another one holds the message.
     yield* cluster.world.random.chance(0.15) ? cluster.sleep(LEASE_MS, LEASE_MS + 100) : cluster.sleep(0, 200);
+    // A node with a skewed clock follows the cluster's time, which it knows only to within a round trip.
+    const followedTimes = cluster.nodes.filter(({ up, time }) => up && time.skewMs !== 0).map(({ time }) => time.now());
     const settlements = leases.map((lease) => {
-      lease.settledAt = cluster.world.clock.now();
+      lease.settledAt = Math.min(cluster.world.clock.now(), ...followedTimes);
       lease.action = cluster.pick(['ack', 'ack', 'nack', 'reject'] as const);
       return { first: lease.position, last: lease.position, leaseId: lease.leaseId, action: lease.action };
     });
