@@ -10,7 +10,7 @@ import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';
-import type { Engine } from './engine.ts';
+import type { Routing } from './roles.ts';
 
 export interface BarrierRequest {
   /** Topics to include although they may not be followed yet. */
@@ -45,12 +45,12 @@ export const EVERYONE = '*';
 const laneOf = (follower: Follower): string => (isQueueId(follower) ? '' : follower);
 
 export class Barriers {
-  readonly #engine: Engine;
+  readonly #engine: Routing;
   readonly #checkEnd: EndCheck;
   readonly #all: Lane = { name: EVERYONE, requests: [], round: null };
   readonly #lanes = [this.#all];
 
-  constructor(engine: Engine, checkEnd: EndCheck) {
+  constructor(engine: Routing, checkEnd: EndCheck) {
     this.#engine = engine;
     this.#checkEnd = checkEnd;
   }

@@ -20,8 +20,8 @@ import type { Delivery } from '../../src/model/queue.ts';
 import { THROTTLE_MS_MAX } from '../../src/model/quota.ts';
 import type { RecordReader, Waiter } from '../delivery/record-reader.ts';
 import { gather } from '../messaging/gather.ts';
-import type { Engine } from './engine.ts';
 import type { Recheck } from './rights.ts';
+import type { Moves, RecordAccess } from './roles.ts';
 
 const PEEK_BYTES = MIB;
 const OLDEST_MS_MAX = 1_000;
@@ -48,7 +48,7 @@ export function lookupEntry(
 
 /** Visits messages in the order of their positions. Ends with the next position, or with null at the end of the queue. */
 export function browse(
-  { reader, pages, state }: Engine,
+  { reader, pages, state }: RecordAccess,
   queue: Queue,
   { from, messagesMax, entriesFrom }: Browsing,
   then: (next: number | null) => void,
@@ -93,7 +93,7 @@ export function browse(
 }
 
 export function peek(
-  engine: Engine,
+  engine: RecordAccess,
   queue: Queue,
   from: number,
   messagesMax: number,
@@ -115,7 +115,11 @@ export function peek(
 }
 
 /** Reads the first message of each priority. Reports undefined if there is none, or if reading takes too long. */
-export function oldestTimestamp(engine: Engine, queue: Queue, then: (timestamp: number | undefined) => void): void {
+export function oldestTimestamp(
+  engine: RecordAccess,
+  queue: Queue,
+  then: (timestamp: number | undefined) => void,
+): void {
   const { backlog } = queue.window;
   const starts = backlog.indexed ? backlog.lanes.map(({ end }) => laneOf(end) * LANE_POSITIONS) : [0];
   const timestamps: number[] = [];
@@ -150,7 +154,7 @@ export interface Removal {
 
 /** Finishes messages, each atomically with its move. Reports the removed positions, and the fault that ended it early. */
 export function removeMessages(
-  engine: Engine,
+  engine: Moves,
   queue: Queue,
   removal: Removal,
   then: (removed: number[], failure: Fault | null) => void,

@@ -89,6 +89,7 @@ export class QueueCalls {
     this.#copies = new StoredCopies(engine);
     this.#publisher = publisher;
     this.#messages = new MessageCalls(engine, router);
+    engine.jobs = this.#messages;
     this.consumers = new Consumers(engine);
     this.bindings = new NamedBindings(engine, router);
     this.popExpiry = new PopExpiry(engine);

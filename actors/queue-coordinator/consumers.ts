@@ -13,8 +13,8 @@ import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { Delivery, MessageLease } from '../../src/model/queue.ts';
 import type { AcquireReply, AcquireRequest, ConsumeRequest, QueueReply } from '../../src/requests/queues.ts';
 import type { QueuePush } from './contract.ts';
-import type { Engine } from './engine.ts';
 import type { Recheck } from './rights.ts';
+import type { Commits } from './roles.ts';
 import { type WorkerConnection, Workers } from './workers.ts';
 
 type Respond = (reply: QueueReply | Fault) => void;
@@ -81,13 +81,13 @@ function batchesOf(messages: readonly StoredMessage[]): Uint8Array[] {
 
 export class Consumers {
   readonly workers = new Workers();
-  readonly #engine: Engine;
+  readonly #engine: Commits;
   readonly #senders = new Map<string, Sender>();
   /** Completes a waiting acquire without messages. */
   readonly #cancellations = new WeakMap<Consumer, () => void>();
   readonly #unsent = new Set<Unsent>();
 
-  constructor(engine: Engine) {
+  constructor(engine: Commits) {
     this.#engine = engine;
   }
 

@@ -62,8 +62,12 @@ export interface QueueCoordinatorInit extends ExtensionInit {
   readonly indexBudget: HeapBudget;
   readonly recordCache: RecordCache;
   /** Told when routing passes a range of offsets without visiting a record. A simulation checks that none had a receiver. */
-  readonly auditSkipped?: (engine: Engine, log: PartitionId, first: number, next: number) => void;
+  readonly auditSkipped?: (engine: Audited, log: PartitionId, first: number, next: number) => void;
 }
+
+export type Audited = Pick<Engine, 'log' | 'state' | 'selections'> & {
+  readonly extensions: ReadonlyMap<string, QueueExtension>;
+};
 
 /** Part of the storage format; see hand-over/notes.ts. No queue has id 0, so earlier releases ignore it. */
 export interface NoteRecord {
@@ -417,10 +421,10 @@ export class Engine implements QueueEnvironment, DispatchSource {
   delete(queue: Queue, own?: DeadLetterTerms): void {
     if (!this.state.has(queue)) return;
     if (queue.kept) this.propose({ type: 'deleted', id: queue.id });
-    else if (queue.owesDeadLetters && !queue.transient && !this.isOrphaned(queue)) this.#leaveRemains(queue, own);
+    else if (queue.owesDeadLetters && !queue.transient && !this.#isOrphaned(queue)) this.#leaveRemains(queue, own);
     else {
       if (queue.transient) this.state.apply({ type: 'deleted', id: queue.id });
-      else this.propose({ type: 'deleted', id: queue.id, ...(this.isOrphaned(queue) && { isOrphaned: true }) });
+      else this.propose({ type: 'deleted', id: queue.id, ...(this.#isOrphaned(queue) && { isOrphaned: true }) });
       this.count('dropped', queue.ready + queue.refused + (queue.window.shelves?.dead.length ?? 0));
     }
     queue.wake();
@@ -443,7 +447,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   /** The queue's topic is deleted. The remains of an AMQP queue would create that of their virtual host again. */
-  isOrphaned({ ref, remains, extension, settings, kept }: Queue): boolean {
+  #isOrphaned({ ref, remains, extension, settings, kept }: Queue): boolean {
     const topic = 'topic' in ref ? ref.topic : kept ? undefined : remains && extension && settings.deadLetterTopic;
     return (
       topic !== undefined &&
@@ -452,9 +456,13 @@ export class Engine implements QueueEnvironment, DispatchSource {
     );
   }
 
-  /** It waits, because the metadata may already have a topic back that the coordinator still takes for deleted. */
-  topicDeleted(): void {
-    if (this.mover.state.targets.size > 0) this.#targetsTimer.within(DELETED_TARGETS_MS);
+  /** @param deleted whether a topic was deleted. Its queues go with it. */
+  topicsChanged(deleted: boolean): void {
+    if (deleted) for (const queue of this.state.queues.values()) if (this.#isOrphaned(queue)) this.delete(queue);
+    this.topicsVersion++;
+    this.kept.topicsChanged(deleted);
+    // The metadata may already have a topic back that the coordinator still takes for deleted, so this waits.
+    if (deleted && this.mover.state.targets.size > 0) this.#targetsTimer.within(DELETED_TARGETS_MS);
   }
 
   #forgetDeletedTargets(): void {
@@ -578,7 +586,9 @@ export class Engine implements QueueEnvironment, DispatchSource {
    * Call once the log is replayed. All timers follow the steps of the clock since the log was last written, and each lease
    * keeps the time that it had left then.
    */
-  resumeTimers(): void {
+  endReplay(): void {
+    this.readClock();
+    this.replaying = false;
     const { writtenAt } = this.#stateLog;
     if (writtenAt === 0) return;
     const steppedMs = this.client.context.time.steppedSince(writtenAt);

@@ -20,7 +20,7 @@ import {
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
 } from './contract.ts';
-import type { Engine } from './engine.ts';
+import type { StateWriter } from './roles.ts';
 
 /** A group and a topic. */
 export type PopGroup = Pick<PartitionQueueRef, 'name' | 'topic'>;
@@ -35,12 +35,12 @@ const groupOf = ({ ref }: Queue): PopGroup => ({ name: ref.name, topic: (ref as 
 const keyOf = ({ name, topic }: PopGroup): string => `${name} ${topic}`;
 
 export class PopExpiry {
-  readonly #engine: Engine;
+  readonly #engine: StateWriter;
   /** Since the last scan. */
   #used = new WeakSet<Queue>();
   #isScheduled = false;
 
-  constructor(engine: Engine) {
+  constructor(engine: StateWriter) {
     this.#engine = engine;
   }
 

@@ -299,10 +299,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   #topicsChanged(deleted: boolean): void {
     const { engine, router, calls } = this.#parts;
     if (this.#phase === 'starting') this.#parts.notes.restoreWindows(this.#notes);
-    for (const queue of deleted ? engine.state.queues.values() : []) if (engine.isOrphaned(queue)) engine.delete(queue);
-    engine.topicsVersion++;
-    engine.kept.topicsChanged(deleted);
-    if (deleted) engine.topicDeleted();
+    engine.topicsChanged(deleted);
     router.topicsChanged();
     calls.bindings.topicsChanged();
     if (this.#phase === 'starting') this.#start();
@@ -312,9 +309,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   #start(): void {
     const { engine, router, calls } = this.#parts;
     this.#phase = 'serving';
-    engine.readClock();
-    engine.replaying = false;
-    engine.resumeTimers();
+    engine.endReplay();
     for (const queue of engine.state.queues.values()) {
       queue.beginRecovery();
       queue.wake();

@@ -14,7 +14,7 @@ import { ROCKETMQ_DEAD_LETTER_PREFIX, ROCKETMQ_RETRY_PREFIX } from '../../src/mo
 import type { QueueDeclaration, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { denyRead } from '../requests/request-guard.ts';
 import type { QueueCoordinatorRequest } from './contract.ts';
-import type { Engine } from './engine.ts';
+import type { Moves, QueueView, StateWriter } from './roles.ts';
 
 /**
  * The action on the queue's group that the coordinator checks, along with the read right on the queue's topics. Null is for
@@ -58,7 +58,7 @@ const actionOf = (request: SingleQueueRequest): Right['action'] | null =>
 export type Recheck = () => Fault | null;
 
 /** Only rules that are newer than the sender's count, so a coordinator whose metadata lags refuses no new user. */
-export function recheckOf(engine: Engine, { ask, principal, rightsVersion }: QueueCoordinatorRequest): Recheck {
+export function recheckOf(engine: QueueView, { ask, principal, rightsVersion }: QueueCoordinatorRequest): Recheck {
   if (rightsVersion === undefined || !('queue' in ask)) return () => null;
   const { security } = engine;
   // A login may be renewed during a long poll, so the connection checks its expiry when the messages arrive.
@@ -75,7 +75,7 @@ export function recheckOf(engine: Engine, { ask, principal, rightsVersion }: Que
   };
 }
 
-function neededBy({ state, security }: Engine, request: SingleQueueRequest): Right[] {
+function neededBy({ state, security }: QueueView, request: SingleQueueRequest): Right[] {
   const namesOf = (topics: readonly TopicId[]): string[] =>
     [...new Set(topics)].flatMap((topic) => security.topic(topic)?.name ?? []);
   if (request.call === 'enqueue')
@@ -100,7 +100,7 @@ const isRocketmqGroupTopic = (name: string): boolean =>
   name.startsWith(ROCKETMQ_RETRY_PREFIX) || name.startsWith(ROCKETMQ_DEAD_LETTER_PREFIX);
 
 export function checkBoundTopics(
-  { security, state }: Engine,
+  { security, state }: QueueView,
   queue: Queue,
   request: SingleQueueRequest,
   principal: Principal,
@@ -113,7 +113,7 @@ export function checkBoundTopics(
   return null;
 }
 
-const rightsOf = ({ security, state, client }: Engine, queue: Queue): Right[] =>
+const rightsOf = ({ security, state, client }: QueueView, queue: Queue): Right[] =>
   moveRights(
     security,
     queue.ref.name,
@@ -123,7 +123,7 @@ const rightsOf = ({ security, state, client }: Engine, queue: Queue): Right[] =>
 
 /** The user that a declaration records: one that creates the queue, changes its dead-letter topic or asks for the same one. */
 export function declaringUser(
-  engine: Engine,
+  engine: Moves,
   queue: Queue | undefined,
   { settings }: QueueDeclaration,
   principal: Principal | undefined,
@@ -137,7 +137,7 @@ export function declaringUser(
 }
 
 /** Named queues are left out, because their definitions hold their users. */
-export function reviewUsers(engine: Engine, query: ReviewQuery): Findings {
+export function reviewUsers(engine: Moves & StateWriter, query: ReviewQuery): Findings {
   const review = new Review(engine.security, query);
   for (const queue of engine.state.visible()) {
     if (

@@ -3,8 +3,8 @@
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome, StoredMessage } from '../../src/model/message.ts';
 import type { Denials } from '../batcher/contract.ts';
-import type { Engine } from './engine.ts';
 import type { RoutedOutcome } from './extension.ts';
+import type { Routing } from './roles.ts';
 
 type Respond = (outcomes: RoutedOutcome[]) => void;
 
@@ -30,7 +30,7 @@ const denialsOf = ({ callers }: Publish): Denials =>
 const NOTES_MAX = 100_000;
 
 export class RoutedPublisher {
-  readonly #engine: Engine;
+  readonly #engine: Routing;
   readonly #pending: Publish[] = [];
   #open: Publish | null = null;
   /** A record may be routed before its offset is known here, so unusual results are kept while publishes are pending. */
@@ -39,7 +39,7 @@ export class RoutedPublisher {
   /** The number of the last note that did not fit. */
   #overflowedAt = -1;
 
-  constructor(engine: Engine) {
+  constructor(engine: Routing) {
     this.#engine = engine;
   }
 

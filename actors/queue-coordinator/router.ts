@@ -13,8 +13,8 @@ import { RETRY_MS } from '../delivery/broker-client.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { type BarrierRequest, Barriers, EVERYONE } from './barriers.ts';
-import type { Engine } from './engine.ts';
 import type { QueueHandle } from './extension.ts';
+import type { Commits, Routing, StateWriter } from './roles.ts';
 import { RoutingLease, SUCCESSION_MS } from './routing-lease.ts';
 import { Source } from './source.ts';
 
@@ -52,7 +52,7 @@ export class Router {
   screen: Screen | null = null;
   /** Told about each record that reached no queue or was refused by one. */
   onUndelivered: (message: StoredMessage, rejected: boolean) => void = () => {};
-  readonly #engine: Engine;
+  readonly #engine: Routing & StateWriter & Commits;
   readonly #sources = new Map<PartitionId, Source>();
   readonly #readable = new Set<Source>();
   readonly #limits = new Map<PartitionId, number>();
@@ -80,7 +80,7 @@ export class Router {
   #matched = false;
   #rejected = false;
 
-  constructor(engine: Engine) {
+  constructor(engine: Routing & StateWriter & Commits) {
     this.#engine = engine;
     this.#lease = new RoutingLease(engine);
     engine.selections.wake = (log) => this.#sources.get(log)?.wake();

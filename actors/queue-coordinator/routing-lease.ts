@@ -4,7 +4,7 @@
  * successor marks all that arrives within {@link ROUTING_LEASE_MS} as redelivered.
  */
 import { RETRY_MS } from '../delivery/broker-client.ts';
-import type { Engine } from './engine.ts';
+import type { Commits } from './roles.ts';
 
 const ROUTING_LEASE_MS = 2_000;
 /** A node times out counting from its last heartbeat, of which a failure timeout has at least four. */
@@ -13,7 +13,7 @@ const FAILURE_TIMEOUT_SHARE = 0.75;
 export const SUCCESSION_MS = 1.1 * ROUTING_LEASE_MS;
 
 export class RoutingLease {
-  readonly #engine: Engine;
+  readonly #engine: Commits;
   readonly #lengthMs: number;
   /** Monotonic ms. */
   #endsAt = Number.NEGATIVE_INFINITY;
@@ -21,7 +21,7 @@ export class RoutingLease {
   /** Routing waits for a renewal. */
   isAwaited = false;
 
-  constructor(engine: Engine) {
+  constructor(engine: Commits) {
     this.#engine = engine;
     const timeoutMs = engine.init.cluster?.failureTimeoutMs ?? Number.POSITIVE_INFINITY;
     this.#lengthMs = Math.min(ROUTING_LEASE_MS, FAILURE_TIMEOUT_SHARE * timeoutMs);

@@ -30,7 +30,7 @@ export interface Selector {
 }
 
 /** The parts of the coordinator's engine that selections need. */
-interface Engine {
+interface Owner {
   readonly log: PartitionId;
   readonly client: BrokerClient;
   readonly state: QueueState;
@@ -66,14 +66,14 @@ function findInRuns(held: Held, offset: number): Selected {
 export class Selections {
   /** Makes routing look at the log again. */
   wake: (log: PartitionId) => void = () => {};
-  readonly #engine: Engine;
+  readonly #engine: Owner;
   readonly #cache: CachedRecords;
   /** In the order of their offsets. A selector's credit bounds their number. */
   readonly #held = new Map<PartitionId, Held[]>();
   /** The offsets that somebody waits for routing to reach. */
   readonly #demanded = new Map<PartitionId, number>();
 
-  constructor(engine: Engine) {
+  constructor(engine: Owner) {
     this.#engine = engine;
     this.#cache = engine.init.recordCache.selectedFor(engine.log - FIRST_QUEUE_PARTITION);
   }

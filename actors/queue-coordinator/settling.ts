@@ -5,10 +5,10 @@ import type { Settlement } from '../../src/model/queue.ts';
 import type { SettleRequest } from '../../src/requests/queues.ts';
 import { removeMessages } from './browsing.ts';
 import { boundOwner, type Caller } from './consumers.ts';
-import type { Engine } from './engine.ts';
+import type { Moves } from './roles.ts';
 
 export function settle(
-  engine: Engine,
+  engine: Moves,
   queue: Queue,
   { settlements, owner, moveTo }: SettleRequest,
   { from, respond, commit, principal, recheck }: Caller,
@@ -54,7 +54,7 @@ export function settle(
   );
 }
 
-function checkReports({ deadLetters }: Engine, queue: Queue): Fault | null {
+function checkReports({ deadLetters }: Moves, queue: Queue): Fault | null {
   if (!queue.settings.jobs)
     return fault('INVALID_REQUEST', `queue ${queue.ref.name} is not a job queue, so it takes no reports`);
   return deadLetters.takesReports(queue)
@@ -64,7 +64,7 @@ function checkReports({ deadLetters }: Engine, queue: Queue): Fault | null {
 
 /** The report of a job that ends becomes part of its result or its dead letter. */
 function settleWithReport(
-  engine: Engine,
+  engine: Moves,
   queue: Queue,
   settlement: Settlement,
   holder: string | undefined,

@@ -10,7 +10,7 @@ import { assert } from '../../src/model/assert.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage, Ticket } from '../../src/model/message.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
-import type { Engine } from './engine.ts';
+import type { Routing } from './roles.ts';
 import type { Selected } from './selections.ts';
 
 /** What the order needs of a partition's next record. It is kept because the cache may not hold all of them at once. */
@@ -43,7 +43,7 @@ export class Source implements Waiter {
   readonly recordsWanted = UNLIMITED;
   /** The last call of {@link read} left no read in flight. */
   isAtEnd = false;
-  readonly #engine: Engine;
+  readonly #engine: Routing;
   readonly #schedule: Schedule;
   readonly #heads = new Map<PartitionId, Head>();
   /** The first head that had a ticket from the sequencer's present life. */
@@ -51,7 +51,7 @@ export class Source implements Waiter {
   /** Of the span that was looked up last: the offset from which a selection replaces it. */
   #spanEnd = UNLIMITED;
 
-  constructor(engine: Engine, logs: readonly PartitionId[], schedule: Schedule) {
+  constructor(engine: Routing, logs: readonly PartitionId[], schedule: Schedule) {
     this.#engine = engine;
     this.logs = logs;
     this.#schedule = schedule;

@@ -6,18 +6,18 @@ import { appNameOf, appOfTopic } from '../../src/model/app.ts';
 import type { TopicSizes } from '../../src/model/app-storage.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
-import type { Engine } from './engine.ts';
+import type { QueueView } from './roles.ts';
 
 const RELOCATED = { log: RELOCATION_LOG, before: Number.POSITIVE_INFINITY };
 /** A scan stays valid for a millisecond for this many queues and entries, so that scans take about 1 % of the time. */
 const VISITS_PER_MS = 20;
 
 export class StoredCopies {
-  readonly #engine: Engine;
+  readonly #engine: QueueView;
   #relocated: TopicSizes = [];
   #validUntil = 0;
 
-  constructor(engine: Engine) {
+  constructor(engine: QueueView) {
     this.#engine = engine;
   }
 

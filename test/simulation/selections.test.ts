@@ -1,7 +1,7 @@
 /** The hazards of selections that random workloads rarely meet. See docs/contributing/routing.md. */
 import test from 'ava';
 import type { NodeInit } from '../../actors/node.ts';
-import type { Engine } from '../../actors/queue-coordinator/engine.ts';
+import type { Audited } from '../../actors/queue-coordinator/engine.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../src/model/queue.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -21,7 +21,7 @@ type Skips = Map<PartitionId, number>;
 
 const script = test.macro((t, steps: (run: Run, skips: Skips) => Task, standalone: boolean = true) => {
   const skips: Skips = new Map();
-  const auditSkipped = ({ log }: Engine, _log: PartitionId, _first: number, next: number): void =>
+  const auditSkipped = ({ log }: Audited, _log: PartitionId, _first: number, next: number): void =>
     void skips.set(log, next);
   const cluster = new SimulatedCluster({
     seed: 1,

@@ -5,7 +5,10 @@
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import type { WindowNote } from '../../../src/core/delivery/window.ts';
-import type { CoordinatorRecord, Engine, NoteRecord } from '../engine.ts';
+import type { CoordinatorRecord, NoteRecord } from '../engine.ts';
+import type { Routing, StateWriter } from '../roles.ts';
+
+type Owner = StateWriter & Pick<Routing, 'rerouting'>;
 
 type Lease = readonly [position: number, owner: string, deliveries: number, leaseId: number];
 
@@ -32,11 +35,11 @@ const AGE_MS_MAX = 120_000;
 const turnOf = ({ owner, priority = 0 }: Consumer): string => `${priority} ${owner}`;
 
 export class Notes {
-  readonly #engine: Engine;
+  readonly #engine: Owner;
   /** The notes at the end of the log. */
   readonly records: NoteRecord[] = [];
 
-  constructor(engine: Engine) {
+  constructor(engine: Owner) {
     this.#engine = engine;
   }
 

@@ -19,8 +19,9 @@ import type {
 } from '../../../src/requests/queues.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { Caller } from '../consumers.ts';
-import type { Engine, JobHooks } from '../engine.ts';
+import type { JobHooks } from '../engine.ts';
 import { runOf } from '../job-records.ts';
+import type { Commits, Moves } from '../roles.ts';
 import type { Router } from '../router.ts';
 import { settle } from '../settling.ts';
 import { countUnstored, findUnstored } from './finished-jobs.ts';
@@ -48,14 +49,14 @@ const FOUND_BYTES_MAX = 4 * MIB;
 const CHANGE_ATTEMPTS_MAX = 20;
 
 export class MessageCalls implements JobHooks {
-  readonly #engine: Engine;
+  readonly #engine: Moves & Commits;
   readonly #router: Router;
   readonly #scheduled: ScheduledJobs;
   readonly #intake: JobIntake;
   readonly #adder: JobAdder;
   readonly #watchers: JobWatchers;
 
-  constructor(engine: Engine, router: Router) {
+  constructor(engine: Moves & Commits, router: Router) {
     this.#engine = engine;
     this.#router = router;
     this.#scheduled = new ScheduledJobs(engine);
@@ -63,7 +64,6 @@ export class MessageCalls implements JobHooks {
     this.#adder = new JobAdder(engine, router, this.#intake, this.#scheduled);
     this.#watchers = new JobWatchers(engine, router);
     router.screen = this.#intake;
-    engine.jobs = this;
   }
 
   // ---- JobHooks

@@ -15,8 +15,8 @@ import { type Task, wait } from '../../messaging/task.ts';
 import { type Found, IndexScan, OffsetRanges } from '../backlog/index-scan.ts';
 import { browse, lookupEntry } from '../browsing.ts';
 import type { DeadLetterWriter } from '../dead-letter-writer.ts';
-import type { Engine } from '../engine.ts';
 import { runOf } from '../job-records.ts';
+import type { Moves, QueueView, RecordAccess } from '../roles.ts';
 import { checkExists, pause, Refusal, refuseIf } from './steps.ts';
 
 const MOVE_RETRY_MS = 20;
@@ -99,7 +99,7 @@ export function factsOf(queue: Queue, found: Found, state = stateOf(queue, found
 }
 
 export function heldMessage(
-  engine: Engine,
+  engine: QueueView,
   queue: Queue,
   message: StoredMessage,
   { report, ...facts }: Facts,
@@ -113,7 +113,7 @@ export function heldMessage(
 }
 
 /** The present position of a message, which differs while it is set aside. */
-export function* locateHeld(engine: Engine, queue: Queue, position: number): Task<number> {
+export function* locateHeld(engine: RecordAccess, queue: Queue, position: number): Task<number> {
   const { backlog, shelves } = queue.window;
   if (queue.window.find(position) !== undefined || !(shelves?.retrying.length || shelves?.returning.length))
     return position;
@@ -127,7 +127,7 @@ export function* locateHeld(engine: Engine, queue: Queue, position: number): Tas
 
 /** Without a state, it lists messages of any. `next` is absent at the end. */
 export function* listHeld(
-  engine: Engine,
+  engine: RecordAccess,
   queue: Queue,
   { state, from: start, messagesMax }: BrowseRequest,
 ): Task<{ messages: HeldMessage[]; next?: number }> {
@@ -158,7 +158,7 @@ export function* listHeld(
  * @param action only `cancel` ends a running message, and `remove` leaves no record of a job.
  */
 export function* endHeld(
-  engine: Engine,
+  engine: Moves,
   queue: Queue,
   position: number,
   action: 'cancel' | 'replace' | 'remove',
@@ -189,7 +189,7 @@ export function* endHeld(
 }
 
 /** Makes a message ready that is delayed, waits for a retry or has failed. */
-export function* retryHeld(engine: Engine, queue: Queue, position: number, recheck: () => void): Task<boolean> {
+export function* retryHeld(engine: RecordAccess, queue: Queue, position: number, recheck: () => void): Task<boolean> {
   const found = position >= ASIDE_START ? yield* load(engine, queue, position) : null;
   recheck();
   const slot = queue.window.get(position);
@@ -198,7 +198,7 @@ export function* retryHeld(engine: Engine, queue: Queue, position: number, reche
 
 /** Returns true without waiting, or false after a pause. */
 export function* isWritten(
-  engine: Engine,
+  engine: Moves,
   queue: Queue,
   letter: Parameters<DeadLetterWriter['write']>[1],
   attempts: number,
@@ -213,7 +213,7 @@ export function* isWritten(
 
 /** The result holds for the rest of the turn. */
 function load(
-  { pages, reader, state }: Engine,
+  { pages, reader, state }: RecordAccess,
   queue: Queue,
   position: number,
 ): Task<(Found & { readonly message: StoredMessage }) | null> {

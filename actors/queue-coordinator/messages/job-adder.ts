@@ -24,7 +24,7 @@ import type { AddJobsRequest, QueueReply } from '../../../src/requests/queues.ts
 import { type Task, wait } from '../../messaging/task.ts';
 import { homeSchedulerOf } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
-import type { Engine } from '../engine.ts';
+import type { Commits, Moves } from '../roles.ts';
 import type { Router } from '../router.ts';
 import { finishedTokens } from './finished-jobs.ts';
 import type { JobIntake } from './job-intake.ts';
@@ -71,7 +71,7 @@ const bytesOf = ({ messages }: AddJobsRequest): number =>
   messages.reduce((sum, message) => sum + JOB_BYTES + contentBytes(message), 0);
 
 export class JobAdder {
-  readonly #engine: Engine;
+  readonly #engine: Moves & Commits;
   readonly #router: Router;
   readonly #intake: JobIntake;
   readonly #scheduled: ScheduledJobs;
@@ -81,7 +81,7 @@ export class JobAdder {
   readonly #refused = new Map<Queue, Map<string, string>>();
   #bytes = 0;
 
-  constructor(engine: Engine, router: Router, intake: JobIntake, scheduled: ScheduledJobs) {
+  constructor(engine: Moves & Commits, router: Router, intake: JobIntake, scheduled: ScheduledJobs) {
     this.#engine = engine;
     this.#router = router;
     this.#intake = intake;
@@ -178,7 +178,7 @@ export class JobAdder {
   *#round(queue: Queue, round: readonly Addition[], ids: readonly string[]): Task<(QueueReply | Fault)[]> {
     const engine = this.#engine;
     const jobs = round.flatMap((addition) => addition.jobs);
-    const claim = engine.random();
+    const claim = engine.client.context.random.next();
     const refused = new Map<string, string>();
     this.#refused.set(queue, refused);
     const { known, holders } = yield* this.#lookUp(queue, jobs, ids, claim, refused);

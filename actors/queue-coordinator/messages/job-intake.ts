@@ -31,7 +31,7 @@ import { RETRY_MS } from '../../delivery/broker-client.ts';
 import type { Waiter } from '../../delivery/record-reader.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../consumers.ts';
-import type { Engine } from '../engine.ts';
+import type { Commits, Moves } from '../roles.ts';
 import type { Router, Screen } from '../router.ts';
 import { endHeld } from './held.ts';
 import { JobIds } from './job-ids.ts';
@@ -91,12 +91,12 @@ const shortToken = (token = ''): string => (token.length > TOKEN_CHARS_MAX ? '' 
 export class JobIntake implements Screen {
   /** Told about each record with a token that is dropped. */
   onDuplicate: (queue: Queue, token: string, holder: string) => void = () => {};
-  readonly #engine: Engine;
+  readonly #engine: Moves & Commits;
   readonly #router: Router;
   readonly #scheduled: ScheduledJobs;
   readonly #intakes = new Map<Queue, Intake>();
 
-  constructor(engine: Engine, router: Router, scheduled: ScheduledJobs) {
+  constructor(engine: Moves & Commits, router: Router, scheduled: ScheduledJobs) {
     this.#engine = engine;
     this.#router = router;
     this.#scheduled = scheduled;

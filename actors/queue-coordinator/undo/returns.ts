@@ -10,7 +10,7 @@ import type { TopicId } from '../../../src/model/ids.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../../src/model/queue.ts';
 import { overriddenSettings } from '../../../src/model/queue-settings.ts';
 import type { ReturnCommand, Returned } from '../contract.ts';
-import type { Engine } from '../engine.ts';
+import type { Moves, StateWriter } from '../roles.ts';
 import type { Router } from '../router.ts';
 import { lengthOf } from './keeper.ts';
 
@@ -21,10 +21,10 @@ const isAlike = (one: Partial<QueueSettings>, other: Partial<QueueSettings>): bo
   );
 
 export class Returns {
-  readonly #engine: Engine;
+  readonly #engine: Moves & StateWriter;
   readonly #router: Router;
 
-  constructor(engine: Engine, router: Router) {
+  constructor(engine: Moves & StateWriter, router: Router) {
     this.#engine = engine;
     this.#router = router;
   }

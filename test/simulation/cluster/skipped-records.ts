@@ -1,12 +1,12 @@
 /** Checks that a queue coordinator skips no record that one of its subscriptions, bindings or stores would have taken. */
 import { RETAINED_COORDINATOR } from '../../../actors/mqtt/coordinator/environment.ts';
 import type { NodeInit } from '../../../actors/node.ts';
-import type { Engine } from '../../../actors/queue-coordinator/engine.ts';
+import type { Audited } from '../../../actors/queue-coordinator/engine.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { isRetained } from '../../../src/protocols/mqtt/records.ts';
 
-function receiverOf({ state, extensions, log }: Engine, message: StoredMessage): string | undefined {
+function receiverOf({ state, extensions, log }: Audited, message: StoredMessage): string | undefined {
   for (const follower of state.followers.get(message.topic) ?? []) {
     if (typeof follower === 'number') return `queue ${follower}`;
     if (follower === 'mqtt' && log === RETAINED_COORDINATOR && isRetained(message.headers)) return 'the retained store';
@@ -20,7 +20,7 @@ function receiverOf({ state, extensions, log }: Engine, message: StoredMessage):
 export function auditOfSkips(violate: (text: string) => void, skipped: () => void): (init: NodeInit) => NodeInit {
   /** What any shard has read from a partition. A record that is left out of a selection was read first. */
   const records = new Map<string, StoredMessage>();
-  const auditSkipped = (engine: Engine, log: PartitionId, first: number, next: number): void => {
+  const auditSkipped = (engine: Audited, log: PartitionId, first: number, next: number): void => {
     // A log that can lose records may have had others at these offsets.
     if (engine.selections.epochOf(log) !== 0) return;
     for (let offset = first; offset < next; offset++) {
