@@ -39,7 +39,7 @@ import type { Topic } from '../../src/model/topic.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { Mover } from '../delivery/mover.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
-import type { DeadLetter, QueueExtension } from './extension.ts';
+import type { DeadLetter, DeadLetterPolicy } from './extension.ts';
 import type { InterceptorGuard } from './interceptor-guard.ts';
 import { isResult, type Letter, RESULTS_SETTINGS, reportRecord, runOf, withOutcome } from './job-records.ts';
 
@@ -77,7 +77,7 @@ export class DeadLetterWriter {
   readonly #security: Security;
   readonly #mover: Mover;
   readonly #guard: InterceptorGuard;
-  readonly #extensions: ReadonlyMap<string, QueueExtension>;
+  readonly #extensions: ReadonlyMap<string, DeadLetterPolicy>;
   /** The recent attempts to create a topic, by topic and user, each with its refusal if it has one. */
   readonly #creating = new Map<string, Fault | null>();
   /** A named queue's definition is deleted before its parts. */
@@ -89,7 +89,7 @@ export class DeadLetterWriter {
     security: Security,
     mover: Mover,
     guard: InterceptorGuard,
-    extensions: ReadonlyMap<string, QueueExtension>,
+    extensions: ReadonlyMap<string, DeadLetterPolicy>,
   ) {
     this.#client = client;
     this.#security = security;

@@ -7,19 +7,14 @@ import type { Address, Context, Timer } from '../../runtime/actor.ts';
 import type { Readers } from '../../src/core/access/foreign-consumers.ts';
 import type { Review } from '../../src/core/access/review.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from '../../src/core/delivery/consumer.ts';
-import type { Allowance, Principal } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { TopicSizes } from '../../src/model/app-storage.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
+import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { HeapCharge } from '../../src/model/heap-charge.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
-import type {
-  MessageContent,
-  NewMessage,
-  PublishOutcome,
-  RecordLocation,
-  StoredMessage,
-} from '../../src/model/message.ts';
+import type { MessageContent, NewMessage, PublishOutcome, StoredMessage } from '../../src/model/message.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type {
@@ -35,10 +30,13 @@ import type {
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
 import type { Denials } from '../batcher/contract.ts';
+import type { Mover } from '../delivery/mover.ts';
+import type { RecordReader } from '../delivery/record-reader.ts';
 import type { StoredFeatures } from '../delivery/stored-features.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { WithServices } from '../requests/request-context.ts';
 import type { Arrivals } from './hand-over/arrivals.ts';
+import type { InterceptorGuard } from './interceptor-guard.ts';
 import type { Selections, Selector } from './selections.ts';
 import type { Keeper } from './undo/keeper.ts';
 
@@ -71,7 +69,6 @@ export interface QueueHandle {
   readonly credit: number;
   /** The queue cannot spill yet, and has so much of the queue memory, or of its user's share, that it should stop growing. */
   readonly isCrowding: boolean;
-  readonly consumerCount: number;
   readonly totals: Readonly<QueueTotals>;
   /** Set while a deleted queue moves its last dead letters. */
   readonly remains: { readonly terms?: unknown } | undefined;
@@ -160,6 +157,25 @@ export interface ExtensionHost<Entry = unknown> {
   readonly keeper: Pick<Keeper, 'store' | 'forget'>;
   readonly arrivals: Pick<Arrivals, 'expect' | 'forget'>;
   readonly selections: Pick<Selections, 'accept' | 'drop' | 'wake' | 'epochOf' | 'demandedIn' | 'isShared'>;
+  /**
+   * `move` appends a message exactly once, atomically with the other changes of this callback, unless it returns a fault.
+   * Its callback is not called after a recovery, although the move still completes.
+   */
+  readonly mover: Pick<Mover, 'move' | 'isMovingTo' | 'whenMoved' | 'whenMovedOrRefused'>;
+  /** Refuses a move that would take a record past an interceptor. */
+  readonly guard: Pick<InterceptorGuard, 'deny'>;
+  readonly reader: Pick<RecordReader, 'read'>;
+  /** Queue memory. While it is full, refuse requests that add state. */
+  readonly budget: Pick<HeapBudget, 'full' | 'freeBytes' | 'checkShare'>;
+  readonly router: {
+    /** Routing waits for consumers or for the disk, because memory is used up. */
+    readonly paused: boolean;
+    /**
+     * Routes no record of a partition from this offset on; infinity lifts the limit. Not logged. The limits of an ordered
+     * topic must be offsets at which another coordinator has been, and while partition 0 has one, the default is 0.
+     */
+    limit(partition: PartitionId, offset: number): void;
+  };
   readonly topics: {
     get(topic: TopicId | string): Topic | undefined;
     all(): Iterable<Topic>;
@@ -173,34 +189,25 @@ export interface ExtensionHost<Entry = unknown> {
     ): void;
     alter(name: string, settings: Partial<TopicSettings>, then: (topic: Result<Topic>) => void): void;
   };
-  /** Queue memory is used up: refuse requests that add state. */
-  readonly full: boolean;
   /** The fault for something that queue memory has no room for, such as `another session`. */
   refusal(subject: string): Fault;
-  /** What is left of queue memory. */
-  readonly freeBytes: number;
   /** The records being routed may have been delivered before a recovery. */
   readonly rerouting: boolean;
-  /** Routing waits for consumers, because queue memory is used up. */
-  readonly stalled: boolean;
   /** Charges the extension's own state to queue memory. A negative value frees it. */
   charge(bytes: number, user?: string): void;
   /** For state that may grow by a margin while queue memory is full. */
   openCharge(marginBytes?: number): HeapCharge;
   /** Returns a fault if the user has filled its share of queue memory, by default the share for new objects. */
   checkShare(principal: Principal | undefined, budget?: 'deliveryMemory'): Fault | null;
-  /** Returns a fault if the user's share of queue memory has no room for these bytes. */
-  checkAllowance(allowance: Allowance | undefined, bytes: number): Fault | null;
   /** Counts bytes against a user's share without charging them. */
   attribute(user: string | undefined, bytes: number): void;
 
   /**
    * Applies a record and logs it after a checkpoint. Everything logged in one callback is atomic.
-   * @param flushIntervalMs if positive, the record may have `interval` durability.
+   * @param flushIntervalMs if positive, the record may have `interval` durability. `DEFERRED` is for a record that a
+   * recovery would derive again, and lets it share a later write.
    */
   propose(record: Entry, flushIntervalMs?: number): void;
-  /** Like {@link propose}, for a record that a recovery would derive again. It shares a later write. */
-  defer(record: Entry): void;
   /** Packs the changes of queues for the log. Call it now and then while enqueuing many messages outside of routing. */
   checkpoint(): void;
   /** Calls back, in order, once all changes so far are committed. */
@@ -208,8 +215,6 @@ export interface ExtensionHost<Entry = unknown> {
   /** Like {@link whenCommitted}, but changes with `interval` durability need only be written. */
   whenLogged(then: () => void): void;
   after(ms: number, run: () => void): Timer;
-  /** Requests a call of {@link QueueExtension.down}. */
-  watch(address: Address): void;
 
   queue(ref: IndexedQueueRef | number): QueueHandle | undefined;
   /** The extension's own queues. */
@@ -222,9 +227,7 @@ export interface ExtensionHost<Entry = unknown> {
   /** Call right before an operator's purge or deletion, with the id of its undo entry. */
   keep(queue: QueueHandle, undo: string | undefined, isDeletion: boolean): void;
   /** Reads unfinished messages from a position on, without leasing them. */
-  peek(queue: QueueHandle, from: number, messagesMax: number, then: (messages: Result<Delivery[]>) => void): void;
-  /** Null if the record no longer exists. */
-  read(location: RecordLocation, then: (message: Result<StoredMessage | null>) => void): void;
+  peek(queue: QueueHandle, from: number, messagesMax: number, then: (messages: Delivery[]) => void): void;
 
   /** Passes the topics' later records to {@link QueueExtension.route}. Logged and idempotent. Includes a barrier. */
   follow(topics: readonly TopicId[], then: (failure: Fault | null) => void): void;
@@ -235,31 +238,9 @@ export interface ExtensionHost<Entry = unknown> {
   barrier(then: (failure: Fault | null) => void): void;
   /** The next offset to route; undefined if the partition is not followed. */
   routedTo(partition: PartitionId): number | undefined;
-  /**
-   * Routes no record of a partition from this offset on; infinity lifts the limit. Not logged. The limits of an ordered
-   * topic must be offsets at which another coordinator has been, and while partition 0 has one, the default is 0.
-   */
-  limit(partition: PartitionId, offset: number): void;
   /** Publishes through the batcher. Calls back, in order, once the messages are committed and routed here. */
   publish(messages: readonly NewMessage[], then: (outcomes: RoutedOutcome[]) => void, denials?: () => Denials): void;
-  /**
-   * Appends a message exactly once, atomically with the other changes of this callback, unless it returns a fault.
-   * @param appended not called after a recovery, although the move still completes.
-   */
-  move(message: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null;
-  /** Like {@link move}, for a client's new message. Until it is appended, it need not be more durable than its topic. */
-  moveNew(message: NewMessage, appended: () => void): Fault | null;
-  /** Refuses a move that would take a record past an interceptor. */
-  denyBypass(user: Principal | undefined, source: StoredMessage, copy: NewMessage): Fault | null;
-  /** Like {@link move}, for a message that a recovery would derive again. It waits a few seconds for others. */
-  moveLater(message: NewMessage & { readonly valueFrom?: RecordLocation }): Fault | null;
-  /** Whether a move to the topic is pending, including one from before a recovery. */
-  isMovingTo(topic: TopicId): boolean;
-  /** Calls back once the pending moves, to all topics by default, are appended. May call back at once. */
-  whenMoved(then: () => void, topic?: TopicId): void;
-  /** Like {@link whenMoved}, but does not wait for a full disk. The callback gets the topics that it has not waited for. */
-  whenMovedOrRefused(then: (refused: readonly TopicId[]) => void, topic?: TopicId): void;
-  /** A client's message must pass through this before `move`, which applies no plugins or schemas. May call back at once. */
+  /** A client's message must pass through this before `mover.move`, which applies no plugins or schemas. May call back at once. */
   intercept(
     messages: readonly NewMessage[],
     then: (results: readonly Result<NewMessage>[]) => void,
@@ -267,7 +248,20 @@ export interface ExtensionHost<Entry = unknown> {
   ): void;
 }
 
-export interface QueueExtension<Entry = unknown, Command = unknown> {
+/** How the dead letters of an extension's queues differ from those of native queues. */
+export interface DeadLetterPolicy {
+  /** Builds the dead letter for an own queue that has a `deadLetterTopic`. Null discards the message. */
+  deadLetter?(
+    queue: QueueHandle,
+    letter: DeadLetter,
+  ): (MessageContent & { topic?: TopicId; partition?: PartitionIndex }) | null;
+  /** Returns null if the queue's recorded user may move the message now, and UNAVAILABLE to be asked again. */
+  denyDeadLetter?(queue: QueueHandle, message: StoredMessage): Fault | null;
+  /** The user who has chosen where an own queue's dead letters go. */
+  deadLetterUser?(queue: QueueHandle): Principal | undefined;
+}
+
+export interface QueueExtension<Entry = unknown, Command = unknown> extends DeadLetterPolicy {
   /** Changes only the extension's own state. Queues that were declared before the record exist. */
   apply(record: Entry): void;
   snapshot(): Iterable<Entry>;
@@ -320,16 +314,6 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   topicOf?(queue: QueueHandle): string;
   /** The copies of apps' messages that the extension keeps outside their topics. */
   storedCopies?(): TopicSizes;
-  /** Builds the dead letter for an own queue that has a `deadLetterTopic`. Null discards the message. */
-  deadLetter?(
-    queue: QueueHandle,
-    letter: DeadLetter,
-  ): (MessageContent & { topic?: TopicId; partition?: PartitionIndex }) | null;
-
-  /** Returns null if the queue's recorded user may move the message now, and UNAVAILABLE to be asked again. */
-  denyDeadLetter?(queue: QueueHandle, message: StoredMessage): Fault | null;
-  /** The user who has chosen where an own queue's dead letters go. */
-  deadLetterUser?(queue: QueueHandle): Principal | undefined;
   /** Visits the objects that have a recorded user. */
   review?(review: Review): void;
   /** Called for every watched actor that ends, including those that other parts of the coordinator watch. */

@@ -2,9 +2,7 @@
 
 import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
-import { ok } from '../../src/model/faults.ts';
 import { HeapCharge } from '../../src/model/heap-charge.ts';
-import { DEFERRED } from '../state/proposals.ts';
 import { peek } from './browsing.ts';
 import type { Engine } from './engine.ts';
 import type { ExtensionHost } from './extension.ts';
@@ -27,19 +25,15 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     keeper: engine.keeper,
     arrivals: engine.arrivals,
     selections: engine.selections,
+    mover: engine.mover,
+    guard: engine.guard,
+    reader: engine.reader,
+    budget: init.queueBudget,
+    router,
     init,
     log,
-    get full() {
-      return engine.full;
-    },
-    get freeBytes() {
-      return init.queueBudget.freeBytes;
-    },
     get rerouting() {
       return engine.rerouting;
-    },
-    get stalled() {
-      return router.paused;
     },
     charge: (bytes, user) => state.charge(bytes, user),
     openCharge: (marginBytes) =>
@@ -49,15 +43,12 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
       ),
     checkShare: (principal, budget) => engine.checkShare(principal, budget),
     refusal: (subject) => init.queueBudget.refusal('QUEUE_FULL', subject),
-    checkAllowance: (allowance, bytes) => init.queueBudget.checkShare(allowance, 'queueMemory', 'QUEUE_FULL', bytes),
     attribute: (user, bytes) => state.attribute(user, bytes),
     propose: (record, flushIntervalMs) => engine.propose({ type: 'extension', name, record }, flushIntervalMs),
-    defer: (record) => engine.propose({ type: 'extension', name, record }, DEFERRED),
     checkpoint: () => engine.checkpoint(),
     whenCommitted: (then) => engine.whenCommitted(then),
     whenLogged: (then) => engine.whenLogged(then),
     after: (ms, run) => client.after(ms, run),
-    watch: (address) => context.watch(address),
     queue: (ref) => (typeof ref === 'number' ? state.queues.get(ref) : state.find(ref)),
     queues: () => [...state.visible()].filter(({ extension }) => extension === name),
     *tagsByQueue() {
@@ -71,23 +62,13 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
       engine.keeper.keepAll(queue as Queue, { undo, ...(isDeletion && { isWhole: true }) });
       engine.keeper.report(undo);
     },
-    peek: (queue, from, messagesMax, then) =>
-      peek(engine, queue as Queue, from, messagesMax, (messages) => then(ok(messages))),
-    read: (location, then) => engine.reader.read(location, (message) => then(ok(message))),
+    peek: (queue, from, messagesMax, then) => peek(engine, queue as Queue, from, messagesMax, then),
     follow: (followed, then) => router.follow(name, followed, then),
     followFrom: (topic, offsets) => router.followFrom(name, topic, offsets),
     unfollow: (topic) => router.unfollow(name, topic),
     barrier: (then) => router.barrier(name, then),
     routedTo: (partition) => router.routedTo(name, partition),
-    limit: (partition, offset) => router.limit(partition, offset),
     publish: (messages, then, denials) => publisher.publish(messages, then, denials),
     intercept: (messages, then, origin) => engine.client.intercept(messages, then, origin),
-    denyBypass: (user, source, copy) => engine.guard.deny(user, source, copy),
-    isMovingTo: (topic) => engine.mover.isMovingTo(topic),
-    whenMoved: (then, topic) => engine.mover.whenMoved(then, topic),
-    whenMovedOrRefused: (then, topic) => engine.mover.whenMovedOrRefused(then, topic),
-    moveLater: (message) => engine.mover.move(message, undefined, 'derived'),
-    moveNew: (message, appended) => engine.mover.move(message, appended, 'new'),
-    move: (message, appended) => engine.mover.move(message, appended),
   };
 }

@@ -131,7 +131,7 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
     const registration = { member, connection, bytes, until: context.monotonic() + SESSION_MS };
     this.#rosters.set(roster, (this.#rosters.get(roster) ?? new Map()).set(member.clientId, registration));
     this.#charge.add(bytes);
-    this.#host.watch(connection);
+    this.#host.context.watch(connection);
     this.#scheduleSweep();
   }
 
@@ -203,7 +203,7 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
     members.set(member.clientId, { member, connection, bytes, until: this.#host.context.monotonic() + SESSION_MS });
     this.#rosters.set(roster, members);
     this.#charge.add(growth);
-    this.#host.watch(connection);
+    this.#host.context.watch(connection);
     if (known === undefined || filtersOf(known.member) !== filtersOf(member)) this.#changed(roster);
     return ok(this.#newest.get(roster) ?? []);
   }

@@ -114,7 +114,7 @@ export class RocketmqStatistics implements QueueExtension<never, StatisticsComma
   #trim(): void {
     const now = this.#host.context.now();
     for (const [key, { changedAt }] of this.#series) {
-      const fitting = Math.min(SERIES_MAX, (FREE_MEMORY_SHARE * this.#host.freeBytes) / SERIES_BYTES);
+      const fitting = Math.min(SERIES_MAX, (FREE_MEMORY_SHARE * this.#host.budget.freeBytes) / SERIES_BYTES);
       if (changedAt > now - KEPT_MS && this.#series.size <= Math.max(SERIES_MIN, fitting)) break;
       this.#series.delete(key);
       this.#host.charge(-SERIES_BYTES);

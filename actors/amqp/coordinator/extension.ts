@@ -344,7 +344,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     const session = new Session(new Client(role, from, command));
     this.#sessions.set(from.name, session);
     this.#environment.host.arrivals.forget(from);
-    this.#environment.host.watch(from);
+    this.#environment.host.context.watch(from);
     respond(ok(role instanceof Primary ? { secondaries: role.secondaries } : {}));
     session.resume(command);
   }

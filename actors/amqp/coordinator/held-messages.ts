@@ -207,7 +207,7 @@ export class HeldMessages {
     if (denyDeadLetter(this.#role, vhost.deadLetterSourceOf(origin), message) !== null) return false;
     const headers = message.headers.filter(({ key }) => key !== HEADER.exchange);
     const record = addressedTo(target, exchange, routingKey)(headers, message.value);
-    if (host.denyBypass(vhost.deadLetterSourceOf(origin).runAs, message, record) !== null) return false;
-    return host.move({ ...record, valueFrom: message }) === null;
+    if (host.guard.deny(vhost.deadLetterSourceOf(origin).runAs, message, record) !== null) return false;
+    return host.mover.move({ ...record, valueFrom: message }) === null;
   }
 }

@@ -340,7 +340,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     const { host, sources } = this.environment;
     if (host.rerouting || !this.ready || this.#overflowing.size > 0) return false;
     const topics = sources.followed(this.vhost.name);
-    return topics.length === 1 && !host.isMovingTo(topics[0] as TopicId);
+    return topics.length === 1 && !host.mover.isMovingTo(topics[0] as TopicId);
   }
 
   /** Calls back once the dead letters that confirmed messages have pushed out of their queues are stored. */
@@ -463,7 +463,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
         after: version,
         steps,
         upTo: withheld?.cut ?? this.#cut,
-        stalled: host.stalled && withheld === undefined,
+        stalled: host.router.paused && withheld === undefined,
         agreed,
         pressure,
       },

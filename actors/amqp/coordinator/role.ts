@@ -78,7 +78,7 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   }
 
   get full(): boolean {
-    return this.environment.host.full || this.pressure.full;
+    return this.environment.host.budget.full || this.pressure.full;
   }
 
   /** The queues of all coordinators whose publishers must wait. */
@@ -147,11 +147,11 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
     const { host } = this.environment;
     const { queues } = this.congestion;
     const rejecting = this.ownRejecting();
-    if (!host.full && this.vhost.declarers.size + queues.length + rejecting.length === 0) return NO_PRESSURE;
+    if (!host.budget.full && this.vhost.declarers.size + queues.length + rejecting.length === 0) return NO_PRESSURE;
     const users = [...this.vhost.declarers].flatMap(([user, { principal }]) =>
       host.checkShare(principal, 'deliveryMemory') === null ? [] : user,
     );
-    return { full: host.full, users, queues, rejecting };
+    return { full: host.budget.full, users, queues, rejecting };
   }
 
   /**
@@ -199,13 +199,15 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
    */
   protected whenMoved(then: () => void): void {
     const { host, sources } = this.environment;
-    const topics = sources.followed(this.vhost.name).filter((id) => host.isMovingTo(id) && !this.#overdue.has(id));
+    const topics = sources
+      .followed(this.vhost.name)
+      .filter((id) => host.mover.isMovingTo(id) && !this.#overdue.has(id));
     const wait = (topic: TopicId, done: () => void): void => {
       const end = this.withinFlushLimit((isLate) => {
         if (isLate) this.#overdue.add(topic);
         done();
       });
-      host.whenMovedOrRefused(() => {
+      host.mover.whenMovedOrRefused(() => {
         this.#overdue.delete(topic);
         end();
       }, topic);

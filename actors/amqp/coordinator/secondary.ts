@@ -154,8 +154,8 @@ export class Secondary extends Role<SecondaryRecord> {
     const [next] = this.#steps;
     this.#limit(next === undefined ? (sync.stalled ? [] : sync.upTo) : this.#cutOf(next));
     const isComplete = next === undefined && this.#hasReached(sync.upTo);
-    if (!isComplete && host.stalled) this.#purgeDeleted();
-    if ((isComplete || host.stalled) && this.vhost.reconfiguring === null) this.#answer(!isComplete);
+    if (!isComplete && host.router.paused) this.#purgeDeleted();
+    if ((isComplete || host.router.paused) && this.vhost.reconfiguring === null) this.#answer(!isComplete);
     this.wakePrimaryIfNeeded();
     this.checkWaiting();
   }
@@ -187,10 +187,10 @@ export class Secondary extends Role<SecondaryRecord> {
     const limited: PartitionId[] = [];
     for (const [topic, offsets] of cut)
       for (const [index, log] of host.topics.get(topic)?.partitions.entries() ?? []) {
-        host.limit(log, offsets[index] ?? 0);
+        host.router.limit(log, offsets[index] ?? 0);
         limited.push(log);
       }
-    for (const log of this.#limited) if (!limited.includes(log)) host.limit(log, NO_LIMIT);
+    for (const log of this.#limited) if (!limited.includes(log)) host.router.limit(log, NO_LIMIT);
     this.#limited = limited;
   }
 

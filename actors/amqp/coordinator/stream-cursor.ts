@@ -57,7 +57,7 @@ export class StreamCursor {
     this.#state = 'reading';
     const count = Math.min(credit + 2 * this.#skipped, READ_MESSAGES_MAX);
     this.#host.after(0, () =>
-      this.#host.peek(this.#queue, this.position, count, (read) => this.#deliver(read.ok ? read.value : [])),
+      this.#host.peek(this.#queue, this.position, count, (messages) => this.#deliver(messages)),
     );
   }
 

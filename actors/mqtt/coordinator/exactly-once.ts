@@ -80,7 +80,7 @@ export function receiveExactlyOnce(
     if (message === null || isKnown) return isKnown ? REASON.success : REASON.packetIdNotFound;
     const denial = isChecked ? null : deny(message);
     if (denial !== null) return denial;
-    if (!isPlain && host.full && (session.received?.size ?? 0) >= IDS_MAX_WHEN_FULL)
+    if (!isPlain && host.budget.full && (session.received?.size ?? 0) >= IDS_MAX_WHEN_FULL)
       return host.refusal('another QoS 2 packet identifier');
     if (message.deliverAt !== undefined) return schedule(step, message, outcomes.length);
     const result = intercepted.get(message) as Result<NewMessage>;
@@ -89,7 +89,8 @@ export function receiveExactlyOnce(
     const space = FreeSpace.of(metadata);
     const diskFull = space.refusalOf(topic);
     if (diskFull !== null && topic?.partitions.some((log) => space.mayFindRoom(log))) return null;
-    const failure = storageRefusal(metadata.documents, topic?.name) ?? diskFull ?? host.moveNew(result.value, settled);
+    const failure =
+      storageRefusal(metadata.documents, topic?.name) ?? diskFull ?? host.mover.move(result.value, settled, 'new');
     // The connection's node may have heard of a new partition first.
     if (failure !== null) return failure.code === 'OVERLOADED' || failure.code === 'UNKNOWN_PARTITION' ? null : failure;
     open++;

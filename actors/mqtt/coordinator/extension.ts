@@ -105,7 +105,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#environment = environment;
     this.#store = store;
     this.#sources = sources;
-    this.#handover = new Handover(host);
+    this.#handover = new Handover(host.mover);
     this.#wills = new Wills(environment, sources, this.#handover);
     this.#groups = new Groups(environment, sources, store);
     this.#presence = new Presence(environment);

@@ -24,7 +24,7 @@ export class FlappingDetector {
   }
 
   trim(): void {
-    const bytesMax = Math.max(BYTES_MIN, Math.min(BYTES_MAX, FREE_MEMORY_SHARE * this.#host.freeBytes));
+    const bytesMax = Math.max(BYTES_MIN, Math.min(BYTES_MAX, FREE_MEMORY_SHARE * this.#host.budget.freeBytes));
     for (const oldest of this.#clients.keys()) {
       if (this.#charge.bytes <= bytesMax) break;
       this.#clients.delete(oldest);

@@ -289,7 +289,7 @@ export class Groups {
     const { host } = this.#environment;
     poller.timeout?.cancel();
     poller.coordinator = coordinator.name;
-    if (coordinator.name !== host.context.self.name) host.watch(coordinator);
+    if (coordinator.name !== host.context.self.name) host.context.watch(coordinator);
   }
 
   /** Removes the members whose sessions have ended unnoticed. */
@@ -338,8 +338,8 @@ export class Groups {
   #admit(group: string, client: string, isShared: boolean, respond: Respond<boolean>, user?: string): void {
     const { host, queueSettings } = this.#environment;
     const members = this.#groups.get(group)?.members;
-    let isAdmitted = members?.has(client) || (!host.full && (isShared || members === undefined));
-    if (!isAdmitted && host.full) host.refusal('another subscription');
+    let isAdmitted = members?.has(client) || (!host.budget.full && (isShared || members === undefined));
+    if (!isAdmitted && host.budget.full) host.refusal('another subscription');
     if (isAdmitted && members === undefined) {
       const queue = isShared
         ? host.declare({ name: 'shared', extension: MQTT_EXTENSION, scope: group }, queueSettings, {

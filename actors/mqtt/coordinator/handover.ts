@@ -5,7 +5,7 @@
 
 import type { Principal } from '../../../src/model/access.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
-import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
+import type { Mover } from '../../delivery/mover.ts';
 import type { Session } from './session.ts';
 
 /** The name of a connection actor that has lost its session, or the id of a will that is due. */
@@ -26,13 +26,13 @@ interface Hold {
 }
 
 export class Handover {
-  readonly #host: Pick<ExtensionHost, 'isMovingTo' | 'whenMoved'>;
+  readonly #mover: Pick<Mover, 'isMovingTo' | 'whenMoved'>;
   readonly #holds = new Map<Holder, Hold>();
   /** Oldest first. */
   readonly #byClient = new Map<string, Hold[]>();
 
-  constructor(host: Pick<ExtensionHost, 'isMovingTo' | 'whenMoved'>) {
-    this.#host = host;
+  constructor(mover: Pick<Mover, 'isMovingTo' | 'whenMoved'>) {
+    this.#mover = mover;
   }
 
   /** The holder has messages of the client that have not reached the log or the mover yet. Idempotent. */
@@ -77,7 +77,7 @@ export class Handover {
 
   /** Those of the topics that may still get a message from the client's earlier connections. */
   unsettled(client: string, topics: readonly TopicId[]): readonly TopicId[] {
-    return this.isHeld(client) ? topics : topics.filter((topic) => this.#host.isMovingTo(topic));
+    return this.isHeld(client) ? topics : topics.filter((topic) => this.#mover.isMovingTo(topic));
   }
 
   /**
@@ -85,7 +85,7 @@ export class Handover {
    * then waits for all that are pending to the topic.
    */
   whenSettled(connection: string, client: string, topic: TopicId, then: () => void): void {
-    this.whenFirst(connection, client, () => this.#host.whenMoved(then, topic));
+    this.whenFirst(connection, client, () => this.#mover.whenMoved(then, topic));
   }
 }
 

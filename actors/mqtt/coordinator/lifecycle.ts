@@ -157,7 +157,7 @@ export class Lifecycle {
     this.#sources.whenReady((unready) => {
       if (unready !== null) respond(refusal(unready));
       else
-        host.whenMovedOrRefused((refused) => {
+        host.mover.whenMovedOrRefused((refused) => {
           const { topics, retainedTopic } = this.#sources;
           if (refused.some((topic) => topic !== retainedTopic && topics.includes(topic)))
             respond(refusal(NO_SPACE_TO_RESUME));
@@ -273,8 +273,8 @@ export class Lifecycle {
     const { host, options, security } = this.#environment;
     const { sessions } = this.#store;
     if (!sessions.has(clientId)) {
-      if (host.full) this.#flapping.trim();
-      if (host.full) return host.refusal('another session');
+      if (host.budget.full) this.#flapping.trim();
+      if (host.budget.full) return host.refusal('another session');
       if (sessions.size >= options.sessionsMax / QUEUE_PARTITIONS)
         return fault('QUEUE_FULL', `mqtt.sessionsMax, ${options.sessionsMax}, is reached`);
       const size = options.sessionsMax / QUEUE_PARTITIONS;
@@ -383,7 +383,7 @@ export class Lifecycle {
     this.#interrupted.delete(session);
     session.link = { outbox, feed };
     this.connected.set(from.name, session);
-    this.#environment.host.watch(from);
+    this.#environment.host.context.watch(from);
     this.#environment.host.charge(LINK_BYTES);
     return session.link;
   }

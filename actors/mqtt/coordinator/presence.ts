@@ -157,7 +157,7 @@ export class Presence {
     const { host } = this.#environment;
     let count = 0;
     for (const event of this.#unstored) {
-      const failure = host.move({
+      const failure = host.mover.move({
         topic,
         key: Buffer.from(event.clientId),
         value: Buffer.from(jsonOf(event)),

@@ -71,9 +71,9 @@ export function listRetained(
     const entry = first[items.length];
     if (entry === undefined) respond(ok({ total, items }));
     else
-      host.read({ log: entry.log, logOffset: entry.offset }, (read) => {
+      host.reader.read({ log: entry.log, logOffset: entry.offset }, (message) => {
         const { name, qos, expiresAt } = entry;
-        const { value = null, timestamp = null } = (read.ok && read.value) || {};
+        const { value = null, timestamp = null } = message ?? {};
         const expiry = Number.isFinite(expiresAt) ? expiresAt : null;
         items.push({
           name,

@@ -46,7 +46,10 @@ export class RetainedShares {
   check(allowance: Allowance | undefined, name: string): Fault | null {
     const { options, host } = this.#environment;
     const budget = { name: 'retainedMessages', size: options.retainedMax } as const;
-    return this.#counts.check(allowance, 1, budget) ?? host.checkAllowance(allowance, bytesOf(name));
+    return (
+      this.#counts.check(allowance, 1, budget) ??
+      host.budget.checkShare(allowance, 'queueMemory', 'QUEUE_FULL', bytesOf(name))
+    );
   }
 
   /** @param dueAt when the message will be stored, in Unix ms. */
@@ -54,7 +57,7 @@ export class RetainedShares {
     const { now, host } = this.#environment;
     const known = this.#claims.get(name);
     const isNew = this.#index.get(name) === undefined && !this.isGranted(name);
-    if (isNew && !isWill && host.full) return host.refusal('another retained message');
+    if (isNew && !isWill && host.budget.full) return host.refusal('another retained message');
     const exceeded = isNew ? this.check(allowance, name) : null;
     if (exceeded !== null && !isWill) return exceeded;
     const claim: Claim = {

@@ -23,6 +23,7 @@ import { takeNext } from '../../../src/model/take-next.ts';
 import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
+import { DEFERRED } from '../../state/proposals.ts';
 import {
   type ClaimCommand,
   type Claimed,
@@ -193,7 +194,7 @@ export class RetainedStore implements Consumer {
       this.#unsaved.holds--;
       respond(result);
     };
-    this.#environment.host.whenMoved(() => this.query(query, answered, true), this.#sources.retainedTopic);
+    this.#environment.host.mover.whenMoved(() => this.query(query, answered, true), this.#sources.retainedTopic);
   }
 
   /** Catches up with the log first, so that an earlier message there cannot replace one of these. */
@@ -254,7 +255,7 @@ export class RetainedStore implements Consumer {
     if (topic === undefined || log === undefined) return false;
     this.#lastSaved = Math.min(this.#lastSaved - 1, -Math.floor(now) * 1_000);
     const sourceOffset = this.#lastSaved;
-    const failure = host.move({
+    const failure = host.mover.move({
       topic,
       key,
       value,
@@ -286,7 +287,9 @@ export class RetainedStore implements Consumer {
   /** A successor of an earlier release would fail on a claim without an allowance. */
   get #shortage(): Pick<Claimed, 'wantsClaims'> {
     const { host, metadata } = this.#environment;
-    return host.freeBytes < CLAIMED_BELOW_BYTES && supports(metadata.cluster, 'spilling') ? { wantsClaims: true } : {};
+    return host.budget.freeBytes < CLAIMED_BELOW_BYTES && supports(metadata.cluster, 'spilling')
+      ? { wantsClaims: true }
+      : {};
   }
 
   #afterBacklog(answer: () => void): void {
@@ -311,7 +314,7 @@ export class RetainedStore implements Consumer {
     let failure: Fault | null = null;
     for (const { name } of stale) failure ??= this.delete(name);
     this.#isSweeping = failure?.retryable ?? stale.length === EXPIRED_PER_STEP;
-    if (this.#isSweeping) host.after(MOVE_RETRY_MS, () => host.whenMoved(() => this.#deleteStale()));
+    if (this.#isSweeping) host.after(MOVE_RETRY_MS, () => host.mover.whenMoved(() => this.#deleteStale()));
   }
 
   /**
@@ -325,7 +328,7 @@ export class RetainedStore implements Consumer {
       host.barrier((failure) => (failure === null ? this.#afterBacklog(match) : done(failure)));
     this.saveNow();
     if (this.#queue === undefined) done(null);
-    else host.whenMovedOrRefused(catchUp, this.#sources.retainedTopic);
+    else host.mover.whenMovedOrRefused(catchUp, this.#sources.retainedTopic);
   }
 
   *#visit(filter: string, visit: (entry: Retained) => void, done: (failure: null) => void): Generator<void> {
@@ -338,7 +341,7 @@ export class RetainedStore implements Consumer {
   delete(name: string): Fault | null {
     const topic = this.#sources.retainedTopic;
     const tombstone = { key: Buffer.from(name), value: null, headers: [textHeader(HEADER.source, 'expiry')] };
-    const failure = topic === undefined ? null : this.#environment.host.move({ ...tombstone, topic });
+    const failure = topic === undefined ? null : this.#environment.host.mover.move({ ...tombstone, topic });
     this.succession.noteDeleted(name);
     if (failure === null) this.#propose({ type: 'retainedDeleted', name });
     return failure;
@@ -426,7 +429,7 @@ export class RetainedStore implements Consumer {
     const source = topic === target ? headerText(headers, HEADER.source) : undefined;
     if (source !== undefined) {
       if (current !== undefined && source === this.#sourceText(current.sourceLog, current.sourceOffset))
-        this.#environment.host.defer(recordOf({ ...current, topic, log, offset }));
+        this.#environment.host.propose(recordOf({ ...current, topic, log, offset }), DEFERRED);
       return true;
     }
     if (!this.#retain(message, name, target)) return false;
@@ -474,11 +477,11 @@ export class RetainedStore implements Consumer {
     const app = appOfTopic(this.#environment.metadata.documents, host.topics.get(topic)?.name ?? '');
     // A recovery finds a record on disk again, so its copy and its entry can share the writes of later ones.
     const isOnDisk = host.topics.get(topic)?.settings.engine === 'local';
-    const [move, propose] = isOnDisk ? [host.moveLater, host.defer] : [host.move, host.propose];
-    const failure = topic === target ? null : move(copy);
+    const propose = (record: RetainedRecord): void => host.propose(record, isOnDisk ? DEFERRED : 0);
+    const failure = topic === target ? null : host.mover.move(copy, undefined, isOnDisk ? 'derived' : 'owed');
     if (failure?.retryable) return false;
     if (failure !== null) host.context.count('mqtt_retained_refused', 1);
-    if (value === null || failure !== null) propose({ type: 'retainedDeleted', name } satisfies RetainedRecord);
+    if (value === null || failure !== null) propose({ type: 'retainedDeleted', name });
     else
       propose({
         type: 'retained',

@@ -313,9 +313,9 @@ export class SessionStore {
     if (retained <= FEW_RETAINED) return true;
     const bytes = retained * QUEUE_ENTRY_BYTES;
     const allowance = link ? this.#environment.security.allowance(link.outbox.principal) : undefined;
-    const fits = bytes <= FREE_MEMORY_FOR_RETAINED * this.#host.freeBytes;
+    const fits = bytes <= FREE_MEMORY_FOR_RETAINED * this.#host.budget.freeBytes;
     return !(fits
-      ? this.#host.checkAllowance(allowance, bytes)
+      ? this.#host.budget.checkShare(allowance, 'queueMemory', 'QUEUE_FULL', bytes)
       : this.#host.refusal('the retained messages of a filter'));
   }
 

@@ -222,7 +222,7 @@ export class Subscriptions {
       host.checkShare(principal) === null
         ? limits.subscriptionsMax - session.subscriptionCount - (session.groups?.size ?? 0)
         : 0;
-    let { freeBytes } = host;
+    let { freeBytes } = host.budget;
     const fits = (filter: string): boolean => {
       freeBytes -= subscriptionBytesMax(filter);
       if (freeBytes < 0) host.refusal('another subscription');

@@ -112,7 +112,7 @@ export class UnsavedRetained {
   }
 
   get #isFull(): boolean {
-    return this.#bytes > BYTES_MAX || (this.#bytes > BYTES_MAX_WHEN_FULL && this.#environment.host.full);
+    return this.#bytes > BYTES_MAX || (this.#bytes > BYTES_MAX_WHEN_FULL && this.#environment.host.budget.full);
   }
 
   #saveAt(dueAt: number): void {

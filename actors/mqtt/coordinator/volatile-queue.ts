@@ -81,10 +81,10 @@ export class VolatileQueue {
     const { host, options } = this.#environment;
     const hasRoom =
       this.length < options.queuedMessagesMax &&
-      (this.#bytes < this.#bytesMin || this.#bytes < FREE_MEMORY_SHARE * host.freeBytes) &&
+      (this.#bytes < this.#bytesMin || this.#bytes < FREE_MEMORY_SHARE * host.budget.freeBytes) &&
       host.checkShare(this.#principal, 'deliveryMemory') === null;
     if (!hasRoom && !isPromised) {
-      if (host.full) host.refusal('a QoS 0 message');
+      if (host.budget.full) host.refusal('a QoS 0 message');
       host.context.count('queue_messages.dropped', 1);
       return false;
     }

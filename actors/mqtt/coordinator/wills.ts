@@ -223,7 +223,7 @@ export class Wills {
         // The topic or the right may have gone while a plugin had the will.
         if (mappingOf(this.#sources.mappings, message.topic)?.topic !== mapping.topic || deny() !== null)
           this.#publish(will);
-        else this.#settle(will, result.ok ? host.move(result.value) : result.fault);
+        else this.#settle(will, result.ok ? host.mover.move(result.value) : result.fault);
       },
       mqttOrigin(will.client, runAs?.user, runAs?.address),
     );

@@ -51,13 +51,12 @@ function extension(name: string, budget: HeapBudget): QueueExtension {
   const ignore = (): void => {};
   const host = {
     log: RETAINED_COORDINATOR,
-    context: { now: () => at, monotonic: () => 0, reply: ignore },
+    context: { now: () => at, monotonic: () => 0, reply: ignore, watch: ignore },
     init: { mqtt: {}, requests: { metadata: {} } },
-    freeBytes: Number.POSITIVE_INFINITY,
+    budget: { freeBytes: Number.POSITIVE_INFINITY },
     charge: (bytes: number) => budget.note(bytes),
     openCharge: () => new HeapCharge(budget),
     attribute: ignore,
-    watch: ignore,
     after: ignore,
   };
   return EXTENSIONS[name]?.(host as unknown as ExtensionHost) as QueueExtension;

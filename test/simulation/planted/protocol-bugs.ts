@@ -50,7 +50,7 @@ const mqtt = caughtBy('mqtt', [
   {
     name: 'no handover between connections',
     file: 'actors/mqtt/coordinator/handover.ts',
-    old: 'this.#host.whenMoved(then, topic)',
+    old: 'this.#mover.whenMoved(then, topic)',
     planted: 'then()',
     why: 'a will arrives after the first message of the next connection',
   },

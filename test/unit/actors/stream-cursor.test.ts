@@ -15,7 +15,7 @@ test('a stream consumer gets a message that arrives while an empty read is compl
   cursor.wake();
   Object.assign(queue, { ready: 1, nextPosition: 1 });
   cursor.wake();
-  for (const value of [[], [message], []]) reads.shift()?.({ ok: true, value });
+  for (const value of [[], [message], []]) reads.shift()?.(value);
   t.deepEqual(delivered, [message]);
   t.is(reads.length, 0);
 });
