@@ -79,9 +79,28 @@ function batchesOf(messages: readonly StoredMessage[]): Uint8Array[] {
   return batches;
 }
 
+/**
+ * Keeps the consumers that other actors register with `QueueCalls`. Extensions subscribe their own consumers directly. This
+ * class only subscribes a consumer to its queue and sends what it is given; `Dispatcher` chooses the messages.
+ *
+ * An `acquire` is a long poll. Its consumer ends with the first delivery, a timeout or a cancellation. If the delivery has
+ * timed leases, the response is unsent until those are logged. A `consume` registers a consumer that stays, and to which
+ * messages are pushed while it has credit. Its leases, like those of an acquire with `leaseMs` 0, are connection-bound: they
+ * have no time limit, and are released when the sender, which is the actor that has made the request, goes down.
+ *
+ * What always holds:
+ * - An acquire gets exactly one response, unless the coordinator stops first.
+ * - A timed lease is logged before the client learns of it, so a successor does not give the message to another worker.
+ * - The leases of an unsent response are either sent or released, never both. They are released if the client has lost its
+ *   rights or its connection by the time of the commit.
+ * - A registered consumer belongs to one sender, is subscribed to a queue that exists, and is charged to queue memory.
+ * - Only one incarnation of a sender is known, and it is watched. A request from another one first ends the known one.
+ * - A sender's `bound` includes every queue in which it has had a consumer without timed leases.
+ */
 export class Consumers {
   readonly workers = new Workers();
   readonly #engine: Commits;
+  /** By the name of the actor. */
   readonly #senders = new Map<string, Sender>();
   /** Completes a waiting acquire without messages. */
   readonly #cancellations = new WeakMap<Consumer, () => void>();
@@ -230,6 +249,18 @@ export class Consumers {
       this.#engine.state.queues.get(id)?.releaseWhere(({ owner, until }) => until === 0 && owner.startsWith(prefix));
   }
 
+  checkInvariants(): void {
+    const subscribed = new Set([...this.#engine.state.queues.values()].flatMap(({ consumers }) => consumers));
+    for (const { isClosed, consumers, bound } of this.#senders.values()) {
+      assert(!isClosed, 'a sender that is down must be forgotten');
+      for (const [consumer, queue] of consumers) {
+        assert(subscribed.delete(consumer), 'a consumer must have one sender, and be subscribed to an existing queue');
+        assert(consumer.leaseMs || bound.has(queue.id), 'a sender must know the queues of its connection-bound leases');
+      }
+    }
+    assert(this.#unsent.size <= this.#engine.awaitingCommit, 'an unsent response must wait for a commit');
+  }
+
   #find(queue: Queue, from: Address, name: string): Consumer | undefined {
     const owner = boundOwner(from, name);
     return queue.consumers.find((consumer) => consumer.owner === owner && !consumer.once);
@@ -239,6 +270,7 @@ export class Consumers {
     if (queue.consumerCount >= CONSUMERS_PER_QUEUE_MAX)
       return fault('GROUP_FULL', `queue ${queue.ref.name} has ${CONSUMERS_PER_QUEUE_MAX} consumers`);
     const sender = this.#senderOf(from);
+    assert(!sender.isClosed, 'a sender that is down must not get a consumer');
     sender.consumers.set(consumer, queue);
     this.#engine.state.charge(bytesOf(consumer));
     if (!consumer.leaseMs) sender.bound.add(queue.id);

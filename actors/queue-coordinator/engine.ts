@@ -1,8 +1,4 @@
-/**
- * The core of a queue coordinator: its state, and how changes reach the state log. Definitions and moves are proposed
- * as records. Routing, leases and acks take effect at once and are logged by checkpoints. Every write ends with a
- * checkpoint, so the log always describes one moment.
- */
+/** The core of a queue coordinator: its state, and how changes reach the state log. */
 
 import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import type { CounterName } from '../../runtime/ports.ts';
@@ -120,6 +116,28 @@ const COUNTERS: Readonly<Record<keyof QueueTotals, CounterName>> = {
   dropped: 'queue_messages.dropped',
 };
 
+/**
+ * Holds a coordinator's queues and the collaborators that its parts share, and decides when changes are written to the state
+ * log. The actor (queue-coordinator.ts) replays the log into it with `apply`, calls `endReplay`, and then encloses each
+ * turn's routing and deliveries in `beginTurn` and `endTurn`. Most parts receive it in one of the roles of roles.ts.
+ *
+ * A change reaches the log in one of two ways. Definitions, bindings, moves and the records of extensions are proposed: the
+ * record is applied and logged. Routing, leases and acks change the state directly, and only mark the queue or the offset as
+ * changed. A checkpoint later turns all marked changes into records. `Checkpoints` chooses when that happens if no caller
+ * asks for it. A caller whose response must survive a failover waits with `whenLogged` or `whenCommitted`.
+ *
+ * What always holds:
+ * - Every write ends with a checkpoint, so the log describes one moment: its queues and its routed offsets agree on which
+ *   records have been routed. For that reason, no checkpoint is taken while `isRouting` is set.
+ * - `propose` collects a checkpoint before its record, so a recovery never routes earlier records with later bindings.
+ * - The records of a checkpoint describe changes that have taken effect, so only a replay applies them.
+ * - Between turns, a queue with unlogged changes is in `state.changedQueues`. A transient queue is never logged.
+ * - A callback that waits for a commit runs at the start of a later turn, in order, and never if the commit fails.
+ *   `awaitingCommit` counts it until then.
+ *
+ * The rules of a single queue belong in src/core/delivery, the choice of queues for a record in `Router`, deliveries and
+ * timers in `Dispatcher`, and the handling of requests in `QueueCalls`.
+ */
 export class Engine implements QueueEnvironment, DispatchSource {
   readonly client: BrokerClient;
   readonly features: StoredFeatures;
@@ -145,8 +163,11 @@ export class Engine implements QueueEnvironment, DispatchSource {
   touched = new Set<Queue>();
   /** Metrics must not count replayed events again. */
   replaying = true;
+  /** Every node of the cluster can read spilled indexes. It never turns false again. */
   spills = false;
+  /** Unix ms. Read for each message and turn, not for each use. */
   now = 0;
+  /** Routing has not caught up since the start, so its records may have been delivered before a recovery. */
   rerouting = true;
   /** Queues have entries for records that the routed offsets do not cover yet. */
   isRouting = false;
@@ -159,15 +180,20 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly #stateLog: StateLog<CoordinatorRecord>;
   readonly #filters = new WeakMap<QueueSettings, QueueFilter>();
   #layouts: SchemaLayouts | undefined;
+  /** The callbacks for which the end of this turn requests a commit. */
   readonly #waiting: (() => void)[] = [];
+  /** The callbacks whose commit is complete, grouped by commit. */
   readonly #committed: (() => void)[][] = [];
   readonly #sparse: SparseReads = new SparseReads(this);
   readonly #waitingToShelve = new Set<Queue>();
   readonly #waitingToExtend = new Set<Queue>();
   readonly #atEndOfTurn: (() => void)[] = [];
   readonly #targetsTimer: FirstDeadline;
+  /** A record has been added to the log since the last checkpoint, so the next write needs another. */
   #mustCheckpoint = false;
+  /** The state log passes each new record to `apply`, which must skip those of a checkpoint. */
   #checkpointing = false;
+  /** One of the waiting callbacks needs an fsync, even for `interval` topics. */
   #needsFsync = false;
 
   constructor(
@@ -654,6 +680,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (this.#committed.length === 0) return;
     for (const callbacks of this.#committed.splice(0)) {
       this.awaitingCommit -= callbacks.length;
+      assert(this.awaitingCommit >= 0, 'a callback must be counted until it runs');
       for (const then of callbacks) then();
     }
   }
@@ -663,6 +690,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
    * @param isHeld no queue was served, so the records that were read for them are still needed.
    */
   endTurn(isHeld: boolean): boolean {
+    assert(!this.isRouting, 'routing must end before its turn does');
     if (!isHeld) this.#sparse.endTurn();
     if (this.#atEndOfTurn.length > 0) for (const run of this.#atEndOfTurn.splice(0)) run();
     this.mover.flush();
@@ -685,5 +713,21 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (this.#needsFsync) this.#write(0);
     this.#stateLog.whenCommitted(committed, Number.POSITIVE_INFINITY);
     this.#needsFsync = false;
+  }
+
+  checkInvariants(): void {
+    const { queues, changedQueues } = this.state;
+    assert(!this.isRouting && !this.#checkpointing, 'routing and checkpoints must end within their turn');
+    // The callbacks whose commit is in flight are in neither list.
+    const listed = this.#waiting.length + this.#committed.flat().length;
+    assert(this.awaitingCommit >= listed, 'every callback that waits for a commit must be counted');
+    assert(!this.#needsFsync || this.#waiting.length > 0, 'an fsync must be requested only for a waiting callback');
+    for (const queue of changedQueues) assert(!queue.transient, 'a transient queue must not be logged');
+    if (this.replaying) return;
+    for (const queue of queues.values())
+      assert(
+        queue.transient || !queue.window.hasChanges || changedQueues.has(queue),
+        'the next checkpoint must include every queue with unlogged changes',
+      );
   }
 }

@@ -9,6 +9,7 @@ import type { Actor, ActorFactory, Address, Context, Down, Message } from '../..
 import { isMoveRecord } from '../../src/core/delivery/move.ts';
 import { QUEUE_RECORD_TYPES } from '../../src/core/delivery/queue-state.ts';
 import { ANONYMOUS } from '../../src/model/access.ts';
+import { assert } from '../../src/model/assert.ts';
 import { type Fault, fault, MOVED } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { type EmitMetric, queueSamples } from '../../src/model/metrics.ts';
@@ -100,6 +101,29 @@ export function detachedEngine(
   return assemble(new Engine(client, init, log, unused), extensions).engine;
 }
 
+/**
+ * Decides which messages reach the parts, and in which order the parts work. While it serves, `receive` passes requests to
+ * `QueueCalls`, and `afterTurn` runs the callbacks of commits, routes, delivers, passes barriers and writes the state log.
+ *
+ * The phases follow each other in this order, and none is entered twice:
+ * - `vacant`: the previous incarnation has handed over, and the controller has yet to appoint its successor. Usually it ends
+ *   at once. Calls of clients are refused as moved. Other requests wait, and are refused in the same way when the phase ends.
+ * - `loading`: the state log is replayed. If the replay starts again, all parts are replaced. Requests wait, or are refused
+ *   while the log has a failure.
+ * - `starting`: it waits for a commit and for the list of topics. Requests still wait. If the predecessor has left notes, the
+ *   waiting calls of clients are then refused as moved, because they may have overtaken others.
+ * - `serving`: the only phase that routes, delivers, and tells consumers and extensions of actors that are down. A planned
+ *   move is a series of steps within it; see `Departure`, which drops requests without a response.
+ * - `draining`: the node is stopping. Requests are refused. The parts' timers and responses are dropped, and the
+ *   callbacks that wait for the engine's commits never run. The actor stops once the state log is idle.
+ * - `ended`: the log is lost or handed over, and the actor is stopping. Only the state log still gets its messages.
+ * A phase may be cut short by `draining` or `ended`.
+ *
+ * What always holds:
+ * - An incarnation serves one replay. If the state log discards its state after `loading`, the actor ends.
+ * - No request reaches a part before `serving`. Waiting requests are admitted in order, and none waits here afterwards.
+ * - It stops with the reason `moved` only if the requests that it has left unanswered have had no effect.
+ */
 class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   readonly owner = 'queues';
   readonly callTypes = ['records', 'published'];
@@ -107,13 +131,15 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   readonly #client: BrokerClient;
   readonly #extensions: Extensions;
   readonly #log: StateLog<CoordinatorRecord>;
+  /** The requests that wait for `serving`. */
   readonly #queued: { readonly message: Incoming; readonly from: Address }[] = [];
   #parts: ReturnType<typeof assemble>;
-  /** `vacant`: the previous incarnation has handed over, and the controller has yet to appoint its successor. */
   #phase: 'vacant' | 'loading' | 'starting' | 'serving' | 'draining' | 'ended' = 'vacant';
   /** The predecessor's, until the start. */
   #notes: Note[] = [];
+  /** The first step of a planned move, if it came before `serving`. It is carried out at the start. */
   #earlyFinish: { readonly message: HandOverRequest; readonly from: Address } | null = null;
+  /** A message to itself is on its way, so that the remaining work gets another turn. */
   #turnRequested = false;
 
   constructor(context: Context, log: PartitionId, init: QueueCoordinatorInit, extensions: Extensions) {
@@ -169,10 +195,17 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   }
 
   checkInvariants(): void {
-    const { state, extensions } = this.#parts.engine;
-    if (this.#phase !== 'serving') return;
-    state.checkInvariants();
-    for (const extension of extensions.values()) extension.checkInvariants?.();
+    const { engine, router, calls, departure } = this.#parts;
+    engine.checkInvariants();
+    if (this.#phase === 'serving') {
+      assert(!engine.replaying, 'a coordinator must serve only after its replay');
+      assert(this.#queued.length + this.#notes.length === 0, 'the start must take all waiting requests and notes');
+      engine.state.checkInvariants();
+      router.checkInvariants();
+      calls.consumers.checkInvariants();
+      for (const extension of engine.extensions.values()) extension.checkInvariants?.();
+    } else if (this.#phase !== 'draining' && this.#phase !== 'ended')
+      assert(engine.replaying && departure.step === 'none', 'a coordinator must not serve or depart before its start');
   }
 
   /** Reports the queues of extensions. MQTT has one per session, so those share a series. */
@@ -308,6 +341,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
 
   #start(): void {
     const { engine, router, calls } = this.#parts;
+    assert(this.#phase === 'starting', 'a coordinator must start serving only once, after its replay');
     this.#phase = 'serving';
     engine.endReplay();
     for (const queue of engine.state.queues.values()) {

@@ -3,6 +3,7 @@ import type { EnqueueOptions } from '../../src/core/delivery/consumer.ts';
 import { type Follower, isQueueId, type NamedBinding, type Starts } from '../../src/core/delivery/following.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import type { Span } from '../../src/core/delivery/record-cache.ts';
+import { assert } from '../../src/model/assert.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
@@ -48,13 +49,37 @@ export interface Screen {
   reset(): void;
 }
 
+/**
+ * Adds the committed records of followed topics to indexed queues. A follower is a native queue, which gets every record of
+ * its topics, or an extension, whose matcher chooses among its own queues. The followers, and each partition's routed
+ * offset (the next one to route), are part of the logged state. The router's own fields are rebuilt after a replay.
+ *
+ * A `Source` reads one partition, or all partitions of an ordered topic, and becomes readable when it may have records. Once
+ * per turn, the actor calls `route`, which visits readable sources until the turn's work is used up, and passes each record
+ * to the followers of its topic. Routing waits while memory is full (`paused`), while the disk lags (`isBehind`), for the
+ * commit after a broadcast, for the renewal of the `RoutingLease`, and for a short rest if no follower is in a hurry.
+ *
+ * What always holds:
+ * - All followers of a partition share one routed offset. It moves back only for a new follower with an earlier start
+ *   (`followFrom`), whereupon the others skip what they have, or because the log has lost records (`rewound`).
+ * - A record is routed to all followers in one step, and enters a queue at most once, however many bindings match.
+ * - Nothing is proposed while a record is being routed. A matcher may declare a new queue, and leaves the rest to `routed`.
+ * - `follow` takes effect at a barrier, so the follower gets no record that was confirmed before the call.
+ * - Each partition of a followed topic has one source and a routed offset. The partitions of a deleted topic that is kept for
+ *   an undo keep their offsets, and have no source.
+ *
+ * `Source` owns the order of records and advances the offsets, `Barriers` the waits for routing to catch up, and the `Screen`
+ * the duplicates of jobs. Length limits belong in `Queue.enqueue`, and deliveries in `Dispatcher`.
+ */
 export class Router {
   screen: Screen | null = null;
   /** Told about each record that reached no queue or was refused by one. */
   onUndelivered: (message: StoredMessage, rejected: boolean) => void = () => {};
   readonly #engine: Routing & StateWriter & Commits;
   readonly #sources = new Map<PartitionId, Source>();
+  /** The sources to visit, in order. One that has been closed or replaced is skipped when its turn comes. */
   readonly #readable = new Set<Source>();
+  /** The offsets at which an extension has stopped routing. Not logged. */
   readonly #limits = new Map<PartitionId, number>();
   /** While a log is routed again for a new follower, the offset below which `onUndelivered` has seen its records. */
   readonly #reportedTo = new Map<PartitionId, number>();
@@ -66,16 +91,19 @@ export class Router {
   #isResting = false;
   /** Waits for the commit of a broadcast's checkpoint. */
   #isLogging = false;
+  /** The sources, records and index entries of this turn. */
   #work = 0;
   /** The part of the work that is entries for queues without consumers. */
   #idleWork = 0;
   #records = 0;
   #bytes = 0;
+  /** Index entries since the router last forced a checkpoint. */
   #unlogged = 0;
   /** The record being routed, the followers of its topic, and its result so far. */
   #followers: ReadonlySet<Follower> = new Set();
   #starts: ReadonlyMap<Follower, Starts> | undefined;
   #message: StoredMessage | null = null;
+  /** Numbers the routed records. A queue with this `routingStamp` has been offered the current one. */
   #stamp = 0;
   #matched = false;
   #rejected = false;
@@ -432,6 +460,7 @@ export class Router {
 
   /** Returns false if routing must stop for this turn. */
   readonly #routeMessage = (message: StoredMessage): boolean => {
+    assert(this.#message === null, 'records must be routed one at a time');
     this.#message = message;
     this.#stamp++;
     this.#matched = false;
@@ -478,10 +507,25 @@ export class Router {
     this.#work++;
     if (queue.consumers.length === 0) this.#idleWork++;
     this.#unlogged++;
-    this.#engine.checkpoints.handles(queue, (this.#message as StoredMessage).log);
-    const isAccepted = queue.enqueue(this.#message as StoredMessage, options);
+    const message = this.#message;
+    assert(message !== null, 'a matcher must add to queues only while it is called');
+    this.#engine.checkpoints.handles(queue, message.log);
+    const isAccepted = queue.enqueue(message, options);
     if (!isAccepted) this.#rejected = true;
     else if (this.#engine.full && queue.ready > BACKLOG_WHEN_FULL) this.#blockedBy = queue;
     return isAccepted;
   };
+
+  /** Call only while the coordinator serves, because the sources are opened when it starts. */
+  checkInvariants(): void {
+    const { state, client, kept } = this.#engine;
+    assert(this.#message === null, 'a record must be routed within one turn');
+    for (const log of this.#sources.keys())
+      assert(state.routed.has(log) && !kept.hasLog(log), 'a source must read only partitions that are being routed');
+    for (const source of new Set(this.#sources.values()))
+      for (const log of source.logs) assert(this.#sources.get(log) === source, 'a partition must have one source');
+    for (const topic of state.followers.keys())
+      for (const log of client.topics.get(topic)?.partitions ?? [])
+        assert(this.#sources.has(log), 'every partition of a followed topic must have a source');
+  }
 }
