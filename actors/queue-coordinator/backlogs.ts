@@ -23,7 +23,7 @@ import { deadLetterTopicOf, definitionOf, isPopQueue } from '../../src/model/nam
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
-import type { QueueView } from './roles.ts';
+import type { Queues } from './roles.ts';
 import type { Router } from './router.ts';
 
 /** Queues and index entries that are visited before the coordinator serves other messages. */
@@ -35,7 +35,7 @@ const RETAINED_QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RET
 
 /** Waits until the records that were committed before the query are routed to their queues. */
 export function queueBacklogs(
-  engine: QueueView,
+  engine: Queues,
   router: Router,
   query: BacklogQuery,
   then: (result: Backlogs | Fault) => void,
@@ -59,7 +59,7 @@ export function queueBacklogs(
 }
 
 class BacklogCount {
-  readonly #engine: QueueView;
+  readonly #engine: Queues;
   readonly #query: BacklogQuery;
   readonly #followers: ReadonlySet<number | string>;
   readonly #spans: ReadonlyMap<PartitionId, OffsetSpan>;
@@ -71,7 +71,7 @@ class BacklogCount {
   #decoded = 0;
   #isEstimate = false;
 
-  constructor(engine: QueueView, query: BacklogQuery, followers: ReadonlySet<number | string>) {
+  constructor(engine: Queues, query: BacklogQuery, followers: ReadonlySet<number | string>) {
     this.#engine = engine;
     this.#query = query;
     this.#followers = followers;

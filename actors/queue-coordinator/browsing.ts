@@ -21,7 +21,7 @@ import { THROTTLE_MS_MAX } from '../../src/model/quota.ts';
 import type { RecordReader, Waiter } from '../delivery/record-reader.ts';
 import { gather } from '../messaging/gather.ts';
 import type { Recheck } from './rights.ts';
-import type { Moves, RecordAccess } from './roles.ts';
+import type { Moves, Reads } from './roles.ts';
 
 const PEEK_BYTES = MIB;
 const OLDEST_MS_MAX = 1_000;
@@ -48,7 +48,7 @@ export function lookupEntry(
 
 /** Visits messages in the order of their positions. Ends with the next position, or with null at the end of the queue. */
 export function browse(
-  { reader, pages, state }: RecordAccess,
+  { reader, pages, state }: Reads,
   queue: Queue,
   { from, messagesMax, entriesFrom }: Browsing,
   then: (next: number | null) => void,
@@ -93,7 +93,7 @@ export function browse(
 }
 
 export function peek(
-  engine: RecordAccess,
+  engine: Reads,
   queue: Queue,
   from: number,
   messagesMax: number,
@@ -115,11 +115,7 @@ export function peek(
 }
 
 /** Reads the first message of each priority. Reports undefined if there is none, or if reading takes too long. */
-export function oldestTimestamp(
-  engine: RecordAccess,
-  queue: Queue,
-  then: (timestamp: number | undefined) => void,
-): void {
+export function oldestTimestamp(engine: Reads, queue: Queue, then: (timestamp: number | undefined) => void): void {
   const { backlog } = queue.window;
   const starts = backlog.indexed ? backlog.lanes.map(({ end }) => laneOf(end) * LANE_POSITIONS) : [0];
   const timestamps: number[] = [];

@@ -27,13 +27,14 @@ import type {
   QueueTotals,
   Settlement,
 } from '../../src/model/queue.ts';
-import type { Topic, TopicSettings } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topic.ts';
 import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
 import type { Denials } from '../batcher/contract.ts';
 import type { Mover } from '../delivery/mover.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
 import type { StoredFeatures } from '../delivery/stored-features.ts';
 import type { Continuation } from '../messaging/continuation.ts';
+import type { TopicDirectory } from '../messaging/topic-directory.ts';
 import type { WithServices } from '../requests/request-context.ts';
 import type { Arrivals } from './hand-over/arrivals.ts';
 import type { InterceptorGuard } from './interceptor-guard.ts';
@@ -176,19 +177,7 @@ export interface ExtensionHost<Entry = unknown> {
      */
     limit(partition: PartitionId, offset: number): void;
   };
-  readonly topics: {
-    get(topic: TopicId | string): Topic | undefined;
-    all(): Iterable<Topic>;
-    ownerOf(partition: PartitionId): { readonly topic: Topic } | undefined;
-    /** Creates the topic unless it exists. */
-    ensure(
-      name: string,
-      partitions: number,
-      settings: Partial<TopicSettings>,
-      then: (topic: Result<Topic>) => void,
-    ): void;
-    alter(name: string, settings: Partial<TopicSettings>, then: (topic: Result<Topic>) => void): void;
-  };
+  readonly topics: Pick<TopicDirectory, 'get' | 'all' | 'ownerOf' | 'ensure' | 'alter'>;
   /** The fault for something that queue memory has no room for, such as `another session`. */
   refusal(subject: string): Fault;
   /** The records being routed may have been delivered before a recovery. */

@@ -15,16 +15,16 @@ import type { PartitionReply } from '../delivery/broker-client.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import { piecesIn } from './backlog/page-loader.ts';
 import type { ErasureQuery, RetentionAnswer, RetentionQuery } from './contract.ts';
-import type { RecordAccess } from './roles.ts';
+import type { Reads } from './roles.ts';
 
 export class HeldRecords {
-  readonly #engine: RecordAccess;
+  readonly #engine: Reads;
   readonly #query: ErasureQuery;
   readonly #log: PartitionId;
   readonly #held: HeldOffsets;
   readonly #pages: (readonly [queue: number, Page])[] = [];
 
-  constructor(engine: RecordAccess, { log, begin, end }: RetentionQuery, query: ErasureQuery) {
+  constructor(engine: Reads, { log, begin, end }: RetentionQuery, query: ErasureQuery) {
     const { state, client } = engine;
     this.#engine = engine;
     this.#query = query;

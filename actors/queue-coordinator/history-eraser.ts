@@ -3,9 +3,9 @@ import { eraseWithinMsOf, ROUND_MS_MIN } from '../../src/model/erasure.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StateLog } from '../state/log.ts';
 import type { CoordinatorRecord } from './engine.ts';
-import type { QueueView } from './roles.ts';
+import type { Queues } from './roles.ts';
 
-export function eraseHistoryInRounds(engine: QueueView, stateLog: StateLog<CoordinatorRecord>): void {
+export function eraseHistoryInRounds(engine: Queues, stateLog: StateLog<CoordinatorRecord>): void {
   const { client, state, mover } = engine;
   const check = (log: PartitionId): void => {
     const withinMs = eraseWithinMsOf(client.metadata, client.topics.ownerOf(log)?.topic);

@@ -5,15 +5,15 @@
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type PartitionReply, RETRY_MS } from '../delivery/broker-client.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
-import type { RecordAccess, StateWriter } from './roles.ts';
+import type { Reads, StateWriter } from './roles.ts';
 import type { Router } from './router.ts';
 
 export class LossGuard {
-  readonly #engine: RecordAccess & StateWriter;
+  readonly #engine: Reads & StateWriter;
   readonly #router: Router;
   readonly #checking = new Map<PartitionId, Set<Waiter>>();
 
-  constructor(engine: RecordAccess & StateWriter, router: Router) {
+  constructor(engine: Reads & StateWriter, router: Router) {
     this.#engine = engine;
     this.#router = router;
   }

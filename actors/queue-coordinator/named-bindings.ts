@@ -7,17 +7,17 @@ import type { Fault } from '../../src/model/faults.ts';
 import type { Timestamp, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { gather } from '../messaging/gather.ts';
-import type { RecordAccess, StateWriter } from './roles.ts';
+import type { Reads, StateWriter } from './roles.ts';
 import type { Router } from './router.ts';
 
 /** The deleted topics that a queue remembers. Beyond this, it forgets those that it bound first. */
 const DELETED_TOPICS_MAX = 100;
 
 export class NamedBindings {
-  readonly #engine: RecordAccess & StateWriter;
+  readonly #engine: Reads & StateWriter;
   readonly #router: Router;
 
-  constructor(engine: RecordAccess & StateWriter, router: Router) {
+  constructor(engine: Reads & StateWriter, router: Router) {
     this.#engine = engine;
     this.#router = router;
   }

@@ -14,7 +14,7 @@ import { ROCKETMQ_DEAD_LETTER_PREFIX, ROCKETMQ_RETRY_PREFIX } from '../../src/mo
 import type { QueueDeclaration, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { denyRead } from '../requests/request-guard.ts';
 import type { QueueCoordinatorRequest } from './contract.ts';
-import type { Moves, QueueView, StateWriter } from './roles.ts';
+import type { Moves, Queues, StateWriter } from './roles.ts';
 
 /**
  * The action on the queue's group that the coordinator checks, along with the read right on the queue's topics. Null is for
@@ -58,7 +58,7 @@ const actionOf = (request: SingleQueueRequest): Right['action'] | null =>
 export type Recheck = () => Fault | null;
 
 /** Only rules that are newer than the sender's count, so a coordinator whose metadata lags refuses no new user. */
-export function recheckOf(engine: QueueView, { ask, principal, rightsVersion }: QueueCoordinatorRequest): Recheck {
+export function recheckOf(engine: Queues, { ask, principal, rightsVersion }: QueueCoordinatorRequest): Recheck {
   if (rightsVersion === undefined || !('queue' in ask)) return () => null;
   const { security } = engine;
   // A login may be renewed during a long poll, so the connection checks its expiry when the messages arrive.
@@ -75,7 +75,7 @@ export function recheckOf(engine: QueueView, { ask, principal, rightsVersion }: 
   };
 }
 
-function neededBy({ state, security }: QueueView, request: SingleQueueRequest): Right[] {
+function neededBy({ state, security }: Queues, request: SingleQueueRequest): Right[] {
   const namesOf = (topics: readonly TopicId[]): string[] =>
     [...new Set(topics)].flatMap((topic) => security.topic(topic)?.name ?? []);
   if (request.call === 'enqueue')
@@ -100,7 +100,7 @@ const isRocketmqGroupTopic = (name: string): boolean =>
   name.startsWith(ROCKETMQ_RETRY_PREFIX) || name.startsWith(ROCKETMQ_DEAD_LETTER_PREFIX);
 
 export function checkBoundTopics(
-  { security, state }: QueueView,
+  { security, state }: Queues,
   queue: Queue,
   request: SingleQueueRequest,
   principal: Principal,
@@ -113,7 +113,7 @@ export function checkBoundTopics(
   return null;
 }
 
-const rightsOf = ({ security, state, client }: QueueView, queue: Queue): Right[] =>
+const rightsOf = ({ security, state, client }: Queues, queue: Queue): Right[] =>
   moveRights(
     security,
     queue.ref.name,

@@ -11,7 +11,7 @@ import type { QueueExtension } from './extension.ts';
 type Role<Member extends keyof Engine> = Readonly<Pick<Engine, Member>>;
 
 /** The queues, their memory and the node around them. Every other role includes it. */
-export interface QueueView
+export interface Queues
   extends Role<'client' | 'init' | 'log' | 'state' | 'security' | 'now' | 'rerouting' | 'whyDeleted'>,
     Role<'full' | 'isFullFor' | 'hasRoomFor'> {
   readonly extensions: ReadonlyMap<string, QueueExtension>;
@@ -21,20 +21,19 @@ export interface QueueView
 }
 
 /** Reads records and spilled index pages, and knows which deleted topics still have their records. */
-export type RecordAccess = QueueView & Role<'reader' | 'pages' | 'filterOf' | 'kept'>;
+export type Reads = Queues & Role<'reader' | 'pages' | 'filterOf' | 'kept'>;
 
 /** Waits for the end of the turn, for a commit, or for a quorum to confirm the leadership. */
-export type Commits = QueueView &
+export type Commits = Queues &
   Role<'atEndOfTurn' | 'whenLogged' | 'whenCommitted' | 'awaitingCommit' | 'whenConfirmed' | 'confirm'>;
 
 /** Declares and deletes queues, and proposes records to the state log. */
-export type StateWriter = QueueView & Role<'declare' | 'delete' | 'change' | 'propose' | 'checkpoint'>;
+export type StateWriter = Queues & Role<'declare' | 'delete' | 'change' | 'propose' | 'checkpoint'>;
 
 /** Takes single messages and jobs out of their queues: to another topic, to the dead letters, or to be kept for an undo. */
-export type Moves = RecordAccess &
-  Role<'mover' | 'deadLetters' | 'guard' | 'keeper' | 'jobs' | 'features' | 'mayExtend'>;
+export type Moves = Reads & Role<'mover' | 'deadLetters' | 'guard' | 'keeper' | 'jobs' | 'features' | 'mayExtend'>;
 
 /** Advances the routed offsets, and learns when it must wait for the disk. */
-export type Routing = RecordAccess &
+export type Routing = Reads &
   Role<'selections' | 'checkpoints' | 'isBehind' | 'spills' | 'spiller'> &
   Pick<Engine, 'isRouting' | 'rerouting'>;

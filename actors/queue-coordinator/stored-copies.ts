@@ -6,18 +6,18 @@ import { appNameOf, appOfTopic } from '../../src/model/app.ts';
 import type { TopicSizes } from '../../src/model/app-storage.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
-import type { QueueView } from './roles.ts';
+import type { Queues } from './roles.ts';
 
 const RELOCATED = { log: RELOCATION_LOG, before: Number.POSITIVE_INFINITY };
 /** A scan stays valid for a millisecond for this many queues and entries, so that scans take about 1 % of the time. */
 const VISITS_PER_MS = 20;
 
 export class StoredCopies {
-  readonly #engine: QueueView;
+  readonly #engine: Queues;
   #relocated: TopicSizes = [];
   #validUntil = 0;
 
-  constructor(engine: QueueView) {
+  constructor(engine: Queues) {
     this.#engine = engine;
   }
 

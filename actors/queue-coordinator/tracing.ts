@@ -5,16 +5,12 @@ import { finishedState, type Inquiry, unfinishedState } from '../../src/core/del
 import type { StoredMessage } from '../../src/model/message.ts';
 import type { CoordinatorTraces, QueueTrace, TracedMessage, Whereabouts } from '../../src/model/trace.ts';
 import type { Addressee } from './extension.ts';
-import type { QueueView, RecordAccess } from './roles.ts';
+import type { Queues, Reads } from './roles.ts';
 
 const TRACES_MAX = 500;
 const NO_BATCH = new Uint8Array(0);
 
-export function traceMessage(
-  engine: RecordAccess,
-  traced: TracedMessage,
-  then: (traces: CoordinatorTraces) => void,
-): void {
+export function traceMessage(engine: Reads, traced: TracedMessage, then: (traces: CoordinatorTraces) => void): void {
   const log = engine.client.topics.get(traced.topic)?.partitions[traced.partition];
   if (log === undefined) {
     then({ traces: [], complete: false });
@@ -40,7 +36,7 @@ export function traceMessage(
 /** Yields each page that must be loaded before it goes on. */
 type Search<Result> = Generator<[Queue, Page], Result>;
 
-function* trace(engine: RecordAccess, message: StoredMessage, hasValue: boolean): Search<CoordinatorTraces> {
+function* trace(engine: Reads, message: StoredMessage, hasValue: boolean): Search<CoordinatorTraces> {
   const traces: QueueTrace[] = [];
   for (const addressee of [...addresseesOf(engine, message)]) {
     const indexed = addressee.queue === null ? undefined : yield* search(engine, addressee.queue as Queue, message);
@@ -52,7 +48,7 @@ function* trace(engine: RecordAccess, message: StoredMessage, hasValue: boolean)
   return { traces, complete: true };
 }
 
-function* search({ state }: QueueView, queue: Queue, { log, logOffset }: StoredMessage): Search<Inquiry['indexed']> {
+function* search({ state }: Queues, queue: Queue, { log, logOffset }: StoredMessage): Search<Inquiry['indexed']> {
   for (const index of queue.window.indexes)
     for (let position = 0; state.has(queue); ) {
       const [entry] = index.from(position, { log, from: logOffset, before: logOffset + 1 });
@@ -64,7 +60,7 @@ function* search({ state }: QueueView, queue: Queue, { log, logOffset }: StoredM
   return undefined;
 }
 
-function* addresseesOf({ state, extensions }: QueueView, message: StoredMessage): Generator<Addressee> {
+function* addresseesOf({ state, extensions }: Queues, message: StoredMessage): Generator<Addressee> {
   const followers = state.followers.get(message.topic);
   for (const queue of state.visible()) {
     const { ref, extension } = queue;
@@ -80,7 +76,7 @@ function* addresseesOf({ state, extensions }: QueueView, message: StoredMessage)
 
 /** Null for a queue that neither has the message nor should get it. */
 function whereabouts(
-  engine: RecordAccess,
+  engine: Reads,
   { queue: handle, since, isRecreated = false, otherwise, deadLetterTopic: target }: Addressee,
   message: StoredMessage,
   hasValue: boolean,

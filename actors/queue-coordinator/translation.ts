@@ -15,7 +15,7 @@ import type { Topic } from '../../src/model/topic.ts';
 import type { Task } from '../messaging/task.ts';
 import { hasReplicas } from './backlog/owner.ts';
 import type { CoordinatorRecord } from './engine.ts';
-import type { QueueView } from './roles.ts';
+import type { Queues } from './roles.ts';
 
 /** Where this cluster has the records to which the replayed state refers. */
 export interface Locations extends Omit<IdMap, 'queueOf'> {
@@ -55,7 +55,7 @@ export class TagTable<Row> {
   }
 }
 
-export const recordsOf = <Entry>({ extensions }: QueueView, name: string): Iterable<Entry> =>
+export const recordsOf = <Entry>({ extensions }: Queues, name: string): Iterable<Entry> =>
   (extensions.get(name)?.snapshot() ?? []) as Iterable<Entry>;
 
 /** The snapshot of one coordinator while it is written. */
@@ -73,18 +73,18 @@ export class MergedState {
     for (const record of records) yield* this.add({ type: 'extension', name, record });
   }
 
-  *adoptMoves({ mover }: QueueView, locations: Locations, adopts: (target: PartitionId) => boolean): Task {
+  *adoptMoves({ mover }: Queues, locations: Locations, adopts: (target: PartitionId) => boolean): Task {
     for (const record of mover.state.snapshot()) {
       const translated = adopts(record.target) ? yield* translateMove(record, locations) : null;
       if (translated !== null) yield* this.add(translated);
     }
   }
 
-  *keepMoves({ mover }: QueueView, keeps: (target: PartitionId) => boolean): Task {
+  *keepMoves({ mover }: Queues, keeps: (target: PartitionId) => boolean): Task {
     for (const record of mover.state.snapshot()) if (keeps(record.target)) yield* this.add(record);
   }
 
-  *keepEpochs({ state }: QueueView, keeps: (log: PartitionId) => boolean): Task {
+  *keepEpochs({ state }: Queues, keeps: (log: PartitionId) => boolean): Task {
     for (const [log, epoch] of state.epochs) if (keeps(log)) yield* this.add({ type: 'epoch', log, epoch });
   }
 
@@ -135,7 +135,7 @@ function* translateMove(record: MoveRecord, locations: Locations): Task<MoveReco
 }
 
 /** Adds each queue that has a route to that route's snapshot. */
-export function* copyQueues(engine: QueueView, locations: Locations, routes: ReadonlyMap<number, Route | null>): Task {
+export function* copyQueues(engine: Queues, locations: Locations, routes: ReadonlyMap<number, Route | null>): Task {
   const rewriters = new Map<number, QueueRewriter>();
   for (const { id, window } of engine.state.queues.values()) {
     const { backlog } = window;
@@ -196,12 +196,12 @@ type SnapshotRecord = QueueRecord & {
 
 /** Gives one queue its new id, and rewrites its references to records, including those in spilled pages. */
 class QueueRewriter {
-  readonly #engine: QueueView;
+  readonly #engine: Queues;
   readonly #locations: Locations;
   readonly #id: number;
   readonly #retag: Retag;
 
-  constructor(engine: QueueView, locations: Locations, id: number, retag: Retag) {
+  constructor(engine: Queues, locations: Locations, id: number, retag: Retag) {
     this.#engine = engine;
     this.#locations = locations;
     this.#id = id;

@@ -8,7 +8,7 @@ import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
 import { coordinatorOfScope, type IndexedQueueRef } from '../../../src/model/queue.ts';
 import { bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import type { ExtensionInit } from '../../queue-coordinator/extension.ts';
-import type { QueueView } from '../../queue-coordinator/roles.ts';
+import type { Queues } from '../../queue-coordinator/roles.ts';
 import { type Retag, recordsOf, TagTable } from '../../queue-coordinator/translation.ts';
 import { AMQP_EXTENSION } from '../contract.ts';
 import type { Cut } from './cut.ts';
@@ -26,7 +26,7 @@ export type AmqpItem =
   /** `member` names an exchange, queue, binding or policy within its virtual host, at its primary only. */
   | { readonly kind: 'queue' | 'other'; readonly vhost: string; readonly member: string | undefined };
 
-export function* amqpItemsOf(engine: QueueView): Generator<AmqpItem> {
+export function* amqpItemsOf(engine: Queues): Generator<AmqpItem> {
   for (const record of recordsOf<AmqpRecord>(engine, AMQP_EXTENSION)) {
     if (record.type === 'sources') {
       yield { kind: 'sources', sources: record.all };
@@ -159,7 +159,7 @@ export class AmqpMerge {
     this.#ownQueues.set(name, queue);
   }
 
-  *adopt(engine: QueueView, ids: IdMap): Generator<AmqpRecord> {
+  *adopt(engine: Queues, ids: IdMap): Generator<AmqpRecord> {
     const table = this.#tableOf(engine.log);
     for (const original of recordsOf<AmqpRecord>(engine, AMQP_EXTENSION)) {
       const record = translate(original, ids);
@@ -177,7 +177,7 @@ export class AmqpMerge {
     }
   }
 
-  *keep(engine: QueueView): Generator<AmqpRecord> {
+  *keep(engine: Queues): Generator<AmqpRecord> {
     const { log } = engine;
     const plan = this.#plan;
     for (const record of recordsOf<AmqpRecord>(engine, AMQP_EXTENSION)) {

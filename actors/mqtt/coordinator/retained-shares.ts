@@ -46,10 +46,8 @@ export class RetainedShares {
   check(allowance: Allowance | undefined, name: string): Fault | null {
     const { options, host } = this.#environment;
     const budget = { name: 'retainedMessages', size: options.retainedMax } as const;
-    return (
-      this.#counts.check(allowance, 1, budget) ??
-      host.budget.checkShare(allowance, 'queueMemory', 'QUEUE_FULL', bytesOf(name))
-    );
+    const tooMany = this.#counts.check(allowance, 1, budget);
+    return tooMany ?? host.budget.checkShare(allowance, 'queueMemory', 'QUEUE_FULL', bytesOf(name));
   }
 
   /** @param dueAt when the message will be stored, in Unix ms. */

@@ -287,9 +287,8 @@ export class RetainedStore implements Consumer {
   /** A successor of an earlier release would fail on a claim without an allowance. */
   get #shortage(): Pick<Claimed, 'wantsClaims'> {
     const { host, metadata } = this.#environment;
-    return host.budget.freeBytes < CLAIMED_BELOW_BYTES && supports(metadata.cluster, 'spilling')
-      ? { wantsClaims: true }
-      : {};
+    const isMemoryLow = host.budget.freeBytes < CLAIMED_BELOW_BYTES;
+    return isMemoryLow && supports(metadata.cluster, 'spilling') ? { wantsClaims: true } : {};
   }
 
   #afterBacklog(answer: () => void): void {

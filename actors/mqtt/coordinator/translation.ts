@@ -5,7 +5,7 @@ import { type Retained, unpack } from '../../../src/core/routing/retained-index.
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { IndexedQueueRef } from '../../../src/model/queue.ts';
 import { tagPrefix, withPrefix } from '../../../src/protocols/mqtt/delivery-tag.ts';
-import type { QueueView } from '../../queue-coordinator/roles.ts';
+import type { Queues } from '../../queue-coordinator/roles.ts';
 import { type Retag, recordsOf, TagTable } from '../../queue-coordinator/translation.ts';
 import { MQTT_EXTENSION } from '../contract.ts';
 import type { MqttRecord } from './extension.ts';
@@ -17,7 +17,7 @@ export type MqttItem =
   | { readonly kind: 'retained'; readonly sourceLog: PartitionId }
   | { readonly kind: 'session' | 'other' };
 
-export function* mqttItemsOf(engine: QueueView): Generator<MqttItem> {
+export function* mqttItemsOf(engine: Queues): Generator<MqttItem> {
   for (const record of recordsOf<MqttRecord>(engine, MQTT_EXTENSION)) {
     if (record.type === 'sources')
       yield { kind: 'sources', prefixes: record.prefixes, topics: record.topics.map(([topic]) => topic) };
@@ -124,7 +124,7 @@ export class MqttMerge {
     return (tag) => (name === RETAINED_QUEUE ? this.#prefixOf(tag) : withPrefix(tag, this.#prefixOf(tagPrefix(tag))));
   }
 
-  *adopt(engine: QueueView, ids: IdMap): Generator<MqttRecord> {
+  *adopt(engine: Queues, ids: IdMap): Generator<MqttRecord> {
     for (const original of recordsOf<MqttRecord>(engine, MQTT_EXTENSION))
       for (const record of translate(original, ids, engine.security.enabled)) {
         if (record.type === 'session') this.#clients.add(record.client);
@@ -144,7 +144,7 @@ export class MqttMerge {
     return !(name === 'session' ? this.#clients : this.#groups).has(scope);
   }
 
-  *keep(engine: QueueView): Generator<MqttRecord> {
+  *keep(engine: Queues): Generator<MqttRecord> {
     const { topics } = this.#prefixes;
     const hasAdopted = topics.size > 0;
     for (const record of recordsOf<MqttRecord>(engine, MQTT_EXTENSION)) {

@@ -11,7 +11,7 @@ import { partitionPoint } from '../../../src/model/collections.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
 import { type Task, wait } from '../../messaging/task.ts';
-import type { RecordAccess } from '../roles.ts';
+import type { Reads } from '../roles.ts';
 
 /** Without an index, the entry is that of a slot. */
 export interface Found {
@@ -69,7 +69,7 @@ export class OffsetRanges {
  * @param top the page in the queue's index that this one belongs to.
  */
 export function* readBlocks(
-  engine: RecordAccess,
+  engine: Reads,
   queue: Queue,
   top: Page,
   isWanted: (page: Page) => boolean,
@@ -86,7 +86,7 @@ export function* readBlocks(
 }
 
 export class IndexScan {
-  readonly #engine: RecordAccess;
+  readonly #engine: Reads;
   readonly #queue: Queue;
   readonly #ranges: OffsetRanges;
   readonly #matches: (entry: IndexEntry) => boolean;
@@ -95,7 +95,7 @@ export class IndexScan {
   #unread: Page[] = [];
 
   constructor(
-    engine: RecordAccess,
+    engine: Reads,
     queue: Queue,
     ranges: OffsetRanges,
     matches: (entry: IndexEntry) => boolean,

@@ -12,7 +12,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { HAND_OVER_STEP_MS, type HandOverRequest, type QueueCoordinatorRequest } from '../contract.ts';
-import type { Commits, QueueView } from '../roles.ts';
+import type { Commits, Queues } from '../roles.ts';
 import type { Notes } from './notes.ts';
 
 interface Vacancy {
@@ -27,16 +27,16 @@ const VACANCIES = new WeakMap<ShardMetadata, Map<PartitionId, Vacancy>>();
 export const isCoordinator = ({ name }: Address): boolean => name.startsWith('queue-coordinator/');
 
 /** A controller that is silent for this long has failed. */
-const silenceMsOf = ({ init }: QueueView): number => Math.max(HAND_OVER_STEP_MS, init.cluster?.failureTimeoutMs ?? 0);
+const silenceMsOf = ({ init }: Queues): number => Math.max(HAND_OVER_STEP_MS, init.cluster?.failureTimeoutMs ?? 0);
 
 /** Keeps the next incarnation from loading the log in the epoch that is about to end. */
-export function vacate(engine: QueueView, epoch: number): void {
+export function vacate(engine: Queues, epoch: number): void {
   const { metadata, context } = engine.client;
   const vacancy = { epoch, until: context.monotonic() + silenceMsOf(engine) + HAND_OVER_STEP_MS };
   VACANCIES.set(metadata, (VACANCIES.get(metadata) ?? new Map()).set(engine.log, vacancy));
 }
 
-export function isVacant({ client: { metadata, context }, log }: QueueView): boolean {
+export function isVacant({ client: { metadata, context }, log }: Queues): boolean {
   const vacancy = VACANCIES.get(metadata)?.get(log);
   if (vacancy === undefined || context.monotonic() >= vacancy.until) return false;
   return (metadata.cluster.placementOf(log)?.epoch ?? 0) <= vacancy.epoch;

@@ -16,7 +16,7 @@ import type { StoredMessage } from '../../../src/model/message.ts';
 import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
 import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
 import { type Task, wait } from '../../messaging/task.ts';
-import type { QueueView, RecordAccess } from '../roles.ts';
+import type { Queues, Reads } from '../roles.ts';
 import { countEnding, plainlyHeld } from './held.ts';
 import { type Place, placesOf, searchTopic } from './steps.ts';
 
@@ -24,7 +24,7 @@ const UNSTORED_BYTES_MAX = 4 * MIB;
 
 /** Includes the token of the last job with each id that has ended in this state. */
 export function* finishedTokens(
-  engine: QueueView,
+  engine: Queues,
   queue: Queue,
   state: JobOutcome['state'],
   ids: readonly string[],
@@ -35,14 +35,14 @@ export function* finishedTokens(
   return tokens;
 }
 
-function finishedPlaces(engine: QueueView, queue: Queue, state: JobOutcome['state']): Place[] {
+function finishedPlaces(engine: Queues, queue: Queue, state: JobOutcome['state']): Place[] {
   const name = state === 'failed' ? queue.settings.deadLetterTopic : resultsTopicOf(queue.ref.name);
   const topic = engine.client.topics.get(name);
   const places = topic === undefined ? [] : placesOf(topic);
   return places.filter(({ partition }) => state === 'failed' || partition === RESULT_PARTITIONS[state]);
 }
 
-function* tokensIn(engine: QueueView, place: Place, ids: readonly string[]): Task<string[]> {
+function* tokensIn(engine: Queues, place: Place, ids: readonly string[]): Task<string[]> {
   const tokens = (engine.mover.state.targets.get(place.log)?.messages ?? []).map(tokenOf);
   for (let done = 0; done < ids.length; ) {
     const { messages, answered = 0 } = yield* searchTopic(engine, place, {
@@ -56,7 +56,7 @@ function* tokensIn(engine: QueueView, place: Place, ids: readonly string[]): Tas
 
 /** The mover's records of jobs that have ended in this state, by partition. The first `sent` of them are in flight. */
 function unstored(
-  engine: QueueView,
+  engine: Queues,
   queue: Queue,
   state: JobOutcome['state'],
 ): { place: Place; messages: MovedMessage[]; sent: number }[] {
@@ -69,7 +69,7 @@ function unstored(
 }
 
 /** Counts the jobs that have ended in this state, and whose records are not in their topic yet. */
-export function* countUnstored(engine: QueueView, queue: Queue, state: JobOutcome['state']): Task<number> {
+export function* countUnstored(engine: Queues, queue: Queue, state: JobOutcome['state']): Task<number> {
   let count = countEnding(queue, state);
   for (const { place, messages, sent } of unstored(engine, queue, state)) {
     count += messages.length;
@@ -86,7 +86,7 @@ export function* countUnstored(engine: QueueView, queue: Queue, state: JobOutcom
 
 /** The latest end of each of these jobs that is still in the mover, up to about 4 MiB. Null marks the first beyond that. */
 export function* findUnstored(
-  engine: RecordAccess,
+  engine: Reads,
   queue: Queue,
   ids: readonly string[],
 ): Task<Map<string, HeldMessage | null>> {

@@ -16,7 +16,7 @@ import { type Found, IndexScan, OffsetRanges } from '../backlog/index-scan.ts';
 import { browse, lookupEntry } from '../browsing.ts';
 import type { DeadLetterWriter } from '../dead-letter-writer.ts';
 import { runOf } from '../job-records.ts';
-import type { Moves, QueueView, RecordAccess } from '../roles.ts';
+import type { Moves, Queues, Reads } from '../roles.ts';
 import { checkExists, pause, Refusal, refuseIf } from './steps.ts';
 
 const MOVE_RETRY_MS = 20;
@@ -99,7 +99,7 @@ export function factsOf(queue: Queue, found: Found, state = stateOf(queue, found
 }
 
 export function heldMessage(
-  engine: QueueView,
+  engine: Queues,
   queue: Queue,
   message: StoredMessage,
   { report, ...facts }: Facts,
@@ -113,7 +113,7 @@ export function heldMessage(
 }
 
 /** The present position of a message, which differs while it is set aside. */
-export function* locateHeld(engine: RecordAccess, queue: Queue, position: number): Task<number> {
+export function* locateHeld(engine: Reads, queue: Queue, position: number): Task<number> {
   const { backlog, shelves } = queue.window;
   if (queue.window.find(position) !== undefined || !(shelves?.retrying.length || shelves?.returning.length))
     return position;
@@ -127,7 +127,7 @@ export function* locateHeld(engine: RecordAccess, queue: Queue, position: number
 
 /** Without a state, it lists messages of any. `next` is absent at the end. */
 export function* listHeld(
-  engine: RecordAccess,
+  engine: Reads,
   queue: Queue,
   { state, from: start, messagesMax }: BrowseRequest,
 ): Task<{ messages: HeldMessage[]; next?: number }> {
@@ -189,7 +189,7 @@ export function* endHeld(
 }
 
 /** Makes a message ready that is delayed, waits for a retry or has failed. */
-export function* retryHeld(engine: RecordAccess, queue: Queue, position: number, recheck: () => void): Task<boolean> {
+export function* retryHeld(engine: Reads, queue: Queue, position: number, recheck: () => void): Task<boolean> {
   const found = position >= ASIDE_START ? yield* load(engine, queue, position) : null;
   recheck();
   const slot = queue.window.get(position);
@@ -213,7 +213,7 @@ export function* isWritten(
 
 /** The result holds for the rest of the turn. */
 function load(
-  { pages, reader, state }: RecordAccess,
+  { pages, reader, state }: Reads,
   queue: Queue,
   position: number,
 ): Task<(Found & { readonly message: StoredMessage }) | null> {

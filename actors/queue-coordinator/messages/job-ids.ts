@@ -13,7 +13,7 @@ import type { StoredMessage } from '../../../src/model/message.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { readBlocks } from '../backlog/index-scan.ts';
-import type { Commits, RecordAccess } from '../roles.ts';
+import type { Commits, Reads } from '../roles.ts';
 import { forEachScheduled } from './scheduled-jobs.ts';
 import { attempt, IN_TRANSIT, pause, refuseIf } from './steps.ts';
 
@@ -28,7 +28,7 @@ const SHORTAGE_MS = 600_000;
 export class JobIds {
   /** Told about each job that enters the queue. */
   readonly listeners = new Set<(hash: number, offset: number) => void>();
-  readonly #engine: RecordAccess & Commits;
+  readonly #engine: Reads & Commits;
   readonly #queue: Queue;
   readonly #user: string | undefined;
   #table: IdTable | null = null;
@@ -41,7 +41,7 @@ export class JobIds {
   #freed: number[] = [];
   #doubts = 0;
 
-  constructor(engine: RecordAccess & Commits, queue: Queue) {
+  constructor(engine: Reads & Commits, queue: Queue) {
     this.#engine = engine;
     this.#queue = queue;
     this.#user = queue.runAs?.user;

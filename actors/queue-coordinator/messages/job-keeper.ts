@@ -27,7 +27,7 @@ import { leaderAddress } from '../../messaging/leaders.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { oldestTimestamp } from '../browsing.ts';
 import { type QueueCoordinatorRequest, type QueueCoordinatorResponse, queueCoordinatorAddress } from '../contract.ts';
-import type { QueueView, RecordAccess } from '../roles.ts';
+import type { Queues, Reads } from '../roles.ts';
 import { all, ask, attempt, awaitMoves, checkExists, pause, Refusal, refuseIf } from './steps.ts';
 
 /** A busy queue is trimmed this often. */
@@ -49,10 +49,10 @@ interface Watch {
 }
 
 export class JobKeeper {
-  readonly #engine: QueueView;
+  readonly #engine: Queues;
   readonly #watches = new Map<Queue, Watch>();
 
-  constructor(engine: QueueView) {
+  constructor(engine: Queues) {
     this.#engine = engine;
   }
 
@@ -126,7 +126,7 @@ type Trimmed = Pick<QueueReport, 'oldestTimestamp'> & { readonly count?: number 
  * `keep` has the job queue's own limits, which may be newer than this node's metadata. The oldest timestamp is then reported.
  */
 export function trimOutcomes(
-  engine: RecordAccess,
+  engine: Reads,
   queue: Queue,
   end: number,
   { keep: given, counts }: { readonly keep?: KeepLimits; readonly counts?: KeptQuery },
@@ -157,7 +157,7 @@ export function trimOutcomes(
   attempt(trim(), then);
 }
 
-function* countKept(engine: QueueView, queue: Queue, end: number, query: KeptQuery): Task<number> {
+function* countKept(engine: Queues, queue: Queue, end: number, query: KeptQuery): Task<number> {
   const isKept = (offset: number): boolean => queue.window.find(offset) !== undefined;
   if (query !== 'all') return Number(isKept(query));
   const markers = queue.countsUpTo(end).ready > 0 ? yield* findMarkers(engine, queue, end) : [];
@@ -180,7 +180,7 @@ function dropBefore(queue: Queue, offset: number): void {
 const firstYoung = new WeakMap<Queue, { readonly offset: number; readonly timestamp: number }>();
 
 /** Also drops the offsets whose records retention has deleted. */
-function* dropOlder(engine: RecordAccess, queue: Queue, end: number, ageMs: number): Task {
+function* dropOlder(engine: Reads, queue: Queue, end: number, ageMs: number): Task {
   const { reader, client } = engine;
   const since = ageMs === NEVER ? 0 : Math.floor(client.context.time.expiryTime(ageMs) - ageMs);
   const known = firstYoung.get(queue);
@@ -194,7 +194,7 @@ function* dropOlder(engine: RecordAccess, queue: Queue, end: number, ageMs: numb
 }
 
 /** Leaves the latest `count` records below `end`. */
-function* dropExcess(engine: QueueView, queue: Queue, end: number, count: number): Task {
+function* dropExcess(engine: Queues, queue: Queue, end: number, count: number): Task {
   const { window } = queue;
   const length = (): number => window.size + backlogOf(queue).lengthUpTo(end);
   const markers = length() > count ? yield* findMarkers(engine, queue, end) : new Set<number>();
@@ -213,7 +213,7 @@ function* dropExcess(engine: QueueView, queue: Queue, end: number, count: number
 }
 
 /** The offsets that failovers and transactions have taken among the queue's records. */
-function* findMarkers(engine: QueueView, queue: Queue, end: number): Task<Set<number>> {
+function* findMarkers(engine: Queues, queue: Queue, end: number): Task<Set<number>> {
   const { metadata, topics } = engine.client;
   const { topic, partition } = queue.ref as PartitionQueueRef;
   const { log } = backlogOf(queue);

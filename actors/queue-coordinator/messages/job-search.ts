@@ -11,7 +11,7 @@ import type { StoredMessage } from '../../../src/model/message.ts';
 import type { MessageState } from '../../../src/model/queue.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { type Found, IndexScan, OffsetRanges } from '../backlog/index-scan.ts';
-import type { RecordAccess } from '../roles.ts';
+import type { Reads } from '../roles.ts';
 import { stateOf } from './held.ts';
 import type { JobIds } from './job-ids.ts';
 import { all, checkExists, type Place, placesOfQueue, searchTopic } from './steps.ts';
@@ -37,7 +37,7 @@ const rankOf = ({ entry, index }: Found): number =>
   asideKindOf(index?.shelf) === 'following' ? Number.MAX_SAFE_INTEGER : entry.logOffset;
 
 export class JobSearch {
-  readonly #engine: RecordAccess;
+  readonly #engine: Reads;
   readonly #queue: Queue;
   readonly #table: JobIds;
   readonly #ids: ReadonlySet<string>;
@@ -50,7 +50,7 @@ export class JobSearch {
   #unlocated: string[] = [];
 
   /** Call {@link close} afterwards. */
-  constructor(engine: RecordAccess, queue: Queue, table: JobIds, ids: readonly string[]) {
+  constructor(engine: Reads, queue: Queue, table: JobIds, ids: readonly string[]) {
     this.#engine = engine;
     this.#queue = queue;
     this.#table = table;
@@ -130,7 +130,7 @@ export class JobSearch {
 }
 
 /** The result holds for the rest of the turn. */
-export function* findHolders(engine: RecordAccess, queue: Queue, table: JobIds, ids: readonly string[]): Task<Holders> {
+export function* findHolders(engine: Reads, queue: Queue, table: JobIds, ids: readonly string[]): Task<Holders> {
   const search = new JobSearch(engine, queue, table, ids);
   try {
     return yield* search.complete();

@@ -16,7 +16,7 @@ import type { AwaitJobsRequest, JobPlace } from '../../../src/requests/queues.ts
 import { runTask, type Task } from '../../messaging/task.ts';
 import { IndexScan, OffsetRanges } from '../backlog/index-scan.ts';
 import type { Caller } from '../consumers.ts';
-import type { Commits, RecordAccess } from '../roles.ts';
+import type { Commits, Reads } from '../roles.ts';
 import type { Router } from '../router.ts';
 import { plainlyHeld, stateOf } from './held.ts';
 import { isUnfinished } from './job-search.ts';
@@ -61,11 +61,11 @@ const keyOf = ({ log, logOffset }: RecordLocation): string => `${log}:${logOffse
 const leftOf = ({ totals }: Queue): number => totals.dropped + totals.deadLettered;
 
 export class JobWatchers {
-  readonly #engine: RecordAccess & Commits;
+  readonly #engine: Reads & Commits;
   readonly #router: Router;
   readonly #audiences = new Map<Queue, Audience>();
 
-  constructor(engine: RecordAccess & Commits, router: Router) {
+  constructor(engine: Reads & Commits, router: Router) {
     this.#engine = engine;
     this.#router = router;
   }

@@ -19,7 +19,7 @@ import type { KeptQuery } from '../../../src/requests/queues.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import { catching, type Task } from '../../messaging/task.ts';
 import { type QueueCoordinatorRequest, type QueueCoordinatorResponse, queueCoordinatorAddress } from '../contract.ts';
-import type { QueueView } from '../roles.ts';
+import type { Queues } from '../roles.ts';
 import { plainlyHeld } from './held.ts';
 import { countScheduled } from './scheduled-jobs.ts';
 import { all, ask, awaitMoves, type Place, placesOf, Refusal, searchTopic } from './steps.ts';
@@ -31,11 +31,11 @@ interface Outcome extends Place {
 
 /** Each method returns undefined if the client must ask by itself. */
 export class KeptOutcomes {
-  readonly #engine: QueueView;
+  readonly #engine: Queues;
   readonly #queue: Queue;
   readonly #principal: Principal | undefined;
 
-  constructor(engine: QueueView, queue: Queue, principal: Principal | undefined) {
+  constructor(engine: Queues, queue: Queue, principal: Principal | undefined) {
     this.#engine = engine;
     this.#queue = queue;
     this.#principal = principal;

@@ -16,7 +16,7 @@ import type { ListScheduledReply } from '../../../src/requests/scheduling.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { homeSchedulerOf, schedulerOf } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
-import type { Commits, Moves, QueueView } from '../roles.ts';
+import type { Commits, Moves, Queues } from '../roles.ts';
 import { finishedTokens } from './finished-jobs.ts';
 import { isWritten, plainlyHeld } from './held.ts';
 import { all, askScheduler, attempt, IN_TRANSIT, type Place, placesOfQueue, Refusal, refuseIf } from './steps.ts';
@@ -27,7 +27,7 @@ export interface ScheduledJob {
   readonly handle: ScheduleHandle;
 }
 
-const schedulersOf = (engine: QueueView, queue: Queue): (readonly [PartitionId, Place])[] =>
+const schedulersOf = (engine: Queues, queue: Queue): (readonly [PartitionId, Place])[] =>
   placesOfQueue(engine, queue).flatMap((place) =>
     [...new Set([schedulerOf(place), homeSchedulerOf(place.topic)])].map((log) => [log, place] as const),
   );
@@ -43,7 +43,7 @@ function* jobsIn({ handles, batch }: ListScheduledReply, scheduler: PartitionId)
   }
 }
 
-export function* countScheduled(engine: QueueView, queue: Queue): Task<number> {
+export function* countScheduled(engine: Queues, queue: Queue): Task<number> {
   const topics = engine.state.bindingsOf(queue);
   const logs = [...new Set(schedulersOf(engine, queue).map(([log]) => log))];
   const replies = yield* all(logs.map((log) => askScheduler(engine, log, { call: 'countScheduled' })));
@@ -51,7 +51,7 @@ export function* countScheduled(engine: QueueView, queue: Queue): Task<number> {
   return parts.reduce((sum, { messages }) => sum + messages, 0);
 }
 
-export function* forEachScheduled(engine: QueueView, queue: Queue, visit: (message: HeldMessage) => void): Task {
+export function* forEachScheduled(engine: Queues, queue: Queue, visit: (message: HeldMessage) => void): Task {
   for (const [scheduler, { topic, partition }] of schedulersOf(engine, queue)) {
     const call = { call: 'listScheduled', topic, partition, countMax: JOBS_PER_REQUEST_MAX } as const;
     for (let page = yield* askScheduler(engine, scheduler, call); page.handles.length > 0; ) {
@@ -67,7 +67,7 @@ export function* forEachScheduled(engine: QueueView, queue: Queue, visit: (messa
  * @param claim makes the schedulers refuse the jobs of earlier claims.
  */
 export function* findScheduled(
-  engine: QueueView,
+  engine: Queues,
   queue: Queue,
   ids: readonly string[],
   { claim, withValues = false }: { readonly claim?: number; readonly withValues?: boolean } = {},

@@ -17,7 +17,7 @@ import { leaderAddress } from '../../messaging/leaders.ts';
 import { catching, runTask, type Task, wait } from '../../messaging/task.ts';
 import { type SchedulerRequest, type SchedulerResponse, schedulerAddress } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
-import type { Commits, QueueView } from '../roles.ts';
+import type { Commits, Queues } from '../roles.ts';
 import type { Router } from '../router.ts';
 
 const MOVES_MS_MAX = 5_000;
@@ -33,7 +33,7 @@ export interface Place {
 export const placesOf = ({ id: topic, partitions }: Topic): Place[] =>
   partitions.map((log, index) => ({ topic, partition: id(index), log }));
 
-export const placesOfQueue = ({ state, client }: QueueView, queue: Queue): Place[] =>
+export const placesOfQueue = ({ state, client }: Queues, queue: Queue): Place[] =>
   state
     .bindingsOf(queue)
     .flatMap((topic) => client.topics.get(topic) ?? [])
@@ -64,11 +64,11 @@ export function attempt<T>(task: Task<T>, done: (outcome: T | Fault) => void): v
 
 export const serve = (task: Task<QueueReply>, { commit }: Caller): void => attempt(task, commit);
 
-export function checkExists(engine: QueueView, queue: Queue): void {
+export function checkExists(engine: Queues, queue: Queue): void {
   refuseIf(engine.state.has(queue) ? null : engine.whyDeleted(queue));
 }
 
-export const pause = ({ client }: QueueView, ms: number): Task => wait((then) => void client.after(ms, () => then()));
+export const pause = ({ client }: Queues, ms: number): Task => wait((then) => void client.after(ms, () => then()));
 
 export function* confirmLeadership(engine: Commits): Task {
   // The state log also calls back when this coordinator ends, which the timer does not.
@@ -86,7 +86,7 @@ export function* all<T>(tasks: readonly Task<T>[]): Task<T[]> {
 }
 
 export function* ask<To extends Message, Reply extends Answer>(
-  { client }: QueueView,
+  { client }: Queues,
   to: Address<To>,
   message: Unnumbered<To>,
 ): Task<Exclude<Reply, Refused>> {
@@ -96,7 +96,7 @@ export function* ask<To extends Message, Reply extends Answer>(
 }
 
 export function* searchTopic(
-  engine: QueueView,
+  engine: Queues,
   { topic, partition, log }: Place,
   query: Partial<FindMessagesRequest>,
 ): Task<FindMessagesReply> {
@@ -122,11 +122,7 @@ export interface RecordSummary extends RecordLocation {
 const TELLING: ReadonlySet<string> = new Set([JOB.token, JOB.outcome, JOB.ifExists]);
 
 /** The latest record with each id in the queue's topics. */
-export function* latestRecords(
-  engine: QueueView,
-  queue: Queue,
-  ids: readonly string[],
-): Task<Map<string, RecordSummary>> {
+export function* latestRecords(engine: Queues, queue: Queue, ids: readonly string[]): Task<Map<string, RecordSummary>> {
   const latest = new Map<string, RecordSummary>();
   function* search(place: Place): Task {
     for (let done = 0; done < ids.length; ) {
@@ -153,7 +149,7 @@ export function* latestRecords(
 }
 
 /** Waits until an indexed queue has every message that is committed. Returns false if new jobs still wait for disk space. */
-export function* catchUp(engine: QueueView, router: Router, queue: Queue): Task<boolean> {
+export function* catchUp(engine: Queues, router: Router, queue: Queue): Task<boolean> {
   if (!queue.window.backlog.indexed) return true;
   const hasAll = yield* awaitMoves(engine, queue.settings.jobs ? engine.state.bindingsOf(queue) : []);
   refuseIf(yield* wait((then) => router.barrierOf(queue, then)));
@@ -161,7 +157,7 @@ export function* catchUp(engine: QueueView, router: Router, queue: Queue): Task<
 }
 
 export function* askScheduler<R extends SchedulingRequest>(
-  engine: QueueView,
+  engine: Queues,
   log: PartitionId,
   call: R,
 ): Task<Extract<SchedulingReply, { call: R['call'] }>> {
@@ -174,7 +170,7 @@ export function* askScheduler<R extends SchedulingRequest>(
  * Waits until this coordinator's pending moves to the topics have arrived, so that the caller finds them there.
  * Returns false if it has not waited for some, because a full disk refuses them.
  */
-export function* awaitMoves({ client, mover }: QueueView, topics: readonly (TopicId | string)[]): Task<boolean> {
+export function* awaitMoves({ client, mover }: Queues, topics: readonly (TopicId | string)[]): Task<boolean> {
   let hasSpace = true;
   for (const name of topics) {
     const topic = client.topics.get(name);
